@@ -1,0 +1,75 @@
+"""A configuration file that a flag names. It is read at the start, and reloaded when its content changes."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Any, Generic, NoReturn, TypeVar
+
+import structlog
+
+from kcore import goyaml, routine
+from kcore.env import Env
+from kcore.tasks import BadSetting
+
+T = TypeVar('T')
+log = structlog.get_logger('kapi.configfile')
+POLL_S = 1.0
+"""How often a file is compared. Upstream is told of a change by the kernel, and also polls once a minute."""
+RETRY_S = 60.0
+"""How long a valid file that could not be applied waits for its next attempt, unless it changes."""
+
+
+class ConfigFile(Generic[T]):
+    """A YAML or JSON file. `parse` turns its document into `value`, and raises ValueError for an invalid one."""
+
+    def __init__(self, flag: str, path: Path, env: Env, parse: Callable[[Any], T]) -> None:
+        """Read the file. Raises BadSetting, which names the flag and the file."""
+        self._source = f'--{flag} {path}'
+        self._path = path
+        self._env = env
+        self._parse = parse
+        self._content = self._read()
+        self.value = self._parsed()
+
+    async def follow(self, apply: Callable[[T], Awaitable[None]]) -> NoReturn:
+        """Call `apply` with each new valid content. An invalid or missing file leaves the old rules in force.
+
+        `apply` raises BadSetting to refuse a value. It is offered again later, since the cause may be outside the file.
+        """
+        retry_at = None
+        while True:
+            await routine.sleep(POLL_S)
+            content = self._read()
+            if content == self._content and (retry_at is None or self._env.clock.monotonic() < retry_at):
+                continue
+            self._content = content
+            retry_at = None
+            try:
+                value = self._parsed()
+                retry_at = self._env.clock.monotonic() + RETRY_S
+                await apply(value)
+            except BadSetting as e:
+                log.warning('configuration was not reloaded, so the old one stays', file=str(self._path), err=str(e))
+                continue
+            retry_at = None
+            self.value = value
+            log.info('configuration was reloaded', file=str(self._path))
+
+    def _read(self) -> bytes | str:
+        """The file's bytes, or the text of the error. So a lasting error, like a lasting content, is logged once."""
+        try:
+            return self._env.disk.read(self._path)
+        except OSError as e:
+            return e.strerror or str(e)
+
+    def _parsed(self) -> T:
+        if isinstance(self._content, str):
+            raise BadSetting(f'{self._source}: {self._content}')
+        try:
+            return self._parse(goyaml.load_settings(self._content, on_second_document=self._warn_of_second_document))
+        except goyaml.ERRORS as e:
+            raise BadSetting(goyaml.complaint(e, self._source)) from None
+
+    def _warn_of_second_document(self) -> None:
+        log.warning('only the first document of a configuration is read, as upstream', file=str(self._path))
