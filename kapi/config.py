@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Literal
 
 from kapi import addons as manifests
 from kcore.contracts.pace import PACE_HELP, PaceName
@@ -13,6 +13,8 @@ from kcore.settings import Address, Config, Field, Networks, relation
 from kcore.validation import After
 
 OIDC_ALGORITHMS = ('RS256', 'RS384', 'RS512', 'ES256', 'ES384', 'ES512', 'PS256', 'PS384', 'PS512')
+AuthorizationMode = Literal['AlwaysAllow', 'AlwaysDeny', 'Node', 'RBAC', 'Webhook']
+ReviewVersion = Literal['v1', 'v1beta1']
 
 
 def _known_addons(names: tuple[str, ...]) -> tuple[str, ...]:
@@ -79,8 +81,19 @@ class ApiConfig(Config):
         (), description='Allowed common names of front proxies; empty: any.'
     )
     authentication_token_webhook_config_file: Path | None = Field(None, description='Kubeconfig of a token webhook.')
-    authorization_webhook_config_file: Path | None = Field(
-        None, description='Kubeconfig of an authorization webhook. It is called if no other authorizer decides.'
+    authorization_config: Path | None = Field(
+        None, description='AuthorizationConfiguration (YAML) with the authorizers in order. A change is reloaded.'
+    )
+    authorization_mode: tuple[AuthorizationMode, ...] = Field(
+        (), description='Authorizers in order; default: Node,RBAC, and then Webhook if it has a kubeconfig.'
+    )
+    authorization_webhook_config_file: Path | None = Field(None, description='Kubeconfig of the mode Webhook.')
+    authorization_webhook_version: ReviewVersion = Field('v1', description='Version of its SubjectAccessReviews.')
+    authorization_webhook_cache_authorized_ttl_s: float = Field(
+        300.0, ge=0, description='Seconds for which its responses that allow a request are cached.'
+    )
+    authorization_webhook_cache_unauthorized_ttl_s: float = Field(
+        30.0, ge=0, description='Seconds for which its other responses are cached.'
     )
     oidc_issuer_url: str = Field('', description='URL of an OpenID Connect provider.')
     oidc_client_id: str = Field('', description='Audience that ID tokens must have.')
@@ -98,7 +111,8 @@ class ApiConfig(Config):
     )
     disable_admission_plugins: tuple[str, ...] = Field((), description='Default admission plugins to disable.')
     admission_control_config_file: Path | None = Field(
-        None, description='AdmissionConfiguration (YAML) that names directories of webhooks and policies.'
+        None,
+        description="AdmissionConfiguration (YAML): Pod Security's defaults, directories of webhooks and policies.",
     )
     kubernetes_version: str = Field(
         '', description="Release of Kubernetes, such as 1.35; default: the cluster's, or else the newest."
@@ -154,6 +168,23 @@ class ApiConfig(Config):
             return str(self.kubelet_client_cert), str(self.kubelet_client_key)
         return None
 
+    @property
+    def authorization_modes(self) -> tuple[AuthorizationMode, ...]:
+        """The authorizers in order, unless `authorization_config` is set."""
+        if self.authorization_mode:
+            return self.authorization_mode
+        return ('Node', 'RBAC', 'Webhook') if self.authorization_webhook_config_file else ('Node', 'RBAC')
+
+    def _check_authorization(self) -> None:
+        modes = self.authorization_modes
+        has_webhook = self.authorization_webhook_config_file is not None
+        if self.authorization_config and (self.authorization_mode or has_webhook):
+            raise ValueError('authorization-config excludes authorization-mode and authorization-webhook-config-file')
+        if len(set(modes)) < len(modes):
+            raise ValueError('authorization-mode names a mode more than once')
+        if ('Webhook' in modes) != has_webhook:
+            raise ValueError('the authorization-mode Webhook and authorization-webhook-config-file belong together')
+
     def _check_provider(self) -> None:
         bad = [c for c in self.oidc_required_claim if '=' not in c or c.startswith('=')]
         if bad:
@@ -175,6 +206,7 @@ class ApiConfig(Config):
         if self.permit_port_sharing and self.storage.startswith('memory:'):
             raise ValueError('permit-port-sharing needs a storage that the servers share, not memory://')
         self._check_provider()
+        self._check_authorization()
         if self.service_account_key_file and self.service_account_signing_key_file is None:
             raise ValueError('service-account-key-file needs service-account-signing-key-file')
         if self.audit_policy_file is not None and self.audit_log_path is None:
