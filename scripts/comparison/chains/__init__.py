@@ -1,0 +1,1 @@
+"""The twin of the chains: generated cases of authentication, authorization and admission on both API servers."""

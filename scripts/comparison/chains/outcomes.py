@@ -1,0 +1,67 @@
+"""What a server did in a case, and the file that keeps the real server's outcomes so that they can be replayed."""
+
+from __future__ import annotations
+
+import json
+import lzma
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from kcore.meta.objects import Obj
+from scripts.lab.upstream import SetupError
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """One case on one server."""
+
+    seed: int
+    given: str
+    """What the seed drew, as text for the report. It is the same on every server, and shows a stale recording."""
+    allowed: bool
+    seen: Obj
+    """The masked JSON values that are compared, by names such as `response`, `reviews` and `audit`."""
+
+
+def by_seed(outcomes: Iterable[Outcome]) -> dict[int, list[Outcome]]:
+    found: dict[int, list[Outcome]] = {}
+    for outcome in outcomes:
+        found.setdefault(outcome.seed, []).append(outcome)
+    return found
+
+
+@dataclass
+class Recording:
+    """The outcomes of a real server."""
+
+    version: str
+    """Such as `1.34.3`."""
+    outcomes: dict[int, list[Outcome]] = field(default_factory=dict)
+    """The outcomes of each seed's cases, in their order."""
+
+    @classmethod
+    def load(cls, file: Path) -> Recording:
+        try:
+            stored = json.loads(lzma.decompress(file.read_bytes()))
+            return cls(stored['version'], by_seed(Outcome(**fields) for fields in stored['outcomes']))
+        except (OSError, ValueError, TypeError, KeyError, lzma.LZMAError) as error:
+            raise SetupError(f'{file} has no recorded responses: {error}') from error
+
+    def save(self, file: Path) -> None:
+        outcomes = [vars(outcome) for seed in sorted(self.outcomes) for outcome in self.outcomes[seed]]
+        draft = file.with_name(f'{file.name}.new')
+        draft.write_bytes(lzma.compress(json.dumps({'version': self.version, 'outcomes': outcomes}).encode()))
+        draft.replace(file)
+
+    @property
+    def release(self) -> str:
+        return self.version.rpartition('.')[0]
+
+    def lacks(self, others: dict[int, list[Outcome]]) -> list[int]:
+        """The seeds of another server's outcomes that are not recorded, or that drew other cases then."""
+        return [
+            seed
+            for seed, outcomes in others.items()
+            if [one.given for one in outcomes] != [one.given for one in self.outcomes.get(seed, ())]
+        ]
