@@ -27,8 +27,8 @@ ANYONE = 0
 DAMAGE = 'damaged'
 IDENTITY = 'identity.json'
 """File of a member that is started with etcd's flags: see `kstore.standalone.identity`."""
-WITNESSED = 'peers.json'
-"""File of what a member knows of its peers' past: see `kstore.member.witness`."""
+PEER_HISTORIES = 'peers.json'
+"""File of what a member knows of its peers' past: see `kstore.member.histories`."""
 VERSION = 3
 
 _OWNER = re.compile(rb'((\d+) in format (\d+),.*) \[([0-9a-f]{8})\]\n')

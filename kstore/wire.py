@@ -125,7 +125,7 @@ class Hello:
     proof: bytes = b''
     """From a dialling peer its secret, and in the answer to a member the hash of one: see `kstore.member.access`."""
     mark: Any = None
-    """Between members, an entry that the sender has applied: see `kstore.member.witness`. None up to 0.4.0."""
+    """Between members, an entry that the sender has applied: see `kstore.member.histories`. None up to 0.4.0."""
     past: Any = None
     """In the answer to a member, an entry that this member has applied earlier."""
 

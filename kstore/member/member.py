@@ -28,6 +28,7 @@ from kstore.member.alarms import Alarms
 from kstore.member.backups import Backups
 from kstore.member.barrier import ReadBarrier
 from kstore.member.connection import Connection, HttpFrontend, Outbox
+from kstore.member.histories import HistoryCheck, parse_mark
 from kstore.member.leader import Leader, Service
 from kstore.member.leasekeeper import LeaseKeeper
 from kstore.member.levels import Levels
@@ -40,7 +41,6 @@ from kstore.member.troubles import Troubles
 from kstore.member.upkeep import Flusher, compact_history
 from kstore.member.usage import Usage
 from kstore.member.verify import Hasher, Verifier
-from kstore.member.witness import Witness, parse_mark
 from kstore.mvcc.store import Change
 from kstore.mvcc.watch import Hub
 from kstore.raft.messages import Message
@@ -90,7 +90,7 @@ class Member:
         self.node = Node(_node_config(config), env, self.fsm, self.peers, self.tracer)
         self._build_request_path(config, env, engine)
         self.troubles = Troubles(self.node, self.peers, clock)
-        self.witness = Witness(config, env, self.node, self.peers)
+        self.histories = HistoryCheck(config, env, self.node, self.peers)
         self.outbox = Outbox()
         self.http_frontend: HttpFrontend | None = None
         self.connections: dict[Connection, None] = {}  # ordered, so that a simulation replays exactly
@@ -162,8 +162,8 @@ class Member:
         self.node.may_quiesce = self._may_quiesce
         self.node.on_leader_change(self._leader_changed)
         self.node.on_ticks = self._ticked
-        self.peers.own_mark = self.witness.own_mark
-        self.peers.vet = self.witness.vet
+        self.peers.own_mark = self.histories.own_mark
+        self.peers.vet = self.histories.vet
         self.troubles.listeners.append(self._tell_clients)
 
     def _may_quiesce(self) -> bool:
@@ -187,7 +187,7 @@ class Member:
                     group, 'compaction', compact_history(self.config, self.store, self.node, self.space, self._clock)
                 )
                 start_essential(group, 'hash check', self.verifier.run())
-                start_essential(group, 'witness', self.witness.run())
+                start_essential(group, 'history check', self.histories.run())
                 await self.node.started.wait()  # a new link is judged by the log
                 start_essential(group, 'peers', self.peers.run(tls))
         finally:
@@ -201,7 +201,7 @@ class Member:
         """
         try:
             await self.fsm.flush()
-            await self.witness.save()
+            await self.histories.save()
         except (OSError, Corrupt) as e:  # the log has it
             log.warning('state was not flushed at the end', err=str(e))
         finally:
@@ -262,8 +262,8 @@ class Member:
         ours = replace(self._hello, level=LEVEL, proof=self.access.proof_for(theirs.member))
         if theirs.mark is None:
             return ours
-        mark = self.witness.own_mark(at_most=parse_mark(theirs.mark).index)
-        past = self.witness.past_of(theirs.member)
+        mark = self.histories.own_mark(at_most=parse_mark(theirs.mark).index)
+        past = self.histories.past_of(theirs.member)
         if self.fsm.auth.enabled:  # the asker is not proved yet, and a checksum would help to guess a short value
             return replace(ours, mark=mark._replace(checksum=None), past=past._replace(checksum=None))
         return replace(ours, mark=mark, past=past)
@@ -298,7 +298,7 @@ class Member:
                 for number, result in items:
                     self.router.answered(number, result)
             elif kind == Peer.MARK:
-                self.witness.heard(peer, parse_mark(items))
+                self.histories.heard(peer, parse_mark(items))
             else:
                 raise ProtocolError(f'unknown peer frame {kind!r}')
         except (ValueError, TypeError) as e:
@@ -330,7 +330,7 @@ class Member:
     def _leader_changed(self, leader: int, term: int) -> None:
         if leader:
             self.leader_known.set()
-            self.witness.announce()
+            self.histories.announce()
             self._elections.append({'term': term, 'leader': leader, 'time': self._clock.wall().isoformat()})
         self.leader_changes += leader != 0
         self.leases.leadership(leader, term, self.config.id)
@@ -340,7 +340,7 @@ class Member:
 
     def _ticked(self) -> None:
         self.troubles.check_if_due()
-        self.witness.announce_if_due()
+        self.histories.announce_if_due()
 
     def _tell_clients(self, hindrance: str) -> None:
         for connection in self.connections:
@@ -352,7 +352,7 @@ class Member:
 
     def _peer_up(self) -> None:
         self.node.peer_found()
-        self.witness.announce()
+        self.histories.announce()
         self._levels.raise_if_known()
 
     def _peer_down(self, peer: int) -> None:

@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 from kcore.env import Env
 from kstore import wire
-from kstore.datadir import ANYONE, WITNESSED, check_not_etcd, claim, hold
+from kstore.datadir import ANYONE, PEER_HISTORIES, check_not_etcd, claim, hold
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine, Table
 from kstore.errors import BadRequest, Corrupt, ProtocolError
@@ -216,7 +216,7 @@ async def recover(data_dir: Path, member: int, address: str, env: Env, *, bump: 
     with hold(data_dir):
         found = await _recover(data_dir, member, address, env, bump)
         claim(data_dir, env.disk, member)  # no member is left that its votes could contradict
-        env.disk.remove(data_dir / WITNESSED)
+        env.disk.remove(data_dir / PEER_HISTORIES)
         return found
 
 

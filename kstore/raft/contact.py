@@ -9,51 +9,50 @@ stretches the election timeout (`RaftConfig.timeout_ticks`).
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from kstore.raft.messages import QUIESCENT, UNWATCHED, Message, MessageType
-
-if TYPE_CHECKING:
-    from kstore.raft.core import RaftCore
+from kstore.raft.config import RaftConfig
+from kstore.raft.messages import Heartbeat
 
 
 class Contact:
-    """What a follower knows of its link to the leader."""
+    """A follower's election timer, and what it knows of its link to the leader."""
 
-    def __init__(self, core: RaftCore) -> None:
-        self._core = core
+    def __init__(self, config: RaftConfig) -> None:
+        self._config = config
+        self.elapsed = 0
+        """Ticks since the leader's last message, or since this candidacy began; below 0 during quiescence."""
         self.round_trip = 0
         """The ticks of a round trip, as the leader measured it last."""
         self.is_one_way = False
-        """Whether the leader's last heartbeat said that no answers reach it."""
+        """Whether the leader's last heartbeat said that no responses reach it."""
         self._silent_ticks = 0
-        """The ticks since the last answer, apart from those of quiescence."""
+        """The ticks since this follower's last response, apart from those of quiescence."""
 
     def tick(self) -> None:
-        if self._core.elapsed > 0:
+        self.elapsed += 1
+        if self.elapsed > 0:
             self._silent_ticks += 1
 
-    def heard(self) -> None:
-        """Restart the election timer, because something other than a heartbeat has come from the leader."""
-        core = self._core
-        core.elapsed = min(core.elapsed, 0)  # only a heartbeat ends quiescence
-        if self._silent_ticks >= core.config.election_ticks // 2:
-            self._answer(None)  # or the leader would step down for want of a majority
+    def heard(self) -> bool:
+        """Restart the election timer, because something other than a heartbeat has come from the leader.
 
-    def heartbeat(self, m: Message) -> None:
-        """Restart the election timer, and answer the heartbeat."""
-        core = self._core
-        core.elapsed = -core.config.quiescent_ticks if m.hint == QUIESCENT else 0
-        self.round_trip = m.log_term
-        self.is_one_way = m.reject
-        self._answer(m)
-
-    def _answer(self, heartbeat: Message | None) -> None:
-        core = self._core
+        Returns whether the follower must respond now, so that the leader does not step down for want of a quorum.
+        """
+        self.elapsed = min(self.elapsed, 0)  # only a heartbeat ends quiescence
+        if self._silent_ticks < self._config.election_ticks // 2:
+            return False
         self._silent_ticks = 0
-        hint = 0 if core.has_watches() else UNWATCHED
-        header = MessageType.HEARTBEAT_RESP, core.leader, core.id, core.term
-        if heartbeat is None:
-            core.post(Message(*header, commit=core.sync_ticks(), hint=hint, reject=True))
-        else:
-            core.post(Message(*header, commit=core.sync_ticks(), hint=hint, index=heartbeat.index, seq=heartbeat.seq))
+        return True
+
+    def heartbeat(self, heartbeat: Heartbeat) -> None:
+        """Restart the election timer. The follower must respond."""
+        self.elapsed = -self._config.quiescent_ticks if heartbeat.is_quiescent else 0
+        self.round_trip = heartbeat.round_trip
+        self.is_one_way = heartbeat.is_one_way
+        self._silent_ticks = 0
+
+    def wake(self) -> bool:
+        """Expect regular heartbeats again. Returns whether the follower was quiescent."""
+        if self.elapsed >= 0:
+            return False
+        self.elapsed = self._config.election_ticks // 3  # the age of a heartbeat at its worst without quiescence
+        return True

@@ -18,63 +18,30 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import NamedTuple
 
-from kstore.raft import confchange, heartbeats, quorum, roles
+from kstore.raft import confchange, quorum, roles
 from kstore.raft.confchange import ConfChange
+from kstore.raft.config import RaftConfig
 from kstore.raft.contact import Contact
 from kstore.raft.errors import NotLeader, ProposalDropped
 from kstore.raft.leader import Leading
 from kstore.raft.log import RaftLog
-from kstore.raft.messages import NO_ONE, ConfState, Entry, EntryKind, HardState, Message, MessageType, SnapshotMeta
+from kstore.raft.messages import (
+    NO_ONE,
+    ConfState,
+    Entry,
+    EntryKind,
+    HardState,
+    Heartbeat,
+    HeartbeatResponse,
+    Message,
+    MessageType,
+    SnapshotMeta,
+)
 from kstore.raft.roles import Ballot, Role
 
 _IS_CONF_CHANGE = attrgetter('kind')
 """Whether an entry changes the membership: the only other kind, NORMAL, is 0. This saves a call for each entry."""
 _NORMAL = int(EntryKind.NORMAL)
-TIMEOUT_ROUND_TRIPS = 4
-"""The round trips that an election timeout should outlast. TCP needs about two to repeat a lost packet."""
-
-
-@dataclass(frozen=True, slots=True)
-class RaftConfig:
-    """Tunables of one member. Times are in ticks, sizes in bytes of entry data."""
-
-    id: int
-    election_ticks: int = 12
-    """Silence after which a follower wants to lead; the actual wait is drawn from [1, 5/3) times this."""
-    stretched_ticks_max: int = 0
-    """Up to where a long link may stretch the election timeout; 0 if it is fixed."""
-    heartbeat_ticks: int = 2
-    pre_vote: bool = True
-    """Ask before raising the term, so that a member that was cut off causes no election (thesis §9.6)."""
-    check_quorum: bool = True
-    """A leader without a majority steps down; a member with a live leader refuses votes (thesis §6.2, §6.4.1)."""
-    append_bytes_max: int = 1 << 20
-    """Entry data in one append; a single larger entry still goes, alone."""
-    inflight_max: int = 256
-    inflight_bytes_max: int = 16 << 20
-    uncommitted_bytes_max: int = 64 << 20
-    """Proposals beyond this are dropped, so that a leader without a majority does not fill its memory."""
-    apply_bytes_max: int = 4 << 20
-    """Committed entry data handed out in one Ready."""
-    thrifty: bool = False
-    """Defer messages that no client waits for until `flush_deferred`, and send fewer heartbeats while idle."""
-    entry_ticks: int = 8
-    """The shortest average gap between entries at which a leader still pauses its heartbeats."""
-
-    @property
-    def quiescent_ticks(self) -> int:
-        """The ticks between the heartbeats of an idle leader."""
-        return 8 * self.election_ticks
-
-    def timeout_ticks(self, round_trip: int) -> int:
-        """The election timeout on a link whose round trip takes so many ticks."""
-        return max(self.election_ticks, min(TIMEOUT_ROUND_TRIPS * round_trip, self.stretched_ticks_max))
-
-    def __post_init__(self) -> None:
-        if self.id == NO_ONE:
-            raise ValueError('id: members are numbered from 1')
-        if self.heartbeat_ticks < 1 or self.election_ticks < 3 * self.heartbeat_ticks:
-            raise ValueError('election_ticks must be at least three times heartbeat_ticks, or leaders will flap')
 
 
 class Stored(NamedTuple):
@@ -178,9 +145,7 @@ class RaftCore:
         self.leader = NO_ONE
         self.leading: Leading | None = None
         self.ballot = Ballot(decided_term=self.term)
-        self.contact = Contact(self)
-        self.elapsed = 0
-        """Ticks since the leader's last message, or since this candidacy began; below 0 during quiescence."""
+        self.contact = Contact(config)
         self.election_timeout = 0
         """Ticks of silence after which this member campaigns; drawn at random on each role change."""
         self.has_watches: Callable[[], bool] = lambda: True
@@ -217,9 +182,8 @@ class RaftCore:
             return
         if self._open_terms:
             return  # no message leaves before the term and the vote are on disk, so no answer can be late yet
-        self.elapsed += 1
         self.contact.tick()
-        if self.elapsed >= self.election_timeout + self._stretch and self.promotable:
+        if self.contact.elapsed >= self.election_timeout + self._stretch and self.promotable:
             self._settled = False
             roles.campaign(self)
 
@@ -234,7 +198,7 @@ class RaftCore:
         if m.to != self.id or m.frm == self.id:
             return
         if m.type in roles.WAKING:
-            heartbeats.wake(self)
+            self._wake()
         if m.term > self.term and not roles.adopt_term(self, m):
             return
         if m.term < self.term:
@@ -250,8 +214,19 @@ class RaftCore:
         """Count a transfer from a peer as a sign of life, since its heartbeats or their answers wait behind it."""
         if self.leading is not None:
             self.leading.hear(peer)
-        elif peer == self.leader:
-            self.contact.heard()
+        elif peer == self.leader and self.contact.heard():
+            self.answer_heartbeat(None)
+
+    def _wake(self) -> None:
+        """End an idle cluster's pause of heartbeats.
+
+        A follower tells all others: the leader must answer, or else they must be ready to vote.
+        """
+        if self.leading is not None:
+            self.leading.heartbeats.wake()
+        elif self.contact.wake():
+            for member in sorted(confchange.members(self.conf) - {self.id}):
+                self.post(Message(MessageType.WAKE, member, self.id, self.term))
 
     def propose(self, data: bytes) -> tuple[int, int]:
         """Append a command. Returns its (index, term): it took effect iff that index is committed with that term.
@@ -300,13 +275,13 @@ class RaftCore:
         """
         if self.leading is None and self.leader != NO_ONE:
             self._settled = False
-            heartbeats.wake(self)
+            self._wake()
             self.leader = NO_ONE
             self.hasten()
 
     def hasten(self) -> None:
         """Shorten the election timeout, so that this member campaigns within a few ticks."""
-        soon = self.elapsed - self._stretch + self._rng.randint(1, max(2, self.config.election_ticks // 3))
+        soon = self.contact.elapsed - self._stretch + self._rng.randint(1, max(2, self.config.election_ticks // 3))
         self.election_timeout = min(self.election_timeout, soon)
 
     def report_snapshot(self, peer: int, *, ok: bool) -> None:
@@ -430,7 +405,7 @@ class RaftCore:
     def refuses_pre_votes(self) -> bool:
         """Whether this member has lately heard its leader, or has lately voted and awaits the outcome."""
         awaits_outcome = self.vote != NO_ONE and self.term > self.ballot.decided_term
-        in_time = self.elapsed < self.config.election_ticks + self._stretch
+        in_time = self.contact.elapsed < self.config.election_ticks + self._stretch
         return self.config.check_quorum and in_time and (self.leader != NO_ONE or awaits_outcome)
 
     @property
@@ -452,6 +427,17 @@ class RaftCore:
             self._durable[-1] = m  # acknowledging the later index acknowledges the earlier one
         else:
             self._durable.append(m)
+
+    def answer_heartbeat(self, heartbeat: Heartbeat | None) -> None:
+        """Respond to the leader's heartbeat. None stands for one that still waits behind a transfer."""
+        response = HeartbeatResponse(
+            sent_at=heartbeat.sent_at if heartbeat else 0,
+            read_round=heartbeat.read_round if heartbeat else 0,
+            sync_ticks=self.sync_ticks(),
+            has_watches=self.has_watches(),
+            is_receiving=heartbeat is None,
+        )
+        self.post(response.to_message(self.leader, self.id, self.term))
 
     def answer_read(self, index: int, context: bytes) -> None:
         self._reads.append(ReadIndex(index, context))
@@ -500,7 +486,7 @@ class RaftCore:
         self.leading = None
         self.ballot.votes = {}
         self.ballot.pre_votes = {}
-        self.elapsed = 0
+        self.contact.elapsed = 0
         self.draw_election_timeout()
 
     def agreed(self, value: Callable[[int], int]) -> int:

@@ -9,15 +9,10 @@ Source: the quiescence of idle ranges in CockroachDB; differs: here it ends by i
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection
 
-from kstore.raft import confchange
-from kstore.raft.messages import NO_ONE, Message, MessageType
-from kstore.raft.progress import State
-
-if TYPE_CHECKING:
-    from kstore.raft.core import RaftCore
-    from kstore.raft.leader import Leading
+from kstore.raft.config import RaftConfig
+from kstore.raft.progress import Progress, State
 
 BUSY_ELECTIONS = 2
 """The recent load, in election timeouts, up to which a leader may pause its heartbeats."""
@@ -28,13 +23,13 @@ BUSY_ELECTIONS_MAX = 5
 class Heartbeats:
     """The timing of one leader's heartbeats."""
 
-    def __init__(self, core: RaftCore, leading: Leading) -> None:
-        self._core = core
-        self._leading = leading
-        self._config = core.config
-        self.ticks_left = core.config.heartbeat_ticks
+    def __init__(self, config: RaftConfig, is_idle: Callable[[], bool]) -> None:
+        """is_idle: whether the leader has nothing under way, and is allowed to pause its heartbeats."""
+        self._config = config
+        self._is_idle = is_idle
+        self.ticks_left = config.heartbeat_ticks
         self.quiescent = False
-        self._busy = self._busy_max = BUSY_ELECTIONS_MAX * core.config.election_ticks
+        self._busy = self._busy_max = BUSY_ELECTIONS_MAX * config.election_ticks
         """A measure of recent load, which rises by `entry_ticks` with each entry and falls by one with each tick."""
         self.now = 1
         """The leader's clock, in ticks. It stands still during quiescence, when silence means nothing."""
@@ -54,15 +49,14 @@ class Heartbeats:
         if not self.quiescent or self.ticks_left <= 0:
             self.now += 1
 
-    def plan(self) -> None:
-        """Choose the pause after the heartbeat that is sent now."""
+    def plan(self, followers: Collection[Progress], last: int) -> None:
+        """Choose the pause after the heartbeat that is sent now. last: the index of the leader's last entry."""
         config = self._config
-        followers = self._leading.progress.values()
-        self.quiescent = self._may_quiesce()
+        self.quiescent = self._may_quiesce(followers)
         if self.quiescent:
             self.ticks_left = config.quiescent_ticks
             self._checked_at = self.now + 2 * config.election_ticks
-        elif config.thrifty and all(pr.match == self._core.log.last for pr in followers):
+        elif all(pr.match == last for pr in followers):
             self.ticks_left = config.election_ticks // 3
         else:
             self.ticks_left = config.heartbeat_ticks
@@ -71,13 +65,9 @@ class Heartbeats:
                 pr.round_trip = min(pr.last_round_trip, pr.round_trip + 1)
         self._sent_at = self.now
 
-    def _may_quiesce(self) -> bool:
-        leading = self._leading
-        if self._busy > BUSY_ELECTIONS * self._config.election_ticks or not self._core.may_quiesce():
+    def _may_quiesce(self, followers: Collection[Progress]) -> bool:
+        if self._busy > BUSY_ELECTIONS * self._config.election_ticks or not followers or not self._is_idle():
             return False
-        if leading.awaited is not None or leading.transferee != NO_ONE or not leading.progress:
-            return False
-        followers = leading.progress.values()
         all_answered = all(pr.heard_at >= self._sent_at for pr in followers)
         return all_answered and all(pr.state is State.REPLICATE and not pr.inflights for pr in followers)
 
@@ -99,16 +89,3 @@ class Heartbeats:
         if self.quiescent:
             self.quiescent = False
             self.ticks_left = 1
-
-
-def wake(core: RaftCore) -> None:
-    """End an idle cluster's pause of heartbeats.
-
-    A follower tells all others: the leader must answer, or else they must be ready to vote.
-    """
-    if core.leading is not None:
-        core.leading.heartbeats.wake()
-    elif core.elapsed < 0:
-        core.elapsed = core.config.election_ticks // 3  # the age of a heartbeat at its worst without quiescence
-        for member in sorted(confchange.members(core.conf) - {core.id}):
-            core.post(Message(MessageType.WAKE, member, core.id, core.term))

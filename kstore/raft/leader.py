@@ -4,7 +4,7 @@
 
 Appends are not sent where they become due but once per `Ready`, for every follower at a time: however many proposals
 and answers arrived in between, each follower gets one message (or as many as the inflight limits allow).
-A thrifty leader also defers the messages that no client waits for until `flush_deferred`: commit notices, and
+The leader also defers the messages that no client waits for until `flush_deferred`: commit notices, and
 everything for standby followers.
 """
 
@@ -17,11 +17,20 @@ from itertools import dropwhile
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.raft import confchange, quorum
-from kstore.raft.appends import check_for_loss, feed
+from kstore.raft.appends import Appends
 from kstore.raft.confchange import ConfChange
 from kstore.raft.errors import ConfChangeRefused, ProposalDropped
 from kstore.raft.heartbeats import Heartbeats
-from kstore.raft.messages import NO_ONE, QUIESCENT, UNWATCHED, Entry, EntryKind, Message, MessageType, data_bytes
+from kstore.raft.messages import (
+    NO_ONE,
+    Entry,
+    EntryKind,
+    Heartbeat,
+    HeartbeatResponse,
+    Message,
+    MessageType,
+    data_bytes,
+)
 from kstore.raft.progress import Inflights, Progress, State
 from kstore.raft.standby import LARGE_ENTRY_BYTES, HeadStart, choose_standbys
 
@@ -60,7 +69,8 @@ class Leading:
         """The bytes proposed in this term and not yet committed."""
         self._conf_index = core.log.last
         """No membership change is proposed before the log is applied up to here, since it may hold one."""
-        self.heartbeats = Heartbeats(core, self)
+        self.heartbeats = Heartbeats(core.config, self._is_idle)
+        self._appends = Appends(core.config, core.log, core.term, core.post, core.founded_with)
         self._heartbeat_due = False
         self._head_start = HeadStart(core.config.election_ticks)
         self.deferred = False
@@ -89,7 +99,7 @@ class Leading:
         if core.config.check_quorum and not quorum.has_quorum(core.conf, self._counts):
             core.become_follower(core.term, NO_ONE)
             return True
-        self.heartbeats.plan()
+        self.heartbeats.plan(self.progress.values(), core.log.last)
         self._heartbeat_due = bool(self.progress)
         self.flush_deferred(to_all=True)
         return self._heartbeat_due
@@ -108,6 +118,9 @@ class Leading:
         if log.committed < log.last:
             return log.committed + 1, 0
         return (0, self._reads[0].round) if self._reads else None
+
+    def _is_idle(self) -> bool:
+        return self.awaited is None and self.transferee == NO_ONE and self._core.may_quiesce()
 
     def is_active(self, pr: Progress, timeouts: int = 1) -> bool:
         """Whether a follower was heard within so many election timeouts."""
@@ -183,12 +196,11 @@ class Leading:
 
         announce: send the commit index even to followers that have no entries to receive.
         """
-        core = self._core
-        log = core.log
+        log = self._core.log
         beat = self._heartbeat_due
         self._heartbeat_due = False
         self._round_sent = self._round
-        defers = core.config.thrifty and self.transferee == NO_ONE  # a hand-over waits for its target's log
+        defers = self.transferee == NO_ONE  # a hand-over waits for its target's log
         for i, pr in self.progress.items():
             flushed = i in self._flushed
             # No client waits for a standby. But one that lagged too far could not quickly replace a stalled follower.
@@ -197,15 +209,15 @@ class Leading:
             if beat or read_waits:
                 self._send_heartbeat(i, pr)
             if beat and self.is_active(pr):  # a probe may start a snapshot, which is wasted on a silent follower
-                check_for_loss(core, i, pr)
+                self._appends.check_for_loss(i, pr)
             if defers and pr.standby and not may_wait and self._head_start.holds(log.committed, self.heartbeats.now):
                 continue
             if defers and flushed:
-                feed(core, i, pr, announce=True)
+                self._appends.feed(i, pr, announce=True)
             elif not defers or pr.state is not State.REPLICATE:  # probes are never deferred
-                feed(core, i, pr, announce=announce)
+                self._appends.feed(i, pr, announce=announce)
             elif not may_wait and pr.next <= log.last:
-                feed(core, i, pr, announce=False)
+                self._appends.feed(i, pr, announce=False)
             if pr.has_watches and not pr.paused:
                 self.deferred |= pr.next <= log.last or pr.sent_commit < log.committed
         self._flushed.clear()
@@ -214,19 +226,15 @@ class Leading:
         core = self._core
         pr.sent_round = self._round
         commit = min(pr.match, self._core.log.committed)  # beyond `match`, its log may differ from ours
-        heartbeat = Message(
-            MessageType.HEARTBEAT,
-            follower,
-            core.id,
-            self.term,
-            index=self.heartbeats.now,
-            log_term=pr.round_trip,
+        heartbeat = Heartbeat(
             commit=commit,
-            reject=not self._counts(follower),
-            hint=QUIESCENT if self.heartbeats.quiescent else 0,
-            seq=self._round,
+            sent_at=self.heartbeats.now,
+            read_round=self._round,
+            round_trip=pr.round_trip,
+            is_one_way=not self._counts(follower),
+            is_quiescent=self.heartbeats.quiescent,
         )
-        core.post(heartbeat)
+        core.post(heartbeat.to_message(follower, core.id, self.term))
 
     def stored(self) -> None:
         """Try to commit, because our own disk has confirmed more of the log."""
@@ -270,11 +278,11 @@ class Leading:
             if m.type == MessageType.APPEND_RESP:
                 pr.heard_at = self.heartbeats.now
                 if m.reject:
-                    _append_refused(self._core, m, pr)
+                    self._append_refused(m, pr)
                 else:
                     self._append_accepted(m, pr)
             elif m.type == MessageType.HEARTBEAT_RESP:
-                self._heartbeat_answered(m, pr)
+                self._heartbeat_answered(m.frm, HeartbeatResponse.from_message(m), pr)
             if pr.standby:
                 choose_standbys(self._core.id, self._core.conf, self.progress)
 
@@ -292,17 +300,24 @@ class Leading:
             self._maybe_commit()
             self._maybe_hand_over(m.frm)
 
-    def _heartbeat_answered(self, m: Message, pr: Progress) -> None:
+    def _append_refused(self, m: Message, pr: Progress) -> None:
+        """Handle a rejected append by skipping back a whole term at a time, to where both logs may still agree."""
+        hint = m.hint
+        if m.log_term:
+            hint, _ = self._core.log.conflict_hint(m.hint, m.log_term)
+        pr.rejected(m.index, hint)
+
+    def _heartbeat_answered(self, follower: int, response: HeartbeatResponse, pr: Progress) -> None:
         pr.heard_at = self.heartbeats.now
-        pr.has_watches = m.hint != UNWATCHED
-        pr.sync_ticks = m.commit
-        if m.reject and not pr.standby:
+        pr.has_watches = response.has_watches
+        pr.sync_ticks = response.sync_ticks
+        if response.is_receiving and not pr.standby:
             self._head_start.extend(self.heartbeats.now)
-        if m.index:
-            pr.measured(max(0, self.heartbeats.now - m.index))
-        self._maybe_hand_over(m.frm)  # it may have been lost, or have come before the target could campaign
-        if m.seq > pr.acked_round:
-            pr.acked_round = m.seq
+        if response.sent_at:
+            pr.measured(max(0, self.heartbeats.now - response.sent_at))
+        self._maybe_hand_over(follower)  # it may have been lost, or have come before the target could campaign
+        if response.read_round > pr.acked_round:
+            pr.acked_round = response.read_round
             self._confirm_reads()
 
     def snapshot_ended(self, peer: int, *, ok: bool) -> None:
@@ -389,11 +404,3 @@ class Leading:
         """The index after which the followers that answer still need entries, once their snapshots are in."""
         followers = [pr for i, pr in self.progress.items() if pr.state is State.SNAPSHOT or self._counts(i)]
         return min((pr.position for pr in followers), default=self._core.log.last)
-
-
-def _append_refused(core: RaftCore, m: Message, pr: Progress) -> None:
-    """Handle a rejected append by skipping back a whole term at a time, to where both logs may still agree."""
-    hint = m.hint
-    if m.log_term:
-        hint, _ = core.log.conflict_hint(m.hint, m.log_term)
-    pr.rejected(m.index, hint)

@@ -17,10 +17,6 @@ NO_ONE = 0
 """The id that no member has; members are numbered from 1."""
 NOTICE = 1
 """The `hint` of an append that only announces a commit. It needs no answer, but older members send one."""
-UNWATCHED = 1
-"""The `hint` of a heartbeat's answer from a member without watches. Older members neither send nor read it."""
-QUIESCENT = 1
-"""The `hint` of a heartbeat after which the leader is quiescent: see `kstore.raft.heartbeats`."""
 
 
 class EntryKind(IntEnum):
@@ -108,11 +104,9 @@ class MessageType(IntEnum):
     APPEND = 5
     APPEND_RESP = 6
     HEARTBEAT = 7
-    """`index` = the leader's clock; `log_term` = the last round trip in ticks; `reject` = no answers reach the leader.
-    Releases up to 0.4.0 neither send nor read these, nor the fields of the answer."""
+    """See `Heartbeat`."""
     HEARTBEAT_RESP = 8
-    """`index` = that of the heartbeat; `reject` = none has come, but a transfer goes on; `commit` = the ticks that the
-    follower's syncs take."""
+    """See `HeartbeatResponse`."""
     SNAPSHOT = 9
     """From the core: start streaming to `to`. On the wire: one chunk (`index` = its number, `context` = bytes,
     `hint` = 1 for the last). Into the core: all chunks are here, `snapshot` describes them."""
@@ -141,9 +135,9 @@ class Message(NamedTuple):
     commit: int = 0
     reject: bool = False
     hint: int = 0
-    """Rejected append: the index to try next. Transfer: the new leader. Else NOTICE, UNWATCHED or QUIESCENT."""
+    """Rejected append: the index to try next. Transfer: the new leader. Append: NOTICE or 0."""
     seq: int = 0
-    """Heartbeats: number of the newest read round, echoed by the follower."""
+    """A number that the response repeats."""
     entries: tuple[Entry, ...] = ()
     context: bytes = b''
     """Reads: the asker's own token, returned untouched. Votes: b'transfer' when the old leader asked for it."""
@@ -166,6 +160,59 @@ class Message(NamedTuple):
         except (TypeError, AttributeError) as e:
             raise ValueError(f'bad message: {e}') from None
         return Message(type_, to, frm, term, index, log_term, commit, bool(reject), hint, seq, body, context, meta)
+
+
+class Heartbeat(NamedTuple):
+    """The contents of a leader's heartbeat.
+
+    All releases share the layout of `Message`, so these fields travel in slots that have other names.
+    Releases up to 0.4.0 neither send nor read `sent_at`, `round_trip` and `is_one_way`.
+    """
+
+    commit: int
+    sent_at: int
+    """The leader's clock, in ticks."""
+    read_round: int
+    """The newest read round."""
+    round_trip: int
+    """The leader's estimate for this link, in ticks."""
+    is_one_way: bool
+    """Whether the follower's responses fail to reach the leader."""
+    is_quiescent: bool
+    """Whether the leader pauses its heartbeats after this one: see `kstore.raft.heartbeats`."""
+
+    def to_message(self, to: int, frm: int, term: int) -> Message:
+        slots = self.sent_at, self.round_trip, self.commit, self.is_one_way, int(self.is_quiescent), self.read_round
+        return Message(MessageType.HEARTBEAT, to, frm, term, *slots)
+
+    @staticmethod
+    def from_message(m: Message) -> Heartbeat:
+        return Heartbeat(m.commit, m.index, m.seq, m.log_term, m.reject, m.hint == 1)
+
+
+class HeartbeatResponse(NamedTuple):
+    """The contents of a follower's response to a heartbeat.
+
+    Releases up to 0.4.0 neither send nor read `sent_at`, `sync_ticks` and `is_receiving`.
+    """
+
+    sent_at: int
+    """The heartbeat's `sent_at`, or 0."""
+    read_round: int
+    """The heartbeat's `read_round`, or 0."""
+    sync_ticks: int
+    """How long the follower's fsyncs take."""
+    has_watches: bool
+    is_receiving: bool
+    """Whether the follower responds without a heartbeat, because a long transfer from the leader is arriving."""
+
+    def to_message(self, to: int, frm: int, term: int) -> Message:
+        slots = self.sent_at, 0, self.sync_ticks, self.is_receiving, int(not self.has_watches), self.read_round
+        return Message(MessageType.HEARTBEAT_RESP, to, frm, term, *slots)
+
+    @staticmethod
+    def from_message(m: Message) -> HeartbeatResponse:
+        return HeartbeatResponse(m.index, m.seq, m.commit, m.hint != 1, m.reject)
 
 
 def entries_from_wire(raw: Sequence[Sequence[Any]]) -> tuple[Entry, ...]:

@@ -12,7 +12,7 @@ from enum import Enum
 from typing import TYPE_CHECKING
 
 from kstore.raft.errors import differing_history
-from kstore.raft.messages import NO_ONE, NOTICE, EntryKind, Message, MessageType
+from kstore.raft.messages import NO_ONE, NOTICE, EntryKind, Heartbeat, Message, MessageType
 from kstore.raft.quorum import Vote, vote_result
 
 if TYPE_CHECKING:
@@ -100,11 +100,11 @@ def consider_vote(core: RaftCore, m: Message) -> None:
             _yield_to_rival(core, m)
         # Without check-quorum, a follower cannot tell whether its leader is alive.
         leaderless = core.role is Role.FOLLOWER and core.config.check_quorum and not core.has_live_leader
-        if core.config.thrifty and free and not granted and leaderless and core.promotable:
+        if free and not granted and leaderless and core.promotable:
             campaign(core)  # a standby noticed the failure first, but its log is too short to win
         return
     if granted:
-        core.elapsed = 0
+        core.contact.elapsed = 0
         core.vote = m.frm
     core.post_durable(answer)
 
@@ -135,13 +135,13 @@ def slack(core: RaftCore) -> int:
     """How many ticks may be delivered in one batch, because nothing is due before the last of them."""
     if core.leading is not None:
         return core.leading.heartbeats.ticks_left if core.leading.progress else 2 * core.config.quiescent_ticks
-    return 1 if core.leader == NO_ONE else max(1, core.config.election_ticks // 2 - core.elapsed)
+    return 1 if core.leader == NO_ONE else max(1, core.config.election_ticks // 2 - core.contact.elapsed)
 
 
 def campaign(core: RaftCore, *, transfer: bool = False) -> None:
     """Try to lead: with a pre-vote first if so configured, unless the old leader asked for it."""
     if _has_conf_change(core.log, core.log.applied, core.log.committed):
-        core.elapsed = 0  # its majority may not be ours (etcd raft: hup); try again after another timeout
+        core.contact.elapsed = 0  # its majority may not be ours (etcd raft: hup); try again after another timeout
         return
     if core.config.pre_vote and not transfer:
         core.become_pre_candidate()
@@ -223,10 +223,8 @@ def _heard_leader(core: RaftCore, m: Message) -> None:
         core.draw_election_timeout()
     core.leader = m.frm
     core.ballot.decided_term = m.term
-    if m.type == MessageType.HEARTBEAT:
-        core.contact.heartbeat(m)
-    else:
-        core.contact.heard()
+    if m.type != MessageType.HEARTBEAT and core.contact.heard():
+        core.answer_heartbeat(None)
 
 
 def _append(core: RaftCore, m: Message) -> None:
@@ -252,7 +250,10 @@ def _append(core: RaftCore, m: Message) -> None:
 
 def _heartbeat(core: RaftCore, m: Message) -> None:
     _heard_leader(core, m)
-    core.log.commit_to(m.commit)
+    heartbeat = Heartbeat.from_message(m)
+    core.contact.heartbeat(heartbeat)
+    core.answer_heartbeat(heartbeat)
+    core.log.commit_to(heartbeat.commit)
 
 
 def _snapshot(core: RaftCore, m: Message) -> None:

@@ -20,7 +20,8 @@ import structlog
 from kcore import tasks
 from kcore.env import Env
 from kstore.raft.confchange import ConfChange
-from kstore.raft.core import RaftConfig, RaftCore, Ready, Stored
+from kstore.raft.config import RaftConfig
+from kstore.raft.core import RaftCore, Ready, Stored
 from kstore.raft.errors import LeadershipLost, ProposalDropped, RaftError, ReadDropped
 from kstore.raft.log import RaftLog
 from kstore.raft.messages import NO_ONE, Message, MessageType
@@ -56,7 +57,6 @@ class Node:
             election_ticks=config.election_ticks,
             stretched_ticks_max=round(config.stretched_timeout_s_max / config.tick_s),
             heartbeat_ticks=config.heartbeat_ticks,
-            thrifty=True,
         )
         self._rng = env.rng
         self._fsm = fsm

@@ -170,7 +170,7 @@ class Peers:
         """Returns the secret by which this member proves its identity to a peer that it dials."""
         self.own_mark: Callable[[], Mark] = Mark
         self.vet: Callable[[Hello], None] = lambda theirs: None
-        """These two compare the histories of both ends of a new link: see `kstore.member.witness`."""
+        """These two compare the histories of both ends of a new link: see `kstore.member.histories`."""
         self._env = env
         self._links: dict[int, PeerLink] = {}
         self._sent_bytes: dict[int, int] = {}

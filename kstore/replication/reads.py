@@ -10,7 +10,8 @@ from __future__ import annotations
 import random
 from collections import deque
 
-from kstore.raft.core import RaftConfig, RaftCore
+from kstore.raft.config import RaftConfig
+from kstore.raft.core import RaftCore
 from kstore.raft.errors import NotLeader, ReadDropped
 from kstore.raft.messages import NO_ONE
 from kstore.replication.ports import Done

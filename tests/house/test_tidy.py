@@ -279,7 +279,8 @@ def graph_of(package: str) -> Graph:
 
 def test_no_files_import_each_other_in_a_circle_outside_raft() -> None:
     graph = {name: targets & ALL.keys() for package in PACKAGES for name, targets in graph_of(package).items()}
-    assert not [circle for circle in circles(graph) if not all(n.startswith('kstore.raft.') for n in circle)]
+    roles_of_raft = {'kstore.raft.core', 'kstore.raft.leader', 'kstore.raft.roles'}
+    assert not [circle for circle in circles(graph) if set(circle) != roles_of_raft]
 
 
 @pytest.mark.parametrize('package', ['kcore', 'kctl', 'knode', 'kubeling'])

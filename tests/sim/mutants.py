@@ -53,7 +53,7 @@ MUTANTS = (
     Mutant('a heartbeat commits what a follower may not have', 'raft', 0, 'kstore/raft/leader.py',
            'commit = min(pr.match, self._core.log.committed)', 'commit = self._core.log.committed'),
     Mutant('a refusal counts as a match', 'raft', 0, 'kstore/raft/leader.py',
-           '_append_refused(self._core, m, pr)', 'self._append_accepted(m, pr)'),
+           'self._append_refused(m, pr)', 'self._append_accepted(m, pr)'),
     Mutant('no pre-vote', 'raft', 0, 'kstore/raft/roles.py',
            'if core.config.pre_vote and not transfer:', 'if False:'),
     Mutant('one majority is enough in a joint membership', 'raft', 81, 'kstore/raft/quorum.py',

@@ -4,9 +4,10 @@ add-nodes N [pre-vote=false] [check-quorum=false] [inflight=N] [append-bytes=N] 
 campaign I | tick I [n=N] | propose I TEXT… | read I TOKEN | transfer I to=J
 conf-change I (input: `v4 r1`) [transition=…]
 compact I index=N | isolate I | cut from=I to=J | heal | crash I [lose=N] | restart I | forget-leader I
-stabilize [I…]      turns, syncs and deliveries until nothing moves
+stabilize [I…]      turns, syncs and deliveries until nothing moves; then the same for what a leader has deferred
 ready I             one turn without a sync          sync I          confirm everything that is open
 deliver I           deliver what waits for I         drop I          lose what waits for I
+flush I             send what the leader I has deferred
 status [I…] | log I
 """
 
@@ -17,9 +18,21 @@ from collections import deque
 
 from kstore.raft import confchange
 from kstore.raft.confchange import ConfChange, Transition
-from kstore.raft.core import RaftConfig, RaftCore, Ready, Stored
+from kstore.raft.config import RaftConfig
+from kstore.raft.core import RaftCore, Ready, Stored
 from kstore.raft.errors import RaftError
-from kstore.raft.messages import ConfState, Entry, EntryKind, HardState, Message, MessageType, SnapshotMeta
+from kstore.raft.messages import (
+    NOTICE,
+    ConfState,
+    Entry,
+    EntryKind,
+    HardState,
+    Heartbeat,
+    HeartbeatResponse,
+    Message,
+    MessageType,
+    SnapshotMeta,
+)
 from tests.support.kstore.datadriven import Block
 
 
@@ -29,17 +42,26 @@ def show_entry(e: Entry) -> str:
     return f'{e.term}/{e.index}' + (f':{text}' if text else '')
 
 
+def show_heartbeat(m: Message) -> list[str]:
+    """The fields of a heartbeat or its response that are set, apart from those that nearly always are."""
+    kind = Heartbeat if m.type == MessageType.HEARTBEAT else HeartbeatResponse
+    fields = kind.from_message(m)._asdict()
+    return [f'{name}={value}' for name, value in fields.items() if value and name not in ('sent_at', 'has_watches')]
+
+
 def show_message(m: Message) -> str:
     name = MessageType(m.type).name.lower().replace('_', '-')
     parts = [f'{m.frm}->{m.to} {name} term={m.term}']
+    if m.type in (MessageType.HEARTBEAT, MessageType.HEARTBEAT_RESP):
+        return ' '.join(parts + show_heartbeat(m))
     if m.type in (MessageType.APPEND, MessageType.VOTE, MessageType.PRE_VOTE):
         parts.append(f'log={m.log_term}/{m.index}')
     elif m.type in (MessageType.APPEND_RESP, MessageType.READ_INDEX_RESP, MessageType.SNAPSHOT):
         parts.append(f'index={m.index}')
     if m.commit:
         parts.append(f'commit={m.commit}')
-    if m.seq:
-        parts.append(f'round={m.seq}')
+    if m.type == MessageType.APPEND and m.hint == NOTICE:
+        parts.append('notice')
     if m.reject:
         parts.append(f'rejected hint={m.log_term}/{m.hint}' if m.type == MessageType.APPEND_RESP else 'rejected')
     if m.context:
@@ -107,7 +129,7 @@ class Scenario:
 
     def do_campaign(self, b: Block) -> None:
         core = self.cores[int(b.words[0])]
-        core.elapsed = core.election_timeout
+        core.contact.elapsed = core.election_timeout
         core.tick()
 
     def do_tick(self, b: Block) -> None:
@@ -160,6 +182,9 @@ class Scenario:
     def do_ready(self, b: Block) -> None:
         self.turn(int(b.words[0]))
 
+    def do_flush(self, b: Block) -> None:
+        self.flush(int(b.words[0]))
+
     def do_sync(self, b: Block) -> None:
         self.sync(int(b.words[0]))
 
@@ -171,6 +196,20 @@ class Scenario:
 
     def do_stabilize(self, b: Block) -> None:
         ids = [int(i) for i in b.words] or sorted(self.cores)
+        self.settle(ids)
+        while any(self.flush(i) for i in ids):
+            self.settle(ids)
+
+    def flush(self, i: int) -> bool:
+        """Send what a leader has deferred, as its timer does. Returns whether there was anything."""
+        at = len(self.out)
+        self.cores[i].flush_deferred(to_all=True)
+        moved = self.turn(i)
+        if moved:
+            self.out.insert(at, f'{i}: sends what it has deferred')
+        return moved
+
+    def settle(self, ids: list[int]) -> None:
         moved = True
         while moved:
             moved = False
@@ -253,7 +292,8 @@ class Scenario:
             if c.leading is not None:
                 for j, pr in sorted(c.leading.progress.items()):
                     waits = ' paused' if pr.paused else ''
-                    self.out.append(f'   {j}: {pr.state.value} match={pr.match} next={pr.next}{waits}')
+                    standby = ' standby' if pr.standby else ''
+                    self.out.append(f'   {j}: {pr.state.value} match={pr.match} next={pr.next}{waits}{standby}')
 
     def do_log(self, b: Block) -> None:
         log = self.cores[int(b.words[0])].log

@@ -16,7 +16,7 @@ from kcore.env.simulated.disk import SimDisk
 from kstore.client import StoreClient
 from kstore.engine.memory import Image
 from kstore.errors import StoreError
-from kstore.member.witness import ANNOUNCE_ENTRIES, ANNOUNCE_S, SAVE_S
+from kstore.member.histories import ANNOUNCE_ENTRIES, ANNOUNCE_S, SAVE_S
 from kstore.model import prefix_end
 from kstore.state.fsm import StoreFsm
 from tests.support.sim.kstore.ledger import Ledger

@@ -15,7 +15,8 @@ from typing import Any
 
 from kstore.raft import confchange, quorum
 from kstore.raft.confchange import ConfChange, Op, Transition
-from kstore.raft.core import RaftConfig, RaftCore, Ready, Role, Stored
+from kstore.raft.config import RaftConfig
+from kstore.raft.core import RaftCore, Ready, Role, Stored
 from kstore.raft.errors import RaftError
 from kstore.raft.messages import ConfState, Entry, HardState, Message, MessageType, SnapshotMeta
 
@@ -192,6 +193,8 @@ class Member:
         self.leads = leads
         while True:
             before = core.conf
+            if self.world.flushes_at_once:
+                core.flush_deferred(to_all=True)
             rd = core.ready()
             if rd is None:
                 return
@@ -260,6 +263,8 @@ class RaftWorld:
             self.late_copies = odd.choice([0.0, 0.02, 0.2])
             self.compactions = odd.choice([0.05, 0.3, 0.6])
         self._odd = odd
+        self.flushes_at_once = seed % 3 != 2
+        """Whether a leader's deferred messages leave with each Ready, or only with its heartbeats."""
         conf = ConfState(tuple(range(1, members + 1)))
         self.ids = list(range(1, members + 1 + (2 if self.churn else 0)))
         self.members = {i: Member(self, i, conf if i in conf.voters else ConfState(())) for i in self.ids}
@@ -478,7 +483,7 @@ class RaftWorld:
 def simulate(seed: int, steps: int = 8000) -> RaftWorld:
     """One seeded run. Raises Violation (or whatever the core raises)."""
     rng = random.Random(seed * 7919 + 1)
-    options = rng.choice([{}, {}, {}, {'pre_vote': False}, {'check_quorum': False}]) | {'thrifty': seed % 3 == 2}
+    options = rng.choice([{}, {}, {}, {'pre_vote': False}, {'check_quorum': False}])
     world = RaftWorld(seed, rng.choice([1, 2, 3, 3, 3, 4, 5]), **options)
     world.run(steps)
     return world

@@ -9,7 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kstore.raft.confchange import ConfChange, Op
-from kstore.raft.core import RaftConfig, RaftCore, Stored
+from kstore.raft.config import RaftConfig
+from kstore.raft.core import RaftCore, Stored
 from kstore.raft.errors import LogCorrupt, NotLeader
 from kstore.raft.messages import ConfState, Entry, EntryKind, HardState, Message, MessageType, SnapshotMeta
 from kstore.raft.roles import Role, slack

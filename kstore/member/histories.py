@@ -1,4 +1,4 @@
-"""Members bear witness to each other's past, so that one which has forgotten does not vote.
+"""Members check each other's history, so that one which has forgotten does not vote.
 
 Each member tells its peers the mark of an entry that it has applied, and they keep that in a file. When it dials a
 peer, the answer to its hello has that mark. If its log lacks the entry, its directory was emptied or is an old copy,
@@ -21,7 +21,7 @@ from kcore.env import Env, is_full
 from kcore.statefile import Damaged, read_state, write_state
 from kcore.tasks import set_within
 from kstore.config import StoreConfig
-from kstore.datadir import WITNESSED
+from kstore.datadir import PEER_HISTORIES
 from kstore.errors import ProtocolError, Refused
 from kstore.raft import marks
 from kstore.raft.errors import LogCorrupt
@@ -40,7 +40,7 @@ SAVE_S = 5.0
 """The pause between two writes of the file. A mark of a new term is written at once."""
 
 
-class Witness:
+class HistoryCheck:
     """What one member knows of its peers' past, and what they have told it of its own."""
 
     def __init__(self, config: StoreConfig, env: Env, node: Node, peers: Peers) -> None:
@@ -50,11 +50,11 @@ class Witness:
         self._now = env.clock.monotonic
         self._node = node
         self._peers = peers
-        self._path = config.data_dir / WITNESSED
+        self._path = config.data_dir / PEER_HISTORIES
         state = self._read()
         self._marks = {int(peer): Mark(*mark) for peer, mark in state.get('marks', {}).items()}
         self._forgotten: str = state.get('forgotten', '')
-        """The evidence that this member has lost entries. It is kept, since the next start may not meet the witness."""
+        """The evidence that this member has lost entries. It is kept, since the next start may not meet that peer."""
         self._verdict = self._forgotten
         """Why this member must stop."""
         self._announced = Mark()
@@ -82,7 +82,7 @@ class Witness:
         if self._verdict or not self._node.running:
             raise ProtocolError('this member stops')
         if theirs.mark is None:
-            return  # releases up to 0.4.0 bear no witness
+            return  # releases up to 0.4.0 send no marks
         self._check_past(theirs.member, parse_mark(theirs.past))
         self._check_history(theirs.member, parse_mark(theirs.mark))
 

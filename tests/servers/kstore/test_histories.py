@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from kcore.statefile import write_state
-from kstore.datadir import WITNESSED
+from kstore.datadir import PEER_HISTORIES
 from kstore.errors import Refused
 from kstore.ops import backup
 from kstore.server import Unusable
@@ -18,7 +18,7 @@ async def start_and_end(store, member):
 
 
 async def witnessed(store, *, by, of):
-    path = store.directory / str(by) / WITNESSED
+    path = store.directory / str(by) / PEER_HISTORIES
 
     async def text():
         return path.read_text() if path.exists() else ''
@@ -55,7 +55,7 @@ async def test_an_emptied_member_that_starts_first_stops_for_good_and_no_write_i
 
 async def test_a_damaged_file_is_written_again_and_a_newer_one_is_refused(stores, env):
     store = await stores(3)
-    path = store.directory / '3' / WITNESSED
+    path = store.directory / '3' / PEER_HISTORIES
     await store.kill(3)
     path.write_text('garbage')
     await store.start(3)
