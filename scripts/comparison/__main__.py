@@ -14,6 +14,7 @@ MODES = {
     'pods': 'pods.command',
     'races': 'races.command',
     'planted': 'pods.planted',
+    'admission': 'chains.admission.command',
 }
 
 

@@ -87,9 +87,13 @@ class Side:
                 log = (self.folder / f'{name}.log').read_text(errors='replace')[-2000:]
                 raise SetupError(f'{name} of the side "{self.name}" ended with {process.wait():d}:\n{log}')
 
-    def client(self) -> Client:
-        """A new client, which is closed with the side's stack. Each request goes to the next API process."""
-        return self._stack.enter_context(contextlib.closing(Client(self.kubeconfig, self.gates, self.api_addresses)))
+    def client(self, user: Leaf | None = None) -> Client:
+        """A new client of `user` or else of the administrator. Each request goes to the next API process.
+
+        It is closed with the side's stack.
+        """
+        client = Client(_kubeconfig_of(self, user), self.gates, self.api_addresses)
+        return self._stack.enter_context(contextlib.closing(client))
 
     def serving(self) -> tuple[int, Path, Path]:
         """A port, a certificate and a key for the API server. The kubeconfig is written for them."""

@@ -59,7 +59,7 @@ class Server:
     def __init__(self, program: Program, side: Side, provider: Provider) -> None:
         self.side = side
         self.provider = provider
-        self._program = program
+        self.program = program
         self._audit_log = side.folder / 'audit.log'
         self._audit_offset = 0
         self._events: dict[str, Obj] = {}
@@ -87,7 +87,7 @@ class Server:
         port, certificate, key = side.serving()
         side.authority.verifying_keys(TOKEN_KEY)
         policy = {'apiVersion': 'audit.k8s.io/v1', 'kind': 'Policy', 'omitStages': ['RequestReceived']}
-        if self._program.real:
+        if self.program.real:
             etcd = start_etcd(side, '--unsafe-no-fsync')
             command = [side.program('kube-apiserver'), '--endpoint-reconciler-type=none']
         else:
@@ -97,7 +97,7 @@ class Server:
         usual = side.flags.api_server(port, (certificate, key), etcd) | {
             'advertise-address': '127.0.0.1',
             'cert-dir': side.folder,
-            'emulated-version': self._program.release,
+            'emulated-version': self.program.release,
             'audit-policy-file': self.file('audit-policy.json', policy | {'rules': audit_rules}),
             'audit-log-path': self._audit_log,
             'audit-log-maxsize': 10_000,  # A rotation would hide events from `audit_event`.

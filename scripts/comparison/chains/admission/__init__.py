@@ -1,0 +1,1 @@
+"""Generated cases of admission, of conversion webhooks and of aggregated APIs."""
