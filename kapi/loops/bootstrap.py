@@ -8,7 +8,8 @@ in pkg/registry/{rbac,scheduling,flowcontrol}/rest.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable
+from collections.abc import AsyncIterator, Awaitable
+from contextlib import asynccontextmanager
 from typing import NoReturn
 
 import structlog
@@ -39,6 +40,12 @@ CLAIM_TRIES = 50
 """The most attempts to create the Service while another server holds the claim of its address."""
 CLAIM_RETRY_S = 0.1
 """The pause between two attempts to claim the Service's address."""
+WEBHOOK_WAIT_S = 10.0
+"""How long webhooks may delay the start of an API server."""
+WEBHOOK_PREFIXES = (
+    '/registry/admissionregistration.k8s.io/mutatingwebhookconfigurations/',
+    '/registry/admissionregistration.k8s.io/validatingwebhookconfigurations/',
+)
 API_PORT = 443
 LABELS = {'component': 'apiserver', 'provider': 'kubernetes'}
 RBAC_KINDS = {m.KIND.resource.kind: m.KIND for m in (clusterrole, clusterrolebinding, role, rolebinding)}
@@ -60,12 +67,25 @@ class Defaults:
     async def run(self) -> NoReturn:
         await every(RESTORE_S, 'defaults', self.ensure)
 
+    @asynccontextmanager
+    async def startup_deadline(self) -> AsyncIterator[None]:
+        """End the block after WEBHOOK_WAIT_S if the cluster has webhooks, since each write may wait for one that hangs.
+
+        The control loops write what is left.
+        """
+        has_webhooks = any(self._own.cache.resource(prefix).entries for prefix in WEBHOOK_PREFIXES)
+        try:
+            async with asyncio.timeout(WEBHOOK_WAIT_S if has_webhooks else None):
+                yield
+        except TimeoutError:
+            log.warning('default objects took too long and will be written later')
+
     async def ensure(self) -> None:
         """Create the missing default objects. Raises StorageUnavailable."""
         own = self._own
         for name in NAMESPACES:
-            await own.ensure(namespace.KIND, {'metadata': {'name': name}})
-        await _ensure_service(own, self._addresses.first_ip)
+            await _attempt(own.ensure(namespace.KIND, {'metadata': {'name': name}}))
+        await _attempt(_ensure_service(own, self._addresses.first_ip))
         await _attempt(_ensure_range(own, [*map(str, self._addresses.networks)]))
         tracking = {'metadata': {'namespace': 'kube-system', 'name': TRACKING}, 'data': {SINCE: day(own.clock.wall())}}
         await _attempt(

@@ -187,8 +187,9 @@ class ApiServer(Services):
             copy.reloaded()
         self.defaults.policy_is_complete = written
         if not written:
-            await self.defaults.ensure()
-            await self._addons.install()
+            async with self.defaults.startup_deadline():
+                await self.defaults.ensure()
+                await self._addons.install()
         self._bootstrapped = True
 
     async def handle(self, request: HttpRequest) -> Answer:

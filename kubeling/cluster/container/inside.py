@@ -30,7 +30,7 @@ from kubeling.cluster.container.engine import HOST_NAMES
 from kubeling.cluster.container.ports import Port
 from kubeling.cluster.container.request import StartRequest
 from kubeling.cluster.container.sharing import HOME, OUTSIDE
-from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.errors import ClusterError, LeftRunning
 from kubeling.cluster.lifecycle.down import down
 from kubeling.cluster.settings.layout import CONTAINER_FILE, CONTAINER_VARIABLE, Layout
 
@@ -87,6 +87,7 @@ def start(data: Path, request: StartRequest, env: Env) -> dict[str, object]:
     except* (ClusterError, OSError) as e:
         cause = causes(e)[0]
         answer['error'] = f'{os_text(cause)}.' if isinstance(cause, OSError) else str(cause)
+        answer['left_running'] = isinstance(cause, LeftRunning)
     return answer
 
 

@@ -16,7 +16,7 @@ from kubeling.cluster.container.engine import Engine
 from kubeling.cluster.container.record import Container
 from kubeling.cluster.container.request import StartRequest
 from kubeling.cluster.directory import intact, lock
-from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.errors import ClusterError, LeftRunning
 from kubeling.cluster.lifecycle import preparation
 from kubeling.cluster.lifecycle.start import Started
 from kubeling.cluster.settings import backups, network
@@ -82,7 +82,11 @@ def start(engine: Engine, data: Path, request: StartRequest, env: Env, say: Say,
             cleanup.callback(container.stop, say)
             _run_container(fresh, layout, binds, env)
             say(f'✓ container {container.name} of {engine.program}')
-            started = _start_inside(container, request, settings, env)
+            try:
+                started = _start_inside(container, request, settings, env)
+            except LeftRunning:
+                cleanup.pop_all()
+                raise
             cleanup.pop_all()
         return started
 
@@ -134,6 +138,8 @@ def _start_inside(container: Container, request: StartRequest, settings: bytes, 
     if done.returncode != 0:
         raise ClusterError(f'the start in the container {container.name} ended with exit code {done.returncode}.')
     answer = json.loads(done.stdout)
+    if answer.get('left_running'):
+        raise LeftRunning(answer['error'])
     if 'error' in answer:
         raise ClusterError(answer['error'])
     layout = Layout.load(container.data, env)

@@ -24,7 +24,7 @@ from kubeling.cluster.directory import claims, supervisors
 from kubeling.cluster.directory.lock import exclusive
 from kubeling.cluster.directory.processes import call_oneself, redirect
 from kubeling.cluster.directory.supervisors import SUPERVISOR
-from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.errors import ClusterError, LeftRunning
 from kubeling.cluster.lifecycle import ports
 from kubeling.cluster.lifecycle.down import finish_stop
 from kubeling.cluster.lifecycle.preparation import layout_for, prepare
@@ -125,7 +125,7 @@ class Inherited:
 def launched(
     layout: Layout, env: Env, lock: int, say: Callable[[str], None], *, owner: int | None, movable: bool
 ) -> Iterator[tuple[Layout, int]]:
-    """Start the cluster; it goes on after the block unless that raises.
+    """Start the cluster; it goes on after the block unless that raises another error than LeftRunning.
 
     lock:     of `exclusive`, held until the cluster serves or has ended.
     owner:    the cluster ends when this descriptor, a pidfd or a pipe, becomes readable.
@@ -150,6 +150,10 @@ def launched(
     try:
         yield layout, reports
         os.write(leash, KEPT)
+    except LeftRunning:
+        os.write(leash, KEPT)
+        os.close(leash)
+        raise
     except BaseException:
         os.close(leash)
         say('stopping what was started …')

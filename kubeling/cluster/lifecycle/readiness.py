@@ -11,6 +11,7 @@ import os
 import re
 import sys
 from collections import Counter
+from typing import NoReturn
 
 from kclient.api import Client
 from kclient.errors import ClientError
@@ -18,11 +19,12 @@ from kclient.kubeconfig import load
 from kcore.contracts.simulation import REAL_NODES, SIMULATED
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES, NODES, SERVICEACCOUNTS
-from kcore.tasks import start
+from kcore.tasks import causes, start
 from kubeling.cluster.directory.intact import RESTORE
-from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.errors import ClusterError, LeftRunning
 from kubeling.cluster.lifecycle.registry import announce
 from kubeling.cluster.lifecycle.simulated import delete_surplus
+from kubeling.cluster.reports import admission
 from kubeling.cluster.reports.capabilities import tables
 from kubeling.cluster.reports.crashes import Crashes
 from kubeling.cluster.reports.progress import Progress
@@ -33,6 +35,8 @@ from kubeling.text.counts import counted
 
 LOOK_S = 0.25
 """The time between two looks at the logs."""
+REFUSALS_S = 10.0
+"""A start that takes longer is checked for refused writes, at this interval."""
 TRIED_UPSTREAM = ('1.33', '1.34')
 """The releases of upstream's control plane that have run with our store and nodes; see docs/test/upstream.md."""
 PROGRAM_DEATHS_MAX = 4
@@ -111,27 +115,74 @@ class Reports:
 
 
 async def up(layout: Layout, reports_fd: int, env: Env, progress: Progress) -> None:
-    """Wait until the cluster is up. Raises ClusterError that says what did not come up and which log tells why."""
+    """Wait until the cluster is up. Raises ClusterError that says what did not come up and which log tells why.
+
+    If admission refuses the components' writes, the error is LeftRunning.
+    """
     reports = Reports(reports_fd)
-    async with asyncio.TaskGroup() as group:
-        reading = start(group, 'reports', reports.read())
-        watching = start(group, 'crashes', _report_crashes(layout, reports, env, progress))
-        await _components(layout, reports, progress)
-        async with Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client:
-            await delete_surplus(client, layout.settings.simulated_nodes, progress)
-            await announce(layout, client, env, progress.say)
-            if 'controllers' in layout.settings.without:
-                progress.say(f'Nodes become Ready when a controller gives them a podCIDR in {layout.cluster_cidr}.')
-            elif layout.settings.nodes:
-                await _real_nodes(layout, client, progress)
-            if layout.settings.is_upstream and 'controllers' not in layout.settings.without:
-                # Upstream's controllers start some time after their manager is healthy. Until then, pods are refused.
-                what = 'the default ServiceAccount'
-                await Watcher(client, progress).until(what, SERVICEACCOUNTS, bool, namespace='default')
-        for line in reports.warnings():
-            progress.say(line)
-        reading.cancel()
-        watching.cancel()
+    async with Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client:
+        refusals = Refusals(client, layout, progress)
+        try:
+            async with asyncio.TaskGroup() as group:
+                observers = [
+                    start(group, 'reports', reports.read()),
+                    start(group, 'crashes', _report_crashes(layout, reports, env, progress)),
+                    start(group, 'refusals', refusals.follow(reports)),
+                ]
+                await _components(layout, reports, progress)
+                await _objects(layout, client, env, progress)
+                for task in observers:
+                    task.cancel()
+        except ExceptionGroup as errors:
+            failure = causes(errors)[0]
+            if isinstance(failure, LeftRunning):
+                raise failure from None
+            if refusals.current:
+                raise LeftRunning(
+                    'the cluster is not ready, because the writes named above are refused. It keeps running, and '
+                    f'becomes ready once they are admitted. Use it with KUBECONFIG={layout.kubeconfig}'
+                ) from errors
+            raise
+        await refusals.check()  # a manager reports that it is ready before it has its Lease
+    for line in reports.warnings():
+        progress.say(line)
+
+
+class Refusals:
+    """Prints what admission refuses during a start. The start goes on, since a webhook's pod may still come up."""
+
+    def __init__(self, client: Client, layout: Layout, progress: Progress) -> None:
+        self._client = client
+        self._nodes = admission.nodes_of(layout)
+        self._progress = progress
+        self.current: list[str] = []
+
+    async def follow(self, reports: Reports) -> NoReturn:
+        while True:
+            await asyncio.sleep(REFUSALS_S)
+            # Until an API server is ready, the roles of the components may be missing.
+            if reports.is_ready(name_of('api', 1)) or reports.is_ready(name_of(API_SERVER, 1)):
+                await self.check(always=True)
+
+    async def check(self, *, always: bool = False) -> None:
+        found = await admission.refusals(self._client, self._nodes, always=always)
+        for refusal in found:
+            if refusal not in self.current:
+                self._progress.say(f'! {refusal}')
+        self.current = found
+
+
+async def _objects(layout: Layout, client: Client, env: Env, progress: Progress) -> None:
+    await delete_surplus(client, layout.settings.simulated_nodes, progress)
+    await announce(layout, client, env, progress.say)
+    if 'controllers' in layout.settings.without:
+        progress.say(f'Nodes become Ready when a controller gives them a podCIDR in {layout.cluster_cidr}.')
+        return
+    if layout.settings.nodes:
+        await _real_nodes(layout, client, progress)
+    if layout.settings.is_upstream:
+        # Upstream's controllers start some time after their manager is healthy. Until then, pods are refused.
+        await Watcher(client, progress).until('the default ServiceAccount', SERVICEACCOUNTS, bool, namespace='default')
 
 
 async def _report_crashes(layout: Layout, reports: Reports, env: Env, progress: Progress) -> None:

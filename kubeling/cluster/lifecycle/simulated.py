@@ -10,7 +10,7 @@ from kclient.errors import ClientError, NotFound
 from kcore.contracts.simulation import SIMULATOR, node_number, simulator_of
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import name_of
-from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.errors import LeftRunning
 from kubeling.cluster.reports.progress import Progress
 from kubeling.text.counts import counted
 
@@ -18,7 +18,7 @@ from kubeling.text.counts import counted
 async def delete_surplus(client: Client, wanted: int, progress: Progress) -> None:
     """Delete the simulated nodes beyond `wanted`.
 
-    Controllers then delete their leases and pods. Raises ClusterError.
+    Controllers then delete their leases and pods. Raises LeftRunning.
     """
 
     async def delete(name: str) -> None:
@@ -33,4 +33,4 @@ async def delete_surplus(client: Client, wanted: int, progress: Progress) -> Non
             progress.say(f'Deleting {counted(len(surplus), "simulated node")} of an earlier start.')
             await asyncio.gather(*map(delete, surplus))
     except ClientError as e:
-        raise ClusterError(f'the simulated nodes beyond {wanted} were not deleted: {e}') from e
+        raise LeftRunning(f'the cluster runs, but the simulated nodes beyond {wanted} were not deleted: {e}') from e

@@ -18,6 +18,7 @@ from kubeling.cluster.directory import hints
 from kubeling.cluster.machines import overview, tokens
 from kubeling.cluster.machines.plan import api_client
 from kubeling.cluster.machines.roster import KEYS_ANNOTATION, Roster
+from kubeling.cluster.reports import admission
 from kubeling.cluster.settings.layout import MachineLayout, join
 from kubeling.text.durations import seconds
 
@@ -43,7 +44,7 @@ class Greeting:
         lay = self._layout
         async with api_client(lay, self._env) as client:
             while not await self._ready(client):
-                self._warn(await self._delay())
+                self._warn(await self._delay(client))
             if lay.settings.registry:
                 say(f'✓ registry at {lay.registry_host}; all machines pull from it by that name')
             if lay.is_server:
@@ -73,11 +74,12 @@ class Greeting:
                     await asyncio.sleep(POLL_S)
         return False
 
-    async def _delay(self) -> str:
+    async def _delay(self, client: Client) -> str:
         lay = self._layout
         found = await overview.servers(self._layout, self._env)
         if found.apis:
-            return f'The node is not Ready yet; see {lay.log("node-1")}.'
+            refused = await admission.refusals(client, [lay.machine]) if lay.is_server else []
+            return '\n'.join(refused) or f'The node is not Ready yet; see {lay.log("node-1")}.'
         if lay.machine in found.stores and found.spare < 0:
             return found.tolerance()
         hint = f'; see {lay.log("api-1")}' if lay.is_server else ''

@@ -9,17 +9,20 @@ from __future__ import annotations
 import asyncio
 import gzip
 import json
+import socket
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
+from structlog.testing import capture_logs
 
 from kapi.loops import endpoints, trust
 from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.meta.objects import Obj, key_of
 from scripts.generators.upstream_defaults import TARGET, comparable
+from tests.support.kapi.lockouts import dead_webhook
 
 RBAC = '/apis/rbac.authorization.k8s.io/v1'
 READER = f'{RBAC}/namespaces/kube-system/roles/extension-apiserver-authentication-reader'
@@ -105,26 +108,32 @@ async def test_a_system_priority_class_cannot_be_deleted(api: Any) -> None:
     assert reply.json['message'].endswith('this is a system priority class and cannot be deleted')
 
 
-async def test_a_webhook_that_is_down_delays_new_defaults_but_not_the_start(serve: Any, env: Any) -> None:
+async def restart_without(path, serve, env, client_config):
+    """Start a server whose webhook gets each write, while a default object is missing. It is written afterwards."""
     hooks = '/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations'
-    hook = {
-        'name': 'down.example.com',
-        'sideEffects': 'None',
-        'admissionReviewVersions': ['v1'],
-        'clientConfig': {'service': {'namespace': 'default', 'name': 'down'}},
-        'rules': [{'operations': ['CREATE'], 'apiGroups': ['*'], 'apiVersions': ['*'], 'resources': ['roles']}],
-    }
     storage = open_storage('memory://', env)
     async with serve(storage) as world:
         api = await world.user('admin', 'system:masters')
-        assert (await api.delete(READER)).status == 200
-        assert (await api.post(hooks, {'metadata': {'name': 'down'}, 'webhooks': [hook]})).status == 201
+        assert (await api.delete(path)).status == 200
+        assert (await api.post(hooks, dead_webhook('*', client_config))).status == 201
     async with serve(storage) as world:
         api = await world.user('admin', 'system:masters')
+        assert (await api.get(path)).status == 404
         await api.delete(f'{hooks}/down')
-        assert (await api.get(READER)).status == 404
         await world.server.defaults.ensure()
-        assert (await api.get(READER)).status == 200
+        assert (await api.get(path)).status == 200
+
+
+@pytest.mark.parametrize('path', [READER, '/api/v1/namespaces/default/services/kubernetes'])
+async def test_a_webhook_that_is_down_delays_new_defaults_but_not_the_start(serve, env, path):
+    await restart_without(path, serve, env, None)
+
+
+async def test_a_start_stops_waiting_for_a_webhook_that_hangs(serve, env, monkeypatch):
+    monkeypatch.setattr('kapi.loops.bootstrap.WEBHOOK_WAIT_S', 0.1)
+    with socket.create_server(('127.0.0.1', 0)) as silent, capture_logs() as lines:
+        await restart_without(READER, serve, env, {'url': f'https://127.0.0.1:{silent.getsockname()[1]}/'})
+    assert 'default objects took too long and will be written later' in [line['event'] for line in lines]
 
 
 async def change_of(api: Any, path: str, cause: Callable[[], Awaitable[object]]) -> Obj:

@@ -1,0 +1,32 @@
+"""Admission cannot lock the owner out of a restarted cluster."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from tests.support.kapi.lockouts import dead_webhook
+
+CULPRIT = 'validatingwebhookconfiguration/down'
+
+
+@pytest.mark.repetition  # it waits a minute; tests/servers has the report and the start of the API server
+def test_up_names_a_dead_webhook_and_leaves_the_api_running(new_cluster):
+    cluster = new_cluster()
+    status = ('cluster', 'status', '--data-dir', str(cluster.data))
+    cluster.up('--stores', '1', '--nodes', '1')
+    cluster.kctl('apply', '-f', '-', stdin=json.dumps(dead_webhook('*')))
+    cluster.down()
+
+    done = cluster.up(check=False)
+    print(done.stderr)
+    assert done.returncode == 1
+    assert f'! {CULPRIT} refuses the writes of node-1' in done.stderr
+    assert 'It keeps running' in done.stderr
+    assert f'kctl delete {CULPRIT}' in cluster.kctl(*status).stdout
+
+    cluster.kctl('delete', CULPRIT)
+    cluster.kctl('create', 'deployment', 'web', '--image=nginx')
+    cluster.kctl('rollout', 'status', 'deployment/web')
+    assert CULPRIT not in cluster.kctl(*status).stdout
