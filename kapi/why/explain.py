@@ -82,7 +82,8 @@ async def _present(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     sources = [generic.deletion(reader, ref, obj)] if deleting(obj) else []
     if not deleting(obj) or ref.resource == PODS:
         sources.append(RULES.get(ref.resource.qualified, generic.reported)(reader, ref, obj))
-    for source in (*sources, refusals.recent(reader, ref, obj), generic.fights(reader, ref)):
+    sources += [refusals.recent(reader, ref, obj), refusals.of_components(reader, ref, obj)]
+    for source in (*sources, generic.fights(reader, ref)):
         async for finding in source:
             yield finding
 

@@ -12,7 +12,8 @@ from kapi.history.reader import Reader
 from kapi.history.records import SECOND, Record, time_text
 from kapi.why.findings import Finding, Findings, ago
 from kapi.why.infrastructure import budgets_of
-from kcore.meta.objects import Obj
+from kcore.meta.gvk import LEASES, NODES, PODS
+from kcore.meta.objects import Obj, meta, spec_of
 
 RECENT = 3600 * SECOND
 _KINDS = (
@@ -37,6 +38,10 @@ _KINDS = (
     (
         r"ValidatingAdmissionPolicy '([^']+)'", 'PolicyDenied', 'the admission policy {0} denied it',
         'Read its rules: `kctl get validatingadmissionpolicy {0} -o yaml`.',
+    ),
+    (
+        r"policy '([^']+)' (?:with binding '[^']+' )?denied", 'PolicyDenied', 'the admission policy {0} denied it',
+        'Read its rules: `kctl get mutatingadmissionpolicy {0} -o yaml`.',
     ),
     (
         r'violates PodSecurity "([^"]+)"', 'PodSecurity', 'the namespace enforces the Pod Security level {0}',
@@ -94,7 +99,26 @@ async def recent(reader: Reader, ref: Ref, obj: Obj | None) -> Findings:
                 yield budget
 
 
+async def of_components(reader: Reader, ref: Ref, obj: Obj) -> Findings:
+    """The findings for refused Leases of the components that act on an object. Without its Lease, each one stops."""
+    leases = {}
+    if ref.resource == NODES:
+        leases['The node agent'] = Ref(LEASES, 'kube-node-lease', ref.name)
+    if ref.resource == PODS and not spec_of(obj).get('nodeName'):
+        leases['The scheduler'] = Ref(LEASES, 'kube-system', 'kube-scheduler')
+    elif 'status' in obj:
+        leases['The controller manager'] = Ref(LEASES, 'kube-system', 'kube-controller-manager')
+    for component, lease in leases.items():
+        if await reader.allowed(lease):
+            async for finding in recent(reader, lease, None):
+                yield replace(finding, message=f'{component} cannot renew its Lease. {finding.message}')
+
+
 async def _is_settled(reader: Reader, ref: Ref, refused: Record) -> bool:
+    if ref.resource == LEASES:  # the history does not record renewals
+        lease = await reader.get(ref)
+        return lease is not None and int(meta(lease)['resourceVersion']) > refused.rv
+
     def sender(record: Record) -> tuple[str, ...]:
         note = note_of(record)
         return note.user, note.agent, note.verb, note.subresource

@@ -16,6 +16,7 @@ from aiohttp.test_utils import RawTestServer
 from kclient.errors import ApiError
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, PODS
 from kcore.meta.objects import name_of, owner_ref
+from tests.support.kapi.lockouts import dead_webhook
 from tests.support.kapi.why.stage import PROBE, WEB, Stage, make, pod, service, template, workload
 
 pytestmark = pytest.mark.kubeling
@@ -341,3 +342,24 @@ async def test_a_pod_whose_volume_was_on_a_removed_node_hears_how_to_get_it_back
         await stage.says(
             'pod/x', 'is no longer in the cluster', 'hostname=km3', 'join that machine', 'give the data up'
         )
+
+
+async def test_a_webhook_that_refuses_leases_is_named_for_what_their_holders_would_do(cluster):
+    holders = {'node/node-1': 'The node agent', 'deploy/web': 'The controller manager', 'pod/x': 'The scheduler'}
+    await cluster.apply(dead_webhook('leases'))
+    await cluster.clock.advance('1m')
+    await cluster.apply(workload(), pod({'nodeSelector': {'no': 'node'}}))
+    # A test cluster holds no election, so the test writes these Leases.
+    leases = [
+        make('Lease', name, 'coordination.k8s.io/v1', metadata={'namespace': 'kube-system'})
+        for name in ('kube-controller-manager', 'kube-scheduler')
+    ]
+    for lease in leases:
+        with pytest.raises(ApiError):
+            await cluster.apply(lease)
+    for target, holder in holders.items():
+        await cluster.says(target, f'{holder} cannot renew its Lease', 'webhook down.example.com')
+    await cluster.delete('validatingwebhookconfiguration/down')
+    await cluster.set_up(*leases, wait='1m')
+    for target in holders:
+        assert 'webhook' not in await cluster.says(target)
