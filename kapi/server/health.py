@@ -7,12 +7,13 @@ from collections.abc import Mapping
 from kapi.errors import UnknownPath
 from kapi.registry.options import Query, flag
 from kapi.server.context import Reply
+from kapi.server.metrics import HealthMetrics
 from kapi.server.services import Check
 
 TEXT = 'text/plain; charset=utf-8'
 
 
-async def health(path: str, query: Query, checks: Mapping[str, Check]) -> Reply:
+async def health(path: str, query: Query, checks: Mapping[str, Check], results: HealthMetrics) -> Reply:
     """Answer a health path such as `/readyz` or `/readyz/<name>`. Raises UnknownPath for an unknown check."""
     _, endpoint, *rest = path.split('/')
     wanted = checks
@@ -28,6 +29,7 @@ async def health(path: str, query: Query, checks: Mapping[str, Check]) -> Reply:
             lines.append(f'[+]{name} excluded: ok')
             continue
         why = await check()
+        results.note(name, endpoint, passed=not why)
         failed = failed or bool(why)
         lines.append(f'[-]{name} failed: {why}' if why else f'[+]{name} ok')
     unknown = sorted(excluded - set(wanted))

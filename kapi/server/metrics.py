@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from prometheus_client import Counter
+from prometheus_client import Counter, Gauge
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
@@ -43,6 +43,20 @@ class Series:
     count: int = 0
 
 
+class HealthMetrics:
+    """The results of the health checks, which `/metrics/slis` serves."""
+
+    def __init__(self) -> None:
+        self.registry = registry = CollectorRegistry()
+        labels = ('name', 'type')
+        self._last = Gauge('kubernetes_healthcheck', 'Whether a check passed last time.', labels, registry=registry)
+        self._all = Counter('kubernetes_healthchecks', 'Results of checks.', (*labels, 'status'), registry=registry)
+
+    def note(self, check: str, endpoint: str, *, passed: bool) -> None:
+        self._last.labels(check, endpoint).set(passed)
+        self._all.labels(check, endpoint, 'success' if passed else 'error').inc()
+
+
 class Metrics(Collector):
     """The metrics that each request or event changes.
 
@@ -52,6 +66,7 @@ class Metrics(Collector):
     def __init__(self, gates: Gates) -> None:
         self.registry = registry = CollectorRegistry()
         describe_process(registry, lambda: gates)
+        self.health = HealthMetrics()
         self.terminations = Counter(
             'apiserver_request_terminations',
             'Requests ended by flow control or their deadline.',

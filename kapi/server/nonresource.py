@@ -27,6 +27,7 @@ from kcore.metrics import CONTENT_TYPE, scrape
 
 _ARCHITECTURE = {'x86_64': 'amd64', 'aarch64': 'arm64'}.get(platform.machine(), platform.machine())
 HEALTH = ('/healthz', '/livez', '/readyz')
+METRICS = ('/metrics', '/metrics/slis')
 FAR_FUTURE = 'Fri, 31 Dec 2094 23:59:59 GMT'
 
 
@@ -40,15 +41,15 @@ async def nonresource(ctx: Context) -> Reply | web.StreamResponse:
         return Reply(orjson.dumps(_version(gates), option=orjson.OPT_INDENT_2), headers={HEADER: gates.text})
     if path.startswith(HEALTH):
         checks = ctx.server.ready_checks if path.startswith('/readyz') else ctx.server.live_checks
-        return await health(path, ctx.info.query, checks)
+        return await health(path, ctx.info.query, checks, ctx.server.metrics.health)
     if path in zpages.paths(ctx.server.gates):
         return zpage(ctx, path)
     if path.startswith(dump.PREFIX):
         return _dump(ctx, path.removeprefix(dump.PREFIX))
     if path in {members.PATH, members.WATCH_PATH}:
         return await members.members(ctx)
-    if path == '/metrics':
-        return await _metrics(ctx)
+    if path in METRICS:
+        return await _metrics(ctx, path)
     if path in openid.PATHS:
         return openid.document(path, ctx.server.tokens)
     if path == '/openapi/v3' or path.startswith('/openapi/v3/'):
@@ -85,9 +86,10 @@ def _version(gates: Gates) -> Obj:
     }
 
 
-async def _metrics(ctx: Context) -> Reply:
+async def _metrics(ctx: Context, path: str) -> Reply:
     """The metrics, in chunks: they can have megabytes, and encrypting those at once would stall other requests."""
-    body = await scrape(ctx.server.metrics.registry)
+    metrics = ctx.server.metrics
+    body = await scrape(metrics.registry if path == '/metrics' else metrics.health.registry)
     if len(body) <= CHUNK_BYTES:
         return Reply(body, content_type=CONTENT_TYPE)
 
@@ -119,11 +121,11 @@ def _dump(ctx: Context, what: str) -> Reply:
 
 
 def _known(ctx: Context, path: str) -> bool:
-    return path in {'/version', '/metrics', *HEALTH} or ctx.server.discovery.legacy(path) is not None
+    return path in {'/version', *METRICS, *HEALTH} or ctx.server.discovery.legacy(path) is not None
 
 
 def _paths(ctx: Context) -> list[str]:
-    found = ['/api', '/apis', *HEALTH, '/metrics', '/openapi/v2', '/openapi/v3', '/version']
+    found = ['/api', '/apis', *HEALTH, *METRICS, '/openapi/v2', '/openapi/v3', '/version']
     found += zpages.paths(ctx.server.gates)
     for kind in ctx.server.catalog:
         r = kind.resource
