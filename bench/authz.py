@@ -27,6 +27,7 @@ from kapi.storage.cache import Cache
 from kapi.storage.codec import encode
 from kapi.storage.memory import MemoryStorage
 from kcore.env import Env
+from kcore.features.gates import DEFAULT
 
 GROUP = '/registry/rbac.authorization.k8s.io/'
 ROLES = 1_000
@@ -59,7 +60,7 @@ def loaded(env: Env) -> Cache:
 
 def cases(cache: Cache, env: Env) -> dict[str, Call]:
     rbac = Rbac(cache)
-    node = NodeAuthorizer(cache)
+    node = NodeAuthorizer(cache, DEFAULT)
     fairness = Fairness(cache, 600, now)
     tokens = Tokens(FixedKeys(key_set(new_key())), ISSUER, (ISSUER,), env)
     accounts = ServiceAccountTokens(tokens, cache, env)

@@ -1,5 +1,5 @@
-"""Authorization: what a user may do. Each authorizer has its own file.
+"""Authorization: what a user may do. Each authorizer has its own file, and `build.py` puts them in order.
 
-The order is `system:masters`, the Node authorizer, the components' built-in rights, RBAC, the rights of all users, and
-the access webhook if there is one. The first decision wins. Without a decision the request gets 403.
+`system:masters` comes first. By default the Node authorizer and RBAC follow. The first decision wins. Without a
+decision the request gets 403, or 500 if an authorizer failed.
 """

@@ -10,8 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from kapi.authn.user import MASTERS, User
-from kapi.authz.masters import ALLOW
-from kapi.authz.union import NO_OPINION, AccessRequest, Decision
+from kapi.authz.union import ALLOW, NO_OPINION, AccessRequest, Decision
 from kcore.contracts import catchup, ingress, simulation
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 
@@ -47,12 +46,6 @@ USERS: Mapping[str, tuple[Allow, ...]] = {
         _allow(WRITE, 'coordination.k8s.io', 'leases'),
     ),
 }
-GROUPS: Mapping[str, tuple[Allow, ...]] = {
-    'system:authenticated': (
-        _allow(frozenset({'create'}), 'authorization.k8s.io', 'selfsubjectaccessreviews', 'selfsubjectrulesreviews'),
-        _allow(frozenset({'create'}), 'authentication.k8s.io', 'selfsubjectreviews'),
-    ),
-}
 ROLES: Mapping[str, tuple[str, ...]] = {
     'system:kube-controller-manager': (catchup.CONTROLLERS, catchup.MANAGER, catchup.SCHEDULER),
     'system:kube-scheduler': (catchup.SCHEDULER,),
@@ -60,18 +53,12 @@ ROLES: Mapping[str, tuple[str, ...]] = {
     simulation.USER: (catchup.SIMULATOR,),
 }
 """The components whose progress each user may report."""
-PUBLIC_PATHS = ('/version', '/healthz', '/livez', '/readyz')
-"""The paths that all clients may read, also without credentials."""
-DISCOVERY_PATHS = ('/api', '/apis', '/openapi')
-"""The paths that all authenticated users may read."""
+PROBED_PATHS = frozenset({'/version', '/livez', '/readyz'})
+"""The paths by which a component learns the cluster's release, and chooses an API server."""
 
 
 def _covers(rule: Allow, a: AccessRequest) -> bool:
     return rule.group in {'*', a.group} and ('*' in rule.resources or a.full_resource in rule.resources)
-
-
-def _below(path: str, roots: tuple[str, ...]) -> bool:
-    return any(path == root or path.startswith(root + '/') for root in roots)
 
 
 def _is_node(user: User) -> bool:
@@ -88,8 +75,6 @@ def may_speak_for(user: User, component: str) -> bool:
 class Components:
     """Authorizes the cluster's components by the allow-list."""
 
-    name = 'components'
-
     async def decide(self, a: AccessRequest) -> Decision:
         if a.path:
             if a.path == catchup.ANSWER_PATH and (a.user.name in ROLES or _is_node(a.user)):
@@ -98,20 +83,15 @@ class Components:
         return _decision(USERS.get(a.user.name, ()), a)
 
 
-class Everyone:
-    """Grants what the default bindings give to all users, in case those are damaged.
+class ComponentProbes:
+    """Lets the components read PROBED_PATHS, also where an administrator has removed the default bindings.
 
     RBAC is asked first, so that its reason is reported.
     """
 
-    name = 'everyone'
-
     async def decide(self, a: AccessRequest) -> Decision:
-        if not a.path:
-            return _decision([rule for group in a.user.groups for rule in GROUPS.get(group, ())], a)
-        known = 'system:authenticated' in a.user.groups
-        is_open = _below(a.path, PUBLIC_PATHS) or (known and _below(a.path, DISCOVERY_PATHS))
-        return ALLOW if is_open and a.verb in {'get', 'head'} else NO_OPINION
+        is_probe = a.verb == 'get' and a.path in PROBED_PATHS
+        return ALLOW if is_probe and (a.user.name in ROLES or _is_node(a.user)) else NO_OPINION
 
 
 def _decision(rules: Iterable[Allow], a: AccessRequest) -> Decision:

@@ -42,8 +42,11 @@ async def impersonate(
             return await _constrained(authz, mode, wanted, asked), f'{PLAIN}:{mode}'
         except Forbidden as e:
             refusals.append(e)
+    plain = _identity(AccessRequest(requester, PLAIN, '', 'v1' if modes else ''), wanted)
+    if not modes:  # the older filter gives the core group no version, and asks about the uid last
+        plain.sort(key=lambda question: question.resource == 'uids')
     try:
-        await _need(authz, _identity(AccessRequest(requester, PLAIN, '', 'v1'), wanted))
+        await _need(authz, plain)
     except Forbidden as e:
         raise (*refusals, e)[0] from None
     return _with_groups(wanted), ''
@@ -96,11 +99,12 @@ def _identity(base: AccessRequest, wanted: User) -> list[AccessRequest]:
         found = [base._replace(resource='serviceaccounts', namespace=account[0], name=account[1])]
     else:
         found = [base._replace(resource='users', name=wanted.name)]
+    in_group = base._replace(group=GROUP, version='v1')
     if wanted.uid:
-        found.append(base._replace(group=GROUP, resource='uids', name=wanted.uid))
+        found.append(in_group._replace(resource='uids', name=wanted.uid))
     found += [base._replace(resource='groups', name=group) for group in wanted.groups]
     for key, values in wanted.extra.items():
-        found += [base._replace(group=GROUP, resource='userextras', subresource=key, name=value) for value in values]
+        found += [in_group._replace(resource='userextras', subresource=key, name=value) for value in values]
     return found
 
 
@@ -133,7 +137,7 @@ def _with_groups(wanted: User) -> User:
         if account:
             groups = (ACCOUNTS, f'{ACCOUNTS}:{account[0]}')
     if wanted.name == ANONYMOUS.name:
-        groups = tuple(dict.fromkeys((*groups, UNAUTHENTICATED)))
+        groups = groups if UNAUTHENTICATED in groups else (*groups, UNAUTHENTICATED)
     elif not {AUTHENTICATED, UNAUTHENTICATED} & set(groups):
         groups = (*groups, AUTHENTICATED)
     return replace(wanted, groups=groups)

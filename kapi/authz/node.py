@@ -1,278 +1,217 @@
-"""The Node authorizer: an agent may read only those Secrets, ConfigMaps and volumes that its own pods refer to.
+"""The Node authorizer: a node may read only what its own pods need, and write what describes itself.
 
-Secrets, ConfigMaps, claims and volumes are open to a node only while a pod bound to it refers to them; a graph of these
-references is kept up to date from the watch cache's history, so a decision is a look-up. Pods may be listed only by
-`spec.nodeName` of the node itself. What nodes may do beside that is a table. Writing is further limited by the
-NodeRestriction plugin. Source: plugin/pkg/auth/authorizer/node/{node_authorizer,graph}.go.
+Some resources have a function here, which often asks `graph.py`. For the others, the default rules of the role
+`system:node` apply. The NodeRestriction plugin further limits writes. This authorizer never denies, so a role can
+grant a node more. Source: plugin/pkg/auth/authorizer/node/node_authorizer.go.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Awaitable, Callable
+from functools import cached_property
+from itertools import product
 
-from kapi.authz.masters import ALLOW
-from kapi.authz.union import NO_OPINION, AccessRequest, Decision
+from kapi.authn.user import User
+from kapi.authz import policy
+from kapi.authz.graph import NodeGraph
+from kapi.authz.rules import RuleList, rule_of
+from kapi.authz.selectors import Requirement, field_requirements
+from kapi.authz.union import ALLOW, NO_OPINION, AccessRequest, Decision
 from kapi.storage.cache import Cache
 from kcore.contracts import clusterdns
 from kcore.contracts.localvolumes import LOCALVOLUMES
 from kcore.contracts.users import NODE_USER, NODES_GROUP
-from kcore.meta.objects import Obj, spec_of, status_of
-from kcore.meta.podrefs import named_in
-from kcore.meta.selectors import SelectorError, parse_field_selector
+from kcore.features.gates import Gates
+from kcore.meta.objects import spec_of
 
-Ref = tuple[str, str, str, str]
-"""A reference from a node's pod to an object, as (node, resource, namespace, name)."""
-PODS = '/registry/pods/'
 LEASE_NAMESPACE = 'kube-node-lease'
 READ = frozenset({'get', 'list', 'watch'})
-WRITE = frozenset({'create', 'update', 'patch', 'delete'})
-_CHANGE = frozenset({'create', 'update', 'patch'})
-RULES: dict[tuple[str, str], frozenset[str]] = {
-    ('', 'services'): READ,
-    ('', 'endpoints'): READ,
-    ('', 'namespaces'): READ,
-    ('', 'nodes'): READ | WRITE,
-    ('', 'nodes/status'): frozenset({'update', 'patch'}),
-    ('', 'pods'): frozenset({'create', 'delete'}),
-    ('', 'pods/status'): frozenset({'update', 'patch'}),
-    ('', 'pods/eviction'): frozenset({'create'}),
-    ('', 'events'): _CHANGE,
-    ('events.k8s.io', 'events'): _CHANGE,
-    ('discovery.k8s.io', 'endpointslices'): READ,
-    ('networking.k8s.io', 'networkpolicies'): READ,
-    ('node.k8s.io', 'runtimeclasses'): READ,
-    ('storage.k8s.io', 'storageclasses'): READ,
-    ('storage.k8s.io', 'csidrivers'): READ,
-    ('certificates.k8s.io', 'certificatesigningrequests'): READ | {'create'},
-    ('certificates.k8s.io', 'clustertrustbundles'): READ,
-    ('authentication.k8s.io', 'tokenreviews'): frozenset({'create'}),
-    ('authorization.k8s.io', 'subjectaccessreviews'): frozenset({'create'}),
+LIST = frozenset({'list', 'watch'})
+CHANGE = frozenset({'update', 'patch'})
+SINGLE = frozenset({'get', 'create', 'delete', *CHANGE})
+"""The verbs that concern one object."""
+POD_WRITES = {'': frozenset({'create', 'delete'}), 'status': CHANGE, 'eviction': frozenset({'create'})}
+AGENT_READS = {
+    ('', 'nodes'): READ,  # routes to the pods of other nodes; whether a calling node is still a member
+    ('', 'namespaces'): READ,  # the name server, the selectors of NetworkPolicies, the level of Pod Security
+    ('discovery.k8s.io', 'endpointslices'): LIST,  # the Service proxy and the name server
+    ('networking.k8s.io', 'networkpolicies'): LIST,
 }
-"""The verbs that every node has, by group and resource. The NodeRestriction plugin limits what it writes."""
-OWN: dict[tuple[str, str], frozenset[str]] = {
-    ('certificates.k8s.io', 'podcertificaterequests'): READ | {'create'},
-    ('resource.k8s.io', 'resourceslices'): READ | WRITE | {'deletecollection'},
-}
-"""The verbs that a node has on the objects whose `spec.nodeName` is its name. NodeRestriction checks a create."""
-CSI_SECRETS = ('nodeStageSecretRef', 'nodePublishSecretRef', 'nodeExpandSecretRef')
-GRAPH = frozenset({'secrets', 'configmaps', 'persistentvolumeclaims', 'persistentvolumes', 'serviceaccounts'})
+"""What our agent may read beyond a kubelet, since it is also kube-proxy, CoreDNS and the network plugin."""
 
 
-def node_of(groups: tuple[str, ...], user: str) -> str:
-    """The node whose agent this is, empty for other users."""
-    return user.removeprefix(NODE_USER) if NODES_GROUP in groups and user.startswith(NODE_USER) else ''
-
-
-class NodeGraph:
-    """An index of the objects that each node's pods refer to, kept current from the watch cache."""
-
-    def __init__(self, cache: Cache) -> None:
-        self._cache = cache
-        self._seen = -1
-        self._pods: dict[str, tuple[Ref, ...]] = {}
-        self._refs: Counter[Ref] = Counter()
-        self._claims: dict[str, set[tuple[str, str]]] = {}
-
-    def refers(self, ref: Ref) -> bool:
-        self._catch_up()
-        return self._refs[ref] > 0
-
-    def claims(self, node: str) -> Collection[tuple[str, str]]:
-        """The namespaces and names of the claims that a node's pods refer to."""
-        self._catch_up()
-        return self._claims.get(node, ())
-
-    def _catch_up(self) -> None:
-        pods = self._cache.resource(PODS)
-        if self._seen < pods.history.floor:
-            self._pods.clear()
-            self._refs.clear()
-            self._claims.clear()
-            for entry in pods.select(PODS):
-                self._put(entry.key, entry.glance())
-        elif self._seen < self._cache.revision:
-            for event in pods.history.since(self._seen, PODS):
-                self._put(event.entry.key, None if event.type == 'DELETED' else event.entry.glance())
-        self._seen = max(self._cache.revision, pods.history.floor)
-
-    def _put(self, key: str, pod: Obj | None) -> None:
-        new = tuple(references(pod)) if pod is not None else ()
-        old = self._pods.get(key, ())
-        if new == old:
-            return
-        self._refs.subtract(old)
-        self._refs.update(new)
-        for ref in old:
-            if not self._refs[ref]:
-                del self._refs[ref]
-        for node, resource, namespace, name in (*old, *new):
-            if resource == 'persistentvolumeclaims':
-                claims = self._claims.setdefault(node, set())
-                (claims.add if self._refs[node, resource, namespace, name] else claims.discard)((namespace, name))
-                if not claims:
-                    del self._claims[node]
-        if new:
-            self._pods[key] = new
-        else:
-            self._pods.pop(key, None)
-
-
-def references(pod: Obj) -> Iterator[Ref]:
-    """The objects that a bound pod refers to. A mirror pod counts as having none, because its node has written it."""
-    spec = spec_of(pod)
-    meta = pod['metadata']
-    node = spec.get('nodeName')
-    namespace = meta.get('namespace', '')
-    if not node or 'kubernetes.io/config.mirror' in (meta.get('annotations') or {}):
-        return
-    for resource, name in named_in(spec, meta['name']):
-        yield node, resource, namespace, name
-    yield node, 'pods', namespace, meta['name']
-    if 'resourceClaims' in spec or 'extendedResourceClaimStatus' in status_of(pod):
-        status = status_of(pod)
-        claims = [*(spec.get('resourceClaims') or ()), *(status.get('resourceClaimStatuses') or ())]
-        for claim in (*claims, status.get('extendedResourceClaimStatus') or {}):
-            name = claim.get('resourceClaimName')
-            if name:
-                yield node, 'resourceclaims', namespace, name
-    account = spec.get('serviceAccountName')
-    if account:
-        yield node, 'serviceaccounts', namespace, account
+def node_of(groups: tuple[str, ...], user: str) -> str | None:
+    """The name of the node that this user is, which may be empty; None for other users."""
+    return user.removeprefix(NODE_USER) if NODES_GROUP in groups and user.startswith(NODE_USER) else None
 
 
 class NodeAuthorizer:
-    name = 'node'
-
-    def __init__(self, cache: Cache) -> None:
+    def __init__(self, cache: Cache, gates: Gates) -> None:
         self._cache = cache
+        self._gates = gates
         self._graph = NodeGraph(cache)
+        self._special: dict[tuple[str, str], Callable[[AccessRequest, str], Awaitable[Decision]]] = {
+            ('', 'pods'): self._pod,
+            ('', 'secrets'): self._read,
+            ('', 'configmaps'): self._configmap,
+            ('', 'persistentvolumeclaims'): self._claim,
+            ('', 'persistentvolumes'): self._get,
+            ('', 'serviceaccounts'): self._account,
+            ('coordination.k8s.io', 'leases'): _lease,
+            ('storage.k8s.io', 'csinodes'): _csi_node,
+            ('storage.k8s.io', 'volumeattachments'): self._attachment,
+            ('resource.k8s.io', 'resourceclaims'): self._get,
+            ('resource.k8s.io', 'resourceslices'): self._slice,
+            (LOCALVOLUMES.group, LOCALVOLUMES.plural): self._local_volume,
+        }
+        if gates.is_open('PodCertificateRequest'):
+            self._special['certificates.k8s.io', 'podcertificaterequests'] = self._certificate_request
+
+    @cached_property
+    def _granted(self) -> frozenset[tuple[str, str, str]]:
+        """The verb, group and resource of each permission that needs no look at the object."""
+        rules = map(rule_of, policy.default_rules('system:node', self._gates))
+        found = {triple for rule in rules for triple in product(rule.verbs, rule.groups, rule.resources)}
+        return frozenset(found | {(verb, *resource) for resource, verbs in AGENT_READS.items() for verb in verbs})
 
     async def decide(self, a: AccessRequest) -> Decision:
-        """Allow a node what its pods need, the objects that describe the node, and the verbs of RULES."""
         node = node_of(a.user.groups, a.user.name)
-        if not node or a.path:
+        if node is None:
             return NO_OPINION
-        resource = a.group, a.resource
-        if _reads_dns_settings(a):
+        if not node:
+            return _no(f'unknown node for user "{a.user.name}"')
+        special = self._special.get((a.group, a.resource))
+        if special is not None:
+            return await special(a, node)
+        return ALLOW if (a.verb, a.group, a.full_resource) in self._granted else NO_OPINION
+
+    def list_rules(self, user: User, namespace: str) -> RuleList:
+        return RuleList() if node_of(user.groups, user.name) is None else RuleList.unsupported('node')
+
+    async def _pod(self, a: AccessRequest, node: str) -> Decision:
+        if a.subresource or a.verb not in READ:
+            return ALLOW if a.verb in POD_WRITES.get(a.subresource, ()) else NO_OPINION
+        if a.verb in LIST and _selects(a, node):
             return ALLOW
-        if _needs_a_pod(a):
-            return await self._related(a, node)
-        if a.verb in OWN.get((a.group, a.full_resource), ()):
-            return await self._own(a, node)
-        if resource == ('coordination.k8s.io', 'leases'):  # its heartbeat; upstream's authorizeLease
-            is_own = a.namespace == LEASE_NAMESPACE and _is_named_after(a, node)
-            return ALLOW if is_own else _no(f'can only access node lease "{node}"')
-        if resource == ('storage.k8s.io', 'csinodes'):  # the list of its CSI drivers; upstream's authorizeCSINode
-            return ALLOW if _is_named_after(a, node) else _no(f'can only access CSINode "{node}"')
-        if resource == (LOCALVOLUMES.group, LOCALVOLUMES.plural):  # our own kind, for the directories that it keeps
-            return ALLOW if await self._serves(a, node) else _no(f'can only access LocalVolumes of node "{node}"')
-        if (a.group, a.full_resource, a.verb) == ('storage.k8s.io', 'volumeattachments', 'get'):
-            # It waits for a volume's attachment before it mounts the volume.
-            is_own = await self._is_assigned(a, node)
-            return ALLOW if is_own else _no(f'can only get VolumeAttachments of node "{node}"')
-        verbs = RULES.get((a.group, a.full_resource), frozenset())
-        return ALLOW if a.verb in verbs else NO_OPINION
+        if a.verb in LIST and not a.name:
+            return _no('can only list/watch pods with spec.nodeName field selector')
+        return await self._related(a, node)
 
-    async def _own(self, a: AccessRequest, node: str) -> Decision:
-        """Allow a node the objects whose `spec.nodeName` it is. A request for many must select by that field."""
-        if a.verb in {'list', 'watch', 'deletecollection'}:
-            is_scoped = _chosen_node(a.field_selector) == node
-            return ALLOW if is_scoped else _no(f'can only {a.verb} {a.resource} with nodeName field selector')
-        return ALLOW if a.verb == 'create' or await self._is_assigned(a, node) else _unrelated(node)
+    async def _configmap(self, a: AccessRequest, node: str) -> Decision:
+        # Unlike a kubelet, each of our agents is a name server.
+        configures_dns = a.namespace == clusterdns.NAMESPACE and a.name in clusterdns.CONFIGMAPS
+        return ALLOW if configures_dns and a.verb in READ and not a.subresource else await self._read(a, node)
 
-    async def _serves(self, a: AccessRequest, node: str) -> bool:
-        """Whether the request is a node's read of a LocalVolume assigned to it, or a write of that one's status."""
-        if a.verb in {'list', 'watch'}:
-            return _chosen_node(a.field_selector) == node
-        return (a.verb, a.subresource) in {('get', ''), ('patch', 'status')} and await self._is_assigned(a, node)
+    async def _read(self, a: AccessRequest, node: str) -> Decision:
+        if a.verb not in READ:
+            return _no('can only read resources of this type')
+        if a.subresource:
+            return _no('cannot read subresource')
+        if not a.namespace:
+            return _no('can only read namespaced object of this type')
+        return await self._related(a, node)
 
-    async def _is_assigned(self, a: AccessRequest, node: str) -> bool:
+    async def _get(self, a: AccessRequest, node: str) -> Decision:
+        return _unless_get(a) or await self._related(a, node)
+
+    async def _attachment(self, a: AccessRequest, node: str) -> Decision:
+        return _unless_get(a) or await self._assigned(a, node)
+
+    async def _claim(self, a: AccessRequest, node: str) -> Decision:
+        if a.subresource != 'status':
+            return await self._get(a, node)
+        return await self._related(a, node) if a.verb in CHANGE else _no('can only get/update/patch this type')
+
+    async def _account(self, a: AccessRequest, node: str) -> Decision:
+        if a.verb == 'get' and not a.subresource:
+            may_get = ('get', '', 'serviceaccounts') in self._granted
+            return await self._read(a, node) if may_get else _no('not allowed to get service accounts')
+        if a.verb != 'create' or not a.name:
+            return _no('can only create tokens for individual service accounts')
+        if a.subresource != 'token':
+            return _no('can only create token subresource of serviceaccount')
+        return await self._related(a, node)
+
+    async def _slice(self, a: AccessRequest, node: str) -> Decision:
+        if a.subresource:
+            return _no('cannot authorize ResourceSlice subresources')
+        if a.verb in SINGLE:
+            return ALLOW if a.verb == 'create' else await self._assigned(a, node)
+        if a.verb in LIST or a.verb == 'deletecollection':
+            why = 'can only list/watch/deletecollection resourceslices with nodeName field selector'
+            return ALLOW if _selects(a, node) else _no(why)
+        verbs = 'get, watch, list, create, update, patch, delete, deletecollection'
+        return _no(f'only the following verbs are allowed for a ResourceSlice: {verbs}')
+
+    async def _certificate_request(self, a: AccessRequest, node: str) -> Decision:
+        if a.subresource:
+            return _no('nodes may not access the status subresource of PodCertificateRequests')
+        if a.verb == 'get':
+            return await self._assigned(a, node)
+        if a.verb in LIST:
+            return ALLOW if _selects(a, node) else _no(f'can only list/watch {a.resource} with nodeName field selector')
+        return ALLOW if a.verb == 'create' else _no(f'nodes may not {a.verb} {a.resource}')
+
+    async def _local_volume(self, a: AccessRequest, node: str) -> Decision:
+        """Allow an agent to read the LocalVolumes whose directories it keeps, and to write their status."""
+        if (a.verb, a.subresource) in {('get', ''), ('patch', 'status')}:
+            return await self._assigned(a, node)
+        return ALLOW if a.verb in LIST and _selects(a, node) else _no(f'can only access LocalVolumes of node "{node}"')
+
+    async def _assigned(self, a: AccessRequest, node: str) -> Decision:
+        """Allow the request if its object's `spec.nodeName` is the node."""
         await self._cache.fresh()
         key = '/'.join(filter(None, (a.group, a.resource, a.namespace, a.name)))
-        entry = self._cache.peek(f'/registry/{key}')
-        return entry is not None and spec_of(entry.obj).get('nodeName') == node
+        entry = self._cache.peek(f'/registry/{key}') if a.name else None
+        return ALLOW if entry is not None and spec_of(entry.obj).get('nodeName') == node else _unrelated(a, node)
 
     async def _related(self, a: AccessRequest, node: str) -> Decision:
-        """Allow a node to read its pods and each object that they refer to, and to request their tokens."""
-        if a.resource == 'serviceaccounts':
-            requests_token = a.full_resource == 'serviceaccounts/token' and a.verb == 'create'
-            gets_account = a.verb == 'get' and not a.subresource
-            if not (requests_token or gets_account):
-                return _no('can only create tokens for individual service accounts')
-        elif a.subresource or a.verb not in READ:
-            return NO_OPINION
-        if a.resource == 'pods' and not a.name:
-            chosen = _chosen_node(a.field_selector)
-            return ALLOW if chosen == node else _no('can only list/watch pods with spec.nodeName field selector')
-        if not a.name:  # a list would also show the objects of other nodes' pods
-            return _no('No Object name found')
-        if await self._reaches(node, a.resource, a.namespace, a.name):
+        """Allow the request if a pod of the node needs its object."""
+        if not a.name:
+            return _unrelated(a, node)
+        if self._graph.leads(node, a.resource, a.namespace, a.name):
             return ALLOW
-        return _unrelated(node)
-
-    async def _reaches(self, node: str, resource: str, namespace: str, name: str) -> bool:
-        for attempt in (1, 2):
-            if self._has(node, resource, namespace, name):
-                return True
-            if attempt == 1:
-                await self._cache.fresh()  # bound a moment ago, perhaps through another API server
-        return False
-
-    def _has(self, node: str, resource: str, namespace: str, name: str) -> bool:
-        """Whether a chain of references leads from a pod of the node to the object: pod, claim, volume, Secret."""
-        if resource != 'persistentvolumes':
-            direct = self._graph.refers((node, resource, namespace, name))
-            return direct or (resource == 'secrets' and {'namespace': namespace, 'name': name} in self._secrets(node))
-        entry = self._cache.peek(f'/registry/persistentvolumes/{name}')
-        claim = (spec_of(entry.obj).get('claimRef') if entry is not None else None) or {}
-        ref = (node, 'persistentvolumeclaims', str(claim.get('namespace')), str(claim.get('name')))
-        return self._graph.refers(ref)
-
-    def _secrets(self, node: str) -> Iterator[Obj]:
-        """The references to the Secrets that a node hands to the CSI drivers of its pods' PersistentVolumes."""
-        for namespace, name in self._graph.claims(node):
-            claim = self._cache.peek(f'/registry/persistentvolumeclaims/{namespace}/{name}')
-            volume = claim and self._cache.peek(f'/registry/persistentvolumes/{spec_of(claim.obj).get("volumeName")}')
-            spec = spec_of(volume.obj) if volume else {}
-            bound = spec.get('claimRef') or {}
-            if (bound.get('namespace'), bound.get('name')) == (namespace, name):
-                yield from filter(None, map((spec.get('csi') or {}).get, CSI_SECRETS))
+        await self._cache.fresh()  # the pod may have been bound a moment ago, through another API server
+        return ALLOW if self._graph.leads(node, a.resource, a.namespace, a.name) else _unrelated(a, node)
 
 
-def _reads_dns_settings(a: AccessRequest) -> bool:
-    """Whether this reads a ConfigMap of the cluster's DNS. Unlike a kubelet, each of our agents is a name server."""
-    is_there = (a.group, a.full_resource, a.namespace) == ('', 'configmaps', clusterdns.NAMESPACE)
-    return is_there and a.name in clusterdns.CONFIGMAPS and a.verb in READ
+async def _lease(a: AccessRequest, node: str) -> Decision:
+    if a.verb not in SINGLE:
+        return _no('can only get, create, update, patch, or delete a node lease')
+    if a.namespace != LEASE_NAMESPACE:
+        return _no(f'can only access leases in the "{LEASE_NAMESPACE}" system namespace')
+    return _named_after(a, node, 'node lease')
 
 
-def _needs_a_pod(a: AccessRequest) -> bool:
-    """Whether a node has this access only through a pod that is bound to it. Writes of pods are in RULES."""
-    if a.group == '':
-        return a.resource in GRAPH or (a.resource == 'pods' and a.verb in READ)
-    return (a.group, a.resource, a.verb) == ('resource.k8s.io', 'resourceclaims', 'get')
+async def _csi_node(a: AccessRequest, node: str) -> Decision:
+    if a.verb not in SINGLE:
+        return _no('can only get, create, update, patch, or delete a CSINode')
+    if a.subresource:
+        return _no('cannot authorize CSINode subresources')
+    return _named_after(a, node, 'CSINode')
 
 
-def _is_named_after(a: AccessRequest, node: str) -> bool:
-    """Whether this gets or writes the object with the node's name.
+def _named_after(a: AccessRequest, node: str, what: str) -> Decision:
+    """Allow the object with the node's name. The URL of a create has no name, so NodeRestriction checks its body."""
+    is_own = a.verb == 'create' or a.name == node
+    return ALLOW if is_own else _no(f'can only access {what} with the same name as the requesting node')
 
-    The URL of a create has no name. NodeRestriction checks the one in its body.
-    """
-    is_unnamed_create = a.verb == 'create' and not a.name
-    return a.verb in {'get', *WRITE} and (a.name == node or is_unnamed_create)
+
+def _unless_get(a: AccessRequest) -> Decision | None:
+    """The refusal of any request but a plain get."""
+    if a.verb != 'get':
+        return _no('can only get individual resources of this type')
+    return _no('cannot get subresource') if a.subresource else None
+
+
+def _selects(a: AccessRequest, node: str) -> bool:
+    return Requirement('spec.nodeName', 'In', (node,)) in field_requirements(a.field_selector)
+
+
+def _unrelated(a: AccessRequest, node: str) -> Decision:
+    return _no(f"no relationship found between node '{node}' and this object" if a.name else 'No Object name found')
 
 
 def _no(why: str) -> Decision:
     """A "no opinion" with a reason. Another authorizer may still allow the request."""
     return Decision('no opinion', why)
-
-
-def _unrelated(node: str) -> Decision:
-    return _no(f"no relationship found between node '{node}' and this object")
-
-
-def _chosen_node(selector: str) -> str | None:
-    try:
-        return parse_field_selector(selector).exact('spec.nodeName')
-    except SelectorError:
-        return None

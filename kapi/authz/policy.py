@@ -39,6 +39,11 @@ def default_objects(gates: Gates) -> tuple[Obj, ...]:
     return tuple(obj for key, entry in entries for obj in _objects(key, entry, gates))
 
 
+def default_rules(role: str, gates: Gates) -> list[Obj]:
+    """The rules that a role has by default, by its key in the tables."""
+    return [_rule(row, gates) for row in _entries()[role].get('rules', ()) if _holds(row, gates)]
+
+
 @cache
 def _entries() -> dict[str, Obj]:
     entries: dict[str, Obj] = {}
@@ -69,8 +74,7 @@ def _words(words: list[str], gates: Gates) -> Iterator[str]:
 def _objects(key: str, entry: Obj, gates: Gates) -> Iterator[Obj]:
     namespace, _, name = key.rpartition('/')
     kind = 'Role' if namespace else 'ClusterRole'
-    rules = [_rule(row, gates) for row in entry.get('rules', ()) if _holds(row, gates)]
-    role: Obj = {'kind': kind, 'metadata': _metadata(namespace, name), 'rules': rules}
+    role: Obj = {'kind': kind, 'metadata': _metadata(namespace, name), 'rules': default_rules(key, gates)}
     role['metadata']['labels'] |= {AGGREGATE + target: 'true' for target in entry.get('aggregateTo', ())}
     if entry.get('aggregated'):
         role['aggregationRule'] = {'clusterRoleSelectors': [{'matchLabels': {AGGREGATE + name: 'true'}}]}

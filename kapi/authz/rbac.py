@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
-from itertools import islice, product
+from itertools import islice
 from sys import getsizeof
 
 from kapi.authn.user import User
-from kapi.authz.union import NO_OPINION, AccessRequest, Decision
+from kapi.authz.rules import PolicyRule, RuleList, rule_of
+from kapi.authz.union import NO_OPINION, AccessRequest, Decision, aggregate
 from kapi.memo import Memo
 from kapi.storage.cache import Cache
 from kcore.meta.objects import Obj
@@ -29,48 +29,6 @@ _ALL = (ROLES, CLUSTER_ROLES, BINDINGS, CLUSTER_BINDINGS)
 EVERYWHERE = ''
 MISSING_ROLES_MAX = 10
 """The reason of a refusal names at most this many missing roles."""
-TARGETS_KEPT = 256
-"""The most combinations of verb, group and resource for which one escalation check caches the allowed names."""
-
-
-@dataclass(frozen=True, slots=True)
-class PolicyRule:
-    """One PolicyRule."""
-
-    verbs: tuple[str, ...]
-    groups: tuple[str, ...] = ()
-    resources: tuple[str, ...] = ()
-    names: tuple[str, ...] = ()
-    paths: tuple[str, ...] = ()
-
-    def covers(self, a: AccessRequest) -> bool:
-        """Whether the rule matches the request, ignoring the object's name."""
-        if not _has(self.verbs, a.verb):
-            return False
-        if a.path:
-            return _path_matches(self.paths, a.path)
-        return _has(self.groups, a.group) and _resource_matches(self.resources, a.full_resource, a.subresource)
-
-
-def _has(allowed: tuple[str, ...], wanted: str) -> bool:
-    return wanted in allowed or '*' in allowed
-
-
-def _path_matches(allowed: tuple[str, ...], path: str) -> bool:
-    return any(p == path or (p.endswith('*') and path.startswith(p[:-1])) for p in allowed)
-
-
-def _resource_matches(allowed: tuple[str, ...], full: str, subresource: str) -> bool:
-    return full in allowed or '*' in allowed or bool(subresource and f'*/{subresource}' in allowed)
-
-
-def rule_of(obj: Obj) -> PolicyRule:
-    def texts(field: str) -> tuple[str, ...]:
-        return tuple(obj.get(field) or ())
-
-    return PolicyRule(
-        texts('verbs'), texts('apiGroups'), texts('resources'), texts('resourceNames'), texts('nonResourceURLs')
-    )
 
 
 def subject_keys(user: User) -> tuple[str, ...]:
@@ -90,6 +48,8 @@ class Grant:
     rules: Sequence[PolicyRule]
     binding: Obj
     subject: Obj
+    position: int
+    """The index of the subject in the binding."""
 
     @property
     def reason(self) -> str:
@@ -113,8 +73,6 @@ Verdict = Decision | Mapping[str, Decision]
 
 
 class Rbac:
-    name = 'rbac'
-
     def __init__(self, cache: Cache) -> None:
         self._cache = cache
         self._sources = tuple(cache.resource(prefix) for prefix in _ALL)
@@ -127,7 +85,7 @@ class Rbac:
 
     async def decide(self, a: AccessRequest) -> Decision:
         self._index()  # forgets the verdicts when it is built anew
-        key = (a.user.name, a.user.groups, a.namespace, a.verb, a.group, a.resource, a.subresource, a.path)
+        key = (a.user.name, a.user.groups, a.namespace, a.verb, a.group, a.version, a.resource, a.subresource, a.path)
         verdict = self._verdicts.get(key)
         if verdict is None:
             verdict = self._evaluate(a)
@@ -136,18 +94,19 @@ class Rbac:
 
     def _refusal(self, a: AccessRequest) -> Decision:
         """The decision when no rule matches. Its reason names the missing roles that the user is bound to."""
-        dangling = (g.binding for g in self._grants_for(a.user, a.namespace) if not g.rules)
-        missing = {
-            f'{b["roleRef"]["kind"].lower()}.rbac.authorization.k8s.io "{b["roleRef"]["name"]}" not found': None
+        missing = aggregate(self._missing_roles(a.user, a.namespace))
+        return Decision('no opinion', f'RBAC: {missing}') if missing else NO_OPINION
+
+    def _missing_roles(self, user: User, namespace: str) -> list[str]:
+        dangling = (g.binding for g in self._grants_for(user, namespace) if not g.rules)
+        return [
+            f'{b["roleRef"]["kind"].lower()}.rbac.authorization.k8s.io "{b["roleRef"]["name"]}" not found'
             for b in islice(dangling, MISSING_ROLES_MAX)
             if self._compiled(b['roleRef'], b['metadata'].get('namespace') or EVERYWHERE) is None
-        }
-        listed = ', '.join(missing)
-        return (
-            Decision('no opinion', f'RBAC: [{listed}]' if len(missing) > 1 else f'RBAC: {listed}')
-            if missing
-            else NO_OPINION
-        )
+        ]
+
+    def list_rules(self, user: User, namespace: str) -> RuleList:
+        return RuleList(list(self.rules_for(user, namespace)), self._missing_roles(user, namespace))
 
     def _evaluate(self, a: AccessRequest) -> Verdict:
         names: dict[str, Decision] = {}
@@ -157,7 +116,7 @@ class Rbac:
                 continue
             allowed = Decision('allow', grant.reason)
             for rule in matching:
-                if a.path or not rule.names:
+                if not a.is_resource or not rule.names:
                     return allowed
                 for name in rule.names:
                     names.setdefault(name, allowed)
@@ -172,12 +131,16 @@ class Rbac:
             yield from grant.rules
 
     def _grants_for(self, user: User, namespace: str) -> Iterator[Grant]:
+        """One grant for each binding that names the user: that of its first matching subject."""
         grants = self._index()
         for where in (EVERYWHERE, namespace) if namespace else (EVERYWHERE,):
+            first: dict[str, Grant] = {}
             for key in subject_keys(user):
-                found = grants.get(key)
-                if found is not None:
-                    yield from found.get(where, ())
+                for grant in grants.get(key, {}).get(where, ()):
+                    name = grant.binding['metadata']['name']
+                    if name not in first or grant.position < first[name].position:
+                        first[name] = grant
+            yield from first.values()
 
     def _index(self) -> dict[str, dict[str, list[Grant]]]:
         seen = 0
@@ -196,9 +159,10 @@ class Rbac:
     def _grant(self, binding: Obj) -> None:
         namespace = binding['metadata'].get('namespace') or EVERYWHERE
         rules = self._compiled(binding.get('roleRef') or {}, namespace) or []
-        for subject in binding.get('subjects') or ():
+        for position, subject in enumerate(binding.get('subjects') or ()):
+            grant = Grant(rules, binding, subject, position)
             key = _subject_key(subject, namespace)
-            self._grants.setdefault(key, {}).setdefault(namespace, []).append(Grant(rules, binding, subject))
+            self._grants.setdefault(key, {}).setdefault(namespace, []).append(grant)
 
     def role_rules(self, ref: Obj, namespace: str) -> list[PolicyRule] | None:
         """The rules of a roleRef; None when the role does not exist."""
@@ -226,41 +190,3 @@ class Rbac:
             meta = entry.obj['metadata']
             if meta['name'] not in seen and any(s.matches(meta.get('labels') or {}) for s in selectors):
                 yield from self._expanded(entry.obj, seen)
-
-
-def uncovered(wanted: Sequence[PolicyRule], held: Sequence[PolicyRule]) -> Iterator[PolicyRule]:
-    """The parts of `wanted` that `held` does not grant, each with one verb and one target.
-
-    A rule is taken apart because several held rules may cover it together. A wanted `*` is compared like any other
-    word, so only a held `*` covers it. Source: component-helpers auth/rbac/validation, Covers.
-    """
-    by_resource: dict[str, list[PolicyRule]] = {}
-    for rule in held:
-        for resource in rule.resources:
-            by_resource.setdefault(resource, []).append(rule)
-    of_paths = [rule for rule in held if rule.paths]
-
-    @lru_cache(TARGETS_KEPT)
-    def names_held(verb: str, group: str, resource: str) -> frozenset[str] | None:
-        """The object names for which `held` grants this verb on this resource; None means all names."""
-        subresource = resource.partition('/')[2]
-        # `*/scale` grants that subresource of every resource.
-        patterns = (resource, '*', f'*/{subresource}') if subresource else (resource, '*')
-        rules = [r for p in patterns for r in by_resource.get(p, ()) if _has(r.verbs, verb) and _has(r.groups, group)]
-        grants_all_names = any(not r.names for r in rules)  # as a rule without resourceNames does
-        return None if grants_all_names else frozenset(name for r in rules for name in r.names)
-
-    for rule in wanted:
-        for verb, path in product(rule.verbs, rule.paths):
-            is_held = any(_has(r.verbs, verb) and _path_matches(r.paths, path) for r in of_paths)
-            if not is_held:
-                yield PolicyRule((verb,), paths=(path,))
-        for verb, group, resource in product(rule.verbs, rule.groups, rule.resources):
-            names = names_held(verb, group, resource)
-            if names is None:
-                continue
-            if not rule.names:  # it wants all objects, which no list of names covers
-                yield PolicyRule((verb,), (group,), (resource,))
-            for name in rule.names:
-                if name not in names:
-                    yield PolicyRule((verb,), (group,), (resource,), (name,))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from kapi.addons import REPLACES
 from kapi.authz.policy import AUTOUPDATE
-from kapi.authz.rbac import rule_of, uncovered
+from kapi.authz.rules import rule_of, uncovered
 from kcore.meta.objects import Obj, annotations_of
 
 

@@ -1,82 +1,137 @@
-"""Webhook authorization: another service says who may do what, by SubjectAccessReview; answers are kept a while.
+"""Webhook authorization: another service decides by SubjectAccessReview, and its responses are cached.
 
-Asked last, so that it can only add to what roles allow; no answer is no opinion.
 Source: apiserver plugin/pkg/authorizer/webhook.
 """
 
 from __future__ import annotations
 
 import hashlib
+from dataclasses import dataclass
+from typing import Any
 
+import orjson
 import structlog
 
 from kapi.authn.remote import RemoteClient, RemoteError
+from kapi.authn.user import User
+from kapi.authz.conditions import ATTRIBUTES, ConditionError, all_hold
+from kapi.authz.configuration import WebhookSettings
+from kapi.authz.rules import RuleList
+from kapi.authz.selectors import field_requirements, label_requirements
 from kapi.authz.union import NO_OPINION, AccessRequest, Decision
+from kcore import gostruct
 from kcore.env import Env
-from kcore.meta.objects import Obj, status_of
+from kcore.features.gates import Gates
+from kcore.meta.objects import Obj
 
 log = structlog.get_logger('kapi.authz.webhook')
-ALLOWED_S = 300.0
-"""How long an answer that allows the request is cached."""
-OTHERS_S = 30.0
-"""How long an answer that does not allow the request is cached."""
+KIND = 'SubjectAccessReview'
 CACHED_MAX = 4_096
-"""The most cached answers; the oldest is evicted first. Keys are hashes, because a question can have megabytes."""
+"""The most cached responses; the oldest is evicted first. Keys are hashes, because a review can have megabytes."""
+
+
+@dataclass(frozen=True)
+class _Status:
+    allowed: bool = False
+    denied: bool = False
+    reason: str = ''
+    evaluation_error: str = ''
+
+
+@dataclass(frozen=True)
+class _Response:
+    api_version: str = ''
+    kind: str = ''
+    metadata: dict[str, Any] | None = None
+    spec: dict[str, Any] | None = None
+    status: _Status = _Status()
 
 
 class WebhookAuthorizer:
-    name = 'webhook'
-
-    def __init__(self, remote: RemoteClient, env: Env) -> None:
+    def __init__(self, remote: RemoteClient, settings: WebhookSettings, env: Env, gates: Gates) -> None:
         self._remote = remote
+        self._settings = settings
         self._env = env
-        self._cached: dict[bytes, tuple[float, Decision]] = {}
+        self._metadata = {} if gates.is_open('empty creationTimestamp is omitted') else {'creationTimestamp': None}
+        self._cached: dict[bytes, tuple[float, _Status]] = {}
 
     async def decide(self, a: AccessRequest) -> Decision:
-        user = a.user
-        question = (user.name, user.groups, user.uid, sorted(user.extra.items()), *a[1:])
-        key = hashlib.sha256(repr(question).encode()).digest()
-        now = self._env.clock.monotonic()
-        kept = self._cached.get(key)
-        if kept is not None and kept[0] > now:
-            return kept[1]
+        spec = _spec(a)
         try:
-            status: Obj = status_of(await self._remote.post(_review(a)))
-        except RemoteError as e:
+            if not all_hold((condition.expression for condition in self._settings.match_conditions), spec):
+                return NO_OPINION
+            status = await self._status(spec)
+        except (ConditionError, RemoteError) as e:
             log.warning('access webhook failed', err=str(e))
-            return Decision('no opinion', 'the access webhook did not answer')
-        found = _decision(status)
+            return Decision('deny' if self._settings.failure_policy == 'Deny' else 'no opinion', error=str(e))
+        if status.denied:
+            error = 'webhook subject access review returned both allow and deny response' if status.allowed else ''
+            return Decision('deny', status.reason, error)
+        return Decision('allow' if status.allowed else 'no opinion', status.reason)
+
+    def list_rules(self, user: User, namespace: str) -> RuleList:
+        return RuleList.unsupported('webhook')
+
+    async def _status(self, spec: Obj) -> _Status:
+        """The webhook's response, from the cache if it is there. Raises RemoteError, which is not cached."""
+        key = hashlib.sha256(orjson.dumps(spec, option=orjson.OPT_SORT_KEYS)).digest()
+        clock = self._env.clock
+        kept = self._cached.get(key)
+        if kept is not None and kept[0] > clock.monotonic():
+            return kept[1]
+        status = await self._ask(spec)
         if len(self._cached) >= CACHED_MAX:
             self._cached.pop(next(iter(self._cached)))
-        self._cached[key] = now + (ALLOWED_S if found.verdict == 'allow' else OTHERS_S), found
-        return found
+        self._cached[key] = clock.monotonic() + self._settings.ttl_s(allowed=status.allowed), status
+        return status
 
-
-def _decision(status: Obj) -> Decision:
-    reason = str(status.get('reason') or '')
-    if status.get('allowed') is True and not status.get('denied'):
-        return Decision('allow', reason)
-    if status.get('denied') is True:
-        return Decision('deny', reason)
-    return Decision('no opinion', reason) if reason else NO_OPINION
-
-
-def _review(a: AccessRequest) -> Obj:
-    user = a.user
-    spec: Obj = {'user': user.name, 'groups': list(user.groups), 'uid': user.uid}
-    if user.extra:
-        spec['extra'] = {k: list(v) for k, v in user.extra.items()}
-    if a.path:
-        spec['nonResourceAttributes'] = {'path': a.path, 'verb': a.verb}
-    else:
-        asked = {
-            'verb': a.verb,
-            'group': a.group,
-            'version': a.version,
-            'resource': a.resource,
-            'subresource': a.subresource,
-            'namespace': a.namespace,
-            'name': a.name,
+    async def _ask(self, spec: Obj) -> _Status:
+        version = self._settings.subject_access_review_version
+        api_version = f'authorization.k8s.io/{version}'
+        review = {
+            'kind': KIND,
+            'apiVersion': api_version,
+            'metadata': self._metadata,
+            'spec': _as_sent(spec, version),
+            'status': {'allowed': False},
         }
-        spec['resourceAttributes'] = {k: v for k, v in asked.items() if v}
-    return {'apiVersion': 'authorization.k8s.io/v1', 'kind': 'SubjectAccessReview', 'spec': spec}
+        try:
+            response = gostruct.read(_Response, await self._remote.post(review))
+        except gostruct.Mismatch as e:
+            raise RemoteError(f'invalid response of the authorization webhook: {e}') from None
+        if response.kind not in {'', KIND} or response.api_version not in {'', api_version}:
+            raise RemoteError(f'the response of the authorization webhook is no {KIND} of {api_version}')
+        return response.status
+
+
+def _spec(a: AccessRequest) -> Obj:
+    """The spec of a review as match conditions see it: with its empty fields."""
+    user = a.user
+    extra = {key: list(values) for key, values in user.extra.items()}
+    spec: Obj = {'user': user.name, 'groups': list(user.groups), 'extra': extra, 'uid': user.uid}
+    if not a.is_resource:
+        return {'nonResourceAttributes': {'path': a.path, 'verb': a.verb}, **spec}
+    attributes: Obj = {field: getattr(a, field) for field in ATTRIBUTES}
+    for field, requirements in (
+        ('fieldSelector', field_requirements(a.field_selector)),
+        ('labelSelector', label_requirements(a.label_selector)),
+    ):
+        if requirements:
+            attributes[field] = {'requirements': [{**r._asdict(), 'values': list(r.values)} for r in requirements]}
+    return {'resourceAttributes': attributes, **spec}
+
+
+def _as_sent(spec: Obj, version: str) -> Obj:
+    """The spec of a review as the webhook gets it: without empty fields."""
+    sent = _filled(spec)
+    for field in sent.keys() & {'resourceAttributes', 'nonResourceAttributes'}:
+        sent[field] = attributes = _filled(sent[field])
+        if 'labelSelector' in attributes:
+            attributes['labelSelector'] = {'requirements': [*map(_filled, attributes['labelSelector']['requirements'])]}
+    if version == 'v1beta1' and 'groups' in sent:
+        sent['group'] = sent.pop('groups')
+    return sent
+
+
+def _filled(obj: Obj) -> Obj:
+    return {key: value for key, value in obj.items() if value}

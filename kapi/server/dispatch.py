@@ -88,15 +88,22 @@ def _unsupported(kind: Kind, verb: str) -> MethodNotAllowed:
 
 def _resource_handler(ctx: Context, kind: Kind) -> Handler:
     info = ctx.info
-    if info.name and 'get' not in kind.verbs:
+    if info.verb == 'proxy' or (info.name and 'get' not in kind.verbs):
         raise unknown_path(info.path)
     _check_scope(ctx, kind)
+    _check_method(ctx, kind)
     if info.verb not in kind.verbs:
         if not (kind.edition and info.verb == 'create'):
             raise _unsupported(kind, info.verb)
         if not ctx.server.gates.is_open(FORBIDDEN_CREATES):  # or else the strategy refuses it, by its name
             raise MethodNotAllowed(TERMINATING)
     return COMPUTED.get((info.group, info.plural), VERBS)[info.verb]
+
+
+def _check_method(ctx: Context, kind: Kind) -> None:
+    """Refuse HEAD, and other methods than GET below `/watch/`. Only custom resources are routed by their verb alone."""
+    if ctx.info.verb in {'get', 'list', 'watch'} and ctx.raw.method != 'GET' and not kind.edition:
+        raise MethodNotAllowed
 
 
 def _check_scope(ctx: Context, kind: Kind) -> None:
@@ -114,9 +121,11 @@ def _subresource_handler(ctx: Context, kind: Kind) -> Handler:
     """The handler of the request's subresource. This also sets `ctx.rules`."""
     info = ctx.info
     found = subresource_of(kind, info.subresource)
-    if found is None or (info.rest and not found.is_proxy):
+    if found is None or info.verb == 'watch' or (info.rest and not found.is_proxy):
         raise NotFound.of(kind.resource, info.name) if kind.edition else NotFound.route()
-    if info.verb not in found.verbs and not (found.is_proxy and info.verb == 'options'):
+    if info.verb not in found.verbs and not (found.is_proxy and ctx.raw.method == 'OPTIONS'):
         raise _unsupported(kind, info.verb)
+    if not found.is_proxy:
+        _check_method(ctx, kind)
     ctx.rules = found.rules
     return found.handler

@@ -10,14 +10,11 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable
 from functools import partial
-from urllib.parse import unquote
 
 import structlog
 
 from kapi import requestinfo
-from kapi.authn.user import MASTERS, User
-from kapi.authz import impersonation
-from kapi.authz.union import AccessRequest, Decision, forbidden
+from kapi.authn.user import MASTERS
 from kapi.errors import ApiError, BadRequest, DeadlineExceeded, Unauthorized, UnknownPath, known
 from kapi.flow import inflight, work
 from kapi.flow.levels import Refused
@@ -25,19 +22,18 @@ from kapi.registry.catalog import key_prefix
 from kapi.registry.options import text
 from kapi.server import audit, browsers, causes, faults, siblings
 from kapi.server.accounting import account, count_long_running
+from kapi.server.authorization import NoDecision, authorize, impersonate
 from kapi.server.connection import Answer
 from kapi.server.context import Context, Reply
 from kapi.server.dispatch import dispatch
 from kapi.server.http2 import UNKNOWN, connection_of
 from kapi.server.respond import choose_form, error_reply, finish, not_found_text
-from kcore.meta.selectors import parse_field_selector
 from kcore.meta.times import parse_duration
 from kcore.network.deadlines import Deadline
 
 log = structlog.get_logger('kapi.request')
 
 Stage = Callable[[Context], Awaitable[None] | None]
-EXTRA = 'impersonate-extra-'
 REFUSED = 'refused'
 """The flow-control flow of connections without a known user. It limits how many of their requests are parsed."""
 _WIDE = frozenset({'list', 'watch', 'deletecollection'})
@@ -117,83 +113,6 @@ def _width(ctx: Context, most: int) -> int:
     return work.width(info, len(server.cache.resource(key_prefix(kind.storage or kind.resource)).keys), most)
 
 
-def impersonate(ctx: Context) -> Awaitable[None] | None:
-    """`kubectl --as`: act as another user, if allowed."""
-    return _impersonate(ctx) if 'impersonate-' in ' '.join(ctx.raw.headers).lower() else None
-
-
-async def _impersonate(ctx: Context) -> None:
-    headers = ctx.raw.headers
-    extras = {
-        unquote(h[len(EXTRA) :]).lower(): tuple(headers.getall(h)) for h in headers if h.lower().startswith(EXTRA)
-    }
-    groups = tuple(headers.getall('Impersonate-Group', ()))
-    wanted = User(headers.get('Impersonate-User', ''), groups, headers.get('Impersonate-Uid', ''), extras)
-    if not wanted.name:
-        if groups or extras or 'Impersonate-Uid' in headers:
-            raise BadRequest('requested impersonation without impersonating a user')
-        return
-    modes = ctx.server.gates.is_open('ConstrainedImpersonation')
-    user, ctx.constraint = await impersonation.impersonate(ctx.server.authz, wanted, _questions(ctx), modes=modes)
-    ctx.impersonator = ctx.user.name
-    ctx.user = user
-
-
-async def authorize(ctx: Context) -> None:
-    """Check that the user may make the request. Raises Forbidden with upstream's sentence."""
-    for question in _questions(ctx):
-        decision = await ctx.server.authz.decide(question)
-        _note(ctx, decision)
-        if decision.verdict != 'allow':
-            raise forbidden(question, decision.reason)
-
-
-def _questions(ctx: Context) -> tuple[AccessRequest, ...]:
-    """The permissions that the request needs.
-
-    A WebSocket begins with GET, but the right to read must not run commands, not even through a node's proxy.
-    """
-    info = ctx.info
-    if not info.is_resource:
-        return (AccessRequest(ctx.user, info.verb, path=info.path),)
-    question = AccessRequest(
-        ctx.user,
-        info.verb,
-        info.group,
-        info.version,
-        info.plural,
-        info.subresource,
-        info.namespace,
-        info.name or _selected_name(info),
-        '',
-        text(info.query, 'fieldSelector') if info.query else '',
-    )
-    if not info.long_running or info.verb != 'get' or info.group:
-        return (question,)
-    create = question._replace(verb='create')
-    if info.subresource in {'exec', 'attach', 'portforward'}:
-        needs_both = ctx.server.gates.is_open('AuthorizePodWebsocketUpgradeCreatePermission')
-        return (create, question) if needs_both else (create,)
-    to_node = (info.plural, info.subresource) == ('nodes', 'proxy') and 'Upgrade' in ctx.raw.headers
-    return (create if to_node else question,)
-
-
-def _note(ctx: Context, decision: Decision) -> None:
-    """Add the authorization decision to the audit annotations."""
-    ctx.annotations['authorization.k8s.io/decision'] = 'allow' if decision.verdict == 'allow' else 'forbid'
-    ctx.annotations['authorization.k8s.io/reason'] = decision.reason
-
-
-def _selected_name(info: requestinfo.RequestInfo) -> str:
-    """The name to authorize for a list or watch whose field selector is `metadata.name=x`; else empty."""
-    if info.verb not in {'list', 'watch'}:
-        return ''
-    selector = text(info.query, 'fieldSelector')
-    if 'metadata.name' not in selector:
-        return ''
-    return parse_field_selector(selector).exact('metadata.name') or ''
-
-
 def negotiate(ctx: Context) -> None:
     """Decide which server serves the request, and in which form. Raises NotAcceptable."""
     ctx.remote = ctx.server.aggregator.remote_of(ctx.info.path)
@@ -245,6 +164,8 @@ async def serve(ctx: Context) -> Answer:
         causes.accepted(ctx)
     except UnknownPath:
         reply = not_found_text()
+    except NoDecision as e:
+        reply = e.reply(ctx)
     except ApiError as e:
         terminated = isinstance(e, Refused | DeadlineExceeded)
         causes.refused(ctx, e)

@@ -17,13 +17,7 @@ from kapi.admission.webhooks.client import WebhookClient
 from kapi.aggregation.aggregator import Aggregator
 from kapi.audit.audit import Rotation, audit_log
 from kapi.authn.build import build as authentication
-from kapi.authn.remote import from_kubeconfig
-from kapi.authz.components import Components, Everyone
-from kapi.authz.masters import Masters
-from kapi.authz.node import NodeAuthorizer
-from kapi.authz.rbac import Rbac
-from kapi.authz.union import Authorizers
-from kapi.authz.webhook import WebhookAuthorizer
+from kapi.authz.build import Authorization
 from kapi.backends import ROUTES, Transport
 from kapi.catchup.relay import Relay
 from kapi.config import ApiConfig
@@ -99,11 +93,9 @@ class ApiServer(Services):
         self.history = History(config, env, self.cache, storage)
         self.catalog = Catalog(apis.served(self.choice), gates)
         self.schemas = Schemas(gates)
-        self.rbac = Rbac(self.cache)
-        access = config.authorization_webhook_config_file
-        self._access = from_kubeconfig(access, env) if access is not None else None
-        webhook = (WebhookAuthorizer(self._access, env),) if self._access is not None else ()
-        self.authz = Authorizers((Masters(), NodeAuthorizer(self.cache), Components(), self.rbac, Everyone(), *webhook))
+        self._authorization = Authorization(config, env, self.cache, gates)
+        self.rbac = self._authorization.rbac
+        self.authz = self._authorization.chain
         self.authentication = authentication(
             config, env, self.cache, lambda secret: note_use(self.own, secret), self.metrics.certificate_expiry.add
         )
@@ -216,8 +208,7 @@ class ApiServer(Services):
         await self.transport.close()
         await self.authentication.close()
         await self.webhooks.close()
-        if self._access is not None:
-            await self._access.close()
+        await self._authorization.close()
         if self.audit_log is not None:
             self.audit_log.close()
         self.history.archive.close()
@@ -232,6 +223,7 @@ class ApiServer(Services):
             **({'history': self.history.recorder.run} if self.history.enabled else {}),
             **({'usage history': self.trends.run} if self.config.kubelet_client_cert else {}),
             **({'admission manifests': self.manifests.run} if self.manifests else {}),
+            **({'authorization config': self._authorization.follow} if self.config.authorization_config else {}),
             'definitions': DefinitionLoop(self.own, self.custom).run,
             'apiservices': ApiServices(self.own, self.catalog, self.custom, self.aggregator, self.transport).run,
             'trust': partial(trust.keep, self.own, self.config, self.env.disk),

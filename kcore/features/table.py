@@ -226,9 +226,11 @@ RULES: dict[str, Gate] = {
     'updates may keep CAP_SYS_ADMIN without escalation': Gate(37),
     # Authentication, authorization and admission.
     'a contradictory approval is reported at its list': Gate(34),
+    'authorization webhooks can disable their cache': Gate(34),
     'mirror pods may refer to no object of any kind': Gate(34),
     'admission has a plugin for declared features': Gate(35),
     'a shared authority needs the names of front proxies': Gate(35),
+    'impersonation without a user is a bad request': Gate(35),
     'admission has plugins for pod groups': Gate(36),
     'admission refuses a resize beyond the node': Gate(36),
     'audit rules may name all groups': Gate(36),

@@ -5,20 +5,25 @@ Reading is limited by the Node authorizer (`kapi/authz/node.py`). Source: plugin
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from cryptography.x509.oid import NameOID
 
 from kapi.admission.chain import Attributes, Operation, Plugin
+from kapi.admission.plugins.certificates import parsed_request
+from kapi.admission.plugins.node_tokens import check_token_request, existing
 from kapi.admission.plugins.pod_certificates import check_node_request
 from kapi.authz import union
-from kapi.authz.node import node_of
+from kapi.authz.graph import MIRROR
+from kapi.authz.node import LEASE_NAMESPACE, node_of
 from kapi.errors import Forbidden
 from kapi.storage.cache import Cache
 from kcore.contracts import simulation
+from kcore.contracts.users import NODE_USER
 from kcore.features.gates import Gates
 from kcore.meta.gvk import NODES, PODS
-from kcore.meta.objects import Obj, get_path, spec_of, status_of
+from kcore.meta.objects import Obj, annotations_of, labels_of, spec_of, status_of
 from kcore.meta.podrefs import api_reference, named_in
 
+OWN_PODS = 'pods with spec.nodeName set to itself'
 RESTRICTED = 'node-restriction.kubernetes.io'
 KUBELET_LABELS = frozenset({
     'kubernetes.io/hostname', 'kubernetes.io/arch', 'kubernetes.io/os', 'beta.kubernetes.io/instance-type',
@@ -26,9 +31,15 @@ KUBELET_LABELS = frozenset({
     'failure-domain.beta.kubernetes.io/zone', 'topology.kubernetes.io/region', 'topology.kubernetes.io/zone',
     'beta.kubernetes.io/arch', 'beta.kubernetes.io/os',
 })  # fmt: skip
-AUDIENCE_VERB = 'request-serviceaccounts-token-audience'
+KUBELET_SIGNERS = ('kubernetes.io/kube-apiserver-client-kubelet', 'kubernetes.io/kubelet-serving')
+CLAIM_FIELDS: dict[str, set[str]] = {
+    'metadata': {'resourceVersion', 'managedFields'},
+    'spec': set(),
+    'status': {'capacity', 'conditions', 'allocatedResources', 'allocatedResourceStatuses'},
+}
+"""The fields of a PersistentVolumeClaim that a node may change."""
 CLAIM_STATUSES = {
-    'resourceClaimStatuses': 'resource claim statuses',
+    'resourceClaimStatuses': 'resource claim statues',  # upstream's spelling
     'extendedResourceClaimStatus': 'extended resource claim status',
 }
 """The fields of a pod's status that decide which claims its node may read."""
@@ -38,35 +49,53 @@ KUBELET_PREFIXES = ('kubelet.kubernetes.io', 'node.kubernetes.io')
 class NodeRestriction(Plugin):
     name = 'NodeRestriction'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE', 'DELETE'})
+    keeps_defaults = True
 
     def __init__(self, cache: Cache, authz: union.Authorizers, gates: Gates) -> None:
         self._cache = cache
         self._gates = gates
         self._authz = authz
 
-    async def validate(self, a: Attributes) -> None:
-        node = self._simulated_node(a) if a.user.name == simulation.USER else node_of(a.user.groups, a.user.name)
+    def may_change(self, a: Attributes) -> bool:
+        """Ask for the mutating phase only in order to refuse an update, so that a heartbeat costs no copy."""
+        try:
+            node = self._node(a)
+            if node:
+                _check_without_look_up(a, node)
+        except Forbidden:
+            return True
+        return False
+
+    async def mutate(self, a: Attributes) -> None:
+        """Check a write. As upstream, this phase is used because it sees the object as the node has sent it."""
+        node = self._node(a)
         if not node:
             return
         r = a.kind.resource
-        match (r.group, r.plural):
-            case ('', 'nodes'):
-                self._check_node(a, node)
-            case ('', 'pods') if a.subresource == 'eviction':
-                self._check_eviction(a, node)
-            case ('', 'pods'):
-                await self._check_pod(a, node)
-            case ('', 'serviceaccounts') if a.subresource == 'token':
-                await self._check_token(a, node)
-            case ('certificates.k8s.io', 'podcertificaterequests'):
+        match (r.group, r.plural, a.subresource, a.operation):
+            case ('', 'pods', '', 'CREATE'):
+                await self._check_mirror(a, node)
+            case ('', 'pods', '', 'DELETE'):
+                if await self._node_of_pod(a) != node:
+                    raise a.forbidden(f'node "{node}" can only delete {OWN_PODS}')
+            case ('', 'pods', 'eviction', 'CREATE'):
+                if await self._node_of_pod(a) != node:
+                    raise a.forbidden(f'node {node} can only evict {OWN_PODS}')
+            case ('', 'serviceaccounts', 'token', 'CREATE'):
+                await check_token_request(a, node, self._cache, self._authz)
+            case ('certificates.k8s.io', 'podcertificaterequests', '', 'CREATE'):
                 await check_node_request(a, node, self._cache, self._authz)
-            case ('coordination.k8s.io', 'leases') if a.namespace != 'kube-node-lease' or a.name != node:
-                raise self._refusal(a, f'can only access node lease with the same name as the requesting node "{node}"')
-            case ('resource.k8s.io', 'resourceslices') if spec_of(a.old or a.obj or {}).get('nodeName') != node:
-                why = 'ResourceSlice with the same NodeName as the requesting node'
-                raise a.forbidden(f'can only {a.operation.lower()} {why}')
-            case ('storage.k8s.io', 'csinodes') if a.name != node:
-                raise self._refusal(a, f'can only access CSINode with the same name as the requesting node "{node}"')
+            case _:
+                _check_without_look_up(a, node)
+
+    def _node(self, a: Attributes) -> str | None:
+        """The node that makes the request; None for other users. Raises Forbidden."""
+        if a.user.name == simulation.USER:
+            return self._simulated_node(a)
+        node = node_of(a.user.groups, a.user.name)
+        if node == '':
+            raise a.forbidden(f'could not determine node from user "{a.user.name}"')
+        return node
 
     def _simulated_node(self, a: Attributes) -> str:
         """The name of the simulated node that a request of the node simulator is about. Other nodes are refused."""
@@ -79,62 +108,26 @@ class NodeRestriction(Plugin):
             entry = self._cache.peek(f'/registry/nodes/{node}')
             known = entry.glance() if entry is not None else None
         if not (simulation.is_simulated(known) if known else simulation.node_number(node)):
-            raise self._refusal(a, 'the node simulator can only modify simulated nodes, their leases and their pods')
+            raise a.forbidden('the node simulator can only modify simulated nodes, their leases and their pods')
         return str(node)
 
-    def _check_node(self, a: Attributes, node: str) -> None:
-        if a.name != node:
-            raise self._refusal(a, f'node "{node}" is not allowed to modify node "{a.name}"')
-        new = a.obj or {}
-        old = a.old or {}
-        if a.operation == 'DELETE':
-            return
-        before = _labels(old)
-        after = _labels(new)
-        if before != after:
-            bad = sorted({k for k, _ in before.items() ^ after.items() if _forbidden_label(k)})
-            if bad:
-                raise self._refusal(a, f'is not allowed to modify labels: {", ".join(bad)}')
-        if a.operation == 'CREATE':
-            return
-        if spec_of(new).get('taints') != spec_of(old).get('taints') and a.user.name != simulation.USER:
-            raise self._refusal(a, f'node "{node}" is not allowed to modify taints')
-        if spec_of(new).get('configSource') != spec_of(old).get('configSource'):
-            raise self._refusal(a, f'node "{node}" is not allowed to update configSource')
-        if new['metadata'].get('ownerReferences') != old['metadata'].get('ownerReferences'):
-            raise self._refusal(a, f'node "{node}" is not allowed to modify ownerReferences')
-
-    async def _check_pod(self, a: Attributes, node: str) -> None:
-        if a.operation == 'CREATE':
-            await self._check_mirror(a, node)
-            return
-        if spec_of(a.old or {}).get('nodeName') != node:
-            what = 'delete' if a.operation == 'DELETE' else 'update'
-            raise self._refusal(a, f'node "{node}" can only {what} pods with spec.nodeName set to itself')
-        if a.operation == 'UPDATE':
-            if a.subresource != 'status':
-                raise self._refusal(a, f'node "{node}" may only update the status of pods')
-            if _labels(a.obj or {}) != _labels(a.old or {}):
-                raise self._refusal(a, f'node "{node}" cannot update labels through pod status')
-            for field, what in CLAIM_STATUSES.items():
-                if status_of(a.obj or {}).get(field) != status_of(a.old or {}).get(field):
-                    raise self._refusal(a, f'node "{node}" cannot update {what}')
+    async def _node_of_pod(self, a: Attributes) -> str:
+        pod = a.old or await existing(self._cache, PODS, a.name, a.namespace)
+        return spec_of(pod).get('nodeName') or ''
 
     async def _check_mirror(self, a: Attributes, node: str) -> None:
         """Check a mirror pod: it must belong to the node that creates it, and refer to no other object."""
-        spec = spec_of(a.obj or {})
-        meta = (a.obj or {}).get('metadata', {})
-        if 'kubernetes.io/config.mirror' not in (meta.get('annotations') or {}) or spec.get('nodeName') != node:
-            raise self._refusal(a, f'node "{node}" can only create mirror pods bound to itself')
-        await self._check_mirror_owner(a, meta, node)
-        # A node may read what its pods refer to, so a reference would let it choose its own rights.
-        named = sorted({resource for resource, _ in named_in(spec, a.name)})
-        if spec.get('serviceAccountName'):
-            named.insert(0, 'a service account')
-        if self._gates.is_open('mirror pods may refer to no object of any kind'):
-            named = [*filter(None, [api_reference(spec)])]
+        pod = a.obj or {}
+        spec = spec_of(pod)
+        if MIRROR not in annotations_of(pod):
+            raise a.forbidden(f'pod does not have "{MIRROR}" annotation, node "{node}" can only create mirror pods')
+        if spec.get('nodeName') != node:
+            raise a.forbidden(f'node "{node}" can only create {OWN_PODS}')
+        await self._check_mirror_owner(a, pod['metadata'], node)
+        is_strict = self._gates.is_open('mirror pods may refer to no object of any kind')
+        named = api_reference(spec) if is_strict else _reference_in_1_33(spec)
         if named:
-            raise self._refusal(a, f'node "{node}" can not create pods that reference {named[0]}')
+            raise a.forbidden(f'node "{node}" can not create pods that reference {named}')
 
     async def _check_mirror_owner(self, a: Attributes, meta: Obj, node: str) -> None:
         """Check that a mirror pod's only owner is its Node, as its controller. Source: noderestriction, admitPodCreate.
@@ -144,89 +137,149 @@ class NodeRestriction(Plugin):
         owners = meta.get('ownerReferences') or ()
         only = f'node "{node}" can only create pods with'
         if len(owners) > 1:
-            raise self._refusal(a, f'{only} a single owner reference set to itself')
+            raise a.forbidden(f'{only} a single owner reference set to itself')
         owner = owners[0] if owners else {}
         if (owner.get('apiVersion'), owner.get('kind'), owner.get('name')) != ('v1', 'Node', node):
-            raise self._refusal(a, f'{only} an owner reference set to itself')
+            raise a.forbidden(f'{only} an owner reference set to itself')
         if owner.get('controller') is not True:
-            raise self._refusal(a, f'{only} a controller owner reference set to itself')
+            raise a.forbidden(f'{only} a controller owner reference set to itself')
         if owner.get('blockOwnerDeletion'):
-            raise self._refusal(a, f'node "{node}" must not set blockOwnerDeletion on an owner reference')
-        entry = self._cache.peek(f'/registry/nodes/{node}')
-        if entry is None or entry.obj['metadata']['uid'] != owner.get('uid'):
-            await self._cache.fresh()  # made a moment ago, perhaps through another API server
-            entry = self._cache.peek(f'/registry/nodes/{node}')
-        uid = entry.obj['metadata']['uid'] if entry is not None else ''
+            raise a.forbidden(f'node "{node}" must not set blockOwnerDeletion on an owner reference')
+        await self._cache.fresh()  # the Node may have been replaced a moment ago, through another API server
+        uid = (await existing(self._cache, NODES, node))['metadata']['uid']
         if owner.get('uid') != uid:
-            raise self._refusal(a, f'node {node} UID mismatch: expected {uid} got {owner.get("uid")}')
-
-    def _check_eviction(self, a: Attributes, node: str) -> None:
-        entry = self._cache.peek(f'/registry/pods/{a.namespace}/{a.name}')
-        if entry is not None and spec_of(entry.obj).get('nodeName') != node:
-            raise self._refusal(a, f'node {node} can only evict pods with spec.nodeName set to itself')
-
-    async def _check_token(self, a: Attributes, node: str) -> None:
-        """Allow a node to request only tokens that are bound to its own pods."""
-        ref = spec_of(a.obj or {}).get('boundObjectRef') or {}
-        if (ref.get('apiVersion'), ref.get('kind')) != ('v1', 'Pod'):
-            raise self._refusal(a, 'node requested token not bound to a pod')
-        if not ref.get('uid'):
-            raise self._refusal(a, 'node requested token with a pod binding without a uid')
-        key = f'/registry/pods/{a.namespace}/{ref.get("name")}'
-        entry = self._cache.peek(key)
-        if entry is None:
-            await self._cache.fresh()
-            entry = self._cache.peek(key)
-        pod = entry.obj if entry is not None else None
-        if pod is None or pod['metadata']['uid'] != ref['uid']:
-            raise self._refusal(a, f'the pod {a.namespace}/{ref.get("name")} with uid {ref["uid"]} is not there')
-        if spec_of(pod).get('nodeName') != node:
-            why = 'node requested token bound to a pod scheduled on a different node'
-            raise Forbidden.on(PODS, str(ref.get('name')), why)
-        await self._check_audience(a, pod)
-
-    async def _check_audience(self, a: Attributes, pod: Obj) -> None:
-        """Allow only an audience that the pod's volumes ask for, or that RBAC grants to the node."""
-        audiences = spec_of(a.obj or {}).get('audiences') or ['']
-        if len(audiences) > 1:
-            raise self._refusal(a, 'node may only request 0 or 1 audiences')
-        (audience,) = audiences
-        if audience in self._audiences(pod):
-            return
-        question = union.AccessRequest(a.user, AUDIENCE_VERB, '', 'v1', audience, '', a.namespace, a.name)
-        if (await self._authz.decide(question)).verdict != 'allow':
-            why = f'{a.user.name} is not authorized to request tokens for this audience'
-            raise self._refusal(a, f'audience "{audience}" not found in pod spec volume, {why}')
-
-    def _audiences(self, pod: Obj) -> Iterator[str]:
-        """The audiences for which the pod's volumes need tokens; '' is the API server."""
-        for volume in pod['spec'].get('volumes') or ():
-            for source in (volume.get('projected') or {}).get('sources') or ():
-                if 'serviceAccountToken' in source:
-                    yield source['serviceAccountToken'].get('audience') or ''
-            driver = (volume.get('csi') or {}).get('driver') or self._driver(pod, volume)
-            entry = self._cache.peek(f'/registry/storage.k8s.io/csidrivers/{driver}') if driver else None
-            for wanted in (entry.obj['spec'].get('tokenRequests') or ()) if entry is not None else ():
-                yield wanted.get('audience') or ''
-
-    def _driver(self, pod: Obj, volume: Obj) -> str:
-        """The CSI driver behind a claim; '' when there is none."""
-        meta = pod['metadata']
-        claim = (volume.get('persistentVolumeClaim') or {}).get('claimName')
-        if 'ephemeral' in volume:
-            claim = f'{meta["name"]}-{volume["name"]}'
-        bound = self._cache.peek(f'/registry/persistentvolumeclaims/{meta["namespace"]}/{claim}') if claim else None
-        name = get_path(bound.obj, 'spec.volumeName') if bound is not None else None
-        found = self._cache.peek(f'/registry/persistentvolumes/{name}') if name else None
-        return str(get_path(found.obj, 'spec.csi.driver') or '') if found is not None else ''
-
-    @staticmethod
-    def _refusal(a: Attributes, why: str) -> Forbidden:
-        return Forbidden.on(a.kind.resource, a.name, why)
+            raise a.forbidden(f'node {node} UID mismatch: expected {owner.get("uid")} got {uid}')
 
 
-def _labels(obj: Obj) -> Obj:
-    return (obj.get('metadata') or {}).get('labels') or {}
+def _reference_in_1_33(spec: Obj) -> str:
+    """The first kind of object that a pod refers to, of the fewer kinds that Kubernetes 1.33 looks for."""
+    named = {resource for resource, _ in named_in(spec, '')}
+    volumes = spec.get('volumes') or ()
+    projections = [source for volume in volumes for source in (volume.get('projected') or {}).get('sources') or ()]
+    found = {
+        'a service account': spec.get('serviceAccountName'),
+        'secrets': 'secrets' in named,
+        'configmaps': 'configmaps' in named,
+        'clustertrustbundles': any('clusterTrustBundle' in source for source in projections),
+        'persistentvolumeclaims': any('persistentVolumeClaim' in volume for volume in volumes),
+        'resourceclaims': spec.get('resourceClaims'),
+    }
+    return next((kind for kind, is_named in found.items() if is_named), '')
+
+
+def _check_without_look_up(a: Attributes, node: str) -> None:
+    """Check a write that no other object has a bearing on. All updates are such writes."""
+    r = a.kind.resource
+    match (r.group, r.plural):
+        case ('', 'nodes'):
+            _check_node(a, node)
+        case ('', 'pods') if a.subresource == 'status':
+            _check_pod_status(a, node)
+        case ('', 'pods') if a.subresource:
+            raise a.forbidden(
+                f"unexpected pod subresource \"{a.subresource}\", only 'status' and 'eviction' are allowed"
+            )
+        case ('', 'pods'):
+            raise a.forbidden(
+                f'unexpected operation "{a.operation}", node "{node}" can only create and delete mirror pods'
+            )
+        case ('', 'persistentvolumeclaims'):
+            _check_claim(a, node)
+        case ('certificates.k8s.io', 'podcertificaterequests'):
+            raise a.forbidden(f'unexpected operation {a.operation}')
+        case ('certificates.k8s.io', 'certificatesigningrequests') if a.operation == 'CREATE':
+            _check_signing_request(a, node)
+        case ('coordination.k8s.io', 'leases'):
+            _check_lease(a, node)
+        case ('resource.k8s.io', 'resourceslices'):
+            _check_slice(a, node)
+        case ('storage.k8s.io', 'csinodes') if a.name != node:
+            raise a.forbidden('can only access CSINode with the same name as the requesting node')
+
+
+def _check_pod_status(a: Attributes, node: str) -> None:
+    new = a.obj or {}
+    old = a.old or {}
+    if spec_of(old).get('nodeName') != node:
+        raise a.forbidden(f'node "{node}" can only update pod status for {OWN_PODS}')
+    if labels_of(new) != labels_of(old):
+        raise a.forbidden(f'node "{node}" cannot update labels through pod status')
+    for field, what in CLAIM_STATUSES.items():
+        if _differ(status_of(new), status_of(old), field):
+            raise a.forbidden(f'node "{node}" cannot update {what}')
+
+
+def _check_node(a: Attributes, node: str) -> None:
+    refused = f'node "{node}" is not allowed to'
+    if a.name != node:
+        raise a.forbidden(f'{refused} modify node "{a.name}"')
+    new = a.obj
+    if new is None:  # a deletion, which only a role can allow
+        return
+    old = a.old or {'metadata': {}}
+    changed = labels_of(old).items() ^ labels_of(new).items()
+    labels = ', '.join(sorted({key for key, _ in changed if _forbidden_label(key)})) if changed else ''
+    sets_source = spec_of(new).get('configSource') not in (None, spec_of(old).get('configSource'))
+    if a.operation == 'CREATE':
+        if sets_source:
+            raise a.forbidden(f'{refused} create pods with a non-nil configSource')
+        if labels:
+            raise a.forbidden(f'{refused} set the following labels: {labels}')
+        return
+    if sets_source:
+        raise a.forbidden(f'{refused} update configSource to a new non-nil configSource')
+    if _differ(spec_of(new), spec_of(old), 'taints') and a.user.name != simulation.USER:
+        raise a.forbidden(f'{refused} modify taints')
+    if _differ(new['metadata'], old['metadata'], 'ownerReferences'):
+        raise a.forbidden(f'{refused} modify ownerReferences')
+    if labels:
+        raise a.forbidden(f'is not allowed to modify labels: {labels}')
+
+
+def _check_claim(a: Attributes, node: str) -> None:
+    """Allow a node to report the resize of a volume, and to change nothing else of a claim."""
+    if a.subresource != 'status':
+        raise a.forbidden('may only update PVC status')
+    changed = []
+    for part, allowed in CLAIM_FIELDS.items():
+        new, old = ((claim or {}).get(part) or {} for claim in (a.obj, a.old))
+        changed += [f'{part}.{field}' for field in sorted({*new, *old} - allowed) if _differ(new, old, field)]
+    if changed:
+        others = 'fields other than status.quantity and status.conditions'
+        raise a.forbidden(f'node "{node}" is not allowed to update {others}: {", ".join(changed)}')
+
+
+def _check_signing_request(a: Attributes, node: str) -> None:
+    """Refuse a request for the kubelet certificate of another node."""
+    spec = spec_of(a.obj or {})
+    if spec.get('signerName') not in KUBELET_SIGNERS:
+        return
+    request = parsed_request(spec)
+    if request is None:
+        raise a.forbidden('unable to parse csr: PEM block type must be CERTIFICATE REQUEST')
+    # Programs differ in which of several common names they read, so all must be the node's.
+    names = {name.value for name in request.subject.get_attributes_for_oid(NameOID.COMMON_NAME)}
+    if names != {NODE_USER + node}:
+        raise a.forbidden(f'can only create a node CSR with CN={NODE_USER}{node}')
+
+
+def _check_lease(a: Attributes, node: str) -> None:
+    if a.namespace != LEASE_NAMESPACE:
+        raise a.forbidden(f'can only access leases in the "{LEASE_NAMESPACE}" system namespace')
+    if a.name != node:
+        raise a.forbidden('can only access node lease with the same name as the requesting node')
+
+
+def _check_slice(a: Attributes, node: str) -> None:
+    """An update needs no check: the authorizer has seen `spec.nodeName`, which is immutable."""
+    known = a.old or a.obj
+    if known and a.operation != 'UPDATE' and spec_of(known).get('nodeName') != node:
+        raise a.forbidden(f'can only {a.operation.lower()} ResourceSlice with the same NodeName as the requesting node')
+
+
+def _differ(new: Obj, old: Obj, field: str) -> bool:
+    """Whether a field has changed. An empty value equals a missing one."""
+    return (new.get(field) or None) != (old.get(field) or None)
 
 
 def _forbidden_label(key: str) -> bool:

@@ -11,17 +11,17 @@ from itertools import islice
 
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.authn.user import MASTERS
-from kapi.authz.rbac import PolicyRule, Rbac, rule_of, uncovered
-from kapi.authz.union import AccessRequest, Authorizers
+from kapi.authz.rbac import Rbac
+from kapi.authz.rules import EVERYTHING, PolicyRule, rule_of, uncovered
+from kapi.authz.union import AccessRequest, Authorizers, aggregate
 from kapi.errors import CAUSES_MAX, Forbidden, NotFound
+from kapi.registry.options import WriteOptions
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, get_path
 
 GROUP = 'rbac.authorization.k8s.io'
 ROLES = frozenset({'roles', 'clusterroles'})
 BINDINGS = frozenset({'rolebindings', 'clusterrolebindings'})
-EVERYTHING = [PolicyRule(('*',), ('*',), ('*',)), PolicyRule(('*',), paths=('*',))]
-"""The rights that a user needs to set the aggregation rule of a ClusterRole."""
 COLLECTED = frozenset({'ownerReferences', 'finalizers', 'managedFields', 'resourceVersion', 'generation'})
 
 
@@ -43,12 +43,10 @@ class RbacEscalation(Plugin):
             return
         if r.plural in ROLES:
             # Labels and selectors too decide what a role gives, so an update is judged even if the rules stay.
-            wanted = [rule_of(rule) for rule in a.obj.get('rules') or ()]
-            aggregates = a.obj.get('aggregationRule') or (a.old or {}).get('aggregationRule')
-            if aggregates:  # its selectors can gather the rules of any other role
-                wanted += EVERYTHING
-            if not await self._may(a, 'escalate', r, a.name):
-                self._check(a, wanted)
+            # Only the name in the URL counts, so `resourceNames` never lets a POST escalate.
+            if not await self._may(a, 'escalate', r, _name_in_url(a)):
+                self._check(a, [rule_of(rule) for rule in a.obj.get('rules') or ()])
+                self._check_aggregation(a)
         elif r.plural in BINDINGS:
             ref = a.obj.get('roleRef') or {}
             role = Resource(GROUP, 'v1', 'clusterroles' if ref.get('kind') == 'ClusterRole' else 'roles', '')
@@ -60,23 +58,41 @@ class RbacEscalation(Plugin):
                 self._check(a, rules)
 
     async def _may(self, a: Attributes, verb: str, on: Resource, name: str) -> bool:
-        question = AccessRequest(a.user, verb, on.group, on.version, on.plural, '', a.namespace, name)
+        question = AccessRequest(a.user, verb, on.group, '*', on.plural, '', a.namespace, name)
         return (await self._authz.decide(question)).verdict == 'allow'
 
+    def _check_aggregation(self, a: Attributes) -> None:
+        """Require all permissions for a role with selectors, since they can gather the rules of any other role."""
+        aggregates = any(get_path(role, 'aggregationRule.clusterRoleSelectors') for role in (a.obj, a.old) if role)
+        if aggregates and any(uncovered(EVERYTHING, list(self._rbac.rules_for(a.user, '')))):
+            why = 'must have cluster-admin privileges to use the aggregationRule'
+            raise Forbidden.on(a.kind.resource, a.name, why)
+
     def _check(self, a: Attributes, wanted: list[PolicyRule]) -> None:
-        missing = list(islice(uncovered(wanted, list(self._rbac.rules_for(a.user, a.namespace))), CAUSES_MAX))
+        held = self._rbac.list_rules(a.user, a.namespace)
+        missing = list(islice(uncovered(wanted, held.rules), CAUSES_MAX))
         if not missing:
             return
         groups = ' '.join(f'"{g}"' for g in a.user.groups)
         verbs: dict[PolicyRule, list[str]] = {}
-        for rule in missing:  # upstream joins the verbs of plain resources
-            verbs.setdefault(rule if rule.names or rule.paths else replace(rule, verbs=()), []).append(rule.verbs[0])
+        for rule in missing:  # upstream joins the verbs of a resource, but not those of a path
+            if rule.paths:
+                verbs[rule] = list(rule.verbs)
+            else:
+                verbs.setdefault(replace(rule, verbs=()), []).extend(rule.verbs)
         listed = '\n'.join(sorted(_show(rule, '" "'.join(verbs[rule])) for rule in verbs))
         why = (
             f'user "{a.user.name}" (groups=[{groups}]) is attempting to grant RBAC permissions not currently held:\n'
             f'{listed}'
         )
+        if held.errors:
+            why += f'; resolution errors: [{aggregate(held.errors)}]'
         raise Forbidden.on(a.kind.resource, a.name, why)
+
+
+def _name_in_url(a: Attributes) -> str:
+    is_patch = isinstance(a.request_options, WriteOptions) and a.request_options.patches
+    return a.name if a.operation == 'UPDATE' or is_patch else ''
 
 
 def collected_only(new: Obj, old: Obj) -> bool:

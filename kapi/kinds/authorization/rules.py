@@ -75,7 +75,7 @@ def ignored_selectors(attributes: Obj) -> Iterator[str]:
     """Errors for the selectors of a review's `resourceAttributes` that are ignored."""
     for key, parse in (('fieldSelector', parse_field_selector), ('labelSelector', parse_label_selector)):
         selector = attributes.get(key) or {}
-        understood = [_is_understood(key, requirement) for requirement in selector.get('requirements') or ()]
+        understood = [is_understood(key, requirement) for requirement in selector.get('requirements') or ()]
         try:
             parse(selector.get('rawSelector') or '')
         except SelectorError:
@@ -85,7 +85,7 @@ def ignored_selectors(attributes: Obj) -> Iterator[str]:
             yield f'spec.resourceAttributes.{key} {ignored} due to parse error'
 
 
-def _is_understood(key: str, requirement: Obj) -> bool:
+def is_understood(key: str, requirement: Obj) -> bool:
     if key == 'labelSelector':
         return requirement.get('operator') in {'In', 'NotIn', 'Exists', 'DoesNotExist'}
     return requirement.get('operator') in {'In', 'NotIn'} and len(requirement['values']) == 1

@@ -8,83 +8,17 @@ import orjson
 
 from kapi.authn.bearer import Identified
 from kapi.authn.tokens import BadToken
-from kapi.authn.user import ANONYMOUS, User
-from kapi.authz.rbac import PolicyRule
-from kapi.authz.union import AccessRequest
+from kapi.authn.user import ANONYMOUS
 from kapi.errors import BadRequest, InvalidObject, NotAcceptable
-from kapi.kinds.authorization.rules import ignored_selectors
 from kapi.registry import metadata
 from kapi.registry.kind import Kind
 from kapi.registry.options import write_options
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
+from kapi.server.handlers.access_reviews import access, self_access, self_rules
 from kapi.server.negotiation import ACCEPTED
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.times import format_time
-
-
-def attributes_of(spec: Obj, user: User) -> AccessRequest:
-    """The authorization attributes that a valid review asks about."""
-    resource = spec.get('resourceAttributes')
-    path = spec.get('nonResourceAttributes')
-    if path is not None:
-        return AccessRequest(user, path.get('verb') or '', path=path.get('path') or '')
-    assert resource is not None
-
-    def at(field: str) -> str:
-        return str(resource.get(field) or '')
-
-    return AccessRequest(
-        user, at('verb'), at('group'), at('version'), at('resource'), at('subresource'), at('namespace'), at('name')
-    )
-
-
-async def _answer(ctx: Context, review: Obj, user: User) -> Reply:
-    decision = await ctx.server.authz.decide(attributes_of(spec_of(review), user))
-    status: Obj = {'allowed': decision.verdict == 'allow'}
-    if decision.verdict == 'deny':
-        status['denied'] = True
-    if decision.reason:
-        status['reason'] = decision.reason
-    errors = '; '.join(ignored_selectors(spec_of(review).get('resourceAttributes') or {}))
-    if errors:
-        status['evaluationError'] = errors
-    review['status'] = status
-    return Reply(orjson.dumps(review), 201)
-
-
-async def self_access(ctx: Context, review: Obj) -> Reply:
-    return await _answer(ctx, review, ctx.user)
-
-
-async def access(ctx: Context, review: Obj) -> Reply:
-    spec = spec_of(review)
-    extra = {str(k): tuple(map(str, v)) for k, v in (spec.get('extra') or {}).items()}
-    user = User(spec.get('user') or '', tuple(spec.get('groups') or ()), spec.get('uid') or '', extra)
-    return await _answer(ctx, review, user)
-
-
-async def self_rules(ctx: Context, review: Obj) -> Reply:
-    """`kubectl auth can-i --list`: what RBAC grants; `system:masters` may do everything."""
-    namespace = spec_of(review).get('namespace') or ''
-    if not namespace:
-        raise BadRequest('no namespace on request')
-    rules = list(ctx.server.rbac.rules_for(ctx.user, namespace))
-    if 'system:masters' in ctx.user.groups:
-        rules.append(PolicyRule(('*',), ('*',), ('*',)))
-        rules.append(PolicyRule(('*',), paths=('*',)))
-    resource = [_resource_rule(r) for r in rules if r.resources]
-    paths = [{'verbs': list(r.verbs), 'nonResourceURLs': list(r.paths)} for r in rules if r.paths]
-    incomplete = ctx.server.config.authorization_webhook_config_file is not None
-    review['status'] = {'resourceRules': resource, 'nonResourceRules': paths, 'incomplete': incomplete}
-    return Reply(orjson.dumps(review), 201)
-
-
-def _resource_rule(rule: PolicyRule) -> Obj:
-    found: Obj = {'verbs': list(rule.verbs), 'apiGroups': list(rule.groups), 'resources': list(rule.resources)}
-    if rule.names:
-        found['resourceNames'] = list(rule.names)
-    return found
 
 
 async def whoami(ctx: Context, review: Obj) -> Reply:

@@ -82,8 +82,8 @@ async def baseline_refuses_a_new_sysctl(_: Any, api: Any) -> Any:
     return 'forbidden sysctls' in await refusal(api, 'baseline', pod('sysctl', securityContext=context))
 
 
-@since(35, [404, 403], [403, 403])
-async def exec_needs_get_beside_create(world: Any, api: Any) -> Any:
+@since(35, [403, 404], [403, 403])
+async def a_plain_get_of_exec_needs_create_beside_get(world: Any, api: Any) -> Any:
     rbac = '/apis/rbac.authorization.k8s.io/v1/namespaces/default'
     answers = []
     for verb in ('create', 'get'):

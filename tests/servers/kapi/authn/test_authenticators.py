@@ -262,7 +262,7 @@ async def test_an_authorization_webhook_adds_to_rbac_and_grants_nothing_when_it_
             assert (await (await world.user('admin', 'system:masters')).get('/api/v1/nodes')).status == 200
     kubeconfig(config, 'https://127.0.0.1:1/', authority)
     async with serve(authorization_webhook_config_file=config) as world:
-        assert (await (await world.user('eve')).get('/api/v1/namespaces/default/pods')).status == 403
+        assert (await (await world.user('eve')).get('/api/v1/namespaces/default/pods')).status == 500
 
 
 async def test_a_token_file_names_users_and_groups(serve: Any, tmp_path: Path):

@@ -190,7 +190,7 @@ async def test_a_node_writes_only_its_own_lease(nodes: Any) -> None:
     ({'owner': {'blockOwnerDeletion': True}}, 'must not set blockOwnerDeletion'),
     ({'owner': {'uid': 'other'}}, 'UID mismatch'),
     ({'annotations': {}}, 'can only create mirror pods'),
-    ({'spec': {'nodeName': 'n2'}}, 'can only create mirror pods bound to itself'),
+    ({'spec': {'nodeName': 'n2'}}, 'with spec.nodeName set to itself'),
     ({'spec': {'volumes': uses('secret', 'sb')}}, 'secrets'),
     ({'spec': {'volumes': uses('configMap', 'ca')}}, 'configmaps'),
     ({'spec': {'volumes': [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'c'}}]}}, 'persistentvolumeclaims'),
@@ -224,7 +224,7 @@ async def test_a_node_reads_the_device_claims_of_its_pods_and_keeps_its_own_slic
     wanted = [{'name': 'a', 'resourceClaimName': 'named'}, {'name': 'b', 'resourceClaimTemplateName': 't'}]
     await api.post(f'{CORE}/pods', pod('gpu', 'n1', resourceClaims=wanted))
     made = {'status': {'resourceClaimStatuses': [{'name': 'b', 'resourceClaimName': 'made'}]}}
-    assert 'cannot update resource claim statuses' in (await one.patch(f'{CORE}/pods/gpu/status', made)).text
+    assert 'cannot update resource claim statues' in (await one.patch(f'{CORE}/pods/gpu/status', made)).text
     await api.patch(f'{CORE}/pods/gpu/status', made)
     claims = [f'{group}/namespaces/default/resourceclaims{name}' for name in ('/named', '/made', '/other', '')]
     assert [(await one.get(path)).status for path in claims] == [404, 404, 403, 403]
@@ -236,3 +236,22 @@ async def test_a_node_reads_the_device_claims_of_its_pods_and_keeps_its_own_slic
         answers = [await agent.post(slices, body), await agent.get(f'{slices}?fieldSelector=spec.nodeName%3Dn1')]
         answers += [await two.delete(f'{slices}/s'), await agent.delete(f'{slices}/s')]
         assert [answer.status for answer in answers] == expected
+
+
+async def test_a_node_cannot_shed_its_taints_by_deleting_itself(nodes: Any) -> None:
+    assert (await nodes[0].delete('/api/v1/nodes/n1')).status == 403
+
+
+async def test_an_empty_request_for_a_pod_certificate_is_refused(nodes: Any) -> None:
+    path = '/apis/certificates.k8s.io/v1/namespaces/default/podcertificaterequests'
+    refused = await nodes[0].post(path, {'metadata': {'name': 'r'}})
+    assert 'not the requesting node' in refused.text
+
+
+async def test_without_the_default_bindings_only_components_read_the_version(nodes: Any, api: Any, world: Any) -> None:
+    bindings = '/apis/rbac.authorization.k8s.io/v1/clusterrolebindings'
+    for name in ('system:discovery', 'system:public-info-viewer'):
+        await api.patch(f'{bindings}/{name}', {'subjects': []})
+    await api.get(bindings)
+    users = (nodes[0], await world.user('eve'), await world.user())
+    assert [(await user.get('/version')).status for user in users] == [200, 403, 403]

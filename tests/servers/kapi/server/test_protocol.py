@@ -61,12 +61,15 @@ async def test_openapi_has_what_kubectl_looks_for(api: Any) -> None:
     assert (port['type'], port['format']) == ('string', 'int-or-string')
 
 
-async def test_health_endpoints_answer_anonymous_users(world: Any) -> None:
+async def test_health_endpoints_answer_anonymous_users(world: Any, api: Any) -> None:
     anonymous = await world.user()
     assert (await anonymous.get('/readyz')).text == 'ok'
     assert '[+]storage ok' in (await anonymous.get('/readyz?verbose')).text
-    assert (await anonymous.get('/readyz/storage')).text == 'ok'
-    assert (await anonymous.get('/readyz/nonsense')).status == 404
+    assert (await anonymous.get('/readyz/storage')).status == 403
+    assert (await api.get('/readyz/storage')).text == 'ok'
+    assert (await api.get('/readyz/nonsense')).status == 404
+    results = (await api.get('/metrics/slis')).text
+    assert 'kubernetes_healthchecks_total{name="storage",status="success",type="readyz"} 3' in results
 
 
 async def test_metrics_carry_upstreams_names(api: Any) -> None:

@@ -11,7 +11,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kapi.authn.user import User
-from kapi.authz.rbac import PolicyRule, Rbac, uncovered
+from kapi.authz.rbac import Rbac
+from kapi.authz.rules import PolicyRule, uncovered
 from kapi.authz.union import AccessRequest
 from kapi.storage.base import Event
 from kapi.storage.cache import Cache

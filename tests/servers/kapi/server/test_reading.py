@@ -186,7 +186,7 @@ async def test_a_list_sent_in_chunks_equals_the_whole_list(api: Any, encoding: s
     if encoding == 'identity':
         assert int(reply.headers['Content-Length']) == len(reply.text)
     assert names_of(await api.get(f'{CM}?limit=2')) == names[:2], 'the connection goes on'
-    assert (await api.call('HEAD', CM, headers={'Accept-Encoding': encoding})).text == ''
+    assert (await api.call('HEAD', CM, headers={'Accept-Encoding': encoding})).status == 405
 
 
 @pytest.mark.parametrize('query', ['', '?watch=true&sendInitialEvents=true&resourceVersionMatch=NotOlderThan'])

@@ -1,0 +1,64 @@
+"""The match conditions of an authorization webhook: CEL expressions that choose the requests which it is asked about.
+
+Source: apiserver pkg/authorization/cel.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from kapi.authz.union import aggregate
+from kcore.cel.compiler import check, instantiation_error
+from kcore.cel.engine import Budget, OverBudget
+from kcore.cel.lexer import CompileError
+from kcore.cel.releases import of_release
+from kcore.cel.types import BOOL, STRING, list_of, map_of, struct
+from kcore.cel.values import EvalError
+from kcore.features.gates import Gates
+from kcore.meta.objects import Obj
+
+ATTRIBUTES = ('namespace', 'verb', 'group', 'version', 'resource', 'subresource', 'name')
+"""The text fields of a review's `resourceAttributes`. An AccessRequest has them under the same names."""
+_TEXTS = list_of(STRING)
+_REQUIREMENTS = list_of(struct('kubernetes.SelectorRequirement', key=STRING, operator=STRING, values=_TEXTS))
+_REQUEST = struct(
+    'kubernetes.SubjectAccessReviewSpec',
+    resourceAttributes=struct(
+        'kubernetes.ResourceAttributes',
+        fieldSelector=struct('kubernetes.FieldSelectorAttributes', rawSelector=STRING, requirements=_REQUIREMENTS),
+        labelSelector=struct('kubernetes.LabelSelectorAttributes', rawSelector=STRING, requirements=_REQUIREMENTS),
+        **dict.fromkeys(ATTRIBUTES, STRING),
+    ),
+    nonResourceAttributes=struct('kubernetes.NonResourceAttributes', path=STRING, verb=STRING),
+    user=STRING,
+    groups=_TEXTS,
+    extra=map_of(STRING, _TEXTS),
+    uid=STRING,
+)
+
+
+class ConditionError(Exception):
+    """A condition could not be evaluated, and no other one is false."""
+
+
+def problem_of(expression: str, gates: Gates) -> str | None:
+    """Why an expression is no valid condition, if it is none."""
+    try:
+        tree = check(expression, {'request': _REQUEST}, of_release(gates))
+    except CompileError as e:
+        return f'compilation failed: {e}'
+    return instantiation_error(tree) if tree.type == BOOL else f'must evaluate to bool but got {tree.type}'
+
+
+def all_hold(expressions: Iterable[str], spec: Obj) -> bool:
+    """Whether all conditions hold for the spec of a review. Raises ConditionError."""
+    errors = []
+    for expression in expressions:
+        try:
+            if not Budget().evaluate(expression, {'request': spec}):
+                return False
+        except (EvalError, OverBudget) as e:
+            errors.append(f"cel evaluation error: expression '{expression}' resulted in error: {e}")
+    if errors:
+        raise ConditionError(aggregate(errors))
+    return True

@@ -1,0 +1,29 @@
+"""The authorizers that do not look at what is asked. Source: apiserver pkg/authorization/authorizerfactory."""
+
+from __future__ import annotations
+
+from kapi.authn.user import MASTERS, User
+from kapi.authz.rules import EVERYTHING, RuleList
+from kapi.authz.union import ALLOW, NO_OPINION, AccessRequest, Decision
+
+
+class Masters:
+    """`system:masters` may do everything, whatever the configuration says."""
+
+    async def decide(self, a: AccessRequest) -> Decision:
+        return ALLOW if MASTERS in a.user.groups else NO_OPINION
+
+
+class AlwaysAllow:
+    async def decide(self, a: AccessRequest) -> Decision:
+        return ALLOW
+
+    def list_rules(self, user: User, namespace: str) -> RuleList:
+        return RuleList(EVERYTHING)
+
+
+class AlwaysDeny:
+    """Despite its name it has no opinion, as upstream. So a later authorizer can still allow a request."""
+
+    async def decide(self, a: AccessRequest) -> Decision:
+        return Decision('no opinion', 'Everything is forbidden.')

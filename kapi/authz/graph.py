@@ -1,0 +1,133 @@
+"""Which objects a node needs: its pods, what they refer to, the volumes of their claims, and those volumes' Secrets.
+
+The references are indexed from the watch cache's history, so a decision is a look-up.
+Source: plugin/pkg/auth/authorizer/node/graph.go.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterator
+
+from kapi.storage.cache import Cache
+from kcore.meta.objects import Obj, annotations_of, spec_of, status_of
+from kcore.meta.podrefs import named_in
+
+Vertex = tuple[str, str]
+"""An object's namespace and name, or a node's name and a resource."""
+Edge = tuple[Vertex, Vertex]
+MIRROR = 'kubernetes.io/config.mirror'
+VOLUMES = '/registry/persistentvolumes/'
+CSI_SECRETS = ('nodeStageSecretRef', 'nodePublishSecretRef', 'nodeExpandSecretRef')
+"""The Secrets that a node hands to a CSI driver. The others are for the driver's controller."""
+
+
+class NodeGraph:
+    def __init__(self, cache: Cache) -> None:
+        self._cache = cache
+        self._pods = _Index(cache, '/registry/pods/', _pod_edges)
+        self._volumes = _Index(cache, VOLUMES, _volume_edges)
+
+    def leads(self, node: str, resource: str, namespace: str, name: str) -> bool:
+        """Whether a chain of references leads from the node to the object."""
+        if (namespace, name) in self._pods.targets((node, resource)):
+            return True
+        claims = self._pods.targets((node, 'persistentvolumeclaims'))
+        if resource == 'persistentvolumes' and not namespace:
+            entry = self._cache.peek(VOLUMES + name)
+            return entry is not None and _claim_of(entry.obj) in claims
+        return resource == 'secrets' and any((namespace, name) in self._volumes.targets(claim) for claim in claims)
+
+
+class _Index:
+    """The edges that the objects of one resource contribute. Several objects may contribute the same edge."""
+
+    def __init__(self, cache: Cache, prefix: str, edges_of: Callable[[Obj], Iterator[Edge]]) -> None:
+        self._cache = cache
+        self._prefix = prefix
+        self._edges_of = edges_of
+        self._seen = -1
+        self._by_key: dict[str, tuple[Edge, ...]] = {}
+        self._targets: dict[Vertex, Counter[Vertex]] = defaultdict(Counter)
+
+    def targets(self, source: Vertex) -> Collection[Vertex]:
+        self._catch_up()
+        return self._targets.get(source, ())
+
+    def _catch_up(self) -> None:
+        objects = self._cache.resource(self._prefix)
+        if self._seen < objects.history.floor:
+            self._by_key.clear()
+            self._targets.clear()
+            for entry in objects.select(self._prefix):
+                self._put(entry.key, entry.glance())
+        elif self._seen < self._cache.revision:
+            for event in objects.history.since(self._seen, self._prefix):
+                self._put(event.entry.key, None if event.type == 'DELETED' else event.entry.glance())
+        self._seen = max(self._cache.revision, objects.history.floor)
+
+    def _put(self, key: str, obj: Obj | None) -> None:
+        new = tuple(self._edges_of(obj)) if obj is not None else ()
+        old = self._by_key.get(key, ())
+        if new == old:
+            return
+        for source, target in new:
+            self._targets[source][target] += 1
+        for source, target in old:
+            counts = self._targets[source]
+            counts[target] -= 1
+            if not counts[target]:
+                del counts[target]
+            if not counts:
+                del self._targets[source]
+        if new:
+            self._by_key[key] = new
+        else:
+            del self._by_key[key]
+
+
+def _pod_edges(pod: Obj) -> Iterator[Edge]:
+    node = spec_of(pod).get('nodeName')
+    if node:
+        namespace = pod['metadata'].get('namespace', '')
+        for resource, name in _needed_by(pod):
+            yield (node, resource), (namespace, name)
+
+
+def _needed_by(pod: Obj) -> Iterator[tuple[str, str]]:
+    """The resource and name of a pod, and of each object that it refers to."""
+    spec = spec_of(pod)
+    status = status_of(pod)
+    name = pod['metadata']['name']
+    yield 'pods', name
+    if MIRROR in annotations_of(pod):  # its node has written it, and must not choose its own permissions
+        return
+    yield from named_in(spec, name)
+    claims = [*(spec.get('resourceClaims') or ()), *(status.get('resourceClaimStatuses') or ())]
+    for claim in (*claims, status.get('extendedResourceClaimStatus') or {}):
+        if claim.get('resourceClaimName'):
+            yield 'resourceclaims', claim['resourceClaimName']
+    if spec.get('serviceAccountName'):
+        yield 'serviceaccounts', spec['serviceAccountName']
+
+
+def _claim_of(volume: Obj) -> Vertex:
+    """The claim that a volume is bound to. A claim's `volumeName` does not count, since any user can set it."""
+    ref = spec_of(volume).get('claimRef') or {}
+    return ref.get('namespace') or '', ref.get('name') or ''
+
+
+def _volume_edges(volume: Obj) -> Iterator[Edge]:
+    """The edges from a volume's claim to the Secrets that mounting it needs. Source: VisitPVSecretNames."""
+    spec = spec_of(volume)
+    claim = _claim_of(volume)
+    azure = spec.get('azureFile') or {}
+    # The Secrets of these kinds of volumes are by default in the namespace of the claim.
+    refs = [(spec.get(kind) or {}).get('secretRef') for kind in ('cephfs', 'flexVolume', 'iscsi', 'rbd', 'scaleIO')]
+    refs.append({'namespace': azure.get('secretNamespace'), 'name': azure.get('secretName')})
+    refs = [{**ref, 'namespace': ref.get('namespace') or claim[0]} for ref in refs if ref]
+    refs += [(spec.get(kind) or {}).get('secretRef') for kind in ('cinder', 'storageos')]
+    refs += map((spec.get('csi') or {}).get, CSI_SECRETS)
+    for ref in refs:
+        if ref and ref.get('name'):
+            yield claim, (ref.get('namespace') or '', ref['name'])

@@ -1,0 +1,109 @@
+"""The stages that decide whom a request acts as, and whether it is allowed. Source: apiserver pkg/endpoints/filters."""
+
+from __future__ import annotations
+
+import html
+import re
+from collections.abc import Awaitable
+from urllib.parse import unquote
+
+from kapi.authn.user import User
+from kapi.authz import impersonation
+from kapi.authz.union import AccessRequest, forbidden, quoted
+from kapi.errors import BadRequest
+from kapi.server.context import Context, Reply
+
+EXTRA = 'impersonate-extra-'
+DECISION = 'authorization.k8s.io/decision'
+REASON = 'authorization.k8s.io/reason'
+_BAD_ESCAPE = re.compile(r'%(?![0-9a-f]{2})')
+
+
+class NoDecision(Exception):
+    """A request could not be authorized. As upstream, the response is a 500 in plain text, not a Status."""
+
+    def reply(self, ctx: Context) -> Reply:
+        text = html.escape(f'Internal Server Error: {quoted(ctx.raw.raw_path)}: {self}\n', quote=False)
+        return Reply(text.encode(), 500, 'text/plain; charset=utf-8', {'X-Content-Type-Options': 'nosniff'})
+
+
+def impersonate(ctx: Context) -> Awaitable[None] | None:
+    """`kubectl --as`: act as another user, if allowed."""
+    return _impersonate(ctx) if 'impersonate-' in ' '.join(ctx.raw.headers).lower() else None
+
+
+async def _impersonate(ctx: Context) -> None:
+    gates = ctx.server.gates
+    wanted = _wanted_user(ctx)
+    if not wanted.name:
+        if wanted.groups or wanted.extra or wanted.uid:
+            error = BadRequest if gates.is_open('impersonation without a user is a bad request') else NoDecision
+            raise error('requested impersonation without impersonating a user')
+        return
+    modes = gates.is_open('ConstrainedImpersonation')
+    user, ctx.constraint = await impersonation.impersonate(ctx.server.authz, wanted, _questions(ctx), modes=modes)
+    ctx.impersonator = ctx.user.name
+    ctx.user = user
+
+
+def _wanted_user(ctx: Context) -> User:
+    headers = ctx.raw.headers
+    extra: dict[str, tuple[str, ...]] = {}
+    for header, value in headers.items():
+        if header.lower().startswith(EXTRA):
+            escaped = header.lower().removeprefix(EXTRA)
+            key = escaped if _BAD_ESCAPE.search(escaped) else unquote(escaped)
+            extra[key] = (*extra.get(key, ()), value)
+    groups = tuple(headers.getall('Impersonate-Group', ()))
+    return User(headers.get('Impersonate-User', ''), groups, headers.get('Impersonate-Uid', ''), extra)
+
+
+async def authorize(ctx: Context) -> None:
+    """Check that the user may make the request, and note it for the audit log. Raises Forbidden, NoDecision."""
+    for question in _questions(ctx):
+        decision = await ctx.server.authz.decide(question)
+        if decision.verdict == 'allow':
+            continue
+        if decision.error:
+            ctx.annotations[REASON] = 'internal error'
+            raise NoDecision(decision.error)
+        ctx.annotations[DECISION] = 'forbid'
+        ctx.annotations[REASON] = decision.reason
+        raise forbidden(question, decision.reason)
+    ctx.annotations[DECISION] = 'allow'
+    ctx.annotations[REASON] = decision.reason
+
+
+def _questions(ctx: Context) -> tuple[AccessRequest, ...]:
+    """The permissions that the request needs."""
+    info = ctx.info
+    if not info.is_resource:
+        return (AccessRequest(ctx.user, info.verb, path=info.path),)
+    question = AccessRequest(
+        ctx.user,
+        info.verb,
+        info.group,
+        info.version,
+        info.plural,
+        info.subresource,
+        info.namespace,
+        info.name or info.selected_name,
+        '',
+        info.field_selector,
+        info.label_selector,
+    )
+    if info.long_running and info.verb == 'get' and not info.group and _needs_create(ctx):
+        return question, question._replace(verb='create')
+    return (question,)
+
+
+def _needs_create(ctx: Context) -> bool:
+    """Whether a GET also needs the verb `create`.
+
+    A WebSocket begins with GET, but the permission to read must not run commands, not even through a node's proxy.
+    """
+    info = ctx.info
+    upgrades = 'Upgrade' in ctx.raw.headers
+    if info.plural == 'pods' and info.subresource in {'exec', 'attach', 'portforward'}:
+        return upgrades or ctx.server.gates.is_open('AuthorizePodWebsocketUpgradeCreatePermission')
+    return upgrades and (info.plural, info.subresource) == ('nodes', 'proxy')
