@@ -42,8 +42,8 @@ class Decisions:
             group=r.group,
             resource=r.plural,
             subresource=a.subresource,
-            namespace=a.namespace,
-            name=a.name,
+            namespace=a.review_namespace,
+            name=a.review_name,
         )
         return {'authorizer': Authorizer(self._decide), 'authorizer.requestResource': own}
 

@@ -6,12 +6,14 @@ both. The order is policy, so it is written down in `plugins/__init__.py`. Sourc
 
 from __future__ import annotations
 
+import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
 import structlog
 
+from kapi.admission.reinvocation import Reinvocation
 from kapi.authn.user import User
 from kapi.errors import Forbidden
 from kapi.memo import Memo
@@ -20,6 +22,7 @@ from kapi.registry.options import DeleteOptions, WriteOptions, admission_options
 from kapi.storage.base import StorageError
 from kapi.storage.cache import Cache
 from kapi.storage.resource import ResourceCache
+from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 
@@ -28,6 +31,8 @@ Operation = Literal['CREATE', 'UPDATE', 'DELETE', 'CONNECT']
 OPERATIONS: tuple[Operation, ...] = ('CREATE', 'UPDATE', 'DELETE', 'CONNECT')
 Phase = Literal['mutate', 'validate']
 Concern = Literal['always', 'if configured', 'never']
+Effect = Literal['none', 'refusal', 'change']
+_CONTROL = re.compile('[\x00-\x1f\x7f-\x9f]')
 
 
 @dataclass(slots=True)
@@ -55,6 +60,43 @@ class Attributes:
     """Callbacks that run if the write fails after admission, for example to release a quota reservation."""
     needs_defaults: bool = False
     """Whether a plugin may have added fields that are not yet defaulted or normalised."""
+    sent_name: str | None = None
+    """The name in the request, if it may differ from the object's. A deletecollection and a generateName send none."""
+    reinvocation: Reinvocation | None = None
+    """It is set once a mutating webhook or policy has matched the write."""
+    is_patched: bool = False
+    """Whether a webhook or policy has patched the object."""
+    named_in_url: bool = True
+    """False for a POST of a new object; true also for a PUT or an apply that creates one."""
+
+    @property
+    def is_last_pass(self) -> bool:
+        """Whether mutating admission will not run again. Only a plugin that `mutates_last` can know."""
+        return self.reinvocation is None or not self.reinvocation.is_pending
+
+    @property
+    def review_name(self) -> str:
+        """The name that webhooks and policies get. A create without one gets the object's, once that has one."""
+        if self.sent_name is None or (not self.sent_name and self.operation == 'CREATE'):
+            return self.name
+        return self.sent_name
+
+    @property
+    def review_namespace(self) -> str:
+        """The namespace that webhooks and policies get. That of a Namespace is its name in the request."""
+        if not self.is_for('', 'namespaces', self.subresource):
+            return self.namespace
+        return self.name if self.sent_name is None else self.sent_name
+
+    def warn(self, text: str) -> None:
+        """Add the warning of a webhook or policy, unless it has a character that a header cannot carry."""
+        if not _CONTROL.search(text):
+            self.warnings.append(text)
+
+    def annotate(self, key: str, value: str) -> None:
+        """Add an audit annotation, unless its key is invalid or has a value already."""
+        if not names.label_key(key):
+            self.annotations.setdefault(key, value)
 
     async def failed(self) -> None:
         """Run the `undo` callbacks, because the write has failed."""
@@ -105,6 +147,8 @@ class Plugin:
     """The objects that configure the plugin. It is not called while the cluster has none."""
     keeps_defaults = False
     """True if the fields that `mutate` adds need no defaulting."""
+    mutates_last = False
+    """True if `mutate` does the work of upstream's registry, and so must follow all webhooks and policies."""
 
     def concerns(self, phase: Phase, a: Attributes) -> Concern:
         """Whether the plugin takes part in this phase of a write.
@@ -125,11 +169,28 @@ class Plugin:
         """Whether `mutate` may change the object of this update. Returning False saves a copy of the object."""
         return True
 
+    def may_refuse(self, a: Attributes) -> bool:
+        """Whether `mutate` must see this update although it changes nothing. The object may then lack its defaults."""
+        return False
+
     async def mutate(self, a: Attributes) -> None:
         """Change `a.obj` in place. Raises Forbidden, Invalid, NotFound."""
 
     async def validate(self, a: Attributes) -> None:
         """Raise an error to refuse the write. This never changes `a.obj`."""
+
+
+class Reviewer(Plugin):
+    """The base class of the plugins that run webhooks or policies."""
+
+    keeps_defaults = True  # `mutation.adopt` fills them in after each patch
+
+    def matches(self, a: Attributes) -> bool:
+        """Whether the rules of one of its webhooks or policies match the write, whatever its selectors say."""
+        raise NotImplementedError
+
+    def may_change(self, a: Attributes) -> bool:
+        return self.matches(a)
 
 
 async def look_up(cache: Cache, key: str) -> Obj | None:
@@ -150,6 +211,7 @@ class Chain:
 
     def __init__(self, plugins: Sequence[Plugin]) -> None:
         self._plugins = plugins
+        self._reviewers = [(p, p.configuration) for p in plugins if isinstance(p, Reviewer)]
         self._known = Memo[tuple[str, ...], Steps]()
 
     def _steps(self, phase: Phase, a: Attributes) -> Steps:
@@ -162,14 +224,27 @@ class Chain:
                 concern = plugin.concerns(phase, a)
                 if concern != 'never':
                     steps.append((plugin, None if concern == 'always' else plugin.configuration))
+            if phase == 'mutate':
+                steps.sort(key=lambda step: step[0].mutates_last)
         return steps
 
-    def mutates(self, a: Attributes) -> bool:
-        """Whether `mutate` may change the object of an update."""
-        for plugin, needed in self._steps('mutate', a):  # a generator would cost 1 % of a patch
-            if (needed is None or needed.entries) and plugin.may_change(a):
+    def is_reviewed(self, a: Attributes) -> bool:
+        """Whether a webhook or policy may see the write. If not, steps that only they could notice are left out."""
+        for plugin, needed in self._reviewers:  # noqa: SIM110 — every deletion and binding would pay for a generator
+            if (needed is None or needed.entries) and plugin.matches(a):
                 return True
         return False
+
+    def effect(self, a: Attributes) -> Effect:
+        """The most that `mutate` may do to an update."""
+        effect: Effect = 'none'
+        for plugin, needed in self._steps('mutate', a):  # a generator would cost 1 % of a patch
+            if needed is None or needed.entries:
+                if plugin.may_change(a):
+                    return 'change'
+                if plugin.may_refuse(a):
+                    effect = 'refusal'
+        return effect
 
     async def mutate(self, a: Attributes) -> None:
         for plugin, needed in self._steps('mutate', a):
@@ -177,6 +252,9 @@ class Chain:
                 await plugin.mutate(a)
                 if not plugin.keeps_defaults:
                     a.needs_defaults = True
+        if a.reinvocation is not None and a.reinvocation.is_pending:
+            a.reinvocation.begin_second_pass()
+            await self.mutate(a)
 
     async def validate(self, a: Attributes) -> None:
         try:

@@ -16,7 +16,7 @@ from kapi.registry.kind import Kind
 from kapi.storage.cache import Cache
 from kapi.storage.delayed import DelayedCopy
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, labels_of
 from kcore.meta.selectors import SelectorError, from_label_selector
 
 Equivalents = Callable[[Kind], Sequence[Kind]]
@@ -37,14 +37,16 @@ Static = Mapping[str, Mapping[str, Obj]]
 """The webhook configurations, policies and bindings from files, by kind and name."""
 
 
-def exempt(a: Attributes, *, static: bool = False) -> bool:
-    """Whether the webhooks and policies of the API, or the `static` ones from files, never see this write.
+def exempt(a: Attributes, *, static: bool = False, policies: bool = False) -> bool:
+    """Whether the webhooks or the `policies` of the API, or the `static` ones from files, never see this write.
 
-    Those of the API do not see their own kinds, so that a bad one can always be removed.
+    Those of the API do not see their own kinds, so that a bad one can always be removed. Policies do see the
+    configurations of webhooks.
     """
     if a.operation == 'DELETE' and a.is_for(FAULTRULES.group, FAULTRULES.plural):
         return True  # the rule may have broken the webhook
-    return not static and a.kind.resource.group == CONFIGURATION_GROUP
+    r = a.kind.resource
+    return not static and r.group == CONFIGURATION_GROUP and not (policies and r.kind.endswith('WebhookConfiguration'))
 
 
 def _rule_matches(rule: Obj, a: Attributes, r: Resource) -> bool:
@@ -53,16 +55,15 @@ def _rule_matches(rule: Obj, a: Attributes, r: Resource) -> bool:
     if not _has(rule.get('apiGroups'), r.group) or not _has(rule.get('apiVersions'), r.version):
         return False
     scope = rule.get('scope') or '*'
-    namespaced = r.namespaced and not a.is_for('', 'namespaces')
-    if scope != '*' and (scope == 'Namespaced') != namespaced:
+    if scope != '*' and (scope == 'Namespaced') != r.namespaced:
         return False
-    if rule.get('resourceNames') and a.name not in rule['resourceNames']:
+    if rule.get('resourceNames') and a.review_name not in rule['resourceNames']:
         return False
     return any(_resource(pattern, r.plural, a.subresource) for pattern in rule.get('resources') or ())
 
 
-def _has(values: Iterable[str] | None, wanted: str) -> bool:
-    return any(v in {'*', wanted} for v in values or ())
+def _has(values: Sequence[str] | None, wanted: str) -> bool:
+    return values is not None and (wanted in values or '*' in values)
 
 
 def _resource(pattern: str, plural: str, subresource: str) -> bool:
@@ -106,14 +107,13 @@ class WriteMatcher:
     def _namespace(self, a: Attributes, selector: Obj | None) -> bool:
         if not selector:
             return True
-        if a.is_for('', 'namespaces'):
-            labels = ((a.obj or a.old or {}).get('metadata') or {}).get('labels')
+        if a.is_for('', 'namespaces', a.subresource):
+            labels = labels_of((a.old if a.subresource else a.obj or a.old) or {})
         elif not a.namespace:
             return True
         else:
-            found = self.namespace(a.namespace)
-            labels = (found or {}).get('metadata', {}).get('labels')
-        return from_label_selector(selector).matches(labels or {})
+            labels = labels_of(self.namespace(a.namespace) or {})
+        return from_label_selector(selector).matches(labels)
 
     def constrained(self, a: Attributes, match: Mapping[str, Any] | None) -> Kind | None:
         """The version in which the write matches a policy's `matchConstraints` or a binding's `matchResources`.
@@ -137,6 +137,8 @@ class WriteMatcher:
 def _object(a: Attributes, selector: Obj | None) -> bool:
     if not selector:
         return True
+    if a.operation == 'CONNECT':  # its options have no metadata, so not even `NotIn` matches
+        return False
     wanted = from_label_selector(selector)
     return any(wanted.matches((o.get('metadata') or {}).get('labels') or {}) for o in (a.obj, a.old) if o is not None)
 
@@ -155,14 +157,23 @@ def cel_request(a: Attributes) -> Obj:
         'requestKind': _kind(a.shown or asked),
         'requestResource': _resource_of(asked),
         'requestSubResource': a.subresource,
-        'name': a.name,
-        'namespace': a.namespace,
+        'name': a.review_name,
+        'namespace': a.review_namespace,
         'operation': a.operation,
         'userInfo': a.user.info(),
         'dryRun': a.dry_run,
         'options': a.options or None,
     }
     return {key: value for key, value in request.items() if value != ''}
+
+
+def condition_names(a: Attributes) -> Obj:
+    """The variables of match conditions. Unlike other expressions, they get the resource in the client's version."""
+    return {
+        'object': a.obj,
+        'oldObject': a.old,
+        'request': cel_request(a) | {'resource': _resource_of(a.asked.resource)},
+    }
 
 
 def _kind(r: Resource) -> Obj:

@@ -11,12 +11,14 @@ from dataclasses import dataclass
 from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
 from kapi.admission.chain import Attributes
-from kapi.admission.matching import CONFIGURATION_GROUP, WriteMatcher, cel_request, exempt
+from kapi.admission.matching import CONFIGURATION_GROUP, WriteMatcher, cel_request, condition_names, exempt
 from kapi.admission.plugins.owner_references import Find
-from kapi.errors import ApiError, Forbidden, InvalidObject, TooLarge
+from kapi.errors import ApiError, Forbidden
+from kapi.registry.alias import served_entry
 from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
 from kapi.storage.cache import Cache
+from kapi.storage.entries import Entry
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.selectors import from_label_selector
 
@@ -75,10 +77,20 @@ class Policies:
         self._selection = selection
         self.configuration = None if kind in selection.static else self._bindings
 
+    def matches(self, a: Attributes) -> bool:
+        """Whether the resource rules of a bound policy match the write."""
+        constraints = (spec_of(policy).get('matchConstraints') or {} for policy, _ in self._pairs(a))
+        return any(self._selection.chosen(c.get('resourceRules'), a, c.get('matchPolicy')) for c in constraints)
+
     def bound(self, a: Attributes) -> Iterator[BoundPolicy]:
+        """The bindings that match the write. If a matching policy has an unknown paramKind, all its bindings do."""
         for policy, binding in self._pairs(a):
             wanted = self._selection.constrained(a, spec_of(policy).get('matchConstraints'))
-            if wanted is not None and self._selection.constrained(a, spec_of(binding).get('matchResources')):
+            if wanted is None:
+                continue
+            named = spec_of(policy).get('paramKind')
+            is_broken = named and self._param_kind(named) is None
+            if is_broken or self._selection.constrained(a, spec_of(binding).get('matchResources')):
                 yield BoundPolicy(self._kind, policy, binding, wanted)
 
     def _pairs(self, a: Attributes) -> Iterator[tuple[Obj, Obj]]:
@@ -87,44 +99,66 @@ class Policies:
         if self._kind in static and not exempt(a, static=True):
             policies = static[self._kind]
             yield from ((policies[b['spec']['policyName']], b) for b in static[f'{self._kind}Binding'].values())
-        for entry in () if exempt(a) else self._bindings.select(self._bindings.prefix):
+        for entry in () if exempt(a, policies=True) else self._bindings.select(self._bindings.prefix):
             found = self._selection.policies.peek(f'{self._policies}{spec_of(entry.obj).get("policyName")}')
             if found is not None:
                 yield found.obj, entry.obj
 
-    def scopes(self, a: Attributes, bound: BoundPolicy, decisions: Decisions) -> Iterator[Scope | CelError]:
-        """A scope for each parameter object whose match conditions hold, or the conditions' error.
+    def holds(self, seen: Attributes, bound: BoundPolicy, params: Obj | None, decisions: Decisions) -> bool:
+        """Whether the policy's match conditions are true. Raises CelError, Undecided."""
+        conditions = bound.rules.get('matchConditions')
+        if not conditions:
+            return True
+        names = condition_names(seen) | {'params': params}
+        return Scope(names, decisions, bound.rules.get('variables') or ()).holds(conditions)
 
-        Raises CelError, Undecided.
+    def scope(self, seen: Attributes, bound: BoundPolicy, params: Obj | None, decisions: Decisions) -> Scope:
+        """The scope of the policy's validations, or of one mutation."""
+        names = {
+            'object': seen.obj,
+            'oldObject': seen.old,
+            'request': cel_request(seen),
+            'params': params,
+            'namespaceObject': self._selection.namespace(seen.namespace),
+        }
+        return Scope(names, decisions, bound.rules.get('variables') or ())
+
+    def _param_kind(self, named: Obj) -> Kind | None:
+        group, _, version = str(named.get('apiVersion')).rpartition('/')
+        return self._find(group, version, str(named.get('kind')))
+
+    async def params(self, a: Attributes, bound: BoundPolicy) -> list[Obj | None]:
+        """The parameter objects of a binding, in the version of the paramKind. Raises CelError.
+
+        Without a paramKind or a paramRef, the policy runs once, and `params` is null.
         """
-        namespace = None if a.is_for('', 'namespaces') else self._selection.namespace(a.namespace)
-        variables = bound.rules.get('variables') or ()
-        for params in self._params(a, bound.rules.get('paramKind'), bound.spec.get('paramRef')):
-            names = {'object': a.obj, 'oldObject': a.old, 'request': cel_request(a), 'params': params}
-            try:
-                if not Scope(names, decisions, variables).holds(bound.rules.get('matchConditions') or ()):
-                    continue
-            except CelError as e:
-                yield e
-            else:
-                yield Scope(names | {'namespaceObject': namespace}, decisions, variables)
-
-    def _params(self, a: Attributes, kind: Obj | None, ref: Obj | None) -> Iterator[Obj | None]:
-        """The parameter objects of a binding. Raises CelError if there are none and the binding does not allow that."""
-        if not kind:  # without a paramKind or a paramRef, the policy runs once, and `params` is null
-            yield None
-            return
-        group, _, version = str(kind.get('apiVersion')).rpartition('/')
-        found = self._find(group, version, str(kind.get('kind')))
+        named = bound.rules.get('paramKind')
+        ref = bound.spec.get('paramRef')
+        if not named:
+            return [None]
+        found = self._param_kind(named)
         if found is None:
-            shown = f'{group}/{version}, Kind={kind.get("kind")}'
+            group, _, version = str(named.get('apiVersion')).rpartition('/')
+            shown = f'{group}/{version}, Kind={named.get("kind")}'
             raise PolicyError(f"failed to configure policy: failed to find resource referenced by paramKind: '{shown}'")
         if not ref:
-            yield None
-            return
+            return [None]
+        entries = self._referenced(a, found, ref)
+        if not entries and ref.get('parameterNotFoundAction') != 'Allow':
+            raise _misbound('no params found for policy binding with `Deny` parameterNotFoundAction')
+        if found.conversion is None:
+            return [served_entry(found, entry).obj for entry in entries]
+        try:
+            return [entry.obj for entry in await found.conversion.served(entries)]
+        except ApiError as e:
+            raise _misbound(
+                f'paramKind kind `{found.resource.kind}` not yet synced to use for admission: {e}'
+            ) from None
+
+    def _referenced(self, a: Attributes, found: Kind, ref: Obj) -> list[Entry]:
         prefix = key_prefix(found.storage or found.resource)
         if found.resource.namespaced:
-            namespace = ref.get('namespace') or a.namespace  # by default each namespace has its own parameters
+            namespace = ref.get('namespace') or a.review_namespace  # by default each namespace has its own
             if not namespace:
                 raise _misbound(
                     'cannot use namespaced paramRef in policy binding that matches cluster-scoped resources'
@@ -132,25 +166,20 @@ class Policies:
             prefix += f'{namespace}/'
         elif ref.get('namespace'):
             raise _misbound('paramRef.namespace must not be provided for a cluster-scoped `paramKind`')
-        entries = self._cache.resource(key_prefix(found.storage or found.resource)).select(prefix)
         if ref.get('name'):
-            chosen = [e.obj for e in entries if e.key == prefix + ref['name']]
-        else:
-            wanted = from_label_selector(ref.get('selector') or {})
-            chosen = [e.obj for e in entries if wanted.matches(e.obj['metadata'].get('labels') or {})]
-        if not chosen and ref.get('parameterNotFoundAction') != 'Allow':
-            raise _misbound('no params found for policy binding with `Deny` parameterNotFoundAction')
-        yield from chosen
+            entry = self._cache.peek(prefix + ref['name'])
+            return [] if entry is None else [entry]
+        wanted = from_label_selector(ref.get('selector') or {})
+        entries = self._cache.resource(key_prefix(found.storage or found.resource)).select(prefix)
+        return [entry for entry in entries if wanted.matches(entry.labels)]
 
 
 def _misbound(why: str) -> CelError:
     return CelError(f'failed to configure binding: {why}')
 
 
-def denial(a: Attributes, why: str, reason: str) -> ApiError:
-    refusal = Forbidden.on(a.asked.resource, a.name, why, causes=[{'message': why}])
-    if reason == 'Invalid':
-        invalid = InvalidObject.plain(str(refusal))
-        invalid.details = refusal.details
-        return invalid
-    return TooLarge(str(refusal), details=refusal.details) if reason == 'RequestEntityTooLarge' else refusal
+def refusal(a: Attributes, messages: list[str]) -> Forbidden:
+    """The error from which the denials of policies are made. It has a cause for each message."""
+    metadata = (a.obj or {}).get('metadata') or {}
+    name = a.review_name or metadata.get('name') or metadata.get('generateName') or 'Unknown'
+    return Forbidden.on(a.asked.resource, name, messages[0], causes=[{'message': text} for text in messages])

@@ -32,11 +32,10 @@ async def take_over(a: Attributes, seen: Attributes) -> None:
     """Copy the object of `seen`, which is in another version, back to `a.obj`. Raises as `seen_as`, and BadRequest."""
     if seen is a or a.obj is None:
         return
-    changed = seen.obj if a.shown is not None else await _converted(seen.obj, seen.kind, a.kind)
+    changed = await _converted(seen.obj, seen.kind, a.kind)
     assert changed is not None, 'no plugin takes an object away'
-    if changed is not a.obj:
-        a.obj.clear()
-        a.obj.update(changed)
+    a.obj.clear()
+    a.obj.update(changed)
 
 
 def _version(kind: Kind) -> tuple[str, str]:
@@ -47,6 +46,6 @@ async def _converted(obj: Obj | None, was: Kind, wanted: Kind) -> Obj | None:
     if obj is None:
         return None
     api_version = wanted.resource.api_version
-    if was.conversion is not None:
+    if was.conversion is not None and not was.conversion.simple:
         return await was.conversion.converted(obj, api_version)
     return {**to_served(wanted, to_stored(was, obj)), 'apiVersion': api_version}

@@ -42,7 +42,7 @@ def check_preconditions(kind: Kind, obj: Obj, options: DeleteOptions) -> None:
 def mark(kind: Kind, obj: Obj, options: DeleteOptions, now: datetime) -> Obj:
     """The object with the deletion timestamp, grace period and finalizers of this DELETE.
 
-    If it is then `finished`, it can be removed.
+    If it is then `finished`, it can be removed. The result is `obj` itself if an earlier DELETE has done all that.
     """
     metadata = dict(obj['metadata'])
     marked = obj | {'metadata': metadata}
@@ -69,6 +69,15 @@ def mark(kind: Kind, obj: Obj, options: DeleteOptions, now: datetime) -> Obj:
             return obj
     _set_gc_finalizers(kind, metadata, options)
     return marked
+
+
+def completed(kind: Kind, obj: Obj, options: DeleteOptions) -> DeleteOptions:
+    """The options as admission sees them. Upstream has by then filled in a pod's grace period, or a Namespace's uid."""
+    if _ends_in_two_steps(kind):
+        return replace(options, uid=obj['metadata']['uid'])
+    if kind.strategy.graceful and not obj['metadata'].get('deletionTimestamp'):
+        return replace(options, grace_period_s=kind.strategy.grace_period_s(obj, options.grace_period_s))
+    return options
 
 
 def _ends_in_two_steps(kind: Kind) -> bool:

@@ -116,6 +116,12 @@ def repair_admitted(obj: Obj, entries: list[Obj] | None, warnings: list[str]) ->
         )
 
 
+def wrong_kind(kind: Kind, obj: Obj) -> list[Invalid]:
+    """The error for a custom resource whose `kind` a patch has changed."""
+    wanted = kind.resource.kind
+    return [] if obj['kind'] == wanted else [invalid('kind', obj['kind'], f'must be {wanted}')]
+
+
 def stamp_new(obj: Obj, uid: str, now: datetime) -> None:
     """Set the system fields of an object that is about to be created."""
     metadata = obj['metadata']
@@ -150,7 +156,7 @@ def check_uid(resource: Resource, wanted: Obj, stored: Obj | None) -> None:
 
 
 _INDEXED_OWNERS = 'more errors match declarative validation'
-_IMMUTABLE = ('uid', 'deletionTimestamp', 'deletionGracePeriodSeconds')
+_IMMUTABLE = ('name', 'uid', 'deletionTimestamp', 'deletionGracePeriodSeconds')
 
 
 def carry_over(new: Obj, old: Obj) -> None:

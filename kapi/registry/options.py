@@ -56,6 +56,8 @@ class WriteOptions:
     force: bool | None = None
     patches: bool = False
     """Whether the request's verb is `patch`."""
+    query: Query | None = None
+    """The request's query. Webhooks and policies see only the options that the client sent."""
 
 
 def write_options(query: Query, kind: str, user_agent: str, *, applies: bool = False) -> WriteOptions:
@@ -81,6 +83,7 @@ def write_options(query: Query, kind: str, user_agent: str, *, applies: bool = F
         field_validation=validation,  # type: ignore[arg-type]
         force=flag(query, 'force') if 'force' in query else None,
         patches=kind == 'PatchOptions',
+        query=query,
     )
 
 
@@ -99,8 +102,7 @@ def admission_options(operation: str, options: WriteOptions | DeleteOptions) -> 
     if options.dry_run:
         found['dryRun'] = ['All']
     if isinstance(options, WriteOptions):
-        found['fieldManager'] = options.field_manager
-        found['fieldValidation'] = options.field_validation
+        found |= {key: text(options.query or {}, key) for key in ('fieldManager', 'fieldValidation')}
         return {k: v for k, v in found.items() if v}
     given = {'uid': options.uid, 'resourceVersion': options.resource_version}
     preconditions = {k: v for k, v in given.items() if v}
@@ -108,7 +110,9 @@ def admission_options(operation: str, options: WriteOptions | DeleteOptions) -> 
         found['preconditions'] = preconditions
     if options.grace_period_s is not None:
         found['gracePeriodSeconds'] = options.grace_period_s
-    if options.propagation:
+    if options.orphans is not None:
+        found['orphanDependents'] = options.orphans
+    elif options.propagation:
         found['propagationPolicy'] = options.propagation
     return found
 
@@ -135,8 +139,8 @@ class DeleteOptions:
     uid: str | None = None
     resource_version: str | None = None
     dry_run: bool = False
-    reports_waiting: bool = False
-    """Whether a DELETE that leaves the object in place for now gets 202, as with `orphanDependents: false`."""
+    orphans: bool | None = None
+    """The deprecated `orphanDependents`, if the client has chosen the propagation by it."""
     unsafe: bool = False
     """Whether the object is to be removed only if it cannot be read from the store."""
 
@@ -183,7 +187,7 @@ def delete_options(query: Query, body: Mapping[str, Any] | None, *, knows_unsafe
         uid=conditions.get('uid'),
         resource_version=conditions.get('resourceVersion'),
         dry_run=bool(given.get('dryRun')),
-        reports_waiting=orphan is False,
+        orphans=orphan,
         unsafe=unsafe,
     )
 

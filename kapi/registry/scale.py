@@ -98,6 +98,8 @@ def with_managers(scale: Scale, shown: Obj, obj: Obj) -> Obj:
         for o in fields.read_managed(obj['metadata'].get('managedFields'))
         if o.holds(path)
     ]
+    if not owners:
+        return shown
     return shown | {'metadata': shown['metadata'] | {'managedFields': fields.write_managed(owners)}}
 
 

@@ -1,8 +1,15 @@
 """The generic registry: create, update and delete as every kind does them, with their 409 conflicts.
 
-The order of a write, for every kind: default → managed fields → mutating admission → default again → a new object's
-name and uid → the kind's `prepare` → normal form → metadata rules → its `validate` → addresses → validating admission →
-the store. The second defaulting runs only if a plugin may have made it necessary.
+A write takes upstream's steps in upstream's order:
+
+1. The object as the client sent it gets its defaults and its managed fields.
+2. Mutating admission runs, twice if a webhook or policy changes the object (`kapi.admission.reinvocation`).
+3. The namespace and the resourceVersion are checked. What the request may not write is dropped, such as the status.
+4. The server sets its own fields: a new object's name and uid, the kind's `prepare`, the generation.
+5. The object is validated, gets its addresses, and passes validating admission.
+6. A patched custom resource is pruned, and the object is stored.
+
+An update that no plugin may change takes step 1 after step 3. The result is the same, and dropped parts cost nothing.
 Updates run that inside the store's optimistic loop, so all of it is repeatable.
 Source: apiserver pkg/registry/generic/registry/store.go, pkg/registry/rest/{create,update,delete}.go.
 """
@@ -12,13 +19,15 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
+from dataclasses import replace
 from itertools import chain
 from typing import Protocol
 
 import orjson
 
 from kapi.admission.chain import Attributes, Chain, Operation
-from kapi.errors import AlreadyExists, Conflict, Forbidden, InvalidObject, NotFound
+from kapi.admission.mutation import Conform
+from kapi.errors import AlreadyExists, Conflict, Forbidden, InternalError, InvalidObject, NotFound
 from kapi.registry import builtins, deletion, metadata
 from kapi.registry.catalog import Catalog, key_prefix
 from kapi.registry.encoding import encoded, unless_same, unstored
@@ -83,13 +92,21 @@ class Registry:
     """Carries out the writes of all kinds, over one watch cache."""
 
     def __init__(
-        self, cache: Cache, env: Env, admission: Chain, node_of: Callable[[Resource], Node], catalog: Catalog
+        self,
+        cache: Cache,
+        env: Env,
+        admission: Chain,
+        node_of: Callable[[Resource], Node],
+        catalog: Catalog,
+        *,
+        conform: Conform,
     ) -> None:
         self.cache = cache
         self.env = env
         self.admission = admission
         self.gates = catalog.gates
         self.ownership = Ownership(env, node_of, catalog)
+        self._conform = conform
         self._validating = asyncio.Lock()
         self.hooks: dict[str, Hooks] = {}
         """The hooks of each resource that has any, by its qualified name."""
@@ -127,23 +144,28 @@ class Registry:
         """
         kind = kind.under(self.gates)
         metadata.wipe(metadata.place(kind, obj, namespace), dry_run=write.options.dry_run)
-        if kind.has_status and not kind.strategy.status_on_create:
-            obj.pop('status', None)
         kind.strategy.default(obj)
         self.ownership.record(kind, obj, None, write)
         attributes = _attributes('CREATE', kind, namespace, write, obj=obj, old=None)
+        attributes.named_in_url = write.replaces
+        metadata.drop_repeated_owners(obj, write.warnings)
         await _mutate(self.admission, attributes, obj, write)
         if attributes.needs_defaults:
             kind.strategy.default(obj)
+        if attributes.is_patched:
+            metadata.place(kind, obj, namespace)
+            _refuse(kind, obj, metadata.wrong_kind(kind, obj))
+        if kind.has_status and not kind.strategy.status_on_create:
+            obj.pop('status', None)
+        attributes.sent_name = attributes.name
         base = obj['metadata'].get('generateName')
         if obj['metadata'].get('name') or not base:
             return await self._create_once(attributes, obj, write)
         for attempt, named in enumerate(copies(obj), 1):
             named['metadata']['name'] = metadata.generated_name(base, self.env.rng)
+            attributes.obj = named
             try:
-                again = _attributes('CREATE', kind, namespace, write, obj=named, old=None)
-                again.needs_defaults = attributes.needs_defaults
-                return await self._create_once(again, named, write)
+                return await self._create_once(attributes, named, write)
             except AlreadyExists:
                 if attempt == GENERATE_ATTEMPTS_MAX:
                     raise
@@ -166,12 +188,17 @@ class Registry:
         hooks = self.hooks.get(kind.resource.qualified)
         _complete(hooks, kind, obj, None, broken)
         _refuse(kind, obj, metadata.unsafe_names(obj['metadata']))
-        name = obj['metadata']['name']
+        name = attributes.name = obj['metadata']['name']
         key = self.key(kind, namespace, name)
         claimed = await hooks.claim(obj, None, dry_run=write.options.dry_run) if hooks else []
         try:
             write.warnings.extend(strategy.warnings(obj, None))
             await self.admission.validate(attributes)
+            strategy.default_stored(obj)
+            if attributes.is_patched:
+                obj = self._pruned(kind, obj)
+                if obj['metadata'].get('resourceVersion', '').strip('0') and not write.options.dry_run:
+                    raise InternalError('resourceVersion should not be set on objects to be created')
             if write.options.dry_run:
                 if self.cache.peek(key) is not None:
                     raise KeyExists(key)
@@ -189,6 +216,10 @@ class Registry:
                 raise AlreadyExists.of(kind.resource, name, deleting=deleting, generated=generated) from e
             raise
         return await _converted(kind, self.cache.entry_of(stored))
+
+    def _pruned(self, kind: Kind, obj: Obj) -> Obj:
+        """A patched object without unknown fields. A built-in one has lost them when the patch was decoded."""
+        return self._conform(kind.resource, clone(obj), 'Ignore')[0] if kind.edition else obj
 
     # — update —
 
@@ -214,6 +245,10 @@ class Registry:
                     before[:] = hooks.held(old)  # noqa: B023
                 if not write.admitted:
                     await self.admission.validate(attributes)
+                elif write.review is not None:
+                    await write.review(new, old)
+                if attributes.is_patched:
+                    new = self._pruned(kind, new)
                 if finished:
                     raise _Finished(current, new)
                 if write.options.dry_run:
@@ -258,20 +293,28 @@ class Registry:
         namespace, name = place
         metadata.place(kind, new, namespace)
         metadata.check_name(new, name)
+        attributes = _attributes('UPDATE', kind, namespace, write, obj=new, old=old)
+        effect = 'none' if write.admitted else self.admission.effect(attributes)
+        if effect == 'change':
+            new = await self._mutated(attributes, new, old, write)
+        elif effect == 'refusal':
+            await self.admission.mutate(attributes)
         metadata.check_version(kind, new, old)
+        if attributes.is_patched:
+            metadata.place(kind, new, namespace).setdefault('name', '')
         metadata.carry_over(new, old)
         sent = new
-        new = write.rules.shape(kind, new, old)
+        new = attributes.obj = write.rules.shape(kind, new, old)
         strategy = kind.strategy
         write.rules.default(kind, new, old)
-        self.ownership.record(kind, new, old, write, sent)
+        if effect == 'change':
+            _refuse(kind, new, metadata.wrong_kind(kind, new))
+        else:
+            self.ownership.record(kind, new, old, write, sent)
+            metadata.drop_repeated_owners(
+                new, write.warnings, metadata.AFTER_ADMISSION if write.options.patches else ''
+            )
         rules = builtins.rules_for(new, old, write)
-        metadata.drop_repeated_owners(new, write.warnings, metadata.AFTER_ADMISSION if write.options.patches else '')
-        attributes = _attributes('UPDATE', kind, namespace, write, obj=new, old=old)
-        if not write.admitted and self.admission.mutates(attributes):
-            new = attributes.obj = clone(new)  # it may share parts with `old`
-            await _mutate(self.admission, attributes, new, write)
-            strategy.default(new)
         write.warnings += strategy.adapt(new, old)
         broken = list(metadata.validate_change(kind, new, old))
         if write.subresource:
@@ -279,7 +322,7 @@ class Registry:
         errors = write.in_view(rules.check(kind, new, old), new, old)
         is_slow = not write.subresource and strategy.is_slow_to_validate(new)
         broken += await self._off_loop(errors) if is_slow else errors
-        emptied = dropped(new, write.empties) if write.empties else None
+        emptied = dropped(new, write.empties) if write.empties and not attributes.is_patched else None
         broken += strategy.note_empty(new, old, emptied) if emptied else ()
         _complete(None if write.subresource else self.hooks.get(kind.resource.qualified), kind, new, old, broken)
         if differ_only_in_time(new, old):
@@ -287,6 +330,26 @@ class Registry:
         warnings = strategy.status_warnings(new) if write.subresource == 'status' else strategy.warnings(new, old)
         write.warnings[:] = dict.fromkeys([*write.warnings, *warnings])
         return new, attributes
+
+    async def _mutated(self, attributes: Attributes, sent: Obj, old: Obj, write: Write) -> Obj:
+        """Run mutating admission on the whole object of an update, including the parts that it may not write."""
+        kind = attributes.kind
+        new = attributes.obj = clone(sent)  # it may share parts with `old`
+        kind.strategy.default_update(new, old)
+        kind.strategy.default_status(new)
+        if not write.options.patches:
+            metadata.drop_repeated_owners(new, write.warnings)
+        if not write.recorded:
+            # The client becomes the manager only of what it may write.
+            writable = new | {'metadata': dict(new['metadata'])}
+            metadata.carry_over(writable, old)
+            shaped = write.rules.shape(kind, writable, old)
+            self.ownership.record(kind, shaped, old, write, writable)
+            new['metadata'].pop('managedFields', None)
+            if 'managedFields' in shaped['metadata']:
+                new['metadata']['managedFields'] = shaped['metadata']['managedFields']
+        await _mutate(self.admission, attributes, new, write)
+        return new
 
     async def _remove(self, kind: Kind, key: str, done: _Finished, write: Write) -> Entry | None:
         """Remove an object whose deletion an update has completed; None if it has changed, and needs a new attempt."""
@@ -315,27 +378,43 @@ class Registry:
         kind = kind.under(self.gates)
         entry = self.cache.peek(key)
         current = entry.versioned if entry is not None else None
+        refusal: Exception | None = None
+        refused_rv = 0
         for _ in range(DELETE_ATTEMPTS_MAX):
-            fresh = current is None
+            cached = current
             try:
                 if current is None:
                     current = await self.cache.storage.get(key)
-                return await self._delete_once(kind, key, current, options, write)
+                if refusal is not None and current.rv == refused_rv:
+                    raise refusal
+                entry, gone, final = await self._delete_once(kind, key, current, options, write)
+                break
             except _Moved:
                 current = None
             except KeyMissing as e:
                 raise NotFound.of(kind.resource, name) from e
             except StorageUnavailable:
                 raise  # the deletion may have been applied, so another attempt could find nothing, or a successor
-            except Exception:
-                if fresh:
+            except Exception as e:
+                if cached is None:
                     raise
-                current = None  # the refusal may be founded on a stale copy
-        raise Conflict.of(kind.resource, name, 'the object kept changing; please try again')
+                refusal = e  # it holds unless the cached copy was stale
+                refused_rv = cached.rv
+                current = None
+        else:
+            raise Conflict.of(kind.resource, name, 'the object kept changing; please try again')
+        if final is not None:
+            await self._admit(final)
+            await self._discard(entry.versioned)
+        return entry, gone
 
     async def _delete_once(
         self, kind: Kind, key: str, current: Versioned, options: DeleteOptions, write: Write
-    ) -> tuple[Entry, bool]:
+    ) -> tuple[Entry, bool, Attributes | None]:
+        """Delete this version of an object. Returns what `delete` does, and the admission that is still to pass.
+
+        Upstream first marks a pod that has no grace period, then removes it, and runs admission before both steps.
+        """
         stored_obj = decode(current.value, current.rv)
         old = stored_obj if kind.conversion is None else await self._decoded(kind, current)
         deletion.check_preconditions(kind, old, options)
@@ -343,23 +422,31 @@ class Registry:
         why = kind.strategy.deletion_refusal(old)
         if why:
             raise Forbidden.on(kind.resource, meta['name'], why)
-        if not write.admitted:
+        marked = deletion.mark(kind, stored_obj, options, self.env.clock.wall())
+        reviewed = None
+        if not write.admitted and marked is not stored_obj:
             attributes = _attributes('DELETE', kind, meta.get('namespace', ''), write, obj=None, old=old)
             attributes.request_options = options
-            await self.admission.mutate(attributes)
-            await self.admission.validate(attributes)
-        marked = deletion.mark(kind, stored_obj, options, self.env.clock.wall())
+            if write.is_of_collection:
+                attributes.sent_name = ''
+            if self.admission.is_reviewed(attributes):
+                reviewed = attributes
+                if not write.is_of_collection:
+                    attributes.request_options = deletion.completed(kind, old, options)
+            await self._admit(attributes)
         gone = deletion.finished(kind, marked)
-        if gone and (not kind.strategy.graceful or meta.get('deletionTimestamp')):
+        # The end of a running grace period needs no write of its own, unless a webhook or policy would see it.
+        is_marked = meta.get('deletionTimestamp') and not (reviewed and meta.get('deletionGracePeriodSeconds'))
+        if gone and (not kind.strategy.graceful or is_marked):
             rv = current.rv
             if not options.dry_run:
                 rv = (await self.cache.delete(key, check=_unmoved(rv), origin=current)).rv
                 await self._released(kind, old)
             last = encode(marked) if meta.get('deletionGracePeriodSeconds') else current.value
-            return await _converted(kind, Entry(key, last, rv)), True
+            return await _converted(kind, Entry(key, last, rv)), True, None
         value = encode(marked)
         if options.dry_run or value == current.value:
-            return await _converted(kind, Entry(key, value, current.rv)), gone
+            return await _converted(kind, Entry(key, value, current.rv)), gone, None
 
         async def change(now: Versioned) -> bytes:
             if now.rv != current.rv:
@@ -367,10 +454,21 @@ class Registry:
             return value
 
         stored = await self.cache.update(key, change, origin=current)
+        entry = await _converted(kind, Entry(key, stored.value, stored.rv))
+        if gone and reviewed is not None:
+            return entry, gone, replace(reviewed, old=entry.obj, reinvocation=None)
         if gone:
-            with suppress(KeyMissing, _Moved):  # an update or a deletion in between has removed it
-                await self.cache.delete(key, check=_unmoved(stored.rv), origin=stored)
-        return await _converted(kind, Entry(key, stored.value, stored.rv)), gone
+            await self._discard(stored)
+        return entry, gone, None
+
+    async def _admit(self, attributes: Attributes) -> None:
+        await self.admission.mutate(attributes)
+        await self.admission.validate(attributes)
+
+    async def _discard(self, marked: Versioned) -> None:
+        """Remove an object that has just been marked, and has nothing to wait for."""
+        with suppress(KeyMissing, _Moved):  # an update or a deletion in between has removed it
+            await self.cache.delete(marked.key, check=_unmoved(marked.rv), origin=marked)
 
     async def _released(self, kind: Kind, obj: Obj) -> None:
         hooks = self.hooks.get(kind.resource.qualified)
@@ -389,7 +487,6 @@ async def _converted(kind: Kind, entry: Entry) -> Entry:
 
 
 async def _mutate(admission: Chain, attributes: Attributes, obj: Obj, write: Write) -> None:
-    metadata.drop_repeated_owners(obj, write.warnings)
     entries = obj['metadata'].get('managedFields')
     await admission.mutate(attributes)
     metadata.repair_admitted(obj, entries, write.warnings)

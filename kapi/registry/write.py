@@ -5,7 +5,7 @@ Source: apiserver pkg/registry/rest/update.go, where a resource has one update s
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
 from typing import Any, Literal
@@ -34,14 +34,14 @@ class Rules:
         return draft_of(old, old)
 
     def shape(self, kind: Kind, new: Obj, old: Obj) -> Obj:
-        """The requested object without the changes that this write may not make. Runs before admission."""
+        """The requested object without the changes that this write may not make. Runs after mutating admission."""
         return new
 
     def default(self, kind: Kind, new: Obj, old: Obj) -> None:
         kind.strategy.default_update(new, old)
 
     def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
-        """Fill in the fields that the server owns, then validate. Runs after mutating admission."""
+        """Fill in the fields that the server owns, then validate."""
         normalise(kind, new, old)
         return ()
 
@@ -110,8 +110,9 @@ class Part(Rules):
 
     def shape(self, kind: Kind, new: Obj, old: Obj) -> Obj:
         shaped = clone(old)
+        shaped['metadata']['name'] = new['metadata']['name']  # validation refuses a webhook's change of it
         managed = new['metadata'].get('managedFields')
-        if managed:  # an apply has updated them already
+        if managed:  # they may have been updated already
             shaped['metadata']['managedFields'] = managed
         self.copy(new, shaped, *self._more(kind))
         return shaped
@@ -152,6 +153,10 @@ class Write:
     """The kind that the request's URL names, which may be an alias of the stored kind."""
     empties: Sequence[Path] = ()
     """Where the request has an empty list or map in a field of `Strategy.tells_empty`."""
+    review: Callable[[Obj, Obj], Awaitable[None]] | None = None
+    """The validating admission of an `admitted` update, if it needs the valid new object and the old one."""
+    is_of_collection: bool = False
+    """Whether the write is part of a deletecollection."""
 
     def in_view(self, errors: Iterable[Invalid], new: Obj, old: Obj | None) -> Iterable[Invalid]:
         """Combine the stored kind's validation errors with those of the requested alias, which may replace them."""

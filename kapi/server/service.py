@@ -109,7 +109,9 @@ class ApiServer(Services):
         self.webhooks = WebhookClient(Transport(routes, env, pods, pods.private, detours=self.transport.detours))
         self.manifests = manifests.load(config, env, self.catalog, self.schemas)
         self.admission = self._admission_chain()
-        self.registry = Registry(self.cache, env, self.admission, self.schemas.node, self.catalog)
+        self.registry = Registry(
+            self.cache, env, self.admission, self.schemas.node, self.catalog, conform=self.schemas.conform
+        )
         self.own: OwnWrites = OwnWrites(self.registry, env.clock)
         ports = range(config.node_port_min, config.node_port_max + 1)
         self.addresses = ServiceAddresses(self.cache, env, config.service_cidr, ports)
@@ -158,7 +160,7 @@ class ApiServer(Services):
             find_resource=self.catalog.find,
             equivalents=self.catalog.equivalents,
             webhooks=self.webhooks,
-            conform=lambda body, obj: self.schemas.conform(body, obj, 'Ignore')[0],
+            conform=self.schemas.conform,
             node=self.schemas.node,
             kinds=self.catalog,
             gates=self.gates,

@@ -236,6 +236,7 @@ RULES: dict[str, Gate] = {
     'audit rules may name all groups': Gate(36),
     'names of admission manifests get a warning': Gate(36),
     'the audit log lists all failed validations': Gate(37),
+    'an undecodable patch is a failed call': Gate(34),
     # Custom resources and CEL.
     'CEL has list extensions': Gate(34),
     'creates under a terminating CRD are forbidden': Gate(34),

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from kapi.admission.chain import Chain
 from kapi.admission.matching import Equivalents, Static, WriteMatcher
+from kapi.admission.mutation import Conform
 from kapi.admission.plugins.always_pull_images import AlwaysPullImages
 from kapi.admission.plugins.certificates import (
     CertificateApproval,
@@ -40,7 +41,7 @@ from kapi.admission.plugins.taint_nodes import TaintNodesByCondition
 from kapi.admission.plugins.token_secret import TokenSecret
 from kapi.admission.plugins.topology_labels import PodTopologyLabels
 from kapi.admission.plugins.validating_policy import ValidatingPolicies
-from kapi.admission.plugins.webhooks import Conform, MutatingWebhooks, ValidatingWebhooks
+from kapi.admission.plugins.webhooks import MutatingWebhooks, ValidatingWebhooks
 from kapi.admission.switches import Switches
 from kapi.admission.typechecking import TypeChecking
 from kapi.admission.webhooks.client import WebhookClient
@@ -71,7 +72,6 @@ class Needs:
     equivalents: Equivalents
     webhooks: WebhookClient
     conform: Conform
-    """Normalises an object by its schema after a webhook has changed it. Raises BadRequest."""
     node: Callable[[Resource], Node]
     """The structural schema of a type, by which apply configurations of policies merge."""
     kinds: Iterable[Kind]

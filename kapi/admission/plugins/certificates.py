@@ -27,9 +27,10 @@ class CertificateRequests(Plugin):
     name = 'CertificateRequests'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
     about = frozenset({(GROUP, PLURAL)})
+    mutates_last = True
 
     async def mutate(self, a: Attributes) -> None:
-        if a.obj is None:
+        if a.obj is None or not a.is_last_pass:
             return
         if a.old is None:
             spec = a.obj.setdefault('spec', {})

@@ -80,7 +80,8 @@ class InProcess(Plugin):
         return InProcess(found)
 
     async def mutate(self, a: Attributes) -> None:
-        await self._run('mutate', a)
+        if a.reinvocation is None:  # the functions run only in the first pass, so they need not be idempotent
+            await self._run('mutate', a)
 
     async def validate(self, a: Attributes) -> None:
         await self._run('validate', a)

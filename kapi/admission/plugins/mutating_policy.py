@@ -1,7 +1,7 @@
 """MutatingAdmissionPolicy: changes written in CEL, as an apply configuration or as a JSON patch.
 
-Policies run in the order of their bindings' names; one that asks for it (`IfNeeded`) runs once more when a later one
-changed the object. Source: apiserver pkg/admission/plugin/policy/mutating.
+Policies run in the order of their bindings' names; see also `kapi.admission.reinvocation`. A mutation that fails is
+left out, and the others stay. Source: apiserver pkg/admission/plugin/policy/mutating.
 """
 
 from __future__ import annotations
@@ -11,28 +11,29 @@ from functools import partial
 from typing import Any
 
 from kapi.admission.cel import CelError, Scope
-from kapi.admission.celauthz import Decisions, Undecided
-from kapi.admission.chain import Attributes, Operation, Plugin
+from kapi.admission.celauthz import Decisions
+from kapi.admission.chain import Attributes, Operation, Reviewer
 from kapi.admission.matching import WriteMatcher
+from kapi.admission.mutation import Conform, adopt, begin, decoded
 from kapi.admission.plugins.owner_references import Find
-from kapi.admission.plugins.webhooks import Conform
-from kapi.admission.policies import BoundPolicy, Policies, denial
-from kapi.admission.versions import seen_as, take_over
+from kapi.admission.policies import BoundPolicy, Policies, PolicyError, refusal
+from kapi.admission.versions import seen_as
 from kapi.authz.union import Authorizers
-from kapi.errors import ApiError
+from kapi.errors import ApiError, Denied
 from kapi.storage.cache import Cache
 from kapi.storage.codec import clone
 from kcore.meta import fields, patch
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, key_of, name_of
 from kcore.meta.schema import Node
+from kcore.meta.typed import joined, misfits
 
 
-class NotApplicable(Exception):
+class NotApplicable(CelError):
     """The result of a mutation cannot be applied to the object; the text is for the client."""
 
 
-class MutatingPolicies(Plugin):
+class MutatingPolicies(Reviewer):
     name = 'MutatingAdmissionPolicy'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE', 'CONNECT'})
 
@@ -52,91 +53,106 @@ class MutatingPolicies(Plugin):
         self._conform = conform
         self._node = node
 
+    def matches(self, a: Attributes) -> bool:
+        return self._policies.matches(a)
+
     async def mutate(self, a: Attributes) -> None:
-        if a.obj is None:
-            return
-        again: list[BoundPolicy] = []
-        """The policies to reinvoke: they ask for it, and the object has changed since they ran."""
-        ran: list[BoundPolicy] = []
-        decisions = Decisions(self._authz, a)
-        for bound in self._policies.bound(a):
-            if await self._turn(a, bound, decisions):
-                again += [b for b in ran if b not in again]
-            if bound.rules.get('reinvocationPolicy') == 'IfNeeded':
-                ran.append(bound)
-        for bound in again:
-            await self._turn(a, bound, decisions)
+        # All selectors and parameters are resolved before the first mutation.
+        failures: dict[str, str] = {}
+        """The reason of each failure that denies the write, by its message."""
+        invocations: list[tuple[BoundPolicy, Obj | None]] = []
+        for bound in list(self._policies.bound(a)):
+            try:
+                invocations += [(bound, params) for params in await self._policies.params(a, bound)]
+            except CelError as e:
+                failures |= _failure(bound, e, 'Forbidden')
+        if invocations:
+            state = begin(a)
+            state.enter(self.name, a.obj)
+            decisions = Decisions(self._authz, a)
+            applied = [await self._invoke(a, bound, params, decisions, failures) for bound, params in invocations]
+            if any(applied):  # unlike a webhook, a policy runs again for its own patch, even one that changed nothing
+                state.note_change(self.name)
+            state.leave(self.name, a.obj)
+        if failures:
+            message, reason = next(iter(failures.items()))
+            raise Denied(message, reason=reason, details=refusal(a, [*failures]).details or {}, code=403)
 
-    async def _turn(self, a: Attributes, bound: BoundPolicy, decisions: Decisions) -> bool:
-        """Run one bound policy. Returns whether the object changed."""
+    async def _invoke(
+        self, a: Attributes, bound: BoundPolicy, params: Obj | None, decisions: Decisions, failures: dict[str, str]
+    ) -> bool:
+        """Run a bound policy with one parameter object. Returns whether a mutation was applied."""
+        state = begin(a)
+        key = name_of(bound.binding), params and key_of(params)
         seen = await seen_as(a, bound.wanted)
-        changed = await decisions.during(partial(self._run, seen, bound, decisions))
-        if changed:
-            await take_over(a, seen)
-        return changed
-
-    def _run(self, a: Attributes, bound: BoundPolicy, decisions: Decisions) -> bool:
-        assert a.obj is not None
-        before = clone(a.obj)
         try:
-            for scope in self._policies.scopes(a, bound, decisions):
-                if isinstance(scope, CelError):
-                    raise scope
-                for mutation in bound.rules.get('mutations') or ():
-                    self._mutate(a, mutation, scope)
-        except (CelError, NotApplicable, Undecided) as e:
-            a.obj.clear()
-            a.obj.update(before)
-            if isinstance(e, Undecided):
-                raise
-            if bound.may_fail:
-                return False
-            raise denial(
-                a,
-                f"policy '{bound.name}' with binding '{bound.binding['metadata']['name']}' denied request: {e}",
-                'Invalid',
-            ) from None
-        return a.obj != before
+            holds = await decisions.during(partial(self._policies.holds, seen, bound, params, decisions))
+        except CelError as e:
+            failures |= _failure(bound, e, 'Invalid')
+            return False
+        if not holds or not state.is_due(self.name, key):
+            return False
+        applied = False
+        scope = partial(self._policies.scope, seen, bound, params, decisions)
+        for mutation in bound.rules.get('mutations') or ():
+            try:
+                obj = await decisions.during(partial(self._mutated, seen, mutation, scope))
+            except CelError as e:
+                failures |= _failure(bound, e, 'Invalid')
+                continue
+            if obj != seen.obj:
+                state.note_change(self.name)
+            await adopt(a, seen, obj)
+            applied = True
+        state.note_call(self.name, key, bound.rules)
+        return applied
 
-    def _mutate(self, a: Attributes, mutation: Obj, scope: Scope) -> None:
-        """Apply one mutation to the object. Raises CelError, NotApplicable."""
-        assert a.obj is not None
+    def _mutated(self, seen: Attributes, mutation: Obj, scope: Callable[[], Scope]) -> Obj:
+        """A copy of the object after one mutation. Raises CelError, Undecided, InternalError."""
+        assert seen.obj is not None
         if mutation.get('patchType') == 'JSONPatch':
-            operations = scope.value((mutation.get('jsonPatch') or {}).get('expression') or '')
-            changed = _patched(a.obj, operations)
-        else:
-            wanted = scope.value((mutation.get('applyConfiguration') or {}).get('expression') or '')
-            changed = self._applied(a, wanted)
+            operations = scope().value((mutation.get('jsonPatch') or {}).get('expression') or '')
+            return decoded(seen, _patched(seen.obj, operations), self._conform, 'Strict')
+        wanted = scope().value((mutation.get('applyConfiguration') or {}).get('expression') or '')
         try:
-            changed = self._conform(a.body, changed)
-        except ApiError as e:
-            raise NotApplicable(f'the mutation makes no {a.body.kind}: {e}') from None
-        a.obj.clear()
-        a.obj.update(changed)
+            return decoded(seen, clone(self._applied(seen, wanted)), self._conform)
+        except (NotApplicable, fields.FieldsError, ApiError) as e:
+            raise NotApplicable(f'error applying patch: {e}') from None
 
     def _applied(self, a: Attributes, wanted: Any) -> Obj:
         if not isinstance(wanted, dict):
             raise NotApplicable('ApplyConfiguration must be an object')
-        if any(k in wanted for k in ('apiVersion', 'kind')):
-            raise NotApplicable('invalid ApplyConfiguration: may not set apiVersion or kind')
+        wanted |= {'apiVersion': a.body.api_version, 'kind': a.body.kind}
         node = self._node(a.body)
+        some_keys = a.kind.strategy.gates.is_open('applied list items need only some of their keys')
+        errors = misfits(wanted, node, some_keys=some_keys)
+        if errors:
+            raise NotApplicable(f'failed to convert patch object to typed object: {joined(errors)}')
         place = _atomic(wanted, node, '')
         if place:
             raise NotApplicable(f'invalid ApplyConfiguration: may not mutate atomic arrays, maps or structs: {place}')
-        try:
-            merged: Obj = fields.merge(a.obj, wanted, node)
-        except fields.FieldsError as e:
-            raise NotApplicable(f'invalid ApplyConfiguration: {e}') from None
+        merged: Obj = fields.merge(a.obj, wanted, node)
         return merged
+
+
+def _failure(bound: BoundPolicy, error: CelError, reason: str) -> dict[str, str]:
+    """The message and reason with which an error denies the write; empty if the failurePolicy ignores it."""
+    if bound.may_fail:
+        return {}
+    if isinstance(error, PolicyError):
+        return {f'policy "{bound.name}" denied request: {error}': reason}
+    return {f"policy '{bound.name}' with binding '{name_of(bound.binding)}' denied request: {error}": reason}
 
 
 def _patched(obj: Obj, operations: Any) -> Obj:
     if not isinstance(operations, list) or not all(isinstance(o, dict) for o in operations):
         raise NotApplicable('JSONPatch must be a list of JSONPatch objects')
     try:
-        return patch.json_patch(clone(obj), operations)
+        return patch.json_patch(obj, operations)
+    except patch.ValueDiffers:  # a `test` operation makes the patch conditional
+        return clone(obj)
     except patch.PatchError as e:
-        raise NotApplicable(f'JSON Patch: {e}') from None
+        raise NotApplicable(f'JSON Patch: {e.detail}') from None
 
 
 def _atomic(wanted: Any, node: Node, at: str) -> str:

@@ -13,22 +13,26 @@ import orjson
 
 from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
-from kapi.admission.chain import Attributes, Concern, Operation, Phase, Plugin
+from kapi.admission.chain import Attributes, Concern, Operation, Phase, Reviewer
 from kapi.admission.matching import CONFIGURATION_GROUP, WriteMatcher
 from kapi.admission.plugins.owner_references import Find
-from kapi.admission.policies import BoundPolicy, Policies, PolicyError, denial
+from kapi.admission.policies import BoundPolicy, Policies, PolicyError, refusal
 from kapi.admission.typechecking import TypeChecking
 from kapi.admission.versions import seen_as
 from kapi.authz.union import Authorizers
+from kapi.errors import ApiError, InvalidObject, TooLarge
 from kapi.storage.cache import Cache
+from kapi.storage.codec import escaped
 from kcore.features.gates import Gates
-from kcore.meta.objects import status_of
+from kcore.meta.objects import Obj, status_of
 
 ANNOTATION_CHARS_MAX = 10 * 1024
 FAILURES = 'validation.policy.admission.k8s.io/validation_failure'
 """The audit annotation that lists failed validations."""
 FAILURES_MAX = 50
 """The most failed validations that one audit event lists. The rest is left out."""
+Notes = dict[str, dict[str, None]]
+"""The distinct values of each audit annotation, in order. Each binding and parameter object may add one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +45,7 @@ class Broken:
     """The position of the expression in the policy's validations."""
 
 
-class ValidatingPolicies(Plugin):
+class ValidatingPolicies(Reviewer):
     name = 'ValidatingAdmissionPolicy'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE', 'DELETE', 'CONNECT'})
 
@@ -55,7 +59,7 @@ class ValidatingPolicies(Plugin):
         selection: WriteMatcher,
         gates: Gates,
     ) -> None:
-        self._lists_all = gates.is_open('the audit log lists all failed validations')
+        self._failures_max = FAILURES_MAX if gates.is_open('the audit log lists all failed validations') else 1
         self._checking = checking
         self._authz = authz
         self._policies = Policies(cache, find, self.name, selection)
@@ -65,6 +69,12 @@ class ValidatingPolicies(Plugin):
         if phase == 'mutate':
             return 'always' if a.is_for(CONFIGURATION_GROUP, 'validatingadmissionpolicies', 'status') else 'never'
         return super().concerns(phase, a)
+
+    def matches(self, a: Attributes) -> bool:
+        return self._policies.matches(a)
+
+    def may_change(self, a: Attributes) -> bool:
+        return True
 
     async def mutate(self, a: Attributes) -> None:
         """Fill in `status.typeChecking` when a status write observes a new generation of a policy."""
@@ -77,35 +87,48 @@ class ValidatingPolicies(Plugin):
     async def validate(self, a: Attributes) -> None:
         decisions = Decisions(self._authz, a)
         denials: list[Broken] = []
+        notes: Notes = {}
         for bound in self._policies.bound(a):
-            seen = await seen_as(a, bound.wanted)
-            denials += await decisions.during(partial(self._apply, seen, bound, decisions))
+            try:
+                found = await self._policies.params(a, bound)
+            except CelError as e:
+                denials += _failure(bound, e)
+                continue
+            seen = await seen_as(a, bound.wanted) if found else a
+            for params in found:
+                denials += await decisions.during(partial(self._apply, seen, bound, params, decisions, notes))
+        for key, values in notes.items():
+            a.annotate(key, ', '.join(values))
         if denials:
-            raise denial(a, denials[0].message, denials[0].reason)
+            raise _denial(a, denials[0])
 
-    def _apply(self, a: Attributes, bound: BoundPolicy, decisions: Decisions) -> list[Broken]:
-        """Evaluate a bound policy, and return its denials.
-
-        An error of the configuration or of an annotation denies whatever the binding's actions are.
-        """
-        denials: list[Broken] = []
+    def _apply(
+        self, a: Attributes, bound: BoundPolicy, params: Obj | None, decisions: Decisions, notes: Notes
+    ) -> list[Broken]:
+        """Evaluate a bound policy with one parameter object, and return its denials."""
         try:
-            for scope in self._policies.scopes(a, bound, decisions):
-                for broken in _judge(bound, scope):
-                    denials += self._act(a, bound, broken)
-                if not isinstance(scope, CelError):
-                    a.warnings.extend(f'{bound.title}: {text}' for text in scope.warnings(a.kind.strategy.gates))
-                    _annotate(a, bound, scope)
+            if not self._policies.holds(a, bound, params, decisions):
+                return []
         except CelError as e:
-            if not bound.may_fail:
-                title = f"{bound.kind} '{bound.name}'" if isinstance(e, PolicyError) else bound.title
-                denials.append(Broken(f'{title} denied request: {e}'))
+            return [] if bound.may_fail else self._act(a, bound, Broken(str(e)))
+        scope = self._policies.scope(a, bound, params, decisions)
+        denials = [denial for broken in _judge(bound, scope) for denial in self._act(a, bound, broken)]
+        a.warnings.extend(f'{bound.title}: {text}' for text in scope.warnings(a.kind.strategy.gates))
+        for note in bound.rules.get('auditAnnotations') or ():
+            try:
+                value = scope.value(note.get('valueExpression') or 'null')
+            except CelError as e:
+                denials += _failure(bound, e)
+                continue
+            text = '' if value is None else str(value).strip()
+            if text:
+                notes.setdefault(f'{bound.name}/{note.get("key")}', {})[text[:ANNOTATION_CHARS_MAX]] = None
         return denials
 
     def _act(self, a: Attributes, bound: BoundPolicy, broken: Broken) -> list[Broken]:
         actions = bound.spec.get('validationActions') or ()
         if 'Warn' in actions:
-            a.warnings.append(f'Validation failed for {bound.title}: {broken.message}')
+            a.warn(f'Validation failed for {bound.title}: {broken.message}')
         if 'Audit' in actions:
             told = {
                 'message': broken.message,
@@ -114,16 +137,13 @@ class ValidatingPolicies(Plugin):
                 'expressionIndex': broken.index,
                 'validationActions': actions,
             }
-            listed = orjson.loads(a.annotations.get(FAILURES, '[]')) if self._lists_all else []
-            if told not in listed and len(listed) < FAILURES_MAX:  # a policy may be evaluated again
-                a.annotations[FAILURES] = orjson.dumps([*listed, told]).decode()
+            listed = orjson.loads(a.annotations.get(FAILURES, '[]'))
+            if told not in listed and len(listed) < self._failures_max:  # a policy may be evaluated again
+                a.annotations[FAILURES] = escaped(orjson.dumps([*listed, told])).decode()
         return [Broken(f'{bound.title} denied request: {broken.message}', broken.reason)] if 'Deny' in actions else []
 
 
-def _judge(bound: BoundPolicy, scope: Scope | CelError) -> Iterator[Broken]:
-    if isinstance(scope, CelError):
-        yield from () if bound.may_fail else (Broken(str(scope)),)
-        return
+def _judge(bound: BoundPolicy, scope: Scope) -> Iterator[Broken]:
     for index, rule in enumerate(bound.rules.get('validations') or ()):
         try:
             if not scope.truth(rule['expression']):
@@ -133,10 +153,16 @@ def _judge(bound: BoundPolicy, scope: Scope | CelError) -> Iterator[Broken]:
                 yield Broken(str(e), index=index)
 
 
-def _annotate(a: Attributes, bound: BoundPolicy, scope: Scope) -> None:
-    for note in bound.rules.get('auditAnnotations') or ():
-        value = scope.value(note.get('valueExpression') or 'null')
-        if value is not None:
-            text = str(value).strip()
-            if text:
-                a.annotations[f'{bound.name}/{note.get("key")}'] = text[:ANNOTATION_CHARS_MAX]
+def _failure(bound: BoundPolicy, error: CelError) -> list[Broken]:
+    """The denial for an error of the configuration or of an annotation, whatever the binding's actions are."""
+    title = f"{bound.kind} '{bound.name}'" if isinstance(error, PolicyError) else bound.title
+    return [] if bound.may_fail else [Broken(f'{title} denied request: {error}')]
+
+
+def _denial(a: Attributes, broken: Broken) -> ApiError:
+    error = refusal(a, [broken.message])
+    if broken.reason == 'Invalid':
+        invalid = InvalidObject.plain(str(error))
+        invalid.details = error.details
+        return invalid
+    return TooLarge(str(error), details=error.details) if broken.reason == 'RequestEntityTooLarge' else error

@@ -1,49 +1,48 @@
 """MutatingAdmissionWebhook and ValidatingAdmissionWebhook: external services change and check objects.
 
-Mutating webhooks run one after another, by the name of their configuration; one that asks for it (`IfNeeded`) runs once
-more when a later one changed the object. Validating ones run all at once, and the first refusal in order is returned.
+Mutating webhooks run one after another, by the name of their configuration; see also `kapi.admission.reinvocation`.
+Validating ones run all at once, and the first refusal in order is returned.
 Source: apiserver pkg/admission/plugin/webhook/{mutating,validating}/dispatcher.go.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
-from functools import partial
-from typing import Any
 
 import orjson
 import structlog
 
+from kapi.admission import mutation
 from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
-from kapi.admission.chain import OPERATIONS, Attributes, Plugin
-from kapi.admission.matching import CONFIGURATION_GROUP, WriteMatcher, cel_request, exempt
-from kapi.admission.versions import seen_as, take_over
-from kapi.admission.webhooks.client import CallFailed, WebhookClient
+from kapi.admission.chain import OPERATIONS, Attributes, Reviewer
+from kapi.admission.matching import CONFIGURATION_GROUP, WriteMatcher, cel_request, condition_names, exempt
+from kapi.admission.mutation import Conform
+from kapi.admission.versions import seen_as
+from kapi.admission.webhooks.client import WebhookClient
+from kapi.admission.webhooks.review import CallFailed, Response, denial, operations_of
 from kapi.audit.audit import PATCH_ANNOTATION
 from kapi.authz.union import Authorizers
-from kapi.errors import ApiError, Denied, Forbidden, InternalError
+from kapi.errors import Forbidden, InternalError
+from kapi.registry.kind import Kind
 from kapi.storage.cache import Cache
-from kapi.storage.codec import clone
+from kapi.storage.codec import escaped
 from kcore.env import Env
 from kcore.meta import patch as patches
-from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, status_of
+from kcore.meta.objects import Obj
 from kcore.meta.selectors import SelectorError
 
-Conform = Callable[[Resource, Obj], Obj]
 log = structlog.get_logger('kapi.admission.webhook')
 
 
 @dataclass(frozen=True, slots=True)
 class Hook:
-    """One webhook, with its index among all mutating or all validating webhooks."""
+    """One webhook, with the name of its configuration."""
 
     spec: Obj
     configuration: str
-    index: int
 
     @property
     def name(self) -> str:
@@ -54,7 +53,7 @@ class Hook:
         return self.spec.get('failurePolicy') == 'Ignore'
 
 
-class _Webhooks(Plugin):
+class _Webhooks(Reviewer):
     """The base of both webhook plugins: selects the webhooks that match a write, and calls one."""
 
     operations = frozenset(OPERATIONS)
@@ -82,77 +81,49 @@ class _Webhooks(Plugin):
         """The webhooks from files and then those of the API, unless the write is exempt from them."""
         found = [] if exempt(a, static=True) else [*self._selection.static.get(self.configured_by, {}).values()]
         found += [] if exempt(a) else [entry.obj for entry in self._stored.select(self._stored.prefix)]
-        hooks = ((spec, obj['metadata']['name']) for obj in found for spec in obj.get('webhooks') or ())
-        return (Hook(spec, name, index) for index, (spec, name) in enumerate(hooks))
+        return (Hook(spec, obj['metadata']['name']) for obj in found for spec in obj.get('webhooks') or ())
 
-    async def seen(self, hook: Hook, a: Attributes, decisions: Decisions) -> Attributes | None:
-        """The write in the version that the webhook asks for; None if the webhook does not match it.
+    def matches(self, a: Attributes) -> bool:
+        return any(self._selection.chosen(h.spec.get('rules'), a, h.spec.get('matchPolicy')) for h in self.hooks(a))
 
-        Raises Forbidden or InternalError if the matching fails and the webhook's failurePolicy is Fail.
-        """
+    def wanted(self, hook: Hook, a: Attributes) -> Kind | None:
+        """The version in which the webhook's rules and selectors match the write, or None. Raises InternalError."""
         wanted = self._selection.chosen(hook.spec.get('rules'), a, hook.spec.get('matchPolicy'))
-        if wanted is None:
-            return None
         try:
-            selected = self._selection.selected(a, hook.spec)
+            return wanted if wanted is not None and self._selection.selected(a, hook.spec) else None
         except SelectorError as e:
             raise InternalError(f'failed calling webhook "{hook.name}": {e}') from None
-        if not selected:
-            return None
-        seen = await seen_as(a, wanted)
-        if not hook.spec.get('matchConditions'):
-            return seen
-        return seen if await decisions.during(partial(self._conditions, hook, seen, decisions)) else None
 
-    def _conditions(self, hook: Hook, a: Attributes, decisions: Decisions) -> bool:
-        scope = Scope({'object': a.obj, 'oldObject': a.old, 'request': cel_request(a)}, decisions)
+    async def holds(self, hook: Hook, seen: Attributes, decisions: Decisions) -> bool:
+        """Whether the match conditions are true. Raises Forbidden if one fails, and the failurePolicy is Fail."""
+        conditions = hook.spec.get('matchConditions')
+        if not conditions:
+            return True
         try:
-            return scope.holds(hook.spec['matchConditions'])
+            return await decisions.during(lambda: Scope(condition_names(seen), decisions).holds(conditions))
         except CelError as e:
             if hook.may_fail:
                 return False
-            raise Forbidden.on(a.asked.resource, a.name, str(e)) from None
+            raise Forbidden.on(seen.asked.resource, seen.review_name, str(e)) from None
 
-    async def ask(self, hook: Hook, a: Attributes, round_: int = 0) -> Obj | None:
-        """Call a webhook and return its response if it allows the write.
-
-        Returns None for a failure that its failurePolicy ignores, and raises for a denial.
-        """
+    async def call(self, hook: Hook, a: Attributes, *, mutating: bool) -> Response:
+        """Call a webhook, and return its response if it allows the write. Raises CallFailed, Denied."""
         request = {'uid': self._env.new_uid(), **cel_request(a), 'object': a.obj, 'oldObject': a.old}
-        try:
-            response = await self._client.call(hook.spec, request)
-        except CallFailed as e:
-            self.passed_over(hook, a, round_, e)
-            return None
-        a.warnings.extend(str(w) for w in response.get('warnings') or ())
-        for key, value in (response.get('auditAnnotations') or {}).items():
-            a.annotations[f'{hook.name}/{key}'] = str(value)
-        if not response.get('allowed'):
-            raise _denial(hook.name, status_of(response))
+        response = await self._client.call(hook.spec, request, mutating=mutating)
+        for text in response.warnings:
+            a.warn(text)
+        for key, value in response.audit_annotations.items():
+            a.annotate(f'{hook.name}/{key}', value)
+        if not response.allowed:
+            raise denial(hook.name, response)
         return response
 
-    def passed_over(self, hook: Hook, a: Attributes, round_: int, why: CallFailed) -> None:
+    def fail_open(self, hook: Hook, a: Attributes, place: str, why: CallFailed) -> None:
         """Record that a call failed. Raises InternalError unless the webhook's failurePolicy is Ignore."""
         if not hook.may_fail:
             raise InternalError(f'failed calling webhook "{hook.name}": {why}') from None
         log.warning('webhook failed and was passed over', webhook=hook.name, err=str(why))
-        key = f'failed-open.{self.kind}.webhook.admission.k8s.io/round_{round_}_index_{hook.index}'
-        a.annotations[key] = hook.name
-
-
-def _denial(webhook: str, told: Obj) -> Denied:
-    """The error for a webhook's denial, with its code, reason and details. Source: webhook/errors/statuserror.go."""
-    code = told.get('code')
-    good = isinstance(code, int) and not isinstance(code, bool) and 400 <= code < 600
-    why = told.get('message') or told.get('reason') or ''
-    text = f'admission webhook "{webhook}" denied the request' + (f': {why}' if why else ' without explanation')
-    details = told.get('details')
-    return Denied(
-        text,
-        reason=str(told.get('reason') or ''),
-        details=details if isinstance(details, dict) else {},
-        code=int(code or 0) if good else 400,
-    )
+        a.annotate(f'failed-open.{self.kind}.webhook.admission.k8s.io/{place}', hook.name)
 
 
 class MutatingWebhooks(_Webhooks):
@@ -174,80 +145,70 @@ class MutatingWebhooks(_Webhooks):
         self._conform = conform
 
     async def mutate(self, a: Attributes) -> None:
-        again: list[Hook] = []
-        """The webhooks to reinvoke: they ask for it, and the object has changed since they ran."""
-        ran: list[Hook] = []
+        if a.reinvocation is not None:
+            a.reinvocation.enter(self.name, a.obj)
         decisions = Decisions(self._authz, a)
-        for hook in self.hooks(a):
-            changed = await self._turn(hook, a, decisions, 0)
-            if changed is None:
+        for index, hook in enumerate(self.hooks(a)):
+            wanted = self.wanted(hook, a)
+            if wanted is None:
                 continue
-            if changed:
-                again += [h for h in ran if h not in again]
-            if hook.spec.get('reinvocationPolicy') == 'IfNeeded':
-                ran.append(hook)
-        for hook in again:
-            await self._turn(hook, a, decisions, 1)
+            state = mutation.begin(a)
+            key = hook.configuration, hook.name
+            is_due = state.is_due(self.name, key)
+            if not is_due and not hook.spec.get('matchConditions'):
+                continue
+            seen = await seen_as(a, wanted)
+            # The second pass evaluates the conditions of all webhooks, so one can fail on the patched object.
+            if await self.holds(hook, seen, decisions) and is_due:
+                if await self._run(hook, a, seen, f'round_{state.round}_index_{index}'):
+                    state.note_change(self.name)
+                state.note_call(self.name, key, hook.spec)
+        if a.reinvocation is not None:
+            a.reinvocation.leave(self.name, a.obj)
 
-    async def _turn(self, hook: Hook, a: Attributes, decisions: Decisions, round_: int) -> bool | None:
-        """Run one webhook. Returns whether the object changed, or None if the webhook does not match."""
-        seen = await self.seen(hook, a, decisions)
-        if seen is None:
-            return None
-        changed = await self._apply(hook, seen, round_)
-        if changed:
-            await take_over(a, seen)
-        return changed
-
-    async def _apply(self, hook: Hook, a: Attributes, round_: int) -> bool:
+    async def _run(self, hook: Hook, a: Attributes, seen: Attributes, place: str) -> bool:
         """Call the webhook and apply its patch. Returns whether the object changed."""
         changed = False
-        place = f'round_{round_}_index_{hook.index}'
         about = {'configuration': hook.configuration, 'webhook': hook.name}
         try:
-            response = await self.ask(hook, a, round_)
-            operations = self._operations(hook, a, round_, response) if response is not None else None
+            response = await self.call(hook, seen, mutating=True)
+            operations = _operations(hook, seen, response)
             if operations:
-                changed = self._patch(hook, a, operations)
-                patch = {**about, 'patch': operations, 'patchType': 'JSONPatch'}
-                a.annotations[f'{PATCH_ANNOTATION}{place}'] = orjson.dumps(patch).decode()
+                obj = mutation.decoded(seen, _patched(seen.obj or {}, operations), self._conform)
+                changed = obj != seen.obj
+                patch = {**about, 'patch': [dict(sorted(o.items())) for o in operations], 'patchType': 'JSONPatch'}
+                a.annotate(f'{PATCH_ANNOTATION}{place}', escaped(orjson.dumps(patch)).decode())
+                await mutation.adopt(a, seen, obj)
+        except CallFailed as e:
+            self.fail_open(hook, a, place, e)
         finally:
-            value = orjson.dumps({**about, 'mutated': changed}).decode()
-            a.annotations[f'mutation.webhook.admission.k8s.io/{place}'] = value
+            a.annotate(
+                f'mutation.webhook.admission.k8s.io/{place}', orjson.dumps({**about, 'mutated': changed}).decode()
+            )
         return changed
 
-    def _operations(self, hook: Hook, a: Attributes, round_: int, response: Obj) -> list[Any] | None:
-        """The JSON patch of a response; None if there is none, or if it is unreadable and the failure is ignored."""
-        patch: bytes = response.get('patch') or b''
-        try:
-            operations = orjson.loads(patch) if patch else None
-            if operations is not None and not isinstance(operations, list):
-                raise ValueError('a JSON patch is a list')
-        except ValueError as e:
-            self.passed_over(hook, a, round_, CallFailed(f'received undecodable patch in webhook response: {e}'))
-            return None
-        return operations
 
-    def _patch(self, hook: Hook, a: Attributes, operations: list[Any]) -> bool:
-        """Apply a webhook's patch, and return whether the object changed.
+def _operations(hook: Hook, a: Attributes, response: Response) -> list[Obj]:
+    """The JSON patch of a response. Raises CallFailed, or InternalError for what no failurePolicy ignores."""
+    try:
+        operations = operations_of(response)
+    except ValueError as e:
+        if a.kind.strategy.gates.is_open('an undecodable patch is a failed call'):
+            raise CallFailed(f'received undecodable patch in webhook response: {e}') from None
+        raise InternalError(str(e)) from None
+    if operations and a.obj is None:
+        why = 'attempted to modify the object, which is not supported for this operation'
+        raise InternalError(f'admission webhook "{hook.name}" {why}')
+    if operations and response.patch_type != 'JSONPatch':
+        raise CallFailed(f'unsupported patch type "{response.patch_type}"')
+    return operations
 
-        Raises InternalError whatever the failurePolicy is, because the webhook did answer.
-        """
-        if a.obj is None:
-            why = 'attempted to modify the object, which is not supported for this operation'
-            raise InternalError(f'admission webhook "{hook.name}" {why}')
-        try:
-            changed = patches.json_patch(clone(a.obj), operations)
-            if not isinstance(changed, dict):
-                raise TypeError('the patch leaves no object')
-            changed = self._conform(a.body, changed)
-        except (ValueError, TypeError, patches.PatchError, ApiError) as e:
-            raise InternalError(f'admission webhook "{hook.name}": the patch cannot be applied: {e}') from None
-        if changed == a.obj:
-            return False
-        a.obj.clear()
-        a.obj.update(changed)
-        return True
+
+def _patched(obj: Obj, operations: list[Obj]) -> Obj:
+    try:
+        return patches.json_patch(obj, operations)
+    except patches.PatchError as e:
+        raise InternalError(e.detail) from None
 
 
 class ValidatingWebhooks(_Webhooks):
@@ -257,10 +218,21 @@ class ValidatingWebhooks(_Webhooks):
 
     async def validate(self, a: Attributes) -> None:
         decisions = Decisions(self._authz, a)
-        asked = [(h, seen) for h in self.hooks(a) if (seen := await self.seen(h, a, decisions)) is not None]
-        if not asked:
-            return
-        outcomes = await asyncio.gather(*(self.ask(h, seen) for h, seen in asked), return_exceptions=True)
-        for outcome in outcomes:
+        matching = []
+        for hook in self.hooks(a):
+            wanted = self.wanted(hook, a)
+            if wanted is not None:
+                seen = await seen_as(a, wanted)
+                if await self.holds(hook, seen, decisions):
+                    matching.append((hook, seen))
+        calls = [self._run(hook, seen, index) for index, (hook, seen) in enumerate(matching)]
+        for outcome in await asyncio.gather(*calls, return_exceptions=True) if calls else ():
             if isinstance(outcome, BaseException):
                 raise outcome
+
+    async def _run(self, hook: Hook, seen: Attributes, index: int) -> None:
+        """Call a webhook. Unlike that of a mutating one, its `index` counts only those that match the write."""
+        try:
+            await self.call(hook, seen, mutating=False)
+        except CallFailed as e:
+            self.fail_open(hook, seen, f'round_0_index_{index}', e)

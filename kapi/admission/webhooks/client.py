@@ -6,12 +6,11 @@ A Service is reached at one of its ready endpoints; the certificate must still b
 from __future__ import annotations
 
 import asyncio
-import base64
-import binascii
 
 import aiohttp
 import orjson
 
+from kapi.admission.webhooks.review import KIND, CallFailed, Response, verified
 from kapi.backends import SUCCESS, Backend, EndpointUnknown, Transport
 from kcore.meta.objects import Obj
 from kcore.network.http import failure_text, read_all
@@ -24,10 +23,6 @@ ANSWER_BYTES_MAX = 3 * 1024 * 1024
 USER_AGENT = 'kube-apiserver-admission'
 
 
-class CallFailed(Exception):
-    """The webhook gave no usable answer; the text says why."""
-
-
 class WebhookClient:
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
@@ -35,15 +30,13 @@ class WebhookClient:
     async def close(self) -> None:
         await self._transport.close()
 
-    async def call(self, hook: Obj, request: Obj) -> Obj:
-        """Call a webhook, and return its `response` with the patch decoded.
-
-        Raises CallFailed with upstream's sentence.
-        """
+    async def call(self, hook: Obj, request: Obj, *, mutating: bool) -> Response:
+        """Call a webhook, and return its verified response. Raises CallFailed."""
         config = hook.get('clientConfig') or {}
         timeout_s = hook.get('timeoutSeconds') or TIMEOUT_S
         version = next((v for v in hook.get('admissionReviewVersions') or () if v in VERSIONS), 'v1')
-        review = {'apiVersion': f'admission.k8s.io/{version}', 'kind': 'AdmissionReview', 'request': request}
+        api_version = f'admission.k8s.io/{version}'
+        review = {'apiVersion': api_version, 'kind': KIND, 'request': request}
         backend = Backend.of_webhook(config, timeout_s)
         try:
             async with asyncio.timeout(timeout_s):
@@ -52,10 +45,7 @@ class WebhookClient:
             raise CallFailed(f'failed to call webhook: Post "{backend.shown}": context deadline exceeded') from None
         except (aiohttp.ClientError, OSError, EndpointUnknown, CallFailed) as e:
             raise CallFailed(f'failed to call webhook: Post "{backend.shown}": {failure_text(e)}') from None
-        try:
-            return verified(answer, version, request['uid'])
-        except ValueError as e:
-            raise CallFailed(f'received invalid webhook response: {e}') from None
+        return verified(answer, api_version, request['uid'], mutating=mutating)
 
     async def _post(self, backend: Backend, review: Obj) -> bytes:
         headers = {'Content-Type': 'application/json', 'Accept': 'application/json', 'User-Agent': USER_AGENT}
@@ -64,38 +54,3 @@ class WebhookClient:
             if reply.status not in SUCCESS:
                 raise CallFailed(f'the server answered with status {reply.status}')
             return await read_all(reply, ANSWER_BYTES_MAX)
-
-
-def verified(answer: bytes, version: str, uid: str) -> Obj:
-    """Validate an AdmissionReview by the rules of its version, and return its `response`. Raises ValueError.
-
-    v1 echoes uid and type and names the patch's type; v1beta1 need not. Source: webhook/request/admissionreview.go.
-    """
-    try:
-        review = orjson.loads(answer)
-        response: Obj = dict(review['response'])
-    except (ValueError, TypeError, KeyError):
-        raise ValueError('the answer is no AdmissionReview with a response') from None
-    if version == 'v1':
-        if response.get('uid') != uid:
-            raise ValueError(f'expected response.uid="{uid}", got "{response.get("uid") or ""}"')
-        given_type = f'{review.get("apiVersion", "")}, Kind={review.get("kind", "")}'
-        if given_type != 'admission.k8s.io/v1, Kind=AdmissionReview':
-            raise ValueError(
-                f'expected webhook response of admission.k8s.io/v1, Kind=AdmissionReview, got {given_type}'
-            )
-    given = response.get('patch')
-    kind = response.get('patchType')
-    if not given:
-        if version == 'v1' and kind:
-            raise ValueError('webhook returned response.patchType but not response.patch')
-        return response
-    if version == 'v1' and not kind:
-        raise ValueError('webhook returned response.patch but not response.patchType')
-    if version == 'v1' and kind != 'JSONPatch':
-        raise ValueError(f'webhook returned invalid response.patchType of "{kind}"')
-    try:
-        response['patch'] = base64.b64decode(given, validate=True)
-    except (binascii.Error, TypeError, ValueError):
-        raise ValueError('response.patch is not base64') from None
-    return response

@@ -63,9 +63,11 @@ class JobStrategy(BuiltinStrategy):
             put_defaults(spec['template'].setdefault('metadata', {}).setdefault('labels', {}), **_generated_labels(new))
             fill_empty(spec, selector={})
             spec['selector'].setdefault('matchLabels', {}).setdefault(UID_LABEL, uid_of(new))
-        labels = labels_of(spec['template'])
-        if labels and not names.labels(labels):  # errors name only the template
-            fill_empty(new['metadata'], labels=dict(labels))
+
+    def default_stored(self, obj: Obj) -> None:
+        labels = labels_of(obj['spec']['template'])
+        if labels:
+            fill_empty(obj['metadata'], labels=dict(labels))
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']

@@ -37,8 +37,9 @@ class NamespaceStrategy(PlainStrategy):
         else:
             ensure_spec(new)['finalizers'] = list(spec_of(old).get('finalizers') or [])
 
-    def prepare_status(self, new: Obj, old: Obj) -> None:
-        fill_empty(new.setdefault('status', {}), phase='Active')
+    def default_status(self, obj: Obj) -> None:
+        self.default(obj)
+        fill_empty(obj.setdefault('status', {}), phase='Active')
 
     def check(self, obj: Field) -> None:
         finalizers = obj['spec']['finalizers']

@@ -42,8 +42,12 @@ class PersistentVolumeClaimStrategy(PlainStrategy):
         default_claim_spec(ensure_spec(obj))
         normalize_resources(get_path(obj, 'status.capacity'))
 
-    def prepare_status(self, new: Obj, old: Obj) -> None:
-        fill_empty(new.setdefault('status', {}), phase='Pending')
+    def default_status(self, obj: Obj) -> None:
+        self.default(obj)
+        self.default_stored(obj)
+
+    def default_stored(self, obj: Obj) -> None:
+        fill_empty(obj.setdefault('status', {}), phase='Pending')
 
     def check(self, obj: Field) -> None:
         check_claim_spec(obj['spec'])
@@ -97,8 +101,6 @@ class PersistentVolumeClaimStrategy(PlainStrategy):
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         _link_data_sources(new['spec'], spec_of(old or {}))
-        if old is None:
-            new['status'] = {'phase': 'Pending'}
 
 
 def _check_size(size: Field) -> None:

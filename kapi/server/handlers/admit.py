@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from kapi.admission.chain import Attributes, Operation
+from kapi.registry import metadata
 from kapi.registry.kind import Kind
+from kapi.registry.normal import normalise
 from kapi.registry.options import WriteOptions
 from kapi.server.context import Context
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 
 
-async def admit(
+def attributes_of(
     ctx: Context,
     kind: Kind,
     body: Resource,
@@ -20,12 +22,9 @@ async def admit(
     old: Obj | None = None,
     operation: Operation = 'CREATE',
     options: WriteOptions | None = None,
-) -> Obj:
-    """Run admission on `obj`, which has the type `body`, as a request to `kind`.
-
-    Returns the admitted object, or raises the refusal.
-    """
-    asked = Attributes(
+) -> Attributes:
+    """A request to `kind` whose body `obj` has the type `body`, as admission sees it."""
+    return Attributes(
         operation,
         kind,
         ctx.info.namespace,
@@ -40,6 +39,18 @@ async def admit(
         annotations=ctx.annotations,
         request_options=options,
     )
-    await ctx.server.admission.mutate(asked)
-    await ctx.server.admission.validate(asked)
-    return obj
+
+
+async def mutate_new(ctx: Context, kind: Kind, body: Kind, obj: Obj, options: WriteOptions) -> Attributes:
+    """Take the body of a POST through mutating admission, in place.
+
+    The handler then validates it, and passes the result to validating admission.
+    """
+    name = metadata.place(body, obj, ctx.info.namespace).get('name', '')
+    attributes = attributes_of(ctx, kind, body.resource, obj, name=ctx.info.name or name, options=options)
+    if ctx.server.admission.is_reviewed(attributes):
+        normalise(body.under(ctx.server.gates), obj)
+        if 'managedFields' not in obj['metadata']:
+            ctx.server.registry.ownership.record(body, obj, None, ctx.write(options))
+    await ctx.server.admission.mutate(attributes)
+    return attributes

@@ -7,12 +7,12 @@ import orjson
 from kapi.errors import MODIFIED, BadRequest, Conflict, InvalidObject
 from kapi.registry.broken import complaints
 from kapi.registry.kind import Kind
-from kapi.registry.metadata import check_uid, place
+from kapi.registry.metadata import check_uid
 from kapi.registry.options import write_options
 from kapi.registry.write import Rules, Write, draft_of
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
-from kapi.server.handlers.admit import admit
+from kapi.server.handlers.admit import mutate_new
 from kcore.meta import names
 from kcore.meta.gvk import PODS, Resource
 from kcore.meta.objects import Obj, get_condition, set_condition, spec_of
@@ -32,6 +32,7 @@ async def bind(ctx: Context, kind: Kind) -> Reply:
     """Bind a pod to a node. Raises Conflict when the pod is bound already or being deleted."""
     options = write_options(ctx.info.query, 'CreateOptions', ctx.user_agent)
     binding = await read_object(ctx, kind, options, what=BINDINGS)
+    attributes = await mutate_new(ctx, kind, BINDINGS, binding, options)
     name = ctx.info.name if ctx.info.subresource else binding['metadata'].get('name', '')
     target = binding.get('target') or {}
     if not name:
@@ -43,9 +44,7 @@ async def bind(ctx: Context, kind: Kind) -> Reply:
     bad_name = names.dns_subdomain(target['name'])
     if bad_name and ctx.server.gates.is_open('a binding needs a valid node name'):
         raise InvalidObject('Binding', '', name, complaints('target.name', target['name'], bad_name))
-    place(BINDINGS, binding, ctx.info.namespace)
-    binding = await admit(ctx, kind, BINDINGS.resource, binding, name=name, options=options)
-    target = binding.get('target') or {}
+    await ctx.server.admission.validate(attributes)
     pods = ctx.server.catalog.find('', 'v1', 'pods')
     assert pods is not None
     now = ctx.server.env.clock.wall()

@@ -10,7 +10,7 @@ from kapi.registry.kind import Kind
 from kapi.registry.options import flag, text
 from kapi.requestinfo import RequestInfo
 from kapi.server.context import Context, Handler, Reply
-from kapi.server.handlers.admit import admit
+from kapi.server.handlers.admit import attributes_of
 from kapi.storage.codec import clone
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -23,7 +23,10 @@ def admitted(handler: Handler, body: Resource, options_of: OptionsOf) -> Handler
 
     async def connect(ctx: Context, kind: Kind) -> Reply | web.StreamResponse:
         options = {'apiVersion': body.api_version, 'kind': body.kind, **options_of(ctx.info)}
-        changed = await admit(ctx, kind, body, clone(options), operation='CONNECT')
+        changed = clone(options)
+        attributes = attributes_of(ctx, kind, body, changed, operation='CONNECT')
+        await ctx.server.admission.mutate(attributes)
+        await ctx.server.admission.validate(attributes)
         if changed != options:
             ctx.info = ctx.info._replace(query=_query_of(changed))
         return await handler(ctx, kind)
@@ -52,7 +55,7 @@ def port_options(info: RequestInfo) -> Obj:
 
 def process_options(info: RequestInfo) -> Obj:
     """The options object of an exec or an attach."""
-    found: Obj = {k: True for k in ('stdin', 'tty') if flag(info.query, k)} | {'stdout': True, 'stderr': True}
+    found: Obj = {k: True for k in ('stdin', 'stdout', 'stderr', 'tty') if flag(info.query, k)}
     container = text(info.query, 'container')
     if container:
         found['container'] = container

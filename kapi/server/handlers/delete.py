@@ -45,7 +45,7 @@ async def delete(ctx: Context, kind: Kind) -> Reply:
     entry, gone = await builtins.delete(ctx, stored_kind(kind), (namespace, ctx.info.name), options, write)
     if gone and not kind.strategy.returns_deleted_object:
         return Reply(orjson.dumps(_success(kind, entry.obj)))
-    return entry_reply(ctx, kind, entry, 202 if options.reports_waiting and not gone else 200)
+    return entry_reply(ctx, kind, entry, 202 if options.orphans is False and not gone else 200)
 
 
 async def _delete_unreadable(ctx: Context, kind: Kind, namespace: str, options: DeleteOptions) -> Reply:
@@ -94,6 +94,7 @@ async def delete_collection(ctx: Context, kind: Kind) -> Reply:
     wanted = replace(list_options(ctx.info.query), watch=False)
     listed = await list_objects(ctx.server.cache, kind, namespace_of(ctx, kind), wanted)
     write = _write(ctx, kind, options)
+    write.is_of_collection = True
     for entry in listed.entries:
         meta = entry.obj['metadata']
         with suppress(NotFound):  # another client deleted it first

@@ -14,12 +14,13 @@ from kapi.errors import BadRequest, Conflict, Forbidden, InternalError, TooManyR
 from kapi.kinds.policy import poddisruptionbudget
 from kapi.registry.deletion import check_preconditions
 from kapi.registry.kind import Kind
+from kapi.registry.metadata import wipe
 from kapi.registry.options import DeleteOptions, WriteOptions, delete_options, write_options
 from kapi.registry.own import MANAGER
 from kapi.registry.write import STATUS, Write
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
-from kapi.server.handlers.admit import admit
+from kapi.server.handlers.admit import mutate_new
 from kcore.features.gates import Gates
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import (
@@ -58,9 +59,11 @@ async def evict(ctx: Context, kind: Kind) -> Reply:
     eviction = await read_object(ctx, kind, options, what=EVICTIONS, alike='policy/v1beta1')
     name = ctx.info.name
     namespace = ctx.info.namespace
+    wipe(eviction['metadata'], dry_run=True)
+    attributes = await mutate_new(ctx, kind, EVICTIONS, eviction, options)
     if eviction['metadata'].get('name') != name:
         raise BadRequest('name in URL does not match name in Eviction object')
-    eviction = await admit(ctx, kind, EVICTIONS.resource, eviction, options=options)
+    await ctx.server.admission.validate(attributes)
     wanted = delete_options({}, eviction.get('deleteOptions'))
     wanted = replace(wanted, dry_run=wanted.dry_run or options.dry_run)
     for _ in range(ATTEMPTS):

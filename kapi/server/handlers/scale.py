@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from kapi.errors import NotFound
 from kapi.registry.kind import Kind, Scale
-from kapi.registry.metadata import check_name, check_uid, place
+from kapi.registry.metadata import check_name, check_uid, place, repair_admitted
 from kapi.registry.options import write_options
 from kapi.registry.scale import CUSTOM_SCALES, SCALES, apply_scale, scale_of, take_managers, with_managers
 from kapi.registry.write import Write
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
-from kapi.server.handlers.admit import admit
+from kapi.server.handlers.admit import attributes_of
 from kapi.server.handlers.apply import apply_options, decoded, read_part
 from kapi.server.handlers.get import namespace_of
 from kapi.server.handlers.patch import APPLY, media_of, read_patch
@@ -72,6 +73,7 @@ async def _written(ctx: Context, kind: Kind, scale: Scale, write: Write, change:
     """
     registry = ctx.server.registry
     namespace = namespace_of(ctx, kind)
+    attributes = partial(attributes_of, ctx, kind, SCALES.resource, operation='UPDATE', options=write.options)
 
     async def transform(obj: Obj) -> Obj:
         before = with_managers(scale, scale_of(kind, scale, obj), obj)
@@ -81,9 +83,16 @@ async def _written(ctx: Context, kind: Kind, scale: Scale, write: Write, change:
         if not kind.edition or ctx.info.verb != 'patch':
             check_uid(kind.resource, wanted, obj)
         registry.ownership.record(SCALES, wanted, before, write)
-        await admit(ctx, kind, SCALES.resource, wanted, old=before, operation='UPDATE', options=write.options)
+        entries = wanted['metadata'].get('managedFields')
+        await registry.admission.mutate(attributes(wanted, old=before))
+        repair_admitted(wanted, entries, ctx.warnings)
         take_managers(scale, wanted, obj)
         return apply_scale(kind, scale, wanted, obj)
 
-    parent = Write(ctx.user, write.options, ctx.warnings, subresource='scale', recorded=True, admitted=True)
+    async def review(new: Obj, old: Obj) -> None:
+        await registry.admission.validate(attributes(scale_of(kind, scale, new), old=scale_of(kind, scale, old)))
+
+    parent = Write(
+        ctx.user, write.options, ctx.warnings, subresource='scale', recorded=True, admitted=True, review=review
+    )
     return _reply(ctx, kind, scale, await registry.update(kind, namespace, ctx.info.name, transform, parent))

@@ -8,13 +8,14 @@ import orjson
 
 from kapi.authn.tokens import BoundObject
 from kapi.errors import BadRequest, Conflict, InvalidObject
+from kapi.kinds.base import put_defaults
 from kapi.registry.broken import invalid
 from kapi.registry.kind import Kind
-from kapi.registry.metadata import place
+from kapi.registry.metadata import wipe
 from kapi.registry.options import write_options
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
-from kapi.server.handlers.admit import admit
+from kapi.server.handlers.admit import mutate_new
 from kcore.meta.gvk import NODES, PODS, SECRETS, Resource
 from kcore.meta.objects import Obj, uid_of
 from kcore.meta.times import format_time
@@ -34,31 +35,34 @@ async def token(ctx: Context, kind: Kind) -> Reply:
     request = await read_object(ctx, kind, options, what=TOKEN_REQUESTS)
     namespace = ctx.info.namespace
     name = ctx.info.name
-    meta = request['metadata']
-    place(kind, request, namespace)
-    if meta.get('name') not in {None, '', name}:
-        broken = invalid('metadata.name', meta['name'], 'must match the service account name if specified')
-        raise InvalidObject('TokenRequest', 'authentication.k8s.io', name, [broken])
-    account = (await ctx.server.registry.get(kind, namespace, name)).obj
     checks_uid = ctx.server.gates.is_open('TokenRequestServiceAccountUIDValidation')
+    if not checks_uid:
+        wipe(request['metadata'], dry_run=True)
+    put_defaults(request['spec'], expirationSeconds=LIFETIME_S)
+    ctx.server.registry.ownership.record(TOKEN_REQUESTS, request, None, ctx.write(options))
+    attributes = await mutate_new(ctx, kind, TOKEN_REQUESTS, request, options)
+    meta = request['metadata']
+    for key, wanted in (('name', name), ('namespace', namespace)):
+        if meta.setdefault(key, wanted) != wanted:
+            broken = invalid(f'metadata.{key}', meta[key], f'must match the service account {key} if specified')
+            raise InvalidObject('TokenRequest', 'authentication.k8s.io', name, [broken])
+    account = (await ctx.server.registry.get(kind, namespace, name)).obj
     given = meta.get('uid')
     if checks_uid and given and given != uid_of(account):
         why = f'the UID in the token request ({given}) does not match the UID of the service account'
         raise Conflict.of(_BY_KIND, name, f'{why} ({uid_of(account)})')
-    spec = request.setdefault('spec', {})
-    lifetime_s = spec['expirationSeconds'] = spec.get('expirationSeconds') or LIFETIME_S
+    spec = request['spec']
+    put_defaults(spec, expirationSeconds=LIFETIME_S)  # a patch may have removed it
+    lifetime_s = spec['expirationSeconds']
     _check_lifetime(lifetime_s)
-    ctx.server.registry.ownership.record(TOKEN_REQUESTS, request, None, ctx.write(options))
-    await admit(ctx, kind, TOKEN_REQUESTS.resource, request, options=options)
     spec['audiences'] = spec.get('audiences') or list(ctx.server.tokens.audiences)
+    meta['creationTimestamp'] = format_time(ctx.server.env.clock.wall())
+    if checks_uid:
+        meta['uid'] = uid_of(account)
+    request['status'] = {'token': '', 'expirationTimestamp': None}
+    await ctx.server.admission.validate(attributes)
     bound = await _bound(ctx, namespace, name, spec.get('boundObjectRef'))
     expires = ctx.server.env.clock.wall() + timedelta(seconds=lifetime_s)
-    created = format_time(ctx.server.env.clock.wall())
-    request['metadata'] = {'name': name, 'namespace': namespace, 'creationTimestamp': created}
-    if 'managedFields' in meta:
-        request['metadata']['managedFields'] = meta['managedFields']
-    if checks_uid:
-        request['metadata']['uid'] = uid_of(account)
     if options.dry_run:
         request['status'] = {'token': '', 'expirationTimestamp': format_time(expires)}
     else:

@@ -4,7 +4,7 @@ No function changes its arguments; results share unchanged parts with them.
 """
 
 from kcore.meta.objects import Obj
-from kcore.meta.patch.errors import BadPatch, PatchError, PatchFailed, PatchTooLarge
+from kcore.meta.patch.errors import BadPatch, PatchError, PatchFailed, PatchTooLarge, ValueDiffers
 from kcore.meta.patch.jsonpatch import COPIED_BYTES_MAX, MAX_JSON_PATCH_OPERATIONS, REJECTED, json_patch
 from kcore.meta.patch.merge import merge_patch, two_way_merge_patch
 from kcore.meta.patch.strategic import REPEATS_MAX, strategic_merge_patch
@@ -19,6 +19,7 @@ __all__ = [
     'PatchError',
     'PatchFailed',
     'PatchTooLarge',
+    'ValueDiffers',
     'json_patch',
     'merge_patch',
     'strategic_merge_patch',

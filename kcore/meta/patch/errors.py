@@ -14,6 +14,11 @@ SHOWN_CHARS_MAX = 200
 class PatchError(ValueError):
     """The patch cannot be applied."""
 
+    def __init__(self, *args: object, detail: str = '') -> None:
+        super().__init__(*args)
+        self.detail = detail or str(self)
+        """The error as upstream's library words it. Only the errors of admission show that."""
+
 
 class BadPatch(PatchError):
     """The patch itself is malformed (400)."""
@@ -21,6 +26,10 @@ class BadPatch(PatchError):
 
 class PatchFailed(PatchError):
     """A well-formed patch does not fit this object: a failed `test`, a path that is not there (422)."""
+
+
+class ValueDiffers(PatchFailed):
+    """A `test` operation has found another value."""
 
 
 class PatchTooLarge(PatchError):

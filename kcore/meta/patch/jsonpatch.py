@@ -9,7 +9,7 @@ from typing import Any
 import orjson
 
 from kcore.meta.objects import Obj
-from kcore.meta.patch.errors import SHOWN_CHARS_MAX, BadPatch, PatchFailed, PatchTooLarge
+from kcore.meta.patch.errors import SHOWN_CHARS_MAX, BadPatch, PatchFailed, PatchTooLarge, ValueDiffers
 
 MAX_JSON_PATCH_OPERATIONS = 10_000
 COPIED_BYTES_MAX = 3 * 1024 * 1024
@@ -55,7 +55,6 @@ class _Document:
         op = operation.get('op')
         path = operation.get('path')
         value = operation.get('value')
-        why = ''
         try:
             match op:
                 case 'add':
@@ -73,13 +72,34 @@ class _Document:
                     self._add(path, self._copy(operation.get('from')))
                 case 'test':
                     found = self.root if path == '' else self._get(path)
-                    why = '' if _sorted_json(found) == _sorted_json(value) else 'test failed'
+                    if _sorted_json(found) != _sorted_json(value):
+                        detail = f'testing value {_shown(path)} failed: test failed'
+                        raise ValueDiffers(_rejected(operation, 'test failed'), detail=detail)
                 case _:
-                    why = 'unknown operation'
+                    detail = f'Unexpected kind: {_shown(op) if isinstance(op, str) else "unknown"}'
+                    raise PatchFailed(_rejected(operation, 'unknown operation'), detail=detail)
         except LookupError:
-            why = 'missing path or value'
-        if why:
-            raise PatchFailed(f'{REJECTED}: {f"{op} {path}"[:SHOWN_CHARS_MAX]}: {why}')
+            raise PatchFailed(_rejected(operation, 'missing path or value'), detail=self._missing(op, path)) from None
+
+    def _missing(self, op: Any, path: Any) -> str:
+        """Upstream's words for an operation whose path does not exist."""
+        above, _, last = str(path).rpartition('/')
+        try:
+            parent = self._get(above) if above else self.root
+        except LookupError:
+            parent = None
+        path = _shown(path)
+        key = _shown(last).replace('~1', '/').replace('~0', '~')
+        if op == 'remove' and isinstance(parent, dict):
+            return f"error in remove for path: '{path}': Unable to remove nonexistent key: {key}: missing value"
+        if op == 'replace':
+            what = 'key' if isinstance(parent, list) else 'path'
+            return f'replace operation does not apply: doc is missing {what}: {path}: missing value'
+        if isinstance(parent, list):
+            return f"error in {op} for path: '{path}': Unable to access invalid index: {key}: invalid index referenced"
+        if op == 'test':
+            return f'test operation does not apply: is missing path: {path}: missing value'
+        return f'{op} operation does not apply: doc is missing path: "{path}": missing value'
 
     def _place(self, path: Any, *, adding: bool = False) -> tuple[Any, Any]:
         """The object or list that has the path's last part, and that part as its key or index."""
@@ -113,6 +133,15 @@ class _Document:
             what = 'Unable to complete the copy, the accumulated size increase of copy is'
             raise PatchFailed(f'{what} {self._copied}, exceeding the limit {COPIED_BYTES_MAX}')
         return orjson.loads(text)
+
+
+def _shown(text: Any) -> str:
+    return str(text)[:SHOWN_CHARS_MAX]
+
+
+def _rejected(operation: Obj, why: str) -> str:
+    what = f'{operation.get("op")} {operation.get("path")}'
+    return f'{REJECTED}: {_shown(what)}: {why}'
 
 
 def _key(parent: Any, part: str, *, adding: bool) -> Any:

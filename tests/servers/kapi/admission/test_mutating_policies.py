@@ -76,9 +76,8 @@ async def test_a_json_patch_adds_and_tests_and_escapes_keys(api: Any):
     await install(api, 'label', patch(expression))
     made = await api.post(f'{CORE}/configmaps', configmap())
     assert made.json['metadata']['labels'] == {'a': 'b', 'example.com/env': 'test'}
-    refused = await api.patch(f'{CORE}/configmaps/c', {'metadata': {'labels': {'a': 'other'}}})
-    assert refused.status == 422
-    assert "policy 'label' with binding 'label' denied request: JSON Patch" in refused.json['message']
+    skipped = await api.put(f'{CORE}/configmaps/c', {'metadata': {'name': 'c', 'labels': {'a': 'other'}}})
+    assert skipped.json['metadata']['labels'] == {'a': 'other'}
 
 
 async def test_variables_parameters_and_a_ternary_within_an_object_work(api: Any):
@@ -99,7 +98,7 @@ async def test_variables_parameters_and_a_ternary_within_an_object_work(api: Any
             apply('Object{spec: Object.spec{containers: [Object.spec.containers{name: "c", args: ["x"]}]}}'),
             'atomic arrays',
         ),
-        (apply('Object{spec: Object.spec{nonsense: 1, priority: "high"}}'), 'the mutation makes no Pod'),
+        (apply('Object{spec: Object.spec{nonsense: 1, priority: "high"}}'), '.spec.nonsense: field not declared'),
         (apply('object.spec.nosuch'), 'no such key'),
         (patch('"text"'), 'must be a list'),
     ],
@@ -111,7 +110,7 @@ async def test_a_failing_mutation_refuses_the_write_unless_its_failure_policy_is
     await install(api, 'bad', mutation, resource='pods')
     pod = {'metadata': {'name': 'p'}, 'spec': {'containers': [{'name': 'c', 'image': 'i'}]}}
     refused = await api.post(f'{CORE}/pods', pod)
-    assert refused.status == 422, refused.text
+    assert (refused.status, refused.json['reason']) == (403, 'Invalid'), refused.text
     assert why in refused.json['message'], refused.text
     await api.patch(f'{GROUP}/mutatingadmissionpolicies/bad', {'spec': {'failurePolicy': 'Ignore'}})
     made = await api.post(f'{CORE}/pods', pod)

@@ -9,24 +9,13 @@ from typing import Any
 import orjson
 import pytest
 
-from tests.support.kapi.admission.webhooks import CORE, GROUP, RULE, Hook, binding, configuration, hook
+from tests.support.kapi.admission.webhooks import CORE, GROUP, RULE, Hook, binding, configuration, hook, install, patch
 
 __all__ = ['hook']
 
 
-async def install(api: Any, kind: str, body: dict[str, Any]) -> None:
-    made = await api.post(f'{GROUP}/{kind}webhookconfigurations', body)
-    assert made.status == 201, made.text
-    await api.get(f'{GROUP}/{kind}webhookconfigurations')
-
-
 def configmap(name: str = 'c', **more: Any) -> dict[str, Any]:
     return {'metadata': {'name': name, **more}, 'data': {'k': 'v'}}
-
-
-def patch(*operations: dict[str, Any]) -> dict[str, Any]:
-    encoded = base64.b64encode(orjson.dumps(operations)).decode()
-    return {'allowed': True, 'patchType': 'JSONPatch', 'patch': encoded}
 
 
 async def test_a_validating_webhook_sees_the_write_and_refuses_it(api: Any, authority: Any, hook: Hook) -> None:
@@ -313,13 +302,13 @@ def raw(patch: Any, **more: Any) -> dict[str, Any]:
 
 @pytest.mark.parametrize('row', [
     (raw(b'nonsense'), 201, 'received undecodable patch in webhook response'),
-    (raw(b'[]', patchType=''), 201, 'received invalid webhook response: webhook returned response.patch but not'),
-    (raw(b'[]', patchType='Merge'), 201, 'webhook returned invalid response.patchType of "Merge"'),
+    (raw(b'[]', patchType=None), 201, 'received invalid webhook response: webhook returned response.patch but not'),
+    (raw(b'[{}]', patchType='Merge'), 201, 'unsupported patch type "Merge"'),
     (raw(b'[]', uid='other'), 201, 'received invalid webhook response: expected response.uid='),
-    ({'allowed': True, 'patch': '!', 'patchType': 'JSONPatch'}, 201, 'response.patch is not base64'),
-    (raw(b'[{"op": "remove", "path": "/data/none"}]'), 500, 'cannot be applied'),
-    (raw(b'[{"op": "replace", "path": "", "value": []}]'), 500, 'cannot be applied'),
-    (raw(b'[{"op": "add", "path": "/data/n", "value": 7}]'), 500, 'cannot be applied'),
+    ({'allowed': True, 'patch': '!', 'patchType': 'JSONPatch'}, 201, 'response.patch: must be base64'),
+    (raw(b'[{"op": "remove", "path": "/data/none"}]'), 500, 'Unable to remove nonexistent key: none'),
+    (raw(b'[{"op": "replace", "path": "", "value": []}]'), 500, 'does not leave an object'),
+    (raw(b'[{"op": "add", "path": "/data/n", "value": 7}]'), 500, 'cannot unmarshal number'),
 ])  # fmt: skip
 async def test_a_bad_webhook_answer_follows_the_failure_policy_but_a_bad_patch_always_fails(
     api: Any, authority: Any, hook: Hook, row: tuple[Any, int, str]
@@ -405,8 +394,8 @@ async def test_a_webhook_on_a_subresource_sees_the_request_body_instead_of_the_o
 
 @pytest.mark.parametrize('row', [
     ('pods/p/exec?command=ls&command=-l&stdin=1&container=c', 'PodExecOptions',
-     {'command': ['ls', '-l'], 'stdin': True, 'stdout': True, 'stderr': True, 'container': 'c'}),
-    ('pods/p/attach?tty=true', 'PodAttachOptions', {'tty': True, 'stdout': True, 'stderr': True}),
+     {'command': ['ls', '-l'], 'stdin': True, 'container': 'c'}),
+    ('pods/p/attach?tty=true', 'PodAttachOptions', {'tty': True}),
     ('pods/p/portforward?ports=80,81', 'PodPortForwardOptions', {'ports': [80, 81]}),
     ('pods/p/proxy/a/b', 'PodProxyOptions', {'path': '/a/b'}),
     ('services/s/proxy/', 'ServiceProxyOptions', {}),
@@ -511,7 +500,7 @@ async def test_webhook_calls_are_recorded_in_the_audit_log(
     assert f'patch.webhook.admission.k8s.io/{place}' not in account
 
 
-@pytest.mark.parametrize(('release', 'listed'), [('1.36', [2]), ('1.37', [1, 2])])
+@pytest.mark.parametrize(('release', 'listed'), [('1.36', [1]), ('1.37', [1, 2])])
 async def test_a_failed_policy_validation_is_recorded_in_the_audit_log(
     serve: Any, tmp_path: Any, release: str, listed: list[int]
 ) -> None:

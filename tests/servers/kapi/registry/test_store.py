@@ -64,7 +64,7 @@ async def test_fields_that_a_plugin_adds_get_defaults_and_never_reach_the_old_ob
     created = (await api.post(PODS, POD)).json
     assert created['spec']['containers'][1]['imagePullPolicy'] == 'Always'
     await api.patch(f'{PODS}/a/status', {'status': {'phase': 'Running'}})
-    assert plugin.seen.obj['spec']['containers'][2]['imagePullPolicy'] == 'Always'
+    assert plugin.seen.obj['spec'] == created['spec']
     assert plugin.seen.old == created
 
 

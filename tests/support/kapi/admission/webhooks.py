@@ -34,7 +34,7 @@ class Hook:
         if self.hold is not None:
             await self.hold.wait()
         response = {'uid': review['request']['uid'], **self.answer(review['request'])}
-        return web.json_response({'apiVersion': 'admission.k8s.io/v1', 'kind': 'AdmissionReview', 'response': response})
+        return web.json_response({'apiVersion': review['apiVersion'], 'kind': 'AdmissionReview', 'response': response})
 
 
 @pytest.fixture
@@ -71,3 +71,14 @@ def configuration(authority: Any, port: int, name: str = 'w', **more: Any) -> di
 
 def binding(*actions: str, **spec: Any) -> dict[str, Any]:
     return {'metadata': {'name': 'b'}, 'spec': {'policyName': 'p', 'validationActions': list(actions), **spec}}
+
+
+async def install(api: Any, kind: str, body: dict[str, Any]) -> None:
+    made = await api.post(f'{GROUP}/{kind}webhookconfigurations', body)
+    assert made.status == 201, made.text
+    await api.get(f'{GROUP}/{kind}webhookconfigurations')
+
+
+def patch(*operations: dict[str, Any]) -> dict[str, Any]:
+    encoded = base64.b64encode(orjson.dumps(operations)).decode()
+    return {'allowed': True, 'patchType': 'JSONPatch', 'patch': encoded}

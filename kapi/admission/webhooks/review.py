@@ -1,0 +1,146 @@
+"""Reads and verifies the AdmissionReview with which a webhook responds. Pure.
+
+Source: apiserver pkg/admission/plugin/webhook/{request/admissionreview,errors/statuserror}.go.
+"""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass, field
+from typing import Any
+
+import orjson
+
+from kapi.errors import Denied
+from kapi.registry.options import cannot_unmarshal
+from kapi.schemas import gojson
+from kcore import gostruct
+from kcore.meta.objects import Obj
+
+KIND = 'AdmissionReview'
+V1 = 'admission.k8s.io/v1'
+
+
+class CallFailed(Exception):
+    """The webhook gave no usable response; the text says why."""
+
+
+@dataclass(slots=True)
+class _Cause:
+    reason: str = ''
+    message: str = ''
+    field: str = ''
+
+
+@dataclass(slots=True)
+class _Details:
+    name: str = ''
+    group: str = ''
+    kind: str = ''
+    uid: str = ''
+    causes: tuple[_Cause, ...] = ()
+    retry_after_seconds: int = 0
+
+
+@dataclass(slots=True)
+class _Status:
+    metadata: dict[str, Any] | None = None
+    status: str = ''
+    message: str = ''
+    reason: str = ''
+    details: _Details | None = None
+    code: int = 0
+
+
+@dataclass(slots=True)
+class Response:
+    """The `response` of an AdmissionReview."""
+
+    uid: str = ''
+    allowed: bool = False
+    status: _Status | None = None
+    patch: bytes = b''
+    patch_type: str | None = None
+    audit_annotations: dict[str, str] = field(default_factory=dict)
+    warnings: tuple[str, ...] = ()
+
+
+@dataclass(slots=True)
+class _Review:
+    api_version: str = ''
+    kind: str = ''
+    request: dict[str, Any] | None = None
+    response: Response | None = None
+
+
+def verified(body: bytes, api_version: str, uid: str, *, mutating: bool) -> Response:
+    """The response to the review with this apiVersion and uid. Raises CallFailed."""
+    try:
+        review = gostruct.read_json(_Review, body)
+    except gostruct.Mismatch as e:
+        raise CallFailed(f'failed to call webhook: cannot decode the {KIND}: {e}') from None
+    if review.api_version not in {'', api_version} or review.kind not in {'', KIND}:
+        raise CallFailed(f'failed to call webhook: {_wrong_type(review, api_version)}')
+    response = review.response
+    if response is None:
+        raise CallFailed('received invalid webhook response: webhook response was absent')
+    if api_version != V1:  # v1beta1 need not echo the uid or the type, and has no other rules
+        response.patch_type = 'JSONPatch'
+        return response
+    if response.uid != uid:
+        why = f'expected response.uid="{uid}", got "{response.uid}"'
+    elif not review.api_version or not review.kind:
+        why = _wrong_type(review, api_version)
+    else:
+        why = _patch_error(response, mutating=mutating)
+    if why:
+        raise CallFailed(f'received invalid webhook response: {why}')
+    return response
+
+
+def _wrong_type(review: _Review, api_version: str) -> str:
+    return (
+        f'expected webhook response of {api_version}, Kind={KIND}, got {review.api_version or "/"}, Kind={review.kind}'
+    )
+
+
+def _patch_error(response: Response, *, mutating: bool) -> str:
+    """What is wrong with the patch of a v1 response, or ''."""
+    if not response.patch and response.patch_type is None:
+        return ''
+    if not mutating:
+        return f'validating webhook may not return response.{"patch" if response.patch else "patchType"}'
+    if response.patch_type is None:
+        return 'webhook returned response.patch but not response.patchType'
+    if not response.patch:
+        return 'webhook returned response.patchType but not response.patch'
+    return '' if response.patch_type else 'webhook returned invalid response.patchType of ""'
+
+
+def operations_of(response: Response) -> list[Obj]:
+    """The operations of the response's JSON patch. Raises ValueError."""
+    try:
+        operations = orjson.loads(response.patch or b'null')
+    except orjson.JSONDecodeError as e:
+        raise ValueError(gojson.syntax_error(response.patch) or str(e)) from None
+    if not isinstance(operations, list | None):
+        raise gostruct.Mismatch(cannot_unmarshal(operations, 'value of type jsonpatch.Patch'))
+    for operation in operations or ():
+        if not isinstance(operation, dict | None):
+            raise gostruct.Mismatch(cannot_unmarshal(operation, 'value of type jsonpatch.Operation'))
+    return [operation or {} for operation in operations or ()]
+
+
+def denial(webhook: str, response: Response) -> Denied:
+    """The error for a webhook's denial, with its code, reason and details."""
+    status = response.status or _Status()
+    why = status.message or status.reason
+    text = f'admission webhook "{webhook}" denied the request' + (f': {why}' if why else ' without explanation')
+    details = asdict(status.details or _Details(), dict_factory=_json_fields)
+    error = Denied(text, reason=status.reason, details=details, code=status.code if 400 <= status.code < 1000 else 400)
+    if details.get('retryAfterSeconds', 0) > 0:
+        error.headers = {'Retry-After': str(details['retryAfterSeconds'])}
+    return error
+
+
+def _json_fields(fields: list[tuple[str, Any]]) -> Obj:
+    return {'retryAfterSeconds' if key == 'retry_after_seconds' else key: value for key, value in fields if value}
