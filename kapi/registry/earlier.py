@@ -10,6 +10,8 @@ readers also get such a template as it is stored; only a write sees its normal f
 What was stored under Kubernetes 1.33 has `"creationTimestamp":null` in its templates. A later release reads it
 without, or else its next write would seem to change the spec. The same holds for a StatefulSet's `maxUnavailable`,
 whose default is newer than the object.
+
+A read also repairs what `kapi.registry.misfiled` describes.
 """
 
 from __future__ import annotations
@@ -24,6 +26,7 @@ import orjson
 import structlog
 
 from kapi.registry.kind import Kind
+from kapi.registry.misfiled import Misfiled
 from kapi.schemas.builtin import OMITTED_TIMESTAMP, find
 from kapi.schemas.normal import INT_RANGES
 from kapi.schemas.schema import Schema
@@ -54,6 +57,9 @@ class EarlierObjects:
         self._has_max_unavailable = any(k.strategy.gates.is_open(_MAX_UNAVAILABLE) for k in self._kinds.values())
         self._workloads: set[str] = set()
         """The keys of workloads whose stored pod template may still have the form of Kubeling 0.2.0."""
+        self._misfiled = Misfiled(self._kinds.values())
+        self._repaired: set[str] = set()
+        """The keys at which a get or a list has found a misfiled object. Writes and events check only those."""
 
     async def start(self) -> None:
         await self._inner.start()
@@ -68,11 +74,11 @@ class EarlierObjects:
         self._inner.nudge()
 
     async def get(self, key: str) -> Versioned:
-        return self._seen(await self._inner.get(key))
+        return self._read(await self._inner.get(key))
 
     async def list(self, prefix: str, *, rv: int = 0, limit: int = 0, after: str = '') -> Page:
         page = await self._inner.list(prefix, rv=rv, limit=limit, after=after)
-        return replace(page, items=[self._seen(item) for item in page.items])
+        return replace(page, items=[self._read(item) for item in page.items])
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> Versioned:
         return await self._inner.create(key, value, ttl_s=ttl_s)
@@ -100,7 +106,9 @@ class EarlierObjects:
                 yield Batch(batch.rv, [*map(self._seen_event, batch.events)])
 
     def _seen_event(self, event: Event) -> Event:
-        if not (self._may_differ(event.value) or self._may_differ(event.prev or b'') or self._workloads):
+        if not (
+            self._may_differ(event.value) or self._may_differ(event.prev or b'') or self._workloads or self._repaired
+        ):
             return event
         prev = event.prev and self._normal(event.key, event.prev, self._keep_templates)
         self._workloads.discard(event.key)
@@ -117,11 +125,19 @@ class EarlierObjects:
         is_set = self._has_max_unavailable and value.startswith(b'{"kind":"StatefulSet","apiVersion":"apps/v1"')
         return is_set and b'"rollingUpdate":' in value and b'"maxUnavailable":' not in value
 
+    def _read(self, found: Versioned) -> Versioned:
+        if found.key not in self._repaired and self._misfiled.repaired(found.key, found.value) is not found.value:
+            log.warning('a stored object is served with the type and name of its key', key=found.key)
+            self._repaired.add(found.key)
+        return self._seen(found)
+
     def _seen(self, found: Versioned) -> Versioned:
         value = self._normal(found.key, found.value, self._keep_templates)
         return found if value is found.value else replace(found, value=value)
 
     def _normal(self, key: str, value: bytes, keep_template: bool) -> bytes:
+        if key in self._repaired:
+            value = self._misfiled.repaired(key, value)
         named = _EARLIER.match(value)
         if named is None:
             return self._moved(value) if self._is_of_earlier_kubernetes(value) else value
