@@ -23,7 +23,6 @@ from kcore.tasks import BadSetting
 
 log = structlog.get_logger('kapi.admission')
 FLAG = '--admission-control-config-file'
-API_VERSION = 'apiserver.config.k8s.io/v1'
 KINDS = {
     'MutatingAdmissionWebhook': ('MutatingWebhookConfiguration',),
     'ValidatingAdmissionWebhook': ('ValidatingWebhookConfiguration',),
@@ -39,15 +38,15 @@ Prepare = Callable[[Obj], Obj]
 
 
 class Manifests:
-    def __init__(self, file: Path, env: Env, gates: Gates, prepare: Prepare) -> None:
-        """Load the configuration and all its directories. Raises BadSetting."""
+    def __init__(self, directories: dict[str, Path], env: Env, gates: Gates, prepare: Prepare) -> None:
+        """Load the directory of each plugin. Raises BadSetting."""
         self._disk = env.disk
         self._prepare = prepare
         self._read: dict[str, dict[Path, bytes]] = {}
         self.objects: dict[str, dict[str, Obj]] = {}
         """The objects by kind and name, in the order of names. Only the kinds of configured plugins are keys."""
+        self._directories = directories
         try:
-            self._directories = dict(self._configured(file))
             if self._directories and not gates.is_open('ManifestBasedAdmissionControlConfig'):
                 raise ValueError('staticManifestsDir needs the feature gate ManifestBasedAdmissionControlConfig')
             for plugin in self._directories:
@@ -67,29 +66,6 @@ class Manifests:
                 self._load(plugin)
             except _BAD as e:
                 log.warning('admission manifests were not reloaded', plugin=plugin, err=str(e))
-
-    def _settings(self, file: Path) -> object:
-        try:
-            return goyaml.load_settings(self._disk.read(file))
-        except goyaml.ERRORS as e:
-            raise ValueError(goyaml.complaint(e, file)) from None
-
-    def _configured(self, file: Path) -> Iterator[tuple[str, Path]]:
-        match self._settings(file):
-            case {'apiVersion': str(version), 'kind': 'AdmissionConfiguration', 'plugins': list(plugins)} if (
-                version == API_VERSION
-            ):
-                pass
-            case _:
-                raise ValueError(f'{file} is not an AdmissionConfiguration of {API_VERSION} with plugins')
-        for plugin in plugins:
-            match plugin:
-                case {'name': str(name), 'configuration': dict(settings)} if name in KINDS:
-                    yield name, _directory(name, settings)
-                case {'name': str(name), 'path': str(path)} if name in KINDS:
-                    yield name, _directory(name, self._settings(file.parent / path))
-                case _:
-                    raise ValueError(f'only {", ".join(KINDS)} can be configured, each by a configuration or a path')
 
     def _load(self, plugin: str) -> None:
         directory = self._directories[plugin]
@@ -128,16 +104,6 @@ class Manifests:
         if any(get_path(hook, 'clientConfig.service') for hook in obj.get('webhooks') or ()):
             raise ValueError(f'"{name}" is in a file, so its webhooks need a url instead of a service')
         found[obj['kind']][name] = obj
-
-
-def _directory(plugin: str, settings: Any) -> Path:
-    match settings:
-        case {'staticManifestsDir': str(directory), **rest} if Path(directory).is_absolute():
-            others = [key for key, value in rest.items() if value and key not in {'apiVersion', 'kind'}]
-            if others:
-                raise ValueError(f'{plugin}: {others[0]} is not supported')
-            return Path(directory)
-    raise ValueError(f'{plugin}: staticManifestsDir must be an absolute path')
 
 
 def _items(documents: list[Any]) -> Iterator[Obj]:

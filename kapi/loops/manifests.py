@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from kapi.admission.configuration import AdmissionSettings
 from kapi.admission.manifests import Manifests
 from kapi.admission.matching import CONFIGURATION_GROUP
-from kapi.config import ApiConfig
 from kapi.errors import BadRequest, InvalidObject
 from kapi.kinds.admissionregistration.base import RESERVED
 from kapi.registry.catalog import Catalog
@@ -13,8 +13,8 @@ from kcore.env import Env
 from kcore.meta.objects import Obj, name_of
 
 
-def load(config: ApiConfig, env: Env, catalog: Catalog, schemas: Schemas) -> Manifests | None:
-    """The manifests of `--admission-control-config-file`, if it is given. Raises BadSetting."""
+def load(settings: AdmissionSettings, env: Env, catalog: Catalog, schemas: Schemas) -> Manifests | None:
+    """The manifests of `--admission-control-config-file`, if it names any. Raises BadSetting."""
 
     def prepare(manifest: Obj) -> Obj:
         kind = catalog.by_kind(CONFIGURATION_GROUP, 'v1', manifest['kind'])
@@ -28,5 +28,4 @@ def load(config: ApiConfig, env: Env, catalog: Catalog, schemas: Schemas) -> Man
             raise InvalidObject(manifest['kind'], CONFIGURATION_GROUP, name_of(obj), errors)
         return obj
 
-    file = config.admission_control_config_file
-    return None if file is None else Manifests(file, env, catalog.gates, prepare)
+    return Manifests(settings.directories, env, catalog.gates, prepare) if settings.directories else None

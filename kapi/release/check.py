@@ -8,6 +8,7 @@ from itertools import chain
 from typing import Literal, NamedTuple
 
 from kapi.admission.plugins.pod_security import enforced_violations
+from kapi.admission.podsecurity.settings import PodSecuritySettings
 from kapi.admission.podsecurity.templates import TEMPLATES, template_of
 from kapi.kinds.podspec.annotated import MIRROR
 from kapi.registry.catalog import key_prefix
@@ -18,7 +19,7 @@ from kapi.storage.codec import decode
 from kcore.env import Disk
 from kcore.features.gates import Gates
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import Obj, annotations_of, controller_of, key_of, labels_of, namespace_of
+from kcore.meta.objects import Obj, annotations_of, controller_of, key_of, namespace_of
 from kcore.meta.podrefs import api_reference
 
 Verdict = Literal['refused', 'deprecated', 'warning']
@@ -40,7 +41,9 @@ class ReleaseFinding(NamedTuple):
     message: str
 
 
-async def of_objects(cache: Cache, kinds: Iterable[Kind], target: Gates, disk: Disk) -> AsyncIterator[ReleaseFinding]:
+async def of_objects(
+    cache: Cache, kinds: Iterable[Kind], target: Gates, disk: Disk, security: PodSecuritySettings
+) -> AsyncIterator[ReleaseFinding]:
     """Check all stored objects of `kinds` against the `target` release. The kinds must have the present gates."""
     for kind in kinds:
         if kind.alias is not None or kind.resource.kind == 'Event' or 'watch' not in kind.verbs:
@@ -49,7 +52,7 @@ async def of_objects(cache: Cache, kinds: Iterable[Kind], target: Gates, disk: D
         for number, entry in enumerate([*cache.resource(key_prefix(kind.resource)).entries.values()], 1):
             obj = decode(entry.value, entry.rv)
             if obj.get('apiVersion') == kind.resource.api_version and not _is_stamped(obj):
-                lazy = chain(_verdicts(obj, kind, later), _of_pods(obj, kind, target, cache))
+                lazy = chain(_verdicts(obj, kind, later), _of_pods(obj, kind, target, cache, security))
                 found = await disk.offload(list, lazy) if kind.strategy.is_slow_to_validate(obj) else list(lazy)
                 for verdict, message in found:
                     yield ReleaseFinding(verdict, f'{kind.resource.kind} {key_of(obj)}', _managers(obj), message)
@@ -93,7 +96,9 @@ def _verdicts(obj: Obj, kind: Kind, later: Kind) -> Iterator[tuple[Verdict, str]
         yield from _lost_streams(obj, now.gates, then.gates)
 
 
-def _of_pods(obj: Obj, kind: Kind, target: Gates, cache: Cache) -> Iterator[tuple[Verdict, str]]:
+def _of_pods(
+    obj: Obj, kind: Kind, target: Gates, cache: Cache, security: PodSecuritySettings
+) -> Iterator[tuple[Verdict, str]]:
     """What admission and the nodes would newly refuse of a pod or a template."""
     r = kind.resource
     now = kind.strategy.gates
@@ -102,7 +107,7 @@ def _of_pods(obj: Obj, kind: Kind, target: Gates, cache: Cache) -> Iterator[tupl
     pod = obj if r == PODS else template_of(obj)
     namespace = cache.peek(f'/registry/namespaces/{namespace_of(obj)}')
     if namespace:
-        before, after = (enforced_violations(labels_of(namespace.obj), pod, gates) for gates in (now, target))
+        before, after = (enforced_violations(security, namespace.obj, pod, gates) for gates in (now, target))
         yield from (('refused', f'violates {text}') for text in after if text not in before)
     is_static = r == PODS and MIRROR in annotations_of(obj)
     if is_static and _opens('PreventStaticPodAPIReferences', now, target):

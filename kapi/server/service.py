@@ -11,6 +11,7 @@ from aiohttp import web
 from kapi import kinds, requestinfo
 from kapi.admission import plugins
 from kapi.admission.chain import Chain
+from kapi.admission.configuration import load_settings
 from kapi.admission.policies import POLICY_RESOURCES
 from kapi.admission.switches import Switches
 from kapi.admission.webhooks.client import WebhookClient
@@ -107,7 +108,9 @@ class ApiServer(Services):
         routes = self._paced(ROUTES, WEBHOOK, ticks=False)
         self.transport = Transport(routes, env, pods, pods.private, config.proxy_client_pair)
         self.webhooks = WebhookClient(Transport(routes, env, pods, pods.private, detours=self.transport.detours))
-        self.manifests = manifests.load(config, env, self.catalog, self.schemas)
+        admission = load_settings(config.admission_control_config_file, env.disk)
+        self.pod_security = admission.pod_security
+        self.manifests = manifests.load(admission, env, self.catalog, self.schemas)
         self.admission = self._admission_chain()
         self.registry = Registry(
             self.cache, env, self.admission, self.schemas.node, self.catalog, conform=self.schemas.conform
@@ -166,6 +169,7 @@ class ApiServer(Services):
             gates=self.gates,
             static=self.manifests.objects if self.manifests else {},
             policies=self._paced(POLICY_RESOURCES, POLICY, ticks=True),
+            pod_security=self.pod_security,
         )
         switches = Switches(
             config.enable_admission_plugins,

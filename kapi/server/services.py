@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime
 
 from kapi.admission.chain import Chain
+from kapi.admission.podsecurity.settings import PodSecuritySettings
 from kapi.aggregation.aggregator import Aggregator
 from kapi.audit.audit import AuditLog
 from kapi.authn.build import Authentication
@@ -80,6 +81,7 @@ class Services:
     authz: Authorizers
     rbac: Rbac
     admission: Chain
+    pod_security: PodSecuritySettings
     audit_log: AuditLog | None
 
     # load

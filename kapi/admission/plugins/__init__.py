@@ -42,6 +42,7 @@ from kapi.admission.plugins.token_secret import TokenSecret
 from kapi.admission.plugins.topology_labels import PodTopologyLabels
 from kapi.admission.plugins.validating_policy import ValidatingPolicies
 from kapi.admission.plugins.webhooks import MutatingWebhooks, ValidatingWebhooks
+from kapi.admission.podsecurity.settings import PodSecuritySettings
 from kapi.admission.switches import Switches
 from kapi.admission.typechecking import TypeChecking
 from kapi.admission.webhooks.client import WebhookClient
@@ -78,6 +79,7 @@ class Needs:
     gates: Gates
     static: Static
     policies: Cache | DelayedCopy
+    pod_security: PodSecuritySettings
 
 
 def chain(needs: Needs, switches: Switches) -> Chain:
@@ -97,7 +99,7 @@ def chain(needs: Needs, switches: Switches) -> Chain:
                 NodeRestriction(cache, authz, needs.gates),
                 TaintNodesByCondition(),
                 AlwaysPullImages(),
-                PodSecurity(cache, needs.gates),
+                PodSecurity(cache, needs.gates, needs.pod_security),
                 MachinePrograms(),
                 Priority(cache),
                 DefaultTolerationSeconds(),

@@ -1,18 +1,28 @@
 """PodSecurity: a namespace's labels say how much its pods may ask of their node.
 
 `pod-security.kubernetes.io/enforce|audit|warn` (and `-version`): enforce refuses pods; warn and audit also look into
-the templates of workloads. Source: k8s.io/pod-security-admission/admission/admission.go.
+the templates of workloads. The cluster's settings give defaults for these labels, and exemptions.
+Source: k8s.io/pod-security-admission/admission/admission.go.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
-from functools import lru_cache, partial
+from functools import lru_cache
 from itertools import islice
 
 from kapi.admission.chain import Attributes, Operation, Plugin
-from kapi.admission.podsecurity.checks import LEVELS, Level, Version, version_of, violations
+from kapi.admission.podsecurity.checks import Version, Violation, version_of, violations
+from kapi.admission.podsecurity.settings import (
+    KEYS,
+    MODES,
+    PREFIX,
+    NamespacePolicy,
+    PodSecuritySettings,
+    Standard,
+    complaint,
+)
 from kapi.admission.podsecurity.templates import TEMPLATES, template_of
 from kapi.errors import InvalidObject
 from kapi.registry.strategy import Invalid
@@ -22,8 +32,9 @@ from kcore.features.gates import Gates
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of
 
-PREFIX = 'pod-security.kubernetes.io/'
-MODES = ('enforce', 'audit', 'warn')
+ENFORCE_POLICY = f'{PREFIX}enforce-policy'
+EXEMPT = f'{PREFIX}exempt'
+_LABELS = frozenset(PREFIX + key for key in KEYS)
 PODS_MAX = 3_000
 """The most pods that are checked when a namespace's security level is raised (upstream's figure)."""
 
@@ -34,7 +45,9 @@ class PodSecurity(Plugin):
     about = frozenset({('', 'namespaces'), ('', 'pods'), *TEMPLATES})
     subresources = frozenset({'', 'ephemeralcontainers', 'resize'})
 
-    def __init__(self, cache: Cache, gates: Gates) -> None:
+    def __init__(self, cache: Cache, gates: Gates, settings: PodSecuritySettings) -> None:
+        self._settings = settings
+        self._default_restrictions = settings.policy({}).restrictions()
         self._cache = cache
         self._latest: Version = (1, gates.minor)
         """The version of the Pod Security Standards that `latest` means: that of the served Kubernetes release."""
@@ -46,74 +59,91 @@ class PodSecurity(Plugin):
         if a.subresource and not pod:
             return
         if a.is_for('', 'namespaces'):
-            _check_labels(a.obj, a.old, self._latest)
-            a.warnings += [*_later_versions(a.obj, a.old, self._latest), *self._tightened(a.obj, a.old)]
+            _check_labels(a.obj, a.old)
+            a.warnings += [*_later_versions(a.obj, a.old, self._latest), *self._of_namespace(a.obj, a.old)]
             return
-        labels = self._labels(a.namespace)
-        if any(key.startswith(PREFIX) for key in labels) and not (pod and a.old and _judged(a.obj) == _judged(a.old)):
-            _judge(a, labels, a.obj if pod else template_of(a.obj), self._latest, pod=pod)
+        exemptions = self._settings.exemptions
+        if a.namespace in exemptions.namespaces or a.user.name in exemptions.usernames:
+            a.annotations[EXEMPT] = 'namespace' if a.namespace in exemptions.namespaces else 'user'
+            return
+        entry = self._cache.peek(f'/registry/namespaces/{a.namespace}')
+        labels = entry.labels if entry is not None else {}
+        modes = (
+            self._default_restrictions if _LABELS.isdisjoint(labels) else self._settings.policy(labels).restrictions()
+        )
+        if not modes:
+            if pod:
+                a.annotations[ENFORCE_POLICY] = 'privileged:latest'
+        elif not pod:
+            if modes.keys() - {'enforce'}:
+                self._judge(a, self._settings.policy(labels), template_of(a.obj), enforces=False)
+        elif a.old is None or _judged(a.obj) != _judged(a.old):
+            self._judge(a, self._settings.policy(labels), a.obj, enforces=True)
 
-    def _tightened(self, namespace: Obj, old: Obj | None) -> Iterator[str]:
-        """Warnings about existing pods that a newly raised `enforce` level would refuse."""
-        (level, version), (before, version_before) = (_policy(labels_of(n or {}), 'enforce') for n in (namespace, old))
-        if old is None or (version == version_before and LEVELS.index(level) <= LEVELS.index(before)):
+    def _judge(self, a: Attributes, policy: NamespacePolicy, template: Obj, *, enforces: bool) -> None:
+        if self._settings.exempts(template):
+            a.annotations[EXEMPT] = 'runtimeClass'
             return
+
+        @lru_cache
+        def broken(standard: Standard) -> str:
+            found = _violations(standard, template, self._latest)
+            return f'PodSecurity "{standard}": {", ".join(map(str, found))}' if found else ''
+
+        if broken(policy.audit):
+            a.annotations[f'{PREFIX}audit-violations'] = f'would violate {broken(policy.audit)}'
+        if enforces:
+            a.annotations[ENFORCE_POLICY] = str(policy.enforce)
+            if broken(policy.enforce):
+                raise a.forbidden(f'violates {broken(policy.enforce)}')
+        if broken(policy.warn):
+            a.warnings.append(f'would violate {broken(policy.warn)}')
+
+    def _of_namespace(self, namespace: Obj, old: Obj | None) -> Iterator[str]:
+        """The warnings for a new namespace, or for one whose `enforce` label may now refuse more."""
         name = name_of(namespace)
+        labels = labels_of(namespace)
+        policy = self._settings.policy(labels)
+        enforce = policy.enforce
+        if old is not None:
+            before = self._settings.policy(labels_of(old)).enforce
+            if enforce.level == 'privileged' or (
+                enforce.version == before.version and not enforce.is_stricter_than(before)
+            ):
+                return
+        modes = policy.restrictions()
+        if name not in self._settings.exemptions.namespaces:
+            yield from () if old is None else self._of_existing_pods(name, enforce)
+        elif modes and modes != self._default_restrictions:
+            labelled = [mode for mode in modes if f'{PREFIX}{mode}' in labels or f'{PREFIX}{mode}-version' in labels]
+            listed = ', '.join(f'{mode}={modes[mode]}' for mode in labelled)
+            yield f'namespace "{name}" is exempt from Pod Security, and the policy ({listed}) will be ignored'
+
+    def _of_existing_pods(self, name: str, enforce: Standard) -> Iterator[str]:
         faulty = defaultdict[str, list[str]](list)
-        standards = version_of(version, self._latest) or self._latest
         for entry in islice(self._cache.resource('/registry/pods/').select(f'/registry/pods/{name}/'), PODS_MAX):
-            broken = violations(level, standards, entry.obj['metadata'], spec_of(entry.obj))
-            if broken:
+            broken = _violations(enforce, entry.obj, self._latest)
+            if broken and not self._settings.exempts(entry.obj):
                 faulty[', '.join(dict.fromkeys(v.reason for v in broken))].append(name_of(entry.obj))
         if faulty:
-            yield f'existing pods in namespace "{name}" violate the new PodSecurity enforce level "{level}:{version}"'
+            yield f'existing pods in namespace "{name}" violate the new PodSecurity enforce level "{enforce}"'
         for reasons, names in sorted(faulty.items(), key=lambda f: f[1]):
             more = len(names) - 1
             others = f' (and {more} other pod{"s" if more > 1 else ""})' if more else ''
             yield f'{names[0]}{others}: {reasons}'
 
-    def _labels(self, namespace: str) -> Obj:
-        entry = self._cache.peek(f'/registry/namespaces/{namespace}')
-        return (entry.obj['metadata'].get('labels') or {}) if entry is not None else {}
+
+def enforced_violations(settings: PodSecuritySettings, namespace: Obj, template: Obj, gates: Gates) -> list[str]:
+    """Why a namespace refuses a pod, or the pods of a template, in the release of `gates`."""
+    if name_of(namespace) in settings.exemptions.namespaces or settings.exempts(template):
+        return []
+    enforce = settings.policy(labels_of(namespace)).enforce
+    return [f'PodSecurity "{enforce}": {violation}' for violation in _violations(enforce, template, (1, gates.minor))]
 
 
-def enforced_violations(labels: Obj, template: Obj, gates: Gates) -> list[str]:
-    """Why a namespace with these labels refuses a pod, or the pods of a template, in the release of `gates`."""
-    (level, version) = _policy(labels, 'enforce')
-    latest = (1, gates.minor)
-    found = violations(level, version_of(version, latest) or latest, template.get('metadata') or {}, spec_of(template))
-    return [f'PodSecurity "{level}:{version}": {violation}' for violation in found]
-
-
-def _policy(labels: Obj, mode: str) -> tuple[Level, str]:
-    """The level and version of a mode. Without a level of its own, `warn` follows `enforce`."""
-    level = labels.get(f'{PREFIX}{mode}')
-    version = labels.get(f'{PREFIX}{mode}-version')
-    if mode == 'warn' and level is None:
-        level, enforced = _policy(labels, 'enforce')
-        version = version or enforced
-    return (level if level in LEVELS else 'privileged'), version or 'latest'
-
-
-def _judge(a: Attributes, labels: Obj, template: Obj, latest: Version, *, pod: bool) -> None:
-    @lru_cache
-    def broken(level: Level, version: str) -> str:
-        standards = version_of(version, latest) or latest
-        found = violations(level, standards, template.get('metadata') or {}, spec_of(template))
-        return f'PodSecurity "{level}:{version}": {", ".join(map(str, found))}' if found else ''
-
-    text = broken(*_policy(labels, 'audit'))
-    if text:
-        a.annotations[f'{PREFIX}audit-violations'] = f'would violate {text}'
-    if pod:
-        enforced = _policy(labels, 'enforce')
-        a.annotations[f'{PREFIX}enforce-policy'] = ':'.join(enforced)
-        text = broken(*enforced)
-        if text:
-            raise a.forbidden(f'violates {text}')
-    text = broken(*_policy(labels, 'warn'))
-    if text:
-        a.warnings.append(f'would violate {text}')
+def _violations(standard: Standard, template: Obj, latest: Version) -> list[Violation]:
+    version = version_of(standard.version, latest) or latest
+    return violations(standard.level, version, template.get('metadata') or {}, spec_of(template))
 
 
 def _judged(pod: Obj) -> tuple[object, ...]:
@@ -135,7 +165,7 @@ def _later_versions(namespace: Obj, old: Obj | None, latest: Version) -> Iterato
             )
 
 
-def _check_labels(namespace: Obj, old: Obj | None, latest: Version) -> None:
+def _check_labels(namespace: Obj, old: Obj | None) -> None:
     """Validate the pod security labels that changed.
 
     An invalid label that is already stored does not block an update.
@@ -143,12 +173,10 @@ def _check_labels(namespace: Obj, old: Obj | None, latest: Version) -> None:
     labels = namespace['metadata'].get('labels') or {}
     before = ((old or {}).get('metadata') or {}).get('labels') or {}
     broken = []
-    for mode in MODES:
-        for key, good, why in (
-            (f'{PREFIX}{mode}', LEVELS.__contains__, 'must be one of privileged, baseline, restricted'),
-            (f'{PREFIX}{mode}-version', partial(version_of, latest=latest), 'must be "latest" or "v1.x"'),
-        ):
-            if key in labels and labels[key] != before.get(key) and not good(labels[key]):
-                broken.append(Invalid(f'metadata.labels[{key}]', f'Invalid value: "{labels[key]}": {why}'))
+    for key in KEYS:
+        value = labels.get(PREFIX + key)
+        why = '' if value in {None, before.get(PREFIX + key)} else complaint(key, value or '')
+        if why:
+            broken.append(Invalid(f'metadata.labels[{PREFIX}{key}]', f'Invalid value: "{value}": {why}'))
     if broken:
         raise InvalidObject(NAMESPACES.kind, '', namespace['metadata'].get('name', ''), broken)

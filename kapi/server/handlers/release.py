@@ -43,7 +43,12 @@ async def _check(ctx: Context, requested: RequestedChoice, address: str) -> Repl
     await server.cache.fresh()
     target = await record.allowed(server.cache, server.choice, requested, address)
     found = [*check.of_clients(server.deprecated_uses, apis.served(target))]
-    found += [one async for one in check.of_objects(server.cache, server.catalog, target.gates, server.env.disk)]
+    found += [
+        one
+        async for one in check.of_objects(
+            server.cache, server.catalog, target.gates, server.env.disk, server.pod_security
+        )
+    ]
     found.sort(key=lambda finding: finding.verdict != 'refused')
     listed = [finding._asdict() for finding in found[:FINDINGS_MAX]]
     return Reply(orjson.dumps({'from': server.choice, 'to': target, 'findings': listed, 'total': len(found)}))

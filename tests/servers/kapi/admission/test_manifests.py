@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import orjson
@@ -11,7 +10,7 @@ import pytest
 import yaml
 
 from kapi import kinds
-from kapi.admission.manifests import API_VERSION
+from kapi.admission.configuration import load_settings
 from kapi.loops import manifests
 from kapi.registry.catalog import Catalog
 from kapi.server.schemas import Schemas
@@ -43,7 +42,9 @@ def configured(root: Path, **documents: list[Obj]) -> Path:
         (root / plugin / 'a.yaml').write_text(yaml.safe_dump_all(objects))
     plugins = [{'name': name, 'configuration': {'staticManifestsDir': str(root / name)}} for name in documents]
     file = root / 'admission.yaml'
-    file.write_bytes(orjson.dumps({'apiVersion': API_VERSION, 'kind': 'AdmissionConfiguration', 'plugins': plugins}))
+    file.write_bytes(
+        orjson.dumps({'apiVersion': 'apiserver.config.k8s.io/v1', 'kind': 'AdmissionConfiguration', 'plugins': plugins})
+    )
     return file
 
 
@@ -88,7 +89,7 @@ SERVICE = {
 
 @pytest.mark.parametrize(('release', 'documents', 'why'), [
     ('1.36', {VALIDATING: []}, 'needs the feature gate'),
-    ('', {'PodSecurity': []}, 'can be configured'),
+    ('', {'EventRateLimit': []}, 'can be configured'),
     ('', {VALIDATING: [policy(name='plain')]}, 'must end with'),
     ('', {VALIDATING: [policy(), policy()]}, 'is used twice'),
     ('', {VALIDATING: [policy(paramKind={'apiVersion': 'v1', 'kind': 'ConfigMap'})]}, 'cannot have parameters'),
@@ -100,7 +101,7 @@ SERVICE = {
     ('', {'MutatingAdmissionWebhook': [manifest('MutatingWebhookConfiguration', webhooks=[SERVICE])]}, 'need a url'),
 ])  # fmt: skip
 def test_a_bad_manifest_stops_the_start(tmp_path: Path, env: Any, release: str, documents: Any, why: str) -> None:
-    config: Any = SimpleNamespace(admission_control_config_file=configured(tmp_path, **documents))
+    file = configured(tmp_path, **documents)
     gates = gates_of(release)
     with pytest.raises(BadSetting, match=why):
-        manifests.load(config, env, Catalog(kinds.GOVERNING, gates), Schemas(gates))
+        manifests.load(load_settings(file, env.disk), env, Catalog(kinds.GOVERNING, gates), Schemas(gates))
