@@ -10,14 +10,15 @@ from collections.abc import Callable
 from kapi.admission.chain import Attributes
 from kapi.admission.reinvocation import Reinvocation
 from kapi.admission.versions import take_over
-from kapi.errors import BadRequest, InternalError
+from kapi.errors import BadRequest, Denied, InternalError
 from kapi.registry.normal import normalise
 from kapi.registry.options import Validation
 from kapi.schemas.builtin import definitions
 from kapi.schemas.decode import DecodeError, as_object
 from kapi.storage.codec import clone
+from kcore import gostruct
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, get_path
 
 Conform = Callable[[Resource, Obj, Validation], tuple[Obj, list[str]]]
 """A function that normalises and prunes an object by its schema, and also returns warnings. It raises BadRequest."""
@@ -30,6 +31,14 @@ _RETIRED = frozenset(
     }
 )
 """Types with today's fields that upstream no longer serves, but still decodes."""
+_PROCESS: Obj = {'stdin': bool, 'stdout': bool, 'stderr': bool, 'tty': bool, 'container': str}
+_OPTIONS: dict[str, Obj] = {
+    'attach': _PROCESS,
+    'exec': _PROCESS | {'command': tuple[str, ...]},
+    'portforward': {'ports': tuple[int, ...]},
+    'proxy': {'path': str},
+}
+"""The type of each option of a connection, by subresource. OpenAPI has no schemas for them."""
 
 
 def begin(a: Attributes) -> Reinvocation:
@@ -52,7 +61,11 @@ def decoded(seen: Attributes, patched: Obj, conform: Conform, validation: Valida
         if seen.kind.edition and seen.shown is None:
             return _custom(seen.body, patched, conform)
         _check_type(seen, patched)
+        if seen.operation == 'CONNECT':
+            return _options(_OPTIONS[seen.subresource], patched, validation)
         return conform(seen.body, patched, validation)[0]
+    except gostruct.Mismatch as e:
+        raise InternalError(f'cannot decode the {seen.body.kind}: {e}') from None
     except DecodeError as e:
         raise InternalError(f"couldn't get version/kind; {e}") from None
     except BadRequest as e:
@@ -65,23 +78,55 @@ async def adopt(a: Attributes, seen: Attributes, obj: Obj) -> None:
     assert seen.obj is not None
     seen.obj.clear()
     seen.obj.update(obj)
-    a.is_patched = True
+    a.is_patched = begin(a).is_unconverted = True
     if a.shown is not None:
         return
-    if a.kind.edition:  # each version has its own defaults
-        seen.kind.strategy.default(seen.obj)
-        await take_over(a, seen)
-        return
+    if seen is a or a.kind.edition:
+        seen.kind.strategy.default_patched(seen.obj)
     await take_over(a, seen)
-    strategy = a.kind.strategy
-    strategy.default(a.obj)
-    strategy.default_status(a.obj)
-    if seen is not a or not strategy.keeps_normal_form:
+    if seen is not a and not a.kind.edition:  # an alias has the defaults of its stored kind
+        a.kind.strategy.default_patched(a.obj)
+    if seen is not a or not a.kind.strategy.keeps_normal_form:
         normalise(a.kind, a.obj)
 
 
+def end(a: Attributes, plugin: str) -> None:
+    """End a plugin's pass. Only now does upstream convert a patched built-in object to its internal type."""
+    state = a.reinvocation
+    if state is None:
+        return
+    if state.is_unconverted and a.obj is not None and (a.shown is not None or not a.kind.edition):
+        a.obj.update(apiVersion=a.body.api_version, kind=a.body.kind)
+        if a.shown is None:
+            a.kind.strategy.default(a.obj)
+    state.is_unconverted = False
+    state.leave(plugin, a.obj)
+
+
+def is_changed(a: Attributes, seen: Attributes, obj: Obj) -> bool:
+    """Whether upstream counts a webhook's patch, which has made `obj`, as a change.
+
+    The first patch of a typed object counts if the write has set the time of a manager, since JSON cuts its fraction.
+    """
+    if obj != seen.obj:
+        return True
+    if a.is_patched or (a.kind.edition and a.shown is None):
+        return False
+    new, old = (get_path(one or {}, 'metadata.managedFields') or () for one in (seen.obj, seen.old))
+    return any('time' in entry and entry not in old for entry in new)
+
+
+def _options(types: Obj, obj: Obj, validation: Validation) -> Obj:
+    """The patched options of a connection, without unknown and empty ones. Raises Mismatch, InternalError."""
+    types = {'apiVersion': str, 'kind': str, **types}
+    unknown = [f'unknown field "{key}"' for key in obj if key not in types]
+    if unknown and validation == 'Strict':
+        raise InternalError(f'strict decoding error: {", ".join(unknown)}')
+    return {key: value for key, value in obj.items() if key in types and gostruct.read(types[key], value)}
+
+
 def _check_type(seen: Attributes, obj: Obj) -> None:
-    """Restore the type of a built-in object. Raises InternalError if the patch names one that cannot be converted."""
+    """Raise InternalError if a patched built-in object names a type that cannot be converted to its own."""
     r = seen.body
     api_version = obj.get('apiVersion') or r.api_version
     kind = obj.get('kind') or r.kind
@@ -93,8 +138,6 @@ def _check_type(seen: Attributes, obj: Obj) -> None:
             raise InternalError(f'no kind "{kind}" is registered for version "{api_version}" in scheme "{scheme}"')
         if (group, kind) != (r.group, r.kind):
             raise InternalError(f'converting ({version}.{kind}) to ({r.version}.{r.kind}): unknown conversion')
-    obj['apiVersion'] = r.api_version
-    obj['kind'] = r.kind
 
 
 def _custom(r: Resource, obj: Obj, conform: Conform) -> Obj:
@@ -102,7 +145,9 @@ def _custom(r: Resource, obj: Obj, conform: Conform) -> Obj:
     if not obj.get('kind'):
         raise InternalError("Object 'Kind' is missing in the patched object")
     if obj.get('apiVersion') != r.api_version:
-        raise InternalError(f'request to convert CR from an invalid group/version: {obj.get("apiVersion") or ""}')
+        named = f'{obj.get("apiVersion") or "/"}, Kind={obj["kind"]}'
+        why = f'{named} is unstructured and is not suitable for converting to "{r.api_version}"'
+        raise Denied(why, reason='', details={}, code=500)
     given = obj['metadata'] = obj.get('metadata') or {}
     if not isinstance(given, dict):
         raise InternalError('the metadata of the patched object is no object')

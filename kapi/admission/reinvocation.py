@@ -32,6 +32,8 @@ class Reinvocation:
         self.round = 0
         self.is_pending = False
         """Whether a second pass is still to come."""
+        self.is_unconverted = False
+        """Whether the running plugin has patched the object in this pass."""
         self._invoked: dict[str, _Invoked] = {}
 
     def begin_second_pass(self) -> None:

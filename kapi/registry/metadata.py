@@ -110,10 +110,17 @@ def repair_admitted(obj: Obj, entries: list[Obj] | None, warnings: list[str]) ->
     found = obj['metadata'].get('managedFields')
     if found and found != entries and not are_entries(found):
         obj['metadata']['managedFields'] = entries
+        why = next(_entry_error(entry) for entry in found if not are_entries([entry]))
         warnings.append(
             '.metadata.managedFields was in an invalid state after admission; '
-            'this could be caused by an outdated mutating admission controller; please fix your requests'
+            f'this could be caused by an outdated mutating admission controller; please fix your requests: {why}'
         )
+
+
+def _entry_error(entry: Obj) -> str:
+    if entry.get('operation') not in {'Apply', 'Update'}:
+        return 'operation must be `Apply` or `Update`'
+    return 'the fields must be valid FieldsV1' if entry.get('apiVersion') else 'apiVersion must not be empty'
 
 
 def wrong_kind(kind: Kind, obj: Obj) -> list[Invalid]:

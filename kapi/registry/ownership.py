@@ -13,8 +13,9 @@ from kapi.memo import Memo
 from kapi.registry.alias import to_served, to_stored
 from kapi.registry.catalog import Catalog
 from kapi.registry.kind import Kind
-from kapi.registry.write import Write
+from kapi.registry.write import Part, Write
 from kapi.schemas.normal import zero
+from kapi.storage.codec import clone
 from kcore.env import Env
 from kcore.meta import fields
 from kcore.meta.gvk import PODS, Resource
@@ -55,6 +56,9 @@ class Ownership:
                 new = new | {'metadata': sent['metadata']}
             elif not kind.strategy.separates_status and 'spec' in sent:
                 new = new | {'spec': sent['spec']}
+        elif sent is not None and write.subresource and isinstance(write.rules, Part) and write.rules.owns_ignored:
+            new = clone(sent) | {'status': new['status']}
+            kind.strategy.default(new)
         if write.asked is not None and write.asked.alias is not None:
             kind = write.asked
             new = to_served(kind, new)

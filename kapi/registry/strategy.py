@@ -102,7 +102,7 @@ class Strategy:
         return bound
 
     def default(self, obj: Obj) -> None:
-        """Fill in the API's defaults, in place; idempotent. Runs on every write and after each webhook's patch."""
+        """Fill in the API's defaults, in place; idempotent. Runs on every write and after mutating admission."""
 
     def default_update(self, new: Obj, old: Obj) -> None:
         """Fill in the defaults of an update. A kind may skip the parts that equal those of the stored object."""
@@ -111,6 +111,11 @@ class Strategy:
     def default_status(self, obj: Obj) -> None:
         """Fill in the defaults for a write that takes the spec from the stored object."""
         self.default(obj)
+
+    def default_patched(self, obj: Obj) -> None:
+        """Fill in the defaults that the next webhook sees after a patch. `default` follows the last webhook."""
+        self.default(obj)
+        self.default_status(obj)
 
     def default_stored(self, obj: Obj) -> None:
         """Fill in the defaults that a new object gets only after admission, when upstream reads it from the store."""

@@ -101,6 +101,8 @@ class Part(Rules):
     """The fields that an apply can own, as FieldsV1 with `*` for any item of a list. Empty means all."""
     takes_gates: bool = False
     """Whether `copy` and `validate` take the cluster's gates after their two objects."""
+    owns_ignored: bool = False
+    """Whether the client also becomes the manager of its ignored changes, except those of the status."""
 
     def _more(self, kind: Kind) -> tuple[Gates, ...]:
         return (kind.strategy.gates,) if self.takes_gates else ()

@@ -49,7 +49,7 @@ def _validate_namespace(new: Obj, old: Obj, gates: Gates) -> Iterable[Invalid]:
     return namespace.KIND.under(gates).strategy.validate(new, old)
 
 
-EPHEMERAL_CONTAINERS = Part(_copy_ephemeral, pod_ephemeral, takes_gates=True)
+EPHEMERAL_CONTAINERS = Part(_copy_ephemeral, pod_ephemeral, takes_gates=True, owns_ignored=True)
 _RESIZED: Obj = {'*': {'f:resources': {}, 'f:resizePolicy': {}}}
 CONTAINER_RESOURCES = Part(
     _copy_resources,

@@ -14,7 +14,7 @@ from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
 from kapi.admission.chain import Attributes, Operation, Reviewer
 from kapi.admission.matching import WriteMatcher
-from kapi.admission.mutation import Conform, adopt, begin, decoded
+from kapi.admission.mutation import Conform, adopt, begin, decoded, end
 from kapi.admission.plugins.owner_references import Find
 from kapi.admission.policies import BoundPolicy, Policies, PolicyError, refusal
 from kapi.admission.versions import seen_as
@@ -73,7 +73,7 @@ class MutatingPolicies(Reviewer):
             applied = [await self._invoke(a, bound, params, decisions, failures) for bound, params in invocations]
             if any(applied):  # unlike a webhook, a policy runs again for its own patch, even one that changed nothing
                 state.note_change(self.name)
-            state.leave(self.name, a.obj)
+            end(a, self.name)
         if failures:
             message, reason = next(iter(failures.items()))
             raise Denied(message, reason=reason, details=refusal(a, [*failures]).details or {}, code=403)
@@ -126,6 +126,8 @@ class MutatingPolicies(Reviewer):
         node = self._node(a.body)
         some_keys = a.kind.strategy.gates.is_open('applied list items need only some of their keys')
         errors = misfits(wanted, node, some_keys=some_keys)
+        if a.shown is not None and a.shown.kind != 'Binding':  # upstream looks in the OpenAPI of the body's own group
+            errors = [f'no corresponding type for {a.shown.group}/{a.shown.version}, Kind={a.shown.kind}']
         if errors:
             raise NotApplicable(f'failed to convert patch object to typed object: {joined(errors)}')
         place = _atomic(wanted, node, '')

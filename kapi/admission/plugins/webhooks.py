@@ -163,8 +163,7 @@ class MutatingWebhooks(_Webhooks):
                 if await self._run(hook, a, seen, f'round_{state.round}_index_{index}'):
                     state.note_change(self.name)
                 state.note_call(self.name, key, hook.spec)
-        if a.reinvocation is not None:
-            a.reinvocation.leave(self.name, a.obj)
+        mutation.end(a, self.name)
 
     async def _run(self, hook: Hook, a: Attributes, seen: Attributes, place: str) -> bool:
         """Call the webhook and apply its patch. Returns whether the object changed."""
@@ -175,7 +174,7 @@ class MutatingWebhooks(_Webhooks):
             operations = _operations(hook, seen, response)
             if operations:
                 obj = mutation.decoded(seen, _patched(seen.obj or {}, operations), self._conform)
-                changed = obj != seen.obj
+                changed = mutation.is_changed(a, seen, obj)
                 patch = {**about, 'patch': [dict(sorted(o.items())) for o in operations], 'patchType': 'JSONPatch'}
                 a.annotate(f'{PATCH_ANNOTATION}{place}', escaped(orjson.dumps(patch)).decode())
                 await mutation.adopt(a, seen, obj)

@@ -80,6 +80,13 @@ class PodStrategy(BuiltinStrategy):
         elif addresses:
             status['podIP'] = addresses[0]
 
+    def default_patched(self, obj: Obj) -> None:
+        """Leave the deprecated `serviceAccount` as it is, even if the patch has changed `serviceAccountName`."""
+        spec = obj['spec']
+        accounts = {key: spec.pop(key) for key in ('serviceAccountName', 'serviceAccount') if key in spec}
+        super().default_patched(obj)
+        spec |= accounts
+
     def adapt(self, new: Obj, old: Obj | None) -> list[str]:
         super().adapt(new, old)
         return [*match_apparmor(new, self.gates)] if old is None else _address_warnings(new, old, self.gates)

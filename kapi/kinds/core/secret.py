@@ -36,6 +36,10 @@ class SecretStrategy(FreezableStrategy):
             for key, value in plain.items():
                 data[key] = base64.b64encode(value.encode()).decode()
 
+    def default_patched(self, obj: Obj) -> None:
+        """Leave `stringData` as the patch has set it."""
+        obj['type'] = obj.get('type') or OPAQUE
+
     def check(self, obj: Field) -> None:
         data = obj['data']
         kind = obj['type'].text
