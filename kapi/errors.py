@@ -216,6 +216,15 @@ class InternalError(ApiError):
         super().__init__(f'Internal error occurred: {why}', details={'causes': [{'message': why}]})
 
 
+class ConversionFailed(InternalError):
+    """500 for a failed conversion webhook. As upstream, it has no reason, no details and no prefix."""
+
+    reason = ''
+
+    def __init__(self, message: str) -> None:
+        ApiError.__init__(self, message)
+
+
 class Unavailable(ApiError):
     """503: the request cannot be served at the moment."""
 
@@ -292,7 +301,7 @@ def to_status(exc: BaseException) -> Obj:
     override = getattr(e, 'code', None)
     text = str(e) or reason
     body = status.status(reason, text, details=getattr(e, 'details', None), code=override or code)
-    if isinstance(e, Denied):
+    if isinstance(e, Denied | ConversionFailed):
         body['reason'] = e.reason
         if not e.reason:
             del body['reason']

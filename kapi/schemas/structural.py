@@ -107,6 +107,15 @@ class Structural:
     def prune(self, obj: Obj) -> None:
         prune(self.meta, self.props, obj, root=True)
 
+    def pruned(self, obj: Obj) -> Obj:
+        """A converted object without what this version does not allow. It is `obj` itself if that is clean."""
+        if self._shape.is_clean(obj):
+            return obj
+        copied: Obj = orjson.loads(orjson.dumps(obj))
+        self.prune(copied)
+        tidy(self.meta, self.props, copied, defaults=False)
+        return copied
+
     def default(self, obj: Obj) -> None:
         self._shape.default(obj)
 
@@ -339,8 +348,11 @@ def _is_whole_float(value: Any) -> bool:
     return type(value) is float and value.is_integer() and abs(value) < 2**53
 
 
-def tidy(meta: Schema, props: Props, value: Any, *, root: bool = True) -> None:
-    """Replace each disallowed null by its default or drop it, and turn the integer 1.0 into 1, in place."""
+def tidy(meta: Schema, props: Props, value: Any, *, root: bool = True, defaults: bool = True) -> None:
+    """Replace each disallowed null by its default or drop it, and turn the integer 1.0 into 1, in place.
+
+    Without `defaults`, a null that has a default stays.
+    """
     if isinstance(value, dict):
         has_metadata = 'metadata' in value and not (value['metadata'] is None and _drops_null(props, 'metadata'))
         if props.get(EMBEDDED) and not root and has_metadata:
@@ -360,10 +372,10 @@ def tidy(meta: Schema, props: Props, value: Any, *, root: bool = True) -> None:
         if _is_whole_float(value[key]) and (below.get('type') == 'integer' or below.get(INT_OR_STRING)):
             value[key] = int(value[key])
         elif value[key] is not None:
-            tidy(meta, below, value[key], root=False)
+            tidy(meta, below, value[key], root=False, defaults=defaults)
         elif not below.get('nullable'):
             if below.get('default') is not None:
-                value[key] = orjson.loads(orjson.dumps(below['default']))
+                value[key] = orjson.loads(orjson.dumps(below['default'])) if defaults else None
             elif isinstance(value, dict):
                 del value[key]
 

@@ -13,6 +13,7 @@ import orjson
 import pytest
 from aiohttp import web
 
+from kapi.storage.codec import encode
 from kapi.storage.urls import open_storage
 from tests.support.wire import awkward_json
 
@@ -35,19 +36,21 @@ def convert(obj: dict[str, Any], version: str) -> dict[str, Any]:
 
 @pytest.fixture
 async def webhook(authority: Any) -> AsyncIterator[SimpleNamespace]:
-    """A conversion webhook on a TLS socket; `.asked` lists the number of objects of each review."""
+    """A conversion webhook on a TLS socket; `.asked` lists the number of objects of each review.
+
+    Its other attributes replace fields of what it returns.
+    """
     asked: list[int] = []
-    state = SimpleNamespace(asked=asked, broken=False)
+    state = SimpleNamespace(asked=asked, fields={}, metadata={}, response={}, review={})
 
     async def answer(request: web.BaseRequest) -> web.StreamResponse:
         review = orjson.loads(await request.read())['request']
         asked.append(len(review['objects']))
         done = [convert(o, review['desiredAPIVersion']) for o in review['objects']]
-        if state.broken:
-            for obj in done:
-                obj['metadata'] = {**obj['metadata'], 'name': 'other'}
-        response = {'uid': review['uid'], 'result': {'status': 'Success'}, 'convertedObjects': done}
+        done = [obj | state.fields | {'metadata': obj['metadata'] | state.metadata} for obj in done]
+        response = {'uid': review['uid'], 'result': {'status': 'Success'}, 'convertedObjects': done} | state.response
         body = {'apiVersion': 'apiextensions.k8s.io/v1', 'kind': 'ConversionReview', 'response': response}
+        body |= state.review
         return await awkward_json(request, body)
 
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -148,13 +151,74 @@ async def test_a_manager_that_applies_in_another_version_does_not_conflict_with_
     assert [e['apiVersion'] for e in applied.json['metadata']['managedFields']] == ['stable.example.com/v2']
 
 
-async def test_a_webhook_that_changes_the_name_is_an_internal_error(custom: Any, define: Any, webhook: Any) -> None:
+WRONG = (
+    ('metadata', {'name': 'other'}, 'must have the same name: x != other'),
+    ('metadata', {'labels': ['a']}, 'metadata.labels: must be an object'),
+    ('metadata', {'labels': {'a': 'b c'}}, 'metadata.labels: Invalid value: "b c"'),
+    ('metadata', {'annotations': {'a': 1}}, 'metadata.annotations.a: must be a string'),
+    ('metadata', {'annotations': {'a': None}}, 'is null'),
+    ('metadata', {'annotations': {'a': 'x' * 2**18}}, 'Too long'),
+    ('fields', {'kind': 'Other'}, 'invalid kind (expected CronTab, received Other)'),
+    ('response', {'result': 'Success'}, 'response.result: must be an object'),
+    ('response', {'convertedObjects': []}, 'returned 0 objects, expected 1'),
+    ('response', {'uid': 'other'}, 'got "other"'),
+    ('review', {'kind': None}, 'expected webhook response of apiextensions.k8s.io/v1, Kind=ConversionReview'),
+)
+
+
+async def test_a_wrong_response_of_the_webhook_fails_the_request(custom: Any, define: Any, webhook: Any) -> None:
     await custom.declare(two_versions(define(), webhook))
     await custom.api.post(V1, custom.obj('x', hostPort='h:1'))
-    webhook.broken = True
-    refused = await custom.api.get(f'{V2}/x')
-    assert refused.status == 500
-    assert 'conversion webhook must not change metadata.name' in refused.json['message']
+    for part, change, text in WRONG:
+        setattr(webhook, part, change)
+        refused = await custom.api.get(f'{V2}/x')
+        assert refused.status == 500, text
+        assert refused.json['message'].startswith('conversion webhook for stable.example.com/v1, Kind=CronTab ')
+        assert text in refused.json['message']
+        setattr(webhook, part, {})
+
+
+async def test_a_v1beta1_response_needs_neither_its_type_nor_the_uid(custom: Any, define: Any, webhook: Any) -> None:
+    crd = two_versions(define(), webhook)
+    crd['spec']['conversion']['webhook']['conversionReviewVersions'] = ['v1beta1']
+    await custom.declare(crd)
+    await custom.api.post(V1, custom.obj('x', hostPort='h:1'))
+    webhook.review = {'apiVersion': None, 'kind': None}
+    webhook.response = {'uid': None}
+    assert (await custom.api.get(f'{V2}/x')).json['host'] == 'h'
+
+
+async def test_a_converted_object_is_pruned_and_keeps_its_metadata(custom: Any, define: Any, webhook: Any) -> None:
+    await custom.declare(two_versions(define(), webhook))
+    made = (await custom.api.post(V1, custom.obj('x', hostPort='h:1'))).json
+    webhook.fields = {'unknown': 1, 'port': None}
+    webhook.metadata = {'generation': 9, 'managedFields': None, 'labels': {'a': 'b'}}
+    seen = (await custom.api.get(f'{V2}/x')).json
+    assert seen['metadata'] == made['metadata'] | {'labels': {'a': 'b'}}
+    assert seen.keys() == {'apiVersion', 'kind', 'metadata', 'host'}
+
+
+async def test_without_a_webhook_a_version_hides_the_fields_that_it_lacks(custom: Any, define: Any) -> None:
+    crd = two_versions(define())
+    crd['spec']['versions'][1]['schema'] = {'openAPIV3Schema': {'type': 'object'}}
+    await custom.declare(crd)
+    await custom.api.post(V1, custom.obj('x', {'a': 1}))
+    assert (await custom.api.get(f'{V2}/x')).json.keys() == {'apiVersion', 'kind', 'metadata'}
+    assert (await custom.api.get(f'{V1}/x')).json['spec'] == {'a': 1}
+
+
+@pytest.mark.parametrize('wrong', [{'kind': 'Other'}, {'apiVersion': 'apps/v1'}])
+async def test_an_object_stored_with_a_wrong_type_can_be_listed_and_deleted(custom, define, webhook, world, wrong):
+    await custom.declare(two_versions(define(), webhook))
+    made = (await custom.api.post(V1, custom.obj('x', hostPort='h:1'))).json
+
+    async def damaged(entry):
+        return encode(made | wrong)
+
+    await world.server.cache.update('/registry/stable.example.com/crontabs/default/x', damaged)
+    (listed,) = (await custom.api.get(V1)).json['items']
+    assert (listed['apiVersion'], listed['kind'], webhook.asked) == (made['apiVersion'], made['kind'], [])
+    assert (await custom.api.delete(f'{V2}/x')).status == 200
 
 
 async def test_policies_for_another_version_see_and_change_the_converted_object(

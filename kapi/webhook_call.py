@@ -1,0 +1,103 @@
+"""The HTTP call that admission webhooks and conversion webhooks share. Source: client-go rest/request.go."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+import aiohttp
+import orjson
+
+from kapi.backends import SUCCESS, Backend, EndpointUnknown, Transport
+from kcore.meta.objects import Obj
+from kcore.network.http import failure_text, read_all
+
+ERROR_BYTES_MAX = 2048
+"""How much of an error page is quoted."""
+_JSON = 'application/json'
+_REFUSALS = {
+    400: 'the server rejected our request for an unknown reason',
+    401: 'the server has asked for the client to provide credentials',
+    404: 'the server could not find the requested resource',
+    405: 'the server does not allow this method on the requested resource',
+    409: 'the server reported a conflict',
+    422: 'the server rejected our request due to an error in our request',
+    429: 'the server has received too many requests and has asked us to try again later',
+    503: 'the server is currently unable to handle the request',
+    504: 'the server was unable to return a response in the time allotted, but may still be processing the request',
+}
+
+
+class NoResponse(Exception):
+    """A webhook was not reached, or sent no review. The text is client-go's, for which users search."""
+
+
+@dataclass(slots=True)
+class StatusCause:
+    reason: str = ''
+    message: str = ''
+    field: str = ''
+
+
+@dataclass(slots=True)
+class StatusDetails:
+    name: str = ''
+    group: str = ''
+    kind: str = ''
+    uid: str = ''
+    causes: tuple[StatusCause, ...] = ()
+    retry_after_seconds: int = 0
+
+
+@dataclass(slots=True)
+class Status:
+    """The Status in a webhook's response, for `kcore.gostruct`."""
+
+    metadata: dict[str, Any] | None = None
+    status: str = ''
+    message: str = ''
+    reason: str = ''
+    details: StatusDetails | None = None
+    code: int = 0
+
+
+async def post_review(
+    transport: Transport,
+    backend: Backend,
+    review: Obj,
+    *,
+    timeout_s: float,
+    bytes_max: int,
+    headers: Mapping[str, str] | None = None,
+) -> bytes:
+    """Send a review, and return the response's body. Its content type does not matter. Raises NoResponse."""
+    sent = {'Content-Type': _JSON, 'Accept': f'{_JSON}, */*', **(headers or {})}
+    try:
+        async with (
+            asyncio.timeout(timeout_s),
+            transport.request(backend, 'POST', backend.path, data=orjson.dumps(review), headers=sent) as reply,
+        ):
+            body = await read_all(reply, bytes_max)
+    except TimeoutError:
+        raise NoResponse(f'Post "{backend.shown}": context deadline exceeded') from None
+    except (aiohttp.ClientError, EndpointUnknown, OSError) as e:
+        raise NoResponse(f'Post "{backend.shown}": {failure_text(e)}') from None
+    if reply.status in SUCCESS and body:
+        return body
+    raise NoResponse(_failure(reply.status, reply.headers.get('Content-Type', ''), body))
+
+
+def _failure(code: int, media: str, body: bytes) -> str:
+    if code in SUCCESS:
+        return f'0-length response with status code: {code} and content type: {media or _JSON}'
+    if code in _REFUSALS:
+        return _REFUSALS[code]
+    is_text = not media or media.startswith('text/')
+    text = body[:ERROR_BYTES_MAX].decode(errors='replace').strip() if is_text else 'unknown'
+    if code in {403, 406, 415}:
+        return text
+    if code >= 500:
+        return f'an error on the server ({orjson.dumps(text).decode()}) has prevented the request from succeeding'
+    return f'the server responded with the status code {code} but did not return more information'
