@@ -19,6 +19,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
+from yarl import URL
+
 from kapi.storage.cache import Cache
 from kapi.storage.delayed import DelayedCopy
 from kcore.caches import FILE_BYTES_MAX, sized_cache
@@ -224,13 +226,16 @@ class Transport:
     def _pool_for(self, host: str) -> http.Pool:
         return self._pods if host in self._private else self._pool
 
-    def request(self, backend: Backend, method: str, path: str, **options: Any) -> Any:
-        """An aiohttp request context. Raises EndpointUnknown; ssl.SSLError for a bad CA bundle."""
+    def request(self, backend: Backend, method: str, path: str, *, encoded: bool = False, **options: Any) -> Any:
+        """An aiohttp request context. Raises EndpointUnknown; ssl.SSLError for a bad CA bundle.
+
+        An `encoded` path is sent as it is. Otherwise it is quoted, and its `..` are resolved.
+        """
         if not backend.url:
             options['server_hostname'] = backend.host
             options.setdefault('headers', {})['Host'] = backend.host
         pool, origin = self._route(backend)
-        return pool.request(method, origin + path, ssl=self._tls(backend), **options)
+        return pool.request(method, URL(origin + path, encoded=encoded), ssl=self._tls(backend), **options)
 
     def _tls(self, backend: Backend) -> ssl.SSLContext:
         pair = None

@@ -6,7 +6,7 @@ Source: kube-aggregator pkg/apiserver/{apiserver,handler_proxy,handler_apis}.go.
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from kapi.backends import Backend, Transport
 from kapi.storage.cache import Cache
@@ -26,8 +26,8 @@ class Remote:
     available: bool
     group_priority: int = 0
     version_priority: int = 0
-    resources: list[Obj] = field(default_factory=list)
-    """The remote's resources in the form of aggregated discovery, from the last successful probe."""
+    resources: list[Obj] | None = None
+    """The remote's resources in the form of aggregated discovery; None while it has sent no valid ones."""
     openapi_url: str = ''
     """The `serverRelativeURL` of the remote server's OpenAPI v3 document, if it has one."""
 
@@ -91,7 +91,7 @@ class Aggregator:
             self._remotes = found
             self.generation += 1
 
-    def learned(self, group: str, version: str, resources: list[Obj], openapi_url: str) -> None:
+    def learned(self, group: str, version: str, resources: list[Obj] | None, openapi_url: str) -> None:
         """Record the resources and the OpenAPI URL that a remote server reported."""
         remote = self._remotes.get((group, version))
         if remote is not None and (remote.resources, remote.openapi_url) != (resources, openapi_url):

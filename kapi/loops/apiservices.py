@@ -7,14 +7,13 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any, NoReturn
+from typing import NamedTuple, NoReturn
 
 import aiohttp
-import orjson
 import structlog
 
+from kapi.aggregation import documents
 from kapi.aggregation.aggregator import PREFIX, Aggregator, Remote
 from kapi.backends import EndpointUnknown, Transport
 from kapi.crd.registrar import Registrar
@@ -49,6 +48,12 @@ class Health:
     status: str
     reason: str
     message: str
+
+
+class _Document(NamedTuple):
+    status: int
+    media: str
+    body: bytes
 
 
 PASSED = Health('True', 'Passed', 'all checks passed')
@@ -151,7 +156,7 @@ class ApiServices:
                 )
             return Health('False', 'ServicePortError' if 'service port' in str(e) else 'MissingEndpoints', str(e))
         try:
-            status, _ = await self._fetch(remote, path)
+            status = (await self._fetch(remote, path)).status
         except TimeoutError:
             return Health('False', 'FailedDiscoveryCheck', _failed(url, 'context deadline exceeded'))
         except (aiohttp.ClientError, ssl.SSLError, OSError) as e:
@@ -164,41 +169,36 @@ class ApiServices:
             )
         return PASSED
 
-    async def _fetch(self, remote: Remote, path: str, accept: str = 'application/json') -> tuple[int, Any]:
+    async def _fetch(self, remote: Remote, path: str, accept: str = 'application/json') -> _Document:
         headers = {'Accept': accept, 'X-Remote-User': 'system:kube-aggregator', 'X-Remote-Group': 'system:masters'}
         async with (
             asyncio.timeout(PROBE_TIMEOUT_S),
             self._transport.request(remote.backend, 'GET', path, headers=headers) as reply,
         ):
             body = await read_all(reply, PROBE_BYTES_MAX)
-            try:
-                return reply.status, orjson.loads(body)
-            except orjson.JSONDecodeError:
-                return reply.status, None
+            return _Document(reply.status, reply.headers.get('Content-Type', ''), body)
 
     async def _learn(self, remote: Remote) -> None:
         """Fetch a remote's resources, for aggregated discovery, and the URL of its OpenAPI document."""
+        resources = None
+        url = remote.openapi_url
         try:
             resources = await self._resources(remote)
-            status, index = await self._fetch(remote, '/openapi/v3')
-        except (TimeoutError, aiohttp.ClientError, OSError) as e:
+            index = await self._fetch(remote, '/openapi/v3')
+            url = documents.openapi_url(index.body, remote.group, remote.version) if index.status == 200 else ''
+        except (aiohttp.ClientError, OSError, EndpointUnknown, ValueError) as e:
             log.info('discovery of an aggregated server was not read', apiservice=remote.name, err=str(e))
-            return
-        paths = index.get('paths') if status == 200 and isinstance(index, dict) else None
-        own = (paths or {}).get(f'apis/{remote.group}/{remote.version}') or {}
-        self._aggregator.learned(remote.group, remote.version, resources, own.get('serverRelativeURL') or '')
+        self._aggregator.learned(remote.group, remote.version, resources, url)
 
     async def _resources(self, remote: Remote) -> list[Obj]:
-        status, found = await self._fetch(remote, '/apis', AGGREGATED)
-        if status == 200 and isinstance(found, dict) and found.get('kind') == 'APIGroupDiscoveryList':
-            for item in found.get('items') or ():
-                if (item.get('metadata') or {}).get('name') != remote.group:
-                    continue
-                for version in item.get('versions') or ():
-                    if version.get('version') == remote.version:
-                        return list(version.get('resources') or ())
-        _, listed = await self._fetch(remote, f'/apis/{remote.group}/{remote.version}')
-        return list(_aggregated((listed or {}).get('resources') or (), remote)) if isinstance(listed, dict) else []
+        """The remote's resources in the aggregated form. Raises ValueError if it has no valid discovery."""
+        found = await self._fetch(remote, '/apis', AGGREGATED)
+        if found.status == 200 and 'as=APIGroupDiscoveryList' in found.media:
+            return documents.aggregated_resources(found.body, remote.group, remote.version)
+        found = await self._fetch(remote, f'/apis/{remote.group}/{remote.version}')
+        if found.status != 200:
+            raise ValueError(f'the server responded with {found.status}')
+        return documents.legacy_resources(found.body)
 
     async def _set(self, name: str, health: Health) -> None:
         entry = self._own.cache.peek(PREFIX + name)
@@ -220,28 +220,3 @@ class ApiServices:
 
 def _failed(url: str, why: str) -> str:
     return f'failing or missing response from {url}: Get "{url}": {why}'
-
-
-def _aggregated(resources: Any, remote: Remote) -> Iterator[Obj]:
-    """A legacy resource list in the aggregated form."""
-    parents: dict[str, Obj] = {}
-    for r in resources:
-        name, _, sub = str(r.get('name', '')).partition('/')
-        kind = {
-            'group': r.get('group') or remote.group,
-            'version': r.get('version') or remote.version,
-            'kind': r.get('kind', ''),
-        }
-        if not sub:
-            parents[name] = {
-                'resource': name,
-                'responseKind': kind,
-                'scope': 'Namespaced' if r.get('namespaced') else 'Cluster',
-                'singularResource': r.get('singularName') or '',
-                'verbs': r.get('verbs') or [],
-                **{k: r[k] for k in ('shortNames', 'categories') if r.get(k)},
-            }
-        elif name in parents:
-            entry = {'subresource': sub, 'responseKind': kind, 'verbs': r.get('verbs') or []}
-            parents[name].setdefault('subresources', []).append(entry)
-    yield from parents.values()

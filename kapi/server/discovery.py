@@ -168,8 +168,9 @@ class Discovery:
             if (group == '') == core
         }
         for remote in self._aggregator.remotes():
-            fresh = 'Current' if remote.available else 'Stale'
-            found.setdefault(remote.group, {})[remote.version] = _version(remote.version, remote.resources, fresh)
+            fresh = 'Current' if remote.available and remote.resources is not None else 'Stale'
+            version_of_remote = _version(remote.version, remote.resources or [], fresh)
+            found.setdefault(remote.group, {})[remote.version] = version_of_remote
         for group, versions in found.items():
             if (group == '') != core:
                 continue

@@ -26,10 +26,23 @@ HOP_BY_HOP = frozenset(
 
 
 def end_to_end(headers: MultiMapping[str]) -> CIMultiDict[str]:
-    """The headers that a proxy passes on."""
+    """The headers that a proxy passes on. `Connection` can name further ones that it must not."""
+    named = {name.strip().lower() for value in headers.getall('Connection', ()) for name in value.split(',')}
+    dropped = HOP_BY_HOP | named
     return CIMultiDict(
-        (k, v) for k, v in headers.items() if k.lower() not in HOP_BY_HOP and not k.lower().startswith('impersonate-')
+        (k, v) for k, v in headers.items() if k.lower() not in dropped and not k.lower().startswith('impersonate-')
     )
+
+
+def forwarded(raw: HttpRequest, host: str, path: str) -> CIMultiDict[str]:
+    """The headers of a proxied request, which also say where it came from and what it asked for."""
+    headers = end_to_end(raw.headers)
+    headers['X-Forwarded-Host'] = host
+    headers['X-Forwarded-Proto'] = raw.scheme
+    headers['X-Forwarded-Uri'] = path
+    if raw.remote:
+        headers['X-Forwarded-For'] = ', '.join((*headers.getall('X-Forwarded-For', ()), raw.remote))
+    return headers
 
 
 async def pass_back(

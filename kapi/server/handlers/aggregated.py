@@ -6,7 +6,8 @@ Source: kube-aggregator pkg/apiserver/handler_proxy.go; apimachinery pkg/util/pr
 from __future__ import annotations
 
 import ssl
-from urllib.parse import quote
+import string
+from urllib.parse import quote, urlsplit
 
 import aiohttp
 import structlog
@@ -18,10 +19,12 @@ from kapi.authn.user import User
 from kapi.backends import EndpointUnknown
 from kapi.errors import Unavailable
 from kapi.server.context import Context
-from kapi.server.relay import end_to_end, pass_back
+from kapi.server.relay import end_to_end, forwarded, pass_back
 from kcore.network.http import VERBATIM
 
 log = structlog.get_logger('kapi.aggregation')
+
+REDIRECTED = 'the backend attempted to redirect this request, which is not permitted'
 
 
 def forwarded_headers(given: CIMultiDict[str], user: User) -> CIMultiDict[str]:
@@ -43,14 +46,22 @@ async def proxy(ctx: Context, remote: Remote) -> web.StreamResponse:
     if not remote.available:
         raise Unavailable('service unavailable')
     raw = ctx.raw
-    headers = forwarded_headers(CIMultiDict(raw.headers), ctx.user)
-    body = raw.content if raw.can_read_body else None
-    if body is not None and raw.content_length is not None:
-        headers['Content-Length'] = str(raw.content_length)
+    transport = ctx.server.transport
+    # The path stays as it was authorized. Only what cannot stand in a request line is quoted.
+    target = quote(raw.rel_url.raw_path_qs, safe=string.punctuation, errors='surrogateescape')
     try:
-        async with ctx.server.transport.request(
-            remote.backend, raw.method, raw.raw_path, headers=headers, data=body, **VERBATIM
+        host = urlsplit(transport.url(remote.backend, '')).netloc
+        headers = forwarded_headers(forwarded(raw, host, raw.rel_url.raw_path), ctx.user)
+        headers['Audit-Id'] = ctx.audit_id
+        body = raw.content if raw.can_read_body else None
+        if body is not None and raw.content_length is not None:
+            headers['Content-Length'] = str(raw.content_length)
+        async with transport.request(
+            remote.backend, raw.method, target, encoded=True, headers=headers, data=body, **VERBATIM
         ) as answer:
+            if 300 <= answer.status < 400 and answer.headers.get('Location'):
+                # The client would follow it, and show its credentials there.
+                return web.Response(status=502, text=REDIRECTED, headers={'Audit-Id': ctx.audit_id})
             return await pass_back(ctx, answer, {'Audit-Id': ctx.audit_id})
     except (EndpointUnknown, ssl.SSLError, aiohttp.ClientConnectionError, OSError) as e:
         log.warning('an aggregated server was not reached', apiservice=remote.name, err=str(e))

@@ -31,7 +31,7 @@ from kapi.server.context import Context
 from kapi.server.kubelet import has_real_kubelet, url_of
 from kapi.server.links import PAGE_BYTES_MAX, Links
 from kapi.server.podnetwork import DirectNetwork, PodNetwork
-from kapi.server.relay import end_to_end, pass_back
+from kapi.server.relay import end_to_end, forwarded, pass_back
 from kapi.server.websockets import offered
 from kcore.contracts.programs import enforced_level
 from kcore.contracts.simulation import is_simulated_address
@@ -39,7 +39,6 @@ from kcore.env.net import Network
 from kcore.ip import join_address
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.network.http import VERBATIM, failure_text, session
-from kcore.network.served_request import HttpRequest
 from kcore.network.trust import foreign_client
 
 
@@ -186,7 +185,7 @@ async def proxy(ctx: Context, kind: Kind) -> web.StreamResponse:
     if not rest and raw.method in {'GET', 'HEAD'} and not tunnel.wanted(raw):
         return web.Response(status=301, headers={'Location': f'{prefix}/{query}'})  # for the page's relative links
     url = URL(f'{target.url}{rest or "/"}{query}', encoded=True)
-    headers = _forwarded_headers(raw, prefix + rest)
+    headers = forwarded(raw, raw.headers.get('Host', ''), prefix + rest)
     # As upstream, only a node agent's certificate is verified, not a workload's.
     check: dict[str, Any] = {} if target.is_kubelet else {'ssl': False}
     if tunnel.wanted(raw):
@@ -217,16 +216,6 @@ def _split_path(ctx: Context) -> tuple[str, str]:
     prefix = quote(f'/api/{info.version}{scope}/{info.plural}/{info.name}/proxy', safe='/:')
     below = ctx.raw.rel_url.raw_path.split('/')[prefix.count('/') + 1 :]
     return prefix, '/'.join(('', *below))
-
-
-def _forwarded_headers(raw: HttpRequest, path: str) -> CIMultiDict[str]:
-    headers = end_to_end(raw.headers)
-    headers['X-Forwarded-Host'] = raw.headers.get('Host', '')
-    headers['X-Forwarded-Proto'] = raw.scheme
-    headers['X-Forwarded-Uri'] = path
-    if raw.remote:
-        headers['X-Forwarded-For'] = ', '.join((*headers.getall('X-Forwarded-For', ()), raw.remote))
-    return headers
 
 
 async def _rewritten(ctx: Context, answer: aiohttp.ClientResponse, links: Links) -> web.StreamResponse:

@@ -11,6 +11,7 @@ from typing import Any
 import orjson
 import pytest
 from aiohttp import web
+from yarl import URL
 
 from kapi.authn.user import User
 from kapi.loops.apiservices import ApiServices
@@ -20,6 +21,7 @@ from kcore import tasks
 from tests.support.wire import awkward_json
 
 SERVICES = '/apis/apiregistration.k8s.io/v1/apiservices'
+DISCOVERY = 'application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList'
 FLUNDERS = '/apis/wardle.example.com/v1alpha1/namespaces/default/flunders'
 
 
@@ -30,19 +32,21 @@ def loop_of(server: Any) -> ApiServices:
 @pytest.fixture
 async def sample(authority: Any) -> AsyncIterator[SimpleNamespace]:
     """A sample API server; `.heard` lists the headers of each request, `.up` False makes it fail."""
-    state = SimpleNamespace(heard=[], up=True)
-    resources = [
+    state = SimpleNamespace(heard=[], up=True, pages={})
+    state.resources = [
         {'name': 'flunders', 'singularName': 'flunder', 'namespaced': True, 'kind': 'Flunder', 'verbs': ['list']}
     ]
 
     async def answer(request: web.BaseRequest) -> web.StreamResponse:
         if not state.up:
             return web.Response(status=500)
+        if request.path in state.pages:
+            return web.Response(**state.pages[request.path])
         if request.path == '/apis/wardle.example.com/v1alpha1':
             found: Any = {
                 'kind': 'APIResourceList',
                 'groupVersion': 'wardle.example.com/v1alpha1',
-                'resources': resources,
+                'resources': state.resources,
             }
         elif request.path == FLUNDERS:
             state.heard.append(request.headers)
@@ -124,13 +128,66 @@ async def test_discovery_lists_the_remote_group_in_both_forms(aggregated: Any, w
     assert groups['wardle.example.com']['preferredVersion']['version'] == 'v1alpha1'
     listed = (await aggregated.get('/apis/wardle.example.com/v1alpha1')).json
     assert [r['name'] for r in listed['resources']] == ['flunders']
-    remote = world.server.aggregator.remotes()[0]
-    await loop_of(world.server)._learn(remote)
-    accept = {'Accept': 'application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList'}
-    items = orjson.loads((await aggregated.get('/apis', headers=accept)).text)['items']
+    found = await discovered(aggregated, world)
+    assert found['resources'][0]['resource'] == 'flunders'
+    assert found['freshness'] == 'Current'
+
+
+async def discovered(api: Any, world: Any) -> dict[str, Any]:
+    """The sample's version in aggregated discovery, after a new probe."""
+    await available(api, 'True')
+    await loop_of(world.server)._learn(world.server.aggregator.remotes()[0])
+    items = orjson.loads((await api.get('/apis', headers={'Accept': DISCOVERY})).text)['items']
     [found] = [i for i in items if i['metadata']['name'] == 'wardle.example.com']
-    assert found['versions'][0]['resources'][0]['resource'] == 'flunders'
-    assert found['versions'][0]['freshness'] == 'Current'
+    return found['versions'][0]
+
+
+def discovery_page(resource: object) -> dict[str, Any]:
+    group = {'metadata': {'name': 'wardle.example.com'}, 'versions': [{'version': 'v1alpha1', 'resources': [resource]}]}
+    body = orjson.dumps({'kind': 'APIGroupDiscoveryList', 'items': [group]})
+    return {'body': body, 'headers': {'Content-Type': DISCOVERY}}
+
+
+async def test_discovery_with_a_wrong_type_is_stale_and_not_passed_on(aggregated: Any, sample: Any, world: Any) -> None:
+    stale = {'version': 'v1alpha1', 'resources': [], 'freshness': 'Stale'}
+    for wrong in ('flunders', {'verbs': 'list'}):
+        sample.resources = [wrong]
+        sample.pages = {}
+        assert await discovered(aggregated, world) == stale
+        sample.pages = {'/apis': discovery_page(wrong)}
+        assert await discovered(aggregated, world) == stale
+    sample.pages = {'/apis': discovery_page({'resource': 'eels'}), '/openapi/v3': {'text': '{"paths": [1]}'}}
+    found = await discovered(aggregated, world)
+    assert (found['freshness'], found['resources'][0]['resource']) == ('Current', 'eels')
+
+
+async def test_discovery_has_subresources_without_an_earlier_parent(aggregated: Any, sample: Any, world: Any) -> None:
+    sample.resources = [{'name': name} for name in ('pods/requests', 'eels/status', 'eels')]
+    resources = (await discovered(aggregated, world))['resources']
+    found = {one['resource']: [sub['subresource'] for sub in one['subresources']] for one in resources}
+    assert found == {'pods': ['requests'], 'eels': ['status']}
+
+
+async def test_a_redirect_of_the_aggregated_server_does_not_reach_the_client(aggregated: Any, sample: Any) -> None:
+    await available(aggregated, 'True')
+    sample.pages = {FLUNDERS: {'status': 302, 'headers': {'Location': '/version'}}}
+    assert (await aggregated.get(FLUNDERS)).status == 502
+
+
+async def test_the_aggregated_server_gets_the_path_that_was_authorized(aggregated: Any, sample: Any) -> None:
+    await available(aggregated, 'True')
+    async with aggregated.session.get(URL(f'{aggregated.base}{FLUNDERS}/a/../../flunders', encoded=True)) as reply:
+        assert reply.status == 404
+    assert sample.heard == []
+
+
+async def test_the_aggregated_server_learns_the_client_and_the_audit_id(aggregated: Any, sample: Any) -> None:
+    await available(aggregated, 'True')
+    reply = await aggregated.get(FLUNDERS, headers={'Connection': 'X-Hop, X-Remote-User', 'X-Hop': 'a'})
+    heard = sample.heard[-1]
+    assert (heard['X-Forwarded-For'], heard['Audit-Id']) == ('127.0.0.1', reply.headers['Audit-Id'])
+    assert 'X-Hop' not in heard
+    assert 'X-Remote-User' in heard
 
 
 async def test_an_unavailable_server_is_503_and_the_others_are_unaffected(
