@@ -67,7 +67,7 @@ def definition(kind: str, client_config: Obj, review_version: str) -> Obj:
 def respond(behaviour: str, review: Obj) -> Reply:
     changes = BEHAVIOURS[behaviour]
     request = review['request']
-    objects = [_converted(obj, request['desiredAPIVersion']) for obj in request['objects']]
+    objects = [converted(obj, request['desiredAPIVersion']) for obj in request['objects']]
     response = {
         'uid': request['uid'],
         'result': {'status': 'Success'},
@@ -78,10 +78,10 @@ def respond(behaviour: str, review: Obj) -> Reply:
     return Reply(body | changes.get('review', {}), changes.get('code', 200))
 
 
-def _converted(obj: Obj, api_version: str) -> Obj:
-    converted = obj | {'apiVersion': api_version}
+def converted(obj: Obj, api_version: str) -> Obj:
+    found = obj | {'apiVersion': api_version}
     if 'spec' in obj:
         wanted = FIELDS[api_version.partition('/')[2]]
         spec = sorted(obj['spec'].items())  # If both names are there, the order of the JSON must not decide.
-        converted['spec'] = {wanted if key in FIELDS.values() else key: value for key, value in spec}
-    return converted
+        found['spec'] = {wanted if key in FIELDS.values() else key: value for key, value in spec}
+    return found

@@ -86,8 +86,14 @@ class _Player:
         request = replace(case.request, headers={**case.request.headers, 'Audit-ID': case.namespace})
         if request.method != 'PUT' or case.aggregated:
             return request
-        current = self._stage.admin.send(Request('GET', request.path.removesuffix('/finalize')))
-        return replace(request, body=merged(current.body, request.body)) if current.ok else request
+        path = request.path.removesuffix('/finalize')
+        # A widget is read as it is stored. Otherwise we would cache its conversion, and spare the request that call.
+        stored_path = path.replace(f'{conversion.GROUP}/v2', f'{conversion.GROUP}/v1')
+        current = self._stage.admin.send(Request('GET', stored_path))
+        obj = current.body if current.ok else {}
+        if stored_path != path and obj['kind'] != 'Scale':
+            obj = conversion.converted(obj, f'{conversion.GROUP}/v2')
+        return replace(request, body=merged(obj, request.body))
 
     def _stored(self, case: AdmissionCase) -> Any:
         if not case.stored:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import base64
 import itertools
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 
 from kcore.env import Env
 from kcore.meta.objects import Obj
@@ -21,7 +21,6 @@ from scripts.comparison.chains.admission.kinds import SAMPLES, collection_of, cr
 from scripts.comparison.chains.admission.matching import NAME_LABEL
 from scripts.comparison.chains.provider import SERVICE, Received, Reply
 from scripts.comparison.chains.servers import Server
-from scripts.comparison.session import PATCHES
 from scripts.lab.rawclient import Answer, Request
 from scripts.lab.upstream import SetupError
 from scripts.lab.waiting import until_sync
@@ -39,7 +38,7 @@ class AdmissionStage:
     def __init__(self, server: Server) -> None:
         self._server = server
         self._ca_bundle = base64.b64encode(server.side.authority.certificate_pem).decode()
-        self._marks = (f'mark-{number}-' for number in itertools.count())
+        self._marks = (f'mark-{number:06}' for number in itertools.count())
         self._webhooks: list[str] = []
         self._policies: list[str] = []
         """The paths of the objects that are in force."""
@@ -90,50 +89,47 @@ class AdmissionStage:
 
     def set_webhooks(self, hooks: Sequence[Hook]) -> None:
         """Put these webhooks into force, and no others."""
-        if not hooks and not self._webhooks:
-            return
-        self._delete(self._webhooks)
-        self._webhooks = [*map(self._apply, self._configurations(hooks, 'admit'))]
         mark = next(self._marks)
         settings = {'sideEffects': 'None', 'admissionReviewVersions': ['v1'], **_IN_DEFAULT}
-        settings |= {'rules': [_CREATES | {'resources': ['configmaps']}]}
-        # The name sorts last, because audit annotations count the webhooks.
-        last = [Hook(name == 'm', 'zz', settings | {'name': f'{name}.twin.example'}, {}) for name in 'mv']
-        for configuration in self._configurations(last, f'mark/{mark}'):
-            self._apply(configuration)
-        self._wait_for_marks(named('v1', 'ConfigMap'), mark, len(last))
+        settings |= {'rules': [_CREATES | {'resources': ['configmaps']}], 'objectSelector': {'matchLabels': {mark: ''}}}
+        self._delete(self._webhooks)
+        self._webhooks = []
+        for kind in ('Mutating', 'Validating'):
+            entries: dict[str, list[Obj]] = {}
+            for hook in hooks:
+                if hook.is_mutating == (kind == 'Mutating'):
+                    client_config = self._client_config(f'admit/{hook.settings["name"]}')
+                    entries.setdefault(hook.configuration, []).append(hook.settings | {'clientConfig': client_config})
+            # It comes last, also because audit annotations count the webhooks.
+            last = settings | {'name': 'mark.twin.example', 'clientConfig': self._client_config(f'mark/{kind}')}
+            entries.setdefault(max(entries, default='first'), []).append(last)
+            for name in sorted(entries):
+                configuration = named(f'{policies.GROUP}/v1', f'{kind}WebhookConfiguration', name)
+                self._webhooks.append(self._create(configuration | {'webhooks': entries[name]}))
+        probe = _dry_run(named('v1', 'ConfigMap', 'a', {'labels': {mark: ''}}))
+        self._repeat(probe, lambda response: len(response.warnings) == 2)
 
     def set_policies(self, objects: Sequence[Obj]) -> None:
         """Put these policies and bindings into force, and no others. Upstream needs up to a second."""
         earlier = self._policies
         mark = next(self._marks)
         last = [obj for number in range(len(policies.PARAMETERS)) for obj in _marking_policies(mark, number)]
-        self._policies = [*map(self._apply, (*objects, *last))]
+        self._policies = [*map(self._create, (*objects, *last))]
         # Only now: upstream stops the informer of a kind of parameters with its last policy, and cannot restart it.
         self._delete(earlier)
         # Upstream can mutate a custom kind only after it has polled its schema.
         for obj in (thing(), SAMPLES['widgets'].object | {'metadata': {'name': 'a'}}):
             self._wait_for_marks(obj, mark, len(last) // 2)
 
-    def _configurations(self, hooks: Sequence[Hook], route: str) -> Iterable[Obj]:
-        found: dict[tuple[str, str], Obj] = {}
-        for hook in hooks:
-            kind = 'MutatingWebhookConfiguration' if hook.is_mutating else 'ValidatingWebhookConfiguration'
-            empty = named(f'{policies.GROUP}/v1', kind, hook.configuration, webhooks=[])
-            entry = hook.settings | {'clientConfig': self._client_config(f'{route}/{hook.settings["name"]}')}
-            found.setdefault((kind, hook.configuration), empty)['webhooks'].append(entry)
-        return found.values()
-
     def _client_config(self, path: str) -> Obj:
         return {'url': f'{self._server.provider.url}/{path}', 'caBundle': self._ca_bundle}
 
-    def _apply(self, obj: Obj) -> str:
-        """Create or change an object, and return its path."""
+    def _create(self, obj: Obj) -> str:
+        """Create an object, and return its path."""
         if obj['kind'].startswith('MutatingAdmissionPolicy'):
             obj = obj | {'apiVersion': self._mutating_api}
-        path = f'{collection_of(obj)}/{obj["metadata"]["name"]}'
-        self.send(Request('PATCH', path, obj, {'fieldManager': 'setup'}, {'Content-Type': PATCHES['apply']}))
-        return path
+        self.send(creation(obj))
+        return f'{collection_of(obj)}/{obj["metadata"]["name"]}'
 
     def _delete(self, paths: Sequence[str]) -> None:
         for path in paths:
@@ -144,7 +140,7 @@ class AdmissionStage:
             texts = [*response.warnings, *response.body['metadata'].get('labels', ())]
             return sum(mark in text for text in texts) == count
 
-        self._repeat(Request('POST', collection_of(obj, 'default'), obj, {'dryRun': 'All'}), is_marked)
+        self._repeat(_dry_run(obj), is_marked)
 
     def _repeat(self, request: Request, holds: Callable[[Answer], bool] = bool) -> None:
         until_sync(
@@ -154,6 +150,10 @@ class AdmissionStage:
             within_s=WAIT_S,
             failure=SetupError,
         )
+
+
+def _dry_run(obj: Obj) -> Request:
+    return Request('POST', collection_of(obj, 'default'), obj, {'dryRun': 'All'})
 
 
 def _warn_of_path(received: Received) -> Reply:
