@@ -6,13 +6,12 @@ import asyncio
 import contextlib
 import json
 import time
-from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-import aiohttp
+from yarl import URL
 
 from kclient.api import Client, expect_success
 from kclient.errors import NotFound
@@ -20,15 +19,15 @@ from kclient.model import WatchEvent
 from kcore.meta.gvk import CONFIGMAPS, NAMESPACES, PODS, SECRETS, SERVICEACCOUNTS, SERVICES
 from kcore.meta.objects import Obj, get_path, is_pod_finished, name_of
 from scripts.comparison.pods.conditions import holds, statuses
+from scripts.comparison.pods.connections import UpgradeRefused, connect
 from scripts.comparison.pods.scenario import MAIN, WAITING, Scenario
+from scripts.comparison.pods.visits import STATUS, STDERR, STDOUT, Visit
 from scripts.lab.waiting import until
 
 RESOURCES = {resource.kind: resource for resource in (PODS, CONFIGMAPS, SECRETS, SERVICES)}
 PATIENCE_S = 45
 """How long a step waits. In a scenario that depends on speed, it waits twice as long."""
 LOG_POLL_S = 0.3
-STDOUT, STDERR, STATUS = range(1, 4)
-"""The channels of the exec protocol."""
 
 
 @dataclass(frozen=True)
@@ -134,13 +133,20 @@ class Play:
 
     async def step_forward(self, port: int) -> None:
         try:
-            channels = await self._stream('portforward', [('ports', str(port))], b'\0GET / HTTP/1.0\r\n\r\n')
-        except (aiohttp.WSServerHandshakeError, TimeoutError):
+            channels = await self._stream('portforward', [('ports', str(port))], b'GET / HTTP/1.0\r\n\r\n')
+        except (UpgradeRefused, TimeoutError):
             outcome = 'refused'
         else:
             answer, error = (channels[number][2:] for number in (0, 1))  # each channel begins with the port
             outcome = f'exit {int(bool(error))}: {answer.decode(errors="backslashreplace")[:15]}'
         self._note('exec', f'port-forward {port}', outcome)
+
+    async def step_stream(self, description: Obj) -> None:
+        visit = Visit(**description)
+        pod = URL(self._client.server + PODS.path(self._namespace, self._name))
+        visits = (visit.make(self._client, pod, protocol, self._patience_s) for protocol in visit.protocols)
+        for protocol, seen in zip(visit.protocols, await asyncio.gather(*visits), strict=True):
+            self._note('exec', f'stream over {protocol}', seen)
 
     async def step_fail(self, container: str) -> None:
         await self._execute(container, ['/bin/kill', '-USR1', '1'])
@@ -260,7 +266,7 @@ class Play:
         params = [('container', container), ('stdout', 'true'), ('stderr', 'true'), *(('command', a) for a in argv)]
         try:
             channels = await self._stream('exec', params)
-        except aiohttp.WSServerHandshakeError:
+        except UpgradeRefused:
             return 'refused'
         except TimeoutError:
             return 'no answer'
@@ -271,24 +277,12 @@ class Play:
         return f'exit 0: {output}' if status.get('status') == 'Success' else 'refused'
 
     async def _stream(self, subresource: str, params: list[tuple[str, str]], first: bytes = b'') -> dict[int, bytes]:
-        """Open a WebSocket, send `first`, and read all channels. Raises WSServerHandshakeError and TimeoutError."""
-        config = self._client.config
-        channels: dict[int, bytes] = defaultdict(bytes)
-        async with (
-            asyncio.timeout(PATIENCE_S),
-            aiohttp.ClientSession(headers={'Authorization': f'Bearer {config.token}'} if config.token else {}) as web,
-            web.ws_connect(
-                self._client.server + self._path(subresource),
-                params=params,
-                protocols=['v4.channel.k8s.io'],
-                ssl=config.ssl_context() or True,
-                server_hostname=config.server_name or None,
-            ) as socket,
-        ):
+        """Open a WebSocket, send `first`, and read all channels. Raises UpgradeRefused and TimeoutError."""
+        url = URL(self._client.server + self._path(subresource)).with_query(params)
+        async with asyncio.timeout(PATIENCE_S), connect(self._client, url, 'v4', {}) as connection:
             if first:
                 with contextlib.suppress(ConnectionError):  # the node has ended the stream, and a channel says why
-                    await socket.send_bytes(first)
-            async for message in socket:
-                if message.type is aiohttp.WSMsgType.BINARY and message.data:
-                    channels[message.data[0]] += message.data[1:]
-        return channels
+                    await connection.send(0, first)
+            while await connection.receive():
+                pass
+        return connection.received

@@ -108,7 +108,7 @@ def _needs_no_program(containers: dict[str, Obj], steps: list[tuple[str, Any]]) 
     of_programs = {'run', 'command', 'args', 'first', 'image', 'lifecycle', *PROBES}
     if any(short.keys() & of_programs for short in containers.values()):
         return False
-    return not any(verb in ('exec', 'logs', 'fail', 'finish') for verb, _ in steps)
+    return not any(verb in ('exec', 'stream', 'logs', 'fail', 'finish') for verb, _ in steps)
 
 
 def _container(name: str, short: Obj, sources: list[Obj]) -> Obj:
