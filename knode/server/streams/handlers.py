@@ -5,21 +5,21 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 import structlog
 from aiohttp import web
 
-from kcore.tasks import first, start_detached, stop
+from kcore.tasks import first
 from knode.network.netns.node import NodeNetwork
-from knode.node.errors import BadRequestError, NotFoundError, ShimError
+from knode.node.errors import BadRequestError, NotFoundError, NotRunningError, ShimError
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.pods.workers import Workers
 from knode.runtime.driver import Handle, Record, Streams
 from knode.server.streams import portchannels, portforward
-from knode.server.streams.channels import Channels
+from knode.server.streams.channels import OFFER, V5, Channels
 from knode.server.streams.podports import PodPorts, relay
 from knode.server.streams.portforward import TUNNELLED
 from knode.server.streams.remote import STDERR, STDOUT, RemoteStreams, exit_status, failure
@@ -28,6 +28,14 @@ from knode.server.streams.upgraded import asks_for_spdy
 
 log = structlog.get_logger('knode.streams')
 
+PARAMETERS = {
+    **{name: name for name in ('stdin', 'stdout', 'stderr', 'tty')},
+    'input': 'stdin',
+    'output': 'stdout',
+    'error': 'stderr',
+}
+"""What each query parameter asks for. The API has the first names, and a kubelet the others."""
+
 
 class StreamHandlers:
     def __init__(self, workers: Workers, node: NodeNetwork | None = None) -> None:
@@ -35,8 +43,10 @@ class StreamHandlers:
         self._node = node
 
     async def serve(self, request: web.Request) -> web.StreamResponse:
-        verbs = {'exec': self._exec, 'attach': self._attach, 'portForward': self._forward, 'connect': self._connect}
-        return await verbs[request.path.split('/')[1]](request)
+        verb = request.path.split('/')[1]
+        if verb in ('exec', 'attach'):
+            return await self._join(request, is_exec=verb == 'exec')
+        return await (self._forward(request) if verb == 'portForward' else self._connect(request))
 
     def _pod(self, request: web.Request) -> PodState:
         where = request.match_info
@@ -51,7 +61,7 @@ class StreamHandlers:
         records = state.records().get(where['container']) or []
         handle = state.handle
         if not records or handle is None or not records[-1].running:
-            raise NotFoundError(f'container not found ("{where["container"]}")')
+            raise NotRunningError(f'container not found ("{where["container"]}")')
         if not _is_websocket(request) and not asks_for_spdy(request):
             raise BadRequestError('Upgrade request required')
         return state, handle, records[-1]
@@ -73,88 +83,90 @@ class StreamHandlers:
 
     async def _forward(self, request: web.Request) -> web.StreamResponse:
         pod = PodPorts(self._pod(request))
-        if asks_for_spdy(request) or TUNNELLED in request.headers.get('Sec-WebSocket-Protocol', ''):
+        if asks_for_spdy(request) or TUNNELLED in request.headers.get(OFFER, ''):
             return await portforward.serve(request, pod)
         if _is_websocket(request):
             return await portchannels.serve(request, pod)
         raise BadRequestError('Upgrade request required')
 
-    async def _exec(self, request: web.Request) -> web.StreamResponse:
-        state, handle, record = self._target(request)
+    async def _join(self, request: web.Request, *, is_exec: bool) -> web.StreamResponse:
+        """Serve an exec or an attach."""
+        wants = _wants(request)
+        streams = SpdyStreams(wants) if asks_for_spdy(request) else Channels(wants)
         argv = request.query.getall('command', [])
-        if not argv:
-            raise BadRequestError('you must specify at least 1 command for the container')
-        wants = _wants(request)
-        streams = _streams(request, wants)
+        work: Callable[[], Awaitable[None]]
+        try:
+            if not wants - {'tty'}:
+                raise BadRequestError('you must specify at least 1 of stdin, stdout, stderr')
+            target = self._target(request)
+            if is_exec and not argv:
+                raise BadRequestError('you must specify at least 1 command for the container')
+            work = partial(_exec, streams, *target, argv) if is_exec else partial(_attach, streams, *target)
+        except (BadRequestError, NotRunningError) as e:
+            if V5 not in request.headers.get(OFFER, '') or not _is_websocket(request):
+                raise
+            # Kubernetes translates v5 to SPDY. Its translator accepts the client before it asks the runtime.
+            work = partial(streams.finish, failure(f'Internal error occurred: unable to upgrade connection: {e}'))
         try:
             await streams.open(request)
         except ConnectionError as e:
-            log.info('a client left before its command began', object=state.key, err=str(e))
-            return streams.response
-        try:
-            theirs = _open_streams(streams, wants, lambda: state.driver.terminal(handle, record.id))
-        except ShimError as e:
-            await streams.finish(failure(f'error executing command in container: {e}'))
-            return streams.response
-        try:
-            run = start_detached('exec', state.driver.exec(handle, record.id, argv, theirs))
-            gone = start_detached('exec client', streams.left.wait())
-            # The child has its copies once the shim answered; ours would keep the streams from ending.
-            try:
-                await asyncio.wait({run, gone}, return_when=asyncio.FIRST_COMPLETED)
-            finally:
-                _close(theirs)
-            try:
-                outcome = exit_status(run.result()) if run.done() else failure('client disconnected')
-            except ShimError as e:
-                outcome = failure(f'error executing command in container: {e}')
-        finally:
-            await stop(gone)
-            run.cancel()
-            await asyncio.wait({run})
-        await streams.finish(outcome)
+            log.info('a client left before its streams were open', path=request.path, err=str(e))
+        else:
+            await work()
         return streams.response
 
-    async def _attach(self, request: web.Request) -> web.StreamResponse:
-        """Attach a client. The end of its input closes the container's input with `stdinOnce`, and otherwise detaches.
 
-        Source: containerd internal/cri/io/container_io.go, Attach.
-        """
-        state, handle, record = self._target(request)
-        wants = _wants(request)
-        streams = _streams(request, wants)
+async def _exec(streams: RemoteStreams, state: PodState, handle: Handle, record: Record, argv: list[str]) -> None:
+    """Run a command to its end, whether or not its client stays.
+
+    Source: containerd internal/cri/server/container_execsync.go.
+    """
+    try:
+        theirs = _open_streams(streams, lambda: state.driver.terminal(handle, record.id))
         try:
-            await streams.open(request)
-        except ConnectionError as e:
-            log.info('a client left before it was attached', object=state.key, err=str(e))
-            return streams.response
-        out, child_out = os.pipe()
-        err, child_err = os.pipe()
-        try:
-            attached = await state.driver.attach(handle, record.id, child_out, child_err)
-        except ShimError as e:
-            os.close(out)
-            os.close(err)
-            await streams.finish(failure(str(e)))
-            return streams.response
+            outcome = exit_status(await state.driver.exec(handle, record.id, argv, theirs))
         finally:
-            os.close(child_out)
-            os.close(child_err)
-        stdin = attached.stdin
-        once = _stdin_once(state, record.name)
-        terminal = os.dup(stdin) if attached.tty and stdin >= 0 else -1
-        if stdin >= 0 and 'stdin' not in wants:
-            os.close(stdin)
-            stdin = -1
-        streams.carry(stdin=stdin, outputs=[(STDOUT, out), (STDERR, err)], terminal=terminal, end_key=once)
-        await first(streams.outputs_ended(), streams.left.wait(), streams.input_ended.wait())
-        if once and stdin >= 0:
-            with contextlib.suppress(ShimError):  # the container has ended
-                await state.driver.close_stdin(handle, record.id)
-            await first(streams.outputs_ended(), streams.left.wait())
-        await streams.detach()
-        await streams.finish(exit_status(0))
-        return streams.response
+            _close(theirs)  # our copies would keep the streams from ending
+        if not theirs.tty:
+            await streams.outputs_ended()  # a background process may still write
+    except ShimError as e:
+        outcome = failure(f'error executing command in container: {e}')
+    except asyncio.CancelledError:  # the agent stops
+        await streams.release()
+        raise
+    await streams.finish(outcome)
+
+
+async def _attach(streams: RemoteStreams, state: PodState, handle: Handle, record: Record) -> None:
+    """Attach a client. The end of its input detaches it, or ends the container's (`stdinOnce` without a terminal).
+
+    Source: containerd internal/cri/io/container_io.go, Attach.
+    """
+    out, child_out = os.pipe()
+    err, child_err = os.pipe()
+    try:
+        attached = await state.driver.attach(handle, record.id, child_out, child_err)
+    except ShimError as e:
+        os.close(out)
+        os.close(err)
+        await streams.finish(failure(str(e)))
+        return
+    finally:
+        os.close(child_out)
+        os.close(child_err)
+    stdin = attached.stdin
+    terminal = os.dup(stdin) if attached.tty and stdin >= 0 else -1
+    if stdin >= 0 and 'stdin' not in streams.wants:
+        os.close(stdin)
+        stdin = -1
+    streams.carry(stdin=stdin, outputs=[(STDOUT, out), (STDERR, err)], terminal=terminal)
+    await first(streams.outputs_ended(), streams.left.wait(), streams.input_ended.wait())
+    if stdin >= 0 and not attached.tty and _stdin_once(state, record.name):
+        with contextlib.suppress(ShimError):  # the container has ended
+            await state.driver.close_stdin(handle, record.id)
+        await first(streams.outputs_ended(), streams.left.wait())
+    await streams.detach()
+    await streams.finish(exit_status(0))
 
 
 def _stdin_once(state: PodState, name: str) -> bool:
@@ -165,20 +177,15 @@ def _is_websocket(request: web.Request) -> bool:
     return request.headers.get('Upgrade', '').lower() == 'websocket'
 
 
-def _streams(request: web.Request, wants: set[str]) -> RemoteStreams:
-    return SpdyStreams(wants) if asks_for_spdy(request) else Channels()
-
-
 def _wants(request: web.Request) -> set[str]:
-    """Which of stdin, stdout, stderr, tty the caller asked for."""
-    yes = {'true', '1'}
-    return {k for k in ('stdin', 'stdout', 'stderr', 'tty') if request.query.get(k, '').lower() in yes} | {
-        k for k, old in (('stdin', 'input'), ('stdout', 'output'), ('stderr', 'error')) if request.query.get(old) in yes
-    }
+    """Which of stdin, stdout, stderr and tty the caller asked for. A terminal has no separate stderr."""
+    wants = {name for key, name in PARAMETERS.items() if request.query.get(key, '').lower() in ('true', '1')}
+    return wants - {'stderr'} if 'tty' in wants else wants
 
 
-def _open_streams(streams: RemoteStreams, wants: set[str], terminal: Callable[[], tuple[int, int]]) -> Streams:
+def _open_streams(streams: RemoteStreams, terminal: Callable[[], tuple[int, int]]) -> Streams:
     """Create the command's pipes or terminal and return its ends. `streams` takes over the other ends."""
+    wants = streams.wants
     if 'tty' in wants:
         master, slave = terminal()
         streams.carry(

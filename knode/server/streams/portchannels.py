@@ -13,11 +13,12 @@ import struct
 
 from aiohttp import web
 
-from kcore.tasks import start_detached, stop
+from kcore.tasks import first, start_detached, stop
 from knode.node.errors import BadRequestError
-from knode.server.streams.channels import Socket
+from knode.server.streams.channels import V4_PROTOCOLS, Socket
 from knode.server.streams.podports import PodPorts
-from knode.server.streams.portforward import Relay
+from knode.server.streams.portforward import Relay, wind_down
+from knode.server.streams.stalls import Stalls
 
 PORTS_MAX = 64
 """Most ports of one request. Channel numbers are one byte, and each port takes two channels."""
@@ -39,38 +40,35 @@ def ports_of(request: web.Request) -> list[int]:
 
 
 async def serve(request: web.Request, pod: PodPorts) -> web.StreamResponse:
-    """Serve a port-forward request over WebSocket channels. Raises BadRequestError."""
+    """Serve a port-forward request over WebSocket channels. Raises BadRequestError and ProtocolRefused."""
     ports = ports_of(request)
-    socket = Socket()
-    await socket.response.prepare(request)
+    socket = Socket(V4_PROTOCOLS)
+    await socket.open(request)
     relays = [Relay() for _ in ports]
-    reading = start_detached('forward input', _read(socket, relays))
+    stalls = Stalls()
     writing = [start_detached(f'forward {p}', _forward(socket, i, relays[i], pod, p)) for i, p in enumerate(ports)]
-    ended = start_detached('forward all', _all(writing))
     try:
-        await asyncio.wait({reading, ended}, return_when=asyncio.FIRST_COMPLETED)
+        await first(_read(socket, relays, stalls), stalls.until_lost(socket.response.ping), asyncio.wait(writing))
+        await wind_down(dict(zip(relays, writing, strict=True)))
     finally:
-        await stop(reading, ended, *writing)
-        await socket.response.close()
+        await stop(*writing)
+    await socket.response.close()
     return socket.response
 
 
-async def _all(tasks: list[asyncio.Task[None]]) -> None:
-    await asyncio.wait(tasks)
-
-
-async def _read(socket: Socket, relays: list[Relay]) -> None:
+async def _read(socket: Socket, relays: list[Relay], stalls: Stalls) -> None:
     while (message := await socket.receive()) is not None:
         channel, data = message
         if channel % 2 == 0 and channel // 2 < len(relays) and data:
-            await relays[channel // 2].put(data)
+            await stalls.watch(relays[channel // 2].put(data))
 
 
 async def _forward(socket: Socket, number: int, relay: Relay, pod: PodPorts, port: int) -> None:
-    with contextlib.suppress(ConnectionError):  # the client is gone
+    with contextlib.suppress(ConnectionError):  # the client has left, and what it has sent is still delivered
         prefix = struct.pack('<H', port)
         await socket.send(2 * number, prefix)
         await socket.send(2 * number + 1, prefix)
+    with contextlib.suppress(ConnectionError):
         problem = await relay.run(pod, port, lambda data: socket.send(2 * number, data))
         if problem:
             await socket.send(2 * number + 1, problem.encode())

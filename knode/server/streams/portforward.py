@@ -8,18 +8,18 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 
-import aiohttp
 import structlog
 from aiohttp import web
 
 from kcore.network.upgrade import Upgraded
-from kcore.tasks import start_detached, stop
-from knode.server.streams.channels import HEARTBEAT_S, MESSAGE_BYTES_MAX
+from kcore.tasks import first, start_detached, stop
+from knode.server.streams.channels import next_message, web_socket
 from knode.server.streams.podports import PodPorts
 from knode.server.streams.spdy import DATA, RST_STREAM, SYN_STREAM, Frame, SpdyError
+from knode.server.streams.stalls import Stalls
 from knode.server.streams.upgraded import SpdyConnection, accept, asks_for_spdy, negotiate
 
 log = structlog.get_logger('knode.portforward')
@@ -31,22 +31,18 @@ CONNECTIONS_MAX = 2048
 WAITING_FRAMES_MAX = 4
 """Most frames per connection that the pod has not taken yet. Then the forwarder stops reading."""
 READ_BYTES = 32 * 1024
+DELIVERY_S = 5.0
+"""How long the pod may take to accept the remaining bytes of a client that has left."""
 
 
 class WebSocketCarrier:
     """SPDY's bytes as the messages of a WebSocket."""
 
     def __init__(self) -> None:
-        self.response = web.WebSocketResponse(
-            protocols=(TUNNELLED,), max_msg_size=MESSAGE_BYTES_MAX, heartbeat=HEARTBEAT_S, compress=False
-        )
+        self.response = web_socket((TUNNELLED,))
 
     async def receive(self) -> bytes:
-        async for message in self.response:
-            if message.type == aiohttp.WSMsgType.BINARY and message.data:
-                data: bytes = message.data
-                return data
-        return b''
+        return await next_message(self.response)
 
     async def send(self, data: bytes) -> None:
         if self.response.closed:
@@ -65,10 +61,8 @@ async def serve(request: web.Request, pod: PodPorts) -> web.StreamResponse:
         return Upgraded()
     carrier = WebSocketCarrier()
     await carrier.response.prepare(request)
-    try:
-        await PortForwarder(pod, SpdyConnection(carrier)).run()
-    finally:
-        await carrier.response.close()
+    await PortForwarder(pod, SpdyConnection(carrier)).run()
+    await carrier.response.close()
     return carrier.response
 
 
@@ -104,7 +98,11 @@ class Relay:
         forth = start_detached('forward input', self._feed(writer))
         try:
             while data := await _read(reader):
-                await send(data)
+                try:
+                    await send(data)
+                except ConnectionError:
+                    await asyncio.wait({forth}, timeout=DELIVERY_S)
+                    raise
             writer.close()
         except BaseException:
             writer.transport.abort()
@@ -126,6 +124,18 @@ class Relay:
         if listening and writer.can_write_eof():
             with contextlib.suppress(OSError):
                 writer.write_eof()
+
+
+async def wind_down(relays: Mapping[Relay, asyncio.Task[None]]) -> None:
+    """Give the pod the remaining bytes of a client that has left, and their end. Each relay comes with its task."""
+
+    async def finish(relay: Relay) -> None:
+        await relay.put(None)
+        await asyncio.wait({relays[relay]})
+
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(DELIVERY_S):
+            await asyncio.gather(*map(finish, relays))
 
 
 async def _read(reader: asyncio.StreamReader) -> bytes | None:
@@ -151,18 +161,24 @@ class PortForwarder:
     def __init__(self, pod: PodPorts, spdy: SpdyConnection) -> None:
         self._pod = pod
         self._spdy = spdy
+        self._stalls = Stalls()
         self._errors: dict[str, int] = {}  # request id → error stream that waits for its data stream
         self._pairs: dict[int, _Pair] = {}
 
     async def run(self) -> None:
         """Forward connections until the client leaves."""
         try:
+            await first(self._take_all(), self._stalls.until_lost(self._spdy.ping))
+            await wind_down({pair.relay: pair.task for pair in self._pairs.values() if pair.task})
+        finally:
+            await stop(*(p.task for p in self._pairs.values()))
+
+    async def _take_all(self) -> None:
+        try:
             async for frame in self._spdy.frames():
                 await self._take(frame)
         except (SpdyError, ConnectionError) as e:
             log.info('port forward ended', err=str(e))
-        finally:
-            await stop(*(p.task for p in self._pairs.values()))
 
     async def _take(self, frame: Frame) -> None:
         if frame.kind == SYN_STREAM:
@@ -171,9 +187,9 @@ class PortForwarder:
             self._drop(frame.stream)
         elif frame.kind == DATA and (pair := self._pairs.get(frame.stream)) is not None:
             if frame.data:
-                await pair.relay.put(frame.data)
+                await self._stalls.watch(pair.relay.put(frame.data))
             if frame.fin:
-                await pair.relay.put(None)
+                await self._stalls.watch(pair.relay.put(None))
 
     async def _open(self, frame: Frame) -> None:
         request = frame.headers.get('requestid', '')

@@ -1,7 +1,9 @@
 """One command's streams on their way to a client, whatever carries them: WebSocket messages or SPDY streams.
 
 Bytes move between descriptors and the carrier with back-pressure on both sides: a descriptor is read when the carrier
-took the bytes before, and the carrier when the descriptor did. Source: apimachinery pkg/util/remotecommand.
+took the bytes before, and the carrier when the descriptor did.
+A command outlives its client: it gets the input that has arrived and then its end, and its output is discarded.
+Source: apimachinery pkg/util/remotecommand.
 """
 
 from __future__ import annotations
@@ -10,7 +12,7 @@ import asyncio
 import contextlib
 import os
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from typing import Any
 
 import orjson
@@ -18,12 +20,17 @@ from aiohttp import web
 
 from kcore.tasks import start_detached, stop
 from knode.server.streams import fds
+from knode.server.streams.stalls import Stalls
 
 STDIN, STDOUT, STDERR, ERROR, RESIZE = 0, 1, 2, 3, 4
 """Channel numbers of the WebSocket protocols, and the names of the streams here."""
+OUTPUTS = {'stdout': STDOUT, 'stderr': STDERR}
 DRAIN_S = 2.0
-"""How long output may still arrive after the command has ended, when something else keeps its streams open."""
-END_OF_TRANSMISSION = b'\x04'
+"""How long output may still arrive after a detach, or on a terminal that a background process keeps open."""
+DISCARDED_BYTES_PER_S = 16 << 20
+"""The rate limit for output without a client. An abandoned `yes` would otherwise keep the agent busy."""
+LINGER_S = 600.0
+"""How long a client may take to read the rest and close. Closing first could lose what is still in buffers."""
 
 
 def exit_status(code: int) -> dict[str, Any]:
@@ -43,10 +50,20 @@ def failure(message: str) -> dict[str, Any]:
     return {'metadata': {}, 'status': 'Failure', 'message': message, 'reason': 'InternalError', 'code': 500}
 
 
+async def _discard(fd: int) -> None:
+    """Read output that has no client, so that its writer neither blocks nor gets SIGPIPE."""
+    while data := await fds.read(fd):  # noqa: ASYNC110 — the sleep is a rate limit
+        await asyncio.sleep(len(data) / DISCARDED_BYTES_PER_S)
+
+
 class RemoteStreams(ABC):
     """Carries a command's streams to and from a client. It owns the descriptors that it is given, and closes them."""
 
-    def __init__(self) -> None:
+    def __init__(self, wants: Set[str]) -> None:
+        """wants: those of stdin, stdout, stderr and tty that the client has asked for."""
+        self.wants = wants
+        self._wanted_outputs = {stream for name, stream in OUTPUTS.items() if name in wants}
+        self._stalls = Stalls()
         self._stdin = -1
         self._terminal = -1
         self._outputs: list[asyncio.Task[None]] = []
@@ -56,7 +73,6 @@ class RemoteStreams(ABC):
         """Set when the client is gone."""
         self.input_ended = asyncio.Event()
         """The command's input has been closed on this side."""
-        self._end_key = True
         self._sending = 0
         """The number of outputs that wait for the client to take their bytes."""
 
@@ -87,8 +103,8 @@ class RemoteStreams(ABC):
         """Pass the client's messages to `_feed`, `_resize` and `_end_input` until the client is gone."""
 
     @abstractmethod
-    async def _lost(self) -> None:
-        """Return once the connection is known to be dead, even while reading is paused."""
+    async def _ping(self) -> None:
+        """Send a ping. Raises ConnectionError."""
 
     @abstractmethod
     async def _finish(self, outcome: dict[str, Any]) -> None:
@@ -99,14 +115,10 @@ class RemoteStreams(ABC):
 
     # — the descriptors —
 
-    def carry(self, *, stdin: int, outputs: Sequence[tuple[int, int]], terminal: int, end_key: bool = True) -> None:
-        """Start moving bytes. outputs: (stream, descriptor); -1 stands for no descriptor.
-
-        end_key:  type Ctrl-D on the terminal when the client's input ends.
-        """
+    def carry(self, *, stdin: int, outputs: Sequence[tuple[int, int]], terminal: int) -> None:
+        """Start moving bytes. outputs: (stream, descriptor); -1 stands for no descriptor."""
         self._stdin = stdin
         self._terminal = terminal
-        self._end_key = end_key
         for fd in (stdin, *(fd for _, fd in outputs)):
             if fd >= 0:
                 os.set_blocking(fd, False)
@@ -116,17 +128,21 @@ class RemoteStreams(ABC):
 
     async def _send(self, stream: int, fd: int) -> None:
         try:
-            while data := await fds.read(fd):
-                self._sending += 1
-                try:
-                    await self._write(stream, data)
-                finally:
-                    self._sending -= 1
-            await self._end(stream)
-        except ConnectionError:
-            self.left.set()
+            if stream in self._wanted_outputs:
+                with contextlib.suppress(ConnectionError):  # `_receive` notices that too, after the remaining input
+                    await self._send_all(stream, fd)
+            await _discard(fd)
         finally:
             os.close(fd)
+
+    async def _send_all(self, stream: int, fd: int) -> None:
+        while (data := await fds.read(fd)) and stream in self._wanted_outputs:
+            self._sending += 1
+            try:
+                await self._write(stream, data)
+            finally:
+                self._sending -= 1
+        await self._end(stream)
 
     async def _receive(self) -> None:
         try:
@@ -134,14 +150,15 @@ class RemoteStreams(ABC):
         finally:
             self.left.set()
             self.close_stdin()
+        await self._close()
 
     async def _watch(self) -> None:
         """Notice that the client is gone, even while `_receive` is blocked by a command that takes no input."""
-        await self._lost()
+        await self._stalls.until_lost(self._ping)
         self.left.set()
 
     async def _feed(self, data: bytes) -> None:
-        if self._stdin >= 0 and data and not await fds.write(self._stdin, data):
+        if self._stdin >= 0 and data and not await self._stalls.watch(fds.write(self._stdin, data)):
             self.close_stdin()
 
     def _resize(self, data: bytes) -> None:
@@ -150,9 +167,10 @@ class RemoteStreams(ABC):
                 size = orjson.loads(data)
                 fds.resize(self._terminal, int(size['Width']), int(size['Height']))
 
-    async def _end_input(self) -> None:
-        if self._end_key and self._terminal >= 0 and self._stdin >= 0:
-            await fds.write(self._stdin, END_OF_TRANSMISSION)  # a terminal has no end of file, only the key for it
+    def _end_input(self) -> None:
+        """End the input. As with containerd, a program on a terminal notices nothing, and its output is cut off."""
+        if self._terminal >= 0 and self._stdin >= 0:
+            self._wanted_outputs.clear()
         self.close_stdin()
 
     def close_stdin(self) -> None:
@@ -173,14 +191,20 @@ class RemoteStreams(ABC):
 
     async def finish(self, outcome: dict[str, Any]) -> None:
         """Send the last output, however slowly the client reads it. Then report the outcome and close."""
+        if self._input is None:  # nothing was started, but the client's close must still be read
+            self.carry(stdin=-1, outputs=(), terminal=-1)
         while self._outputs:
             await asyncio.wait(self._outputs, timeout=DRAIN_S)
             if not self._sending or self.left.is_set():
                 break
         with contextlib.suppress(ConnectionError):
             await self._finish(outcome)
+        await self.release()
+        await self._close()
+
+    async def release(self) -> None:
+        """Stop moving bytes, and close the descriptors."""
         await stop(*self._outputs, self._input, self._watching)
         self.close_stdin()
         if self._terminal >= 0:
             os.close(self._terminal)
-        await self._close()

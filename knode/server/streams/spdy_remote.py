@@ -7,7 +7,6 @@ command begins. Source: kubelet cri/streaming/remotecommand/httpstream.go.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import AsyncIterator, Mapping, Set
 from typing import Any
 
@@ -16,8 +15,8 @@ import structlog
 from aiohttp import web
 
 from kcore.network.upgrade import Duplex, Upgraded
-from knode.node.errors import BadRequestError
-from knode.server.streams.remote import ERROR, RESIZE, STDERR, STDIN, STDOUT, RemoteStreams
+from kcore.tasks import set_within
+from knode.server.streams.remote import ERROR, LINGER_S, RESIZE, STDERR, STDIN, STDOUT, RemoteStreams
 from knode.server.streams.spdy import DATA, RST_STREAM, SYN_STREAM, Frame, SpdyError
 from knode.server.streams.upgraded import SpdyConnection, accept, negotiate
 
@@ -27,10 +26,6 @@ PROTOCOLS = ('v4.channel.k8s.io', 'v3.channel.k8s.io', 'v2.channel.k8s.io', 'cha
 STREAMS: Mapping[str, int] = {'stdin': STDIN, 'stdout': STDOUT, 'stderr': STDERR, 'error': ERROR, 'resize': RESIZE}
 CREATION_S = 30.0
 """How long a client may take to open its streams (upstream's figure)."""
-LINGER_S = 2.0
-"""How long a client may take to close after it has received the outcome."""
-HEARTBEAT_S = 30.0
-"""The interval of the pings that find a dead client, whose command is then ended."""
 SIZES_BYTES_MAX = 4096
 """Most buffered bytes of terminal sizes that have not been parsed yet."""
 
@@ -41,8 +36,7 @@ class StreamsMissing(ConnectionError):
 
 class SpdyStreams(RemoteStreams):
     def __init__(self, wants: Set[str]) -> None:
-        super().__init__()
-        self._wants = wants
+        super().__init__(wants)
         self._response = Upgraded()
         self._protocol = ''
         self._ids: dict[int, int] = {}
@@ -62,17 +56,13 @@ class SpdyStreams(RemoteStreams):
         return self._connection
 
     def _expected(self) -> set[int]:
-        expected = {STREAMS[name] for name in ('stdin', 'stdout', 'stderr') if name in self._wants} | {ERROR}
-        if 'tty' in self._wants:
-            expected.discard(STDERR)
-            if self._protocol.startswith(('v3', 'v4')):
-                expected.add(RESIZE)
+        expected = {STREAMS[name] for name in ('stdin', 'stdout', 'stderr') if name in self.wants} | {ERROR}
+        if 'tty' in self.wants and self._protocol.startswith(('v3', 'v4')):
+            expected.add(RESIZE)
         return expected
 
     async def open(self, request: web.Request) -> None:
-        """Upgrade and wait for the streams. Raises ProtocolRefused, BadRequestError, and later StreamsMissing."""
-        if not self._wants & {'stdin', 'stdout', 'stderr'}:
-            raise BadRequestError('you must specify at least 1 of stdin, stdout, stderr')
+        """Upgrade and wait for the streams. Raises ProtocolRefused, and later StreamsMissing."""
         self._protocol = negotiate(request.headers, PROTOCOLS)
         self._duplex = await accept(request, self._protocol)
         self._connection = SpdyConnection(self._duplex)
@@ -126,7 +116,7 @@ class SpdyStreams(RemoteStreams):
         elif stream == STDIN and frame.kind == DATA:
             await self._feed(frame.data)
             if frame.fin:
-                await self._end_input()
+                self._end_input()
         elif stream == RESIZE and frame.kind == DATA:
             self._take_sizes(frame.data)
 
@@ -135,14 +125,8 @@ class SpdyStreams(RemoteStreams):
         for size in whole:
             self._resize(size + b'}')
 
-    async def _lost(self) -> None:
-        assert self._duplex is not None, 'open comes first'
-        with contextlib.suppress(ConnectionError):
-            while not self._duplex.lost.is_set():
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(HEARTBEAT_S):
-                        await self._duplex.lost.wait()
-                await self._spdy.ping()
+    async def _ping(self) -> None:
+        await self._spdy.ping()
 
     async def _finish(self, outcome: dict[str, Any]) -> None:
         for stream in (STDOUT, STDERR):
@@ -153,9 +137,7 @@ class SpdyStreams(RemoteStreams):
         elif outcome['status'] != 'Success':
             payload = str(outcome['message']).encode()
         await self._spdy.send(self._ids[ERROR], payload, fin=True)
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(LINGER_S):
-                await self.left.wait()
+        await set_within(self.left, LINGER_S)
 
     async def _close(self) -> None:
         if self._duplex is not None:

@@ -6,6 +6,7 @@ one. Source: apimachinery pkg/util/httpstream/httpstream.go, spdy/upgrade.go.
 
 from __future__ import annotations
 
+import contextlib
 import struct
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Protocol
@@ -28,9 +29,9 @@ def asks_for_spdy(request: web.BaseRequest) -> bool:
     return request.headers.get('Upgrade', '').lower() == UPGRADE.lower()
 
 
-def negotiate(headers: CIMultiDictProxy[str], spoken: Sequence[str]) -> str:
+def negotiate(headers: CIMultiDictProxy[str], spoken: Sequence[str], header: str = OFFER) -> str:
     """Choose the stream protocol; empty if the client offers none, as the oldest did. Raises ProtocolRefused."""
-    offered = [p.strip() for value in headers.getall(OFFER, []) for p in value.split(',') if p.strip()]
+    offered = [p.strip() for value in headers.getall(header, []) for p in value.split(',') if p.strip()]
     if not offered:
         return ''
     found = next((p for p in offered if p in spoken), None)
@@ -74,7 +75,8 @@ class SpdyConnection:
             for frame in self._spdy.receive(data):
                 if frame.kind == PING:
                     if frame.stream % 2:  # the client's; even numbers would be answers to ours
-                        await self._carrier.send(control(PING, 0, struct.pack('>I', frame.stream)))
+                        with contextlib.suppress(ConnectionError):  # it has left, and its last frames still count
+                            await self._carrier.send(control(PING, 0, struct.pack('>I', frame.stream)))
                 else:
                     yield frame
 

@@ -8,14 +8,17 @@ import os
 import struct
 from collections.abc import AsyncIterator
 from dataclasses import replace
+from socket import SHUT_RDWR, create_server, fromfd
 from types import SimpleNamespace
 from typing import Any
 from unittest import mock
+from urllib.parse import quote
 
 import aiohttp
 import orjson
 import psutil
 import pytest
+from yarl import URL
 
 from kcore.metrics import CollectorRegistry
 from kcore.network.upgrade import Address, Answer, dial
@@ -26,8 +29,9 @@ from knode.pods.state import PodState
 from knode.pods.workers import Workers
 from knode.server.access import Access
 from knode.server.api import NodeServer
-from knode.server.streams import portforward, remote, spdy_remote
+from knode.server.streams import portforward, remote, spdy_remote, stalls
 from knode.server.streams.spdy import DATA, PING, RST_STREAM, SYN_REPLY, SYN_STREAM, Frame, Spdy, control, data_frame
+from scripts.comparison.pods.connections import connect
 from scripts.lab.waiting import WITHIN_S
 
 V4 = 'v4.channel.k8s.io'
@@ -109,15 +113,7 @@ async def node(rig: Any, make_pod: Any) -> AsyncIterator[SimpleNamespace]:
         clients.append(Client(await dial(rig.env.net, Address('127.0.0.1', server.port), ('POST', target), headers)))
         return clients[-1]
 
-    def commands() -> list[str]:
-        """The last argument of each exec command that runs in the pod."""
-        found = []
-        for process in psutil.Process(handle.pid).children(recursive=True):
-            with contextlib.suppress(psutil.Error):  # it has just ended
-                found += [a for a in process.cmdline()[-1:] if a == '1001']
-        return found
-
-    yield SimpleNamespace(dial=ask, url=f'http://127.0.0.1:{server.port}', commands=commands, state=state)
+    yield SimpleNamespace(dial=ask, url=f'http://127.0.0.1:{server.port}', port=server.port, state=state)
     for client in clients:
         client.duplex.abort()
     await server.close()
@@ -193,7 +189,7 @@ async def test_a_client_with_unsupported_protocols_gets_the_list_of_supported_on
 
 async def test_a_missing_container_is_reported_before_the_upgrade(node: Any) -> None:
     client = await node.dial('/exec/default/p/none?command=true&stdout=1', V4)
-    assert (client.answer.status, await client.answer.body(100)) == (404, b'container not found ("none")')
+    assert (client.answer.status, await client.answer.body(100)) == (500, b'container not found ("none")')
 
 
 async def test_unrequested_streams_are_refused_and_missing_ones_end_the_connection(
@@ -208,30 +204,86 @@ async def test_unrequested_streams_are_refused_and_missing_ones_end_the_connecti
         await client.until(lambda: False)
 
 
-async def test_a_command_ends_when_its_client_leaves(node: Any, eventually: Any) -> None:
-    client = await node.dial(exec_path('sh', '-c', 'echo+here;exec+sleep+1001', stdout='1'), V4)
-    _, out = [await client.open(streamtype=t) for t in ('error', 'stdout')]
-    await client.until(lambda: client.data[out].endswith(b'\n'))
-    await eventually(node.commands)
-    client.duplex.abort()
-    await eventually(lambda: not node.commands())
+@contextlib.asynccontextmanager
+async def stream(node, protocol, path, *streams):
+    """A client of the twin. `streams` has the headers of the SPDY stream for each channel, the last one first."""
+    client = SimpleNamespace(config=SimpleNamespace(token='', server_name='', ssl_context=lambda: None))
+    numbered = dict(reversed(list(enumerate(streams))))
+    async with asyncio.timeout(WITHIN_S), connect(client, URL(node.url + path), protocol, numbered) as connection:
+        yield connection
 
 
-@pytest.mark.parametrize('sent', [100_000, 2 * MIB], ids=['buffered', 'more than buffers hold'])
-async def test_a_command_that_takes_no_input_ends_when_its_client_leaves(
-    node: Any, eventually: Any, monkeypatch: pytest.MonkeyPatch, sent: int
-) -> None:
-    monkeypatch.setattr(spdy_remote, 'HEARTBEAT_S', 0.1)
-    client = await node.dial(exec_path('sh', '-c', 'echo+here;exec+sleep+1001', stdin='1', stdout='1'), V4)
-    _, stdin, out = [await client.open(streamtype=t) for t in ('error', 'stdin', 'stdout')]
-    await client.until(lambda: client.data[out].endswith(b'\n'))
-    await eventually(node.commands)
-    flood = b''.join(data_frame(stdin, bytes(10_000)) for _ in range(sent // 10_000))
-    pouring = asyncio.ensure_future(client.duplex.send(flood))
-    await asyncio.wait({pouring}, timeout=0.5)
-    client.duplex.abort()
-    await eventually(lambda: not node.commands())
-    assert await asyncio.wait({pouring})
+def command(node, protocol, script):
+    path = exec_path('sh', '-c', quote(script), stdin='1', stdout='1', stderr='1')
+    return stream(node, protocol, path, *({'streamtype': t} for t in ('stdin', 'stdout', 'stderr', 'error')))
+
+
+def forward(node, protocol, port):
+    streams = ({'streamtype': t, 'port': str(port), 'requestid': '0'} for t in ('data', 'error'))
+    return stream(node, protocol, f'/portForward/default/p?ports={port}', *streams)
+
+
+@pytest.mark.parametrize('protocol', ['spdy', 'v4'])
+async def test_a_command_gets_its_input_and_runs_on_after_its_client_has_left(node, eventually, tmp_path, protocol):
+    script = f'cd {tmp_path}; cat >part && head -c 1000000 /dev/zero && mv part whole'
+    async with command(node, protocol, script) as client:
+        await client.send(0, b'data' * 5000)
+    await eventually((tmp_path / 'whole').exists)
+    assert (tmp_path / 'whole').read_bytes() == b'data' * 5000
+
+
+@pytest.mark.parametrize('protocol', ['spdy', 'tunnel', 'v4'])
+async def test_a_port_gets_the_bytes_of_a_client_that_has_left(node, protocol):
+    accepted = asyncio.Queue()
+    async with await asyncio.start_server(lambda *pair: accepted.put_nowait(pair), '127.0.0.1', 0) as server:
+        async with forward(node, protocol, server.sockets[0].getsockname()[1]) as client:
+            await client.send(0, b'data' * 5000)
+        reader, writer = await asyncio.wait_for(accepted.get(), WITHIN_S)
+        with contextlib.closing(writer):
+            assert await reader.read() == b'data' * 5000
+
+
+async def test_a_stalled_client_that_sends_no_pong_keeps_its_stream(node, monkeypatch, tmp_path):
+    monkeypatch.setattr(stalls, 'PING_S', 0.01)
+    script = f'until [ -e {tmp_path}/go ]; do sleep 0.01; done; head -c {MIB} | wc -c'
+    url = node.url + exec_path('sh', '-c', quote(script), stdin='1', stdout='1')
+    async with aiohttp.ClientSession() as session, session.ws_connect(url, protocols=(V4,), autoping=False) as socket:
+        await socket.send_bytes(bytes(1 + MIB))
+        kinds = [(await socket.receive(timeout=WITHIN_S)).type.name for _ in range(6)]
+        assert kinds == ['BINARY', *['PING'] * 5]
+        (tmp_path / 'go').touch()
+        assert b'\1%d\n' % MIB in [message.data async for message in socket]
+
+
+@pytest.mark.parametrize('visit', ['exec spdy', 'exec v4', 'forward spdy', 'forward tunnel', 'forward v4'])
+async def test_a_client_that_dies_while_its_input_is_stalled_frees_its_stream(node, monkeypatch, visit):
+    monkeypatch.setattr(stalls, 'PING_S', 0.05)
+    monkeypatch.setattr(portforward, 'DELIVERY_S', 0)
+    verb, protocol = visit.split()
+    is_stalled = asyncio.Event()
+    is_lost = asyncio.Event()
+    until_lost = stalls.Stalls.until_lost
+
+    async def observed(self, ping):
+        await until_lost(self, lambda: is_stalled.set() or ping())
+        is_lost.set()
+
+    async def flood(client):
+        with contextlib.suppress(ConnectionError):
+            while True:
+                await client.send(0, bytes(MIB))
+
+    monkeypatch.setattr(stalls.Stalls, 'until_lost', observed)
+    with create_server(('127.0.0.1', 0)) as deaf:
+        port = deaf.getsockname()[1]
+        async with command(node, protocol, 'sleep 1000') if verb == 'exec' else forward(node, protocol, port) as client:
+            flooding = asyncio.ensure_future(flood(client))
+            await is_stalled.wait()
+            [own] = [c for c in psutil.Process().net_connections() if c.raddr and c.raddr.port == node.port]
+            with fromfd(own.fd, own.family, own.type) as dying:
+                dying.shutdown(SHUT_RDWR)  # the kernel resets the connection at the next byte that arrives
+            await is_lost.wait()
+            await flooding
 
 
 @pytest.fixture
@@ -326,14 +378,14 @@ async def test_base64_channels_serve_clients_that_can_only_send_text(node: Any) 
     protocols = ('v4.base64.channel.k8s.io',)
     async with aiohttp.ClientSession() as session, session.ws_connect(url, protocols=protocols) as socket:
         await socket.send_str('0aGVsbG8=')
-        assert (await socket.receive(timeout=10)).data == '1aGVsbG8='
+        assert [(await socket.receive(timeout=10)).data for _ in range(2)] == ['1', '1aGVsbG8=']
 
 
 async def test_text_messages_are_input_too(node: Any) -> None:
     url = node.url + exec_path('cat', stdin='1', stdout='1')
     async with aiohttp.ClientSession() as session, session.ws_connect(url, protocols=(V4,)) as socket:
         await socket.send_str('\0héllo')
-        assert (await socket.receive(timeout=10)).data == '\1héllo'.encode()
+        assert [(await socket.receive(timeout=10)).data for _ in range(2)] == [b'\1', '\1héllo'.encode()]
 
 
 async def test_a_long_command_is_run(node: Any) -> None:

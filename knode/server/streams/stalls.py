@@ -1,0 +1,40 @@
+"""Finds a client that has died while the pod does not take its input.
+
+The node does not read such a client's connection, so it does not see the end of it. Only a write shows that.
+No pong is awaited: that of a live client waits behind its input, and some clients respond only while they read.
+Other connections get no pings, as from a kubelet. TCP keepalive ends them if the client's machine is gone.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+T = TypeVar('T')
+PING_S = 30.0
+"""The interval of the pings to a client whose input is stalled."""
+
+
+class Stalls:
+    """Watches the deliveries of one client's input to the pod."""
+
+    def __init__(self) -> None:
+        self._delivery: Awaitable[object] | None = None
+
+    async def watch(self, delivery: Awaitable[T]) -> T:
+        self._delivery = delivery
+        try:
+            return await delivery
+        finally:
+            self._delivery = None
+
+    async def until_lost(self, ping: Callable[[], Awaitable[None]]) -> None:
+        """Ping the client whenever a delivery has lasted a whole interval, and return when that fails."""
+        with contextlib.suppress(ConnectionError):
+            while True:
+                before = self._delivery
+                await asyncio.sleep(PING_S)
+                if before is not None and before is self._delivery:
+                    await ping()
