@@ -18,6 +18,7 @@ _BEGINNINGS = {
     rb'kWA[2L].*\0': "a log of a cluster's store",
     rb'.{16}\xed\xda\x0c\xed': 'a bbolt database, such as a snapshot of etcd',
     rb'-----BEGIN PRIVATE KEY-----\r?\nMIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEH': _KEY,  # P-256 in PKCS #8
+    rb'-----BEGIN EC PRIVATE KEY-----\r?\nMHcCAQEEI': _KEY,  # P-256 in SEC 1
     rb'key-\d+ [A-Za-z0-9+/]{43}=': "the keys that encrypt a cluster's Secrets",
 }
 _BEGINNING = re.compile(b'|'.join(b'(%b)' % pattern for pattern in _BEGINNINGS), re.DOTALL)

@@ -36,6 +36,7 @@ Period = tuple[datetime, datetime]
 
 SERVER = ExtendedKeyUsageOID.SERVER_AUTH
 CLIENT = ExtendedKeyUsageOID.CLIENT_AUTH
+PEM_BLOCK = re.compile(rb'-----BEGIN.*?END [A-Z ]+-----', re.DOTALL)
 DAMAGE = (ValueError, InvalidSignature, UnsupportedAlgorithm, x509.InvalidVersion, UserWarning)
 """What cryptography raises for a file with a flipped bit. Its warnings are raised where warnings are errors."""
 
@@ -201,7 +202,8 @@ class Authority:
             return False
         if not isinstance(private, ec.EllipticCurvePrivateKey) or private.public_key() != have.public_key():
             return False
-        if not (chain.startswith(_pem(have)) and secret == key_pem(private)):  # OpenSSL is stricter about PEM
+        # OpenSSL is stricter about PEM than `cryptography`. This also replaces the PKCS #8 keys of releases up to 0.5.
+        if not (chain.startswith(_pem(have)) and secret == key_pem(private)):
             return False
         return self._lasting(have, RENEW_BEFORE_DAYS) and have.subject == _subject(leaf) and _serves(have, leaf)
 
@@ -254,7 +256,7 @@ class Authority:
 
     def verifying_keys(self, name: str) -> Path:
         """Write the public halves of the signing keys to a file. kube-apiserver cannot derive them from PKCS #8."""
-        blocks = re.findall(rb'-----BEGIN.*?END [A-Z ]+-----', self._env.disk.read(self.signing_key(name)), re.DOTALL)
+        blocks = PEM_BLOCK.findall(self._env.disk.read(self.signing_key(name)))
         try:
             keys = [serialization.load_pem_private_key(block, None).public_key() for block in blocks]
         except DAMAGE as e:
@@ -272,8 +274,10 @@ class Authority:
     def forget_signing_keys(self, name: str) -> None:
         """Drop all keys but the one that signs now, which invalidates the tokens of the others."""
         file = self.signing_key(name)
-        first, end, _ = self._env.disk.read(file).partition(b'-----END PRIVATE KEY-----\n')
-        self._env.disk.replace(file, first + end)
+        first = PEM_BLOCK.search(self._env.disk.read(file))
+        if first is None:
+            raise ClusterError(f'{file} is damaged; restore it.')
+        self._env.disk.replace(file, first[0] + b'\n')
 
     def secret_keys(self, name: str) -> Path:
         """A file of keys for encryption at rest: `<key name> <base64>` a line, the first one encrypts."""

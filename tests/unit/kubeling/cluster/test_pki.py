@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 from cryptography import x509
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from cryptography.x509.oid import NameOID
 
 from kapi.storage.encryption import load_keys
@@ -19,6 +20,7 @@ from kcore.env import Env
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import LEAF_DAYS, Authority
 from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS, Leaf, kubeconfig
+from tests.support.certificates import pem
 from tests.support.damage import flip_bit
 
 NODE = Leaf('node-1', 'system:node:node-1', ('system:nodes',), ('node-1', '127.128.0.1'))
@@ -179,3 +181,27 @@ def test_a_new_key_for_secrets_comes_first_under_a_name_that_was_never_used(auth
     file.write_text(file.read_text().splitlines()[0] + '\n')
     authority.renew_secret_keys('keys')
     assert list(load_keys(file, Env.real())) == ['key-3', 'key-2']
+
+
+def as_pkcs8(file: Path) -> None:
+    """Give a key the form of releases up to 0.5."""
+    file.write_bytes(pem(load_pem_private_key(file.read_bytes(), None)))
+
+
+def test_an_existing_cluster_gets_keys_that_name_their_algorithm_and_keeps_its_ca(authority: Authority) -> None:
+    certificate, key = authority.ensure(NODE)
+    earlier = load(certificate)
+    for file in (key, key.with_name('ca.key')):
+        as_pkcs8(file)
+    Authority(key.parent, Env.real()).ensure(NODE)
+    assert key.read_text().splitlines()[0] == '-----BEGIN EC PRIVATE KEY-----'
+    earlier.verify_directly_issued_by(load(authority.file))
+
+
+def test_a_signing_key_of_the_earlier_form_is_forgotten(authority: Authority) -> None:
+    as_pkcs8(authority.signing_key('sa'))
+    earlier = authority.verifying_keys('sa').read_text()
+    authority.renew_signing_key('sa')
+    both = authority.verifying_keys('sa').read_text()
+    authority.forget_signing_keys('sa')
+    assert authority.verifying_keys('sa').read_text() + earlier == both
