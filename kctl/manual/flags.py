@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Literal, get_args, get_origin
 
 from kcore.settings import Setting
-from kstore.standalone import sources
+from kstore.standalone import sources, unsupported
 from kubeling.cluster.settings.components import ENTRIES, Entry
 from kubeling.cluster.settings.layout import Role
 
@@ -64,8 +64,9 @@ def etcd_section() -> Iterator[str]:
     yield '| flag | default | meaning |\n|---|---|---|'
     for name, field in sources.SUPPORTED.items():
         yield f'| `--{name}` | {default(field)} | {meaning(field)} |'
-    fixed = ', '.join(f'`--{name}={value}`' for name, value in sorted(sources.FIXED.items()))
-    yield f'\nThese describe what the store always does, and are accepted with no other value: {fixed}.\n'
+    fixed = ', '.join(f'`--{name}={value}`' for name, value in sorted(unsupported.FIXED.items()))
+    yield f'\nThese describe what the store always does: {fixed}.'
+    yield 'Other values, and the other flags of etcd, are [ignored or refused](../operate/kstore.md#flags).\n'
 
 
 def reference() -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
@@ -16,6 +16,8 @@ from kstore.config import StoreConfig
 from kstore.urls import address_of, check_url, is_secure
 
 TICK_MS = 25
+REQUEST_BYTES_MAX = 3 << 20
+"""The upper bound of `StoreConfig.max_request_bytes`."""
 _LEVELS = {'warn': 'warning', 'panic': 'error', 'fatal': 'error'}
 _ANY_HOST = ('0.0.0.0', '::')  # noqa: S104 — only compared
 
@@ -50,7 +52,7 @@ class EtcdFlags(Config):
     listen_client_urls: Urls = Field(('http://localhost:2379',), min_length=1, description='Where clients connect.')
     advertise_client_urls: Urls = Field((), description='Client URLs in the member list; default: those listened on.')
     listen_peer_urls: Urls = Field(('http://localhost:2380',), min_length=1, description='Where members connect.')
-    listen_metrics_urls: Urls = Field((), max_length=1, description='One more http URL for health and metrics.')
+    listen_metrics_urls: Urls = Field((), description='One more http URL for health and metrics.')
     initial_advertise_peer_urls: Urls = Field(
         (), description='Peer URLs in the member list; default: those in --initial-cluster, or those listened on.'
     )
@@ -93,7 +95,9 @@ class EtcdFlags(Config):
     watch_progress_notify_interval: Seconds = Field(
         600, ge=0.1, description='Time between progress notifications to an idle watch, such as 5s.'
     )
-    max_request_bytes: int = _own('max_request_bytes')
+    max_request_bytes: int = Field(
+        1536 << 10, ge=1, description='Largest write, up to 3 MiB. A value has at most 1.5 MiB.'
+    )
     max_concurrent_streams: int = _own('max_concurrent_streams')
     grpc_keepalive_interval: Seconds = Field(
         7200, ge=0, description='Silence before a gRPC client is pinged, such as 2h; 0: never.'
@@ -117,16 +121,12 @@ class EtcdFlags(Config):
     def _relations(self) -> None:
         self._check_tls('', self.listen_client_urls, self.client_cert_auth)
         self._check_tls('peer-', self.listen_peer_urls, self.peer_client_cert_auth)
-        if any(map(is_secure, self.listen_metrics_urls)):
-            raise ValueError('--listen-metrics-urls supports only http')
         if len(set(map(is_secure, self.listen_peer_urls))) > 1:
             raise ValueError('--listen-peer-urls must be all http or all https')
         if not self.advertise_client_urls and any(map(_is_wildcard, self.listen_client_urls)):
             raise ValueError('--advertise-client-urls is needed when --listen-client-urls names every address')
         if self.election_timeout and self.heartbeat_interval and self.election_timeout < 5 * self.heartbeat_interval:
             raise ValueError('--election-timeout must be at least 5 times --heartbeat-interval')
-        if ',' in self.log_outputs:
-            raise ValueError('--log-outputs supports only one target')
         self._compaction()
 
     def _check_tls(self, side: str, urls: Urls, verify: bool) -> None:
@@ -141,8 +141,29 @@ class EtcdFlags(Config):
                 raise ValueError(f'an https URL needs --{side}cert-file and --{side}key-file, or --{side}auto-tls')
             if not ca and (verify or (side and cert)):
                 raise ValueError(f'--{side}trusted-ca-file is needed to verify certificates')
-        elif cert or ca or auto or verify:
-            raise ValueError(f'TLS flags are given, but --listen-{side or "client-"}urls has no https URL')
+        elif ca or verify:
+            flag = f'--{side}client-cert-auth' if verify else f'--{side}trusted-ca-file'
+            raise ValueError(f'{flag} demands certificates, but --listen-{side or "client-"}urls has no https URL')
+
+    def ignored(self) -> Iterator[str]:
+        """A warning for each value that has no effect."""
+        sides = (
+            ('client', self.listen_client_urls, self.cert_file or self.auto_tls),
+            ('peer', self.listen_peer_urls, self.peer_cert_file or self.peer_auto_tls),
+        )
+        for side, urls, has_certificate in sides:
+            if has_certificate and not any(map(is_secure, urls)):
+                yield f'--listen-{side}-urls has no https URL, so its certificate is ignored and nothing is encrypted'
+        for url in self.listen_metrics_urls:
+            if url != self._metrics_url():
+                yield f'--listen-metrics-urls: {url} is ignored, because only the first http URL is served'
+        if self.max_request_bytes > REQUEST_BYTES_MAX:
+            yield f'--max-request-bytes is lowered to {REQUEST_BYTES_MAX}, and larger requests are refused'
+        if ',' in self.log_outputs:
+            yield '--log-outputs: all targets but the first are ignored'
+
+    def _metrics_url(self) -> str | None:
+        return next((url for url in self.listen_metrics_urls if not is_secure(url)), None)
 
     @property
     def directory(self) -> Path:
@@ -179,9 +200,10 @@ class EtcdFlags(Config):
         tick = max(5, math.gcd(heartbeat, TICK_MS))
         timing = {'tick_ms': tick, 'heartbeat_ticks': heartbeat // tick, 'election_ticks': election // tick}
         quota = self.quota_backend_bytes or 2 << 30
+        metrics = self._metrics_url()
         return {
             'log_level': self.log_level,
-            'http': next(map(listening_address, self.listen_metrics_urls), None),
+            'http': metrics and listening_address(metrics),
             **(timing if self.heartbeat_interval or self.election_timeout else {}),  # only the default is stretched
             'request_timeout_s': 5 + 2 * election / 1000,
             'quota_mb': max(0, math.ceil(quota / (1 << 20))),
@@ -189,7 +211,7 @@ class EtcdFlags(Config):
             'log_keep_entries': self.snapshot_count // 2,
             'compact_step': 1,
             'watch_progress_s': self.watch_progress_notify_interval,
-            'max_request_bytes': self.max_request_bytes,
+            'max_request_bytes': min(self.max_request_bytes, REQUEST_BYTES_MAX),
             'max_concurrent_streams': self.max_concurrent_streams,
             **self._keepalive(),
             'gateway': self.enable_grpc_gateway,

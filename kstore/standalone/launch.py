@@ -46,13 +46,19 @@ def main(argv: Sequence[str]) -> int:
         print(f'kstore Version: {__version__}\netcd Version: {VERSION}')
         return 0
     try:
-        flags = EtcdFlags.model_validate(sources.collect(argv, os.environ, Env.real().disk))
-        _direct_log(flags.log_outputs)
+        flags = EtcdFlags.model_validate(sources.collect(argv, os.environ, Env.real().disk, _warn))
+        for line in flags.ignored():
+            _warn(line)
+        _direct_log(flags.log_outputs.partition(',')[0])
     except (sources.BadFlags, ValidationError) as e:
         for line in explain(e) if isinstance(e, ValidationError) else e.args:
             print(f'kstore: {line.removeprefix("flags: ")}', file=sys.stderr)
         return 2
     return process.main('kstore', run, flags, ready=_notify_systemd)
+
+
+def _warn(line: str) -> None:
+    print(f'kstore: warning: {line}', file=sys.stderr)
 
 
 async def run(flags: EtcdFlags, env: Env, ready: process.Ready) -> None:
@@ -173,7 +179,7 @@ def _direct_log(target: str) -> None:
     """Point standard error, where the log goes, at `--log-outputs`."""
     if target == 'stdout':
         os.dup2(1, 2)
-    elif target not in ('default', 'stderr'):
+    elif target not in ('default', 'stderr', 'systemd/journal'):  # systemd connects standard error to its journal
         try:
             file = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
         except OSError as e:

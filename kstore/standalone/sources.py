@@ -5,41 +5,27 @@ Source: etcd's server/etcdmain/config.go and etcd.conf.yml.sample.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from kcore import goflags
 from kcore.env import Disk
 from kstore.config import StoreConfig
+from kstore.standalone import unsupported
 from kstore.standalone.flags import EtcdFlags
-
-FIXED = {
-    'auth-token': 'simple', 'enable-distributed-tracing': 'false', 'max-txn-ops': '128',
-    'enable-lease-checkpoint': 'true', 'enable-lease-checkpoint-persist': 'true', 'enable-log-rotation': 'false',
-    'enable-v2': 'false', 'initial-corrupt-check': 'true', 'logger': 'zap', 'metrics': 'basic',
-    'peer-skip-client-san-verification': 'true', 'pre-vote': 'true', 'proxy': 'off', 'socket-reuse-address': 'true',
-    'socket-reuse-port': 'false', 'strict-reconfig-check': 'true', 'tls-min-version': 'TLS1.2',
-    'unsafe-no-fsync': 'false',
-}  # fmt: skip
-"""Flags of etcd that are accepted with the one value that describes this store."""
-UNSUPPORTED = frozenset({
-    'backend-batch-interval', 'backend-batch-limit', 'backend-bbolt-freelist-type',
-    'bootstrap-defrag-threshold-megabytes', 'cipher-suites', 'client-cert-allowed-hostname', 'client-cert-file',
-    'client-crl-file', 'client-key-file', 'compact-hash-check-enabled', 'compact-hash-check-time',
-    'compaction-batch-limit', 'compaction-sleep-interval', 'debug', 'discovery', 'discovery-fallback',
-    'discovery-proxy', 'discovery-srv', 'discovery-srv-name', 'enable-v2v3', 'feature-gates',
-    'initial-election-tick-advance',
-    'listen-client-http-urls', 'log-format', 'log-package-levels', 'max-learners', 'max-snapshots', 'max-wals',
-    'memory-mlock', 'peer-cert-allowed-cn', 'peer-cert-allowed-hostname', 'peer-client-cert-file',
-    'peer-client-key-file', 'peer-crl-file', 'self-signed-cert-validity', 'snapshot-catchup-entries',
-    'tls-max-version', 'v2-deprecation', 'wal-dir', 'warning-apply-duration',
-})  # fmt: skip
-"""Flags of etcd that are refused also as variables. Other variables may be no settings: a pod has `ETCD_PORT`."""
+from kstore.standalone.unsupported import FIXED
 
 SUPPORTED = {name.replace('_', '-'): field for name, field in EtcdFlags.model_fields.items()}
 _NATIVE = {name.replace('_', '-') for name in StoreConfig.model_fields}
 _SECTIONS = {'client-transport-security': '', 'peer-transport-security': 'peer-'}
+_SECTION_KEYS = {
+    'allowed-cn': 'client-cert-allowed-cn',
+    'allowed-hostname': 'client-cert-allowed-hostname',
+    'peer-allowed-cn': 'peer-cert-allowed-cn',
+    'peer-allowed-hostname': 'peer-cert-allowed-hostname',
+}
+"""The keys of those sections whose flags have other names."""
 _DURATIONS = (
     'corrupt-check-time',
     'grpc-keepalive-interval',
@@ -47,43 +33,51 @@ _DURATIONS = (
     'grpc-keepalive-timeout',
     'watch-progress-notify-interval',
 )
-_BOOLEANS = {'1': 'true', 't': 'true', 'true': 'true', '0': 'false', 'f': 'false', 'false': 'false'}
 
 
 class BadFlags(Exception):
     """The settings cannot be used. Each argument is a line that names one."""
 
 
-def collect(argv: Sequence[str], environ: Mapping[str, str], disk: Disk) -> dict[str, str]:
-    """The values for `EtcdFlags`. A flag overrides its variable, and a file replaces both. Raises BadFlags."""
+def collect(
+    argv: Sequence[str], environ: Mapping[str, str], disk: Disk, warn: Callable[[str], None] = lambda line: None
+) -> dict[str, str]:
+    """The values for `EtcdFlags`. A flag overrides its variable, and a file replaces both. Raises BadFlags.
+
+    warn: gets a line for each setting that is ignored.
+    """
     given = _variables(environ) | _flags(argv)
     file = given.get('config-file', ('', ''))[1]
     if file:
         given = _file(Path(file), disk)
-    given = {name: (label, value) for name, (label, value) in given.items() if value}
-    problems = [f'{label} {why}' for name, (label, value) in given.items() if (why := _problem(name, value))]
+    values = {name: value for name, (_, value) in given.items() if value}
+    problems = []
+    for name, value in values.items():
+        label = given[name][0]
+        if name in SUPPORTED or unsupported.describes_store(name, value):
+            continue
+        if harm := unsupported.harm(name, values):
+            problems.append(f'{label} is not supported, and cannot be ignored: {harm}')
+        elif is_etcds(name):
+            warn(f'{label} is ignored' + (f': this store always works as with {FIXED[name]}' if name in FIXED else ''))
+        elif file:  # etcd skips the unknown keys of a file, but refuses unknown flags
+            warn(f'{label} is unknown and ignored')
+        elif name in _NATIVE:
+            problems.append(f"{label} is a flag of `python -m kstore`, and does not go together with etcd's flags")
+        else:
+            problems.append(f'{label} is unknown; see `kstore --help`')
     if problems:
         raise BadFlags(*problems)
-    return {name.replace('-', '_'): value for name, (_, value) in given.items() if name in SUPPORTED}
+    return {name.replace('-', '_'): value for name, value in values.items() if name in SUPPORTED}
 
 
 def is_etcds(flag: str) -> bool:
-    return _name(flag) in {*SUPPORTED, *FIXED, *UNSUPPORTED}
+    return _name(flag) in SUPPORTED or _name(flag) in unsupported.NAMES
 
 
 def unknown_variables(environ: Mapping[str, str]) -> list[str]:
     known = {label for label, _ in _variables(environ).values()}
     return sorted(name for name in environ if name.startswith('ETCD_') and name not in known)
-
-
-def _problem(name: str, value: str) -> str:
-    if name in SUPPORTED:
-        return ''
-    if name in FIXED:
-        return '' if _BOOLEANS.get(value.lower(), value) == FIXED[name] else f'is supported only as {FIXED[name]}'
-    if name in _NATIVE:
-        return "is a flag of `python -m kstore`, and does not go together with etcd's flags"
-    return 'is not supported' if name in UNSUPPORTED else 'is unknown or not supported; see `kstore --help`'
 
 
 def _name(text: str) -> str:
@@ -95,7 +89,7 @@ def _flags(argv: Sequence[str]) -> dict[str, tuple[str, str]]:
     """Each flag's name, with the label for messages and the value."""
     found = {}
     try:
-        for flag in goflags.parse(argv, lambda name, word: not (_is_switch(_name(name)) or word.startswith('--'))):
+        for flag in goflags.parse(argv, _takes):
             name = _name(flag.name)
             if flag.value is None and name in SUPPORTED and not _is_switch(name):
                 raise BadFlags(f'{flag.label} needs a value')
@@ -105,8 +99,14 @@ def _flags(argv: Sequence[str]) -> dict[str, tuple[str, str]]:
     return found
 
 
+def _takes(flag: str, word: str) -> bool:
+    """Whether the word after a flag is its value. Only supported flags have values that begin with a dash."""
+    name = _name(flag)
+    return not (_is_switch(name) or word.startswith('--' if name in SUPPORTED else '-'))
+
+
 def _is_switch(name: str) -> bool:
-    return SUPPORTED[name].annotation is bool if name in SUPPORTED else FIXED.get(name) in _BOOLEANS
+    return SUPPORTED[name].annotation is bool if name in SUPPORTED else FIXED.get(name) in ('true', 'false')
 
 
 def _variables(environ: Mapping[str, str]) -> dict[str, tuple[str, str]]:
@@ -128,7 +128,11 @@ def _file(path: Path, disk: Disk) -> dict[str, tuple[str, str]]:
     found: dict[str, tuple[str, str]] = {}
     for key, value in document.items():
         if key in _SECTIONS and isinstance(value, dict):
-            found |= {f'{_SECTIONS[key]}{k}': (f'{path}: {key}.{k}', _text(v)) for k, v in value.items()}
+            for inner, item in value.items():
+                name = f'{_SECTIONS[key]}{inner}'
+                found[_SECTION_KEYS.get(name, name)] = f'{path}: {key}.{inner}', _text(item)
+        elif key in _SECTIONS and value is not None:
+            raise BadFlags(f'{path}: {key} is no mapping')
         else:
             name = _name(str(key))
             is_duration = name in _DURATIONS and isinstance(value, int)  # Go counts it in nanoseconds

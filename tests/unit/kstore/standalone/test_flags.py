@@ -1,4 +1,4 @@
-"""etcd's flags, variables and file: each is either followed or refused by name."""
+"""etcd's flags, variables and file: each is followed, ignored with a warning, or refused by name."""
 
 from __future__ import annotations
 
@@ -35,6 +35,7 @@ def test_no_flags_give_the_addresses_and_the_directory_of_etcd():
         ('-auto-compaction-retention=1m30s', {'compact_age_s': 90}),
         ('--auto-compaction-mode revision --auto-compaction-retention 7', {'compact_age_s': 0, 'compact_count': 7}),
         ('--quota-backend-bytes 8589934592', {'quota_mb': 8192}),
+        ('--max-request-bytes 33554432', {'max_request_bytes': 3 << 20}),
         ('--quota-backend-bytes -1', {'quota_mb': 0}),
         ('--heartbeat-interval 100 --election-timeout 1000', {'heartbeat_ticks': 4, 'election_ticks': 40}),
         ('--heartbeat-interval 10', {'tick_ms': 5, 'heartbeat_ticks': 2, 'election_ticks': 12}),
@@ -56,9 +57,9 @@ def test_flags_become_the_settings_of_a_member(line: str, wanted: dict[str, obje
     ('line', 'said'),
     [
         ('--nmae a', '--nmae is unknown'),
-        ('--wal-dir /w --discovery-srv example.org', '--wal-dir is not supported\nkstore: --discovery-srv is not'),
-        ('--enable-v2', '--enable-v2 is supported only as false'),
-        ('--unsafe-no-fsync=true', '--unsafe-no-fsync is supported only as false'),
+        ('--proxy on --discovery-srv example.org', 'a separate cluster\nkstore: --discovery-srv is not supported'),
+        (f'{TLS} --client-crl-file revoked', '--client-crl-file is not supported, and cannot be ignored'),
+        (f'{TLS} --tls-min-version TLS1.3', '--tls-min-version is not supported, and cannot be ignored'),
         ('--name a --flush-ms 5', '--flush-ms is a flag of `python -m kstore`'),
         ('--name', '--name needs a value'),
         ('--client-cert-auth true', "'true' is no flag"),
@@ -69,7 +70,7 @@ def test_flags_become_the_settings_of_a_member(line: str, wanted: dict[str, obje
         ('--listen-peer-urls unix://a:1', '--listen-peer-urls: value 1'),
         ('--listen-client-urls http://0.0.0.0:2379', '--advertise-client-urls is needed'),
         ('--listen-client-urls https://127.0.0.1:1', 'an https URL needs --cert-file and --key-file, or --auto-tls'),
-        ('--cert-file c --key-file k', '--listen-client-urls has no https URL'),
+        ('--cert-file c --key-file k --client-cert-auth', '--listen-client-urls has no https URL'),
         (f'{TLS} --client-cert-auth', '--trusted-ca-file is needed'),
         ('--listen-peer-urls https://a:1 --peer-cert-file c --peer-key-file k', '--peer-trusted-ca-file is needed'),
         ('--heartbeat-interval 100 --election-timeout 400', 'at least 5 times --heartbeat-interval'),
@@ -104,8 +105,47 @@ def test_a_flag_overrides_its_variable_and_only_settings_of_etcd_are_refused():
     environ = {'ETCD_NAME': 'a', 'ETCD_DATA_DIR': '/d', 'ETCD_WAL_DIR': '', 'ETCD_PORT': 'tcp://service:2379'}
     flags = parse('--name b', **environ)
     assert (flags.name, flags.directory, sources.unknown_variables(environ)) == ('b', Path('/d'), ['ETCD_PORT'])
-    with pytest.raises(sources.BadFlags, match='ETCD_WAL_DIR is not supported'):
-        parse('', ETCD_WAL_DIR='/w')
+    with pytest.raises(sources.BadFlags, match='ETCD_DISCOVERY_SRV is not supported'):
+        parse('', ETCD_DISCOVERY_SRV='example.org')
+
+
+@pytest.fixture
+def warnings_of(monkeypatch, capsys):
+    """Run the command up to the member's start, and return its warnings."""
+    monkeypatch.setattr(launch.process, 'main', lambda *args, ready: 0)
+
+    def run(line):
+        assert launch.main(shlex.split(line)) == 0
+        return [line.removeprefix('kstore: warning: ') for line in capsys.readouterr().err.splitlines()]
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ('line', 'said'),
+    [
+        ('--wal-dir /w', '--wal-dir is ignored'),
+        ('--max-request-bytes 33554432', '--max-request-bytes is lowered'),
+        ('-debug -name a', '-debug is ignored'),
+        ('--unsafe-no-fsync', '--unsafe-no-fsync is ignored: this store always works as with false'),
+        (f'{TLS} --peer-cert-allowed-cn a', '--peer-cert-allowed-cn is ignored'),
+        ('--peer-auto-tls', '--listen-peer-urls has no https URL, so its certificate is ignored'),
+        ('--listen-metrics-urls https://a:1,http://a:2', 'https://a:1 is ignored'),
+        ('--log-outputs systemd/journal,stdout', 'all targets but the first are ignored'),
+    ],
+)
+def test_a_setting_that_costs_neither_safety_nor_data_gets_a_warning(line, said, warnings_of):
+    [warning] = warnings_of(line)
+    assert said in warning
+
+
+def test_variables_and_files_get_the_same_warnings(warnings_of, monkeypatch, tmp_path):
+    monkeypatch.setenv('ETCD_INITIAL_ELECTION_TICK_ADVANCE', 'false')
+    assert warnings_of('') == ['ETCD_INITIAL_ELECTION_TICK_ADVANCE is ignored']
+    file = tmp_path / 'etcd.yml'
+    file.write_text('{max-wals: 5, proxy: off, cipher-suites: [A, B], colour: red, discovery: null}')
+    wanted = ['max-wals is ignored', 'cipher-suites is ignored', 'colour is unknown and ignored']
+    assert warnings_of(f'--config-file {file}') == [f'{file}: {line}' for line in wanted]
 
 
 def test_a_file_replaces_flags_and_variables(tmp_path: Path):
@@ -121,7 +161,12 @@ def test_a_file_replaces_flags_and_variables(tmp_path: Path):
     file.write_text(re.sub(r'\n *', '\r\n', text))
     flags = parse(f'--config-file {file} --data-dir /d', ETCD_NAME='a')
     assert (flags.directory, flags.peer_auto_tls, flags.watch_progress_notify_interval) == (Path('m.etcd'), True, 5)
-    for text, said in (('max-wals: 5', 'max-wals is not supported'), ('[', 'etcd.yml:'), ('- a', 'is no mapping')):
+    for text, said in (
+        ('{listen-peer-urls: "https://a:1", peer-transport-security: {allowed-cn: [a]}}', 'allowed-cn is not supp'),
+        ('client-transport-security: [client-cert-auth]', 'client-transport-security is no mapping'),
+        ('[', 'etcd.yml:'),
+        ('- a', 'is no mapping'),
+    ):
         file.write_text(text)
         with pytest.raises(sources.BadFlags, match=said):
             parse(f'--config-file {file}')
