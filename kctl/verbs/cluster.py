@@ -190,6 +190,8 @@ def _start(
         progress.say(f'! {hint}')
     if merge:
         progress.say(user_kubeconfig.merge(layout, env))
+    for warning in user_kubeconfig.stale_entries(layout, env):
+        progress.say(f'! {warning}')
     if found_pid is None:
         progress.say(f'The cluster is up after {progress.elapsed_s:.1f} s. Try:')
     else:

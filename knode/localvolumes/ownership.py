@@ -16,10 +16,10 @@ import structlog
 from kcore.env import Env
 from knode.localvolumes.store import Call, perform
 from knode.node.config import NodeConfig
-from knode.node.linux import host, userns
+from knode.node.linux import userns
 from knode.node.linux.userns import Ids
 from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
-from knode.runtime.shim.state import STATE_FILE, latest
+from knode.runtime.shim.state import STATE_FILE, is_running, latest
 
 log = structlog.get_logger('knode.ownership')
 
@@ -108,7 +108,7 @@ def _runs_pods(node: Path, env: Env) -> bool:
             state = latest(env.disk.read(file))
         except ValueError:
             continue
-        if host.start_ticks(state['pid']) == state['start_ticks']:
+        if is_running(state['pid'], state['start_ticks'], file.parent):
             return True
     return False
 

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from kcore.env import Env
 from knode.node.linux import host
-from knode.runtime.shim.state import STATE_FILE, latest
+from knode.runtime.shim.state import STATE_FILE, is_running, latest
 
 RECORD = 'paused.json'
 """The file in a node's directory that has a `PausedPod` by the uid of each paused pod."""
@@ -99,7 +99,7 @@ def users_of(node: Path, volumes: Collection[str], env: Env) -> dict[str, Mounti
             used = {wanted[target] for target in targets & wanted.keys()}
             if used:
                 state = latest(env.disk.read(folder.with_name(STATE_FILE)))
-                if host.start_ticks(state['pid']) == state['start_ticks'] != 0:
+                if is_running(state['pid'], state['start_ticks'], folder.parent):
                     users[uid] = MountingPod(state['pid'], used)
     return users
 
@@ -142,8 +142,8 @@ def _recorded(node: Path, env: Env) -> dict[str, PausedPod]:
 def _resume(node: Path, env: Env) -> bool:
     """Resume the recorded pods, children before their parents. Returns whether there were any."""
     pods = _recorded(node, env)
-    for pod in pods.values():
-        if host.start_ticks(pod.shim) == pod.start_ticks:
+    for uid, pod in pods.items():
+        if is_running(pod.shim, pod.start_ticks, node / 'pods' / uid):
             for pid in reversed(_below(pod.shim)):
                 if pid not in pod.stopped_before:
                     with contextlib.suppress(ProcessLookupError, PermissionError):  # it has ended, or was not stopped

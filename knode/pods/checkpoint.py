@@ -6,7 +6,7 @@ was ended is synced: a power cut ends every container anyway, and `salvage` rebu
 
 from __future__ import annotations
 
-from dataclasses import astuple, dataclass
+from dataclasses import astuple, dataclass, replace
 from pathlib import Path
 
 import orjson
@@ -100,12 +100,23 @@ class Checkpoints:
         found = []
         for name in self._env.disk.listdir(self.root):
             try:
-                found.append(Checkpoint.from_json(self._env.disk.read(self.root / name / FILE)))
+                found.append(self._in_place(Checkpoint.from_json(self._env.disk.read(self.root / name / FILE))))
             except (FileNotFoundError, NotADirectoryError):
                 continue
             except (Damaged, KeyError, TypeError) as e:
                 log.error('pod checkpoint is damaged', directory=name, err=str(e))
         return found
+
+    def _in_place(self, checkpoint: Checkpoint) -> Checkpoint:
+        """A checkpoint whose handle names the pod's directory here, also if the node's data were copied or moved.
+
+        Such a handle matches no shim: that of a copy belongs to the original, and a moved one uses the old paths.
+        """
+        handle = checkpoint.handle
+        directory = self.directory(checkpoint.uid)
+        if handle is None or handle.driver != 'process' or Path(handle.directory).resolve() == directory.resolve():
+            return checkpoint
+        return replace(checkpoint, handle=replace(handle, directory=str(directory), start_ticks=-1))
 
     def without_checkpoint(self, known: set[str]) -> list[Path]:
         """The pod directories that have no valid checkpoint."""

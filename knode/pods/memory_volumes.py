@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
+from collections.abc import Iterable
 from pathlib import Path
 
 import psutil
@@ -40,7 +41,7 @@ class Memory:
         """Open the node's directory below `parent`, which is on a tmpfs. An empty `parent` keeps nothing in memory."""
         if not parent:
             return cls(declined=True)
-        root = Path(parent) / f'kubeling-{short_hash(str(data_dir))}'
+        root = Path(parent) / _name(data_dir)
         system = _file_system(root)
         if system not in SYSTEMS:
             log.warning('--memory-dir is not in memory, and is not used', directory=parent, file_system=system)
@@ -87,13 +88,23 @@ class Memory:
                 self.remove(uid)
 
 
-def discard(data_dir: Path) -> None:
-    """Remove the directory in memory of a node that no longer runs."""
+def discard(data_dir: Path, stopped: Iterable[str] = ()) -> None:
+    """Remove the directory in memory of a node that no longer runs. stopped: the uids of the pods that were running."""
     with contextlib.suppress(OSError):  # it has left nothing, or what is there is not ours
         root = Path(os.readlink(data_dir / LINK))
         (data_dir / LINK).unlink()
         _make_private(root)
-        remove_tree(root)
+        if root.name in (_name(data_dir), _name(data_dir.resolve())):
+            remove_tree(root)
+            return
+        # The data directory was moved or copied here, and a node at its old path may be using the directory in memory.
+        for uid in stopped:
+            remove_tree(root / uid)
+        root.rmdir()
+
+
+def _name(data_dir: Path) -> str:
+    return f'kubeling-{short_hash(str(data_dir))}'
 
 
 def _file_system(path: Path) -> str:

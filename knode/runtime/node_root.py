@@ -26,10 +26,9 @@ from kcore.contracts import nodemounts
 from kcore.env import Env
 from knode.node.config import NodeConfig
 from knode.node.errors import ShimError
-from knode.node.linux import host
 from knode.runtime.driver import Mount
 from knode.runtime.shim.contract import NODE_ROOT_FD
-from knode.runtime.shim.state import STATE_FILE, latest
+from knode.runtime.shim.state import STATE_FILE, is_running, latest
 from knode.runtime.shim_client import ShimConnection
 
 log = structlog.get_logger('knode.node_root')
@@ -222,7 +221,7 @@ class NodeRoot:
             with contextlib.suppress(OSError, ValueError):  # this shim has ended, or does not use the root
                 shim = latest(self._env.disk.read(path))
                 kept = f'/proc/{shim["pid"]}/fd/{NODE_ROOT_FD}'
-                if host.start_ticks(shim['pid']) == shim['start_ticks'] and os.readlink(kept).startswith('mnt:'):
+                if is_running(shim['pid'], shim['start_ticks'], path.parent) and os.readlink(kept).startswith('mnt:'):
                     return os.open(kept, os.O_RDONLY | os.O_CLOEXEC)
         return -1
 

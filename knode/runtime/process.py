@@ -44,7 +44,7 @@ from knode.runtime.facts import Facts
 from knode.runtime.limiter import Limiter
 from knode.runtime.networked import Networked, TracedNetworked
 from knode.runtime.shim.contract import SOCKET_FILE
-from knode.runtime.shim.state import STATE_FILE, State, latest
+from knode.runtime.shim.state import STATE_FILE, State, is_running, latest
 from knode.runtime.shim_client import FdChannel, ShimConnection
 from knode.runtime.zygote import Zygote
 
@@ -201,7 +201,7 @@ class ProcessDriver:
             self._env.disk.replace(path, orjson.dumps(state), sync=False)
 
     async def recover(self, handle: Handle, changed: Callable[[], None]) -> bool:
-        if host.start_ticks(handle.pid) == handle.start_ticks:
+        if is_running(handle.pid, handle.start_ticks, handle.directory):
             try:
                 await self._networked.adopt(handle)
                 connection = await ShimConnection.open(handle.directory, SOCKET_FILE)

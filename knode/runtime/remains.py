@@ -12,22 +12,25 @@ from typing import Any
 from kcore import linux
 from knode.node.linux import host
 from knode.runtime.shim.contract import MARK, TRACER_DIRECTORY
+from knode.runtime.shim.state import is_copy
 from knode.runtime.tracer.ipc_objects import remove_recorded
 
 State = Mapping[str, Any]
 POLL_S = 0.01
 
 
-def end_all(states: Sequence[State], directories: Iterable[str | os.PathLike[str]] = ()) -> int:
+def end_all(states: Sequence[State], directories: Sequence[str | os.PathLike[str]] = ()) -> int:
     """Kill the shims that wrote these states and what they have left behind. Blocks until all is gone.
 
-    directories:  those of their pods, in which a tracer records its IPC objects.
+    directories:  those of their pods, in the same order. A copy of a running pod's directory is skipped.
 
     Returns how many processes were killed; those that the kernel ends with their PID namespace are not counted.
     """
+    copied = [state for state, where in zip(states, directories, strict=False) if is_copy(state['pid'], where)]
+    states = [state for state in states if state not in copied]
     count = sum(map(_end_shim, states))
     count += _kill_marked([c['id'] for state in states if not state.get('own_pids') for c in state['containers']])
-    for directory in directories:
+    for directory in directories:  # a tracer records its IPC objects there
         remove_recorded(os.path.join(directory, TRACER_DIRECTORY))
     return count
 

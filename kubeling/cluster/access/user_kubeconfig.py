@@ -5,8 +5,10 @@ The entries refer to the cluster's certificate files, so they stay valid when th
 
 from __future__ import annotations
 
+import os
 import re
-from collections.abc import Collection
+import shlex
+from collections.abc import Collection, Iterator
 from functools import partial
 from pathlib import Path
 
@@ -42,6 +44,29 @@ def merge(layout: Layout, env: Env) -> str:
 
     merging.add(path, entries(layout, env), layout.context, check, env)
     return f'{path}: the current context is {layout.context}.'
+
+
+def stale_entries(layout: Layout, env: Env) -> Iterator[str]:
+    """Yield a warning for each of the user's kubeconfigs that reaches this cluster's URL with files that are gone.
+
+    That is what moving a merged cluster leaves. One that was deleted by hand leaves the same, so the user decides.
+    """
+    for path in dict.fromkeys(_own_files()):
+        try:
+            document = merging.read(path, env)
+        except ClusterError:  # an unusable file has no entry that a client would find
+            continue
+        if _merged(layout, document):
+            return
+        for entry in document.get('clusters') or ():
+            file = Path(str(get_path(entry, 'cluster.certificate-authority')))
+            is_ours = str(entry.get('name')).startswith(f'{ALIAS}-') and file.match(f'{layout.pki.name}/{CA_FILE}')
+            if is_ours and get_path(entry, 'cluster.server') in layout.api_urls() and not os.path.exists(file):
+                yield (
+                    f'{path}: {entry["name"]} refers to {file}, which is gone. If this cluster was moved from there, '
+                    f'run `kctl cluster kubeconfig --merge --data-dir {shlex.quote(str(layout.data))}`.'
+                )
+                break
 
 
 def remove(layout: Layout, env: Env) -> None:

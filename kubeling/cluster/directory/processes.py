@@ -6,6 +6,7 @@ import contextlib
 import ctypes
 import os
 import pickle
+import re
 import select
 import signal
 import sys
@@ -27,17 +28,32 @@ PR_SET_PDEATHSIG = 1
 PR_SET_NAME = 15
 POLL_S = 0.01
 """The interval at which processes are polled. Old kernels and some sandboxes have no pidfd."""
+SUPERVISOR_PID_FILE = re.compile(r'(?P<data>.*)/run/(?P<name>supervisor|server-\d+)\.pid(?P<gone> \(deleted\))?')
+"""The path of a supervisor's pid file, as the kernel reports it while the file is open."""
 STOPPING = 'stopping'
 """The name of a supervisor's process once it has begun to stop. A name needs neither the data directory nor a disk."""
 
 
-def identity(pid: int) -> bytes:
-    """The content of a process's pid file.
+def identity(pid: int, pid_file: Path | None = None) -> bytes:
+    """The content of a process's pid file. Raises OSError if the folder of `pid_file` is missing.
 
-    Clock ticks since boot tell it from a later process with its number, whatever the clock does. `created` is for
-    readers of the first release, and for systems without /proc.
+    `ticks`, the start time in clock ticks since boot, tells the process from a later one with its number, whatever the
+    clock does. So does `hash` on systems without /proc: psutil hashes the start time that the kernel has stored, while
+    `create_time` follows corrections of the clock. `created` is for readers of earlier releases.
+    `folder` tells the pid file from a copy of it.
     """
-    return orjson.dumps({'pid': pid, 'created': psutil.Process(pid).create_time(), 'ticks': start_ticks(pid)})
+    process = psutil.Process(pid)
+    known = {'pid': pid, 'created': process.create_time(), 'ticks': start_ticks(pid), 'hash': hash(process)}
+    return orjson.dumps({**known, 'folder': _names_of(pid_file.parent)} if pid_file else known)
+
+
+def _names_of(folder: Path) -> list[str]:
+    """A folder's inode and its path. A copy has neither.
+
+    One alone would not do: a move changes the path, and some file systems have no stable inode numbers.
+    """
+    found = folder.stat()
+    return [f'{found.st_dev}:{found.st_ino}', folder.resolve().as_uri()]
 
 
 def running(layout: Layout, component: str, env: Env) -> psutil.Process | None:
@@ -46,11 +62,31 @@ def running(layout: Layout, component: str, env: Env) -> psutil.Process | None:
 
 
 def named_in(pid_file: Path, env: Env) -> psutil.Process | None:
-    """The live process that a pid file names."""
+    """The live process that a pid file names. A copy of a pid file names none."""
     try:
-        return identified(env.disk.read(pid_file))
+        text = env.disk.read(pid_file)
+        process = identified(text)
+        return None if process is None or _is_copy(pid_file, orjson.loads(text), process) else process
     except FileNotFoundError:
         return None
+
+
+def _is_copy(pid_file: Path, known: dict[str, Any], process: psutil.Process) -> bool:
+    if 'folder' in known:
+        return set(_names_of(pid_file.parent)).isdisjoint(known['folder'])
+    # Releases up to 0.5 recorded no folder. But the process or its parent is a supervisor, with its pid file open.
+    with contextlib.suppress(psutil.Error, OSError):
+        for holder in filter(None, (process.parent(), process)):
+            for held in _open_pid_files(holder):
+                return not held.parent.samefile(pid_file.parent)
+    return False
+
+
+def _open_pid_files(process: psutil.Process) -> list[Path]:
+    try:
+        return [Path(file.path) for file in process.open_files() if SUPERVISOR_PID_FILE.fullmatch(file.path)]
+    except psutil.AccessDenied:  # the parent of a supervisor may be init
+        return []
 
 
 def identified(text: bytes) -> psutil.Process | None:
@@ -66,7 +102,11 @@ def identified(text: bytes) -> psutil.Process | None:
 def _is(process: psutil.Process, known: dict[str, Any]) -> bool:
     if 'ticks' in known and sys.platform == 'linux':
         return known['ticks'] != 0 and start_ticks(process.pid) == int(known['ticks'])
-    return abs(process.create_time() - float(known['created'])) < 1.0 and process.status() != psutil.STATUS_ZOMBIE
+    if process.status() == psutil.STATUS_ZOMBIE:
+        return False
+    if 'hash' in known:
+        return hash(process) == int(known['hash'])
+    return abs(process.create_time() - float(known['created'])) < 1.0
 
 
 def survivors(processes: Iterable[psutil.Process], timeout_s: float) -> list[psutil.Process]:

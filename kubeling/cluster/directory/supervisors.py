@@ -8,7 +8,6 @@ from __future__ import annotations
 import contextlib
 import itertools
 import os
-import re
 import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -19,12 +18,18 @@ import psutil
 from kcore.env import Env
 from kubeling.cluster.directory import known
 from kubeling.cluster.directory.claims import Claim, claim_of, claims
-from kubeling.cluster.directory.processes import STOPPING, identity, name_oneself, named_in, running
+from kubeling.cluster.directory.processes import (
+    STOPPING,
+    SUPERVISOR_PID_FILE,
+    identity,
+    name_oneself,
+    named_in,
+    running,
+)
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import override
 
 SUPERVISOR = 'supervisor'
-_POST = re.compile(r'(?P<data>.*)/run/(?P<name>supervisor|server-\d+)\.pid(?P<gone> \(deleted\))?')
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +70,7 @@ def post(layout: Layout, name: str, env: Env) -> Iterator[None]:
     if sys.platform != 'linux':
         known.add(layout.data, env)
     path = layout.pid_file(name)
-    env.disk.replace(path, identity(os.getpid()))
+    env.disk.replace(path, identity(os.getpid(), path))
     fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         yield
@@ -83,7 +88,8 @@ def announce_stop(layout: Layout, env: Env) -> None:
         for name, process in _with_pid_files(layout, env).items():
             if process.pid == os.getpid():
                 with contextlib.suppress(OSError):  # on a full disk, a new start is refused instead of waiting
-                    env.disk.replace(_stop_note(layout.data, name), identity(process.pid), sync=False)
+                    note = _stop_note(layout.data, name)
+                    env.disk.replace(note, identity(process.pid, note), sync=False)
 
 
 def _stop_note(data: Path, name: str) -> Path:
@@ -122,7 +128,7 @@ def _held(pid: int) -> Iterator[str]:
 
 def _running(claim: Claim, held: set[str]) -> Running:
     """Describe the supervisor that has a claim. One of the first release holds no pid file open."""
-    post = next(filter(None, map(_POST.fullmatch, held)), None)
+    post = next(filter(None, map(SUPERVISOR_PID_FILE.fullmatch, held)), None)
     process = psutil.Process(claim.pid)
     if post is None:
         return Running(SUPERVISOR, process, Path(claim.data), False, claim)

@@ -228,7 +228,8 @@ class Supervisor:
     def _remember(self, child: Child) -> None:
         """Write the child's pid file, so that another `kctl` can tell it from a later process with the same number."""
         try:
-            self.env.disk.replace(self.layout.pid_file(child.component.name), identity(child.pid), sync=False)
+            pid_file = self.layout.pid_file(child.component.name)
+            self.env.disk.replace(pid_file, identity(child.pid, pid_file), sync=False)
         except OSError as e:  # a full disk: the component matters more than what `status` shows
             self.report('unrecorded', child.component.name, str(e))
 

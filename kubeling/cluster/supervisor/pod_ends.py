@@ -24,11 +24,10 @@ if kcore.__version__ == '0.4.0':
 from kcore.env import Env
 from knode.agent.termination import Termination, needs_order
 from knode.localvolumes.pause import resume_abandoned
-from knode.node.linux import host
 from knode.pods import memory_volumes
 from knode.pods.checkpoint import FILE, Checkpoint, Checkpoints
 from knode.pods.model import SIGNAL_GRACE_S
-from knode.runtime.door.shims import ask_to_close, discard_control_groups, end_all, read_state
+from knode.runtime.door.shims import ask_to_close, discard_control_groups, end_all, is_running, read_state
 from kubeling.cluster.directory.processes import survivors
 
 MARGIN_S = 3.0
@@ -66,7 +65,7 @@ def stop_pods(data: Path, nodes: Iterable[str], env: Env) -> int:
     survivors(shims, asyncio.run(close_all()) + MARGIN_S)
     end_all([pod.state for pod in pods], [pod.directory for pod in pods])
     for node in nodes:
-        memory_volumes.discard(data / node)
+        memory_volumes.discard(data / node, [pod.directory.name for pod in shims.values()])
         discard_control_groups(env, data / node)
     return len(shims)
 
@@ -75,7 +74,7 @@ def _shims(pods: Iterable[Pod]) -> dict[psutil.Process, Pod]:
     shims = {}
     for pod in pods:
         with contextlib.suppress(psutil.Error):
-            if host.start_ticks(pod.state['pid']) == pod.state['start_ticks'] != 0:
+            if is_running(pod.state['pid'], pod.state['start_ticks'], pod.directory):
                 shims[psutil.Process(pod.state['pid'])] = pod
     return shims
 

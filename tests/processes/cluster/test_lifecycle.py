@@ -14,6 +14,8 @@ from pathlib import Path
 import psutil
 import pytest
 
+from kcore.env import Env
+from knode.pods.checkpoint import Checkpoints
 from kubeling.cluster.directory.processes import survivors
 from scripts.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
@@ -142,6 +144,25 @@ def test_a_cluster_ends_with_its_directory_and_another_can_be_made_there(
     assert cluster.get('pods')['items'] == []
     cluster.kctl('cluster', 'delete', '--yes', '--data-dir', str(cluster.data))
     assert not cluster.data.exists()
+    assert gone(cluster)
+
+
+def test_deleting_a_copy_of_the_directory_leaves_the_original_alone(new_cluster: Callable[[], LocalCluster]) -> None:
+    cluster = new_cluster()
+    cluster.up(*SMALL, '--sandbox', 'tracing')  # its pods have their tokens in the node's directory in memory
+    cluster.kctl('apply', '-f', '-', stdin=pod('kept', 'exec sleep 86398'))
+    cluster.kctl('wait', 'pod/kept', '--for=condition=Ready', '--timeout=60s')
+    before = supervisor(cluster)
+    copy = new_cluster().data
+    subprocess.run(['cp', '-aT', cluster.data, copy], check=False)  # a temporary file may vanish meanwhile
+    [checkpoint] = Checkpoints(Env.real(), copy / 'node-1').load()
+    assert checkpoint.handle.directory == f'{copy}/node-1/pods/{checkpoint.uid}'
+    cluster.kctl('cluster', 'delete', '--yes', '--data-dir', str(copy))
+    assert not copy.exists()
+    assert supervisor(cluster) == before
+    assert psutil.Process(checkpoint.handle.pid).children()
+    assert (cluster.data / 'node-1' / 'memory' / checkpoint.uid).is_dir()
+    cluster.down()
     assert gone(cluster)
 
 

@@ -22,7 +22,8 @@ def main() -> int:
     config = RegistryConfig.load(sys.argv[2:], prog='registry')
     if os.fork():
         return 0
-    Env.real().disk.replace(Path(sys.argv[1]), identity(os.getpid()))
+    pid_file = Path(sys.argv[1])
+    Env.real().disk.replace(pid_file, identity(os.getpid(), pid_file))
     os.setsid()
     os.chdir('/')
     return process.main('registry', run, config, ready=_report)

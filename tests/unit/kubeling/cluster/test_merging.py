@@ -11,7 +11,7 @@ import yaml
 
 from kclient.kubeconfig import load
 from kcore.env import Env
-from kubeling.cluster.access.user_kubeconfig import merge, remove
+from kubeling.cluster.access.user_kubeconfig import merge, remove, stale_entries
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings.layout import Layout
@@ -105,3 +105,14 @@ def test_a_damaged_kubeconfig_of_the_cluster_is_not_merged_and_hinders_no_remova
         merge(layout, ENV)
     remove(layout, ENV)
     assert yaml.safe_load(own.read_text()) == {**OWN, 'current-context': ''}
+
+
+def test_the_entry_of_a_moved_cluster_is_reported_until_it_is_merged_again(own: Path, tmp_path: Path) -> None:
+    merge(made(tmp_path / 'before'), ENV)
+    moved = made((tmp_path / 'before').rename(tmp_path / 'after'))
+    [warning] = stale_entries(moved, ENV)
+    assert f'kubeling-before refers to {tmp_path}/before/pki/ca.crt, which is gone' in warning
+    assert list(stale_entries(made(tmp_path / 'third', port_base=7000), ENV)) == []
+    merge(moved, ENV)
+    assert list(stale_entries(moved, ENV)) == []
+    assert load(own, ENV).servers == ('https://127.0.0.1:6443',)

@@ -1,0 +1,41 @@
+"""A pid file names its process after a move or a correction of the clock, and a copy of it names none."""
+
+import json
+import os
+import shutil
+from types import SimpleNamespace
+
+import psutil
+import pytest
+
+from kcore.env import Env
+from kubeling.cluster.directory import processes, supervisors
+from kubeling.cluster.settings.layout import Layout
+
+ENV = Env.real()
+
+
+@pytest.mark.parametrize('keys', [None, ('pid', 'created', 'ticks')], ids=['today', 'up to 0.5'])
+def test_a_process_follows_its_directory_and_no_copy_of_it(tmp_path, keys):
+    original, copy, moved = (Layout(tmp_path / name) for name in ('original', 'copy', 'moved'))
+    file = original.pid_file('supervisor')
+    file.parent.mkdir(parents=True)
+    with supervisors.post(original, 'supervisor', ENV):
+        known = json.loads(file.read_text())
+        file.write_text(json.dumps({key: known[key] for key in keys or known}))
+        shutil.copytree(original.data, copy.data)
+        assert processes.running(original, 'supervisor', ENV) == psutil.Process()
+        assert processes.running(copy, 'supervisor', ENV) is None
+        original.data.rename(moved.data)
+        assert processes.running(moved, 'supervisor', ENV) == psutil.Process()
+        assert processes.running(copy, 'supervisor', ENV) is None
+
+
+def test_a_process_is_recognised_on_macos_after_the_clock_was_set(monkeypatch):
+    identity = processes.identity(os.getpid())
+    of_another = json.loads(processes.identity(os.getppid())) | {'pid': os.getpid()}
+    created = psutil.Process().create_time()
+    monkeypatch.setattr(processes, 'sys', SimpleNamespace(platform='darwin'))
+    monkeypatch.setattr(psutil.Process, 'create_time', lambda self: created + 2)
+    assert processes.identified(identity) == psutil.Process()
+    assert processes.identified(json.dumps(of_another).encode()) is None
