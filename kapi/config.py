@@ -149,6 +149,7 @@ class ApiConfig(Config):
     )
     history_retention_s: int = Field(86_400, ge=0, description='Seconds that the history reaches back; 0: no history.')
     history_max_mib: int = Field(256, ge=1, description='MiB after which the oldest history is deleted.')
+    gap_dir: Path | None = Field(None, description="Directory for this server's list of gaps; see `kctl help strict`.")
     watch_history_mib: int = Field(64, ge=1, description='MiB of recent changes that are kept for watches to resume.')
     event_ttl_s: int = Field(3600, ge=10, description='Seconds that Events are kept.')
     max_requests_inflight: int = Field(400, ge=0, description='Concurrent reads before 429; 0: no limit.')

@@ -6,7 +6,6 @@ learn of it from their environment, and their nodes copy their gaps into a direc
 
 from __future__ import annotations
 
-import os
 import tempfile
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
@@ -14,7 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kcore.contracts import gaps
-from kcore.contracts.gaps import PODS_KEPT, REFUSED_VARIABLE, Gap, refused_outside
+from kcore.contracts.gaps import PODS_KEPT, REFUSED_VARIABLE, Gap, outer_collection, refused_outside
 from kcore.env import Disk
 from kcore.statefile import Damaged
 
@@ -23,7 +22,6 @@ TRACED = 'The pods were traced, which is no isolation (kctl help containers).'
 """Ends the summary of a traced run. Tracing explains many gaps, but is none itself."""
 UNCHECKED = 123
 """The exit code of a strict run whose command has passed, but whose clusters left something unchecked."""
-COLLECTION_VARIABLE = 'KNODE_GAP_COLLECTION'
 
 
 class Explanation(NamedTuple):
@@ -58,6 +56,10 @@ EXPLANATIONS: Mapping[Gap, Explanation] = {
     Gap.DEVICES: Explanation(
         "a part of a device's CDI file was ignored", "The pod's Events name it; test it on Kubernetes."
     ),
+    Gap.REMOVED_VERSIONS: Explanation(
+        'custom resources were served from a version that their definition no longer has',
+        'Rewrite all objects before you remove their version.',
+    ),
 }
 
 
@@ -68,12 +70,6 @@ def parse_names(texts: Iterable[str]) -> frozenset[Gap]:
     if unknown:
         raise ValueError(f'no gap is named "{unknown[0]}"; there are {", ".join(Gap)}')
     return frozenset(map(Gap, names))
-
-
-def outer_collection() -> Path | None:
-    """The collection of a run around this process, if there is one."""
-    named = os.environ.get(COLLECTION_VARIABLE, '')
-    return Path(named) if os.path.isdir(named) else None
 
 
 def new_collection(parent: Path | None = None) -> Path:
@@ -93,8 +89,8 @@ class GapReport:
     """Whether any of the pods was traced."""
 
     def add_cluster(self, disk: Disk, data: Path, *, since: float = 0.0) -> None:
-        """Add the gaps of the nodes in a data directory, except those from before the time `since`."""
-        for node in sorted(data.glob('node-*/')):
+        """Add the gaps of the components in a data directory, except those from before the time `since`."""
+        for node in sorted((*data.glob('node-*/'), *data.glob('api-*/'))):
             try:
                 stored = gaps.load(disk, node)
             except (OSError, Damaged) as e:

@@ -57,7 +57,8 @@ class GapPlugin:
 
     def _reach_child_processes(self, config: pytest.Config, patch: pytest.MonkeyPatch) -> None:
         """Extend a strict run to the clusters that tests start with a command, such as `kind create cluster`."""
-        from kubeling.gaps import COLLECTION_VARIABLE, TEST_CLUSTERS, new_collection  # noqa: PLC0415
+        from kcore.contracts.gaps import COLLECTION_VARIABLE  # noqa: PLC0415
+        from kubeling.gaps import TEST_CLUSTERS, new_collection  # noqa: PLC0415
 
         folder = tempfile.TemporaryDirectory(prefix='kubeling-')
         config.add_cleanup(folder.cleanup)

@@ -27,6 +27,7 @@ import psutil
 
 from kcore import imports
 from kcore.contracts.capabilities import NO_IMAGES
+from kcore.contracts.gaps import COLLECTION_VARIABLE
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
 from kcore.tasks import causes
@@ -46,7 +47,7 @@ from kubeling.cluster.settings.model import PROGRAMS_VARIABLE
 from kubeling.cluster.settings.overrides import Overrides, override, with_implied
 from kubeling.cluster.supervisor import fresh
 from kubeling.cluster.supervisor.pod_ends import kill_pods
-from kubeling.gaps import COLLECTION_VARIABLE, TEST_CLUSTERS, GapReport, new_collection
+from kubeling.gaps import TEST_CLUSTERS, GapReport, new_collection
 
 MARK = 'KUBELING_RUN_DIR'
 """The environment variable that identifies the command's processes, also those whose parent has exited."""

@@ -17,11 +17,15 @@ from kapi.backends import Transport
 from kapi.crd.conversion import Converter, Renaming
 from kapi.crd.definition import Version, build
 from kapi.crd.rules import RuleError
+from kapi.crd.stranded import Stranded, warning
 from kapi.crd.webhook import Webhook
 from kapi.registry.catalog import Catalog, key_prefix
 from kapi.server.schemas import Schemas
 from kapi.storage.cache import Cache
 from kapi.storage.entries import Entry
+from kcore.contracts.gap_recorder import GapRecorder
+from kcore.contracts.gaps import Gap
+from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, condition_is, get_path
 
 log = structlog.get_logger('kapi.crd')
@@ -45,13 +49,23 @@ class Registrar:
     """Keeps the catalog and the schemas in step with the definitions."""
 
     def __init__(
-        self, cache: Cache, catalog: Catalog, schemas: Schemas, transport: Transport, new_uid: Callable[[], str]
+        self,
+        cache: Cache,
+        catalog: Catalog,
+        schemas: Schemas,
+        transport: Transport,
+        new_uid: Callable[[], str],
+        *,
+        gaps: GapRecorder | None,
     ) -> None:
         self._cache = cache
         self._catalog = catalog
         self._schemas = schemas
         self._transport = transport
         self._new_uid = new_uid
+        self._gaps = gaps
+        self.stranded: dict[str, Stranded] = {}
+        """The objects of removed versions, by the prefix of their keys. It is usually empty."""
         self._changes = -1
         self._known: dict[str, Known] = {}
         """The registered definitions, by their key in the store."""
@@ -78,6 +92,17 @@ class Registrar:
         known = self._known.get(PREFIX + name)
         return known.versions if known is not None else ()
 
+    def report_stranded(self, resource: Resource) -> list[str]:
+        """The warning for a request of a kind that has objects of a removed version. This also records the gap."""
+        stranded = self.stranded.get(key_prefix(resource))
+        example = stranded.example() if stranded else None
+        if example is None:
+            self.stranded.pop(key_prefix(resource), None)
+            return []
+        if self._gaps:
+            self._gaps.record(Gap.REMOVED_VERSIONS, example)
+        return [warning(example)]
+
     def _take(self, key: str, entry: Entry, known: Known | None) -> None:
         crd = entry.obj
         if not condition_is(crd, 'Established'):
@@ -99,6 +124,14 @@ class Registrar:
                 self._schemas.add_custom(version.kind.resource, version.schema)
                 self._catalog.add(version.kind)
         self._known[key] = Known(entry.rv, edition, versions)
+        if versions:
+            self._find_stranded([version.kind.resource for version in versions])
+
+    def _find_stranded(self, versions: list[Resource]) -> None:
+        prefix = key_prefix(versions[0])
+        stranded = Stranded(self._cache.resource(prefix), versions[0].kind, [one.api_version for one in versions])
+        if stranded.example():
+            self.stranded[prefix] = stranded
 
     def _converter(self, crd: Obj) -> Converter:
         if get_path(crd, 'spec.conversion.strategy') == 'Webhook':
@@ -111,7 +144,9 @@ class Registrar:
                 self._schemas.remove_custom(version.kind.resource)
                 self._catalog.remove(version.kind.resource)
         if known.versions:
-            hub = self._cache.resource(key_prefix(known.versions[0].kind.resource)).hub
+            prefix = key_prefix(known.versions[0].kind.resource)
+            self.stranded.pop(prefix, None)
+            hub = self._cache.resource(prefix).hub
             loop = asyncio.get_running_loop()
             for watcher in hub.everyone():
                 loop.call_later(WATCH_GRACE_S, watcher.cut)

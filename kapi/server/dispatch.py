@@ -61,6 +61,8 @@ async def dispatch(ctx: Context) -> None:
     ctx.kind = kind
     if ctx.form.media == PROTOBUF:
         narrow_form(ctx, kind)
+    if kind.edition and server.custom.stranded:
+        ctx.warnings += server.custom.report_stranded(kind.resource)
     if kind.deprecation:
         ctx.warnings.append(kind.deprecation)
         if not kind.edition:

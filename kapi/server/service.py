@@ -63,6 +63,8 @@ from kapi.storage.delayed import DelayedCopy
 from kapi.ui import files as ui
 from kapi.usage.figures import Figures
 from kapi.usage.trends import Trends
+from kcore.contracts.gap_recorder import GapRecorder
+from kcore.contracts.gaps import outer_collection
 from kcore.contracts.pace import KUBERNETES, POLICY, WEBHOOK, Delay
 from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
@@ -132,7 +134,8 @@ class ApiServer(Services):
         self.relay = Relay(self.cache, env, config.advertise or config.listen)
         self.figures = Figures(self.kubelets.summary, env.clock)
         self.trends = Trends(self.figures, self.cache, env.clock)
-        self.custom = Registrar(self.cache, self.catalog, self.schemas, self.transport, env.new_uid)
+        gaps = GapRecorder(env, config.gap_dir, collection=outer_collection()) if config.gap_dir else None
+        self.custom = Registrar(self.cache, self.catalog, self.schemas, self.transport, env.new_uid, gaps=gaps)
         self.helm = HelmClients()
         self._addons = Addons(self.own.of_additions(), self.catalog, self.custom, config.chosen_addons)
         self.aggregator = Aggregator(self.cache, self.transport)

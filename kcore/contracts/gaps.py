@@ -21,6 +21,8 @@ PODS_KEPT = 3
 """How many pods are kept as examples of one gap."""
 REFUSED_VARIABLE = 'KUBELING_REFUSED_GAPS'
 """Names the gaps for which a surrounding run fails, so that a new cluster avoids them where it can."""
+COLLECTION_VARIABLE = 'KNODE_GAP_COLLECTION'
+"""Names the directory in which a surrounding run collects copies of its clusters' gaps."""
 
 
 class Gap(StrEnum):
@@ -35,6 +37,8 @@ class Gap(StrEnum):
     SECURITY_CONTEXT = 'security-context'
     ISOLATION = 'isolation'
     DEVICES = 'devices'
+    REMOVED_VERSIONS = 'removed-versions'
+    """The API server records this one, and its examples are custom resources instead of pods."""
 
 
 @dataclass(slots=True)
@@ -65,6 +69,12 @@ def load(disk: Disk, node: Path) -> dict[Gap, Occurrence]:
         return {Gap(name): Occurrence(**fields) for name, fields in state['gaps'].items()}
     except (AttributeError, KeyError, TypeError, ValueError):
         raise Damaged(f'{node / FILE} is damaged, or of a newer release') from None
+
+
+def outer_collection() -> Path | None:
+    """The collection of a run around this process, if there is one."""
+    named = os.environ.get(COLLECTION_VARIABLE, '')
+    return Path(named) if os.path.isdir(named) else None
 
 
 def refused_outside() -> frozenset[Gap]:

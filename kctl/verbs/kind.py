@@ -17,7 +17,7 @@ import click
 
 from kclient.blocking.errors import CommandError
 from kcore import __version__, goyaml, imports
-from kcore.contracts.gaps import REFUSED_VARIABLE, Gap, refused_outside
+from kcore.contracts.gaps import REFUSED_VARIABLE, Gap, outer_collection, refused_outside
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
 from kctl.verbs import image_nodes
@@ -172,7 +172,7 @@ def environment(*, shadow_docker: bool, strict: bool, accept: tuple[str, ...]) -
 @command.command('gaps')
 def judge_gaps() -> None:
     """List what the clusters since `kctl kind env --strict` did not check, and exit with 123 if there is any."""
-    collection = gaps.outer_collection()
+    collection = outer_collection()
     if collection is None or REFUSED_VARIABLE not in os.environ:
         raise CommandError('no gaps were collected; run `eval "$(kctl kind env --strict)"` before you create a cluster')
     report = gaps.GapReport()

@@ -22,6 +22,7 @@ from kclient.events import EventRecorder, EventType, Pace
 from kclient.informer import Informer
 from kcore.contracts import catchup
 from kcore.contracts.capabilities import ANNOTATION as CAPABILITIES
+from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.localvolumes import SIMULATED, STORE
 from kcore.contracts.pace import KUBERNETES
 from kcore.env import Env
@@ -33,7 +34,6 @@ from knode.images.collector import GcPolicy, ImageCollector
 from knode.localvolumes.keeper import VolumeKeeper
 from knode.logs.store.service import LogService
 from knode.node.config import NodeConfig
-from knode.node.gaps import GapRecorder
 from knode.node.keeper import NodeKeeper, reference
 from knode.pods.devices.claims import Claims
 from knode.pods.eviction.manager import EvictionManager

@@ -18,6 +18,7 @@ from kclient.informer import Informer, strip_managed_fields
 from kcore.contracts.balancer import LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION
 from kcore.contracts.clusterdns import ADDRESS_ANNOTATION, PORT
 from kcore.contracts.clusterset import CARRIER_ANNOTATION
+from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.pace import KUBERNETES, SERVICE
 from kcore.contracts.private import Published, api_address
 from kcore.contracts.simulation import REAL_NODES
@@ -46,7 +47,6 @@ from knode.network.proxy.sockets import lowest_port, may_listen
 from knode.network.traced import AnyNetworks, TracedNetwork
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
-from knode.node.gaps import GapRecorder
 from knode.node.keeper import NodeKeeper, reference
 from knode.pods.workers import Workers
 from knode.runtime.driver import LOCALHOST

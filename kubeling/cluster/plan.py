@@ -405,6 +405,7 @@ class Plan:
             'encryption-key-file': str(self._authority.secret_keys(SECRET_KEYS)),
             'requestheader-client-ca-file': str(self._front_proxy.file),
             'requestheader-allowed-names': FRONT_PROXY.user,
+            'gap-dir': str(lay.data / name_of('api', n)),
             'history-dir': str(lay.data / name_of('api', n) / 'history'),
             'service-cidr': lay.service_cidr,
             'addons': '',

@@ -16,6 +16,7 @@ from pydantic_core import ValidationError
 
 from kapi.config import ApiConfig
 from kcontrol.config import ControlConfig
+from kcore.contracts.gaps import outer_collection
 from kcore.contracts.pace import KUBERNETES, NAMESPACE
 from kcore.contracts.private import CLUSTER_CIDRS, SERVICE_CIDRS, default_ranges
 from kcore.contracts.simulation import USER as SIMULATOR
@@ -31,7 +32,7 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import LOCALHOST, TEST_PORT_BASE, Layout
 from kubeling.cluster.settings.model import IP_FAMILIES, PRIVATE
 from kubeling.cluster.settings.overrides import Overrides, override
-from kubeling.gaps import TEST_CLUSTERS, outer_collection
+from kubeling.gaps import TEST_CLUSTERS
 from kubeling.testing import deadlock
 from kubeling.testing.authority import key_files
 from kubeling.testing.errors import UsageError
@@ -93,7 +94,13 @@ class Site:
 
     def api_config(self) -> ApiConfig:
         release = self._shape.kubernetes
-        return self._config(ApiConfig, 'api-1', token_auth_file=self._pki / 'tokens', kubernetes_version=release)
+        return self._config(
+            ApiConfig,
+            'api-1',
+            token_auth_file=self._pki / 'tokens',
+            kubernetes_version=release,
+            gap_dir=self.folder / 'api-1',
+        )
 
     def manager_config(self) -> ControlConfig:
         controllers = tuple(self._shape.controllers)

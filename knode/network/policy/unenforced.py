@@ -10,13 +10,13 @@ from kclient.api import Client
 from kclient.errors import Conflict, NotFound
 from kclient.events import EventRecorder
 from kclient.informer import Informer
+from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import Gap
 from kcore.contracts.peers import NOT_ENFORCED, OWN_NETWORK, selector_of
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, get_condition, labels_of, name_of, namespace_of, status_of
 from knode.network.policy.enforcer import NAMESPACE_INDEX
 from knode.network.policy.pods import LocalPod, LocalPods
-from knode.node.gaps import GapRecorder
 
 PAUSE_S = 0.1
 SHARED = "it shares the machine's network"

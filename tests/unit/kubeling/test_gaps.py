@@ -3,9 +3,9 @@
 import pytest
 
 from kcore.contracts.components import BUILT_IN_IMAGE
+from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import FILE, Gap
 from kcore.env import Env
-from knode.node.gaps import GapRecorder
 from knode.node.linux.userns import Ids
 from knode.pods.gaps import gaps_of
 from knode.runtime.driver import Capabilities, Limits

@@ -269,6 +269,24 @@ async def test_without_a_webhook_only_the_version_changes(custom: Any, define: A
     assert (await custom.api.get(f'{V1}/x')).json['spec'] == {'a': 2}
 
 
+async def test_objects_of_a_removed_version_are_served_with_a_warning_until_they_are_rewritten(custom, define) -> None:
+    first, second = (await custom.declare(two_versions(define())))['spec']['versions']
+    for name in ('x', 'y'):
+        await custom.api.post(V1, custom.obj(name, {'a': 1}))
+    second['storage'] = True
+    await custom.api.patch(f'{CRDS}/{NAME}', {'spec': {'versions': [first | {'storage': False}, second]}})
+    await custom.api.patch(f'{CRDS}/{NAME}/status', {'status': {'storedVersions': ['v2']}})
+    assert 'Warning' not in (await custom.api.get(V2)).headers
+    assert (await custom.api.patch(f'{CRDS}/{NAME}', {'spec': {'versions': [second]}})).status == 200
+    assert (await custom.api.delete(f'{V2}/y')).status == 200
+    listed = await custom.api.get(V2)
+    assert 'default/x is stored as stable.example.com/v1' in listed.headers['Warning']
+    (kept,) = listed.json['items']
+    assert kept['spec'] == {'a': 1}
+    await custom.api.put(f'{V2}/x', kept)
+    assert 'Warning' not in (await custom.api.get(V2)).headers
+
+
 async def test_two_api_servers_on_one_store_agree_at_once(serve: Any, crd_tools: Any, env: Any) -> None:
     storage = open_storage('memory://', env)
     async with contextlib.AsyncExitStack() as stack:

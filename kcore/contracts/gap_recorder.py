@@ -1,4 +1,4 @@
-"""The node's record of what it did not enforce for its pods. See `kcore.contracts.gaps`."""
+"""The record of what a node or an API server did not enforce. See `kcore.contracts.gaps`."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from kcore.env import Env
 from kcore.meta.objects import Obj, key_of
 from kcore.statefile import Damaged
 
-log = structlog.get_logger('knode.gaps')
+log = structlog.get_logger('kcore.gaps')
 
 
 class GapRecorder:
-    """Writes the first few pods with each kind of gap to the node's file. Later pods cost no write."""
+    """Writes the first few objects with each kind of gap to the component's file. Later ones cost no write."""
 
     def __init__(self, env: Env, directory: Path, *, traced: bool = False, collection: Path | None = None) -> None:
         self._env = env
@@ -27,26 +27,26 @@ class GapRecorder:
         self._collection = collection
         """The directory of the run that has started this cluster. It gets a copy, which outlives the cluster."""
         self._written: dict[Gap, list[str]] = {}
-        """The pods that this process has recorded. They replace the examples of an earlier agent."""
+        """The objects that this process has recorded. They replace the examples of an earlier process."""
 
-    def record(self, gap: Gap, pod: Obj) -> None:
-        """Record that a pod has a gap. If the disk refuses, the next pod with that gap tries again."""
+    def record(self, gap: Gap, obj: Obj) -> None:
+        """Record that an object has a gap. If the disk refuses, the next one with that gap tries again."""
         known = self._written.get(gap, [])
-        if len(known) >= PODS_KEPT or key_of(pod) in known:
+        if len(known) >= PODS_KEPT or key_of(obj) in known:
             return
-        if package_behind(pod):  # it shows a part of the cluster, and is not the user's
+        if gap is not Gap.REMOVED_VERSIONS and package_behind(obj):  # the pod is the cluster's, not the user's
             return
-        occurrence = Occurrence([*known, key_of(pod)], self._env.clock.wall().timestamp(), self._traced)
+        occurrence = Occurrence([*known, key_of(obj)], self._env.clock.wall().timestamp(), self._traced)
         try:
             if self._collection and self._env.disk.exists(self._collection):  # else that run has ended
                 copy = self._collection / f'node-{hashlib.sha256(bytes(self._directory)).hexdigest()[:16]}'
-                self._env.disk.mkdir(copy)
                 self._add(copy, gap, occurrence)
             self._add(self._directory, gap, occurrence)
         except (OSError, Damaged) as e:  # a damaged file stays, so that no reader takes the list for complete
-            log.error('cannot record a gap', gap=gap.value, object=key_of(pod), err=str(e))
+            log.error('cannot record a gap', gap=gap.value, object=key_of(obj), err=str(e))
             return
         self._written[gap] = occurrence.pods
 
     def _add(self, directory: Path, gap: Gap, occurrence: Occurrence) -> None:
+        self._env.disk.mkdir(directory)
         gaps.save(self._env.disk, directory, gaps.load(self._env.disk, directory) | {gap: occurrence})
