@@ -59,6 +59,7 @@ class Decisions:
             name=c.name,
             path=c.path,
             field_selector=c.field_selector,
+            label_selector=c.label_selector,
         )
         made = self._made.get(question)
         if made is None:
@@ -78,7 +79,7 @@ class Decisions:
         except (OSError, TimeoutError) as e:
             self._made[question] = Decision(False, error=str(e) or type(e).__name__)
         else:
-            self._made[question] = Decision(decision.verdict == 'allow', decision.reason)
+            self._made[question] = Decision(decision.verdict == 'allow', decision.reason, decision.error)
 
     def _user(self, account: Sequence[str] | None) -> User:
         """The requester, or the service account with this namespace and name."""

@@ -14,10 +14,9 @@ from kapi.admission.plugins.pod_certificates import check_node_request
 from kapi.authz import union
 from kapi.authz.graph import MIRROR
 from kapi.authz.node import LEASE_NAMESPACE, node_of
-from kapi.errors import Forbidden
 from kapi.storage.cache import Cache
 from kcore.contracts import simulation
-from kcore.contracts.users import NODE_USER
+from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.features.gates import Gates
 from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, annotations_of, labels_of, spec_of, status_of
@@ -57,14 +56,11 @@ class NodeRestriction(Plugin):
         self._authz = authz
 
     def may_change(self, a: Attributes) -> bool:
-        """Ask for the mutating phase only in order to refuse an update, so that a heartbeat costs no copy."""
-        try:
-            node = self._node(a)
-            if node:
-                _check_without_look_up(a, node)
-        except Forbidden:
-            return True
-        return False
+        """Nothing is changed. But a claim is compared whole, so it needs the defaults that come with a copy."""
+        return a.kind.resource.plural == 'persistentvolumeclaims' and self.may_refuse(a)
+
+    def may_refuse(self, a: Attributes) -> bool:
+        return NODES_GROUP in a.user.groups or a.user.name == simulation.USER
 
     async def mutate(self, a: Attributes) -> None:
         """Check a write. As upstream, this phase is used because it sees the object as the node has sent it."""
@@ -168,7 +164,7 @@ def _reference_in_1_33(spec: Obj) -> str:
 
 
 def _check_without_look_up(a: Attributes, node: str) -> None:
-    """Check a write that no other object has a bearing on. All updates are such writes."""
+    """Check a write that no other object has a bearing on."""
     r = a.kind.resource
     match (r.group, r.plural):
         case ('', 'nodes'):

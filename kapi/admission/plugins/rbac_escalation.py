@@ -15,7 +15,6 @@ from kapi.authz.rbac import Rbac
 from kapi.authz.rules import EVERYTHING, PolicyRule, rule_of, uncovered
 from kapi.authz.union import AccessRequest, Authorizers, aggregate
 from kapi.errors import CAUSES_MAX, Forbidden, NotFound
-from kapi.registry.options import WriteOptions
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
 
@@ -29,22 +28,28 @@ class RbacEscalation(Plugin):
     name = 'RbacEscalation'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
     about = frozenset((GROUP, plural) for plural in ROLES | BINDINGS)
+    keeps_defaults = True
+    mutates_last = True  # Upstream checks the final object, but before it is validated.
 
     def __init__(self, authz: Authorizers, rbac: Rbac) -> None:
         self._authz = authz
         self._rbac = rbac
 
-    async def validate(self, a: Attributes) -> None:
+    def may_change(self, a: Attributes) -> bool:
+        """Nothing is changed, but the check needs the defaults that come with a copy."""
+        return MASTERS not in a.user.groups
+
+    async def mutate(self, a: Attributes) -> None:
         """Require the author to hold all that a role or a bound role grants, or else `escalate` or `bind`."""
         r = a.kind.resource
-        if r.group != GROUP or MASTERS in a.user.groups or a.obj is None:
+        if not a.is_last_pass or MASTERS in a.user.groups or a.obj is None:
             return
         if a.old is not None and collected_only(a.obj, a.old):  # the garbage collector lacks the roles' rights
             return
         if r.plural in ROLES:
             # Labels and selectors too decide what a role gives, so an update is judged even if the rules stay.
             # Only the name in the URL counts, so `resourceNames` never lets a POST escalate.
-            if not await self._may(a, 'escalate', r, _name_in_url(a)):
+            if not await self._may(a, 'escalate', r, a.name if a.named_in_url else ''):
                 self._check(a, [rule_of(rule) for rule in a.obj.get('rules') or ()])
                 self._check_aggregation(a)
         elif r.plural in BINDINGS:
@@ -88,11 +93,6 @@ class RbacEscalation(Plugin):
         if held.errors:
             why += f'; resolution errors: [{aggregate(held.errors)}]'
         raise Forbidden.on(a.kind.resource, a.name, why)
-
-
-def _name_in_url(a: Attributes) -> str:
-    is_patch = isinstance(a.request_options, WriteOptions) and a.request_options.patches
-    return a.name if a.operation == 'UPDATE' or is_patch else ''
 
 
 def collected_only(new: Obj, old: Obj) -> bool:

@@ -10,7 +10,6 @@ from dataclasses import dataclass, replace
 
 from kcore.cel.library.table import Table
 from kcore.cel.values import EvalError
-from kcore.meta.selectors import SelectorError, parse_field_selector
 
 _AUTHORIZER, _PATH, _GROUP, _RESOURCE, _DECISION = (
     f'kubernetes.authorization.{name}'
@@ -41,6 +40,7 @@ class Check:
     namespace: str = ''
     name: str = ''
     field_selector: str = ''
+    label_selector: str = ''
 
 
 class Authorizer(Check):
@@ -71,14 +71,6 @@ def _resource(check: Check, resource: str) -> ResourceCheck:
     return ResourceCheck(check.decide, check.account, group=check.group, resource=resource)
 
 
-def _field_selector(check: Check, text: str) -> Check:
-    try:
-        parse_field_selector(text)
-    except SelectorError:
-        text = ''  # upstream asks without a selector that it cannot parse
-    return replace(check, field_selector=text)
-
-
 AUTHORIZER: Table = {
     f'{_AUTHORIZER}.serviceAccount(string, string) {_AUTHORIZER}': lambda a, *account: replace(a, account=account),
     f'{_AUTHORIZER}.path(string) {_PATH}': _path,
@@ -94,6 +86,6 @@ AUTHORIZER: Table = {
     f'{_DECISION}.error() string': lambda decision: decision.error,
 }
 SELECTORS: Table = {
-    f'{_RESOURCE}.fieldSelector(string) {_RESOURCE}': _field_selector,
-    f'{_RESOURCE}.labelSelector(string) {_RESOURCE}': lambda check, _: check,  # no authorizer here reads labels
+    f'{_RESOURCE}.fieldSelector(string) {_RESOURCE}': lambda check, text: replace(check, field_selector=text),
+    f'{_RESOURCE}.labelSelector(string) {_RESOURCE}': lambda check, text: replace(check, label_selector=text),
 }

@@ -326,7 +326,8 @@ async def test_the_verbs_escalate_and_bind_allow_escalation_for_the_named_roles(
     await api.get(f'{RBAC}/clusterrolebindings')
     eve = await world.user('eve')
     assert (await eve.post(f'{RBAC}/clusterroles', cluster_role('unnamed', ALL))).status == 403
-    assert (await eve.post(f'{RBAC}/clusterroles', cluster_role('named', ALL))).status == 201
+    assert (await eve.post(f'{RBAC}/clusterroles', cluster_role('named', ALL))).status == 403, 'its URL has no name'
+    assert (await eve.put(f'{RBAC}/clusterroles/named', cluster_role('named', ALL))).status == 201
     assert (await eve.post(f'{RBAC}/clusterrolebindings', grant('x', 'named'))).status == 201
     await eve.get(f'{RBAC}/clusterrolebindings')
     assert (await eve.get('/api/v1/namespaces/default/secrets')).status == 200
