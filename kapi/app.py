@@ -48,13 +48,15 @@ def tls_context(config: ApiConfig, env: Env) -> ssl.SSLContext:
     Raises BadCertificate.
     """
     proxies = config.requestheader_client_ca_file
-    return Identity(
+    context = Identity(
         env,
         (config.tls_cert, config.tls_key),
         (config.client_ca, *((proxies,) if proxies is not None else ())),
         client_certificates=ssl.CERT_OPTIONAL,
         protocols=('h2', 'http/1.1'),
     ).server()
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as in Go, a CA file may hold just an intermediate
+    return context
 
 
 async def run(config: ApiConfig, env: Env, ready: Ready) -> None:

@@ -12,7 +12,7 @@ from kcore.ip import ip_ranges, join_ranges
 from kcore.settings import Address, Config, Field, Networks, relation
 from kcore.validation import After
 
-OIDC_ALGORITHMS = ('RS256', 'RS384', 'RS512', 'ES256', 'ES384', 'ES512', 'PS256', 'PS384', 'PS512')
+OIDC_ALGORITHMS = ('ES256', 'ES384', 'ES512', 'PS256', 'PS384', 'PS512', 'RS256', 'RS384', 'RS512')
 AuthorizationMode = Literal['AlwaysAllow', 'AlwaysDeny', 'Node', 'RBAC', 'Webhook']
 ReviewVersion = Literal['v1', 'v1beta1']
 
@@ -71,8 +71,15 @@ class ApiConfig(Config):
     service_account_key_file: tuple[Path, ...] = Field(
         (), description='Additional keys that verify service account tokens.'
     )
+    service_account_extend_token_expiration: bool = Field(
+        True, description='Let the token that a pod gets by default last a year. It still ends with the pod.'
+    )
     api_audiences: tuple[str, ...] = Field((), description='Audiences of the API; default: the issuer.')
     anonymous_auth: bool = Field(True, description='Whether requests without credentials are system:anonymous.')
+    authentication_config: Path | None = Field(
+        None, description='AuthenticationConfiguration (YAML) with issuers and anonymous paths. Issuers are reloaded.'
+    )
+    enable_bootstrap_token_auth: bool = Field(True, description='Accept the bootstrap tokens with which nodes join.')
     token_auth_file: Path | None = Field(
         None, description='File of static tokens, one per line: token,user,uid,"group,group".'
     )
@@ -80,7 +87,21 @@ class ApiConfig(Config):
     requestheader_allowed_names: tuple[str, ...] = Field(
         (), description='Allowed common names of front proxies; empty: any.'
     )
+    requestheader_username_headers: tuple[str, ...] = Field(
+        ('X-Remote-User',), description='Headers in which a front proxy names the user.'
+    )
+    requestheader_uid_headers: tuple[str, ...] = Field(('X-Remote-Uid',), description="Headers with that user's uid.")
+    requestheader_group_headers: tuple[str, ...] = Field(
+        ('X-Remote-Group',), description="Headers with that user's groups."
+    )
+    requestheader_extra_headers_prefix: tuple[str, ...] = Field(
+        ('X-Remote-Extra-',), description="Prefixes of the headers with that user's extra values."
+    )
     authentication_token_webhook_config_file: Path | None = Field(None, description='Kubeconfig of a token webhook.')
+    authentication_token_webhook_version: ReviewVersion = Field('v1', description='Version of its TokenReviews.')
+    authentication_token_webhook_cache_ttl_s: float = Field(
+        120.0, ge=0, description='Seconds for which its responses are cached.'
+    )
     authorization_config: Path | None = Field(
         None, description='AuthorizationConfiguration (YAML) with the authorizers in order. A change is reloaded.'
     )
@@ -113,6 +134,9 @@ class ApiConfig(Config):
     admission_control_config_file: Path | None = Field(
         None,
         description="AdmissionConfiguration (YAML): Pod Security's defaults, directories of webhooks and policies.",
+    )
+    config_mounts: dict[str, str] = Field(
+        {}, description="PATH=SOURCE pairs: where to find the paths inside configuration files, as by kind's volumes."
     )
     kubernetes_version: str = Field(
         '', description="Release of Kubernetes, such as 1.35; default: the cluster's, or else the newest."
@@ -176,6 +200,12 @@ class ApiConfig(Config):
             return self.authorization_mode
         return ('Node', 'RBAC', 'Webhook') if self.authorization_webhook_config_file else ('Node', 'RBAC')
 
+    def mounted(self, path: str) -> Path:
+        """Where a file is that a configuration names: below the innermost of `config_mounts`, or else as written."""
+        written = Path(path)
+        target = max(filter(written.is_relative_to, self.config_mounts), key=len, default=None)
+        return written if target is None else self.config_mounts[target] / written.relative_to(target)
+
     def _check_authorization(self) -> None:
         modes = self.authorization_modes
         has_webhook = self.authorization_webhook_config_file is not None
@@ -187,6 +217,8 @@ class ApiConfig(Config):
             raise ValueError('the authorization-mode Webhook and authorization-webhook-config-file belong together')
 
     def _check_provider(self) -> None:
+        if self.authentication_config and any(name.startswith('oidc_') for name in self.model_fields_set):
+            raise ValueError('authentication-config excludes the oidc flags')
         bad = [c for c in self.oidc_required_claim if '=' not in c or c.startswith('=')]
         if bad:
             raise ValueError(f'oidc-required-claim: {", ".join(bad)}: claim=value expected')

@@ -16,7 +16,7 @@ T = TypeVar('T')
 log = structlog.get_logger('kapi.configfile')
 POLL_S = 1.0
 """How often a file is compared. Upstream is told of a change by the kernel, and also polls once a minute."""
-RETRY_S = 60.0
+RETRY_S = 10.0
 """How long a valid file that could not be applied waits for its next attempt, unless it changes."""
 
 

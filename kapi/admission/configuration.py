@@ -5,6 +5,7 @@ Source: apiserver pkg/admission/config.go.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -39,8 +40,8 @@ class _File:
     plugins: tuple[_Plugin, ...] = ()
 
 
-def load_settings(file: Path | None, disk: Disk) -> AdmissionSettings:
-    """The settings in a file, and in those that it names. Raises BadSetting."""
+def load_settings(file: Path | None, disk: Disk, locate: Callable[[str], Path] = Path) -> AdmissionSettings:
+    """The settings in a file, and in those that it names, which `locate` finds. Raises BadSetting."""
     settings = AdmissionSettings()
     if file is None:
         return settings
@@ -51,10 +52,11 @@ def load_settings(file: Path | None, disk: Disk) -> AdmissionSettings:
         for plugin in reversed(found.plugins):  # the first entry of a plugin holds
             document = plugin.configuration
             if document is None and plugin.path:
-                document = _document(file.parent / plugin.path, disk)
+                document = _document(file.parent / locate(plugin.path), disk)
             _configure(settings, plugin.name, document)
     except (OSError, ValueError) as e:
         raise BadSetting(f'{FLAG}: {e}') from None
+    settings.directories = {plugin: locate(str(folder)) for plugin, folder in settings.directories.items()}
     return settings
 
 

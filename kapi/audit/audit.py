@@ -6,44 +6,28 @@ the kernel only. Source: apiserver pkg/audit/policy, audit.k8s.io/v1.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
-from typing import Any, Literal
+from typing import Annotated, Any
 
 import orjson
 import structlog
 
 from kapi.authn.user import User
 from kapi.requestinfo import RequestInfo
-from kcore import goyaml
+from kcore import gostruct, goyaml
 from kcore.env import AppendFile, Env
 from kcore.features.gates import DEFAULT, Gates
-from kcore.meta.objects import Obj
+from kcore.meta import names
 from kcore.meta.times import format_micro
 from kcore.tasks import BadSetting
 
-Level = Literal['None', 'Metadata', 'Request', 'RequestResponse']
 LEVELS = frozenset({'None', 'Metadata', 'Request', 'RequestResponse'})
 STAGES = frozenset({'RequestReceived', 'ResponseStarted', 'ResponseComplete', 'Panic'})
 STANDARD_OUTPUT = Path('-')
 API_VERSION = 'audit.k8s.io/v1'
-POLICY_FIELDS = frozenset({'apiVersion', 'kind', 'metadata', 'rules', 'omitStages', 'omitManagedFields'})
-RESOURCE_FIELDS = frozenset({'group', 'resources', 'resourceNames'})
-RULE_FIELDS = frozenset(
-    (
-        'level',
-        'users',
-        'userGroups',
-        'verbs',
-        'resources',
-        'namespaces',
-        'nonResourceURLs',
-        'omitStages',
-        'omitManagedFields',
-    )
-)
 PATCH_ANNOTATION = 'patch.webhook.admission.k8s.io/'
 """The prefix of the annotation that holds a webhook's patch. Only levels that keep the request's body record it."""
 log = structlog.get_logger('kapi.audit')
@@ -62,7 +46,7 @@ class BadPolicy(BadSetting):
 class AuditDecision:
     """How one request is audited; `omitted` lists the stages that are not logged."""
 
-    level: Level = 'None'
+    level: str = 'None'
     omitted: frozenset[str] = frozenset()
     omit_managed_fields: bool = False
 
@@ -79,41 +63,83 @@ NOT_AUDITED = AuditDecision()
 
 
 @dataclass(frozen=True, slots=True)
+class GroupResources:
+    group: str = ''
+    resources: tuple[str, ...] = ()
+    resource_names: tuple[str, ...] = ()
+
+    def match(self, info: RequestInfo) -> bool:
+        name = info.name or info.selected_name
+        if self.group not in {'*', info.group} or (self.resource_names and name not in self.resource_names):
+            return False
+        exact = (f'{info.plural}/{info.subresource}', f'*/{info.subresource}') if info.subresource else (info.plural,)
+        return not self.resources or not {'*', f'{info.plural}/*', *exact}.isdisjoint(self.resources)
+
+
+@dataclass(frozen=True, slots=True)
+class Rule:
+    """A rule of a policy. An empty list matches every request."""
+
+    level: str = ''
+    users: tuple[str, ...] = ()
+    user_groups: tuple[str, ...] = ()
+    verbs: tuple[str, ...] = ()
+    resources: tuple[GroupResources, ...] = ()
+    namespaces: tuple[str, ...] = ()
+    paths: Annotated[tuple[str, ...], 'nonResourceURLs'] = ()
+    omit_stages: tuple[str, ...] = ()
+    omit_managed_fields: bool | None = None
+
+    def matches(self, info: RequestInfo, user: User) -> bool:
+        if (self.users and user.name not in self.users) or (self.verbs and info.verb not in self.verbs):
+            return False
+        if self.user_groups and set(self.user_groups).isdisjoint(user.groups):
+            return False
+        if self.paths:
+            prefixes = tuple(path[:-1] for path in self.paths if path.endswith('*'))
+            return not info.is_resource and (info.path in self.paths or info.path.startswith(prefixes))
+        if not info.is_resource:
+            return not self.resources and not self.namespaces
+        if self.namespaces and info.namespace not in self.namespaces:
+            return False
+        return not self.resources or any(listed.match(info) for listed in self.resources)
+
+
+@dataclass(frozen=True, slots=True)
 class Policy:
-    rules: tuple[Obj, ...]
-    omitted: frozenset[str] = frozenset()
+    rules: tuple[Rule, ...] = ()
+    omit_stages: tuple[str, ...] = ()
     omit_managed_fields: bool = False
+    api_version: str = ''
+    kind: str = ''
+    metadata: dict[str, Any] | None = None
 
     @staticmethod
     def load(path: Path, env: Env, gates: Gates = DEFAULT) -> Policy:
         """Read and validate a policy file. Raises BadPolicy."""
         try:
-            document = goyaml.load_settings(env.disk.read(path))
-            rules = tuple(document['rules'])
-            broken = next(_complaints(document, gates), None)
+            policy = gostruct.read(Policy, goyaml.load_settings(env.disk.read(path)), strict=True)
         except goyaml.ERRORS as e:
             raise BadPolicy(goyaml.complaint(e, path)) from None
-        except (OSError, KeyError, TypeError, AttributeError) as e:
-            raise BadPolicy(f'{path}: no audit policy with rules ({e})') from None
-        if broken is not None:
-            raise BadPolicy(f'{path}: {broken}')
-        omitted = frozenset(document.get('omitStages') or ())
-        return Policy(rules, omitted, document.get('omitManagedFields') is True)
+        except OSError as e:
+            raise BadPolicy(f'{path}: {e.strerror}') from None
+        for complaint in _complaints(policy, gates):
+            raise BadPolicy(f'{path}: {complaint}')
+        if not policy.api_version:
+            log.warning('Kubernetes would refuse an audit policy without an apiVersion', file=str(path))
+        return policy
 
     def decide(self, info: RequestInfo, user: User) -> AuditDecision:
         """Decide by the first matching rule. A rule's `omitManagedFields` overrides the policy's."""
         for rule in self.rules:
-            if _matches(rule, info, user):
-                level: Level = rule['level']
-                if level not in {'None', 'Metadata'} and (not info.is_resource or secret(info)):
-                    level = 'Metadata'
-                of_rule = rule.get('omitManagedFields')
-                omit = self.omit_managed_fields if of_rule is None else of_rule is True
-                return AuditDecision(level, self.omitted | frozenset(rule.get('omitStages') or ()), omit)
+            if rule.matches(info, user):
+                level = 'Metadata' if rule.level != 'None' and secret(info) else rule.level
+                omit = self.omit_managed_fields if rule.omit_managed_fields is None else rule.omit_managed_fields
+                return AuditDecision(level, frozenset(self.omit_stages + rule.omit_stages), omit)
         return NOT_AUDITED
 
 
-EVERYTHING = Policy(({'level': 'Metadata'},), frozenset({'RequestReceived'}))
+EVERYTHING = Policy((Rule('Metadata'),), ('RequestReceived',))
 
 
 def secret(info: RequestInfo) -> bool:
@@ -121,71 +147,35 @@ def secret(info: RequestInfo) -> bool:
     return (info.group, info.plural) in _SECRET or info.subresource == 'token'
 
 
-def _complaints(document: Obj, gates: Gates) -> Iterator[str]:
+def _complaints(policy: Policy, gates: Gates) -> Iterator[str]:
     """The errors for which upstream refuses a policy, each with the field's name."""
-    if document.get('apiVersion', API_VERSION) != API_VERSION or document.get('kind', 'Policy') != 'Policy':
+    if policy.api_version not in {'', API_VERSION} or policy.kind not in {'', 'Policy'}:
         yield f'apiVersion, kind: {API_VERSION}, Policy expected'
-    if not document['rules']:
+    if not policy.rules:
         yield 'rules: a policy without rules would keep nothing'
-    yield from _listed('', document, POLICY_FIELDS)
-    for i, rule in enumerate(document['rules']):
+    yield from _unknown_stages('', policy.omit_stages)
+    special_groups = {'', '*'} if gates.is_open('audit rules may name all groups') else {''}
+    for i, rule in enumerate(policy.rules):
         at = f'rules[{i}].'
-        if rule.get('level') not in LEVELS:
+        if rule.level not in LEVELS:
             yield f'{at}level: one of {", ".join(sorted(LEVELS))} expected'
-        yield from _listed(at, rule, RULE_FIELDS)
-        if rule.get('nonResourceURLs') and (rule.get('resources') or rule.get('namespaces')):
+        yield from _unknown_stages(at, rule.omit_stages)
+        if rule.paths and (rule.resources or rule.namespaces):
             yield f'{at}nonResourceURLs: rules cannot apply to both regular resources and non-resource URLs'
-        for url in rule.get('nonResourceURLs') or ():
+        for url in rule.paths:
             if url != '*' and (not url.startswith('/') or '*' in url[:-1]):
                 yield f'{at}nonResourceURLs: "{url}": "*", or a path that begins with "/" and has "*" only at its end'
-        for j, resource in enumerate(rule.get('resources') or ()):
-            yield from _listed(f'{at}resources[{j}].', resource, RESOURCE_FIELDS)
-            group = resource.get('group') or ''
-            if '*' in group and not (group == '*' and gates.is_open('audit rules may name all groups')):
-                yield f'{at}resources[{j}].group: "{group}" names no group; leave resources out for all of them'
-            if resource.get('resourceNames') and not resource.get('resources'):
+        for j, listed in enumerate(rule.resources):
+            if listed.group not in special_groups and names.dns_subdomain(listed.group):
+                yield f'{at}resources[{j}].group: "{listed.group}" names no group; leave resources out for all of them'
+            if listed.resource_names and not listed.resources:
                 yield f'{at}resources[{j}].resourceNames: using resourceNames requires at least one resource'
 
 
-def _listed(at: str, given: Obj, fields: frozenset[str]) -> Iterator[str]:
-    """An error for each unknown field and each unknown stage."""
-    for name in given:
-        if name not in fields:
-            yield f'{at}{name}: unknown field'
-    for stage in given.get('omitStages') or ():
+def _unknown_stages(at: str, stages: tuple[str, ...]) -> Iterator[str]:
+    for stage in stages:
         if stage not in STAGES:
             yield f'{at}omitStages: "{stage}": one of {", ".join(sorted(STAGES))} expected'
-
-
-def _matches(rule: Obj, info: RequestInfo, user: User) -> bool:
-    if rule.get('users') and user.name not in rule['users']:
-        return False
-    if rule.get('userGroups') and not set(rule['userGroups']) & set(user.groups):
-        return False
-    if rule.get('verbs') and info.verb not in rule['verbs']:
-        return False
-    if not info.is_resource:
-        paths: Sequence[str] = rule.get('nonResourceURLs') or ()
-        if rule.get('resources') or rule.get('namespaces'):
-            return False
-        return not paths or any(
-            p in {'*', info.path} or (p[-1:] == '*' and info.path.startswith(p[:-1])) for p in paths
-        )
-    if rule.get('nonResourceURLs') or (rule.get('namespaces') and info.namespace not in rule['namespaces']):
-        return False
-    listed = rule.get('resources')
-    return not listed or any(_resource(r, info) for r in listed)
-
-
-def _resource(rule: Obj, info: RequestInfo) -> bool:
-    if (rule.get('group') or '') not in {'*', info.group}:
-        return False
-    full = f'{info.plural}/{info.subresource}' if info.subresource else info.plural
-    names = rule.get('resources') or ()
-    wild = {'*', full, f'{info.plural}/*', f'*/{info.subresource}' if info.subresource else full}
-    return (not names or bool(wild & set(names))) and (
-        not rule.get('resourceNames') or info.name in rule['resourceNames']
-    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,7 +198,7 @@ class AuditLog:
         self._env = env
         self._rotation = rotation
         try:
-            self._file: AppendFile | None = None if path == STANDARD_OUTPUT else env.disk.open_append(path)
+            self._file: AppendFile | None = None if path == STANDARD_OUTPUT else self._open()
         except OSError as e:
             raise BadPolicy(f'--audit-log-path {path}: {e.strerror}') from None
         self._torn = False
@@ -228,12 +218,17 @@ class AuditLog:
                 print(line.decode(), end='', flush=True)
                 return
             if self._file is None:
-                self._file = self._env.disk.open_append(self._path)
+                self._file = self._open()
             self._append(self._file, line)
             if self._file.size > self._rotation.size_bytes:
                 self._rotate()
         except OSError as e:
             log.error('audit event was not written', err=str(e))
+
+    def _open(self) -> AppendFile:
+        if not self._env.disk.exists(self._path.parent):
+            self._env.disk.mkdir(self._path.parent)
+        return self._env.disk.open_append(self._path)
 
     def _append(self, file: AppendFile, line: bytes) -> None:
         before = file.size

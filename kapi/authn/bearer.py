@@ -1,102 +1,98 @@
-"""Authenticates `Authorization: Bearer …`: the first authenticator that recognises the token wins.
+"""Bearer tokens: where a request has them, the order of their authenticators, and the cache of the results.
 
-An unknown token gets 401, and is never treated as anonymous.
+Source: apiserver pkg/authentication/{request/bearertoken,request/websocket,token/union,token/cache}.
 """
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Protocol
 
-import structlog
-
-from kapi.authn.tokens import BadToken
-from kapi.authn.user import User
-from kapi.errors import Unauthorized
+from kapi.authn.identity import BadToken, Identified, TokenAuthenticator
+from kapi.authn.jws import from_base64url
+from kcore.env import Clock
 from kcore.network.served_request import HttpRequest
 
-log = structlog.get_logger('kapi.authn')
 WEBSOCKET_PREFIX = 'base64url.bearer.authorization.k8s.io.'
+EXTRA_SPACE = 'the provided Authorization header contains extra space before the bearer token, and is ignored'
+CACHED_MAX = 4_096
+"""The most results in a token cache; the oldest is evicted first."""
 
 
-@dataclass(slots=True)
-class Identified:
-    """The user of a token, and those of the requested audiences for which it is valid."""
+class TokenUnion:
+    """Authenticators in order. The first that accepts a token wins, also after another has rejected it."""
 
-    user: User
-    audiences: tuple[str, ...] = ()
-
-
-class TokenAuthenticator(Protocol):
-    name: str
+    def __init__(self, authenticators: Sequence[TokenAuthenticator]) -> None:
+        self._authenticators = tuple(authenticators)
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        """The token's user; None if this authenticator does not recognise the token.
-
-        Raises BadToken if it recognises the token as invalid.
-        """
-
-
-class Bearer:
-    """Authenticates requests by their bearer token, and answers TokenReview."""
-
-    name = 'bearer'
-
-    def __init__(self, authenticators: Sequence[TokenAuthenticator], audiences: Sequence[str]) -> None:
-        self.authenticators = tuple(authenticators)
-        self.audiences = tuple(audiences)
-
-    async def authenticate(self, request: HttpRequest) -> User | None:
-        token = token_of(request)
-        if not token:
-            return None
-        try:
-            found = await self.identify(token, self.audiences)
-        except BadToken as e:
-            log.info('token was refused', why=str(e), path=request.path)
-            raise Unauthorized from None
-        if found is None:
-            raise Unauthorized
-        return found.user
-
-    async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        """The token's user, or None.
-
-        Raises BadToken if one authenticator rejected the token and no other accepted it.
-        """
-        bad: BadToken | None = None
-        for authenticator in self.authenticators:
+        errors = []
+        for authenticator in self._authenticators:
             try:
                 found = await authenticator.identify(token, audiences)
             except BadToken as e:
-                bad = bad or e
+                errors.append(str(e))
                 continue
             if found is not None:
                 return found
-        if bad is not None:
-            raise bad
+        if errors:
+            raise BadToken(', '.join(errors))
         return None
 
 
-def token_of(request: HttpRequest) -> str:
-    """The bearer token of a request.
+class TokenCache:
+    """Remembers which tokens an authenticator accepted, and which it did not know. Errors are not cached."""
 
-    Browsers cannot set the Authorization header on WebSockets, and put the token in a protocol name instead.
+    def __init__(self, inner: TokenAuthenticator, clock: Clock, *, accepted_s: float, unknown_s: float) -> None:
+        self._inner = inner
+        self._clock = clock
+        self._accepted_s = accepted_s
+        self._unknown_s = unknown_s
+        self._results: dict[bytes, tuple[float, Identified | None]] = {}
+        """Each result with its expiry. The keys are hashes, so that no token outlasts its request in memory."""
+
+    async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
+        key = hashlib.sha256(repr((token, *audiences)).encode()).digest()
+        cached = self._results.get(key)
+        if cached is not None and cached[0] > self._clock.monotonic():
+            return cached[1]
+        found = await self._inner.identify(token, audiences)
+        self._results.pop(key, None)
+        ttl_s = self._unknown_s if found is None else self._accepted_s
+        if ttl_s:
+            if len(self._results) >= CACHED_MAX:
+                self._results.pop(next(iter(self._results)))
+            self._results[key] = self._clock.monotonic() + ttl_s, found
+        return found
+
+
+def header_token(authorization: str, warnings: list[str]) -> str:
+    """The token in an Authorization header, which is its second word. Any other header counts as no credentials."""
+    words = authorization.strip().split(' ', 2)
+    if len(words) < 2 or words[0].lower() != 'bearer':
+        return ''
+    if not words[1]:
+        warnings.append(EXTRA_SPACE)
+    return words[1]
+
+
+def websocket_token(request: HttpRequest) -> str:
+    """The token among a WebSocket's subprotocols, where browsers put it because they cannot set a header.
+
+    Raises BadToken.
     """
-    scheme, _, token = request.headers.get('Authorization', '').partition(' ')
-    if scheme.lower() == 'bearer':
-        return token.strip()
-    for offered in request.headers.get('Sec-WebSocket-Protocol', '').split(','):
-        if offered.strip().startswith(WEBSOCKET_PREFIX):
-            return _decoded(offered.strip().removeprefix(WEBSOCKET_PREFIX))
-    return ''
-
-
-def _decoded(text: str) -> str:
-    import base64  # noqa: PLC0415 — only WebSockets from browsers come here
-
+    headers = request.headers
+    if headers.get('Upgrade', '').lower() != 'websocket' or 'upgrade' not in headers.get('Connection', '').lower():
+        return ''
+    protocols = [name.strip() for header in headers.getall('Sec-WebSocket-Protocol', ()) for name in header.split(',')]
+    encoded = [name.removeprefix(WEBSOCKET_PREFIX) for name in protocols if name.startswith(WEBSOCKET_PREFIX)]
+    if len(encoded) > 1:
+        raise BadToken('several subprotocols have a token')
+    if not any(encoded):
+        return ''
+    if len(protocols) == 1:  # the response must name one, and must not repeat the token
+        raise BadToken('the subprotocol with the token is the only one')
     try:
-        return base64.urlsafe_b64decode(text + '=' * (-len(text) % 4)).decode()
+        return from_base64url(encoded[0]).decode()
     except ValueError:
-        raise Unauthorized from None
+        raise BadToken('the token of the subprotocol is not UTF-8 in base64url') from None

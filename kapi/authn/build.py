@@ -1,89 +1,122 @@
-"""The authenticators of one server, in order, as its settings configure them. Read `build` from top to bottom."""
+"""The authenticators of one server, in order, as its settings configure them."""
 
 from __future__ import annotations
 
-import ssl
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any, NoReturn
 
 import structlog
 
-from kapi.authn import keys
-from kapi.authn.bearer import Bearer, TokenAuthenticator
-from kapi.authn.oidc import Oidc, OidcSettings
-from kapi.authn.remote import BadRemote, Credentials, RemoteClient, from_kubeconfig
+from kapi.authn import keys, oidc, validation
+from kapi.authn.bearer import TokenCache, TokenUnion
+from kapi.authn.configuration import Anonymous, AnonymousCondition, Configuration
+from kapi.authn.identity import ForApiAudiences, TokenAuthenticator
+from kapi.authn.remote import from_kubeconfig
 from kapi.authn.service_account import ServiceAccountTokens
 from kapi.authn.static import BootstrapTokens, StaticTokens
 from kapi.authn.tokens import Tokens
-from kapi.authn.union import Authenticator, Authenticators
+from kapi.authn.union import Authenticators
 from kapi.authn.webhook import WebhookTokens
-from kapi.authn.x509 import ClientCertificate, FrontProxy, Peers
+from kapi.authn.x509 import Certificates
+from kapi.config import ApiConfig
+from kapi.configfile import ConfigFile
 from kapi.storage.cache import Cache
+from kcore.contracts.pace import KUBERNETES, REVOKED_TOKEN
 from kcore.env import Env
 from kcore.features.gates import Gates
+from kcore.meta.objects import Obj
 from kcore.network import pem
-from kcore.network.trust import foreign_client
 from kcore.tasks import BadSetting
 
-if TYPE_CHECKING:
-    from kapi.config import ApiConfig
-
 log = structlog.get_logger('kapi.authn')
+PROBE_PATHS = ('/healthz', '/livez', '/readyz', '/version', '/version/')
+"""The paths that `--no-anonymous-auth` leaves open, because probes have no credentials."""
 
 
-@dataclass(frozen=True, slots=True)
 class Authentication:
-    """The authenticator of requests (`union`), that of tokens (`bearer`), and the issuer of tokens."""
+    """The authenticator of requests (`union`), and the issuer of service account tokens (`tokens`)."""
 
-    union: Authenticators
-    bearer: Bearer
-    tokens: Tokens
-    remotes: tuple[RemoteClient, ...]
+    def __init__(
+        self,
+        config: ApiConfig,
+        env: Env,
+        cache: Cache,
+        gates: Gates,
+        *,
+        note_use: Callable[[Obj], Awaitable[None]],
+        note_expiry: Callable[[float], None],
+    ) -> None:
+        """Build the authenticators. Raises BadSetting and OSError, each naming the file.
+
+        `note_use` is called with each Secret whose token is used, and `note_expiry` with the seconds until a client
+        certificate expires.
+        """
+        self._config = config
+        self._env = env
+        self._gates = gates
+        self.tokens = _tokens(config, env)
+        self._file: ConfigFile[Configuration] | None = None
+        issuers = [oidc.from_flags(config, env)] if config.oidc_issuer_url else []
+        if config.authentication_config:
+            self._file = ConfigFile('authentication-config', config.authentication_config, env, self._parse)
+            issuers = self._issuers_of(self._file.value)
+        self._issuers = oidc.Issuers(issuers)
+        kubeconfig = config.authentication_token_webhook_config_file
+        self._webhook = from_kubeconfig(kubeconfig, env, locate=config.mounted) if kubeconfig else None
+        self.union = Authenticators(
+            Certificates(config, env, cache, note_expiry),
+            self._bearer(cache, note_use),
+            self.tokens.audiences,
+            self._anonymous(),
+        )
+
+    def _bearer(self, cache: Cache, note_use: Callable[[Obj], Awaitable[None]]) -> TokenAuthenticator:
+        config = self._config
+        env = self._env
+        audiences = self.tokens.audiences
+        chain: list[TokenAuthenticator] = []
+        if config.token_auth_file:
+            chain.append(ForApiAudiences(StaticTokens(config.token_auth_file, env), audiences))
+        chain.append(ServiceAccountTokens(self.tokens, cache, env, note_use))
+        if config.enable_bootstrap_token_auth:
+            chain.append(ForApiAudiences(BootstrapTokens(cache, env), audiences))
+        chain.append(ForApiAudiences(self._issuers, audiences))
+        if self._webhook:
+            webhook = WebhookTokens(self._webhook, config.authentication_token_webhook_version, audiences, self._gates)
+            ttl_s = config.authentication_token_webhook_cache_ttl_s
+            chain.append(TokenCache(webhook, env.clock, accepted_s=ttl_s, unknown_s=ttl_s))
+        if config.pace == KUBERNETES:
+            return TokenCache(TokenUnion(chain), env.clock, accepted_s=REVOKED_TOKEN.seconds, unknown_s=0)
+        return TokenUnion(chain)
+
+    def _anonymous(self) -> Anonymous:
+        if self._file and self._file.value.anonymous:
+            return self._file.value.anonymous
+        # As upstream, AlwaysAllow disables anonymous requests, which could otherwise do everything.
+        if self._config.anonymous_auth and 'AlwaysAllow' not in self._config.authorization_mode:
+            return Anonymous(enabled=True)
+        return Anonymous(enabled=True, conditions=tuple(map(AnonymousCondition, PROBE_PATHS)))
+
+    def _parse(self, document: Any) -> Configuration:
+        configuration = validation.read(document, self.tokens.issuer, self._gates)
+        if configuration.anonymous and 'anonymous_auth' in self._config.model_fields_set:
+            raise ValueError('anonymous: Forbidden: --anonymous-auth is set too')
+        if self._file and configuration.anonymous != self._file.value.anonymous:
+            raise ValueError('anonymous: Forbidden: a change needs a restart')
+        return configuration
+
+    def _issuers_of(self, configuration: Configuration) -> list[oidc.IdTokens]:
+        return [oidc.IdTokens(rules, self._env) for rules in configuration.jwt]
+
+    async def follow_configuration(self) -> NoReturn:
+        """Reload `--authentication-config` whenever it changes."""
+        assert self._file is not None
+        await self._file.follow(lambda configuration: self._issuers.replace(self._issuers_of(configuration)))
 
     async def close(self) -> None:
-        for remote in self.remotes:
-            await remote.close()
-
-
-def build(
-    config: ApiConfig,
-    env: Env,
-    cache: Cache,
-    note_use: Callable[[dict[str, Any]], Awaitable[None]],
-    note_expiry: Callable[[float], None],
-) -> Authentication:
-    """Build the authenticators.
-
-    `note_use` is called with each Secret whose token is used, and `note_expiry` with the seconds until a client
-    certificate expires.
-
-    Raises BadKey, BadTokenFile, BadRemote and OSError, each naming the file.
-    """
-    tokens = _tokens(config, env)
-    remotes: list[RemoteClient] = []
-    known: list[TokenAuthenticator] = []
-    if config.token_auth_file is not None:
-        known.append(StaticTokens(config.token_auth_file, env))
-    known += [ServiceAccountTokens(tokens, cache, env, note_use), BootstrapTokens(cache, env)]
-    if config.oidc_issuer_url:
-        try:
-            tls = foreign_client(cafile=_text(config.oidc_ca_file))
-        except (OSError, ssl.SSLError) as e:
-            raise BadRemote(f'--oidc-ca-file {config.oidc_ca_file}: no authority in PEM form ({e})') from None
-        remote = RemoteClient(config.oidc_issuer_url, lambda: Credentials(tls), env)
-        remotes.append(remote)
-        known.append(Oidc(_oidc(config), remote, env))
-    if config.authentication_token_webhook_config_file is not None:
-        remotes.append(from_kubeconfig(config.authentication_token_webhook_config_file, env))
-        known.append(WebhookTokens(remotes[-1], env))
-    bearer = Bearer(known, tokens.audiences)
-    peers = Peers(env, config.requestheader_client_ca_file, note_expiry)
-    asked: list[Authenticator] = []
-    if config.requestheader_client_ca_file is not None:
-        asked.append(FrontProxy(peers, config.requestheader_allowed_names))
-    asked += [ClientCertificate(peers, cache), bearer]
-    return Authentication(Authenticators(asked, anonymous=config.anonymous_auth), bearer, tokens, tuple(remotes))
+        await self._issuers.close()
+        if self._webhook:
+            await self._webhook.close()
 
 
 def check_front_proxy(config: ApiConfig, env: Env, gates: Gates) -> None:
@@ -96,23 +129,6 @@ def check_front_proxy(config: ApiConfig, env: Env, gates: Gates) -> None:
         raise BadSetting('--requestheader-client-ca-file overlaps --client-ca, so set --requestheader-allowed-names')
 
 
-def _oidc(config: ApiConfig) -> OidcSettings:
-    prefix = config.oidc_username_prefix
-    if not prefix and config.oidc_username_claim != 'email':
-        prefix = f'{config.oidc_issuer_url}#'  # so that it cannot collide with another user
-    claims = (c.partition('=') for c in config.oidc_required_claim)
-    return OidcSettings(
-        config.oidc_issuer_url,
-        config.oidc_client_id,
-        config.oidc_username_claim,
-        '' if prefix == '-' else prefix,
-        config.oidc_groups_claim,
-        config.oidc_groups_prefix,
-        tuple((name, value) for name, _, value in claims),
-        config.oidc_signing_algs,
-    )
-
-
 def _tokens(config: ApiConfig, env: Env) -> Tokens:
     file = config.service_account_signing_key_file
     if file is None:
@@ -122,7 +138,3 @@ def _tokens(config: ApiConfig, env: Env) -> Tokens:
         source = keys.KeyFiles(file, config.service_account_key_file, env)
     issuer = config.service_account_issuer
     return Tokens(source, issuer, config.api_audiences or (issuer,), env)
-
-
-def _text(path: object) -> str | None:
-    return str(path) if path is not None else None

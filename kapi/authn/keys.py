@@ -38,7 +38,7 @@ class BadKey(BadSetting):
 
 @dataclass(frozen=True, slots=True)
 class Verifier:
-    """One public key, with the only algorithm that it is good for."""
+    """One public key, with the algorithm that it signs with."""
 
     id: str
     key: PublicKey

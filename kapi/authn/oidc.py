@@ -1,175 +1,148 @@
-"""OpenID Connect: ID tokens of an identity provider, verified with the keys that it publishes.
+"""ID tokens of OpenID Connect providers, which the `--oidc` flags or an `AuthenticationConfiguration` name.
 
-The provider's documents are fetched at the first token and again when no known key fits a token, at most every
-REFRESH_S. Source: apiserver plugin/pkg/authenticator/token/oidc/oidc.go.
+Source: apiserver plugin/pkg/authenticator/token/oidc/oidc.go, pkg/kubeapiserver/options/authentication.go.
 """
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-import json
-from collections.abc import Sequence
-from dataclasses import dataclass
+import ssl
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
-import jwt
-import structlog
-
-from kapi.authn.bearer import Identified
-from kapi.authn.remote import RemoteClient, RemoteError
-from kapi.authn.tokens import TOKEN_BYTES_MAX, BadToken
-from kapi.authn.user import AUTHENTICATED, User
+from kapi.authn import mapping
+from kapi.authn.configuration import ClaimMappings, ClaimRule, Issuer, JwtRules, PrefixedClaimOrExpression
+from kapi.authn.identity import BadToken
+from kapi.authn.jws import Jws
+from kapi.authn.provider import ClaimSource, Provider
+from kapi.authn.remote import Credentials, RemoteClient, RemoteError
+from kapi.authn.user import User, authenticated
+from kapi.authn.validation import url_complaints
+from kapi.config import OIDC_ALGORITHMS, ApiConfig
 from kcore.env import Env
-from kcore.meta.objects import Obj
+from kcore.network.trust import foreign_client
+from kcore.tasks import BadSetting
 
-log = structlog.get_logger('kapi.authn.oidc')
-REFRESH_S = 10.0
-ISSUERS_MAX = 16
+CLAIM_ISSUERS_MAX = 16
 """The most issuers of distributed claims whose keys are cached."""
+_DISTRIBUTED = 'oidc: could not expand distributed claims'
 
 
-@dataclass(frozen=True, slots=True)
-class OidcSettings:
-    issuer: str
-    client_id: str
-    username_claim: str = 'sub'
-    username_prefix: str = ''
-    groups_claim: str = ''
-    groups_prefix: str = ''
-    required_claims: tuple[tuple[str, str], ...] = ()
-    algorithms: tuple[str, ...] = ('RS256',)
+class IdTokens:
+    """Authenticates the tokens of one issuer."""
 
+    def __init__(self, rules: JwtRules, env: Env, algorithms: Sequence[str] = OIDC_ALGORITHMS) -> None:
+        """Raises ssl.SSLError for an unusable CA certificate."""
+        self.rules = rules
+        self._algorithms = algorithms
+        issuer = rules.issuer
+        credentials = Credentials(foreign_client(issuer.certificate_authority))
+        self.remote = RemoteClient(issuer.url, lambda: credentials, env)
+        self.provider = Provider(issuer.url, self.remote, env.clock, issuer.discovery_url)
+        self._other_provider = lru_cache(CLAIM_ISSUERS_MAX)(lambda url: Provider(url, self.remote, env.clock))
 
-class Oidc:
-    name = 'oidc'
-
-    def __init__(self, settings: OidcSettings, remote: RemoteClient, env: Env) -> None:
-        self._settings = settings
-        self._remote = remote
-        self._env = env
-        self._issuer = _Issuer(settings.issuer, remote, env)
-        self._claim_issuer = lru_cache(ISSUERS_MAX)(lambda url: _Issuer(url, remote, env))
-
-    async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        if len(token) > TOKEN_BYTES_MAX or _issuer_of(token) not in self._issuer.names:
-            return None
-        claims = await self._verify(token, self._issuer)
-        for claim, value in self._settings.required_claims:
-            if claims.get(claim) != value:
-                raise BadToken(f'oidc: required claim {claim} is missing or has another value')
-        groups = self._settings.groups_claim
+    async def user_of(self, token: Jws) -> User:
+        """The user of a token that names this issuer. Raises BadToken."""
+        standard = await self.provider.verify(token, self.rules.issuer.audiences, self._algorithms)
+        claims = token.claims
+        groups = self.rules.claim_mappings.groups.claim
         if groups and groups not in claims and '_claim_names' in claims:
-            claims[groups] = await self._distributed(claims, groups)
-        return Identified(self._user(claims), tuple(audiences))
+            if '_claim_sources' not in claims:
+                raise BadToken(f'{_DISTRIBUTED}: oidc: no claim sources')
+            label = standard.claim_names.get(groups)
+            if label and standard.claim_sources[label].endpoint:
+                claims = claims | {groups: await self._distributed(groups, standard.claim_sources[label])}
+        return mapping.user_of(self.rules, claims)
 
-    async def _distributed(self, claims: Obj, name: str) -> Any:
-        """The value of a claim for which a verified token gives a URL; None when it gives none."""
+    async def _distributed(self, name: str, source: ClaimSource) -> Any:
+        """The value of a claim for which a verified token gives a URL. That serves a further token."""
         try:
-            label = claims['_claim_names'].get(name)
-            source = claims['_claim_sources'][label] if label is not None else {}
-            url = source.get('endpoint')
-            access = source.get('access_token') or ''
-        except (AttributeError, KeyError, TypeError):
-            raise BadToken(f'oidc: the source of claim {name} is missing or malformed') from None
-        if not url:
-            return None
-        try:
-            token = (await self._remote.fetch('GET', str(url), token=access)).decode(errors='replace').strip()
+            response = await self.remote.get(source.endpoint, source.access_token)
         except RemoteError as e:
-            raise BadToken(f'oidc: distributed claim {name}: {e}') from e
-        issuer = _issuer_of(token)
-        found = await self._verify(token, self._claim_issuer(issuer)) if issuer else {}
-        if name not in found:
-            raise BadToken(f'oidc: {url} returned no token with claim {name}')
-        return found[name]
+            raise BadToken(f'{_DISTRIBUTED}: {e}') from e
+        token = Jws.parse(response.body.decode(errors='replace').strip())
+        if token is None or name not in token.claims:
+            raise BadToken(f'{_DISTRIBUTED}: {source.endpoint} returned no token with the claim {name}')
+        url = _issuer_url(token)
+        provider = self.provider if url == self.rules.issuer.url else self._other_provider(url)
+        await provider.verify(token, self.rules.issuer.audiences, self._algorithms)
+        return token.claims[name]
 
-    async def _verify(self, token: str, issuer: _Issuer) -> Obj:
-        head = jwt.get_unverified_header(token)
-        if head.get('alg') not in self._settings.algorithms:
-            raise BadToken(f'oidc: algorithm {head.get("alg")} is not accepted')
-        claims = await issuer.signed_claims(token, head)
-        now = self._env.clock.wall().timestamp()
-        if not isinstance(claims.get('exp'), int | float) or claims['exp'] <= now:
-            raise BadToken('oidc: token is expired')
-        if isinstance(claims.get('nbf'), int | float) and claims['nbf'] > now + 10:
-            raise BadToken('oidc: token is not valid yet')
-        audience = claims.get('aud')
-        if self._settings.client_id not in ([audience] if isinstance(audience, str) else audience or ()):
-            raise BadToken('oidc: expected another audience')
-        return claims
 
-    def _user(self, claims: Obj) -> User:
-        settings = self._settings
-        name = claims.get(settings.username_claim)
-        if not isinstance(name, str) or not name:
-            raise BadToken(f'oidc: claim {settings.username_claim} is missing')
-        if settings.username_claim == 'email' and claims.get('email_verified', True) is not True:
-            raise BadToken('oidc: email not verified')
-        groups = claims.get(settings.groups_claim) if settings.groups_claim else None
-        listed = [groups] if isinstance(groups, str) else groups or []
-        prefixed = tuple(f'{settings.groups_prefix}{g}' for g in listed if isinstance(g, str))
-        if not settings.groups_prefix:
-            # A provider must not grant system groups.
-            prefixed = tuple(g for g in prefixed if not g.startswith('system:'))
-        user = f'{settings.username_prefix}{name}'
-        if user.startswith('system:'):
+class _WithoutSystemNames(IdTokens):
+    """The issuer of the flags. They have no `userValidationRules`, so it is always kept from the `system:` names."""
+
+    async def user_of(self, token: Jws) -> User:
+        user = await super().user_of(token)
+        if user.name.startswith('system:'):
             raise BadToken('oidc: the user name belongs to the system')
-        return User(user, (*prefixed, AUTHENTICATED))
+        if self.rules.claim_mappings.groups.prefix:
+            return user
+        return replace(user, groups=tuple(group for group in user.groups if not group.startswith('system:')))
 
 
-def _issuer_of(token: str) -> str:
-    """The unverified issuer of a token; empty for text that is not a JWT."""
-    try:
-        jwt.get_unverified_header(token)
-        issuer = jwt.decode(token, options={'verify_signature': False}).get('iss')
-    except jwt.PyJWTError:
-        return ''
-    return issuer if isinstance(issuer, str) else ''
+class Issuers:
+    """All trusted issuers. A token goes to the one whose URL it names exactly."""
 
+    def __init__(self, issuers: Iterable[IdTokens]) -> None:
+        self._by_url = {issuer.rules.issuer.url: issuer for issuer in issuers}
+        self._retired: list[IdTokens] = []
+        """The issuers before the last reload. Requests may still use their connections."""
 
-class _Issuer:
-    """The published keys of one issuer."""
+    async def user_of(self, token: str) -> User | None:
+        parsed = Jws.parse(token)
+        issuer = self._by_url.get(_issuer_url(parsed)) if parsed else None
+        return authenticated(await issuer.user_of(parsed)) if parsed and issuer else None
 
-    def __init__(self, url: str, remote: RemoteClient, env: Env) -> None:
-        self._base = url.rstrip('/')
-        self.names = (url, self._base)
-        self._remote = remote
-        self._clock = env.clock
-        self._keys: list[jwt.PyJWK] = []
-        self._fetched: float | None = None
-        self._lock = asyncio.Lock()
-
-    async def signed_claims(self, token: str, head: Obj) -> Obj:
-        """The claims of a token, after checking only its signature. Raises BadToken."""
-        claims = self._decode(token, head)
-        if claims is not None:
-            return claims
-        async with self._lock:
-            now = self._clock.monotonic()
-            if self._fetched is None or now - self._fetched >= REFRESH_S:
-                self._fetched = now
-                await self._fetch()
-        claims = self._decode(token, head)
-        if claims is None:
-            raise BadToken('oidc: the token was signed with an unknown key')
-        return claims
-
-    def _decode(self, token: str, head: Obj) -> Obj | None:
-        """Decode a token with the key that it names, or with each key if it names none."""
-        for key in self._keys:
-            if not head.get('kid') or head['kid'] == key.key_id:
-                with contextlib.suppress(jwt.PyJWTError, TypeError):  # TypeError: a key for another algorithm
-                    return dict(json.loads(jwt.PyJWS().decode(token, key.key, [head['alg']])))
-        return None
-
-    async def _fetch(self) -> None:
+    async def replace(self, issuers: list[IdTokens]) -> None:
+        """Trust these issuers from now on. Raises BadSetting, and keeps the old ones, unless all can be discovered."""
+        unused = issuers
         try:
-            about = await self._remote.call('GET', f'{self._base}/.well-known/openid-configuration')
-            if about.get('issuer') not in self.names:
-                raise RemoteError(f'the provider calls itself {about.get("issuer")}')
-            self._keys = jwt.PyJWKSet.from_dict(await self._remote.call('GET', str(about['jwks_uri']))).keys
-        except (RemoteError, jwt.PyJWTError, KeyError) as e:
-            log.warning('keys of the identity provider were not fetched', err=str(e))
-            raise BadToken('oidc: the identity provider did not answer') from e
+            for issuer in issuers:
+                await issuer.provider.discover()
+            unused, self._retired = self._retired, list(self._by_url.values())
+            self._by_url = {issuer.rules.issuer.url: issuer for issuer in issuers}
+        except RemoteError as e:
+            raise BadSetting(f'an issuer was not discovered: {e}') from None
+        finally:
+            await _close(unused)
+
+    async def close(self) -> None:
+        await _close([*self._retired, *self._by_url.values()])
+
+
+async def _close(issuers: Iterable[IdTokens]) -> None:
+    for issuer in issuers:
+        await issuer.remote.close()
+
+
+def _issuer_url(token: Jws) -> str:
+    """The URL of a token's issuer. Google's tokens may lack its scheme."""
+    return f'https://{token.issuer}' if token.issuer == 'accounts.google.com' else token.issuer
+
+
+def from_flags(config: ApiConfig, env: Env) -> IdTokens:
+    """The issuer of the `--oidc` flags. Raises BadSetting."""
+    url = config.oidc_issuer_url
+    for complaint in url_complaints(url, config.service_account_issuer):
+        raise BadSetting(f'--oidc-issuer-url: {complaint}')
+    if not config.oidc_username_claim:
+        raise BadSetting('--oidc-username-claim must not be empty')
+    prefix = config.oidc_username_prefix
+    if not prefix and config.oidc_username_claim != 'email':
+        prefix = f'{url}#'  # so that it cannot collide with another user
+    mappings = ClaimMappings(
+        PrefixedClaimOrExpression(config.oidc_username_claim, prefix='' if prefix == '-' else prefix),
+        PrefixedClaimOrExpression(config.oidc_groups_claim, prefix=config.oidc_groups_prefix),
+    )
+    pairs = (pair.partition('=') for pair in config.oidc_required_claim)
+    required = tuple(ClaimRule(claim=claim.strip(), required_value=value.strip()) for claim, _, value in pairs)
+    file = config.oidc_ca_file
+    try:
+        # The newline makes an empty file an error. An empty text would stand for the system's CA certificates.
+        authority = env.disk.read(file).decode(errors='replace') + '\n' if file else ''
+        issuer = Issuer(url, certificate_authority=authority, audiences=(config.oidc_client_id,))
+        return _WithoutSystemNames(JwtRules(issuer, required, mappings), env, config.oidc_signing_algs)
+    except (OSError, ssl.SSLError) as e:
+        raise BadSetting(f'--oidc-ca-file {file}: no authority in PEM form ({e})') from None

@@ -7,17 +7,20 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import errno
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
+from typing import Annotated, Any, NamedTuple
 
 import aiohttp
 import orjson
 import structlog
 
-from kcore import goyaml
+from kcore import gostruct, goyaml
+from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kcore.network import http
@@ -29,10 +32,17 @@ TIMEOUT_S = 10.0
 ANSWER_BYTES_MAX = 1024 * 1024
 """The size limit of a remote service's response. A longer one is an error."""
 CONNECTIONS_MAX = 32
+ATTEMPTS = 5
+"""How often a review is sent while the webhook's failure may be transient."""
+FIRST_BACKOFF_S = 0.5
 
 
 class RemoteError(Exception):
     """The remote service gave no usable answer; the text says why."""
+
+
+class _Transient(RemoteError):
+    """A failure after which upstream sends a review again."""
 
 
 class BadRemote(BadSetting):
@@ -46,30 +56,46 @@ class Credentials:
     server_name: str | None = None
 
 
+class Fetched(NamedTuple):
+    body: bytes
+    headers: Mapping[str, str]
+
+
 class RemoteClient:
     """The client of one remote service. `credentials` is called for each request, so that files can rotate."""
 
-    def __init__(self, url: str, credentials: Callable[[], Credentials], env: Env) -> None:
+    def __init__(
+        self, url: str, credentials: Callable[[], Credentials], env: Env, timeout_s: float = TIMEOUT_S
+    ) -> None:
         self.url = url
+        self._rng = env.rng
+        self._timeout_s = timeout_s
         self._read_credentials = credentials
         self._credentials = credentials()
         self._pool = http.Pool(env, CONNECTIONS_MAX)
 
     async def post(self, body: Obj) -> Obj:
-        return await self.call('POST', self.url, body)
-
-    async def call(self, method: str, url: str, body: Obj | None = None) -> Obj:
-        """The answer as a JSON object. Raises RemoteError."""
+        """Send a review, and return the response's JSON object. Raises RemoteError."""
+        response = await self._post_with_retries(body)
         try:
-            found = orjson.loads(await self.fetch(method, url, body))
-        except ValueError:
-            raise RemoteError(f'{url} answered something that is not JSON') from None
-        if not isinstance(found, dict):
-            raise RemoteError(f'{url} answered something that is not an object')
-        return found
+            return gostruct.read_json(dict[str, Any], response.body)
+        except gostruct.Mismatch as e:
+            raise RemoteError(f'the response of {self.url} {e}') from None
 
-    async def fetch(self, method: str, url: str, body: Obj | None = None, token: str = '') -> bytes:
-        """Send a request and return the response's body. `token` is a bearer token for it alone. Raises RemoteError."""
+    async def _post_with_retries(self, body: Obj) -> Fetched:
+        backoff = Backoff(FIRST_BACKOFF_S, TIMEOUT_S, self._rng, factor=1.5, jitter=0.2)
+        for _ in range(ATTEMPTS - 1):
+            try:
+                return await self._send('POST', self.url, body)
+            except _Transient:
+                await asyncio.sleep(backoff.next())
+        return await self._send('POST', self.url, body)
+
+    async def get(self, url: str, token: str = '') -> Fetched:
+        """Fetch a document. `token` is a bearer token for this request alone. Raises RemoteError."""
+        return await self._send('GET', url, token=token)
+
+    async def _send(self, method: str, url: str, body: Obj | None = None, token: str = '') -> Fetched:
         credentials = self._current()
         data = orjson.dumps(body) if body is not None else None
         headers = {'Content-Type': 'application/json'} if data is not None else {}
@@ -86,12 +112,16 @@ class RemoteClient:
             allow_redirects=method == 'GET',
         )
         try:
-            async with asyncio.timeout(TIMEOUT_S), request as reply:
-                if not 200 <= reply.status < 300:
-                    raise RemoteError(f'{url} answered {reply.status}')
-                return await http.read_all(reply, ANSWER_BYTES_MAX)
-        except (aiohttp.ClientError, OSError) as e:
-            raise RemoteError(f'{url}: {http.failure_text(e)}') from e
+            async with asyncio.timeout(self._timeout_s), request as reply:
+                status = reply.status
+                if 200 <= status <= 206:
+                    return Fetched(await http.read_all(reply, ANSWER_BYTES_MAX), reply.headers)
+                is_transient = 'Retry-After' in reply.headers if status == 503 else status == 429 or status >= 500
+                why = f'{url} answered {status}'
+        except (aiohttp.ClientError, OSError, ValueError) as e:  # ValueError: a token that no header can hold
+            is_transient = isinstance(e, OSError) and e.errno == errno.ECONNRESET
+            why = f'{url}: {http.failure_text(e)}'
+        raise _Transient(why) if is_transient else RemoteError(why)
 
     def _current(self) -> Credentials:
         try:
@@ -104,19 +134,73 @@ class RemoteClient:
         await self._pool.close()
 
 
-def from_kubeconfig(path: Path, env: Env) -> RemoteClient:
-    """A client for the current context of a kubeconfig file. Raises BadRemote."""
+@dataclass(frozen=True, slots=True)
+class _Cluster:
+    server: str = ''
+    authority: Annotated[str, 'certificate-authority'] = ''
+    authority_data: Annotated[bytes, 'certificate-authority-data'] = b''
+    insecure: Annotated[bool, 'insecure-skip-tls-verify'] = False
+    server_name: Annotated[str, 'tls-server-name'] = ''
+
+
+@dataclass(frozen=True, slots=True)
+class _Login:
+    certificate: Annotated[str, 'client-certificate'] = ''
+    certificate_data: Annotated[bytes, 'client-certificate-data'] = b''
+    key: Annotated[str, 'client-key'] = ''
+    key_data: Annotated[bytes, 'client-key-data'] = b''
+    token: str = ''
+    token_file: str = ''
+    username: str = ''
+    password: str = ''
+    exec: Any = None
+    auth_provider: Annotated[Any, 'auth-provider'] = None
+
+
+@dataclass(frozen=True, slots=True)
+class _Context:
+    cluster: str = ''
+    user: str = ''
+
+
+@dataclass(frozen=True, slots=True)
+class _Named:
+    """An item of any of a kubeconfig's three lists."""
+
+    name: str = ''
+    cluster: _Cluster = _Cluster()
+    user: _Login = _Login()
+    context: _Context = _Context()
+
+
+@dataclass(frozen=True, slots=True)
+class _Kubeconfig:
+    clusters: tuple[_Named, ...] = ()
+    users: tuple[_Named, ...] = ()
+    contexts: tuple[_Named, ...] = ()
+    current_context: Annotated[str, 'current-context'] = ''
+
+
+def from_kubeconfig(
+    path: Path, env: Env, timeout_s: float = TIMEOUT_S, *, locate: Callable[[str], Path] = Path
+) -> RemoteClient:
+    """A client for the current context of a kubeconfig. `locate` finds the files that it names. Raises BadRemote."""
+
+    def content(name: str) -> bytes:
+        return env.disk.read(path.parent / locate(name)) if name else b''
+
     try:
-        document = goyaml.load(env.disk.read(path))
-        contexts = {c['name']: c['context'] for c in document['contexts']}
-        context = contexts[document['current-context']]
-        cluster = {c['name']: c['cluster'] for c in document['clusters']}[context['cluster']]
-        user = {u['name']: u['user'] or {} for u in document.get('users') or ()}.get(context.get('user'), {})
-        if 'exec' in user or 'auth-provider' in user:
+        file = gostruct.read(_Kubeconfig, goyaml.load(env.disk.read(path)))
+        # Without a current context, the cluster and the user without a name apply.
+        context = ({'': _Context()} | {item.name: item.context for item in file.contexts})[file.current_context]
+        cluster = {item.name: item.cluster for item in file.clusters}[context.cluster]
+        user = {item.name: item.user for item in file.users}.get(context.user, _Login())
+        if not cluster.server:
+            raise ValueError('the cluster has no server')
+        if user.exec or user.auth_provider:
             log.warning('credential plugins of webhooks are not supported', file=str(path))
-        settings = {**user, **cluster}
-        return RemoteClient(cluster['server'], lambda: _credentials(settings, path.parent, env), env)
-    except (OSError, KeyError, TypeError, *goyaml.ERRORS) as e:
+        return RemoteClient(cluster.server, lambda: _credentials(cluster, user, content), env, timeout_s)
+    except (OSError, KeyError, *goyaml.ERRORS) as e:
         raise BadRemote(f'{path}: no kubeconfig that can be used ({type(e).__name__}: {e})') from None
 
 
@@ -124,21 +208,15 @@ _context = lru_cache(8)(foreign_client)
 """A cache of TLS contexts. Unchanged files give the same context, so that pooled connections are reused."""
 
 
-def _credentials(settings: Obj, directory: Path, env: Env) -> Credentials:
-    def content(field: str) -> bytes:
-        inline = settings.get(f'{field}-data')
-        if inline:
-            return base64.b64decode(inline)
-        return env.disk.read(directory / settings[field]) if settings.get(field) else b''
-
-    pair = content('client-certificate'), content('client-key')
-    insecure = bool(settings.get('insecure-skip-tls-verify'))
-    tls = _context(content('certificate-authority').decode(), pair=pair if pair[0] else None, insecure=insecure)
+def _credentials(cluster: _Cluster, user: _Login, content: Callable[[str], bytes]) -> Credentials:
+    pair = user.certificate_data or content(user.certificate), user.key_data or content(user.key)
+    authority = cluster.authority_data or content(cluster.authority)
+    tls = _context(authority.decode(), pair=pair if pair[0] else None, insecure=cluster.insecure)
     authorization = ''
-    token = content('tokenFile').decode().strip() or settings.get('token')
+    token = content(user.token_file).decode().strip() or user.token
     if token:
         authorization = f'Bearer {token}'
-    elif settings.get('username'):
-        login = f'{settings["username"]}:{settings.get("password") or ""}'
+    elif user.username:
+        login = f'{user.username}:{user.password}'
         authorization = f'Basic {base64.b64encode(login.encode()).decode()}'
-    return Credentials(tls, authorization, settings.get('tls-server-name') or None)
+    return Credentials(tls, authorization, cluster.server_name or None)

@@ -7,15 +7,14 @@ bootstrap}.
 from __future__ import annotations
 
 import base64
-import binascii
-import csv
+import hashlib
 import hmac
-from collections.abc import Sequence
+import re
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from kapi.authn.bearer import Identified
-from kapi.authn.user import AUTHENTICATED, User
+from kapi.authn.user import AUTHENTICATED, User, authenticated
 from kapi.storage.cache import Cache
 from kcore.contracts.jointoken import TOKEN
 from kcore.env import Env
@@ -24,6 +23,8 @@ from kcore.tasks import BadSetting
 
 BOOTSTRAP_TYPE = 'bootstrap.kubernetes.io/token'
 BOOTSTRAPPERS = 'system:bootstrappers'
+_EXTRA_GROUP = re.compile(r'system:bootstrappers:[a-z0-9:-]{0,255}[a-z0-9]')
+_CSV_FIELD = re.compile(r'(?:"(?P<quoted>(?:[^"]|"")*+)"|(?P<plain>[^",\n]*+))(?P<end>[,\n])')
 
 
 class BadTokenFile(BadSetting):
@@ -31,41 +32,50 @@ class BadTokenFile(BadSetting):
 
 
 class StaticTokens:
-    name = 'token file'
-
     def __init__(self, path: Path, env: Env) -> None:
         """Read the token file. Raises BadTokenFile."""
-        self._users: dict[str, User] = {}
+        self._users: dict[bytes, User] = {}
         try:
-            lines = env.disk.read(path).decode().splitlines()
-        except (OSError, UnicodeDecodeError) as e:
+            for token, name, uid, *rest in _records(env.disk.read(path).decode('utf-8-sig')):
+                groups = tuple(rest[0].split(',')) if rest else ()
+                self._users[hashlib.sha256(token.encode()).digest()] = authenticated(User(name, groups, uid))
+        except (OSError, ValueError) as e:
             raise BadTokenFile(f'--token-auth-file {path}: {e}') from None
-        for number, row in enumerate(csv.reader(lines), 1):
-            if not row:
-                continue
-            if len(row) < 3 or not row[0] or not row[1]:
-                raise BadTokenFile(f'--token-auth-file {path}: line {number}: token,user,uid expected')
-            groups = tuple(g.strip() for g in row[3].split(',') if g.strip()) if len(row) > 3 else ()
-            self._users[row[0]] = User(row[1], (*groups, AUTHENTICATED), row[2])
 
-    async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        found: User | None = None
-        for known, user in self._users.items():
-            if hmac.compare_digest(known.encode(), token.encode()):
-                found = user
-        return Identified(found, tuple(audiences)) if found is not None else None
+    async def user_of(self, token: str) -> User | None:
+        return self._users.get(hashlib.sha256(token.encode()).digest())
+
+
+def _records(text: str) -> Iterator[list[str]]:
+    """The records of a token file, read as Go reads CSV. Python's reader lets a stray quote pass. Raises ValueError."""
+    text = f'{text}\n'.replace('\r\n', '\n')
+    record: list[str] = []
+    position = 0
+    line = 1
+    while position < len(text):
+        field = _CSV_FIELD.match(text, position)
+        if field is None:
+            raise ValueError(f'line {line}: a quote is not closed, or stands inside a field')
+        is_empty_line = not record and field[0] == '\n'
+        if not is_empty_line:
+            record.append(field['plain'] if field['quoted'] is None else field['quoted'].replace('""', '"'))
+        if record and field['end'] == '\n':
+            if len(record) < 3:
+                raise ValueError(f'line {line}: token,user,uid expected')
+            yield record
+            record = []
+        position = field.end()
+        line += field[0].count('\n')
 
 
 class BootstrapTokens:
     """Tokens with which a new node introduces itself: Secret `bootstrap-token-<id>`."""
 
-    name = 'bootstrap token'
-
     def __init__(self, cache: Cache, env: Env) -> None:
         self._cache = cache
         self._env = env
 
-    async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
+    async def user_of(self, token: str) -> User | None:
         match = TOKEN.fullmatch(token)
         if match is None:
             return None
@@ -79,10 +89,11 @@ class BootstrapTokens:
         )
         if not good or data.get('usage-bootstrap-authentication') != 'true' or self._expired(data):
             return None
-        extra = tuple(g for g in data.get('auth-extra-groups', '').split(',') if g.startswith(f'{BOOTSTRAPPERS}:'))
-        return Identified(
-            User(f'system:bootstrap:{match[1]}', (BOOTSTRAPPERS, *extra, AUTHENTICATED)), tuple(audiences)
-        )
+        listed = data.get('auth-extra-groups')
+        extra = listed.split(',') if listed else []
+        if not all(map(_EXTRA_GROUP.fullmatch, extra)):
+            return None
+        return User(f'system:bootstrap:{match[1]}', (*sorted({BOOTSTRAPPERS, *extra}), AUTHENTICATED))
 
     def _expired(self, data: dict[str, str]) -> bool:
         until = data.get('expiration')
@@ -95,10 +106,6 @@ class BootstrapTokens:
 
 
 def _plain(secret: dict[str, Any]) -> dict[str, str]:
-    found = {}
-    for key, value in (secret.get('data') or {}).items():
-        try:
-            found[key] = base64.b64decode(value).decode()
-        except (binascii.Error, UnicodeDecodeError):
-            found[key] = ''
-    return found
+    return {
+        key: base64.b64decode(value or '').decode(errors='replace') for key, value in (secret.get('data') or {}).items()
+    }

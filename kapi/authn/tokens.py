@@ -2,7 +2,7 @@
 
 Pure but for the clock: `issue` signs claims, `check` takes a token apart and refuses what is not ours, not now or not
 for this audience. Whether the account and the bound object still exist is asked by `service_account.py`.
-Algorithms are never taken from the token: each key has one. Source: pkg/serviceaccount/claims.go.
+Source, also of the texts: pkg/serviceaccount/{jwt,claims,legacy}.go.
 """
 
 from __future__ import annotations
@@ -10,9 +10,12 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import Annotated, Any
 
 import jwt
 
+from kapi.authn.identity import BadToken, intersection
+from kapi.authn.jws import Jws, read_claim, read_strings, shown_list
 from kapi.authn.keys import KeySet, KeySource
 from kapi.authn.user import AUTHENTICATED, CREDENTIAL_ID, User
 from kcore.ages import SKEW_S
@@ -23,14 +26,46 @@ GROUP = 'system:serviceaccounts'
 PRIVATE = 'kubernetes.io'
 LEGACY_ISSUER = 'kubernetes/serviceaccount'
 LEGACY = 'kubernetes.io/serviceaccount'
-TOKEN_BYTES_MAX = 16 * 1024
-"""A longer token is refused unread."""
+LEEWAY_S = 60
+"""A token stays valid this long after its expiry, and after the deletion time of its account or bound object."""
+EXTENDED_S = 365 * 86_400
+"""The lifetime of an extended token, which keeps programs working that never read their token again."""
+VERIFIED_BYTES_MAX = 16 * 1024
+"""A longer token is verified at each use, and not cached."""
 VERIFIED_MAX = 4_096
 """The most tokens whose verified claims are cached; the oldest is evicted first."""
 
 
-class BadToken(Exception):
-    """The token names this cluster's issuer but is invalid; the text is for the log and for TokenReview."""
+@dataclass(frozen=True, slots=True)
+class _Reference:
+    name: str = ''
+    uid: str = ''
+
+
+@dataclass(frozen=True, slots=True)
+class _Private:
+    namespace: str = ''
+    serviceaccount: _Reference = _Reference()
+    pod: _Reference | None = None
+    secret: _Reference | None = None
+    node: _Reference | None = None
+    warnafter: float = 0
+
+
+@dataclass(frozen=True, slots=True)
+class _Payload:
+    iss: str = ''
+    sub: str = ''
+    aud: Any = None
+    exp: float = math.inf
+    nbf: float = 0
+    iat: float = 0
+    jti: str = ''
+    private: Annotated[_Private, PRIVATE] = _Private()
+    legacy_namespace: Annotated[str, f'{LEGACY}/namespace'] = ''
+    legacy_secret: Annotated[str, f'{LEGACY}/secret.name'] = ''
+    legacy_account: Annotated[str, f'{LEGACY}/service-account.name'] = ''
+    legacy_uid: Annotated[str, f'{LEGACY}/service-account.uid'] = ''
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,11 +84,16 @@ class Claims:
     namespace: str
     account: str
     user: User
-    bound: tuple[BoundObject, ...]
-    audiences: list[str] | None = None
-    """The token's audiences. None for the token of a Secret, which is valid for all audiences and at all times."""
+    subject: str
+    audiences: tuple[str, ...]
+    """The token's audiences. One that has none is valid for those of the API server."""
+    secret: str = ''
+    """The name of the Secret that holds a legacy token."""
+    bound: tuple[BoundObject, ...] = ()
     begins: float = -math.inf
     expires: float = math.inf
+    warn_after: float = 0
+    """The time at which an extended token would have expired."""
 
 
 @dataclass(slots=True)
@@ -79,22 +119,33 @@ class Tokens:
             self._believed = keys
         return keys
 
-    def issue(self, account: Obj, audiences: Sequence[str], lifetime_s: int, bound: Sequence[BoundObject] = ()) -> str:
-        """A token for a ServiceAccount object."""
+    def issue(
+        self,
+        account: Obj,
+        audiences: Sequence[str],
+        lifetime_s: int,
+        bound: Sequence[BoundObject] = (),
+        *,
+        extended: bool = False,
+        token_id: str = '',
+    ) -> str:
+        """A token for a ServiceAccount object. An extended one outlasts its lifetime, but its use is then audited."""
         now = int(self.env.clock.wall().timestamp())
         meta = account['metadata']
         private: Obj = {
             'namespace': meta['namespace'],
             'serviceaccount': {'name': meta['name'], 'uid': meta['uid']},
-            **{b.kind.lower(): {'name': b.name, 'uid': b.uid} for b in bound},
+            **{b.kind.lower(): {'name': b.name, 'uid': b.uid} if b.uid else {'name': b.name} for b in bound},
         }
+        if extended:
+            private['warnafter'] = now + lifetime_s
         claims = {
             'aud': list(audiences),
-            'exp': now + lifetime_s,
+            'exp': now + (EXTENDED_S if extended else lifetime_s),
             'iat': now,
             'nbf': now,
             'iss': self.issuer,
-            'jti': self.env.new_uid(),
+            'jti': token_id or self.env.new_uid(),
             'sub': f'system:serviceaccount:{meta["namespace"]}:{meta["name"]}',
             PRIVATE: private,
         }
@@ -122,93 +173,78 @@ class Tokens:
         signer = keys.signer
         return jwt.encode(claims, keys.signing, algorithm=signer.algorithm, headers={'kid': signer.id})
 
-    def ours(self, token: str) -> bool:
-        """Whether the token names one of our issuers. The token is not verified."""
-        if token in self._verified:
-            return True
-        if len(token) > TOKEN_BYTES_MAX or token.count('.') != 2:
-            return False
-        try:
-            claims = jwt.decode(token, options={'verify_signature': False})
-        except jwt.PyJWTError:
-            return False
-        return claims.get('iss') in {self.issuer, LEGACY_ISSUER}
-
-    def check(self, token: str, audiences: Sequence[str]) -> tuple[Claims, tuple[str, ...]]:
-        """Verify a token. Returns its claims, and those of `audiences` that it has. Raises BadToken if it has none."""
+    def check(self, token: str, audiences: Sequence[str]) -> tuple[Claims, tuple[str, ...]] | None:
+        """A valid token's claims, and those of `audiences` that it has; None for another issuer's. Raises BadToken."""
         self._with(self.source.current())
-        claims = self._verified.get(token)
+        claims = self._verified.get(token) or self._verify(token)
         if claims is None:
-            signed = self._verify(token)
-            claims = _legacy(signed) if signed.get('iss') == LEGACY_ISSUER else self._bound(signed)
-            if len(self._verified) >= VERIFIED_MAX:
-                self._verified.pop(next(iter(self._verified)))
-            self._verified[token] = claims
-        listed = claims.audiences
-        if listed is None:
-            return claims, tuple(audiences)
+            return None
+        listed = claims.audiences or self.audiences
+        shared = listed if listed == audiences else intersection(audiences, listed)
+        if not shared:
+            target = f'the target audiences {shown_list(audiences)}'
+            raise BadToken(f'token audiences {shown_list(listed)} is invalid for {target}')
         now = self.env.clock.wall().timestamp()
-        if now >= claims.expires:
-            raise BadToken('service account token has expired')
         if now + SKEW_S < claims.begins:  # the clock of the issuing server may be ahead
             raise BadToken('service account token is not valid yet')
-        shared = tuple(filter(listed.__contains__, audiences))
-        if not shared:
-            raise BadToken(f'token audiences {listed} is invalid for the target audiences {list(audiences)}')
+        if now - LEEWAY_S > claims.expires:
+            raise BadToken('service account token has expired')
         return claims, shared
 
-    def _verify(self, token: str) -> Obj:
-        try:
-            name = str(jwt.get_unverified_header(token).get('kid'))
-            # An unknown key may be the newest, with which another server began to sign a moment ago.
-            key = self.keys.verifiers.get(name) or self._with(self.source.current(now=True)).verifiers.get(name)
-            if key is None:
-                raise BadToken('the token was signed with an unknown key')
-            # Times are checked by hand, against the clock that we were given.
-            off = {'verify_exp': False, 'verify_nbf': False, 'verify_iat': False, 'verify_aud': False}
-            found: Obj = jwt.decode(token, key.key, algorithms=[key.algorithm], options=off)  # type: ignore[arg-type]
-        except jwt.PyJWTError as e:
-            raise BadToken(f'invalid bearer token: {type(e).__name__}') from None
-        return found
-
-    def _bound(self, claims: Obj) -> Claims:
-        if not all(isinstance(claims.get(key), int | float) for key in ('exp', 'nbf', 'iat')):
-            raise BadToken('the token lacks exp, nbf or iat')
-        private = claims.get(PRIVATE)
-        listed = claims.get('aud')
-        if isinstance(listed, str):
-            listed = [listed]
-        if claims.get('iss') != self.issuer or not isinstance(private, dict) or not isinstance(listed, list):
-            raise BadToken('the token was not issued by this cluster')
-        account = private.get('serviceaccount') or {}
-        if claims.get('sub') != f'system:serviceaccount:{private.get("namespace")}:{account.get("name")}':
-            raise BadToken('subject and claims differ')
-        bound = tuple(
-            BoundObject(kind, str(private[kind.lower()].get('name')), str(private[kind.lower()].get('uid')))
-            for kind in ('Pod', 'Secret', 'Node')
-            if isinstance(private.get(kind.lower()), dict)
-        )
-        extra: dict[str, tuple[str, ...]] = {CREDENTIAL_ID: (f'JTI={claims["jti"]}',)} if claims.get('jti') else {}
-        for holder in bound:
-            if holder.kind in {'Pod', 'Node'}:
-                extra[f'authentication.kubernetes.io/{holder.kind.lower()}-name'] = (holder.name,)
-                extra[f'authentication.kubernetes.io/{holder.kind.lower()}-uid'] = (holder.uid,)
-        namespace = str(private['namespace'])
-        name = str(account.get('name'))
-        user = _user(namespace, name, str(account.get('uid')), extra)
-        return Claims(namespace, name, user, bound, listed, max(claims['nbf'], claims['iat']), claims['exp'])
+    def _verify(self, text: str) -> Claims | None:
+        token = Jws.parse(text)
+        if token is None or token.issuer not in {self.issuer, LEGACY_ISSUER}:
+            return None
+        # An unknown key may be the newest, with which another server began to sign a moment ago.
+        keys = self._with(self.source.current(now=token.key_id not in self.keys.verifiers))
+        candidates = [verifier.key for verifier in keys.verifiers.values() if token.key_id in {'', verifier.id}]
+        if not token.is_signed_by(candidates):
+            raise BadToken('invalid signature' if candidates else 'invalid signature, no keys found')
+        payload = read_claim(_Payload, token.claims, 'invalid claims')
+        if payload.iss != token.issuer:  # that was found in any case of its name
+            raise BadToken(f'token issuer "{payload.iss}" is invalid')
+        audiences = read_strings(payload.aud, 'invalid claims: aud')
+        if token.claims.get('aud', '') is None or (isinstance(payload.aud, list) and None in payload.aud):
+            raise BadToken('invalid claims: aud: must not be null')
+        claims = _legacy(payload, audiences) if payload.iss == LEGACY_ISSUER else _bound(payload, audiences)
+        if len(text) <= VERIFIED_BYTES_MAX:
+            if len(self._verified) >= VERIFIED_MAX:
+                self._verified.pop(next(iter(self._verified)))
+            self._verified[text] = claims
+        return claims
 
 
-def _legacy(claims: Obj) -> Claims:
-    def at(name: str) -> str:
-        return str(claims.get(f'{LEGACY}/{name}') or '')
+def _bound(payload: _Payload, audiences: tuple[str, ...]) -> Claims:
+    private = payload.private
+    extra: dict[str, tuple[str, ...]] = {CREDENTIAL_ID: (f'JTI={payload.jti}',)} if payload.jti else {}
+    for kind, reference in (('pod', private.pod), ('node', private.node)):
+        if reference and reference.name:
+            extra[f'authentication.kubernetes.io/{kind}-name'] = (reference.name,)
+            if reference.uid:
+                extra[f'authentication.kubernetes.io/{kind}-uid'] = (reference.uid,)
+    # The node of a pod's token is reported but not checked: the pod is gone when its node is.
+    checked = {'Secret': private.secret, 'Pod': private.pod, 'Node': None if private.pod else private.node}
+    account = private.serviceaccount
+    return Claims(
+        private.namespace,
+        account.name,
+        _user(private.namespace, account.name, account.uid, extra),
+        payload.sub,
+        audiences,
+        bound=tuple(BoundObject(kind, one.name, one.uid) for kind, one in checked.items() if one),
+        begins=max(payload.nbf, payload.iat),
+        expires=payload.exp,
+        warn_after=private.warnafter,
+    )
 
-    namespace = at('namespace')
-    account = at('service-account.name')
-    if claims.get('sub') != f'system:serviceaccount:{namespace}:{account}' or not at('secret.name'):
-        raise BadToken('subject and claims differ')
-    user = _user(namespace, account, at('service-account.uid'), {})
-    return Claims(namespace, account, user, (BoundObject('Secret', at('secret.name'), ''),))
+
+def _legacy(payload: _Payload, audiences: tuple[str, ...]) -> Claims:
+    user = _user(payload.legacy_namespace, payload.legacy_account, payload.legacy_uid, {})
+    if not payload.legacy_secret:
+        raise BadToken('secretName claim is missing')
+    if payload.sub != user.name:
+        raise BadToken('sub claim is invalid')
+    return Claims(payload.legacy_namespace, payload.legacy_account, user, payload.sub, audiences, payload.legacy_secret)
 
 
 def _user(namespace: str, name: str, uid: str, extra: dict[str, tuple[str, ...]]) -> User:

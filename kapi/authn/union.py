@@ -1,41 +1,96 @@
-"""Authenticators asked in order: the first that knows the caller wins; bad credentials are an error at once."""
+"""Authenticates a request: by its certificate, then by its tokens, and otherwise as anonymous.
+
+The first valid credentials win. A request that has only invalid ones gets 401, and is never anonymous.
+Source: pkg/kubeapiserver/authenticator/config.go.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import Protocol
 
+import structlog
+
+from kapi.authn.bearer import header_token, websocket_token
+from kapi.authn.configuration import Anonymous
+from kapi.authn.identity import BadToken, Identified, TokenAuthenticator
 from kapi.authn.user import ANONYMOUS, User
+from kapi.authn.x509 import Certificates
 from kapi.errors import Unauthorized
+from kapi.requestinfo import RequestInfo
 from kcore.network.served_request import HttpRequest
 
-ANONYMOUS_PATHS = ('/healthz', '/livez', '/readyz', '/version')
-"""Paths that need no credentials even when anonymous requests are refused, because probes have none."""
+log = structlog.get_logger('kapi.authn')
+INVALID_TOKEN = 'invalid bearer token'  # noqa: S105 — a message
 
 
-class Authenticator(Protocol):
-    name: str
+class Incoming(Protocol):
+    """A request, with the warnings for its response and the annotations for its audit event."""
 
-    async def authenticate(self, request: HttpRequest) -> User | None:
-        """The request's user; None if it has no credentials of this type. Raises Unauthorized for invalid ones."""
+    raw: HttpRequest
+    info: RequestInfo
+    warnings: list[str]
+    annotations: dict[str, str]
 
 
 class Authenticators:
-    def __init__(self, authenticators: Sequence[Authenticator], *, anonymous: bool = True) -> None:
-        self.authenticators = tuple(authenticators)
+    def __init__(
+        self, certificates: Certificates, tokens: TokenAuthenticator, audiences: Sequence[str], anonymous: Anonymous
+    ) -> None:
+        self._certificates = certificates
+        self._tokens = tokens
+        self._audiences = audiences
         self._anonymous = anonymous
 
-    async def authenticate(self, request: HttpRequest) -> User:
-        for authenticator in self.authenticators:
-            user = await authenticator.authenticate(request)
+    async def authenticate(self, request: Incoming) -> User:
+        """The request's user. Raises Unauthorized."""
+        has_failed = False
+        try:
+            user = self._certificates.user_of(request.raw)
             if user is not None:
                 return user
-        if 'Authorization' in request.headers:
-            raise Unauthorized
-        if not self._anonymous and not _open(request.path):
+        except Unauthorized:
+            has_failed = True
+        for find_token in (_from_header, _from_subprotocol):
+            try:
+                token = find_token(request)
+                if token:
+                    found = await self._identify(token, self._audiences)
+                    request.warnings += found.warnings
+                    request.annotations.update(found.annotations)
+                    return found.user
+            except BadToken as e:
+                has_failed = True
+                if str(e) != INVALID_TOKEN:
+                    log.info('token was refused', why=str(e), path=request.info.path)
+        if has_failed or not self._anonymous.allows(request.info.path):
             raise Unauthorized
         return ANONYMOUS
 
+    async def review(self, token: str, audiences: Sequence[str]) -> Identified | None:
+        """The result of a TokenReview. Raises BadToken.
 
-def _open(path: str) -> bool:
-    return any(path == root or path.startswith(f'{root}/') for root in ANONYMOUS_PATHS)
+        Upstream puts the token into the header of a request without a path. So one that begins with a space is absent.
+        """
+        audiences = audiences or self._audiences
+        token = header_token(f'Bearer {token}', [])
+        if token:
+            return await self._identify(token, audiences)
+        return Identified(ANONYMOUS, tuple(audiences)) if self._anonymous.allows('') else None
+
+    async def _identify(self, token: str, audiences: Sequence[str]) -> Identified:
+        try:
+            found = await self._tokens.identify(token, audiences)
+        except BadToken as e:
+            raise BadToken(f'[{INVALID_TOKEN}, {e}]') from None
+        if found is None:
+            raise BadToken(INVALID_TOKEN)
+        return found
+
+
+def _from_header(request: Incoming) -> str:
+    return header_token(request.raw.headers.get('Authorization', ''), request.warnings)
+
+
+def _from_subprotocol(request: Incoming) -> str:
+    return websocket_token(request.raw)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 MASTERS = 'system:masters'
 AUTHENTICATED = 'system:authenticated'
@@ -20,7 +20,9 @@ class User:
 
     def info(self) -> dict[str, object]:
         """The UserInfo object of reviews and admission."""
-        found: dict[str, object] = {'username': self.name, 'groups': list(self.groups)}
+        found: dict[str, object] = {'username': self.name} if self.name else {}
+        if self.groups:
+            found['groups'] = list(self.groups)
         if self.uid:
             found['uid'] = self.uid
         if self.extra:
@@ -31,3 +33,10 @@ class User:
 ANONYMOUS = User('system:anonymous', (UNAUTHENTICATED,))
 SYSTEM = User('system:apiserver', (MASTERS, AUTHENTICATED))
 """The user of the API server's own writes, such as those of the bootstrap objects."""
+
+
+def authenticated(user: User) -> User:
+    """The user with the group `system:authenticated`, unless it has that already, or is marked as anonymous."""
+    if user.name == ANONYMOUS.name or AUTHENTICATED in user.groups or UNAUTHENTICATED in user.groups:
+        return user
+    return replace(user, groups=(*user.groups, AUTHENTICATED))

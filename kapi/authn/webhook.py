@@ -1,67 +1,87 @@
-"""Webhook token authentication: another service says whose token it is, by TokenReview; answers are kept a while."""
+"""A token webhook: another service says whose token it is. Source: apiserver plugin/pkg/authenticator/token/webhook."""
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any
 
 import structlog
 
-from kapi.authn.bearer import Identified
+from kapi.authn.identity import BadToken, Identified, intersection
 from kapi.authn.remote import RemoteClient, RemoteError
-from kapi.authn.tokens import BadToken
-from kapi.authn.user import AUTHENTICATED, User
-from kcore.env import Env
-from kcore.meta.objects import Obj, status_of
+from kapi.authn.user import User, authenticated
+from kcore import gostruct
+from kcore.features.gates import Gates
 
 log = structlog.get_logger('kapi.authn.webhook')
-CACHE_S = 120.0
-CACHED_MAX = 4_096
-"""The most cached answers; the oldest is evicted first.
+KIND = 'TokenReview'
 
-Keys are hashes, so that no token stays in memory longer than its request.
-"""
+
+@dataclass(frozen=True, slots=True)
+class _UserInfo:
+    username: str = ''
+    uid: str = ''
+    groups: tuple[str, ...] = ()
+    extra: dict[str, tuple[str, ...]] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class _Spec:
+    token: str = ''
+    audiences: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class _Status:
+    authenticated: bool = False
+    user: _UserInfo = field(default_factory=_UserInfo)
+    audiences: tuple[str, ...] = ()
+    error: str = ''
+
+
+@dataclass(frozen=True, slots=True)
+class _Review:
+    api_version: str = ''
+    kind: str = ''
+    metadata: dict[str, Any] | None = None
+    spec: _Spec | None = None
+    status: _Status = field(default_factory=_Status)
 
 
 class WebhookTokens:
-    name = 'webhook'
-
-    def __init__(self, remote: RemoteClient, env: Env) -> None:
+    def __init__(self, remote: RemoteClient, version: str, api_audiences: Sequence[str], gates: Gates) -> None:
         self._remote = remote
-        self._env = env
-        self._cached: dict[bytes, tuple[float, Identified]] = {}
+        self._api_version = f'authentication.k8s.io/{version}'
+        self._api_audiences = api_audiences
+        self._metadata = {} if gates.is_open('empty creationTimestamp is omitted') else {'creationTimestamp': None}
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        key = hashlib.sha256('\x00'.join((token, *audiences)).encode()).digest()
-        now = self._env.clock.monotonic()
-        kept = self._cached.get(key)
-        if kept is not None and kept[0] > now:
-            return kept[1]
-        found = await self._ask(token, audiences)
-        if found is not None:
-            if len(self._cached) >= CACHED_MAX:
-                self._cached.pop(next(iter(self._cached)))
-            self._cached[key] = (now + CACHE_S, found)
-        return found
-
-    async def _ask(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        spec = {'token': token, 'audiences': list(audiences)}
-        review = {'apiVersion': 'authentication.k8s.io/v1', 'kind': 'TokenReview', 'spec': spec}
         try:
-            status: Obj = status_of(await self._remote.post(review))
-        except RemoteError as e:
+            status = await self._review(token, audiences)
+        except (RemoteError, gostruct.Mismatch) as e:
             log.warning('token webhook failed', err=str(e))
-            raise BadToken('the token webhook did not answer') from e
-        if not status.get('authenticated'):
-            if status.get('error'):
-                raise BadToken(str(status['error']))
-            return None
-        user = status.get('user') or {}
-        extra = {str(k): tuple(map(str, v)) for k, v in (user.get('extra') or {}).items()}
-        groups = (*map(str, user.get('groups') or ()), AUTHENTICATED)
-        shared = (
-            tuple(a for a in audiences if a in status['audiences']) if status.get('audiences') else tuple(audiences)
-        )
+            raise BadToken('the token webhook gave no valid response') from e
+        # A webhook that names no audiences has not checked them, so the token is good only for the API.
+        shared = intersection(status.audiences or self._api_audiences, audiences)
         if not shared:
             return None
-        return Identified(User(str(user.get('username') or ''), groups, str(user.get('uid') or ''), extra), shared)
+        if status.authenticated:
+            user = status.user
+            return Identified(authenticated(User(user.username, user.groups, user.uid, user.extra)), shared)
+        if status.error:
+            raise BadToken(status.error)
+        return None
+
+    async def _review(self, token: str, audiences: Sequence[str]) -> _Status:
+        request = {
+            'kind': KIND,
+            'apiVersion': self._api_version,
+            'metadata': self._metadata,
+            'spec': {'token': token, 'audiences': list(audiences)},
+            'status': {'user': {}},
+        }
+        review = gostruct.read(_Review, await self._remote.post(request))
+        if review.api_version not in {'', self._api_version} or review.kind not in {'', KIND}:
+            raise RemoteError(f'the response must be a {KIND} of {self._api_version}, as the request was')
+        return review.status

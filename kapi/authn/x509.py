@@ -1,39 +1,47 @@
-"""Client certificates: the common name is the user, the organisations are the groups; and the front proxy's headers.
+"""Client certificates. One of the client CA names its user; one of the front proxies' CA names a user in headers.
 
-TLS has verified the chain against both authorities at once, so each certificate is asked once which of the two signed
-it: one of the client CA speaks for itself, one of the front-proxy CA speaks for whom its headers name. A connection
-outlives its certificate, so the end is compared at every request.
+TLS verifies a chain against both CA files at once, so the end of the verified chain tells which of them it belongs to.
+A connection outlives its certificate, so the expiry is compared at every request.
 Source: apiserver pkg/authentication/request/{x509,headerrequest}.
 """
 
 from __future__ import annotations
 
+import re
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from functools import lru_cache
 from pathlib import Path
-from typing import Literal
 from urllib.parse import unquote
 from weakref import WeakKeyDictionary
 
+import structlog
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
 from cryptography.x509.oid import NameOID
 
-from kapi.authn.user import AUTHENTICATED, CREDENTIAL_ID, User
+from kapi.authn.user import CREDENTIAL_ID, User, authenticated
+from kapi.config import ApiConfig
 from kapi.errors import Unauthorized
 from kapi.storage.cache import Cache
 from kcore.contracts import revocation
 from kcore.env import Env
 from kcore.network.served_request import HttpRequest
 
+log = structlog.get_logger('kapi.authn')
 PEERS_MAX = 1_024
-"""The most cached certificates, each of which is parsed once; the oldest is evicted first."""
+"""The most cached certificate chains, each of which is parsed once."""
 CONFIGMAPS = '/registry/configmaps/'
 REVOKED_KEY = f'{CONFIGMAPS}kube-system/{revocation.CONFIGMAP}'
-EXTRA_PREFIX = 'x-remote-extra-'
+UID = x509.ObjectIdentifier('1.3.6.1.4.1.57683.2')
+"""Kubernetes' attribute of a subject for the user's uid."""
+_BAD_ESCAPE = re.compile(r'%(?![0-9a-f]{2})')
+
+Chain = tuple[bytes, ...]
+"""A client's certificate and its intermediates in DER, without the CA certificate."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,29 +49,29 @@ class Peer:
     """The client of a TLS connection, as its certificate describes it."""
 
     user: User | None
-    name: str
+    """The user that the certificate itself names, if it belongs to the client CA."""
+    is_proxy: bool
+    is_rejected: bool
+    """Whether a check has failed. A request for which the certificate yields no user is then not anonymous."""
     begins: datetime
     expires: datetime
-    speaks: Literal['for itself', 'for others']
 
 
-class Peers:
-    """Reads client certificates, once each."""
+class Certificates:
+    """Authenticates requests by the client certificate of their connection."""
 
-    def __init__(self, env: Env, proxy_ca: Path | None, note_expiry: Callable[[float], None]) -> None:
-        self._note_expiry = note_expiry
+    def __init__(self, config: ApiConfig, env: Env, cache: Cache, note_expiry: Callable[[float], None]) -> None:
+        self._config = config
         self._env = env
-        self._proxy_ca = proxy_ca
-        self._proxy_authorities()
-        self._known: dict[bytes, Peer] = {}
+        self._configmaps = cache.resource(CONFIGMAPS)
+        self._note_expiry = note_expiry
+        self._bundles: dict[Path, bytes] = {}
+        self._chains: dict[bytes, Chain] = {}
         self._connected: WeakKeyDictionary[ssl.SSLObject, Peer | None] = WeakKeyDictionary()
         """The peer of each connection. It is cached because OpenSSL encodes the certificate anew at each call."""
 
-    def of(self, request: HttpRequest) -> Peer | None:
-        """The request's peer; None without a certificate.
-
-        Raises Unauthorized if the certificate has expired since the connection was made.
-        """
+    def user_of(self, request: HttpRequest) -> User | None:
+        """The request's user; None if no certificate names one. Raises Unauthorized for an invalid certificate."""
         transport = request.transport
         tls = transport.get_extra_info('ssl_object') if transport is not None else None
         if tls is None:
@@ -71,89 +79,109 @@ class Peers:
         try:
             peer = self._connected[tls]
         except KeyError:
-            peer = self._connected[tls] = self._identify(tls)
+            peer = self._connected[tls] = self._peer_of(tls)
         if peer is None:
             return None
         left_s = (peer.expires - self._env.clock.wall()).total_seconds()
         self._note_expiry(left_s)
         if left_s <= 0:
             raise Unauthorized
-        return peer
-
-    def _identify(self, tls: ssl.SSLObject) -> Peer | None:
-        der = tls.getpeercert(True)
-        if not der:
-            return None
-        if der not in self._known:
-            if len(self._known) >= PEERS_MAX:
-                self._known.pop(next(iter(self._known)))
-            self._known[der] = self._read(x509.load_der_x509_certificate(der))
-        return self._known[der]
-
-    def _proxy_authorities(self) -> list[x509.Certificate]:
-        """The front-proxy CAs, read from the file each time because they rotate."""
-        return x509.load_pem_x509_certificates(self._env.disk.read(self._proxy_ca)) if self._proxy_ca else []
-
-    def _read(self, cert: x509.Certificate) -> Peer:
-        names = [str(a.value) for a in cert.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
-        groups = [str(a.value) for a in cert.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
-        name = names[-1] if names else ''
-        extra = {CREDENTIAL_ID: (f'X509SHA256={cert.fingerprint(hashes.SHA256()).hex()}',)}
-        user = User(name, (*groups, AUTHENTICATED), extra=extra) if name else None
-        proxy = any(_signed(cert, authority) for authority in self._proxy_authorities())
-        return Peer(
-            user, name, cert.not_valid_before_utc, cert.not_valid_after_utc, 'for others' if proxy else 'for itself'
-        )
-
-
-def _signed(cert: x509.Certificate, authority: x509.Certificate) -> bool:
-    try:
-        cert.verify_directly_issued_by(authority)
-    except (ValueError, TypeError, InvalidSignature):
-        return False
-    return True
-
-
-class ClientCertificate:
-    """Authenticates connections that showed a certificate of the client CA."""
-
-    name = 'x509'
-
-    def __init__(self, peers: Peers, cache: Cache) -> None:
-        self._peers = peers
-        self._configmaps = cache.resource(CONFIGMAPS)
-
-    async def authenticate(self, request: HttpRequest) -> User | None:
-        peer = self._peers.of(request)
-        if peer is None or peer.user is None or peer.speaks != 'for itself':
-            return None
+        user = peer.user
         listed = self._configmaps.entries.get(REVOKED_KEY)
-        if listed and revocation.revoked(listed.obj.get('data') or {}, peer.name, peer.user.groups, peer.begins):
+        if listed and user and revocation.revoked(listed.obj.get('data') or {}, user.name, user.groups, peer.begins):
             raise Unauthorized
-        return peer.user
+        if peer.is_proxy:
+            user = _user_in_headers(request, self._config) or user
+        if user is None and peer.is_rejected:
+            raise Unauthorized
+        return user
 
-
-class FrontProxy:
-    """Authenticates by `X-Remote-*` headers from a proxy whose certificate the front-proxy CA signed."""
-
-    name = 'front proxy'
-
-    def __init__(self, peers: Peers, allowed_names: tuple[str, ...] = ()) -> None:
-        self._peers = peers
-        self._allowed = frozenset(allowed_names)
-
-    async def authenticate(self, request: HttpRequest) -> User | None:
-        name = request.headers.get('X-Remote-User', '')
-        if not name:
+    def _peer_of(self, tls: ssl.SSLObject) -> Peer | None:
+        leaf = tls.getpeercert(True)
+        if not leaf:
             return None
-        peer = self._peers.of(request)
-        # These headers are ignored unless the proxy sends them; they are no reason to refuse a request.
-        if peer is None or peer.speaks != 'for others' or (self._allowed and peer.name not in self._allowed):
-            return None
-        groups = tuple(request.headers.getall('X-Remote-Group', []))
-        extra = {
-            unquote(h[len(EXTRA_PREFIX) :]).lower(): tuple(request.headers.getall(h))
-            for h in request.headers
-            if h.lower().startswith(EXTRA_PREFIX)
-        }
-        return User(name, (*groups, AUTHENTICATED), request.headers.get('X-Remote-Uid', ''), extra)
+        config = self._config
+        proxy_ca = config.requestheader_client_ca_file
+        bundles = (self._bundle(config.client_ca), self._bundle(proxy_ca)) if proxy_ca else None
+        try:
+            return _peer(self._chain(tls, leaf), bundles, config.requestheader_allowed_names)
+        except ValueError as e:  # OpenSSL accepts some encodings that are not DER
+            log.info('certificate was refused', why=str(e))
+            raise Unauthorized from None
+
+    def _chain(self, tls: ssl.SSLObject, leaf: bytes) -> Chain:
+        """The verified chain. A resumed session of TLS 1.2 has none, so that of its first handshake is remembered."""
+        verified = tls._sslobj.get_verified_chain()  # type: ignore[attr-defined]  # public only from 3.13 on
+        if not verified:
+            return self._chains.get(leaf, (leaf,))
+        chain = (leaf, *(ssl.PEM_cert_to_DER_cert(link.public_bytes()) for link in verified[1:-1]))
+        if len(chain) > 1:
+            if len(self._chains) >= PEERS_MAX:
+                self._chains.pop(next(iter(self._chains)))
+            self._chains[leaf] = chain
+        return chain
+
+    def _bundle(self, file: Path) -> bytes:
+        """A CA file's content, which may rotate. As in the handshake, an unusable file leaves the old one in use."""
+        try:
+            content = self._env.disk.read(file)
+            if content != self._bundles.get(file):
+                x509.load_pem_x509_certificates(content)
+                self._bundles[file] = content
+        except (OSError, ValueError) as e:
+            log.warning('certificates were not read anew', file=str(file), err=str(e))
+        return self._bundles.get(file, b'')
+
+
+@lru_cache(PEERS_MAX)
+def _peer(chain: Chain, bundles: tuple[bytes, bytes] | None, proxy_names: tuple[str, ...]) -> Peer:
+    """Describe a verified chain. `bundles` are the CA files of clients and of proxies, if there are both."""
+    links = [x509.load_der_x509_certificate(link) for link in chain]
+    leaf = links[0]
+    names, groups, uids = (
+        tuple(str(attribute.value) for attribute in leaf.subject.get_attributes_for_oid(oid))
+        for oid in (NameOID.COMMON_NAME, NameOID.ORGANIZATION_NAME, UID)
+    )
+    name = names[-1] if names else ''
+    is_client = bundles is None or _belongs_to(links[-1], bundles[0])
+    is_proxy = bundles is not None and (not proxy_names or name in proxy_names) and _belongs_to(links[-1], bundles[1])
+    has_bad_uid = bool(name) and (len(uids) > 1 or '' in uids)
+    user = None
+    if is_client and name and not has_bad_uid:
+        extra = {CREDENTIAL_ID: (f'X509SHA256={leaf.fingerprint(hashes.SHA256()).hex()}',)}
+        user = authenticated(User(name, groups, ''.join(uids), extra))
+    is_rejected = has_bad_uid or not is_client or (bundles is not None and not is_proxy)
+    return Peer(user, is_proxy, is_rejected, leaf.not_valid_before_utc, min(link.not_valid_after_utc for link in links))
+
+
+def _belongs_to(link: x509.Certificate, bundle: bytes) -> bool:
+    """Whether a certificate is in a CA file, or is signed by one that is."""
+    authorities = x509.load_pem_x509_certificates(bundle)
+    for authority in authorities:
+        try:
+            link.verify_directly_issued_by(authority)
+        except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+            continue
+        return True
+    return link in authorities
+
+
+def _user_in_headers(request: HttpRequest, config: ApiConfig) -> User | None:
+    """The user that a front proxy names; None if it names none."""
+    headers = request.headers
+
+    def first(names: Sequence[str]) -> str:
+        return next(filter(None, (headers.get(name, '').strip(' \t') for name in names)), '')
+
+    name = first(config.requestheader_username_headers)
+    if not name:
+        return None
+    groups = (group.strip(' \t') for key in config.requestheader_group_headers for group in headers.getall(key, ()))
+    values: dict[str, list[str]] = {}
+    for prefix in config.requestheader_extra_headers_prefix:
+        for header, value in headers.items():
+            if header.lower().startswith(prefix.lower()):
+                key = header[len(prefix) :].lower()
+                values.setdefault(key if _BAD_ESCAPE.search(key) else unquote(key), []).append(value)
+    extra = {key: tuple(listed) for key, listed in values.items()}
+    return authenticated(User(name, tuple(filter(None, groups)), first(config.requestheader_uid_headers), extra))

@@ -6,7 +6,6 @@ Source: pkg/kubeapiserver/authorizer/reload.go.
 from __future__ import annotations
 
 from functools import partial
-from pathlib import Path
 from typing import NoReturn
 
 from kapi.authn.remote import RemoteClient, from_kubeconfig
@@ -35,6 +34,7 @@ class Authorization:
     def __init__(self, config: ApiConfig, env: Env, cache: Cache, gates: Gates) -> None:
         """Raises BadSetting."""
         self._env = env
+        self._config = config
         self._gates = gates
         self.rbac = Rbac(cache)
         self._built_in: dict[str, tuple[Authorizer, ...]] = {
@@ -83,8 +83,10 @@ class Authorization:
             if entry.webhook is None:
                 authorizers += self._built_in[entry.type]
                 continue
-            kubeconfig = Path(entry.webhook.connection_info.kube_config_file)
-            clients.append(from_kubeconfig(kubeconfig, self._env))
+            locate = self._config.mounted
+            named = entry.webhook.connection_info.kube_config_file
+            kubeconfig = self._config.authorization_webhook_config_file or locate(named)
+            clients.append(from_kubeconfig(kubeconfig, self._env, entry.webhook.timeout.total_seconds(), locate=locate))
             authorizers.append(WebhookAuthorizer(clients[-1], entry.webhook, self._env, self._gates))
         self._clients = clients
         self.chain.authorizers = tuple(authorizers)

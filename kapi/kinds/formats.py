@@ -27,7 +27,6 @@ header_name = _pattern(
     '[-A-Za-z0-9]+', "a valid HTTP header must consist of alphanumeric characters or '-'", 'X-Header-Name'
 )
 percent = _pattern('[0-9]+%', "a valid percent string must be a numeric string followed by an ending '%'", '1%', '93%')
-_http_path = _pattern(r"[A-Za-z0-9/\-._~%!$&'()*+,;=:]+", 'Invalid path')
 
 
 def ip(text: str) -> Complaints:
@@ -120,13 +119,6 @@ def domain(text: str) -> Complaints:
     if len(labels) < 2:
         return ('should be a domain with at least two segments separated by dots',)
     return names.dns_label(max(labels, key=len))
-
-
-def domain_prefixed_path(text: str) -> Complaints:
-    host, _, path = text.partition('/')
-    if not host or not path:
-        return ('must be a domain-prefixed path (such as "acme.io/foo")',)
-    return names.dns_subdomain(host) + _http_path(path)
 
 
 def no_backsteps(path: str) -> Complaints:

@@ -1,11 +1,13 @@
 """The audit stage: the events for the arrival of a request and for its response.
 
 It also records bad credentials, refusals and clients that disconnect.
+Source: apiserver pkg/audit/request.go, pkg/endpoints/filters/{audit,authn_audit}.go.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
+from dataclasses import replace
 from http import HTTPStatus
 from typing import Any, Literal
 
@@ -15,15 +17,21 @@ from aiohttp import web
 from kapi.audit.audit import PATCH_ANNOTATION, secret
 from kapi.authn.user import User
 from kapi.errors import ApiError
+from kapi.registry.alias import stored_kind, to_served, to_stored
+from kapi.registry.kind import Kind
 from kapi.server.bodies import parse_yaml
 from kapi.server.context import Context, Reply
 from kapi.server.negotiation import JSON, PROTOBUF, YAML
+from kcore.ip import parse_ip, unmapped
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_micro
 
 BODY_BYTES_MAX = 100 * 1024
 """A larger body is left out and the event annotated as truncated (upstream's figure for an event)."""
 TRUNCATED = {'audit.k8s.io/truncated': 'true'}
+USER_AGENT_MAX = 1024
+_DELETE_OPTIONS = {'kind': 'DeleteOptions', 'apiVersion': 'meta.k8s.io/__internal'}
+"""The type with which upstream logs the body of a delete."""
 _APPLY = 'application/apply-patch+yaml'
 
 
@@ -39,40 +47,63 @@ def audit(ctx: Context) -> None:
 
 
 def unauthenticated(ctx: Context) -> None:
-    """Audit a request with invalid credentials. As upstream, it is logged at the stage ResponseStarted."""
+    """Audit a request with invalid credentials. As upstream, it is logged only at the stage ResponseStarted."""
     if _begin(ctx, UNIDENTIFIED):
-        assert ctx.audit_event is not None
-        ctx.audit_event['user'] = {}
-        status = {'metadata': {}, 'code': HTTPStatus.UNAUTHORIZED, 'message': 'Authentication failed'}
-        _write(ctx, 'ResponseStarted', {'responseStatus': status})
-        ctx.audit_event = None
+        ctx.audit = replace(ctx.audit, omitted=ctx.audit.omitted | {'ResponseComplete'})
+
+
+def decoded(ctx: Context, kind: Kind, obj: Obj) -> None:
+    """Note the object of a create or an update. It completes `objectRef`, and is logged with its defaults."""
+    if ctx.audit_event is None:
+        return
+    for field in ('namespace', 'name', 'uid', 'resourceVersion'):
+        if obj['metadata'].get(field):
+            ctx.audit_event['objectRef'].setdefault(field, obj['metadata'][field])
+    if ctx.audit.request_body:
+        copy = to_stored(kind, orjson.loads(orjson.dumps(obj)))
+        stored_kind(kind).strategy.default(copy)
+        _keep_body(ctx, 'requestObject', orjson.dumps(to_served(kind, copy)), JSON)
 
 
 def started(ctx: Context, code: int) -> None:
     """Log the stage ResponseStarted of a long-running request, before its headers are sent."""
-    if ctx.info.long_running:
-        _write(ctx, 'ResponseStarted', {'responseStatus': {'metadata': {}, 'code': code}})
+    if ctx.audit_event is not None and ctx.info.long_running:
+        ctx.audit_event['responseStatus'] = {'metadata': {}, 'code': code}
+        _write(ctx, 'ResponseStarted')
 
 
 def left(ctx: Context) -> None:
-    """Log that the client closed the connection before it was answered."""
-    status = {'metadata': {}, 'code': HTTPStatus.OK, 'status': 'Success', 'message': 'Connection closed early'}
-    _write(ctx, 'ResponseComplete', {'responseStatus': status, 'annotations': _annotations(ctx)})
+    """Log that the client closed the connection. A response that had begun keeps its code."""
+    if ctx.audit_event is not None:
+        status = {'metadata': {}, 'code': HTTPStatus.OK, 'status': 'Success', 'message': 'Connection closed early'}
+        ctx.audit_event.setdefault('responseStatus', status)
+        _write(ctx, 'ResponseComplete')
 
 
 def answered(ctx: Context, reply: Reply | web.StreamResponse, *, crashed: bool = False) -> None:
     event = ctx.audit_event
-    stage: Stage = 'Panic' if crashed else 'ResponseComplete'
-    if event is None or stage in ctx.audit.omitted:
+    if event is None:
         return
-    event |= {'responseStatus': _status(ctx, reply), 'annotations': _annotations(ctx)}
+    if ctx.kind and ctx.kind.deprecation:
+        ctx.annotations['k8s.io/deprecated'] = 'true'
+    has_started = 'responseStatus' in event
+    event['responseStatus'] = _status(ctx, reply)
     for field, body, media in _bodies(ctx, reply):
-        shown = b'' if body is None or len(body) > BODY_BYTES_MAX else _shown(ctx, body, media)
-        if body is None or max(len(body), len(shown)) > BODY_BYTES_MAX:
-            event['annotations'] |= TRUNCATED
-        elif shown:
-            event[field] = orjson.Fragment(shown)
-    _write(ctx, stage)
+        _keep_body(ctx, field, body, media)
+    if not has_started and (ctx.info.long_running or not event['user']):
+        _write(ctx, 'ResponseStarted')
+    _write(ctx, 'Panic' if crashed else 'ResponseComplete')
+
+
+def _keep_body(ctx: Context, field: str, body: bytes | None, media: str) -> None:
+    assert ctx.audit_event is not None
+    shown = b'' if body is None or len(body) > BODY_BYTES_MAX else _shown(ctx, body, media)
+    if body is None or max(len(body), len(shown)) > BODY_BYTES_MAX:
+        ctx.annotations |= TRUNCATED
+    elif shown.startswith(b'{') and field == 'requestObject' and ctx.raw.method == 'DELETE':
+        ctx.audit_event[field] = orjson.Fragment(orjson.dumps(orjson.loads(shown) | _DELETE_OPTIONS))
+    elif shown:
+        ctx.audit_event[field] = orjson.Fragment(shown)
 
 
 def _begin(ctx: Context, user: User) -> bool:
@@ -82,11 +113,11 @@ def _begin(ctx: Context, user: User) -> bool:
         return False
     ctx.audit = audit_log.policy.decide(ctx.info, user)
     if ctx.audit.level != 'None':
-        ctx.audit_event = _event(ctx)
+        ctx.audit_event = _event(ctx, user)
     return ctx.audit_event is not None
 
 
-def _write(ctx: Context, stage: Stage, more: Mapping[str, Any] | None = None) -> None:
+def _write(ctx: Context, stage: Stage) -> None:
     audit_log = ctx.server.audit_log
     event = ctx.audit_event
     if audit_log is None or event is None or stage in ctx.audit.omitted:
@@ -95,7 +126,10 @@ def _write(ctx: Context, stage: Stage, more: Mapping[str, Any] | None = None) ->
         event['impersonatedUser'] = ctx.user.info()
     if ctx.constraint:
         event['authenticationMetadata'] = {'impersonationConstraint': ctx.constraint}
-    audit_log.write(stage, {**event, **(more or {})})
+    annotations = _annotations(ctx)
+    if annotations:
+        event['annotations'] = annotations
+    audit_log.write(stage, event)
 
 
 def _annotations(ctx: Context) -> dict[str, str]:
@@ -105,17 +139,25 @@ def _annotations(ctx: Context) -> dict[str, str]:
 
 
 def _status(ctx: Context, reply: Reply | web.StreamResponse) -> Obj:
-    """The response's code and, for an error, its reason.
-
-    For a Secret it is the code alone, because the reason may quote the Secret.
-    """
+    """The response's code, and its other fields if it is a Status. Errors are, as are most responses to a delete."""
     status: Obj = {'metadata': {}, 'code': reply.status}
-    if reply.status < HTTPStatus.BAD_REQUEST or secret(ctx.info) or not isinstance(reply, Reply):
+    info = ctx.info
+    may_be_status = reply.status >= HTTPStatus.BAD_REQUEST or info.verb == 'delete'
+    if not isinstance(reply, Reply) or not (may_be_status or info.subresource in {'binding', 'eviction'}):
         return status
-    if reply.content_type == JSON and isinstance(reply.body, bytes) and reply.body:
-        body = orjson.loads(reply.body)
-        status |= {k: body[k] for k in ('status', 'reason', 'message') if k in body}
-    return status
+    shown = _shown(ctx, reply.body, reply.content_type) if isinstance(reply.body, bytes) else b''
+    body = orjson.loads(shown) if shown else None
+    if not isinstance(body, dict) or body.get('kind') != 'Status':
+        return status
+    # Once a write is authorized, a parser, a validation or a webhook may quote the Secret in its refusal.
+    may_quote_secret = (
+        secret(info)
+        and ctx.raw.method != 'GET'
+        and reply.status >= HTTPStatus.BAD_REQUEST
+        and ctx.annotations.get('authorization.k8s.io/decision') == 'allow'
+    )
+    fields = ('status',) if may_quote_secret else ('status', 'reason', 'message', 'details')
+    return status | {field: body[field] for field in fields if field in body}
 
 
 def _bodies(ctx: Context, reply: Reply | web.StreamResponse) -> Iterator[tuple[str, bytes | None, str]]:
@@ -123,7 +165,10 @@ def _bodies(ctx: Context, reply: Reply | web.StreamResponse) -> Iterator[tuple[s
 
     The body is None if it is sent in parts: such a body exceeds the limit, and can be read only once.
     """
-    if ctx.audit_body:
+    info = ctx.info
+    if not info.is_resource and reply.status < HTTPStatus.BAD_REQUEST and not info.path.startswith('/api'):
+        return  # only discovery and errors are API objects, and the other paths may serve logs or stored values
+    if ctx.audit_body and info.is_resource and info.verb not in {'create', 'update'}:  # `decoded` has those
         media = ctx.raw.headers.get('Content-Type', '').partition(';')[0].strip().lower()
         yield 'requestObject', ctx.audit_body, media
     reply = ctx.audit_reply or reply
@@ -158,26 +203,41 @@ def _drop_managed_fields(value: Any) -> None:
             meta.pop('managedFields', None)
 
 
-def _event(ctx: Context) -> Obj:
+def _event(ctx: Context, user: User) -> Obj:
     info = ctx.info
     event: Obj = {
         'level': ctx.audit.level,
         'auditID': ctx.audit_id,
         'requestURI': ctx.raw.raw_path,
         'verb': info.verb,
-        'user': ctx.user.info(),
-        'sourceIPs': [ctx.raw.remote or ''],
-        'userAgent': ctx.user_agent,
+        'user': user.info(),
+        'sourceIPs': _source_addresses(ctx),
         'requestReceivedTimestamp': format_micro(ctx.server.env.clock.wall()),
     }
+    agent = ctx.user_agent
+    if agent:
+        event['userAgent'] = agent if len(agent) <= USER_AGENT_MAX else f'{agent[:USER_AGENT_MAX]}...TRUNCATED'
     if info.is_resource:
         ref = {
             'resource': info.plural,
             'namespace': info.namespace,
-            'name': info.name,
+            'name': info.name or info.selected_name,
             'apiGroup': info.group,
             'apiVersion': info.version,
             'subresource': info.subresource,
         }
         event['objectRef'] = {k: v for k, v in ref.items() if v}
     return event
+
+
+def _source_addresses(ctx: Context) -> list[str]:
+    """The addresses that the headers of proxies name, and last that of the connection, which cannot be forged."""
+    headers = ctx.raw.headers
+    found = _addresses(headers.get('X-Forwarded-For', '').split(','))
+    found += [real for real in _addresses([headers.get('X-Real-Ip', '')]) if real not in found]
+    remote = ctx.raw.remote or ''
+    return found if found[-1:] == [remote] else [*found, remote]
+
+
+def _addresses(texts: list[str]) -> list[str]:
+    return [str(unmapped(address)) for text in texts if text and (address := parse_ip(text.strip()))]

@@ -9,6 +9,7 @@ from kapi.registry.options import Validation, WriteOptions
 from kapi.schemas import protobuf
 from kapi.schemas.builtin import definitions
 from kapi.schemas.decode import DecodeError, as_object, parse_json
+from kapi.server import audit
 from kapi.server.bodies import read_body, yaml_value
 from kapi.server.context import Context
 from kapi.server.negotiation import JSON, YAML, body_media
@@ -40,7 +41,9 @@ async def read_object(
     if ctx.server.schemas.builtin(target.resource):
         _converts(target.resource, obj, ctx.server.gates)
     check_type(target, obj)
-    return conform(ctx, target, obj, options.field_validation, strict_error=strict_error)
+    obj = conform(ctx, target, obj, options.field_validation, strict_error=strict_error)
+    audit.decoded(ctx, target, obj)
+    return obj
 
 
 async def _parsed(ctx: Context, r: Resource, data: bytes, media: str) -> tuple[Obj, str]:

@@ -65,7 +65,7 @@ async def authenticate(ctx: Context) -> None:
     A request without credentials is anonymous. Raises Unauthorized.
     """
     try:
-        ctx.user = await ctx.server.authn.authenticate(ctx.raw)
+        ctx.user = await ctx.server.authn.authenticate(ctx)
     except Unauthorized:
         audit.unauthenticated(ctx)
         raise

@@ -17,7 +17,7 @@ from kapi.admission.switches import Switches
 from kapi.admission.webhooks.client import WebhookClient
 from kapi.aggregation.aggregator import Aggregator
 from kapi.audit.audit import Rotation, audit_log
-from kapi.authn.build import build as authentication
+from kapi.authn.build import Authentication
 from kapi.authz.build import Authorization
 from kapi.backends import ROUTES, Transport
 from kapi.catchup.relay import Relay
@@ -99,8 +99,13 @@ class ApiServer(Services):
         self._authorization = Authorization(config, env, self.cache, gates)
         self.rbac = self._authorization.rbac
         self.authz = self._authorization.chain
-        self.authentication = authentication(
-            config, env, self.cache, lambda secret: note_use(self.own, secret), self.metrics.certificate_expiry.add
+        self.authentication = Authentication(
+            config,
+            env,
+            self.cache,
+            gates,
+            note_use=lambda secret: note_use(self.own, secret),
+            note_expiry=self.metrics.certificate_expiry.add,
         )
         self.authn = self.authentication.union
         self.tokens = self.authentication.tokens
@@ -110,7 +115,7 @@ class ApiServer(Services):
         routes = self._paced(ROUTES, WEBHOOK, ticks=False)
         self.transport = Transport(routes, env, pods, pods.private, config.proxy_client_pair)
         self.webhooks = WebhookClient(Transport(routes, env, pods, pods.private, detours=self.transport.detours))
-        admission = load_settings(config.admission_control_config_file, env.disk)
+        admission = load_settings(config.admission_control_config_file, env.disk, config.mounted)
         self.pod_security = admission.pod_security
         self.manifests = manifests.load(admission, env, self.catalog, self.schemas)
         self.admission = self._admission_chain()
@@ -227,12 +232,14 @@ class ApiServer(Services):
     def background(self) -> dict[str, Callable[[], Coroutine[Any, Any, object]]]:
         """The control loops, by name. Each is restarted when it fails."""
         injects = 'faults' in self.config.chosen_addons
+        follow_issuers = self.authentication.follow_configuration
         return {
             **({'fault rules': FaultRules(self.own, self.custom, self.faults).run} if injects else {}),
             **({'history': self.history.recorder.run} if self.history.enabled else {}),
             **({'usage history': self.trends.run} if self.config.kubelet_client_cert else {}),
             **({'admission manifests': self.manifests.run} if self.manifests else {}),
             **({'authorization config': self._authorization.follow} if self.config.authorization_config else {}),
+            **({'authentication configuration': follow_issuers} if self.config.authentication_config else {}),
             'definitions': DefinitionLoop(self.own, self.custom).run,
             'apiservices': ApiServices(self.own, self.catalog, self.custom, self.aggregator, self.transport).run,
             'trust': partial(trust.keep, self.own, self.config, self.env.disk),

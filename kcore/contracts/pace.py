@@ -136,6 +136,13 @@ POLICY = Delay(
     'policy_source.go',
     'Repeat a dry run until it is denied.',
 )
+REVOKED_TOKEN = Delay(
+    10,
+    'A token is refused as soon as its account, pod or Secret is gone.',
+    'after up to {}, if it was used just before',
+    'kubeapiserver/options/authentication.go',
+    'Repeat the request until it gets 401.',
+)
 PENDING_CLAIM = Delay(
     15,
     'A pending claim is bound as soon as a fitting volume exists.',

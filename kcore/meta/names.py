@@ -152,6 +152,14 @@ def wildcard_subdomain(value: str) -> Complaints:
     return _check(value, _wildcard_re, DNS_SUBDOMAIN_MAX, _WILDCARD_ERROR)
 
 
+def domain_prefixed_path(value: str) -> Complaints:
+    host, _, path = value.partition('/')
+    if not host or not path:
+        return ('must be a domain-prefixed path (such as "acme.io/foo")',)
+    pattern = r"[A-Za-z0-9/\-._~%!$&'()*+,;=:]+"
+    return dns_subdomain(host) + (() if re.fullmatch(pattern, path) else (regex_error('Invalid path', pattern),))
+
+
 def path_segment(value: str) -> Complaints:
     """Names that need only be safe in a URL: RBAC objects, whose names may hold colons."""
     if value in {'.', '..'}:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 
-from kapi.kinds import formats
 from kapi.kinds.base import fill_empty
 from kapi.kinds.field import Field, unique
 from kapi.kinds.podspec.spec import check_template
@@ -35,7 +34,7 @@ def check_job_spec(spec: Field) -> None:
         spec['backoffLimitPerIndex'].required('when maxFailedIndexes is specified')
     manager = spec['managedBy']
     if manager.given:
-        manager.name(formats.domain_prefixed_path)
+        manager.name(names.domain_prefixed_path)
         manager.max_bytes(63)
     mode = spec['completionMode']
     mode.one_of('NonIndexed', 'Indexed')

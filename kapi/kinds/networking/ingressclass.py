@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from kapi.kinds import formats
 from kapi.kinds.base import BuiltinStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, changed_by, text
@@ -25,7 +24,7 @@ class IngressClassStrategy(BuiltinStrategy):
     def check(self, obj: Field) -> None:
         spec = obj['spec']
         spec['controller'].max_bytes(250)
-        spec['controller'].name(formats.domain_prefixed_path)
+        spec['controller'].name(names.domain_prefixed_path)
         for parameters in spec.present('parameters'):
             check_reference(parameters)
             scope = parameters['scope']

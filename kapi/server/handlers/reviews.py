@@ -6,9 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping
 
 import orjson
 
-from kapi.authn.bearer import Identified
-from kapi.authn.tokens import BadToken
-from kapi.authn.user import ANONYMOUS
+from kapi.authn.identity import BadToken
 from kapi.errors import BadRequest, InvalidObject, NotAcceptable
 from kapi.registry import metadata
 from kapi.registry.kind import Kind
@@ -32,17 +30,13 @@ async def token(ctx: Context, review: Obj) -> Reply:
     spec = spec_of(review)
     if not spec.get('token'):
         raise BadRequest('token is required for TokenReview in authentication')
-    bearer = ctx.server.authentication.bearer
+    review['status'] = {'user': {}, **review.get('status', {})}
+    review['status'].pop('authenticated', None)
     try:
-        found = await bearer.identify(str(spec['token']), spec.get('audiences') or bearer.audiences)
-        error = 'invalid bearer token'
+        found = await ctx.server.authn.review(spec['token'], spec.get('audiences') or ())
     except BadToken as e:
         found = None
-        error = f'[invalid bearer token, {e}]'
-    if spec['token'].startswith(' ') and ctx.server.config.anonymous_auth:  # upstream finds no token in its header
-        found = Identified(ANONYMOUS, tuple(spec.get('audiences') or bearer.audiences))
-    review['status'] = {'user': {}, **review.get('status', {}), 'error': error}
-    review['status'].pop('authenticated', None)
+        review['status']['error'] = str(e)
     if found is not None:
         review['status'] = {'authenticated': True, 'user': found.user.info(), 'audiences': list(found.audiences)}
     return Reply(orjson.dumps(review), 201)

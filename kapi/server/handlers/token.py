@@ -6,6 +6,7 @@ from datetime import timedelta
 
 import orjson
 
+from kapi.admission.plugins.service_account import TOKEN_LIFETIME_S
 from kapi.authn.tokens import BoundObject
 from kapi.errors import BadRequest, Conflict, InvalidObject
 from kapi.kinds.base import put_defaults
@@ -26,7 +27,7 @@ _BY_KIND = Resource('authentication.k8s.io', 'v1', 'TokenRequest', '')
 LIFETIME_S = 3_600
 LIFETIME_S_MIN = 600
 LIFETIME_S_MAX = 1 << 32
-_BINDABLE = {('v1', 'Pod'): PODS, ('v1', 'Secret'): SECRETS, ('v1', 'Node'): NODES}
+_BINDABLE = {'Pod': PODS, 'Secret': SECRETS, 'Node': NODES}
 
 
 async def token(ctx: Context, kind: Kind) -> Reply:
@@ -63,12 +64,24 @@ async def token(ctx: Context, kind: Kind) -> Reply:
     await ctx.server.admission.validate(attributes)
     bound = await _bound(ctx, namespace, name, spec.get('boundObjectRef'))
     expires = ctx.server.env.clock.wall() + timedelta(seconds=lifetime_s)
-    if options.dry_run:
-        request['status'] = {'token': '', 'expirationTimestamp': format_time(expires)}
-    else:
-        made = ctx.server.tokens.issue(account, spec['audiences'], lifetime_s, bound)
-        request['status'] = {'token': made, 'expirationTimestamp': format_time(expires)}
+    made = '' if options.dry_run else _issue(ctx, account, spec, bound)
+    request['status'] = {'token': made, 'expirationTimestamp': format_time(expires)}
     return Reply(orjson.dumps(request), 201)
+
+
+def _issue(ctx: Context, account: Obj, spec: Obj, bound: tuple[BoundObject, ...]) -> str:
+    """Sign the token. The one that admission mounts into every pod is known by its odd lifetime, and is extended."""
+    tokens = ctx.server.tokens
+    lifetime_s = spec['expirationSeconds']
+    extended = (
+        ctx.server.config.service_account_extend_token_expiration
+        and lifetime_s == TOKEN_LIFETIME_S
+        and any(one.kind == 'Pod' for one in bound)
+        and set(spec['audiences']) <= set(tokens.audiences)
+    )
+    token_id = ctx.server.env.new_uid()
+    ctx.annotations['authentication.kubernetes.io/issued-credential-id'] = f'JTI={token_id}'
+    return tokens.issue(account, spec['audiences'], lifetime_s, bound, extended=extended, token_id=token_id)
 
 
 def _check_lifetime(lifetime_s: int) -> None:
@@ -85,33 +98,29 @@ def _check_lifetime(lifetime_s: int) -> None:
 
 async def _bound(ctx: Context, namespace: str, account: str, ref: Obj | None) -> tuple[BoundObject, ...]:
     """The objects to which the token is bound. For a pod, its node is included."""
-    if not ref:
+    if ref is None:
         return ()
-    kind_name = str(ref.get('kind'))
+    kind_name = str(ref.get('kind') or '')
     name = str(ref.get('name') or '')
     uid = str(ref.get('uid') or '')
-    resource = _BINDABLE.get((ref.get('apiVersion') or 'v1', kind_name))
-    if resource is None:
-        group, _, version = str(ref.get('apiVersion') or '').rpartition('/')
+    group, _, version = str(ref.get('apiVersion') or '').rpartition('/')
+    resource = _BINDABLE.get(kind_name)
+    if group or resource is None:
         raise BadRequest(f'cannot bind token to object of type {group}/{version}, Kind={kind_name}')
     kind = ctx.server.catalog.find('', 'v1', resource.plural)
     assert kind is not None, 'pods, secrets and nodes are built in'
     # The account was read a moment ago: what the cache holds since then is new enough for the rest.
     obj = (await ctx.server.registry.get(kind, namespace if resource.namespaced else '', name, any_version=True)).obj
-    if uid and obj['metadata']['uid'] != uid:
-        why = f'the UID in the bound object reference ({uid}) does not match the UID in record'
-        raise Conflict.of(resource, name, f'{why}. The object might have been deleted and then recreated')
-    found = BoundObject(kind_name, name, obj['metadata']['uid'])
-    if resource is not PODS:
-        return (found,)
-    if (obj['spec'].get('serviceAccountName') or 'default') != account:
+    if resource is PODS and (obj['spec'].get('serviceAccountName') or 'default') != account:
         why = 'to pod running with different serviceaccount name.'
         raise BadRequest(f'cannot bind token for serviceaccount "{account}" {why}')
-    node = _node(ctx, obj)
-    return (found, node) if node is not None else (found,)
-
-
-def _node(ctx: Context, pod: Obj) -> BoundObject | None:
-    name = pod['spec'].get('nodeName')
-    entry = ctx.server.cache.peek(f'/registry/nodes/{name}') if name else None
-    return BoundObject('Node', name, entry.obj['metadata']['uid']) if entry is not None else None
+    if uid and uid_of(obj) != uid:
+        why = f'the UID in the bound object reference ({uid}) does not match the UID in record'
+        by_kind = Resource('', 'v1', kind_name, '')
+        raise Conflict.of(by_kind, name, f'{why}. The object might have been deleted and then recreated')
+    found = BoundObject(kind_name, name, uid_of(obj))
+    node_name = obj['spec'].get('nodeName') if resource is PODS else ''
+    if not node_name:
+        return (found,)
+    node = ctx.server.cache.peek(f'/registry/nodes/{node_name}')
+    return found, BoundObject('Node', node_name, '' if node is None else uid_of(node.obj))

@@ -14,14 +14,17 @@ from kcore.meta.gvk import (
     PERSISTENTVOLUMECLAIMS,
     PERSISTENTVOLUMES,
     PODS,
+    SERVICEACCOUNTS,
     Resource,
 )
 from kcore.meta.objects import Obj, condition_is, get_path, name_of, uid_of
 from scripts.comparison.races.attempt import Attempt, Race
+from scripts.lab.upstream import SetupError
 
 ADMISSION = 'admissionregistration.k8s.io'
 POLICIES = Resource(ADMISSION, 'v1', 'validatingadmissionpolicies', 'ValidatingAdmissionPolicy', False)
 BINDINGS = Resource(ADMISSION, 'v1', 'validatingadmissionpolicybindings', 'ValidatingAdmissionPolicyBinding', False)
+TOKENREVIEWS = Resource('authentication.k8s.io', 'v1', 'tokenreviews', 'TokenReview', False)
 NEW_SECRETS = [{'apiGroups': [''], 'apiVersions': ['v1'], 'operations': ['CREATE'], 'resources': ['secrets']}]
 MANY_PODS = 150
 
@@ -55,6 +58,22 @@ async def policy(a: Attempt) -> float:
     await a.create(POLICIES, {'spec': {'matchConstraints': constraints, 'validations': [{'expression': 'false'}]}})
     await a.create(BINDINGS, {'spec': {'policyName': a.name, 'validationActions': ['Deny']}})
     return await a.time(a.refusal)
+
+
+async def revoked_token(a: Attempt) -> float:
+    """From the deletion of a ServiceAccount until its token, which was just used, is refused."""
+    account = await a.create(SERVICEACCOUNTS, {})
+    request = {'apiVersion': TOKENREVIEWS.api_version, 'kind': 'TokenRequest', 'metadata': account['metadata']}
+    issued = await a.client.create(SERVICEACCOUNTS, request, subresource='token', name=a.name)
+
+    async def is_refused() -> bool:
+        review = await a.client.create(TOKENREVIEWS, {'metadata': {}, 'spec': {'token': issued['status']['token']}})
+        return not review['status'].get('authenticated')
+
+    if await is_refused():
+        raise SetupError(f'the new token in the namespace {a.name} is refused')
+    await a.client.delete(SERVICEACCOUNTS, a.name, a.name)
+    return await a.time(is_refused)
 
 
 async def pending_claim(a: Attempt) -> float:
@@ -110,6 +129,7 @@ async def namespace(a: Attempt) -> float:
 RACES = (
     Race(new_kind, 3),
     Race(policy, 0.1, round=1),
+    Race(revoked_token, 2),
     Race(pending_claim, 2),
     Race(requests, 4),
     Race(budget, 2),

@@ -39,7 +39,7 @@ async def test_the_audit_policy_selects_the_logged_requests_and_no_line_holds_a_
     event = lines[0]
     assert event['auditID'] == made.headers['Audit-Id']
     assert (event['verb'], event['stage'], event['responseStatus']['code']) == ('create', 'ResponseComplete', 201)
-    assert event['objectRef'] == {'resource': 'secrets', 'namespace': 'default', 'apiVersion': 'v1'}
+    assert event['objectRef'] == {'resource': 'secrets', 'namespace': 'default', 'name': 's', 'apiVersion': 'v1'}
     assert event['user']['username'] == 'admin'
     assert MARK not in log.read_text()
 
@@ -68,7 +68,7 @@ async def test_bodies_are_kept_as_the_level_says_without_managed_fields(serve: A
         await api.post(maps, {'metadata': {'name': 'large'}, 'data': {'k': 'x' * BODY_BYTES_MAX}})
         await api.post('/apis/apps/v1/namespaces/default/deployments', {'metadata': {'name': 'bad'}})
     made, applied, listed, refused, large, wrong = (orjson.loads(line) for line in log.read_bytes().splitlines())
-    assert made['requestObject'] == {'metadata': {'name': 'c'}, 'data': {'k': 'old'}}
+    assert made['requestObject'] == APPLIED | {'data': {'k': 'old'}}
     assert (made['level'], made['responseObject']['data']) == ('RequestResponse', {'k': 'old'})
     assert (applied['requestObject'], applied['responseObject']['data']) == (APPLIED, {'k': 'new'})
     assert 'c' in {item['metadata']['name'] for item in listed['responseObject']['items']}
@@ -80,11 +80,12 @@ async def test_bodies_are_kept_as_the_level_says_without_managed_fields(serve: A
         'status': 'Failure',
         'reason': 'AlreadyExists',
         'message': 'configmaps "c" already exists',
+        'details': {'name': 'c', 'kind': 'configmaps'},
     }
     assert not {'requestObject', 'responseObject'} & large.keys()
     assert large['annotations']['audit.k8s.io/truncated'] == 'true'
     assert wrong['level'] == 'Request'
-    assert 'requestObject' in wrong
+    assert wrong['requestObject']['spec']['replicas'] == 1
     assert 'responseObject' not in wrong
 
 
@@ -103,7 +104,8 @@ async def test_a_body_of_any_shape_yields_one_audit_line_of_bounded_size(serve: 
     lines = log.read_bytes().splitlines()
     assert max(map(len, lines)) < BODY_BYTES_MAX
     shown = [orjson.loads(line).get('requestObject') for line in lines]
-    assert shown == [None, None, None, [1], {'items': 1}]
+    empty = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'metadata': {}}
+    assert shown == [None, None, None, None, empty]
 
 
 async def test_no_audit_level_keeps_the_bodies_of_secrets_and_tokens(serve: Any, tmp_path: Path) -> None:
@@ -176,3 +178,24 @@ async def test_annotations_of_authorization_and_admission_are_in_the_audit_event
     codes = [(e['responseStatus']['code'], e['annotations'][decided]) for e in (made, refused, forbidden)]
     assert codes == [(201, 'allow'), (403, 'allow'), (403, 'forbid')]
     assert (as_eve['user']['username'], as_eve['impersonatedUser']['username']) == ('admin', 'eve')
+
+
+async def test_events_have_upstreams_fields_in_a_folder_that_was_missing(serve: Any, tmp_path: Path) -> None:
+    log = tmp_path / 'new' / 'folder' / 'audit.log'
+    maps = '/api/v1/namespaces/default/configmaps'
+    headers = {'X-Forwarded-For': '127.0.0.7, x', 'X-Real-Ip': '127.0.0.8', 'User-Agent': 'a' * 1025}
+    async with serve(audit_log_path=log) as world:
+        api = await world.user('admin', 'system:masters')
+        made = (await api.post(maps, APPLIED)).json
+        await api.put(f'{maps}/c', made)
+        await api.delete(f'{maps}/c', headers=headers)
+        await (await world.user()).get(maps, headers={'Authorization': 'Bearer wrong'})
+        await (await world.user('eve')).get('/api/v1/secrets?watch=1')
+    _, updated, deleted, unknown, *watched = map(orjson.loads, log.read_bytes().splitlines())
+    assert updated['objectRef']['uid'] == deleted['responseStatus']['details']['uid'] == made['metadata']['uid']
+    assert updated['objectRef']['resourceVersion'] == made['metadata']['resourceVersion']
+    assert deleted['sourceIPs'] == ['127.0.0.7', '127.0.0.8', '127.0.0.1']
+    assert deleted['userAgent'] == 'a' * 1024 + '...TRUNCATED'
+    assert (unknown['user'], unknown['responseStatus']['reason']) == ({}, 'Unauthorized')
+    stages = [(event['stage'], event['responseStatus']['reason']) for event in watched]
+    assert stages == [('ResponseStarted', 'Forbidden'), ('ResponseComplete', 'Forbidden')]

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import base64
-import contextlib
 import ssl
 import time
-from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -14,92 +12,20 @@ from typing import Any
 import aiohttp
 import jwt
 import pytest
-import yaml
 from aiohttp import web
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from kapi.authn.keys import verifier
-from kapi.authn.remote import from_kubeconfig
+from kapi.authn.remote import RemoteError, from_kubeconfig
 from kapi.config import ApiConfig
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
 from tests.support.hush import MARK
-from tests.support.wire import awkward_json, server
+from tests.support.kapi.logins import REVIEW, Provider, bearer, kubeconfig, reviewed, service, who
+from tests.support.wire import server
 
-REVIEW = '/apis/authentication.k8s.io/v1/selfsubjectreviews'
 SECRETS = '/api/v1/namespaces/kube-system/secrets'
-
-
-def bearer(token: str) -> dict[str, str]:
-    return {'Authorization': f'Bearer {token}'}
-
-
-async def who(client: Any, **headers: str) -> Obj | int:
-    """The UserInfo that the server has of a request, or the code of its refusal."""
-    answer = await client.post(REVIEW, {}, headers=headers)
-    return answer.json['status']['userInfo'] if answer.status == 201 else answer.status
-
-
-@contextlib.asynccontextmanager
-async def service(authority: Any, routes: dict[str, Callable[[Obj], Any]]) -> AsyncIterator[str]:
-    """An external HTTPS service that answers each path from the request's body. Yields its base URL."""
-
-    async def handle(request: web.Request) -> web.StreamResponse:
-        found = routes[request.path](await request.json() if request.can_read_body else {})
-        return web.Response(text=found) if isinstance(found, str) else await awkward_json(request, found)
-
-    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    tls.load_cert_chain(*authority.issue('server', 'kubernetes'))
-    async with server(handle, tls) as port:
-        yield f'https://127.0.0.1:{port}'
-
-
-def kubeconfig(path: Path, url: str, authority: Any, user: Obj | None = None) -> Path:
-    cluster = {'server': url, 'certificate-authority': str(authority.directory / 'ca.crt')}
-    path.write_text(
-        yaml.safe_dump(
-            {
-                'current-context': 'c',
-                'clusters': [{'name': 'c', 'cluster': cluster}],
-                'contexts': [{'name': 'c', 'context': {'cluster': 'c', 'user': 'u'}}],
-                'users': [{'name': 'u', 'user': user or {}}],
-            }
-        )
-    )
-    return path
-
-
-class Provider:
-    """An OpenID Connect provider: discovery, keys, tokens."""
-
-    def __init__(self) -> None:
-        self.key = ec.generate_private_key(ec.SECP256R1())
-        self.url = ''
-
-    def routes(self) -> dict[str, Callable[[Obj], Any]]:
-        return {
-            '/.well-known/openid-configuration': lambda _: {
-                'issuer': self.url,
-                'jwks_uri': f'{self.url.rstrip("/")}/keys',
-            },
-            '/keys': lambda _: {'keys': [verifier(self.key.public_key()).jwk()]},
-        }
-
-    def token(self, key: Any = None, algorithm: str = 'ES256', **changes: Any) -> str:
-        claims = {
-            'iss': self.url,
-            'aud': 'kubeling',
-            'exp': time.time() + 60,
-            'sub': 'jane',
-            'groups': ['dev'],
-            'hd': 'example.com',
-            'tier': 'gold',
-            **changes,
-        }
-        head = {'kid': verifier(self.key.public_key()).id}
-        return jwt.encode({k: v for k, v in claims.items() if v is not None}, key or self.key, algorithm, headers=head)
 
 
 async def test_an_oidc_token_is_accepted_only_with_a_valid_signature_and_valid_claims(serve: Any, authority: Any):
@@ -119,6 +45,11 @@ async def test_an_oidc_token_is_accepted_only_with_a_valid_signature_and_valid_c
             nobody = await world.user()
             found = await who(nobody, **bearer(provider.token()))
             assert found == {'username': 'oidc:jane', 'groups': ['oidc:dev', 'system:authenticated']}
+            many = provider.token(groups=[f'{n:040}' for n in range(400)], nbf=time.time() + 50)
+            assert len((await who(nobody, **bearer(many)))['groups']) == 401
+            assert 'error' in await reviewed(await world.user('admin', 'system:masters'), provider.token(), 'vault')
+            provider.key = ec.generate_private_key(ec.SECP256R1())
+            assert await who(nobody, **bearer(provider.token())) == found
             stranger = ec.generate_private_key(ec.SECP256R1())
             for token in (
                 provider.token(exp=time.time() - 1),
@@ -129,6 +60,13 @@ async def test_an_oidc_token_is_accepted_only_with_a_valid_signature_and_valid_c
                 provider.token(stranger),
                 provider.token(hd='example.org'),
                 provider.token(tier=None),
+                provider.token(groups={'admin': {}}),
+                provider.token(groups=['admin', 1]),
+                provider.token(aud={'kubeling': 1}),
+                provider.token(nbf='later'),
+                provider.token(nonce=1),
+                provider.token(iss=f'{provider.url}/'),
+                provider.token(_claim_names={'other': 'missing'}),
                 provider.token(iat=1, exp='soon'),
                 provider.token('x' * 32, 'HS256'),
                 jwt.encode({'iss': provider.url}, '', 'none'),
@@ -229,10 +167,10 @@ async def test_a_token_webhook_authenticates_a_token(serve: Any, authority: Any,
             for token in ('bad', 'foreign'):
                 assert await who(nobody, **bearer(token)) == 401
             admin = await world.user('admin', 'system:masters')
-            path = '/apis/authentication.k8s.io/v1/tokenreviews'
-            reviewed = (await admin.post(path, {'spec': {'token': 'good'}})).json['status']
-            assert (reviewed['authenticated'], reviewed['user']['username']) == (True, 'hook')
-            assert not (await admin.post(path, {'spec': {'token': 'bad'}})).json['status'].get('authenticated')
+            assert (await reviewed(admin, 'good'))['user']['username'] == 'hook'
+            assert 'authenticated' not in await reviewed(admin, 'bad')
+            assert asked == ['good', 'bad', 'foreign']
+            assert 'authenticated' not in await reviewed(admin, 'good', 'vault')
 
 
 async def test_an_authorization_webhook_adds_to_rbac_and_grants_nothing_when_it_is_down(
@@ -272,7 +210,7 @@ async def test_a_token_file_names_users_and_groups(serve: Any, tmp_path: Path):
         nobody = await world.user()
         groups = ['dev', 'ops', 'system:authenticated']
         assert await who(nobody, **bearer('s3cret')) == {'username': 'carol', 'uid': 'uid-1', 'groups': groups}
-        for token in ('s3cre', 's3cret1', 'S3CRET', ''):
+        for token in ('s3cre', 's3cret1', 'S3CRET'):
             assert await who(nobody, **bearer(token)) == 401
 
 
@@ -290,6 +228,7 @@ def join_token(**changes: str) -> Obj:
 @pytest.mark.parametrize(('changes', 'good'), [
     ({}, True), ({'expiration': '2999-01-01T00:00:00Z'}, True), ({'auth-extra-groups': 'system:bootstrappers:x'}, True),
     ({'expiration': '2020-01-01T00:00:00Z'}, False), ({'usage-bootstrap-authentication': 'false'}, False),
+    ({'auth-extra-groups': 'system:bootstrappers:A'}, False), ({'auth-extra-groups': 'system:bootstrappers:x,'}, False),
 ])  # fmt: skip
 async def test_a_bootstrap_token_is_valid_only_while_its_secret_allows_it(
     world: Any, api: Any, changes: dict[str, str], good: bool
@@ -308,6 +247,7 @@ async def test_a_bootstrap_token_is_valid_only_while_its_secret_allows_it(
         ['system:bootstrappers', *extra, 'system:authenticated'],
     )
     assert await who(nobody, **bearer(f'abcdef.{MARK}abcdee')) == 401
+    assert 'authenticated' not in await reviewed(api, f'abcdef.{MARK}abcdef', 'vault')
     await api.delete(f'{SECRETS}/bootstrap-token-abcdef')
     assert await who(nobody, **bearer(f'abcdef.{MARK}abcdef')) == 401
 
@@ -334,7 +274,7 @@ async def test_only_a_front_proxy_may_authenticate_users_by_headers(serve: Any, 
             'extra': {'scope': ['a%2Fb']},
         }
         # A proxy of another name is nobody at all; a user's own certificate counts, whatever its headers say.
-        assert await through(proxies.ensure(Leaf('other', 'other-proxy'))) in (401, 403)
+        assert await through(proxies.ensure(Leaf('other', 'other-proxy'))) == 401
         found = await through(authority.issue('user-mallory', 'mallory'))
         assert isinstance(found, dict)
         assert (found['username'], found['groups']) == ('mallory', ['system:authenticated'])
@@ -457,3 +397,60 @@ async def test_a_webhook_gets_the_inline_certificate_and_the_current_token_file(
         (tmp_path / 'token').write_text('new\n')
         assert await remote.post({}) == {'name': 'caller', 'token': 'Bearer new'}
         await remote.close()
+
+
+async def test_a_token_webhooks_response_counts_only_with_the_right_types_and_version(serve, authority, tmp_path):
+    good = {'authenticated': True, 'user': {'username': 'ada'}}
+    responses = {
+        'good': {'apiVersion': 'authentication.k8s.io/v1beta1', 'status': good},
+        'version': {'apiVersion': 'authentication.k8s.io/v1', 'status': good},
+        'kind': {'kind': 'Pod', 'status': good},
+        'quoted': {'status': good | {'authenticated': 'false'}},
+        'groups': {'status': good | {'user': {'username': 'ada', 'groups': {'system:masters': 1}}}},
+        'status': {'status': [good]},
+    }
+    async with service(authority, {'/': lambda review: responses[review['spec']['token']]}) as url:
+        settings = {
+            'authentication_token_webhook_config_file': kubeconfig(tmp_path / 'hook', url, authority),
+            'authentication_token_webhook_version': 'v1beta1',
+        }
+        async with serve(**settings) as world:
+            nobody = await world.user()
+            assert [token for token in responses if await who(nobody, **bearer(token)) != 401] == ['good']
+
+
+@pytest.mark.parametrize(('status', 'attempts'), [(500, 5), (429, 5), (503, 1), (403, 1)])
+async def test_a_review_is_sent_again_after_a_transient_failure(authority, tmp_path, monkeypatch, status, attempts):
+    monkeypatch.setattr('kapi.authn.remote.FIRST_BACKOFF_S', 0)
+    received = []
+
+    async def fail(request):
+        received.append(await request.json())
+        return web.Response(status=status)
+
+    async with server(fail) as port:
+        remote = from_kubeconfig(kubeconfig(tmp_path / 'k', f'http://127.0.0.1:{port}', authority), Env.real())
+        with pytest.raises(RemoteError, match=f'answered {status}'):
+            await remote.post({})
+        await remote.close()
+    assert len(received) == attempts
+
+
+async def test_the_token_is_the_second_word_of_its_header_or_a_websockets_subprotocol(serve, tmp_path):
+    file = tmp_path / 'tokens.csv'
+    file.write_bytes(b'\xef\xbb\xbfabc,ada,1,"system:masters"\r\n')
+    subprotocol = 'base64url.bearer.authorization.k8s.io.YWJj'
+    upgrade = {'Connection': 'Upgrade', 'Upgrade': 'websocket'}
+    cases = [
+        ({'Authorization': 'bearer abc more'}, 200),
+        *(({'Authorization': text}, 403) for text in ('Basic YTpi', 'Bearer', '', 'Bearer  abc')),
+        ({'Sec-WebSocket-Protocol': f'a, {subprotocol}'}, 403),
+        ({'Sec-WebSocket-Protocol': f'a, {subprotocol}', **upgrade, **bearer('wrong')}, 200),
+        ({'Sec-WebSocket-Protocol': subprotocol, **upgrade}, 401),
+        ({'Sec-WebSocket-Protocol': f'a, {subprotocol}=', **upgrade}, 401),
+        ({'Sec-WebSocket-Protocol': f'a, {subprotocol}, {subprotocol}', **upgrade}, 401),
+    ]
+    async with serve(token_auth_file=file) as world:
+        for headers, status in cases:
+            assert (await (await world.user()).get('/api/v1/pods', headers=headers)).status == status, headers
+        assert 'authenticated' not in await reviewed(await world.user('admin', 'system:masters'), 'abc', 'vault')

@@ -11,7 +11,7 @@ import jwt
 import pytest
 
 from kapi.authn import keys
-from kapi.authn.tokens import BadToken
+from kapi.authn.identity import BadToken
 from kclient.certificates import key_pem
 from kcore.contracts.tokensecrets import ACCOUNT_UID, INVALID_SINCE, LAST_USED, TRACKING
 
@@ -80,7 +80,7 @@ async def test_a_pod_bound_token_names_the_pod_and_ends_with_it(world: Any, api:
     assert (await api.delete(f'{CORE}/pods/p?gracePeriodSeconds=0')).status == 200
     assert (await whoami(world, token)).status == 401
     answer = await review(api, token)
-    assert 'pod p of the token has been deleted' in answer['status']['error']
+    assert 'service account token has been invalidated' in answer['status']['error']
 
 
 async def test_a_token_cannot_be_bound_to_a_pod_of_another_service_account(api: Any, account: Any) -> None:
@@ -147,9 +147,10 @@ async def test_a_token_signed_with_the_clusters_key_is_accepted(world: Any, acco
 @pytest.mark.parametrize(
     'change',
     [
-        {'exp': 1_000}, {'exp': None}, {'exp': 'never'}, {'nbf': 4_000_000_000}, {'iat': 4_000_000_000},
-        {'aud': ['other']}, {'aud': []}, {'iss': 'https://elsewhere'},
-        {'sub': 'system:serviceaccount:kube-system:admin'}, {'kubernetes.io': {}},
+        {'exp': 1_000}, {'exp': True}, {'exp': 'never'}, {'nbf': 4_000_000_000}, {'iat': 4_000_000_000},
+        {'aud': ['other']}, {'aud': [ISSUER, 1]}, {'aud': None}, {'jti': 1}, {'iss': 'https://elsewhere'},
+        {'kubernetes.io': {}}, {'kubernetes.io': {'namespace': 'default', 'serviceaccount': 'app'}},
+        {'kubernetes.io': {'namespace': 'default', 'serviceaccount': {'name': 'app', 'uid': ''}}},
     ],
 )  # fmt: skip
 async def test_expired_future_foreign_and_malformed_claims_get_401(world: Any, account: Any, change: Any) -> None:
@@ -194,7 +195,7 @@ async def test_wrong_keys_and_algorithms_are_401(world: Any, account: Any) -> No
 
 @pytest.mark.parametrize('header', [
     {'jku': 'https://elsewhere/keys'}, {'x5u': 'https://elsewhere/chain'}, {'jwk': ...}, {'kid': '../../dev/null'},
-    {'kid': 'nobody'}, {'kid': ''}, {'crit': ['x'], 'x': 1},
+    {'kid': 'nobody'}, {'crit': ['x'], 'x': 1},
 ])  # fmt: skip
 async def test_a_tokens_header_cannot_choose_the_key_that_verifies_it(world: Any, account: Any, header: Any) -> None:
     claims = forged(world, account)
@@ -301,3 +302,42 @@ async def test_a_new_signing_key_works_without_a_restart_and_old_tokens_end_with
         file.write_bytes(b'nonsense')
         source.current(now=True)
         assert (await whoami(world, second)).status == 201
+
+
+async def test_a_token_has_a_minute_of_leeway_and_needs_no_key_id(world: Any, account: Any) -> None:
+    claims = forged(world, account)
+    key = world.server.tokens.keys.signing
+    tokens = [jwt.encode(claims | {'exp': claims['iat'] - ago_s}, key, 'ES256') for ago_s in (1, 61)]
+    assert [(await whoami(world, token)).status for token in tokens] == [201, 401]
+
+
+@pytest.mark.parametrize('path', [ACCOUNT, f'{CORE}/secrets/old'])
+async def test_a_legacy_token_ends_when_a_deletion_begins(world: Any, api: Any, account: Any, path: str) -> None:
+    token = await legacy_token(api)
+    await api.patch(path, {'metadata': {'finalizers': ['example.com/hold']}})
+    await api.delete(path)
+    assert (await api.get(path)).status == 200
+    assert (await whoami(world, token)).status == 401
+
+
+async def test_a_legacy_token_is_only_for_the_api_and_a_listed_one_warns(world: Any, api: Any, account: Any) -> None:
+    token = await legacy_token(api)
+    assert (await review(api, token, 'vault', ISSUER))['status']['audiences'] == [ISSUER]
+    assert 'is invalid for the target audiences ["vault"]' in (await review(api, token, 'vault'))['status']['error']
+    await api.patch(ACCOUNT, {'secrets': [{'name': 'old'}]})
+    await api.get(ACCOUNT)
+    assert 'instead of auto-generated' in (await whoami(world, token)).headers['Warning']
+
+
+async def test_only_a_pods_default_token_is_extended_and_it_names_a_missing_node(world: Any, api: Any, account: Any):
+    spec = {'serviceAccountName': 'app', 'nodeName': 'gone', 'containers': [{'name': 'c', 'image': 'i'}]}
+    await api.post(f'{CORE}/pods', {'metadata': {'name': 'p'}, 'spec': spec})
+    default = {'expirationSeconds': 3607, 'boundObjectRef': {'kind': 'Pod', 'name': 'p'}}
+    changes = ({}, {'expirationSeconds': 3600}, {'audiences': ['vault']}, {'boundObjectRef': None})
+    tokens = [(await ask(api, **default | change)).json['status']['token'] for change in changes]
+    claims = [jwt.decode(token, options={'verify_signature': False}) for token in tokens]
+    assert [one['exp'] - one['iat'] for one in claims] == [365 * 86_400, 3600, 3607, 3607]
+    assert claims[0]['kubernetes.io']['warnafter'] == claims[0]['iat'] + 3607
+    extra = (await whoami(world, tokens[0])).json['status']['userInfo']['extra']
+    assert extra['authentication.kubernetes.io/node-name'] == ['gone']
+    assert 'authentication.kubernetes.io/node-uid' not in extra

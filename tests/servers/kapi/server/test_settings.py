@@ -25,7 +25,15 @@ MISTAKES: list[tuple[str, bytes | None, str]] = [
     ('client_ca', b'x', '{file}: no authority in PEM form'),
     ('service_account_signing_key_file', b'x', '{file}: no private key in PEM form'),
     ('encryption_key_file', b'x', '{file}: line 1: NAME and 32 bytes'),
-    ('audit_log_path', None, '--audit-log-path {file}: No such file'),
+    ('token_auth_file', b'one,ada,1,"dev\ntwo,bob,2,admins\n', 'line 1: a quote is not closed'),
+    ('token_auth_file', b'\none,ada,1, "a,b"\n', 'line 2: a quote'),
+    ('authentication_config', None, '--authentication-config {file}: No such file'),
+    ('authentication_config', b'jwt: {}', '--authentication-config {file}: jwt: must be a list'),
+    (
+        'authentication_token_webhook_config_file',
+        b'clusters: [{cluster: {insecure-skip-tls-verify: "false"}}]',
+        'insecure-skip-tls-verify: must be a boolean',
+    ),
     ('authentication_token_webhook_config_file', b'x', '{file}: no kubeconfig'),
     ('authorization_webhook_config_file', b'x', '{file}: no kubeconfig'),
     ('requestheader_client_ca_file', b'x', '{file}: no authority in PEM form'),
@@ -51,6 +59,11 @@ async def test_front_proxies_that_share_the_authority_of_users_must_be_named(aut
     for release, names in (('1.34', ()), ('1.35', ('proxy',))):
         config = settings(authority, **shared, requestheader_allowed_names=names)
         check_front_proxy(config, Env.real(), gates_of(release))
+
+
+async def test_an_audit_log_that_cannot_be_opened_is_named(authority: Any, tmp_path: Path) -> None:
+    with pytest.raises(BadSetting, match=f'--audit-log-path {tmp_path}: Is a directory'):
+        await run(settings(authority, audit_log_path=tmp_path), Env.real(), lambda: None)
 
 
 async def test_a_bad_oidc_ca_file_is_named(authority: Any, tmp_path: Path) -> None:

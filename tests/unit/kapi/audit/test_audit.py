@@ -14,6 +14,7 @@ import pytest
 from kapi.audit.audit import EVERYTHING, AuditLog, BadPolicy, Policy, Rotation
 from kapi.authn.user import User
 from kapi.requestinfo import RequestInfo
+from kcore import gostruct
 from kcore.features.gates import gates_of
 
 INFO = RequestInfo('/api/v1/x', 'get', {}, True, plural='pods', namespace='a', name='n', subresource='log')
@@ -38,14 +39,18 @@ DEPLOYMENT = RequestInfo('/apis/apps/v1/x', 'get', {}, True, 'apps', 'v1', 'a', 
     ({'resources': [{'group': ''}], 'namespaces': ['b']}, []),
 ])  # fmt: skip
 def test_an_audit_rule_matches_the_same_requests_as_upstream(rule: Any, matched: list[RequestInfo]) -> None:
-    policy = Policy(({'level': 'Request', **rule},))
+    policy = gostruct.read(Policy, {'rules': [{'level': 'Request', **rule}]})
     eve = User('eve', ('dev',))
     found = [i for i in (INFO, LIST, PATH, DEPLOYMENT) if policy.decide(i, eve).level != 'None']
     assert found == matched
 
 
 @pytest.mark.parametrize(('text', 'why'), [
-    ('rules: []', 'rules: a policy'), ('{}', 'no audit policy'), ('rules: [{level: Loud}]', 'rules[0].level'),
+    ('rules: []', 'rules: a policy'), ('{}', 'rules: a policy'), ('rules: [{level: Loud}]', 'rules[0].level'),
+    ('rules: [{level: None, users: admin-bot}]', 'rules[0].users: must be a list'),
+    ('rules: [{level: None, resources: [{resources: pods}]}]', 'rules[0].resources[0].resources: must be a list'),
+    ('rules: [{level: None, omitManagedFields: "true"}]', 'rules[0].omitManagedFields: must be a boolean'),
+    ('rules: [{level: None, resources: [{group: apps/v1}]}]', 'rules[0].resources[0].group'),
     ('{kind: Pod, rules: [{level: None}]}', 'apiVersion, kind'),
     ('rules: [{level: None, resource: []}]', 'rules[0].resource: unknown field'),
     ('{omitStages: [Never], rules: [{level: None}]}', 'omitStages: "Never"'),
