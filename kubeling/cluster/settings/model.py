@@ -66,14 +66,6 @@ class _KindSettings:
         '', "Logins for the nodes' pulls, as the text of Docker's config.json.", commands=Command.NONE
     )
 
-    def flags_of(self, role: str, n: int) -> dict[str, str]:
-        """The further flags of a component. One with an empty value is a switch."""
-        return {flag: value for flag, _, value in (text.partition('=') for text in self.flag_texts(role, n))}
-
-    def flag_texts(self, role: str, n: int) -> list[str]:
-        """The further flags of a component as `NAME=VALUE`, with those that are repeated."""
-        return _addressed_to(role, self.component_flags) + _addressed_to(f'{role}-{n}', self.component_flags)
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterSettings(_KindSettings):
@@ -169,6 +161,35 @@ class ClusterSettings(_KindSettings):
     upstream_version: str = setting('', "The version of upstream's programs at the last start.", commands=Command.NONE)
     upstream_gates: tuple[str, ...] = setting((), 'Their --feature-gates.', commands=Command.NONE)
     upstream_apis: tuple[str, ...] = setting((), "Their API server's --runtime-config.", commands=Command.NONE)
+
+    # Authentication, authorization and admission
+    authentication_config: str = setting(
+        '',
+        "An AuthenticationConfiguration for the API server; '' removes it.",
+        commands=_LOCAL | Command.SERVER,
+        metavar='FILE',
+        parse=values.absolute,
+    )
+    authorization_config: str = setting(
+        '',
+        "An AuthorizationConfiguration for the API server; '' removes it.",
+        commands=_LOCAL | Command.SERVER,
+        metavar='FILE',
+        parse=values.absolute,
+    )
+    authorization_mode: str = setting(
+        '',
+        "The API server's authorizers in order. The components need Node and RBAC (Node,RBAC).",
+        commands=_LOCAL | Command.SERVER,
+        metavar='MODES',
+    )
+    admission_control_config_file: str = setting(
+        '',
+        "An AdmissionConfiguration for the API server, as with Pod Security's defaults; '' removes it.",
+        commands=_LOCAL | Command.SERVER,
+        metavar='FILE',
+        parse=values.absolute,
+    )
 
     # The network
     port_base: int = setting(
@@ -413,6 +434,23 @@ class ClusterSettings(_KindSettings):
     def all_mounts(self) -> tuple[str, ...]:
         """The mounts that at least one node has."""
         return (*self.mounts, *(text.partition('=')[2] for text in self.node_mounts))
+
+    def flags_of(self, role: str, n: int) -> dict[str, str]:
+        """The further flags of a component. One with an empty value is a switch."""
+        return {flag: value for flag, _, value in (text.partition('=') for text in self.flag_texts(role, n))}
+
+    def flag_texts(self, role: str, n: int) -> list[str]:
+        """The further flags of a component as `NAME=VALUE`, with those that are repeated."""
+        texts = _addressed_to(role, self.component_flags) + _addressed_to(f'{role}-{n}', self.component_flags)
+        if role in {'api', 'kube-apiserver'}:
+            passed_on = {
+                'authentication-config': self.authentication_config,
+                'authorization-config': self.authorization_config,
+                'authorization-mode': self.authorization_mode,
+                'admission-control-config-file': self.admission_control_config_file,
+            }
+            texts += [f'{flag}={value}' for flag, value in passed_on.items() if value]
+        return texts
 
     def mounts_of(self, n: int) -> tuple[str, ...]:
         """The mounts of node `n`."""
