@@ -16,6 +16,7 @@ from kapi.authz.graph import MIRROR
 from kapi.authz.node import LEASE_NAMESPACE, node_of
 from kapi.storage.cache import Cache
 from kcore.contracts import simulation
+from kcore.contracts.nodelabels import is_reserved_label
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.features.gates import Gates
 from kcore.meta.gvk import NODES, PODS
@@ -23,13 +24,6 @@ from kcore.meta.objects import Obj, annotations_of, labels_of, spec_of, status_o
 from kcore.meta.podrefs import api_reference, named_in
 
 OWN_PODS = 'pods with spec.nodeName set to itself'
-RESTRICTED = 'node-restriction.kubernetes.io'
-KUBELET_LABELS = frozenset({
-    'kubernetes.io/hostname', 'kubernetes.io/arch', 'kubernetes.io/os', 'beta.kubernetes.io/instance-type',
-    'node.kubernetes.io/instance-type', 'failure-domain.beta.kubernetes.io/region',
-    'failure-domain.beta.kubernetes.io/zone', 'topology.kubernetes.io/region', 'topology.kubernetes.io/zone',
-    'beta.kubernetes.io/arch', 'beta.kubernetes.io/os',
-})  # fmt: skip
 KUBELET_SIGNERS = ('kubernetes.io/kube-apiserver-client-kubelet', 'kubernetes.io/kubelet-serving')
 CLAIM_FIELDS: dict[str, set[str]] = {
     'metadata': {'resourceVersion', 'managedFields'},
@@ -42,7 +36,6 @@ CLAIM_STATUSES = {
     'extendedResourceClaimStatus': 'extended resource claim status',
 }
 """The fields of a pod's status that decide which claims its node may read."""
-KUBELET_PREFIXES = ('kubelet.kubernetes.io', 'node.kubernetes.io')
 
 
 class NodeRestriction(Plugin):
@@ -214,7 +207,7 @@ def _check_node(a: Attributes, node: str) -> None:
         return
     old = a.old or {'metadata': {}}
     changed = labels_of(old).items() ^ labels_of(new).items()
-    labels = ', '.join(sorted({key for key, _ in changed if _forbidden_label(key)})) if changed else ''
+    labels = ', '.join(sorted({key for key, _ in changed if is_reserved_label(key)})) if changed else ''
     sets_source = spec_of(new).get('configSource') not in (None, spec_of(old).get('configSource'))
     if a.operation == 'CREATE':
         if sets_source:
@@ -276,17 +269,3 @@ def _check_slice(a: Attributes, node: str) -> None:
 def _differ(new: Obj, old: Obj, field: str) -> bool:
     """Whether a field has changed. An empty value equals a missing one."""
     return (new.get(field) or None) != (old.get(field) or None)
-
-
-def _forbidden_label(key: str) -> bool:
-    """Whether a node may not set this label on itself.
-
-    Workloads choose their nodes by such labels; a few that the node must report are allowed.
-    """
-    domain = key.partition('/')[0] if '/' in key else ''
-    if domain == RESTRICTED or domain.endswith(f'.{RESTRICTED}'):
-        return True
-    ours = domain in {'kubernetes.io', 'k8s.io'} or domain.endswith(('.kubernetes.io', '.k8s.io'))
-    if not ours or key in KUBELET_LABELS:
-        return False
-    return not any(domain == p or domain.endswith(f'.{p}') for p in KUBELET_PREFIXES)

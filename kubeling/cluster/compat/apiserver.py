@@ -19,8 +19,14 @@ RENAMED = {
     'kubelet-certificate-authority': 'kubelet_ca',
 }
 """Upstream's flags whose setting has another name. All other settings have the name of their flag."""
-DURATIONS = {'request-timeout': ('request_timeout_s', 1), 'event-ttl': ('event_ttl_s', 10)}
-"""Upstream's flags that take a duration, each with its setting and the fewest seconds that this takes."""
+DURATIONS = {
+    'request-timeout': 1,
+    'event-ttl': 10,
+    'authentication-token-webhook-cache-ttl': 0,
+    'authorization-webhook-cache-authorized-ttl': 0,
+    'authorization-webhook-cache-unauthorized-ttl': 0,
+}
+"""Upstream's flags that take a duration, each with its fewest seconds. The name of the setting ends with `_s`."""
 ABSENT_PLUGINS = (
     'AlwaysAdmit', 'AlwaysDeny', 'EventRateLimit', 'ExtendedResourceToleration', 'ImagePolicyWebhook',
     'LimitPodHardAntiAffinityTopology', 'NamespaceAutoProvision', 'NamespaceExists', 'PodNodeSelector',
@@ -38,15 +44,18 @@ def translate(flags: Flags, warn: nearest.Warn) -> dict[str, Any]:
         **_durations(flags, warn),
         **_issuer(flags, warn),
         **_plugins(flags, warn),
+        'authorization_mode': _authorization_modes(flags, warn),
     }
-    modes = flags.many('authorization-mode')
-    if modes and ('RBAC' not in modes or 'AlwaysAllow' in modes):
-        warn(f'--authorization-mode={",".join(modes)} is ignored: RBAC is always on')
     for name in list(flags.left):
         setting = RENAMED.get(name, name.replace('-', '_'))
         field = ApiConfig.model_fields.get(setting)
         if field:
             found[setting] = flags.many(name) if get_origin(field.annotation) is tuple else flags.one(name, '')
+    for webhook in ('authentication_token_webhook', 'authorization_webhook'):
+        if found.get(f'{webhook}_config_file'):
+            found.setdefault(f'{webhook}_version', 'v1beta1')  # upstream's default; ours is v1
+    if found.get('audit_log_path') and not found.get('audit_policy_file'):
+        warn('without --audit-policy-file all requests are audited here, and none on Kubernetes')
     if not found.get('audit_log_path') and found.pop('audit_policy_file', ''):
         warn('--audit-policy-file is ignored without --audit-log-path')
     return {name: value for name, value in found.items() if value not in ('', [])}
@@ -89,7 +98,7 @@ def _node_ports(flags: Flags) -> dict[str, int]:
 
 def _durations(flags: Flags, warn: nearest.Warn) -> dict[str, int]:
     found = {}
-    for name, (setting, least) in DURATIONS.items():
+    for name, least in DURATIONS.items():
         text = flags.one(name, '')
         if not text:
             continue
@@ -97,7 +106,7 @@ def _durations(flags: Flags, warn: nearest.Warn) -> dict[str, int]:
         if duration_s < least:
             warn(f'--{name}={text} is ignored: it must be at least {least}s')
         else:
-            found[setting] = duration_s
+            found[f'{name.replace("-", "_")}_s'] = duration_s
     return found
 
 
@@ -112,6 +121,13 @@ def _issuer(flags: Flags, warn: nearest.Warn) -> dict[str, Any]:
     for issuer in issuers[1:]:
         warn(f'--service-account-issuer: tokens of {issuer} are not accepted, only those of the first issuer')
     return {'service_account_issuer': issuers[0], 'api_audiences': issuers}
+
+
+def _authorization_modes(flags: Flags, warn: nearest.Warn) -> list[str]:
+    modes = flags.many('authorization-mode')
+    if 'ABAC' in modes:
+        warn('--authorization-mode: ABAC is ignored: Kubeling has no such mode')
+    return [mode for mode in modes if mode != 'ABAC']
 
 
 def _plugins(flags: Flags, warn: nearest.Warn) -> dict[str, list[str]]:

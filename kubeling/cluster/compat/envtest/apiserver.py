@@ -19,6 +19,14 @@ from kubeling.cluster.compat.flags import Flags
 from kubeling.cluster.settings.model import PACE_VARIABLE
 
 HARMLESS = ('advertise-address', 'allow-privileged', 'insecure-port', 'insecure-bind-address', 'v')
+UPSTREAM_DEFAULTS = {
+    'enable_bootstrap_token_auth': False,
+    'requestheader_username_headers': (),
+    'requestheader_uid_headers': (),
+    'requestheader_group_headers': (),
+    'requestheader_extra_headers_prefix': (),
+}
+"""The credentials that our server accepts by default, and upstream's only with a flag."""
 
 
 def main(flags: Flags, warn: nearest.Warn) -> int:
@@ -54,7 +62,7 @@ def settings(flags: Flags, cert_dir: Path, warn: nearest.Warn) -> ApiConfig:
         'runtime_config': requested.runtime_config or (),
         'service_cidr': ','.join(flags.many('service-cluster-ip-range')) or '10.0.0.0/24',
     }
-    found |= apiserver.translate(flags, warn)
+    found |= UPSTREAM_DEFAULTS | apiserver.translate(flags, warn)
     if not found.get('client_ca'):
         raise BadSetting('--client-ca-file is required')
     flags.warn_of_rest(HARMLESS, warn)

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from kcore import goyaml
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, get_path
 from kcore.meta.patch.errors import PatchError
 from kcore.meta.patch.jsonpatch import json_patch
 from kcore.meta.patch.merge import merge_patch
@@ -96,11 +96,24 @@ def merged(*levels: Patched, warn: Warn) -> dict[str, Obj]:
         for patch in (patch for text in level.kubeadm_config_patches for patch in load(text, SOURCE, dict)):
             kind = str(patch.get('kind', 'a patch without a kind'))
             content = {key: value for key, value in patch.items() if key not in ('apiVersion', 'kind', 'metadata')}
-            documents[kind] = merge_patch(documents.get(kind, {}), _with_maps(content))
+            documents[kind] = _with_merge_patch(documents.get(kind, {}), _with_maps(content), warn)
         for entry in level.kubeadm_json_patches:
             document = with_json_patch(documents.get(entry.kind, {}), entry.patch, f'{SOURCE}JSON6902', warn)
             documents[entry.kind] = _with_maps(document)
     return documents
+
+
+def _with_merge_patch(document: Obj, patch: Obj, warn: Warn) -> Obj:
+    """Apply a merge patch. As in kind, `certSANs` add up, while any other list is replaced."""
+    for path, value in leaves(patch):
+        if path.rpartition('.')[0].endswith(ARGUMENTS) and isinstance(value, list) and len(value) > 1:
+            warn(f'{SOURCE}: {path} is repeated; all its values apply here, but only the last in kind')
+    earlier, added = (get_path(tree, 'apiServer.certSANs') for tree in (document, patch))
+    if isinstance(earlier, list) and isinstance(added, list):
+        names = [*earlier, *(name for name in added if name not in earlier)]
+        patch = {**patch, 'apiServer': {**patch['apiServer'], 'certSANs': names}}
+    patched: Obj = merge_patch(document, patch)
+    return patched
 
 
 def load(text: str, source: str, shape: type) -> list[Any]:
@@ -148,7 +161,9 @@ def _with_maps(tree: Obj) -> Obj:
         if key in ARGUMENTS and isinstance(value, list) and all(map(_is_argument, value)):
             found[key] = {}
             for item in value:
-                found[key].setdefault(str(item['name']), []).append(item.get('value', ''))
+                name = str(item['name'])
+                is_removed = item.get('value') is None
+                found[key][name] = None if is_removed else [*(found[key].get(name) or ()), item['value']]
         else:
             found[key] = _with_maps(value) if isinstance(value, dict) else value
     return found

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from kcore.contracts.private import Published
@@ -14,7 +14,6 @@ from kubeling.cluster.compat.kind import clusters, kubeadm
 from kubeling.cluster.compat.kind.config import CONTROL_PLANE, Config, Networking, Node
 from kubeling.cluster.compat.kind.containerd import Registries
 from kubeling.cluster.compat.kind.mounts import Mounts
-from kubeling.cluster.compat.kind.patches import as_text
 from kubeling.cluster.compat.kind.releases import release_of
 from kubeling.cluster.compat.nearest import Warn
 from kubeling.cluster.errors import ClusterError
@@ -77,16 +76,10 @@ def plan(config: Config, name: str, image: str, warn: Warn, *, is_upstream: bool
         list(_nodes(config, zip(nodes, patched.nodes, strict=True), name)),
         patched.release or release_of([image] if image else [node.image for node in nodes], warn),
         settings,
-        gates=_switches(config.feature_gates, patched.gates),
-        apis=_switches(config.runtime_config, patched.apis),
+        gates=patched.gates,
+        apis=patched.apis,
         absent_workloads=[workload for workload, is_absent in absent.items() if is_absent],
     )
-
-
-def _switches(configured: Mapping[str, object], patched: Sequence[str]) -> list[str]:
-    """Gates or APIs as `NAME=STATE`. Of those with one name the last counts."""
-    texts = [*(f'{name}={as_text(state)}' for name, state in configured.items()), *patched]
-    return list({text.partition('=')[0]: text for text in texts}.values())
 
 
 def _shared_and_own(of_nodes: Sequence[Sequence[str]]) -> tuple[tuple[str, ...], tuple[str, ...]]:
@@ -101,7 +94,7 @@ def _nodes(config: Config, nodes: Iterable[tuple[Node, kubeadm.PatchedNode]], cl
     for node, patched in nodes:
         counts[node.role] += 1
         name = f'{cluster}-{node.role}{counts[node.role] if counts[node.role] > 1 else ""}'
-        labels = node.labels | patched.labels
+        labels = patched.labels
         for what, complaint in names.labels(labels):
             raise ClusterError(f'nodes[{(config.nodes or [node]).index(node)}].labels: {what!r}: {complaint}.')
         complaints = names.dns_subdomain(name) or names.label_value(name)

@@ -33,15 +33,6 @@ def test_kctl_stands_in_for_kubectl_even_if_its_script_is_on_the_path(tmp_path, 
     assert kubectl_written_to(tmp_path) == script
 
 
-@pytest.mark.parametrize(
-    ('modes', 'is_ignored'), [('RBAC', False), ('Node,RBAC', False), ('Node', True), ('RBAC,AlwaysAllow', True)]
-)
-def test_modes_of_authorization_are_ignored_unless_rbac_decides(modes, is_ignored):
-    warnings: list[str] = []
-    apiserver.settings(Flags([*REQUIRED, f'--authorization-mode={modes}']), Path(), warnings.append)
-    assert warnings == ([f'--authorization-mode={modes} is ignored: RBAC is always on'] if is_ignored else [])
-
-
 def test_an_audit_policy_is_applied_if_there_is_a_log():
     flags = Flags([*REQUIRED, '--audit-log-path=-', '--audit-policy-file=policy'])
     assert apiserver.settings(flags, Path(), pytest.fail).audit_policy_file == Path('policy')

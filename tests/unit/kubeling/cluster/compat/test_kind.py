@@ -22,8 +22,6 @@ nodes:
   image: registry.example:5000/node:v1.35.1@sha256:0a
   extraPortMappings: [{containerPort: 80, hostPort: 8080}, {containerPort: 53, hostPort: 5353, protocol: udp}]
   extraMounts: &mounts [{hostPath: /a, containerPath: /b, readOnly: true}]
-  kubeadmConfigPatches:
-  - "{kind: InitConfiguration, nodeRegistration: {kubeletExtraArgs: {node-labels: 'ingress-ready=true'}}}"
 - {<<: {role: worker}, extraMounts: *mounts, labels: }
 - role: worker
   extraMounts: *mounts
@@ -43,7 +41,7 @@ def test_a_configuration_becomes_nodes_and_options():
     found, warnings = planned(FULL.replace('\n', '\r\n'))
     assert not warnings
     assert [(node.name, node.labels, node.is_tainted) for node in found.nodes] == [
-        ('k-control-plane', {'ssd': 'true', 'on': '1.10', 'ingress-ready': 'true', ROLE: '', NO_BALANCERS: ''}, True),
+        ('k-control-plane', {'ssd': 'true', 'on': '1.10', ROLE: '', NO_BALANCERS: ''}, True),
         ('k-worker', {}, False),
         ('k-worker2', {'a': 'b', 'c': 'd'}, False),
     ]

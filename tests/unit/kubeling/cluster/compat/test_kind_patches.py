@@ -37,6 +37,7 @@ kubeadmConfigPatches:
     - {name: service-account-signing-key-file, value: /etc/kubernetes/pki/sa.key}
     - {name: oidc-required-claim, value: "a=b,c"}
     - {name: oidc-required-claim, value: d=e}
+    - {name: authorization-config, value: /inner/authz.yaml}
     - {name: anonymous-auth, value: "false"}
     - {name: feature-gates, value: B=false}
   controllerManager: {extraArgs: {node-monitor-grace-period: 1m30s}}
@@ -84,8 +85,9 @@ def patched(patch: str, role: str = 'control-plane'):
 
 def test_patches_reach_the_components(tmp_path):
     found, warnings = planned(EVERYTHING)
-    assert warnings == []
-    assert found.gates == ['A=true', 'B=false']
+    for warning, text in zip(warnings, ('claim is repeated', 'and so drops A', 'B=false here'), strict=True):
+        assert text in warning
+    assert found.gates == ['B=false']
     assert [(node.name, node.is_tainted) for node in found.nodes] == [('k-control-plane', False), ('k-worker', False)]
     layout = Layout(tmp_path).changed(found.settings | override(pod_network='private', stores=1, managers=1))
     layout = layout.changed(override(image_sources=('catalogue',)))
@@ -96,6 +98,9 @@ def test_patches_reach_the_components(tmp_path):
     assert (api.service_cidr, api.node_port_min, api.node_port_max) == ('10.0.0.0/16', 80, 90)
     assert (api.audit_policy_file, api.audit_log_path) == (Path('/files/policy.yaml'), Path('/files/audit.log'))
     assert api.service_account_signing_key_file == clusters.data_of('k') / 'pki/sa.key'
+    assert api.authorization_config == Path('/files/authz.yaml')
+    assert [str(api.mounted(path)) for path in ('/inner/hook', '/data/a', 'a')] == ['/files/hook', '/data/a', 'a']
+    assert api.mounted('/etc/kubernetes/pki/ca.crt') == clusters.data_of('k') / 'pki/ca.crt'
     assert api.service_account_issuer == 'https://kubernetes.default.svc.c7.test'
     assert (api.oidc_required_claim, api.anonymous_auth) == (('a=b,c', 'd=e'), False)
     assert (manager.node_monitor_grace_period_s, manager.scheduler_config) == (90, Path('/files/scheduler.yaml'))
@@ -143,7 +148,7 @@ def test_logins_stay_in_private_files_of_their_cluster(tmp_path):
         ('{kind: ClusterConfiguration, scheduler: {extraArgs: {v: 3}}}', 'scheduler.extraArgs.v of'),
         ('{kind: ClusterConfiguration, apiServer: {extraArgs: {tls-cert-file: /a}}}', '--tls-cert-file is ignored'),
         ('{kind: ClusterConfiguration, apiServer: {extraArgs: {token-auth-file: /a}}}', '/a is ignored: no extraM'),
-        ('{kind: ClusterConfiguration, apiServer: {extraArgs: {audit-log-path: /a}}}', 'k/logs/audit.log'),
+        ('{kind: ClusterConfiguration, apiServer: {extraArgs: {audit-log-path: "-"}}}', 'none on Kubernetes'),
         ('{kind: KubeletConfiguration, systemReserved: {cpu: 1}}', 'systemReserved.cpu of KubeletConfiguration'),
         ('{kind: JoinConfiguration, nodeRegistration: {name: a}}', 'does not read it on that node'),
         ('{kind: KubeProxyConfiguration, mode: ipvs}', 'mode of KubeProxyConfiguration'),
@@ -185,3 +190,23 @@ def test_further_nodes_are_named_as_workers(tmp_path):
     Layout(tmp_path, ClusterSettings(is_kind=True, nodes=1, node_names=('k-control-plane',))).save(ENV)
     grown = layout_for(tmp_path, override(nodes=3), ENV)
     assert grown.settings.node_names == ('k-control-plane', 'k-worker', 'k-worker2')
+
+
+def test_a_patched_flag_replaces_the_field_that_kind_makes_it_from():
+    found, warnings = planned("""
+runtimeConfig: {batch/v1: "false"}
+kubeadmConfigPatches:
+- "{kind: ClusterConfiguration, apiServer: {certSANs: [a.test], extraArgs: {runtime-config: api/all=true}}}"
+- "{kind: ClusterConfiguration, apiServer: {certSANs: [b.test]}}"
+- "{kind: JoinConfiguration, nodeRegistration: {kubeletExtraArgs: {node-labels: ingress-ready=true}}}"
+nodes: [{labels: {node-role.kubernetes.io/worker: ""}}, {role: worker, labels: {tier: web}}]
+""")
+    assert (found.apis, found.nodes[1].labels) == (['api/all=true'], {'ingress-ready': 'true'})
+    assert found.settings.values.tls_sans == ('a.test', 'b.test')
+    for warning, text in zip(warnings, ('kind would make no cluster', 'drops tier', 'drops batch/v1'), strict=True):
+        assert text in warning
+
+
+def test_an_audit_log_without_a_mount_is_among_the_clusters_logs():
+    _, warnings = patched('{kind: ClusterConfiguration, apiServer: {extraArgs: {audit-log-path: /a}}}')
+    assert 'k/logs/audit.log' in warnings[-1]
