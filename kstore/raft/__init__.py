@@ -10,8 +10,8 @@ This Raft departs from the thesis in these ways. Those that change only timing a
   leader proposes one change at a time, and no member campaigns while a committed change is unapplied.
 - A candidate that times out stays one while it asks for pre-votes, so votes from slow disks still elect it. A vote
   holds for its whole term, and a pre-vote promises nothing.
-- A member does not time out while it writes its vote, and helps no further election for one timeout after. Of two
-  members that ask for pre-votes at once, one gives way (`roles.py`). That is only timing.
+- A member does not time out while it writes its vote, and helps no further election for one timeout after. A member
+  that grants a pre-vote puts off its own (`roles.py`). That is only timing.
 - A part of a message counts as a heartbeat, and a long link stretches the timeout (`contact.py`). A broken connection
   to the leader shortens it. That is only timing: no read relies on a timeout.
 - The leader defers what its quorum does not need (`standby.py`), and pauses its heartbeats while idle

@@ -2,16 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from typing import Protocol
 
 from kstore.raft.config import RaftConfig
 from kstore.raft.log import RaftLog
-from kstore.raft.messages import NOTICE, Message, MessageType, data_bytes
+from kstore.raft.messages import NOTICE, Entry, Message, MessageType, data_bytes
 from kstore.raft.progress import Progress, State
 
 COMMITS_HELD_MAX = 8
 """A follower without watches learns of commits in steps of this many entries, which it applies together."""
+
+
+class Backlog(Protocol):
+    """Committed entries that are gone from the log, up to the log's offset. They are not always in memory."""
+
+    def covers(self, previous: int) -> bool:
+        """Whether the entries behind the index `previous` are kept."""
+
+    def after(self, previous: int) -> tuple[int, Sequence[Entry]] | None:
+        """The term of the entry `previous`, and the entries for one append behind it; None while they are loaded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,13 +35,15 @@ class Appends:
     post: Callable[[Message], None]
     founded_with: Callable[[int], bool]
     """Whether a member can start from the log's first entry: see `RaftCore.founded_with`."""
+    backlog: Backlog | None
 
     def feed(self, follower: int, pr: Progress, *, announce: bool) -> None:
         """Send the entries that the follower lacks. announce: send a new commit index even without entries."""
         log = self.log
         while pr.next <= log.last and not pr.paused:
             held = not (pr.has_watches or announce) and log.committed - pr.sent_commit < COMMITS_HELD_MAX
-            self._append(follower, pr, with_entries=True, held=held)
+            if not self._append(follower, pr, with_entries=True, held=held):
+                return
         if pr.state is not State.REPLICATE:
             if not pr.paused:
                 self._append(follower, pr)  # a probe is needed also where there is no entry to send
@@ -47,23 +60,32 @@ class Appends:
 
     def _append(
         self, follower: int, pr: Progress, *, with_entries: bool = False, held: bool = False, hint: int = 0
-    ) -> None:
-        """Send one append, or start a snapshot when what the follower needs is gone.
+    ) -> bool:
+        """Send one append, or start a snapshot when what the follower needs is gone. Returns whether it sent one.
 
         held: repeat the commit index that was sent last.
         """
         log = self.log
         previous = pr.next - 1
-        if previous < log.offset or (previous == 0 and not self.founded_with(follower)):
+        if previous >= log.offset and (previous or self.founded_with(follower)):
+            previous_term = log.term(previous)
+            entries = tuple(log.slice(pr.next, log.last, self.config.append_bytes_max)) if with_entries else ()
+        elif self.backlog is not None and self.backlog.covers(previous):
+            loaded = self.backlog.after(previous)
+            if loaded is None:
+                return False
+            previous_term, following = loaded
+            entries = tuple(following) if with_entries else ()
+        else:
             pr.become_snapshot(log.applied)
             self.post(Message(MessageType.SNAPSHOT, follower, self.config.id, self.term, index=log.applied))
-            return
-        entries = tuple(log.slice(pr.next, log.last, self.config.append_bytes_max)) if with_entries else ()
+            return False
         commit = pr.sent_commit if held else log.committed
-        position = previous, log.term(previous), commit
+        position = previous, previous_term, commit
         self.post(
             Message(MessageType.APPEND, follower, self.config.id, self.term, *position, hint=hint, entries=entries)
         )
         last = previous + len(entries)
         pr.sent_commit = min(commit, last)
         pr.sent(last, data_bytes(entries))
+        return True

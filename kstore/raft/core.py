@@ -19,6 +19,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from kstore.raft import confchange, quorum, roles
+from kstore.raft.appends import Backlog
 from kstore.raft.confchange import ConfChange
 from kstore.raft.config import RaftConfig
 from kstore.raft.contact import Contact
@@ -154,6 +155,8 @@ class RaftCore:
         """Whether this member, as the leader, may pause its heartbeats while idle."""
         self.sync_ticks: Callable[[], int] = lambda: 0
         """How long this member's syncs take at present."""
+        self.backlog: Backlog | None = None
+        """Where this member, as the leader, finds entries that are gone from its log."""
         self._rng = rng
         self._now: list[Message] = []
         self._durable: list[Message] = []
@@ -183,7 +186,7 @@ class RaftCore:
         if self._open_terms:
             return  # no message leaves before the term and the vote are on disk, so no answer can be late yet
         self.contact.tick()
-        if self.contact.elapsed >= self.election_timeout + self._stretch and self.promotable:
+        if self.contact.elapsed >= self.election_timeout + self._stretch + self.ballot.rival_ticks and self.promotable:
             self._settled = False
             roles.campaign(self)
 
@@ -410,11 +413,8 @@ class RaftCore:
 
     @property
     def _stretch(self) -> int:
-        """The ticks that the hardware adds to the election timeout."""
-        for_link = self.config.timeout_ticks(self.contact.round_trip) - self.config.election_ticks
-        if self.term == self.ballot.decided_term:
-            return for_link
-        return for_link + 2 * self.sync_ticks()  # other voters, with disks like ours, end a sync and write their vote
+        """The ticks that a long link adds to the election timeout."""
+        return self.config.timeout_ticks(self.contact.round_trip) - self.config.election_ticks
 
     def post(self, m: Message) -> None:
         """Queue a message to be sent as soon as possible."""
@@ -478,6 +478,7 @@ class RaftCore:
 
     def _enter(self, role: Role, term: int, leader: int) -> None:
         assert term >= self.term
+        self._settled = False
         if term != self.term:
             self.term = term
             self.vote = NO_ONE
@@ -486,6 +487,7 @@ class RaftCore:
         self.leading = None
         self.ballot.votes = {}
         self.ballot.pre_votes = {}
+        self.ballot.rival_ticks = 0
         self.contact.elapsed = 0
         self.draw_election_timeout()
 

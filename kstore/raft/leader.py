@@ -45,6 +45,8 @@ TRANSFER_TIMEOUTS_MAX = 10
 """The most election timeouts that a hand-over waits for its target's disk. Proposals are refused meanwhile."""
 QUORUM_TIMEOUTS = 2
 """The election timeouts of silence after which a follower no longer counts for the leader's majority."""
+CATCH_UP_TIMEOUTS = 100
+"""The election timeouts of silence after which entries are no longer kept for a follower that was sent a snapshot."""
 
 
 class _Read(NamedTuple):
@@ -70,7 +72,7 @@ class Leading:
         self._conf_index = core.log.last
         """No membership change is proposed before the log is applied up to here, since it may hold one."""
         self.heartbeats = Heartbeats(core.config, self._is_idle)
-        self._appends = Appends(core.config, core.log, core.term, core.post, core.founded_with)
+        self._appends = Appends(core.config, core.log, core.term, core.post, core.founded_with, core.backlog)
         self._heartbeat_due = False
         self._head_start = HeadStart(core.config.election_ticks)
         self.deferred = False
@@ -296,6 +298,8 @@ class Leading:
             pr.become_replicate()
         elif pr.state is State.REPLICATE:
             pr.inflights.free_up_to(m.index)
+        if pr.is_catching_up and pr.match >= log.committed:
+            pr.is_catching_up = False
         if advanced:
             self._maybe_commit()
             self._maybe_hand_over(m.frm)
@@ -400,7 +404,33 @@ class Leading:
         best = max(fit, key=lambda i: self.progress[i].match, default=NO_ONE)
         return best if best != NO_ONE and self.progress[best].match > log.stable else NO_ONE
 
-    def oldest_needed(self) -> int:
-        """The index after which the followers that answer still need entries, once their snapshots are in."""
-        followers = [pr for i, pr in self.progress.items() if pr.state is State.SNAPSHOT or self._counts(i)]
-        return min((pr.position for pr in followers), default=self._core.log.last)
+    def successor_if_stalled(self, stall_ticks: float) -> int:
+        """A voter that may be able to commit, if followers with stalled disks keep this leader from it; else NO_ONE.
+
+        Such followers answer heartbeats, so the leader does not step down, and its healthy followers vote for no other.
+        But one of those may reach the members that the leader does not. Otherwise the leader stays, and serves reads.
+        """
+        core = self._core
+        log = core.log
+        if log.committed == log.last:
+            return NO_ONE
+        stalled = {i for i, pr in self.progress.items() if pr.sync_ticks > stall_ticks and pr.match <= log.committed}
+        if not stalled or not quorum.has_quorum(core.conf, lambda i: i not in stalled):
+            return NO_ONE
+        if quorum.has_quorum(core.conf, lambda i: i not in stalled and self._counts(i)):
+            return NO_ONE
+        healthy = [i for i in core.conf.voters if i != core.id and i not in stalled and self._counts(i)]
+        return max(healthy, key=self._match, default=NO_ONE)
+
+    def oldest_needed(self, kept_after: int) -> int:
+        """The index after which the live followers still need entries, once their snapshots are in.
+
+        A follower that needs entries up to `kept_after` does not count, since those are gone.
+        """
+        oldest = self._core.log.last
+        for pr in self.progress.values():
+            # Installing a snapshot can keep a follower from responding, and giving up on it would cost another one.
+            timeouts = CATCH_UP_TIMEOUTS if pr.is_catching_up else QUORUM_TIMEOUTS
+            if kept_after <= pr.position < oldest and self.is_active(pr, timeouts):
+                oldest = pr.position
+        return oldest

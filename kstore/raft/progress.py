@@ -68,6 +68,7 @@ class Progress:
         'has_watches',
         'heard_at',
         'inflights',
+        'is_catching_up',
         'last_round_trip',
         'match',
         'next',
@@ -96,6 +97,8 @@ class Progress:
         """How long the follower says that its syncs take."""
         self.snapshot = 0
         """In the snapshot state, the index to which the snapshot brings the follower."""
+        self.is_catching_up = False
+        """The follower was sent a snapshot, and has not reached the commit index since."""
         self.sent_commit = 0
         """Highest commit index sent to the follower."""
         self.acked_round = 0
@@ -138,6 +141,7 @@ class Progress:
     def become_snapshot(self, index: int) -> None:
         self._reset(State.SNAPSHOT)
         self.snapshot = index
+        self.is_catching_up = True
 
     def _reset(self, state: State) -> None:
         self.state = state

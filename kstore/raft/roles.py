@@ -23,6 +23,8 @@ TRANSFER = b'transfer'
 """Context of vote requests during a leadership transfer: they are granted although the old leader is alive."""
 ATTEMPTS_OPEN = 3
 """How many of a member's latest pre-votes can still be granted. On a long link an answer comes after the next began."""
+RIVAL_TIMEOUTS_MAX = 6
+"""The most election timeouts that a member waits for a rival's disk and link. A past stall sets no longer wait."""
 
 
 class Role(Enum):
@@ -48,6 +50,8 @@ class Ballot:
     """The number of its latest pre-vote."""
     yielded: dict[int, int] = field(default_factory=dict)
     """For each rival, the last term that this member will not leave to it again."""
+    rival_ticks: int = 0
+    """For how long this member puts off its next pre-vote, because it has granted a rival's."""
 
 
 VOTES = frozenset({MessageType.PRE_VOTE, MessageType.VOTE})
@@ -110,16 +114,19 @@ def consider_vote(core: RaftCore, m: Message) -> None:
 
 
 def _yield_to_rival(core: RaftCore, m: Message) -> None:
-    """Give up our own pre-vote for that of a member with a longer log, or else a lower id.
+    """Leave the term to a member whose pre-vote we have granted, because two candidates would split the vote.
 
-    On a long link two pre-votes usually cross. Both would succeed, and split the vote. A member yields a term only
-    once to each rival, because the rival may be unable to win.
+    The rival needs a round trip and an fsync until its vote request is here, so our own pre-vote waits for that.
+    Of two pre-votes that cross, the one with the longer log goes on, or else the one with the lower id.
+    A member yields a term only once to each rival, because the rival may be unable to win.
     """
     ballot = core.ballot
     is_better = (m.log_term, m.index, -m.frm) > (core.log.last_term, core.log.last, -core.id)
-    if ballot.pre_votes and is_better and ballot.yielded.get(m.frm, 0) < m.term:
+    if (is_better or not ballot.pre_votes) and ballot.yielded.get(m.frm, 0) < m.term:
         ballot.yielded[m.frm] = m.term
         ballot.pre_votes = {}
+        expected = core.sync_ticks() + core.contact.round_trip  # our own hardware is the best guess
+        ballot.rival_ticks = min(2 * expected + 1, RIVAL_TIMEOUTS_MAX * core.config.election_ticks)
 
 
 def _refusal(core: RaftCore, kind: MessageType, candidate: int) -> Message:
@@ -223,6 +230,7 @@ def _heard_leader(core: RaftCore, m: Message) -> None:
         core.draw_election_timeout()
     core.leader = m.frm
     core.ballot.decided_term = m.term
+    core.ballot.rival_ticks = 0
     if m.type != MessageType.HEARTBEAT and core.contact.heard():
         core.answer_heartbeat(None)
 

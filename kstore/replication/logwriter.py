@@ -23,7 +23,7 @@ from kstore.raft.core import RaftCore, Ready
 from kstore.raft.errors import LogFull, ProposalDropped
 from kstore.raft.messages import NO_ONE, SnapshotMeta
 from kstore.replication.applier import Applier
-from kstore.replication.ports import FULL_RETRY_S, Fsm, NodeConfig
+from kstore.replication.ports import FULL_RETRY_S, NodeConfig
 from kstore.replication.trace import Phase
 from kstore.replication.traffic import Traffic
 from kstore.replication.wal import Batch, DiskFull, Wal
@@ -36,8 +36,8 @@ SUCCESSOR_S = 4.0
 """How long a leader with a full disk waits for a follower to get ahead: two slow syncs and a long round trip."""
 QUICKER = 4
 """How many times as quick another member's disk must be to be worth an election."""
-LOG_HELD_ENTRIES_MAX = 200_000
-"""The most applied entries that a leader keeps for a follower which is catching up."""
+HUNG_SYNC_S = 3.0
+"""The time after which a sync counts as hanging, and no longer as slow."""
 
 
 class LogWriter:
@@ -168,22 +168,25 @@ class LogWriter:
         return 0.0 if self._writing_since is None else self._now() - self._writing_since
 
     def sync_ticks(self) -> int:
-        """How long a sync takes at present: the last one, or the one under way if that is longer."""
-        return int(max(self.recent_s[-1], self.waited_s) / self._config.tick_s)
+        """How long this member takes to store what it gets: the last sync, or the present wait if that is longer."""
+        full_s = self._now() - self._full_since if self.disk_full else 0.0
+        return int(max(self.recent_s[-1], self.waited_s, full_s, self._traffic.chunk_waited_s) / self._config.tick_s)
 
     def hand_over_if_hindered(self, core: RaftCore) -> None:
         """Give up leadership if the disk is full, or if a sync outlasts an election timeout and another disk is quick.
 
         Where all disks are slow, some follower is always ahead for a moment, and leadership would go round and round.
+        A leader also hands over if its followers' disks hang or are full: see `Leading.successor_if_stalled`.
         """
         if core.leading is None or core.leading.transferee != NO_ONE:
             return
         waited_ticks = self.waited_s / self._config.tick_s
-        target = NO_ONE
         if self.disk_full:
             target = core.leading.ahead()
         elif waited_ticks > self._config.election_ticks:
             target = core.leading.ahead(sync_ticks_max=waited_ticks / QUICKER)
+        else:
+            target = core.leading.successor_if_stalled(HUNG_SYNC_S / self._config.tick_s)
         if target != NO_ONE:
             log.info('leadership is handed to a member whose disk keeps up', to=target)
             core.transfer_leader(target)
@@ -191,7 +194,9 @@ class LogWriter:
     def check_proposal(self, core: RaftCore) -> None:
         """Refuse a proposal at a full disk. Raises ProposalDropped while another member may take over, else LogFull."""
         leading = core.leading
-        if leading is None or (leading.progress and core.log.stable == core.log.last):
+        if leading is None:
+            return
+        if leading.progress and core.log.stable == core.log.last:
             self._full_since = self._now()
             return  # a follower needs one entry to show that its disk has room
         may_find_successor = leading.progress and self._now() < self._full_since + SUCCESSOR_S
@@ -199,26 +204,13 @@ class LogWriter:
             raise ProposalDropped("the log's disk is full, and another member may take over")
         raise LogFull("the log's disk is full")
 
+    @property
+    def is_cutting(self) -> bool:
+        """Whether a cut is still being written. The next must wait for that."""
+        return self._cut is not None
+
     def cut(self, core: RaftCore, index: int) -> None:
-        """Drop the entries up to `index`, unless an earlier cut is still being written."""
-        if self._cut is None:
-            self._cut = core.compact(index)
-            self.wal.mark(self._cut, replaces=False)
-            self._work.set()
-
-
-def cut_point(core: RaftCore, config: NodeConfig, fsm: Fsm) -> int:
-    """Where to cut the log once it holds twice as much as is kept for lagging followers; 0 until then."""
-    entries = core.log
-    heavy = entries.bytes >= 2 * config.log_keep_bytes
-    most = 2 * config.log_keep_entries
-    if not heavy and (entries.applied - entries.offset < most or fsm.durable_index - entries.offset < most):
-        return 0
-    durable = min(fsm.durable_index, entries.applied)
-    keep = min(config.log_keep_entries, (durable - entries.offset) // 2)
-    index = durable - keep
-    # A slow follower that lost the entries behind its snapshot would need another one, and so on for ever.
-    may_hold = not heavy and entries.applied - entries.offset < LOG_HELD_ENTRIES_MAX
-    if may_hold and core.leading is not None and core.leading.oldest_needed() < index:
-        return 0
-    return index if index > entries.offset else 0
+        """Drop the entries up to `index`."""
+        self._cut = core.compact(index)
+        self.wal.mark(self._cut, replaces=False)
+        self._work.set()

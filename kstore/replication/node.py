@@ -19,6 +19,7 @@ import structlog
 
 from kcore import tasks
 from kcore.env import Env
+from kstore.raft import quorum, roles
 from kstore.raft.confchange import ConfChange
 from kstore.raft.config import RaftConfig
 from kstore.raft.core import RaftCore, Ready, Stored
@@ -26,10 +27,12 @@ from kstore.raft.errors import LeadershipLost, ProposalDropped, RaftError, ReadD
 from kstore.raft.log import RaftLog
 from kstore.raft.messages import NO_ONE, Message, MessageType
 from kstore.replication.applier import Applier
-from kstore.replication.logwriter import LogWriter, cut_point
+from kstore.replication.backlog import BacklogFiles
+from kstore.replication.logwriter import LogWriter
 from kstore.replication.ports import Done, Fsm, NodeConfig, NodeStatus, Transport
 from kstore.replication.reads import Reads
 from kstore.replication.recovery import recover
+from kstore.replication.retention import Retention
 from kstore.replication.snapshot import SnapshotFiles
 from kstore.replication.status import describe
 from kstore.replication.timers import Timers
@@ -65,6 +68,8 @@ class Node:
         self._applier = Applier(fsm, tracer, pause_s=lambda: self.config.apply_pause_s, on_resume=self._iterate)
         self._traffic = Traffic(transport, self._snapshots, fsm, self._applier, self._schedule)
         self.writer = LogWriter(config, env, self._applier, self._traffic)
+        self._backlog = BacklogFiles(config.data_dir / 'backlog', env.disk)
+        self.retention = Retention(fsm, self.writer, self._backlog)
         self._reads = Reads(self._raft_config, env.rng, round(config.read_timeout_s / config.tick_s))
         self.has_watches: Callable[[], bool] = lambda: True
         """Whether this member serves watches (`RaftCore.has_watches`). Set it before `run`."""
@@ -105,11 +110,14 @@ class Node:
             core.has_watches = self.has_watches
             core.may_quiesce = self.may_quiesce
             core.sync_ticks = self.writer.sync_ticks
+            core.backlog = self._backlog
             self._timers = Timers(core, self.config.tick_s, partial(self._tick, core), self._iterate)
             self._timers.arm()
+            self._schedule()  # the committed entries are applied before the first tick
             self.started.set()
             async with asyncio.TaskGroup() as group:
                 tasks.start_essential(group, 'raft disk', self.writer.run(core, self._batch_written))
+                tasks.start_essential(group, 'raft backlog', self._backlog.run(partial(self._backlog_loaded, core)))
                 self._traffic.start(core, group)
                 tasks.start(group, 'raft iterations', _raise_failure(failure))
         except BaseExceptionGroup as group_error:
@@ -159,9 +167,7 @@ class Node:
             self._reads.applied(self._fsm.applied_index)
             if self._reads.ask(core):
                 self._schedule()
-            index = cut_point(core, self.config, self._fsm)
-            if index:
-                self.writer.cut(core, index)
+            self.retention.trim(core, self.config)
             timers.arm()
         except Exception as e:
             self.writer.unsynced.clear()  # a write that may have failed must never be confirmed
@@ -223,6 +229,10 @@ class Node:
     def _batch_written(self) -> None:
         if self._next_iteration is None:
             self._iterate()
+
+    def _backlog_loaded(self, core: RaftCore) -> None:
+        core.flush_deferred(to_all=True)
+        self._schedule()
 
     # -- other input ---------------------------------------------------------------------------------------------
 
@@ -299,6 +309,11 @@ class Node:
         self._running().transfer_leader(target)
         self._schedule()
 
+    def begin_new_term(self) -> None:
+        """Have this leader elected again at once, as if it handed over to itself."""
+        roles.campaign(self._running(), transfer=True)
+        self._schedule()
+
     def on_leader_change(self, listener: Callable[[int, int], None]) -> None:
         """Call `listener(leader, term)` after each change of the known leader."""
         self._listeners.append(listener)
@@ -350,6 +365,10 @@ class Node:
     def log(self) -> RaftLog:
         """The log, to be read only. Raises ProposalDropped before `run`."""
         return self._running().log
+
+    def has_quorum(self, present: Callable[[int], bool]) -> bool:
+        """Whether the members that satisfy `present` are a quorum. A member that joins knows no voters at first."""
+        return quorum.has_quorum(self._running().conf, present)
 
     def is_voter(self, member: int) -> bool:
         conf = self._running().conf

@@ -196,6 +196,11 @@ class Peers:
         for link in self._links.values():
             link.send_mark(mark)
 
+    def redial(self, peer: int) -> None:
+        """Close the link to a peer, so that a new one is dialled and vetted."""
+        if peer in self._links:
+            self._links[peer].close()
+
     def up(self, peer: int) -> bool:
         link = self._links.get(peer)
         return link is not None and link.up

@@ -121,7 +121,7 @@ class NodeConfig:
 
     id: int
     data_dir: Path
-    """The log lives in `data_dir/wal`, arriving snapshots in `data_dir/snap`."""
+    """The log lives in `data_dir/wal`, arriving snapshots in `data_dir/snap`, the backlog in `data_dir/backlog`."""
     voters: tuple[int, ...]
     """Membership of a brand-new cluster, the same on each of its members; empty for a member that joins a cluster (it
     learns the membership from a snapshot). Ignored once the data directory holds one."""

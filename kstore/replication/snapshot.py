@@ -108,6 +108,20 @@ class Receiver:
         self._stream: tuple[int, int, SnapshotMeta] | None = None
         self._next = 0
         self._done = False
+        self._waiting: tuple[int, float] | None = None
+        """The index of a snapshot that waits for the disk, and since when. A write that fails does not end the wait."""
+
+    def waited_s(self, applied: int) -> float:
+        """For how long the disk has held up a snapshot that is newer than the entry `applied`."""
+        if self._waiting is None or self._waiting[0] <= applied:
+            return 0.0
+        return asyncio.get_running_loop().time() - self._waiting[1]
+
+    async def _store(self, meta: SnapshotMeta, call: Callable[..., None], *arguments: object) -> None:
+        if self._waiting is None or self._waiting[0] != meta.index:
+            self._waiting = meta.index, asyncio.get_running_loop().time()
+        await self._disk.offload(call, *arguments)
+        self._waiting = None
 
     @property
     def index(self) -> int:
@@ -119,17 +133,17 @@ class Receiver:
         assert m.snapshot is not None
         stream = (m.frm, m.term, m.snapshot)
         if stream != self._stream and m.index == 0:
-            await self._disk.offload(self._files.clear)
+            await self._store(m.snapshot, self._files.clear)
             self._stream = stream
             self._next = 0
             self._done = False
         became_complete = False
         sound = m.index < CHUNKS_MAX and len(m.context) <= CHUNK_BYTES_MAX
         if sound and stream == self._stream and m.index == self._next and not self._done:
-            await self._disk.offload(self._files.put, m.snapshot.index, m.index, m.context)
+            await self._store(m.snapshot, self._files.put, m.snapshot.index, m.index, m.context)
             self._next += 1
             if m.hint:
-                await self._disk.offload(self._files.complete, m.snapshot, self._next)
+                await self._store(m.snapshot, self._files.complete, m.snapshot, self._next)
                 self._done = became_complete = True
         wanted = self._next if stream == self._stream else 0
         answer = Message(MessageType.SNAPSHOT_RESP, m.frm, m.to, m.term, index=wanted, seq=m.seq, snapshot=m.snapshot)

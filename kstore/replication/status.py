@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from kstore.raft.core import RaftCore
-from kstore.replication.logwriter import LogWriter
+from kstore.replication.logwriter import HUNG_SYNC_S, LogWriter
 from kstore.replication.ports import NodeStatus, PeerStatus
 from kstore.replication.traffic import Traffic
 
-HUNG_SYNC_S = 3.0
-"""The time after which a sync counts as hanging, and no longer as slow."""
 NO_LEADER = 'it hears no leader'
 
 

@@ -101,6 +101,11 @@ class Traffic:
         """The index of the snapshot that is being received or installed; 0 without one."""
         return self._receiver.index
 
+    @property
+    def chunk_waited_s(self) -> float:
+        """For how long a snapshot's chunk has waited for a disk that hangs or is full."""
+        return self._receiver.waited_s(self._fsm.applied_index)
+
     def deliver(self, core: RaftCore, messages: Sequence[Message], *, disk_full: bool) -> None:
         for m in messages:
             if disk_full and m.type in (MessageType.APPEND, MessageType.SNAPSHOT):

@@ -5,7 +5,7 @@ a store with etcd's clients too, and two to a store whose members come and go.
 Prints each failing seed with its reason, and exits non-zero if there was one. A seed replays by itself:
 `python -m tests.sim --only node --start 77 --seeds 1`.
 
-The store has seven worlds. The last two run only with `--only`.
+The store has these worlds. Those after `members` run only with `--only`.
 
 - `raft`. Runs: bare `RaftCore`s and model disks, stepped by plain calls. Faults: loss, duplicates, reordering,
   partitions (also one way), crashes that lose unconfirmed writes, membership churn, compaction. Checkers: one leader
@@ -32,6 +32,10 @@ The store has seven worlds. The last two run only with `--only`.
   disks and links for all, and a minority that stays dead, frozen, cut in some way, or with a full or hung disk.
   Checkers: writes, reads, watches, renewals and catching up within times that follow from the hardware; the number of
   terms; the bytes sent.
+- `stall`. Runs: `store`. Faults: a follower's disk hangs or is full, beside a dead or partly partitioned leader.
+  Checkers: a healthy, connected quorum writes and catches up in time.
+- `snapshot`. Runs: `store`, with a small log in memory. Faults: slow members return under steady writes, and are paused
+  or disconnected. Checkers: each catches up with one snapshot; the leader's memory is bounded, and its backlog ends.
 - `amnesia`. Runs: `store`. Faults: one directory is emptied or replaced by an old copy; starts in any order. Checkers:
   no write is lost if a peer knew that member's past; otherwise never two histories, and no loss in silence.
 
@@ -74,6 +78,8 @@ from tests.support.sim.kstore import (
     members_world,
     node_world,
     raft_world,
+    snapshot_world,
+    stall_world,
     store_world,
 )
 
@@ -84,6 +90,8 @@ WORLDS: dict[str, Callable[[int], Any]] = {
     'etcdapi': etcdapi_world.simulate,
     'members': members_world.simulate,
     'liveness': liveness_world.simulate,
+    'stall': stall_world.simulate,
+    'snapshot': snapshot_world.simulate,
     'amnesia': amnesia_world.simulate,
     'cluster': cluster_world.simulate,
 }

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.support.sim.kstore import amnesia_world, liveness_world
+from tests.support.sim.kstore import amnesia_world, liveness_world, snapshot_world, stall_world
 
 
-@pytest.mark.parametrize('seed', range(8))
+@pytest.mark.parametrize('seed', [*range(8), 3419, 3724])  # the last two once split their votes
 def test_the_store_makes_progress_while_faults_last(seed):
     assert liveness_world.simulate(seed).ledger.revision > 20
 
@@ -13,3 +13,13 @@ def test_the_store_makes_progress_while_faults_last(seed):
 @pytest.mark.parametrize('seed', range(12))
 def test_a_lost_directory_never_goes_unnoticed_with_its_writes(seed):
     assert len(amnesia_world.simulate(seed).acknowledged) >= 8
+
+
+@pytest.mark.parametrize('seed', range(8, 14))
+def test_a_healthy_quorum_writes_beside_a_stalled_disk_and_after_it(seed):
+    assert len(stall_world.simulate(seed).acknowledged) > 5
+
+
+@pytest.mark.parametrize('seed', range(3))
+def test_a_returning_member_needs_one_snapshot_although_clients_write(seed):
+    assert set(snapshot_world.simulate(seed).snapshots.values()) == {1}

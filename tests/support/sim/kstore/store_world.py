@@ -167,6 +167,9 @@ class StoreWorld:
         """The settings that say where a member's data and its peers are."""
         return {'data_dir': Path('/data'), 'peers': {m.id: m.address for m in self.machines}}
 
+    def tune(self, machine: Machine, member: Member) -> None:
+        """Adjust a member before it runs."""
+
     async def _run(self, machine: Machine) -> None:
         """Run a member as `kstore.server` does, but without real sockets."""
         config = StoreConfig(id=machine.id, listen=machine.address, **self.place(machine), **self.options)
@@ -191,7 +194,9 @@ class StoreWorld:
         member.node.on_leader_change(lambda leader, term: self._led(machine.id, leader, term))
         self._record_renewals(member)
         member.http_frontend = LazyFrontend(member, env)
+        self.tune(machine, member)
         machine.member = member
+        await member.node.recover()
         server = await env.net.listen(member.connection, machine.host.name, PORT)
         try:
             await member.run()

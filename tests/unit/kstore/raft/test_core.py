@@ -12,7 +12,16 @@ from kstore.raft.confchange import ConfChange, Op
 from kstore.raft.config import RaftConfig
 from kstore.raft.core import RaftCore, Stored
 from kstore.raft.errors import LogCorrupt, NotLeader
-from kstore.raft.messages import ConfState, Entry, EntryKind, HardState, Message, MessageType, SnapshotMeta
+from kstore.raft.messages import (
+    ConfState,
+    Entry,
+    EntryKind,
+    HardState,
+    HeartbeatResponse,
+    Message,
+    MessageType,
+    SnapshotMeta,
+)
 from kstore.raft.roles import Role, slack
 
 CONF = ConfState((1, 2, 3))
@@ -178,6 +187,32 @@ def test_a_voter_supports_no_further_election_until_its_timeout() -> None:
     c.step(of_a_rival)
     [answer] = c.ready().send_now
     assert (answer.type, answer.reject) == (MessageType.PRE_VOTE_RESP, False)
+
+
+@pytest.mark.parametrize(('sync_ticks', 'longer'), [(0, 1), (10, 21), (10_000, 72)])
+def test_a_member_that_grants_a_pre_vote_waits_for_the_rivals_fsync_within_a_bound(sync_ticks, longer) -> None:
+    c = core()
+    c.sync_ticks = lambda: sync_ticks
+    for _ in range(c.election_timeout + longer):
+        assert c.role is Role.FOLLOWER
+        c.step(Message(MessageType.PRE_VOTE, 1, 3, 2, index=10, log_term=1))  # repeating it gains the rival no time
+        c.tick()
+    assert c.role is Role.PRE_CANDIDATE
+
+
+@pytest.mark.parametrize(
+    ('storing', 'stalled', 'successor'),
+    [((2,), (3,), 2), ((2,), (), 0), ((2, 4), (3,), 0), ((2,), (3, 4, 5), 0), ((), (3, 4), 0)],
+)
+def test_a_leader_hands_over_for_stalled_followers_only_if_another_quorum_is_possible(storing, stalled, successor):
+    stored = Stored(HardState(1, 1, 0), SnapshotMeta(0, 0, ConfState((1, 2, 3, 4, 5))), [])
+    c = RaftCore(RaftConfig(1, check_quorum=False), stored, random.Random(1))
+    c.become_leader()
+    time_out(c)
+    for member in (*storing, *stalled):
+        response = HeartbeatResponse(0, 0, 200 if member in stalled else 0, has_watches=False, is_receiving=False)
+        c.step(response.to_message(1, member, 1))
+    assert c.leading.successor_if_stalled(120) == successor
 
 
 def time_out(c: RaftCore) -> None:
