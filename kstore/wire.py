@@ -128,11 +128,15 @@ class Hello:
     """Between members, an entry that the sender has applied: see `kstore.member.histories`. None up to 0.4.0."""
     past: Any = None
     """In the answer to a member, an entry that this member has applied earlier."""
+    origin: Any = None
+    """In the answer to a member, the store's origin (`kstore.state.origin`). None if unknown, and up to 0.5.0."""
+    disputes: Any = None
+    """In the answer to a member, whether the sender's log is at odds with a third member. None up to 0.5.0."""
 
     def encode(self) -> bytes:
         rest = [self.address, self.level, self.proof] if self.address or self.level > 1 else []
         if self.mark is not None:
-            rest = [self.address, self.level, self.proof, self.mark, self.past]
+            rest = [self.address, self.level, self.proof, self.mark, self.past, self.origin, self.disputes]
         return frame(pack([MAGIC, VERSION, int(self.role), self.cluster, self.member, *rest]))
 
     @staticmethod
@@ -148,7 +152,7 @@ class Hello:
             raise ProtocolError('malformed hello')
         address = address if isinstance(address, str) else ''
         proof = proof if isinstance(proof, bytes) else b''
-        return Hello(Role(role), cluster, member, address, level, proof, *value[8:10])
+        return Hello(Role(role), cluster, member, address, level, proof, *value[8:12])
 
 
 def frame(payload: bytes) -> bytes:

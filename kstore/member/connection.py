@@ -108,6 +108,7 @@ class Handler(Protocol):
     store: Store
     outbox: Outbox
     http_frontend: HttpFrontend | None
+    is_replaying: bool
 
     def hello(self, theirs: Hello) -> Hello:
         """Answer the other side's hello with ours. Raises ProtocolError if the two must not talk to each other."""
@@ -124,6 +125,15 @@ class Handler(Protocol):
     def opened(self, connection: Connection) -> None: ...
 
     def closed(self, connection: Connection) -> None: ...
+
+
+def _is_from_member(first: bytes) -> bool:
+    """Whether a connection's first bytes are the hello of a member."""
+    try:
+        payloads = FrameReader(HELLO_BYTES_MAX).feed(first)
+        return bool(payloads) and Hello.decode(payloads[0]).member != 0
+    except ProtocolError:
+        return False
 
 
 class Connection(asyncio.Protocol):
@@ -308,6 +318,10 @@ class Connection(asyncio.Protocol):
 
     def _sniff(self, first: bytes) -> bytes:
         """Hand the connection over if it begins with the method of an HTTP request. Returns the bytes that are ours."""
+        if self._handler.is_replaying and self._transport is not None and not _is_from_member(first):
+            self._first = first
+            self._transport.pause_reading()
+            return b''
         if self._handler.http_frontend is None or not self._for_clients or not first[:1].isupper():
             self._first = None
             return first
@@ -317,6 +331,12 @@ class Connection(asyncio.Protocol):
             self._timer.cancel()
             self._handler.http_frontend.accept(self._transport, first, self.connection_lost)
         return b''
+
+    def admit(self) -> None:
+        """Serve a client that has waited for the replay of the log: see `kstore.member.replay`."""
+        if self._first and self._transport is not None:
+            self._transport.resume_reading()
+            self.data_received(b'')
 
     def _no_hello(self) -> None:
         log.warning('connection refused', client=self.name, err='no hello in time')

@@ -1,11 +1,18 @@
-"""Members check each other's history, so that one which has forgotten does not vote.
+"""Members check each other's history, so that a member which has lost entries does not vote.
 
-Each member tells its peers the mark of an entry that it has applied, and they keep that in a file. When it dials a
-peer, the answer to its hello has that mark. If its log lacks the entry, its directory was emptied or is an old copy,
-and it stops for good. It has sent that peer nothing by then, since a member sends only on links that it has dialled.
+Each member tells its peers the mark of an entry that it has applied, and they keep that in a file. A member exchanges
+Raft messages only with peers that it has dialled and vetted. It refuses a peer whose answer to its hello shows
 
-The two hellos also compare a committed entry. Members whose histories differ get no link, and one of them stops unless
-it has a leader of its own history. So a stray directory cannot stop a healthy majority.
+- another origin: only one of the two was restored from a backup (`kstore.state.origin`);
+- a conflict: the two have committed different entries;
+- an accusation: the peer remembers an entry of this member that its log lacks.
+
+A conflict or an accusation does not say whose directory is the wrong one, so no single peer decides:
+
+- A member that has a working leader goes on, and records the peer as a stray.
+- Any other member stops if the remaining peers are no quorum, or if it is accused and its log is empty.
+- Otherwise an accused member links only to peers that are themselves at odds with a third member. So an old copy of one
+  directory finds no quorum, but a majority that one old directory accuses elects a leader.
 
 Only the answer to a hello is believed, because it comes from the peer's known address. Anyone can send a hello.
 """
@@ -13,6 +20,8 @@ Only the answer to a hello is believed, because it comes from the peer's known a
 from __future__ import annotations
 
 import asyncio
+import re
+from dataclasses import replace
 from typing import Any, NoReturn
 
 import structlog
@@ -28,11 +37,13 @@ from kstore.raft.errors import LogCorrupt
 from kstore.raft.marks import Mark
 from kstore.replication.node import Node
 from kstore.replication.peers import Peers
+from kstore.state import origin
+from kstore.state.fsm import StoreFsm
 from kstore.wire import Hello
 
 log = structlog.get_logger('kstore.member')
 
-VERSION = 1
+VERSION = 2
 ANNOUNCE_ENTRIES = 16
 ANNOUNCE_S = 1.0
 """A member announces its mark in each new term, and otherwise after so many entries and seconds."""
@@ -43,19 +54,26 @@ SAVE_S = 5.0
 class HistoryCheck:
     """What one member knows of its peers' past, and what they have told it of its own."""
 
-    def __init__(self, config: StoreConfig, env: Env, node: Node, peers: Peers) -> None:
+    def __init__(self, config: StoreConfig, env: Env, node: Node, peers: Peers, fsm: StoreFsm) -> None:
         """Read the file. Raises Refused if a newer release wrote it."""
         self._config = config
         self._disk = env.disk
         self._now = env.clock.monotonic
         self._node = node
         self._peers = peers
+        self._fsm = fsm
         self._path = config.data_dir / PEER_HISTORIES
         state = self._read()
         self._marks = {int(peer): Mark(*mark) for peer, mark in state.get('marks', {}).items()}
-        self._forgotten: str = state.get('forgotten', '')
-        """The evidence that this member has lost entries. It is kept, since the next start may not meet that peer."""
-        self._verdict = self._forgotten
+        self._accusations: dict[int, str] = {int(peer): text for peer, text in state.get('accusations', {}).items()}
+        """The accusations that no leader has overruled. They are saved, since the next start may not meet the peer."""
+        self._strays: set[int] = set(state.get('strays', ()))
+        """The peers that were at odds with this member while it had a leader."""
+        self._refused: set[int] = set()
+        """The peers whose last answer in this run had a conflict or an accusation."""
+        self.vetted: set[int] = set()
+        """The peers whose Raft messages this member accepts."""
+        self._verdict = ''
         """Why this member must stop."""
         self._announced = Mark()
         self._announced_at = 0.0
@@ -71,51 +89,136 @@ class HistoryCheck:
             return Mark()  # the log is not read yet, or begins with a snapshot that is not installed yet
         return marks.mark_at(self._node.log, applied if at_most is None else min(applied, at_most))
 
-    def past_of(self, peer: int) -> Mark:
+    def _past_of(self, peer: int) -> Mark:
         """The entry that a peer must hold. A learner need hold none, since it may have the id of a removed member."""
         if self._node.running and not self._node.is_voter(peer):
             return Mark()
         return self._marks.get(peer, Mark())
 
+    def _origin(self) -> str | None:
+        """The store's origin; None while this member has no state, and would take any."""
+        node = self._node
+        if node.running and (not node.log.last or node.applied_index < node.log.offset):
+            return None
+        return origin.read(self._fsm)
+
+    def answer(self, theirs: Hello, ours: Hello) -> Hello:
+        """Add to our answer what the dialling member needs to vet us. Raises ProtocolError."""
+        if theirs.mark is None:
+            return ours
+        mark = self.own_mark(at_most=parse_mark(theirs.mark).index)
+        past = self._past_of(theirs.member)
+        if self._fsm.auth.enabled:  # the asker is not proved yet, and a checksum would help to guess a short value
+            mark = mark._replace(checksum=None)
+            past = past._replace(checksum=None)
+        disputes = any(self._is_at_odds(peer) for peer in self._peers.addresses if peer != theirs.member)
+        return replace(ours, mark=mark, past=past, origin=self._origin(), disputes=disputes)
+
+    def _is_at_odds(self, peer: int) -> bool:
+        return peer in self._refused or peer in self._accusations or peer in self._strays
+
     def vet(self, theirs: Hello) -> None:
-        """Judge the answer to our hello. Raises ProtocolError if this member must send nothing to that peer."""
+        """Judge the answer to our hello. Raises ProtocolError if this member must not link to that peer."""
+        peer = theirs.member
+        self.vetted.discard(peer)
         if self._verdict or not self._node.running:
             raise ProtocolError('this member stops')
-        if theirs.mark is None:
-            return  # releases up to 0.4.0 send no marks
-        self._check_past(theirs.member, parse_mark(theirs.past))
-        self._check_history(theirs.member, parse_mark(theirs.mark))
+        self._check_origin(peer, theirs.origin)
+        if theirs.mark is not None:  # releases up to 0.4.0 send no marks
+            mark = parse_mark(theirs.mark)
+            self._check_history(peer, mark)
+            self._check_past(peer, mark, parse_mark(theirs.past))
+        if self._is_at_odds(peer):
+            self._refused.discard(peer)
+            self._strays.discard(peer)
+            self._accusations.pop(peer, None)
+            self._save_soon()
+        if self._accusations and not theirs.disputes:
+            raise ProtocolError(f'{min(self._accusations.values())}. {self._config.advice}')
+        self.vetted.add(peer)
 
-    def _check_past(self, peer: int, past: Mark) -> None:
+    def _check_origin(self, peer: int, theirs: object) -> None:
+        ours = self._origin()
+        if None not in (ours, theirs) and ours != theirs:
+            raise ProtocolError(
+                f'member {peer} belongs to another store: it was {theirs or "not restored"}, and this member was '
+                f'{ours or "not restored"}. Restore all members alike, or replace the one that differs'
+            )
+
+    def _check_history(self, peer: int, theirs: Mark) -> None:
+        # Cutting the log can destroy the evidence against a stray, so it stays one until our log has its entry.
+        still_stray = peer in self._strays and not marks.holds(self._node.log, theirs)
+        shares_term = self._is_of_another_leader(theirs)
+        if not (still_stray or shares_term or marks.contradicts(self._node.log, theirs)):
+            return
+        evidence = (
+            f'{self._config.data_dir}: this member and member {peer} have committed different histories, so some '
+            'directory was emptied or replaced. Keep a copy of both, since each may hold writes that the other lacks'
+        )
+        self._refuse(peer, evidence)
+        if shares_term:
+            self._node.begin_new_term()  # only an entry of a later term shows the conflict to our followers
+        raise ProtocolError(evidence)
+
+    def _is_of_another_leader(self, mark: Mark) -> bool:
+        """Whether this leader lacks an entry of its own term. The term has then had another leader before."""
+        node = self._node
+        return node.is_leader and mark.term == node.term and mark.index > node.log.last
+
+    def _check_past(self, peer: int, theirs: Mark, past: Mark) -> None:
         if marks.holds(self._node.log, past):
+            return
+        # A stray that a snapshot has overwritten shares a later entry with us, but still has the old store's marks.
+        if theirs.index >= past.index and theirs.checksum is not None and marks.holds(self._node.log, theirs):
             return
         evidence = (
             f'{self._config.data_dir}: member {peer} knows that this member has run before and has applied entry '
             f'{past.index}, which its log lacks. The directory was emptied, or is an old copy'
         )
         # A peer that has missed a removal and an addition speaks of the earlier member with this id.
-        is_joining = self._config.join and not self._node.is_voter(self._config.id)
-        if not is_joining:
-            self._forgotten = evidence
-            self._stop(evidence)
+        if self._config.join and not self._node.is_voter(self._config.id):
+            raise ProtocolError(evidence)
+        self._refuse(peer, evidence)
+        if peer not in self._strays and peer not in self._accusations:
+            self._accusations[peer] = evidence
+            self._save_soon()
+            self._stop_if_emptied()
+            for other in sorted(self.vetted):
+                self._vet_again(other)
         raise ProtocolError(evidence)
 
-    def _check_history(self, peer: int, theirs: Mark) -> None:
-        node = self._node
-        # Only its leader makes the entries of a term. If it lacks one, the term has had another leader before.
-        leads_again = node.is_leader and theirs.term == node.term and theirs.index > node.log.last
-        if not (leads_again or marks.contradicts(node.log, theirs)):
-            return
-        evidence = (
-            f'{self._config.data_dir}: this member and member {peer} have committed different histories, so some '
-            'directory was emptied or replaced. Keep a copy of both, since each may hold writes that the other lacks'
-        )
-        if leads_again or not node.hears_leader or node.leader_id == peer:
+    def _refuse(self, peer: int, evidence: str) -> None:
+        self._refused.add(peer)
+        if self._node.has_quorum(lambda member: member not in self._refused):
+            self._overrule_if_led()
+        else:
             self._stop(evidence)
-        raise ProtocolError(evidence)
+
+    def _overrule_if_led(self) -> None:
+        """Record the peers that are at odds with this member as strays, if a quorum commits without them."""
+        node = self._node
+        undecided = (self._refused | self._accusations.keys()) - self._strays
+        has_leader = node.is_leader or (node.hears_leader and node.leader_id in self.vetted)
+        if undecided and has_leader and node.log.term(node.applied_index) == node.term:
+            self._strays |= undecided
+            self._accusations.clear()
+            self._save_soon()
+
+    def _vet_again(self, peer: int) -> None:
+        self.vetted.discard(peer)
+        self._peers.redial(peer)
+
+    def _stop_if_emptied(self) -> None:
+        """Stop if this member is accused and has no entry. Several emptied members must not found an empty store."""
+        if self._accusations and not self._node.log.last:
+            self._stop(min(self._accusations.values()))
 
     def _stop(self, evidence: str) -> None:
         self._verdict = evidence
+        self.vetted.clear()
+        self._save_soon()
+
+    def _save_soon(self) -> None:
         self._changed.set()
         self._urgent.set()
 
@@ -128,7 +231,10 @@ class HistoryCheck:
         if self._announced.index:
             self._peers.send_mark(self._announced)
 
-    def announce_if_due(self) -> None:
+    def tick(self) -> None:
+        """Do what is due after time has passed for the node."""
+        if self._refused or self._accusations:
+            self._overrule_if_led()
         applied = self._node.applied_index
         has_advanced = applied >= self._announced.index + ANNOUNCE_ENTRIES
         in_new_term = self._node.log.term(applied) > self._announced.term
@@ -137,9 +243,12 @@ class HistoryCheck:
 
     def heard(self, peer: int, mark: Mark) -> None:
         """Take a peer's announcement. Raises ProtocolError if it is of another history."""
-        if self._node.running:
+        if self._is_at_odds(peer):
+            return
+        if self._node.running and (self._is_of_another_leader(mark) or marks.contradicts(self._node.log, mark)):
+            self._vet_again(peer)
             self._check_history(peer, mark)
-        known = self.past_of(peer)
+        known = self._past_of(peer)
         if mark.index > known.index:  # after a restart, a member applies entries again
             self._marks[peer] = mark
             self._changed.set()
@@ -150,6 +259,8 @@ class HistoryCheck:
 
     async def run(self) -> NoReturn:
         """Keep the file up to date. Raises LogCorrupt once this member must stop; OSError."""
+        await self._node.started.wait()
+        self._stop_if_emptied()
         while not self._verdict:
             await self._changed.wait()
             await self.save()
@@ -165,7 +276,12 @@ class HistoryCheck:
         self._changed.clear()
         self._urgent.clear()
         of_members = {peer: mark for peer, mark in self._marks.items() if peer in self._peers.addresses}
-        state = {'version': VERSION, 'marks': of_members, 'forgotten': self._forgotten}
+        state = {
+            'version': VERSION,
+            'marks': of_members,
+            'accusations': dict(self._accusations),
+            'strays': sorted(self._strays),
+        }
         try:
             await self._disk.offload(write_state, self._disk, self._path, state)
         except OSError as e:
@@ -181,6 +297,9 @@ class HistoryCheck:
         except Damaged:
             log.warning('damaged file is written again', file=str(self._path))  # the peers announce their marks anew
             return {}
+        if state.get('version') == 1:  # it has at most one accusation, whose text names the peer
+            accuser = re.search(r': member (\d+) knows', state['forgotten'])
+            return state | {'accusations': {accuser[1]: state['forgotten']} if accuser else {}}
         if state.get('version') != VERSION:
             raise Refused(f'{self._path} has version {state.get("version")}, and this release reads {VERSION}')
         return state

@@ -17,7 +17,7 @@ from kcore.env import Env
 from kcore.ip import is_loopback, split_address
 from kcore.network.tls import ClientTls
 from kcore.settings import is_address
-from kcore.tasks import set_within, start_essential
+from kcore.tasks import set_within, start, start_essential
 from kstore import __version__
 from kstore.config import StoreConfig
 from kstore.engine.layers import Engine
@@ -33,6 +33,7 @@ from kstore.member.leader import Leader, Service
 from kstore.member.leasekeeper import LeaseKeeper
 from kstore.member.levels import Levels
 from kstore.member.ranges import RangeReads
+from kstore.member.replay import replayed
 from kstore.member.requests import Requests
 from kstore.member.router import Router
 from kstore.member.space import Space
@@ -90,7 +91,9 @@ class Member:
         self.node = Node(_node_config(config), env, self.fsm, self.peers, self.tracer)
         self._build_request_path(config, env, engine)
         self.troubles = Troubles(self.node, self.peers, clock)
-        self.histories = HistoryCheck(config, env, self.node, self.peers)
+        self.histories = HistoryCheck(config, env, self.node, self.peers, self.fsm)
+        self.is_replaying = True
+        """Whether clients must wait, because the state may lack writes that were acknowledged before the start."""
         self.outbox = Outbox()
         self.http_frontend: HttpFrontend | None = None
         self.connections: dict[Connection, None] = {}  # ordered, so that a simulation replays exactly
@@ -159,6 +162,7 @@ class Member:
         self.peers.on_up = self._peer_up
         self.peers.on_down = self._peer_down
         self.node.has_watches = lambda: self.hub.watches > 0
+        self.node.retention.state_bytes = lambda: self.fsm.engine.backend.used_bytes
         self.node.may_quiesce = self._may_quiesce
         self.node.on_leader_change(self._leader_changed)
         self.node.on_ticks = self._ticked
@@ -188,11 +192,18 @@ class Member:
                 )
                 start_essential(group, 'hash check', self.verifier.run())
                 start_essential(group, 'history check', self.histories.run())
+                start(group, 'replay', self._admit_clients())
                 await self.node.started.wait()  # a new link is judged by the log
                 start_essential(group, 'peers', self.peers.run(tls))
         finally:
             self.stop_serving()
         raise AssertionError('essential tasks never return')
+
+    async def _admit_clients(self) -> None:
+        await replayed(self.node)
+        self.is_replaying = False
+        for connection in tuple(self.connections):
+            connection.admit()
 
     async def close(self) -> None:
         """Flush the state, so that the next start replays nothing, and close the tables.
@@ -260,13 +271,7 @@ class Member:
         if not theirs.member:
             return self._hello
         ours = replace(self._hello, level=LEVEL, proof=self.access.proof_for(theirs.member))
-        if theirs.mark is None:
-            return ours
-        mark = self.histories.own_mark(at_most=parse_mark(theirs.mark).index)
-        past = self.histories.past_of(theirs.member)
-        if self.fsm.auth.enabled:  # the asker is not proved yet, and a checksum would help to guess a short value
-            return replace(ours, mark=mark._replace(checksum=None), past=past._replace(checksum=None))
-        return replace(ours, mark=mark, past=past)
+        return self.histories.answer(theirs, ours)
 
     def peer_joined(self, connection: Connection) -> None:
         self.access.check_peers([connection])
@@ -287,8 +292,9 @@ class Member:
         kind, items = frame
         try:
             if kind == Peer.RAFT:
-                for raw in items:
-                    self.node.receive(Message.from_wire(raw))
+                for message in map(Message.from_wire, items):
+                    if peer in self.histories.vetted:
+                        self.node.receive(message)
             elif kind == Peer.FORWARD:
                 if self.node.is_leader:
                     self.node.hear(peer)  # its answers to heartbeats may wait behind many of these
@@ -340,7 +346,7 @@ class Member:
 
     def _ticked(self) -> None:
         self.troubles.check_if_due()
-        self.histories.announce_if_due()
+        self.histories.tick()
 
     def _tell_clients(self, hindrance: str) -> None:
         for connection in self.connections:

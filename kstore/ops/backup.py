@@ -29,6 +29,7 @@ from kstore.etcdfile import bolt
 from kstore.raft import confchange
 from kstore.raft.messages import NO_ONE, ConfState, HardState, SnapshotMeta
 from kstore.replication.wal import Wal
+from kstore.state import origin
 from kstore.state.fsm import SNAPSHOT_MAGIC, SNAPSHOT_VERSIONS, StoreFsm, load_snapshot
 from kstore.state.transfer import Contents, build
 
@@ -183,6 +184,7 @@ async def _fill(path: Path, data_dir: Path, env: Env, bump: int, check_hash: boo
         fsm = StoreFsm(engine)
         fsm.forget_members()
         _bump(fsm, bump)
+        origin.record(fsm)
         await fsm.flush()
         return found
 

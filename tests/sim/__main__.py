@@ -36,6 +36,8 @@ The store has these worlds. Those after `members` run only with `--only`.
   Checkers: a healthy, connected quorum writes and catches up in time.
 - `snapshot`. Runs: `store`, with a small log in memory. Faults: slow members return under steady writes, and are paused
   or disconnected. Checkers: each catches up with one snapshot; the leader's memory is bounded, and its backlog ends.
+- `restore`. Runs: `store`. Faults: a majority is restored or emptied, old directories return, and members restart.
+  Checkers: the majority goes on with exactly its own writes, and no member serves the old history.
 - `amnesia`. Runs: `store`. Faults: one directory is emptied or replaced by an old copy; starts in any order. Checkers:
   no write is lost if a peer knew that member's past; otherwise never two histories, and no loss in silence.
 
@@ -78,6 +80,7 @@ from tests.support.sim.kstore import (
     members_world,
     node_world,
     raft_world,
+    restore_world,
     snapshot_world,
     stall_world,
     store_world,
@@ -92,6 +95,7 @@ WORLDS: dict[str, Callable[[int], Any]] = {
     'liveness': liveness_world.simulate,
     'stall': stall_world.simulate,
     'snapshot': snapshot_world.simulate,
+    'restore': restore_world.simulate,
     'amnesia': amnesia_world.simulate,
     'cluster': cluster_world.simulate,
 }

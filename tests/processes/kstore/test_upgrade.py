@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import resource
+import shutil
 import subprocess
 import sys
 from collections.abc import AsyncIterator
@@ -16,6 +17,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from kcore.env import Env
+from kcore.statefile import read_state
+from kstore.datadir import PEER_HISTORIES
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Table
 from kstore.errors import Refused, StoreError
@@ -247,3 +250,41 @@ async def test_members_of_the_last_release_are_replaced_one_by_one_under_writes(
         assert [(await one.range(b'/', b'0')).count for one in members] == [len(written)] * 3
         assert [reply.revision for reply in written] == list(range(2, len(written) + 2))
         assert len({await one.content_hash() for one in members}) == 1
+
+
+@pytest.mark.needs('history')
+async def test_a_restored_store_that_an_old_directory_has_stopped_in_0_5_0_starts_with_all_its_writes(env, tmp_path):
+    async with mixed(env, tmp_path, 3, '0.5.0') as store:
+        flags = '--log-keep-entries', '10'
+        for i in (1, 2, 3):
+            store.start_old(i, *flags)
+        client = await store.one(3)
+        await client.put(b'/saved', b'')
+        await client.revision()
+        await backup.save(client.snapshot(), tmp_path / 'backup', env)
+        for i in (1, 2, 3) * 3:  # in an earlier term than the restored store, member 3 would stop itself first
+            await store.lead(i)
+        await asyncio.gather(*(client.put(b'/lost/%d' % n, b'') for n in range(120)))
+        await until(client.status, lambda status: status['first_index'] > 50)
+        for i in (1, 2, 3):  # a new term makes the members save each other's marks
+            await store.lead(i)
+
+        async def marks() -> list[int]:
+            return [index for index, *_ in read_state(env.disk, tmp_path / '3' / PEER_HISTORIES)['marks'].values()]
+
+        await until(marks, lambda indices: len(indices) == 2 and min(indices) > 120)
+        for i in (1, 2, 3):
+            store.kill_old(i)
+        for i in (1, 2):
+            shutil.rmtree(tmp_path / str(i))
+            restoring = store.old('snapshot', 'restore', 'backup', '--data-dir', i, '--members', '1,2,3')
+            assert await asyncio.to_thread(restoring.wait) == 0
+        restored = [store.start_old(i, *flags) for i in (1, 2)]
+        client = await store.one(1)
+        await client.put(b'/new', b'')
+        store.start_old(3, *flags)
+        assert [await asyncio.to_thread(process.wait, 60) for process in restored] == [65, 65]
+
+        await store.start(1, 2)
+        await client.put(b'/upgraded', b'')
+        assert [kv.key for kv in (await client.range(b'/', b'0')).kvs] == [b'/new', b'/saved', b'/upgraded']

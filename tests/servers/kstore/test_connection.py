@@ -43,7 +43,9 @@ class Pipe(asyncio.Transport):
 
 @pytest.fixture
 async def member(tmp_path: Path) -> Member:
-    return Member(StoreConfig(data_dir=tmp_path), Env.real(), Engine(MemoryBackend()))
+    member = Member(StoreConfig(data_dir=tmp_path), Env.real(), Engine(MemoryBackend()))
+    member.is_replaying = False  # it never runs: the tests apply its entries
+    return member
 
 
 def connect(member: Member, name: str, log: list[tuple[str, list[Any]]]) -> Connection:

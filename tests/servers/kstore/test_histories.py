@@ -3,6 +3,7 @@
 import shutil
 
 import pytest
+from structlog.testing import capture_logs
 
 from kcore.statefile import write_state
 from kstore.datadir import PEER_HISTORIES
@@ -17,7 +18,7 @@ async def start_and_end(store, member):
     await store.ended(member)
 
 
-async def witnessed(store, *, by, of):
+async def remembered(store, *, by, of):
     path = store.directory / str(by) / PEER_HISTORIES
 
     async def text():
@@ -29,19 +30,19 @@ async def witnessed(store, *, by, of):
 async def test_an_emptied_member_that_starts_first_stops_for_good_and_no_write_is_lost(stores, env):
     store = await stores(3)
     client = await store.client(deadline_s=30)
-    await witnessed(store, by=3, of=2)
+    await remembered(store, by=3, of=2)
     await store.kill(3)
     await client.put(b'/kept', b'')
     await store.kill(1)
     await store.kill(2)
     shutil.rmtree(store.directory / '2')
 
-    await store.start(2)  # it listens before its witness starts, which stops it at once
+    await store.start(2)  # it listens before its accuser starts, which stops it at once
     await store.start(3)
     with pytest.raises(Unusable, match=r'member 3 knows that this member has run before .* remove this member'):
         await store.ended(2)
     await store.kill(3)
-    with pytest.raises(Unusable, match='member 3 knows'):  # although no witness runs
+    with pytest.raises(Unusable, match='member 3 knows'):  # although no accuser runs
         await start_and_end(store, 2)
 
     await store.start(3, 1)
@@ -59,8 +60,36 @@ async def test_a_damaged_file_is_written_again_and_a_newer_one_is_refused(stores
     await store.kill(3)
     path.write_text('garbage')
     await store.start(3)
-    await witnessed(store, by=3, of=2)
+    await remembered(store, by=3, of=2)
     await store.kill(3)
-    write_state(env.disk, path, {'version': 2})
-    with pytest.raises(Refused, match='has version 2'):
+    write_state(env.disk, path, {'version': 3})
+    with pytest.raises(Refused, match='has version 3'):
         await start_and_end(store, 3)
+
+
+async def test_a_restored_store_refuses_an_old_directory_and_gives_its_origin_to_an_empty_one(stores, env, tmp_path):
+    store = await stores(3)
+    client = await store.client(deadline_s=30)
+    await client.put(b'/saved', b'')
+    await client.revision()
+    await backup.save(client.snapshot(), tmp_path / 'backup', env)
+    for member in (1, 2):
+        await store.kill(member)
+        shutil.rmtree(store.directory / str(member))
+        await backup.restore(tmp_path / 'backup', store.directory / str(member), (1, 2, 3), env, bump=1000)
+
+    with capture_logs() as logs:
+
+        async def refusals():
+            return ' '.join(line['err'] for line in logs if line['event'] == 'peer refused')
+
+        await store.start(1, 2)
+        await until(refusals, lambda text: 'member 3 belongs to another store: it was not restored' in text)
+
+    await store.kill(3)
+    shutil.rmtree(store.directory / '3')
+    for _ in range(2):  # the second start is vetted with the origin that the snapshot has brought
+        await store.start(3)
+        third = await store.client(endpoints=store.endpoints[2:], follow_leader=False, deadline_s=30)
+        assert await third.revision() > 1000
+        await store.kill(3)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.sim.kstore import amnesia_world, liveness_world, snapshot_world, stall_world
+from tests.support.sim.kstore import amnesia_world, liveness_world, restore_world, snapshot_world, stall_world
 
 
 @pytest.mark.parametrize('seed', [*range(8), 3419, 3724])  # the last two once split their votes
@@ -23,3 +23,8 @@ def test_a_healthy_quorum_writes_beside_a_stalled_disk_and_after_it(seed):
 @pytest.mark.parametrize('seed', range(3))
 def test_a_returning_member_needs_one_snapshot_although_clients_write(seed):
     assert set(snapshot_world.simulate(seed).snapshots.values()) == {1}
+
+
+@pytest.mark.parametrize('seed', [*range(6), 16])
+def test_old_directories_do_not_stop_a_store_that_was_founded_anew(seed):
+    assert len(restore_world.simulate(seed).acknowledged) >= 10

@@ -8,26 +8,25 @@ and one that holds the writes must keep them.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import copy
 import random
-from collections.abc import Sequence
 
 from kcore.env.simulated.disk import SimDisk
-from kstore.client import StoreClient
 from kstore.engine.memory import Image
 from kstore.errors import StoreError
 from kstore.member.histories import ANNOUNCE_ENTRIES, ANNOUNCE_S, SAVE_S
-from kstore.model import prefix_end
 from kstore.state.fsm import StoreFsm
 from tests.support.sim.kstore.ledger import Ledger
 from tests.support.sim.kstore.raft_world import Violation
-from tests.support.sim.kstore.store_world import PORT, Machine, StoreWorld
+from tests.support.sim.kstore.scripted_world import ScriptedWorld
+from tests.support.sim.kstore.store_world import Machine
 
 FORGOTTEN = ('is an old copy', 'lost acknowledged entries')
 DIVERGED = ('different histories', 'conflicts with a committed one')
 
 
-class _Unjudged(Ledger):
+class Unjudged(Ledger):
     """The ledger of a world in which Raft's own guarantees cannot hold."""
 
     def attach(self, member: int, fsm: StoreFsm) -> None: ...
@@ -37,22 +36,19 @@ class _Unjudged(Ledger):
     def stands(self, member: int, fsm: StoreFsm) -> None: ...
 
 
-class AmnesiaWorld(StoreWorld):
+class AmnesiaWorld(ScriptedWorld):
     def __init__(self, seed: int) -> None:
         rng = random.Random(f'amnesia {seed}')
-        super().__init__(seed, members=rng.choice([3, 3, 5]), faults=())
-        self.options = {}
-        self.deadline_s = 3.0
+        super().__init__(seed, members=rng.choice([3, 3, 5]))
         self.emptied = rng.random() < 0.5
         self.witnessed = rng.random() < 0.6
         self.victim, *others = rng.sample(self.machines, len(self.machines))
         self.absent = others[: len(self.machines) // 2]
         """The members that miss the last writes."""
-        self.acknowledged: set[bytes] = set()
         for machine in self.machines:
             machine.keep_entries = machine.keep_entries if self.witnessed else 1000
         if not self.witnessed:
-            self.ledger = _Unjudged(self.history.now, self.world.clock.monotonic)
+            self.ledger = Unjudged(self.history.now, self.world.clock.monotonic)
 
     def may_die_of(self, machine: Machine, reason: str) -> bool:
         if machine is self.victim and any(text in reason for text in FORGOTTEN):
@@ -86,38 +82,21 @@ class AmnesiaWorld(StoreWorld):
         if self.witnessed and not self.emptied:
             await self._write(ANNOUNCE_ENTRIES)
             await asyncio.sleep(ANNOUNCE_S + SAVE_S + 0.5)
-        await self._kill_all(self.absent)
+        await self.kill_all(self.absent)
         await self._write(self.rng.choice([3, 20]))
         await asyncio.sleep(0.5)
-        await self._kill_all(self.machines)
+        await self.kill_all(self.machines)
         self.victim.host.disk.copy_from(disk)
         self.victim.image = image
-
-    async def _kill_all(self, machines: Sequence[Machine]) -> None:
-        for machine in machines:
-            await self.kill(machine)
 
     async def _write(self, count: int) -> None:
         """Write new keys, as far as there is a majority."""
         async with self.client() as client:
-            for n in range(count):
-                key = b'/%d/%d' % (self.clients, n)
-                try:
-                    await client.put(key, b'')
-                except StoreError:
-                    return
-                self.acknowledged.add(key)
-
-    async def _keys_at(self, machine: Machine) -> frozenset[bytes] | None:
-        """What a linearizable read at one member finds, or None if that member does not serve."""
-        async with StoreClient([(machine.host.name, PORT)], self.world.host('judge').env, deadline_s=2) as client:
-            try:
-                return frozenset(kv.key for kv in (await client.range(b'/', prefix_end(b'/'))).kvs)
-            except StoreError:
-                return None
+            with contextlib.suppress(StoreError):
+                await self.write(client, count)
 
     async def _judge(self) -> None:
-        found = {machine.id: await self._keys_at(machine) for machine in self.machines if machine.task is not None}
+        found = {machine.id: await self.keys_at(machine) for machine in self.machines if machine.task is not None}
         served = {member: keys for member, keys in found.items() if keys is not None}
         if len(set(served.values())) > 1:
             raise Violation(f'members serve different histories: { {m: len(keys) for m, keys in served.items()} }')
