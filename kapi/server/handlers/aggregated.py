@@ -5,6 +5,7 @@ Source: kube-aggregator pkg/apiserver/handler_proxy.go; apimachinery pkg/util/pr
 
 from __future__ import annotations
 
+import re
 import ssl
 import string
 from urllib.parse import quote, urlsplit
@@ -24,12 +25,13 @@ from kcore.network.http import VERBATIM
 
 log = structlog.get_logger('kapi.aggregation')
 
+_IDENTITY = re.compile(r'x-remote-(user|uid|group|extra-.*)', re.IGNORECASE)
 REDIRECTED = 'the backend attempted to redirect this request, which is not permitted'
 
 
 def forwarded_headers(given: CIMultiDict[str], user: User) -> CIMultiDict[str]:
     """The headers for the aggregated server: the client's without its credentials, plus the user's identity."""
-    kept = CIMultiDict((k, v) for k, v in end_to_end(given).items() if not k.lower().startswith('x-remote-'))
+    kept = CIMultiDict((k, v) for k, v in end_to_end(given).items() if not _IDENTITY.fullmatch(k))
     kept['X-Remote-User'] = user.name
     if user.uid:
         kept['X-Remote-Uid'] = user.uid
