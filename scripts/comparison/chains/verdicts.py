@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from kcore.meta.objects import Obj
 from scripts.comparison.chains.outcomes import Outcome
 from scripts.comparison.compare import Difference, differences
 
@@ -22,9 +23,12 @@ class Listed:
     """Regular expressions for the report's lines, such as `response.code: 403`, and for the text of the case."""
     has_consequences: bool = False
     """Whether it also explains all other differences of the case, as another decision does."""
+    equalised: Callable[[Obj], Obj] | None = None
+    """In place of the expressions: a function that removes this difference from what either side has seen."""
 
     def explains(self, difference: Difference, given: str) -> bool:
-        return all(map(re.search, (self.there, self.here, self.given), (difference.there, difference.here, given)))
+        texts = difference.there, difference.here, given
+        return not self.equalised and all(map(re.search, (self.there, self.here, self.given), texts))
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +53,16 @@ class Verdict:
 def judge(there: Outcome, here: Outcome, listed: Sequence[Listed]) -> Verdict:
     unlisted = []
     rows = set()
-    for difference in differences({'allowed': there.allowed, **there.seen}, {'allowed': here.allowed, **here.seen}):
+    sides = [{'allowed': side.allowed, **side.seen} for side in (there, here)]
+    found = [*differences(sides[0], sides[1])]
+    for candidate in listed:
+        if candidate.equalised and found:
+            sides = [*map(candidate.equalised, sides)]
+            fewer = [*differences(sides[0], sides[1])]
+            if fewer != found:
+                rows.add(candidate.row)
+            found = fewer
+    for difference in found:
         entry = next((entry for entry in listed if entry.explains(difference, there.given)), None)
         if entry is None:
             unlisted.append(difference)

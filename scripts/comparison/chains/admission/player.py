@@ -21,6 +21,7 @@ from scripts.lab.rawclient import Request
 
 BATCH = 60
 """The number of cases whose policies come into force together."""
+_FRAMING = ('host', 'content-length')
 _IDLE = AdmissionCase(0, '')
 _ADMITTED_CONNECTION = 'does not have a host assigned'
 
@@ -123,8 +124,10 @@ def _reviews(case: AdmissionCase, requests: Sequence[Received]) -> Obj:
             # How often a write converts is an internal matter of each server.
             found.setdefault('conversions', []).append(received.body)
         elif '/fishes' in received.target:
-            headers = {name: values for name, values in received.headers.items() if name != 'host'}
-            found['forwarded'] = {'line': f'{received.method} {received.target}', 'body': received.body, **headers}
+            headers = {name: values for name, values in received.headers.items() if name not in _FRAMING}
+            path, mark, query = received.target.partition('?')
+            target = path + mark + '&'.join(sorted(query.split('&')))  # Upstream sorts the parameters.
+            found['forwarded'] = {'line': f'{received.method} {target}', 'body': received.body, **headers}
     return {'order': ' '.join(order), **found}
 
 
@@ -134,7 +137,10 @@ def _by_manager(value: Any, key: str = '') -> Any:
         return {name: _by_manager(below, name) for name, below in value.items()}
     if not isinstance(value, list):
         return value
-    if key == 'managedFields':
-        names = ('manager', 'operation', 'apiVersion', 'subresource')
-        return {' '.join(entry[name] for name in names if name in entry): entry for entry in value}
-    return [*map(_by_manager, value)]
+    if key != 'managedFields':
+        return [*map(_by_manager, value)]
+    found: Obj = {}
+    for entry in sorted(value, key=lambda entry: json.dumps(entry.get('fieldsV1'), sort_keys=True)):
+        owner = ' '.join(entry[name] for name in ('manager', 'operation', 'apiVersion', 'subresource') if name in entry)
+        found[f'{owner} again' if owner in found else owner] = entry
+    return found

@@ -20,9 +20,10 @@ PARAMETERS = (
 CHECKS = ('false', "namespaceObject.metadata.labels.tier == 'web'", "variables.operation != 'UPDATE'")
 MESSAGES = ("'refused: ' + request.operation", "'of ' + object.metadata.labels.team", "''")
 VALUES = ("'by ' + request.userInfo.username", 'null', 'string(object.metadata.labels.tier)')
+# None of these reads a variable, because the alpha version of 1.33 refuses that.
 APPLIED = (
     "Object{metadata: Object.metadata{labels: {'edited': 'policy'}}}",
-    "Object{metadata: Object.metadata{annotations: {'operation': string(variables.operation)}}}",
+    "Object{metadata: Object.metadata{annotations: {'operation': request.operation}}}",
     "Object{metadata: Object.metadata{annotations: {'saw': string(object.metadata.?labels.?edited.orValue('none'))}}}",
 )
 PATCHES = (

@@ -1,0 +1,77 @@
+"""The differences in admission that docs/reference/divergences.md lists."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import Any
+
+from kcore.meta.objects import Obj
+from scripts.comparison.chains.verdicts import Listed
+
+_STRUCTURE = re.compile(r'(?<=Invalid value: )[\w.*&]*[\[{].*[\]})](?=: )|\n.*', re.DOTALL)
+"""A structured value in the message of a cause, or the diff that follows the message."""
+_GO_DECODER = (
+    "cannot unmarshal|couldn't get version/kind|illegal base64|is registered for version|unknown conversion"
+    '|must be a string, but is|invalid metadata.labels of type'
+)
+
+
+def _with_causes(change: Callable[[list[Obj]], list[Obj]]) -> Callable[[Any], Any]:
+    """A function that changes the causes in each Status of a failed validation. Its message only repeats them."""
+
+    def changed(value: Any) -> Any:
+        if not isinstance(value, dict):
+            return value
+        head, found, _ = str(value.get('message')).partition(' is invalid: ')
+        if found and 'causes' in value.get('details', ()):
+            causes = change(value['details']['causes'])
+            return value | {'message': head + found, 'details': value['details'] | {'causes': causes}}
+        return {key: changed(below) for key, below in value.items()}
+
+    return changed
+
+
+def _as_set(causes: list[Obj]) -> list[Obj]:
+    return [dict(items) for items in sorted({tuple(sorted(cause.items())) for cause in causes})]
+
+
+def _without_structures(causes: list[Obj]) -> list[Obj]:
+    return [cause | {'message': _STRUCTURE.sub('', cause['message'])} for cause in causes]
+
+
+LISTED = (
+    Listed('Errors show structures as JSON', equalised=_with_causes(_without_structures)),
+    Listed('The causes of a 422 can have another order', equalised=_with_causes(_as_set)),
+    Listed(
+        "The error for a webhook's response that cannot be decoded",
+        there=rf'^\S*message: .*({_GO_DECODER})',
+        here='cannot decode the (Admission|Conversion)Review|expected webhook response of',
+    ),
+    Listed(
+        'Secrets, TokenReviews and `token` subresources are audited',
+        there=r'^audit\.(level|requestObject|responseObject|annotations\.patch\.)',
+        given=r'\A\S+ \S+/(secrets|token)\b',
+    ),
+    Listed(
+        'An invalid strategic merge patch',
+        there=r'^(response|audit)\S*\.(code: 500|reason: <absent>)$',
+        here=r'(400|"BadRequest")$',
+        given=r'\APATCH \S+/v2/\S+/widgets/.*apply-patch.*"size"|\APATCH .*apply-patch.*"unknown"',
+    ),
+    Listed(
+        'A write to `/scale` that keeps the replicas',
+        there=r'^stored\.(changed: true|objects\[0\]\.metadata\.managedFields\.setup )',
+        given=r'\A\S+ \S+/scale\b(?!.*"replicas")',
+    ),
+    Listed(
+        'An apply to `/scale` works',
+        there='request to convert CR to an invalid group/version: autoscaling/v1',
+        has_consequences=True,
+    ),
+    Listed(
+        "The API server's own write of a quota's usage",
+        there=r'^reviews\..*"resourcequotas"',
+        has_consequences=True,
+    ),
+)
