@@ -155,18 +155,17 @@ def _block(name: str, measured: Measurement) -> str:
 
 
 def _summary(results: Mapping[str, Measurement]) -> str:
-    lines = [['figure', 'Kubeling', 'peer', 'ratio']]
+    lines = [['figure', 'Kubeling', 'peer', 'ratio', 'version', 'processor']]
     for label, name, *figure in SUMMARY:
+        about = results[name].about
         for r in results[name].records:
             if [r['bench'], r['case'], r['metric']] == figure:
                 peer = ['', '']
                 if r.get('peer_value'):
                     peer = [f'{tables.number(r["peer_value"])} ({r["peer"].partition(" on ")[0]})', tables.ratio(r)]
-                lines.append([label, tables.number(r['value']), *peer])
-    shown = [results[name] for _, name, *_ in SUMMARY if name in results]
-    machines = dict.fromkeys(f'{m.about["processor"]} ({m.about["system"]})' for m in shown)
-    versions = ' and '.join(sorted({m.about['version'] for m in shown}))
-    return f'{tables.markdown(lines)}\nMeasured with Kubeling {versions} on: {"; ".join(machines)}. '
+                lines.append([label, tables.number(r['value']), *peer, about['version'], about['processor']])
+    systems = dict.fromkeys(results[name].about['system'] for _, name, *_ in SUMMARY)
+    return f'{tables.markdown(lines)}\nThe machines had {"; or ".join(systems)}. '
 
 
 def _short_watch(results: Mapping[str, Measurement]) -> str:
