@@ -1,6 +1,17 @@
-"""Task supervision: one TaskGroup a process, every task *essential* or *restarting*, every task named.
+"""Starts and supervises asyncio tasks, so that each task has a name and an owner.
 
-Returning is a failure: a task that was meant to run for ever and ends quietly would go unnoticed.
+Prefer a task in an `asyncio.TaskGroup`, which cancels and awaits it. A component has one group for its lifetime, and
+nested groups for shorter scopes, such as a term of leadership. Choose the function by what the task's end means:
+
+- `start`: the work is finite. If it raises, the group fails.
+- `start_essential`: the group cannot work without this loop. The group fails even if the task only returns, because a
+  loop that ends quietly would go unnoticed.
+- `start_restarting`: the loop can fail and recover, as when a server is unreachable. It restarts with backoff.
+
+Use `start_detached` only where no `async with` block spans the task's lifetime: in a protocol's callback, or in an
+object with its own `start` and `close`. No group sees such a task's exception. So its owner awaits it or calls `stop`,
+or the task handles its own errors.
+
 Nothing else in the tree calls `asyncio.create_task` (a tidy test checks that).
 """
 
@@ -71,9 +82,9 @@ async def essential(name: str, coro: Coroutine[Any, Any, object]) -> NoReturn:
 
 
 async def restarting(name: str, start: Callable[[], Awaitable[object]], backoff: Backoff) -> NoReturn:
-    """Run `start` again each time it raises or returns, after a growing pause; cancellation passes through.
+    """Run `start` again each time it raises or returns, with exponential backoff; cancellation passes through.
 
-    An error with a true `is_transient` means that a server is overloaded or away. It is logged without a traceback.
+    An error with a true `is_transient` means that a server is overloaded or down. It is logged without a traceback.
     """
 
     async def attempt() -> None:
@@ -104,7 +115,7 @@ def start_essential(group: asyncio.TaskGroup, name: str, coro: Coroutine[Any, An
 def start_restarting(
     group: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[object]], env: Env
 ) -> asyncio.Task[NoReturn]:
-    """A task that restarts with pauses of 0.1 s up to 10 s."""
+    """A task that restarts with a backoff from 0.1 s up to 10 s."""
     return start(group, name, restarting(name, run, Backoff(0.1, 10.0, env.rng)))
 
 
