@@ -17,6 +17,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Generic, Literal, NamedTuple, NoReturn, TypeVar
+from weakref import WeakKeyDictionary
 
 import structlog
 
@@ -73,6 +74,24 @@ class Fact:
     If it is set, the Event has the form of events.k8s.io: `eventTime` and `series`, but no `source` and no `count`.
     """
     related: Obj | None = None
+    stamp_us: int = 0
+    """The time in the Event's name; see `_next_stamp_us`."""
+
+
+_last_stamps_us: WeakKeyDictionary[asyncio.AbstractEventLoop, int] = WeakKeyDictionary()
+
+
+def _next_stamp_us(now: datetime) -> int:
+    """Microseconds since 1970, but more than in any earlier call on this event loop.
+
+    Lists are sorted by name, and clients rely on the time in the names for the order of an object's Events.
+    The components of a test cluster share a loop, and its virtual clock stands still while they work.
+    """
+    stamp = round(now.timestamp() * 1e6)
+    with contextlib.suppress(RuntimeError):  # no loop runs yet
+        loop = asyncio.get_running_loop()
+        stamp = _last_stamps_us[loop] = max(stamp, _last_stamps_us.get(loop, 0) + 1)
+    return stamp
 
 
 @dataclass(slots=True)
@@ -326,7 +345,8 @@ class EventRecorder:
         involved = reference(obj) | ({'fieldPath': field_path} if field_path else {})
         now = self._env.clock.wall()
         message = message[:MESSAGE_MAX]  # no more is sent, so no more has to wait
-        self._queue.append(Fact(involved, type_, reason, message, now, action, related and reference(related)))
+        related = related and reference(related)
+        self._queue.append(Fact(involved, type_, reason, message, now, action, related, _next_stamp_us(now)))
         self._load.count(reason, self._env.clock.monotonic())
         self._wake.set()
 
@@ -402,7 +422,8 @@ class EventRecorder:
         """One write for each Event of these facts, with its last count and message."""
         writes: dict[str, _Write] = {}
         for fact in facts:
-            suffix = self._env.new_uid().replace('-', '')[:16]
+            # The clock has no nanoseconds. Random ones keep the names of different processes apart.
+            suffix = format(1000 * fact.stamp_us + int(self._env.new_uid()[:8], 16) % 1000, 'x')
             taken = self._correlator.take(fact, self._env.clock.monotonic(), suffix)
             if taken is None:
                 self.dropped += 1
