@@ -145,11 +145,19 @@ def _count(job: Obj, pod: Obj, result: JobTally) -> None:
         action, message = action_of(job, pod) if is_pod_finished(pod) else ('Count', '')
         if action == 'FailJob':
             result.verdict = result.verdict or ('PodFailurePolicy', message)
-        if action != 'Ignore':
+        if action != 'Ignore' and _counts(job, pod):
             result.uncounted['failed'].append(uid_of(pod))
     else:
         return
     result.release.append(pod)
+
+
+def _counts(job: Obj, pod: Obj) -> bool:
+    """Whether a pod's failure counts. In an Indexed Job it needs an index below the completions, which may shrink."""
+    if not indexed(job):
+        return True
+    index = index_of(pod)
+    return index is not None and index < _goal(job)
 
 
 def _in_range(job: Obj, indexes: set[int]) -> set[int]:
@@ -220,7 +228,8 @@ def _count_stopped(job: Obj, counted: JobTally, running: Sequence[Obj]) -> None:
     """Count the running pods of a failed Job as failed."""
     known = counted.uncounted['failed']
     seen = set(known)
-    known += [uid_of(p) for p in running if tracked(p) and uid_of(p) not in seen and action_of(job, p)[0] != 'Ignore']
+    new = (p for p in running if tracked(p) and uid_of(p) not in seen)
+    known += [uid_of(p) for p in new if _counts(job, p) and action_of(job, p)[0] != 'Ignore']
 
 
 def _failure(job: Obj, counted: JobTally, running: Sequence[Obj], now: datetime) -> Verdict | None:
@@ -367,7 +376,7 @@ def _by_index(
     """
     active, everything = pods
     over = counted.completed | counted.failed_indexes
-    ended = waiting(job, [p for p in everything if tracked(p) and failed(job, p)], over, active)
+    ended = waiting(job, [p for p in everything if tracked(p) and failed(job, p) and _counts(job, p)], over, active)
     held = {uid_of(p) for p in ended.values()}
     pauses = {i: pause_s(job, p, now) for i, p in ended.items()}
     free = (i for i in free_indexes(job, over, active) if pauses.get(i, 0.0) <= 0)

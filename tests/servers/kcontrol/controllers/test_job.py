@@ -169,6 +169,13 @@ def test_a_fail_index_rule_fails_one_index_and_too_many_failed_indexes_end_the_j
     assert types(over.status) == {'FailureTarget': 'MaxFailedIndexesExceeded'}
 
 
+def test_pods_beyond_the_completions_of_a_job_that_was_scaled_down_do_not_count_as_failed(now):
+    scaled = {'completionMode': 'Indexed', 'backoffLimitPerIndex': 0}
+    pods = [pod('a', 'Failed', index=0), pod('b', 'Running', index=1), pod('c', 'Failed', index=2)]
+    assert jobs.plan(job(**scaled), pods, now).status['uncountedTerminatedPods'] == {'failed': ['a']}
+    assert jobs.plan(job(**scaled), pods[2:], now).release == (pods[2],), 'it waits for no replacement'
+
+
 def pod(uid: str, phase: str, *, finalizer: bool = True, index: int | None = None, codes=(), at: str = '') -> dict:
     meta = {'name': uid, 'namespace': 'default', 'uid': uid, 'creationTimestamp': at or '2026-01-02T11:00:00Z'}
     meta |= {'finalizers': [jobs.FINALIZER] if finalizer else []}
