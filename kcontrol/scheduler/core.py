@@ -267,8 +267,10 @@ class Core:
             self._pod_gone(new['metadata'].get('uid', ''))
         else:
             pod = parse_pod(new)
-            known = self._pending.get(pod.uid)  # its nomination counts, because the status may lag behind
-            self._enqueue(pod.with_room_on(known.nominated) if known else pod)
+            known = self._pending.get(pod.uid)
+            # The status may lag behind our own nomination, so only a change of it counts. Others may nominate too.
+            is_changed = old is not None and (status_of(old).get('nominatedNodeName') or '') != pod.nominated
+            self._enqueue(pod.with_room_on(known.nominated) if known and not is_changed else pod)
 
     def _enqueue(self, pod: PodInfo) -> None:
         self._pending[pod.uid] = pod

@@ -186,3 +186,15 @@ def test_evicting_makes_room_for_exactly_one_preemptor(bench, node, pod):
     bench.pods(pod('late', cpu='1', priority=1))
     bench.now += 2
     assert bench.run() == {'vip1': 'n', 'vip2': 'n'}
+
+
+def test_room_is_kept_for_a_gated_pod_while_another_component_nominates_it(bench, node, pod):
+    bench.nodes(node('n', cpu='1'))
+    gated = pod('vip', cpu='1', priority=9, schedulingGates=[{'name': 'example.com/wait'}])
+    nominated = gated | {'status': {'nominatedNodeName': 'n'}}
+    bench.pods(gated)
+    bench.core.pod_changed(gated, nominated)
+    assert 'Insufficient cpu' in bench.failure(pod('low', cpu='1')).message
+    bench.core.pod_changed(nominated, gated)
+    bench.now += 20
+    assert bench.run() == {'low': 'n'}
