@@ -88,6 +88,10 @@ class ClaimError(VolumeError):
     """A volume's claim or its PersistentVolume is missing, or not ready yet."""
 
 
+class VolumeAffinityError(VolumeError):
+    """A PersistentVolume belongs to other nodes. The text is the volume's name."""
+
+
 class DeviceError(NodeError):
     """A pod may not use one of its ResourceClaims, or its devices cannot be prepared."""
 

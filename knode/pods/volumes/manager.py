@@ -21,7 +21,7 @@ from kcore.contracts.pace import MISSING_VOLUME, MOUNT_RETRY_MAX_S, first_sync_a
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kcore.meta.restarts import restart_policy
-from knode.node.errors import ClaimError, NodeError, ShimError, VolumeError, os_text
+from knode.node.errors import ClaimError, NodeError, ShimError, VolumeAffinityError, VolumeError, os_text
 from knode.pods.host import Host
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
@@ -291,6 +291,8 @@ def _used(pod: Obj, field: str) -> set[str]:
 
 
 def _failure(name: str, error: Exception) -> str:
+    if isinstance(error, VolumeAffinityError):
+        return f'MountVolume.NodeAffinity check failed for volume "{error}" : no matching NodeSelectorTerms'
     if isinstance(error, ClaimError):
         which = f'unmounted volumes=[{name}], unattached volumes=[], failed to process volumes=[{name}]'
         return f'Unable to attach or mount volumes: {which}: {error}'

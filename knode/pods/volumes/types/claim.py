@@ -6,8 +6,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kcore.contracts.localvolumes import SIMULATED, store_of
-from kcore.meta.objects import name_of
-from knode.node.errors import VolumeError
+from kcore.meta.objects import get_path, labels_of, name_of
+from kcore.meta.selectors import selects_node
+from knode.node.errors import VolumeAffinityError, VolumeError
 from knode.pods.volumes import claims
 from knode.pods.volumes.types.csi import csi
 from knode.pods.volumes.types.empty_dir import empty_dir
@@ -24,6 +25,10 @@ async def claim(volume: Volume) -> None:
     name = name_of(found)
     spec = found['spec']
     store = volume.host.store
+    node = volume.host.node()
+    required = get_path(spec, 'nodeAffinity.required')
+    if node and required and not selects_node(required, name_of(node), labels_of(node)):
+        raise VolumeAffinityError(name)  # the pod has bypassed the scheduler
     if spec.get('volumeMode') == 'Block':
         raise VolumeError(f'volumeMode Block of persistent volume "{name}" is not supported')
     if volume.host.root is not None and 'hostPath' not in spec:  # a simulated machine mounts every kind
