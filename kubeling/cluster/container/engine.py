@@ -53,6 +53,10 @@ class Engine:
         return 'podman' if 'host' in _info(self) else 'docker'
 
     @property
+    def is_podman(self) -> bool:
+        return self._kind == 'podman'
+
+    @property
     def is_stand_in(self) -> bool:
         """Whether the program is that of `kctl kind env`."""
         path = shutil.which(self.program)
@@ -87,7 +91,7 @@ class Engine:
 
     def build_options(self) -> list[str]:
         """The options of `build` for an image that runs without an emulator."""
-        if self._kind == 'podman':
+        if self.is_podman:
             return []
         # Docker would otherwise build on a foreign base image that it has pulled earlier.
         return [f'--platform=linux/{self.run("version", "--format", "{{.Server.Arch}}")}']
@@ -107,7 +111,7 @@ class Engine:
     def _has_security(self, in_docker: str, in_podman: str) -> bool:
         """Whether the engine reports a security feature, for which each engine has its own name."""
         info = _info(self)
-        if self._kind == 'podman':
+        if self.is_podman:
             return bool(get_path(info, f'host.security.{in_podman}'))
         return f'name={in_docker}' in (info.get('SecurityOptions') or ())
 

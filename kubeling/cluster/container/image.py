@@ -56,12 +56,30 @@ def ensure(engine: Engine, base: str, env: Env, say: Callable[[str], None]) -> s
         say(f'· building the image {image} from {base}; the first time takes a few minutes')
         # This is no input of the hash: another proxy leads to the same packages. The cluster's start warns.
         files['surroundings.json'] = surroundings.collect(engine, env, lambda _warning: None)
-        # The context goes in by standard input, since Docker from a snap cannot read the temporary directory.
-        with tempfile.TemporaryFile() as stream:
-            _write_archive(files, stream)
-            stream.seek(0)
-            engine.run('build', '--force-rm', *engine.build_options(), '--tag', image, '-', stdin=stream)
+        _build(engine, image, files, env)
     return image
+
+
+def _build(engine: Engine, image: str, files: dict[str, bytes], env: Env) -> None:
+    command = ('build', '--force-rm', *engine.build_options(), '--tag', image)
+    if engine.is_podman:  # without root, its remote client cannot unpack an archive
+        with tempfile.TemporaryDirectory() as folder:
+            _write_folder(files, Path(folder), env)
+            engine.run(*command, folder)
+        return
+    # The context goes in by standard input, since Docker from a snap cannot read the temporary directory.
+    with tempfile.TemporaryFile() as stream:
+        _write_archive(files, stream)
+        stream.seek(0)
+        engine.run(*command, '-', stdin=stream)
+
+
+def _write_folder(files: dict[str, bytes], folder: Path, env: Env) -> None:
+    for name, content in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        env.disk.replace(folder / name, content, sync=False)
+    for path in folder.rglob('*'):  # the image keeps these modes, and each user must be able to read it
+        path.chmod(0o755 if path.is_dir() else 0o644)
 
 
 def _write_archive(files: dict[str, bytes], stream: IO[bytes]) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib.metadata
 import shutil
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -81,3 +82,18 @@ def test_the_image_of_an_installed_wheel_has_its_code_and_its_dependencies(tmp_p
     files = image.context('python:3', ENV, tmp_path)
     assert sorted(files) == ['Dockerfile', 'code/kctl/main.py', 'requirements.txt']
     assert files['requirements.txt'] == b'orjson>=3\n'
+
+
+def test_podman_gets_the_build_context_as_a_private_folder_of_readable_files(monkeypatch):
+    modes = {}
+
+    def run(verb, *arguments):
+        if verb == 'build':
+            folder = Path(arguments[-1])
+            modes.update({str(p.relative_to(folder)): p.stat().st_mode & 0o777 for p in (folder, *folder.rglob('*'))})
+        return ''
+
+    monkeypatch.setattr(image, 'context', lambda base, env: {'code/a.py': b''})
+    monkeypatch.setattr(image.surroundings, 'collect', lambda engine, env, say: b'{}')
+    image.ensure(SimpleNamespace(is_podman=True, run=run, build_options=list), 'base', ENV, print)
+    assert modes == {'.': 0o700, 'code': 0o755, 'code/a.py': 0o644, 'surroundings.json': 0o644}
