@@ -120,6 +120,8 @@ class Installation:
     namespace: str
     workload: Obj | None
     """The operator's Deployment or StatefulSet, which is also among the objects."""
+    of_helm_3: tuple[Obj, ...] = ()
+    """Those of the objects that Helm 3 would create, even with an unknown field or a repeated key in a list."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 import subprocess
 from collections.abc import Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 from kclient.blocking.discovery import discover
@@ -43,42 +43,96 @@ def below(folder: Path) -> list[Path]:
     return sorted(chart for chart in found if found.isdisjoint(chart.parents))
 
 
-def render(path: Path, options: Options, remarks: list[str]) -> list[Manifest]:
-    """The objects that an installation with the default values leaves. Raises CommandError and UsageError."""
-    advice = f'pass the output of `helm template --include-crds {path}`'
-    if not shutil.which('helm'):
-        raise UsageError(f'{path} is a Helm chart; put helm on the PATH, or {advice}')
-    try:
-        rendered = _render_in_a_cluster(path, options, remarks)
-    except _HelmFailed as e:
-        remedy = f'If the chart needs values, {advice} with them.'
-        if 'missing in charts/' in str(e):
-            remedy = f'Run `helm dependency build {path}` first.'
-        raise UsageError(f'helm cannot render {path}: {e}\n{remedy}') from None
-    created = list(filter(_is_created, rendered))
+def is_helm_3() -> bool:
+    """Whether the user's Helm is one that creates objects. Helm 4 uses server-side apply, which refuses more."""
+    with suppress(_HelmFailed):  # the rendering reports a broken Helm
+        return _helm('version', '--short').startswith(b'v3.')
+    return False
+
+
+def render_all(sources: Sequence[Manifest | Path], options: Options, remarks: list[str]) -> list[Manifest]:
+    """Replace each chart by its objects, with the default values. Raises CommandError and UsageError.
+
+    A chart is rendered as if the CRDs of all other sources were installed, since it may ask `.Capabilities` for them.
+    """
+    paths = [source for source in sources if isinstance(source, Path)]
+    crds = _crds([source for source in sources if isinstance(source, Manifest)])
+    alone: dict[Path, dict[str, Manifest]] = {}
+    if crds or len(paths) > 1:
+        for path in paths:
+            with suppress(UsageError):  # the chart may insist on those CRDs. Any other error comes again below
+                alone[path] = _crds(_render(path, [], options, []))
+                crds |= alone[path]
+    found = []
+    for source in sources:
+        if isinstance(source, Path):
+            # Helm refuses to install a chart's own CRD if that exists already.
+            others = [crd for name, crd in crds.items() if name not in alone.get(source, ())]
+            found += _render(source, others, options, remarks)
+        else:
+            found.append(source)
+    return found
+
+
+def installed(manifests: Sequence[Manifest], remarks: list[str]) -> list[Manifest]:
+    """The manifests without the hooks that `helm install` does not leave. A file from `helm template` has them too."""
+    created = list(filter(_is_created, manifests))
     hooks = [m.name for m in created if m.obj['kind'] in {'Job', 'Pod'} and _HOOK in annotations_of(m.obj)]
     remarks += [f"The chart's hook {name} ran no program. If it creates objects, add them with -f." for name in hooks]
     return list(filter(_stays, created))
 
 
-def _render_in_a_cluster(path: Path, options: Options, remarks: list[str]) -> list[Manifest]:
+def _crds(manifests: Sequence[Manifest]) -> dict[str, Manifest]:
+    return {manifest.name: manifest for manifest in manifests if manifest.obj['kind'] == _CRD}
+
+
+def _render(path: Path, crds: Sequence[Manifest], options: Options, remarks: list[str]) -> list[Manifest]:
+    advice = f'pass the output of `helm template --include-crds {path}`'
+    if not shutil.which('helm'):
+        raise UsageError(f'{path} is a Helm chart; put helm on the PATH, or {advice}')
+    try:
+        with Cluster(nodes=0, controllers=[], kubernetes=options.kubernetes) as cluster:
+            for crd in crds:
+                with suppress(ApiError, UsageError):  # the installation reports a broken one by name
+                    cluster.apply(crd.obj)
+            return _render_against(cluster, path, options, remarks)
+    except _HelmFailed as e:
+        if 'library charts are not installable' in str(e):
+            remarks.append(f'Left out {path}, which is a library chart.')
+            return []
+        remedy = f'If the chart needs values, {advice} with them.'
+        if 'missing in charts/' in str(e):
+            remedy = f'Run `helm dependency build {path}` first.'
+        raise UsageError(f'helm cannot render {path}: {e}\n{remedy}') from None
+
+
+def _render_against(cluster: SyncCluster, path: Path, options: Options, remarks: list[str]) -> list[Manifest]:
     """Let Helm ask a cluster for its kinds. By itself it assumes every version that Kubernetes has ever had."""
-    with Cluster(nodes=0, controllers=[], kubernetes=options.kubernetes) as cluster:
-        flags = ['--namespace', options.namespace or 'default', '--kubeconfig', str(cluster.kubeconfig)]
-        offline = [*flags, '--kube-version', options.kubernetes or DEFAULT.release, '--api-versions', _served(cluster)]
+    namespace = options.namespace or 'default'
+    flags = ['--namespace', namespace, '--kubeconfig', str(cluster.kubeconfig)]
+    offline = [*flags, '--kube-version', options.kubernetes or DEFAULT.release, '--api-versions', _served(cluster)]
+    online = [*flags, '--validate', '--disable-openapi-validation']
+    if is_helm_3() and b'--dry-run=server' in _helm('template', '--help'):
+        online.append('--dry-run=server')  # `lookup` finds nothing without it. Helm has it since 3.13
+    # `helm install` creates the objects of the folder crds/ before it renders the templates.
+    try:
         rendered = _template(path, [*offline, '--include-crds'])
-        templated = {manifest.name for manifest in _template(path, offline) if manifest.obj['kind'] == _CRD}
-        # `helm install` creates the definitions of the folder crds/ before it renders the templates.
-        first = [manifest for manifest in rendered if manifest.obj['kind'] == _CRD and manifest.name not in templated]
-        try:
-            for manifest in first:
-                cluster.apply(manifest.obj)
-            return first + _template(path, [*flags, '--validate', '--disable-openapi-validation'])
-        except (_HelmFailed, ApiError) as e:
-            # The chart may need the kinds of other manifests or of cert-manager, which the search does provide.
-            cause = str(e).rpartition('Error: ')[2].partition('\n')[0]
-            remarks.append(f'{path} was rendered without a cluster, because an empty one refuses it: {cause}')
-            return rendered
+        first = rendered[: len(rendered) - len(_template(path, offline))]
+    except _HelmFailed:  # a template may need what `lookup` finds
+        rendered = None
+        # This is the second choice, because it includes disabled subcharts.
+        first = list(parse(_helm('show', 'crds', str(path.absolute())), str(path / CHART_FILE)))
+    try:
+        cluster.apply({'apiVersion': 'v1', 'kind': 'Namespace', 'metadata': {'name': namespace}})
+        cluster.apply(*(manifest.obj for manifest in first), namespace=namespace)
+        return first + _template(path, online)
+    except (_HelmFailed, ApiError, UsageError) as e:
+        if rendered is None:
+            raise _HelmFailed(str(e)) from None
+        # The chart may need the kinds of cert-manager, which the search does provide.
+        cause = str(e).rpartition('Error: ')[2].partition('\n')[0]
+        remarks.append(f'{path} was rendered without a cluster, because an empty one refuses it: {cause}')
+        return rendered
 
 
 def _served(cluster: SyncCluster) -> str:
@@ -89,11 +143,15 @@ def _served(cluster: SyncCluster) -> str:
 
 
 def _template(path: Path, flags: Sequence[str]) -> list[Manifest]:
-    command = ['helm', 'template', RELEASE, str(path.absolute()), *flags]
+    return list(parse(_helm('template', RELEASE, str(path.absolute()), *flags), str(path / CHART_FILE)))
+
+
+def _helm(*arguments: str) -> bytes:
+    command = ['helm', *arguments]
     done = subprocess.run(command, capture_output=True, check=False)  # noqa: S603
     if done.returncode:
         raise _HelmFailed(done.stderr.decode(errors='replace').strip())
-    return list(parse(done.stdout, str(path / CHART_FILE)))
+    return done.stdout
 
 
 def _is_created(manifest: Manifest) -> bool:

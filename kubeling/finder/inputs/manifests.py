@@ -44,7 +44,8 @@ def read_project(options: Options) -> Project:
     """Read the manifests of a search. Raises UsageError."""
     remarks: list[str] = []
     with as_usage():
-        found = _distinct([m for source in options.manifests for m in _read(Path(source), options, remarks)])
+        sources = [one for source in options.manifests for one in _read(Path(source), remarks)]
+        found = _distinct(charts.installed(charts.render_all(sources, options, remarks), remarks))
     own_samples = _samples([manifest for manifest in found if not charts.is_rendered(manifest)], found)
     samples = own_samples or _samples(found, found)
     others = [manifest for manifest in found if manifest.obj not in samples]
@@ -62,7 +63,8 @@ def read_project(options: Options) -> Project:
     else:
         remarks += unserved.leave_out(objects, workload)
         remarks += certificates.add_missing(objects, workload, home)
-    installation = Installation(tuple(objects), home, workload)
+    of_charts = tuple(manifest.obj for manifest in others if charts.is_rendered(manifest))
+    installation = Installation(tuple(objects), home, workload, of_charts if of_charts and charts.is_helm_3() else ())
     return Project(installation, tuple(samples), namespace, tuple(remarks), has_own_samples=bool(own_samples))
 
 
@@ -78,9 +80,10 @@ def containers_of(workload: Obj | None) -> list[Obj]:
     return get_path(workload or {}, 'spec.template.spec.containers') or []
 
 
-def _read(path: Path, options: Options, remarks: list[str]) -> Iterator[Manifest]:
+def _read(path: Path, remarks: list[str]) -> Iterator[Manifest | Path]:
+    """The manifests in a file or a folder, and the paths of its charts."""
     if charts.is_chart(path):
-        yield from charts.render(path, options, remarks)
+        yield path
         return
     if not path.is_dir():
         yield from read_source(str(path))
@@ -91,8 +94,8 @@ def _read(path: Path, options: Options, remarks: list[str]) -> Iterator[Manifest
     plain = [path / name for name in SAMPLE_FOLDERS] if roots else [path]
     # Beside kustomizations, a chart is a second way to install the same operator.
     inner_charts = charts.below(path)
-    for chart in () if roots else inner_charts:
-        yield from charts.render(chart, options, remarks)
+    if not roots:
+        yield from inner_charts
     for file in sorted(file for folder in plain for file in folder.rglob('*')):
         if any(map(file.is_relative_to, inner_charts)):
             continue

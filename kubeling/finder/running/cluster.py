@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 from kapi.faults.rule import Request
 from kclient.errors import ApiError
@@ -69,9 +69,10 @@ class FinderCluster(Cluster):
         for name in sorted({installation.namespace, setup.namespace, *map(namespace_of, objects)} - {''}):
             await self.provide_namespace(name)
         hooks = [obj for obj in objects if obj['kind'].endswith('WebhookConfiguration')]
-        remarks = await self._install([obj for obj in objects if obj not in hooks], installation.namespace)
+        others = [obj for obj in objects if obj not in hooks]
+        remarks = await self._install(others, installation.namespace, installation.of_helm_3)
         await self.clock.advance(1)  # a webhook for pods would refuse the operator's own
-        remarks += await self._install(hooks, installation.namespace)
+        remarks += await self._install(hooks, installation.namespace, installation.of_helm_3)
         self.namespace = setup.namespace
         return remarks
 
@@ -79,7 +80,7 @@ class FinderCluster(Cluster):
         if not await self.list(f'namespace/{name}'):
             await self._install([{'apiVersion': 'v1', 'kind': 'Namespace', 'metadata': {'name': name}}], '')
 
-    async def _install(self, objects: list[Obj], namespace: str) -> list[str]:
+    async def _install(self, objects: list[Obj], namespace: str, of_helm_3: Sequence[Obj] = ()) -> list[str]:
         remarks = []
         for obj in objects:
             name = short(target_of(obj))
@@ -89,7 +90,21 @@ class FinderCluster(Cluster):
             # Simulated pods run no program, so the nodes' one runtime can stand in for any other.
             runtime = {'handler': DEFAULT_HANDLER} if obj['kind'] == 'RuntimeClass' else {}
             try:
-                await self.apply(obj | runtime, namespace=namespace)
+                remarks += await self._put(obj | runtime, namespace, may_create=obj in of_helm_3)
             except (ApiError, UsageError, AssertionError) as e:
                 raise UsageError(f'{name} cannot be installed: {e}') from None
         return remarks
+
+    async def _put(self, obj: Obj, namespace: str, *, may_create: bool) -> list[str]:
+        """Apply an object, or else create it, for which the API server is more lenient. Returns remarks."""
+        try:
+            await self.apply(obj, namespace=namespace)
+        except ApiError as refusal:
+            if not may_create:
+                raise
+            resource, name, scope = await self._locate(target_of(obj), namespace_of(obj) or namespace)
+            await self._tester.create(resource, obj | {'metadata': obj['metadata'] | {'namespace': scope}})
+            if name and resource.kind in FIRST[:2]:
+                await self._until_usable(resource, name)
+            return [f'Helm 3 installs {short(target_of(obj))}, but Helm 4 would not: {refusal}']
+        return []

@@ -53,3 +53,41 @@ def test_a_chart_may_need_cert_manager_and_may_have_the_only_sample(tmp_path):
     assert sorted(map(name_of, project.installation.objects)) == ['for-a-kind', 'own', name_of(CRD)]
     assert project.samples == (SITE,)
     assert 'no matches for kind "Issuer"' in project.remarks[0]
+
+
+def installed_names(*sources):
+    return sorted(map(name_of, read_project(Options(command=['true'], manifests=sources)).installation.objects))
+
+
+def test_a_chart_sees_the_kinds_of_its_neighbours_and_a_library_is_left_out(tmp_path):
+    chart(tmp_path)
+    about = {'apiVersion': 'v2', 'name': 'other', 'version': '1.0.0'}
+    tree = {
+        'early/Chart.yaml': about,
+        'early/templates/a.yaml': secret('for-sites', if_served=SITE['apiVersion']),
+        'early/crds/a.yaml': {'apiVersion': 'v1', 'kind': 'ConfigMap', 'metadata': {'name': 'no-crd'}},
+        'library/Chart.yaml': about | {'type': 'library'},
+    }
+    assert installed_names(write_tree(tmp_path / 'charts', tree)) == ['for-sites', 'no-crd', name_of(CRD)]
+
+
+def test_a_template_may_need_what_it_looks_up(tmp_path):
+    template = secret('NAME').replace('NAME', '{{ (lookup "v1" "Namespace" "" "kube-system").metadata.name }}')
+    path = write_tree(chart(tmp_path, template, SITE), {'crds/more.yaml': secret('more').splitlines()[1]})
+    assert installed_names(path) == ['kube-system', 'more', name_of(CRD)]
+
+
+def test_the_output_of_helm_template_gives_the_same_objects_as_its_chart(tmp_path):
+    path = chart(tmp_path, secret('plain'), secret('for-the-deletion', hook='pre-delete'))
+    (tmp_path / 'all.yaml').write_bytes(subprocess.check_output(['helm', 'template', '--include-crds', path]))
+    assert installed_names(tmp_path / 'all.yaml') == ['plain', name_of(CRD)]
+
+
+def test_a_repeated_variable_stops_the_search_only_if_it_stops_the_users_helm(tmp_path):
+    operator = deployment('sites')
+    operator['spec']['template']['spec']['containers'][0]['env'] = [{'name': 'A'}, {'name': 'A'}]
+    path = chart(tmp_path, operator)
+    with Cluster(nodes=0, controllers=[]) as cluster:
+        helm = subprocess.run(['helm', 'install', 'test', path, '--kubeconfig', cluster.kubeconfig], check=False)
+    installation = read_project(Options(command=['true'], manifests=[path])).installation
+    assert installation.of_helm_3 == (() if helm.returncode else installation.objects)

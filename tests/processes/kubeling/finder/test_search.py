@@ -20,7 +20,7 @@ from kubeling.finder.model import Installation, Setup
 from kubeling.finder.running.cluster import FinderCluster
 from kubeling.finder.running.recorder import Recorder
 from kubeling.finder.running.workers import Failure, Workers
-from kubeling.testing import run
+from kubeling.testing import UsageError, run
 from scripts.lab.localcluster import ROOT
 from tests.support.finder import CRD, SITE, deployment, write_tree
 
@@ -158,6 +158,23 @@ def test_a_terminated_search_reports_its_trials_so_far_and_leaves_no_process(tmp
     assert 'restores nothing after "delete one of the configmaps' in ' '.join(result.remarks)
     assert started
     assert survivors(started, 0) == []
+
+
+def test_an_object_that_server_side_apply_refuses_is_installed_only_as_by_helm_3() -> None:
+    operator = deployment('web')
+    operator['spec']['template']['spec']['containers'][0] |= {'env': [{'name': 'A'}, {'name': 'A'}], 'colour': 'red'}
+
+    async def install(*of_helm_3: object) -> list[str]:
+        installation = Installation((operator,), 'default', None, of_helm_3)
+        async with FinderCluster(nodes=0) as cluster:
+            remarks = await cluster.install(Setup(command=(), installation=installation, namespace='default', pods={}))
+            await cluster.get('deployment/web')
+            return remarks
+
+    [remark] = run(install(operator))
+    assert 'web, but Helm 4 would not' in remark
+    with pytest.raises(UsageError, match='cannot be installed'):
+        run(install())
 
 
 def test_pods_start_although_no_node_has_the_handler_of_their_runtime_class() -> None:
