@@ -14,7 +14,7 @@ from kapi.server import yamlbody
 from kapi.server.context import Context
 from kapi.server.negotiation import JSON, YAML
 from kcore.meta.objects import Obj
-from kcore.network.served_request import HttpRequest
+from kcore.network.served_request import HttpRequest, send_continue
 
 BODY_BYTES_MAX = 3 * 1024 * 1024
 """Upstream's limit on a resource request body; beyond it is 413."""
@@ -36,6 +36,7 @@ async def _read(request: HttpRequest) -> bytes:
         return content.read_nowait()  # the usual body, which came with its head
     if (request.content_length or 0) > BODY_BYTES_MAX:
         raise TooLarge(f'Request entity too large: limit is {BODY_BYTES_MAX}')
+    send_continue(request)
     chunks: list[bytes] = []
     size = 0
     try:

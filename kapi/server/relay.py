@@ -20,7 +20,7 @@ CLIENT_CHECK_S = 1.0
 HOP_BY_HOP = frozenset(
     (
         'connection', 'keep-alive', 'proxy-authenticate', 'proxy-authorization', 'te', 'trailer', 'transfer-encoding',
-        'upgrade', 'host', 'authorization', 'content-length',
+        'upgrade', 'host', 'authorization', 'content-length', 'expect',
     )
 )  # fmt: skip
 

@@ -204,6 +204,16 @@ HttpRequest = web.BaseRequest | StreamRequest
 """A request of either protocol."""
 
 
+def send_continue(request: HttpRequest) -> None:
+    """Ask for the body, if the client waits for that. Call it before the first read. Source: RFC 9110, 10.1.1."""
+    if request.headers.get('Expect', '').lower() != '100-continue' or request.content.is_eof():
+        return
+    if isinstance(request, StreamRequest):
+        request.stream.begin([(b':status', b'100')])
+    elif request.transport is not None and request.version >= HttpVersion(1, 1):
+        request.transport.write(b'HTTP/1.1 100 Continue\r\n\r\n')
+
+
 def _headers(head: Head) -> CIMultiDictProxy[str]:
     """A request's headers as HTTP/1.1 would have them. Source: RFC 9113, 8.2.3 and 8.3.1."""
     headers = CIMultiDict([(name.decode(), value.decode(errors='surrogateescape')) for name, value in head.headers])

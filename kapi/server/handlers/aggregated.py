@@ -22,6 +22,7 @@ from kapi.errors import Unavailable
 from kapi.server.context import Context
 from kapi.server.relay import end_to_end, forwarded, pass_back
 from kcore.network.http import VERBATIM
+from kcore.network.served_request import send_continue
 
 log = structlog.get_logger('kapi.aggregation')
 
@@ -55,6 +56,7 @@ async def proxy(ctx: Context, remote: Remote) -> web.StreamResponse:
         host = urlsplit(transport.url(remote.backend, '')).netloc
         headers = forwarded_headers(forwarded(raw, host, raw.rel_url.raw_path), ctx.user)
         headers['Audit-Id'] = ctx.audit_id
+        send_continue(raw)
         body = raw.content if raw.can_read_body else None
         if body is not None and raw.content_length is not None:
             headers['Content-Length'] = str(raw.content_length)

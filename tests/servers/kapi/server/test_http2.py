@@ -301,3 +301,15 @@ async def test_a_reset_in_the_middle_of_a_body_is_an_error_for_its_reader(world,
         assert await read.get() == b'half'
         client.reset(1)
         assert await read.get() == 'reset'
+
+
+async def test_a_client_that_expects_100_continue_gets_it_before_the_response(world: Any, authority: Any) -> None:
+    head = [(b':method', b'POST'), (b':scheme', b'https'), (b':path', CM.encode())]
+    head += [(b'content-type', b'application/json'), (b'expect', b'100-continue')]
+    async with raw(authority, int(world.base.rpartition(':')[2])) as client:
+        client.write(frames.header_frames(1, fields.encode(head), end=False))
+        _, block = await client.next(frames.HEADERS)
+        assert block.endswith(fields.encode([(b':status', b'100')]))
+        client.write(frame(frames.DATA, frames.END_STREAM, 1, b'{"metadata": {"name": "asked"}}'))
+        _, body = await client.next(frames.DATA)
+        assert orjson.loads(body)['metadata']['name'] == 'asked'
