@@ -159,24 +159,37 @@ class Resolver:
             raise EndpointUnknown(f'no endpoints available for service "{name}"')
         return self._rng.choice(ready)
 
-    def _ready(self, namespace: str, name: str, port: Obj) -> Iterator[Endpoint]:
-        port_name = port.get('name') or ''
-        found = False
-        for entry in self._cache.resource(_SLICES).select(f'{_SLICES}{namespace}/'):
-            labels = entry.obj['metadata'].get('labels') or {}
-            if labels.get('kubernetes.io/service-name') != name:
-                continue
-            for number in (p.get('port') for p in entry.obj.get('ports') or () if (p.get('name') or '') == port_name):
-                for endpoint in entry.obj.get('endpoints') or ():
-                    if (endpoint.get('conditions') or {}).get('ready') is not False and number:
-                        found = True
-                        yield from (Endpoint(a, number, pod_name(endpoint)) for a in endpoint.get('addresses') or ())
-        if found:
-            return
-        legacy = self._cache.peek(f'{_ENDPOINTS}{namespace}/{name}')
-        for subset in (legacy.obj.get('subsets') or ()) if legacy is not None else ():
-            for number in (p.get('port') for p in subset.get('ports') or () if (p.get('name') or '') == port_name):
-                yield from (Endpoint(a['ip'], number, pod_name(a)) for a in subset.get('addresses') or ())
+    def _ready(self, namespace: str, name: str, port: Obj) -> list[Endpoint]:
+        found = [one for part in slices_of(self._cache, namespace, name) for one in ready_in_slice(part, port)]
+        legacy = None if found else self._cache.peek(f'{_ENDPOINTS}{namespace}/{name}')
+        return found if legacy is None else list(ready_in_endpoints(legacy.obj, port))
+
+
+def slices_of(cache: Cache | DelayedCopy, namespace: str, name: str) -> Iterator[Obj]:
+    """The EndpointSlices of a Service."""
+    for entry in cache.resource(_SLICES).select(f'{_SLICES}{namespace}/'):
+        if (entry.obj['metadata'].get('labels') or {}).get('kubernetes.io/service-name') == name:
+            yield entry.obj
+
+
+def ready_in_slice(endpoint_slice: Obj, port: Obj) -> Iterator[Endpoint]:
+    """The ready endpoints that an EndpointSlice has for a port of its Service."""
+    for number in _target_ports(endpoint_slice, port):
+        for endpoint in endpoint_slice.get('endpoints') or ():
+            if (endpoint.get('conditions') or {}).get('ready') is not False:
+                yield from (Endpoint(a, number, pod_name(endpoint)) for a in endpoint.get('addresses') or ())
+
+
+def ready_in_endpoints(endpoints: Obj, port: Obj) -> Iterator[Endpoint]:
+    """The ready endpoints that an Endpoints object has for a port of its Service."""
+    for subset in endpoints.get('subsets') or ():
+        for number in _target_ports(subset, port):
+            yield from (Endpoint(a['ip'], number, pod_name(a)) for a in subset.get('addresses') or ())
+
+
+def _target_ports(group: Obj, port: Obj) -> list[int]:
+    name = port.get('name') or ''
+    return [p['port'] for p in group.get('ports') or () if (p.get('name') or '') == name and p.get('port')]
 
 
 class Transport:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import cache, lru_cache
 
-from kcore.features.table import GATES, NEWEST, OLDEST, RELEASES, RULES, Gate
+from kcore.features.table import GATES, NEWEST, OLDEST, RELEASES, REMOVED, RULES, Gate
 from kcore.tasks import BadSetting
 
 HEADER = 'Kubeling-Release'
@@ -79,6 +79,14 @@ def announced(text: str) -> Gates:
         with contextlib.suppress(BadSetting):  # a gate of a later Kubeling
             gates = gates_of(gates.release, (*gates.settings, setting))
     return gates
+
+
+def removal_warnings(release: str, settings: Iterable[str]) -> Iterator[str]:
+    """Warn of the settings whose gates a release no longer has. They are accepted, since clusters have stored them."""
+    for name, _ in map(parse_setting, filter(str.strip, settings)):
+        for minor, names in REMOVED.items():
+            if name in names and minor <= minor_of(release):
+                yield f'Kubernetes 1.{minor} has removed the gate {name}, and does not start with it in --feature-gates'
 
 
 def truth_of(word: str) -> bool | None:

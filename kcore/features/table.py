@@ -165,6 +165,24 @@ GATES |= dict.fromkeys(
     ),
     Gate(0),
 )
+REMOVED = {
+    34: ('ElasticIndexedJob', 'PodDisruptionConditions', 'StatefulSetStartOrdinal'),
+    35: ('CronJobsScheduledAnnotation', 'LoadBalancerIPMode', 'PodIndexLabel', 'StatefulSetAutoDeletePVC'),
+    36: ('ServiceTrafficDistribution',),
+    37: (
+        'JobBackoffLimitPerIndex',
+        'JobPodReplacementPolicy',
+        'JobSuccessPolicy',
+        'OrderedNamespaceDeletion',
+        'PodLifecycleSleepAction',
+        'PodLifecycleSleepActionAllowZero',
+        'PreventStaticPodAPIReferences',
+        'RelaxedDNSSearchValidation',
+        'RetryGenerateName',
+        'SidecarContainers',
+    ),
+}
+"""The gates that each release has removed. Their features stay enabled."""
 
 RULES: dict[str, Gate] = {
     # Objects and their encoding.
@@ -174,6 +192,7 @@ RULES: dict[str, Gate] = {
     'OpenAPI has the parameter shardSelector': Gate(36),
     'OpenAPI names only its own group for shared kinds': Gate(36),
     'metrics.k8s.io has v1': Gate(37),
+    'the proxy of a Service reads EndpointSlices': Gate(37),
     # Default objects.
     'leader election by Endpoints has no flow schemas': Gate(34),
     'monitoring may read the metrics of nodes': Gate(34),
@@ -277,6 +296,9 @@ RULES: dict[str, Gate] = {
     'a pod may have two volumes of one claim': Gate(35),
     'each step of a resize is an event': Gate(35),
     'events of a start do not name the container': Gate(35),
+    'a pod without a sandbox has the reason PodSandboxNotReady': Gate(37),
+    'ephemeral storage has decimal units': Gate(37),
+    'only a failed pull reports missing pull secrets': Gate(37),
     'tcp_slow_start_after_idle and tcp_notsent_lowat are safe': Gate(37),
     # Devices.
     'applied list items need only some of their keys': Gate(34),

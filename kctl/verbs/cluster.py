@@ -154,6 +154,7 @@ def _start(
     restart: bool = False,
 ) -> None:
     with imports.quickly():
+        from kubeling.cluster import release  # noqa: PLC0415
         from kubeling.cluster.access import user_kubeconfig  # noqa: PLC0415
         from kubeling.cluster.container import placement  # noqa: PLC0415
         from kubeling.cluster.directory import hints  # noqa: PLC0415
@@ -190,7 +191,7 @@ def _start(
         progress.say(f'! {hint}')
     if merge:
         progress.say(user_kubeconfig.merge(layout, env))
-    for warning in user_kubeconfig.stale_entries(layout, env):
+    for warning in (*release.warnings(layout, env), *user_kubeconfig.stale_entries(layout, env)):
         progress.say(f'! {warning}')
     if found_pid is None:
         progress.say(f'The cluster is up after {progress.elapsed_s:.1f} s. Try:')

@@ -10,6 +10,7 @@ from typing import Any
 from kcore import __version__
 from kcore.features.declared import declared
 from kcore.features.gates import Gates
+from kcore.meta import quantity
 from kcore.meta.times import format_time
 
 RUNTIME_VERSION = f'process://{__version__}'
@@ -102,9 +103,13 @@ def node_status(
 ) -> dict[str, Any]:
     """The status fields that describe the machine and the node's addresses."""
     addresses = [*(('InternalIP', ip) for ip in internal), ('ExternalIP', external), ('Hostname', machine.hostname)]
+    capacity = resources(machine)
+    # The size of a disk is measured in Ki. Other units come from the settings, and stay.
+    if machine.storage.endswith('Ki') and gates.is_open('ephemeral storage has decimal units'):
+        capacity['ephemeral-storage'] = quantity.format(quantity.value(machine.storage))
     status: dict[str, Any] = {
-        'capacity': resources(machine),
-        'allocatable': resources(machine),
+        'capacity': capacity,
+        'allocatable': dict(capacity),
         'addresses': [{'type': kind, 'address': value} for kind, value in addresses if value],
         'daemonEndpoints': {'kubeletEndpoint': {'Port': port}},
         'nodeInfo': {

@@ -40,6 +40,7 @@ FIRST_REPORT_S = 10.0
 """A long pull emits a progress event after this time, and again each time its duration has doubled."""
 ERR_IMAGE_PULL_S = 1.0
 """How long ErrImagePull is shown before ImagePullBackOff takes its place."""
+WARNS_AFTER_FAILURE = 'only a failed pull reports missing pull secrets'
 OWN_LOGINS = 'KubeletEnsureSecretPulledImages'
 
 Say = Callable[[str, str, str], None]
@@ -125,6 +126,8 @@ class Pulls:
         if isinstance(found, Wait) and request.key not in self._under_way:
             self._waiters[request.user] = Waiter(reference, self._offered[request.user], partial(self._wake, request))
             arrivals.add(self._waiters[request.user])
+            if found.reason == 'ErrImagePull' and self._host.gates.is_open(WARNS_AFTER_FAILURE):
+                await self._report_missing_secrets(self._state.pod)
         return found
 
     async def _try(self, request: _ImageRequest) -> Image | Wait:
@@ -272,7 +275,11 @@ class Pulls:
     # --- pull secrets
 
     async def look_for_secrets(self, pod: Obj) -> None:
-        """Emit an event if pull secrets are missing."""
+        """Report missing pull secrets at a pod's start, in the releases that do so."""
+        if not self._host.gates.is_open(WARNS_AFTER_FAILURE):
+            await self._report_missing_secrets(pod)
+
+    async def _report_missing_secrets(self, pod: Obj) -> None:
         _, missing = await self._secrets(pod)
         if missing:
             names = ', '.join(missing)

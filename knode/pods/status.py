@@ -344,6 +344,14 @@ OWN_CONDITIONS = (
 RESIZES = frozenset({'PodResizePending', 'PodResizeInProgress'})
 
 
+def _sandbox_ready(view: View, gates: Gates) -> tuple[bool, str, str]:
+    is_ready = bool(view.sandbox) and phase(view) not in TERMINAL
+    if is_ready or not gates.is_open('a pod without a sandbox has the reason PodSandboxNotReady'):
+        return is_ready, '', ''
+    had_one = view.sandbox or any(view.latest(c['name']) for c, _ in containers_of(view.spec))
+    return False, 'PodSandboxNotReady', 'pod sandbox is not ready' if had_one else 'no pod sandbox exists'
+
+
 def _conditions(
     view: View, place: Place, now_phase: str, lists: Mapping[str, list[dict[str, Any]]]
 ) -> list[dict[str, Any]]:
@@ -354,7 +362,7 @@ def _conditions(
     # A pod that the node ends is unready at once, so that Services drop it while its containers stop.
     containers_ready = _containers_ready(view, 'Failed' if view.verdict else now_phase, lists)
     found = {  # in the kubelet's order, because scripts read them by index
-        'PodReadyToStartContainers': (bool(view.sandbox) and phase(view) not in TERMINAL, '', ''),
+        'PodReadyToStartContainers': _sandbox_ready(view, place.gates),
         'Initialized': _initialized(view, now_phase, lists['init']),
         'Ready': _ready(view, previous, containers_ready),
         'ContainersReady': containers_ready,

@@ -23,7 +23,7 @@ from aiohttp import web
 from multidict import CIMultiDict
 from yarl import URL
 
-from kapi.backends import is_served, pod_name
+from kapi.backends import Endpoint, is_served, ready_in_endpoints, ready_in_slice, slices_of
 from kapi.errors import BadRequest, InternalError, Unavailable
 from kapi.registry.kind import Kind
 from kapi.server import browsers, tunnel
@@ -39,6 +39,7 @@ from kcore.env.net import Network
 from kcore.ip import join_address
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.network.http import VERBATIM, failure_text, session
+from kcore.network.served_request import send_continue
 from kcore.network.trust import foreign_client
 
 
@@ -137,24 +138,28 @@ async def _service(ctx: Context, kind: Kind, named: Named) -> Target:
         ports = [p for p in ports if named.port in {p.get('name'), str(p['port'])}]
     if not ports or (len(ports) > 1 and not named.port):
         raise Unavailable(f'no service port "{named.port}" found for service "{named.name}"')
-    endpoints = await _get(ctx, 'endpoints', ctx.info.namespace, named.name)
+    ready = await _ready_endpoints(ctx, service, ports[0])
     confined = await _is_confined(ctx)
-    found = [
-        (address, port['port'])
-        for subset in endpoints.get('subsets') or ()
-        for port in subset.get('ports') or ()
-        if port.get('name', '') == ports[0].get('name', '')
-        for address in subset.get('addresses') or ()
-        if not is_simulated_address(address['ip']) and (not confined or pod_name(address))
-    ]
+    found = [one for one in ready if not is_simulated_address(one.host) and (not confined or one.pod)]
     if not found:
         raise Unavailable(f'no endpoints available for service "{named.name}"')
-    chosen, number = ctx.server.env.rng.choice(found)
-    if not confined and (_is_direct(ctx, chosen['ip'], number) or not pod_name(chosen)):
-        return _at(ctx, named.scheme, chosen['ip'], number)
-    url = f'{named.scheme}://{join_address(_reachable(chosen["ip"]), number)}'
-    pod = await _get(ctx, 'pods', ctx.info.namespace, pod_name(chosen))
+    chosen = ctx.server.env.rng.choice(found)
+    if not confined and (_is_direct(ctx, chosen.host, chosen.port) or not chosen.pod):
+        return _at(ctx, named.scheme, chosen.host, chosen.port)
+    url = f'{named.scheme}://{join_address(_reachable(chosen.host), chosen.port)}'
+    pod = await _get(ctx, 'pods', ctx.info.namespace, chosen.pod)
     return Target(url, await _network_of(ctx, pod, named.scheme))
+
+
+async def _ready_endpoints(ctx: Context, service: Obj, port: Obj) -> list[Endpoint]:
+    """The endpoints behind a port of a Service, in its primary IP family. Raises NotFound."""
+    name = service['metadata']['name']
+    if not ctx.server.gates.is_open('the proxy of a Service reads EndpointSlices'):
+        return list(ready_in_endpoints(await _get(ctx, 'endpoints', ctx.info.namespace, name), port))
+    await ctx.server.cache.fresh()
+    primary = (spec_of(service).get('ipFamilies') or ())[:1]
+    slices = slices_of(ctx.server.cache, ctx.info.namespace, name)
+    return [one for part in slices if part['addressType'] in primary for one in ready_in_slice(part, port)]
 
 
 async def _node(ctx: Context, kind: Kind, named: Named) -> Target:
@@ -192,6 +197,7 @@ async def proxy(ctx: Context, kind: Kind) -> web.StreamResponse:
         return await _upgraded(ctx, url, headers, check.get('ssl', ctx.server.kubelets.tls), target.net)
     if raw.can_read_body and raw.content_length is not None:
         headers['Content-Length'] = str(raw.content_length)
+    send_continue(raw)
     body = raw.content if raw.can_read_body else None
     try:
         async with contextlib.AsyncExitStack() as stack:

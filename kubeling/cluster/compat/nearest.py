@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 
 from kcore.features.choice import Choice, RequestedChoice
+from kcore.features.gates import removal_warnings
 from kcore.features.table import NEWEST, OLDEST
 from kcore.tasks import BadSetting
 
@@ -28,7 +29,7 @@ def choice(version: str | None, gates: Iterable[str], apis: Iterable[str], warn:
 
     Raises BadSetting for a wrong release.
     """
-    Choice.of(RequestedChoice(version))
+    release = Choice.of(RequestedChoice(version)).release
 
     def accepted(setting: str, check: Callable[[], object]) -> bool:
         try:
@@ -44,4 +45,6 @@ def choice(version: str | None, gates: Iterable[str], apis: Iterable[str], warn:
         served(Choice.of(RequestedChoice(version, kept, (setting,))))
 
     kept = tuple(g for g in gates if accepted(g, partial(Choice.of, RequestedChoice(version, (g,)))))
+    for warning in removal_warnings(release, kept):
+        warn(warning)
     return RequestedChoice(version, kept or None, tuple(a for a in apis if accepted(a, partial(check_api, a))) or None)

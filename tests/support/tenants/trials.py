@@ -66,7 +66,9 @@ async def service(t, name, port, pod='web'):
     await t.server()
     spec = {'selector': {'name': pod}, 'ports': [{'port': 8080, 'targetPort': port}]}
     made = await t.make(SERVICES, name, spec=spec)
-    await until(lambda: t.read(f'{t.path}/endpoints/{name}'), lambda text: '"addresses"' in text, **PATIENTLY)
+    slices = f'/apis/discovery.k8s.io/v1/namespaces/{t.namespace}/endpointslices'
+    own = f'{slices}?labelSelector=kubernetes.io/service-name={name}'
+    await until(lambda: t.read(own), lambda text: '"ready":true' in text, **PATIENTLY)
     return made
 
 

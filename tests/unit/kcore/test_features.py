@@ -7,6 +7,7 @@ import pytest
 from kcore.features.choice import INHERITED, Choice, RequestedChoice, parse
 from kcore.features.gates import DEFAULT, announced, gates_of
 from kcore.tasks import BadSetting
+from kubeling.cluster.compat import nearest
 
 
 @pytest.mark.parametrize(
@@ -70,3 +71,12 @@ def test_a_move_down_and_a_move_to_a_release_that_locks_a_chosen_gate_are_refuse
 def test_a_request_with_a_value_of_the_wrong_type_is_refused(given):
     with pytest.raises(ValueError, match='wrong type'):
         parse(RequestedChoice, given)
+
+
+@pytest.mark.parametrize(('release', 'count'), [('1.36', 0), ('1.37', 1)])
+def test_a_gate_gets_a_warning_once_kubernetes_has_removed_it(release, count):
+    warnings = []
+    nearest.choice(release, ['SidecarContainers=true', 'EnvFiles=true'], [], warnings.append)
+    assert [text.partition(',')[0] for text in warnings] == [
+        'Kubernetes 1.37 has removed the gate SidecarContainers'
+    ] * count

@@ -144,7 +144,6 @@ ROWS = [
         ('NodePorts',), {'ports': [{'containerPort': 80, 'hostPort': 18099}]}, phase='Failed'),
     Row('more than there is', '', "Node didn't have enough resource: cpu, requested: 999000, used: ", ('OutOfcpu',),
         {'resources': {'requests': {'cpu': '999'}}}, phase='Failed'),
-    runs('missing pull secret', 'Unable to retrieve some image pull secrets (none)', 'FailedToRetrieveImagePullSecret'),
     runs('probe of a port without a name', 'Readiness probe errored and resulted in unknown state: strconv.Atoi: parsing "web": invalid syntax',
          'Unhealthy', readinessProbe={'tcpSocket': {'port': 'web'}, **QUICK}),
     runs('probe that is no program', 'Liveness probe errored and resulted in unknown state: failed to exec in container',
@@ -176,8 +175,6 @@ def made(row: Row) -> dict[str, Any]:
         p['spec']['volumes'] = [{'name': 'v', 'configMap': {'name': 'm'}}]
         if row.reason == 'CreateContainerConfigError':
             p['spec']['volumes'] = [{'name': 'v', 'hostPath': {'path': '{shared}'}}]
-    if row.what == 'missing pull secret':
-        p['spec']['imagePullSecrets'] = [{'name': 'none'}]
     if row.what == 'port in use':
         p['spec']['initContainers'] = [{**p['spec']['containers'][0], 'name': 'first', 'restartPolicy': 'Always'}]
     p['spec'].update(row.spec)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import gzip
 from collections.abc import AsyncIterator
 from typing import Any
@@ -88,7 +89,22 @@ async def test_a_tenants_pod_on_upstreams_kubelet_is_dialled_at_the_address_that
     await api.post(f'{default}/services', named | {'spec': {'ports': [{'port': 80}]}})
     forged = {'ip': '127.64.0.9', 'targetRef': {'kind': 'Pod', 'name': 'proxy-public'}}
     await api.post(f'{default}/endpoints', named | {'subsets': [{'addresses': [forged], 'ports': [{'port': port}]}]})
+    assert 'no endpoints available' in (await api.get(f'{default}/services/web/proxy/x')).text, 'only slices count'
+    endpoint_slice = {
+        'metadata': {'name': 'web', 'labels': {'kubernetes.io/service-name': 'web'}},
+        'addressType': 'IPv4',
+        'endpoints': [{'addresses': [forged['ip']], 'targetRef': forged['targetRef']}],
+        'ports': [{'port': port}],
+    }
+    await api.post('/apis/discovery.k8s.io/v1/namespaces/default/endpointslices', endpoint_slice)
     await api.patch(default, {'metadata': {'labels': {'pod-security.kubernetes.io/enforce': 'baseline'}}})
     assert 'address not allowed' in (await api.get(f'{default}/services/web/proxy/x')).text
     monkeypatch.setattr('kapi.server.podnetwork.is_dialable', bool)  # a test has only loopback addresses
     assert '"target": "/x"' in (await api.get(f'{default}/services/web/proxy/x')).text
+
+
+async def test_a_client_that_expects_100_continue_is_asked_for_its_body(api: Any, prefix: str) -> None:
+    for path, status in (('/api/v1/namespaces', 201), (f'{prefix}/x', 200)):
+        request = api.session.post(api.base + path, json={'metadata': {'name': 'n'}}, expect100=True)
+        async with asyncio.timeout(20), request as reply:
+            assert reply.status == status

@@ -129,3 +129,53 @@ async def test_two_volumes_of_one_claim_get_a_warning_where_a_kubelet_would_wait
         await cluster.eventually('pod/p', 'Ready')
         await cluster.clock.advance(1)
         assert [event['reason'] for event in await cluster.list('events')].count('ClaimRepeated') == warnings
+
+
+async def test_the_events_of_a_pod_are_listed_in_the_order_in_which_they_happened(cluster):
+    await cluster.apply(*(objects.pod(f'p{n}') for n in range(12)))
+    await cluster.clock.advance(5)
+    events = await cluster.list('events')
+    for n in range(12):
+        reasons = [event['reason'] for event in events if event['involvedObject']['name'] == f'p{n}']
+        assert [reason for reason in reasons if reason != 'Pulling'] == ['Scheduled', 'Pulled', 'Created', 'Started']
+
+
+async def test_a_volume_is_mounted_only_on_a_node_that_its_affinity_selects(cluster):
+    term = {'matchExpressions': [{'key': 'disk', 'operator': 'Exists'}]}
+    common = {'accessModes': ['ReadWriteOnce'], 'storageClassName': ''}
+    local = {'local': {'path': '/disk'}, 'nodeAffinity': {'required': {'nodeSelectorTerms': [term]}}}
+    spec = objects.pod_spec(nodeName='node-1', volumes=[{'name': 'v', 'persistentVolumeClaim': {'claimName': 'c'}}])
+    spec['containers'][0]['volumeMounts'] = [{'name': 'v', 'mountPath': '/v'}]
+    await cluster.apply(
+        objects.obj('PersistentVolume', 'disk', spec=common | local | {'capacity': {'storage': '1Gi'}}),
+        objects.obj('PersistentVolumeClaim', 'c', spec=common | {'resources': {'requests': {'storage': '1Gi'}}}),
+        objects.pod('p', spec),
+    )
+    await cluster.never('pod/p', 'Ready', within='1m')
+    messages = [event['message'] for event in await cluster.list('events') if event['reason'] == 'FailedMount']
+    assert 'MountVolume.NodeAffinity check failed for volume "disk" : no matching NodeSelectorTerms' in messages
+    await cluster.patch('node/node-1', {'metadata': {'labels': {'disk': 'yes'}}})
+    await cluster.eventually('pod/p', 'Ready')
+
+
+@pytest.mark.parametrize(
+    ('release', 'warned', 'explanation'),
+    [
+        ('1.36', ['fine', 'missing'], (None, None)),
+        ('1.37', ['missing'], ('PodSandboxNotReady', 'no pod sandbox exists')),
+    ],
+)
+async def test_missing_secrets_are_reported_as_the_kubelet_of_the_release_does(release, warned, explanation):
+    async with Cluster(kubernetes=release) as cluster:
+        cluster.image('missing', pull_error='not found')
+        for image in ('fine', 'missing'):
+            await cluster.apply(objects.pod(image, objects.pod_spec(image, imagePullSecrets=[{'name': 'gone'}])))
+        spec = objects.pod_spec(volumes=[{'name': 'v', 'secret': {'secretName': 'gone'}}])
+        spec['containers'][0]['volumeMounts'] = [{'name': 'v', 'mountPath': '/v'}]
+        await cluster.apply(objects.pod('waiting', spec))
+        await cluster.clock.advance(5)
+        events = [e for e in await cluster.list('events') if e['reason'] == 'FailedToRetrieveImagePullSecret']
+        assert [event['involvedObject']['name'] for event in events] == warned
+        assert events[0]['message'].startswith('Unable to retrieve some image pull secrets (gone);')
+        condition = (await cluster.get('pod/waiting'))['status']['conditions'][0]
+        assert (condition.get('reason'), condition.get('message')) == explanation

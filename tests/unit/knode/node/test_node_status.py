@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import copy
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -162,3 +163,9 @@ def test_an_agent_that_starts_without_the_api_uses_the_gates_that_it_saw_last(en
     again = start()
     assert again.gates == gates_of('1.35', ['EnvFiles=false'])
     assert not again.known.is_set()
+
+
+@pytest.mark.parametrize(('release', 'shown'), [('1.36', '1001Ki'), ('1.37', '1025024')])
+def test_the_size_of_the_disk_has_the_unit_of_the_release(release, shown):
+    machine = replace(simulated_machine('n', '1', '1Gi', 1), storage='1001Ki')
+    assert node_status(machine, [], 1, gates_of(release))['capacity']['ephemeral-storage'] == shown

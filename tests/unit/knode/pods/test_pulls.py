@@ -227,8 +227,6 @@ def test_pull_secrets_are_sent_to_the_registry(make_node):
 
     node.run(script)
     assert [login.username for login in registry.rings[0].logins('ghcr.io/me/app')] == ['me']
-    [missing] = said(node, 'p', 'FailedToRetrieveImagePullSecret')
-    assert missing.startswith('Unable to retrieve some image pull secrets (gone);')
 
 
 def test_a_stand_in_that_is_asked_for_counts_as_pulled_at_once(make_node):
