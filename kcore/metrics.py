@@ -84,7 +84,7 @@ class _Release(Collector):
         labels = ('git_version', 'major', 'minor')
         build = GaugeMetricFamily('kubernetes_build_info', 'The Kubernetes version that is served.', labels=labels)
         build.add_metric((f'v{gates.version}', '1', str(gates.minor)), 1)
-        enabled = GaugeMetricFamily('kubernetes_feature_enabled', '1 for an open feature gate.', labels=('name',))
+        enabled = GaugeMetricFamily('kubernetes_feature_enabled', '1 for an enabled feature gate.', labels=('name',))
         for name in GATES:
             enabled.add_metric((name,), gates.is_open(name))
         yield from (build, enabled)

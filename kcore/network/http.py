@@ -117,7 +117,7 @@ async def read_all(answer: aiohttp.ClientResponse, limit: int) -> bytes:
     """The whole body. The limit counts decompressed bytes. Raises TooLarge and other ClientErrors."""
     body = await read_prefix(answer, limit + 1)
     if len(body) > limit:
-        raise TooLarge(f'the answer exceeds {limit} bytes')
+        raise TooLarge(f'the response exceeds {limit} bytes')
     return body
 
 
@@ -175,7 +175,7 @@ class _BoundedHead(ResponseHandler):
         if self._head_bytes is not None:
             self._head_bytes += len(data)
             if self._head_bytes > HEAD_BYTES_MAX and self.transport is not None:
-                self.set_exception(TooLarge(f'the headers of the answer exceed {HEAD_BYTES_MAX} bytes'))
+                self.set_exception(TooLarge(f'the response headers exceed {HEAD_BYTES_MAX} bytes'))
                 self.transport.abort()
 
 

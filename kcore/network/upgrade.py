@@ -240,12 +240,14 @@ async def _answer(duplex: Duplex) -> Answer:
     while not (end := re.search(rb'\r?\n\r?\n', found)):  # Go takes LF alone for the end of a line
         data = await duplex.receive()
         if not data or len(found) > HEAD_BYTES_MAX:
-            raise UpgradeError('the connection was closed before an answer' if not data else 'the answer is too long')
+            raise UpgradeError(
+                'the connection was closed before a response' if not data else 'the response is too long'
+            )
         found += data
     first, *lines = found[: end.start()].decode('latin-1').split('\n')
     version, _, status = first.partition(' ')
     if not version.startswith('HTTP/1.') or not status[:3].isdecimal():
-        raise UpgradeError(f'the answer is not HTTP: {first[:80]!r}')
+        raise UpgradeError(f'the response is not HTTP: {first[:80]!r}')
     headers = CIMultiDict((name.strip(), value.strip()) for name, _, value in (line.partition(':') for line in lines))
     duplex.unreceive(found[end.end() :])
     return Answer(int(status[:3]), headers, duplex)

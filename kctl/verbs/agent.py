@@ -54,7 +54,7 @@ TOKEN_FILE = click.option(
     '--listen', '--address', default='', help='HOST[:PORT] of the kubelet API; the host is the address of the node.'
 )
 @click.option(
-    '--cluster-dns', default='', help='Address of the Service kube-system/kube-dns, where pods ask for names.'
+    '--cluster-dns', default='', help='Address of the Service kube-system/kube-dns, which is the DNS server of pods.'
 )
 @click.pass_context
 @one_line_errors

@@ -24,7 +24,7 @@ from kubeling.text.columns import aligned
 )
 @click.option('--api-group', help='Only this group.')
 @click.option('--verbs', default='', help='Only resources that support all these verbs.')
-@click.option('--sort-by', type=click.Choice(['name', 'kind']), help='By group otherwise.')
+@click.option('--sort-by', type=click.Choice(['name', 'kind']), help='Sort by this column. Default: by API group.')
 @click.option('--no-headers', is_flag=True, help='Print no header line.')
 def command(session: Session, **options: Any) -> None:
     """Print the resources of the server."""

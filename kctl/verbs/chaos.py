@@ -72,7 +72,7 @@ LINK_OPTIONS: Callable[[Any], Any] = flags.together(
 
 @click.group('chaos', cls=Commands)
 def command() -> None:
-    """Cut, slow down, freeze and kill parts of a running cluster.
+    """Inject partitions, slow disks, hangs and crashes.
 
     WHO is a component of `kctl cluster status`, or store-leader, manager-leader or scheduler-leader.
     No fault damages data, and a restart of the cluster heals all. See `kctl help breaking-a-cluster`.
@@ -98,14 +98,16 @@ def _inject(fault: Fault, seconds: float | None, data_dir: Path) -> None:
 @FAULT_OPTIONS
 @one_line_errors
 def cut(who: str, *, peer: str | None, direction: Direction, seconds: float | None, data_dir: Path) -> None:
-    """Cut a store member off from its peers. Its clients still reach it."""
+    """Partition a store member from its peers. Its clients still reach it."""
     _inject(Fault('cut', who, peer or '', direction), seconds, data_dir)
 
 
 @command.command()
-@click.option('--sync', type=_slowness, metavar='DURATION', help='Add this to each sync of its log, such as 300ms.')
-@click.option('--delay', type=_slowness, metavar='DURATION', help='Delay its links by this each way, such as 100ms.')
-@click.option('--bandwidth', type=_bandwidth, metavar='RATE', help='Limit each of its links, such as to 10mbit.')
+@click.option('--sync', type=_slowness, metavar='DURATION', help='Add this to each fsync of its log, such as 300ms.')
+@click.option('--delay', type=_slowness, metavar='DURATION', help='Add this latency in each direction, such as 100ms.')
+@click.option(
+    '--bandwidth', type=_bandwidth, metavar='RATE', help='Limit the bandwidth of each link, such as to 10mbit.'
+)
 @LINK_OPTIONS
 @FAULT_OPTIONS
 @one_line_errors
@@ -173,9 +175,9 @@ def heal(data_dir: Path) -> None:
     metavar='DURATION',
     help='Fail if the writes or the watch at a healthy API server pause for longer.',
 )
-@click.option('--only', default='', metavar='WORD', help='Draw only the faults whose name contains this.')
-@click.option('--plot', is_flag=True, help='Draw the run in chaos.svg. It needs matplotlib.')
-@click.option('--plot-file', type=NEW_FILE, metavar='FILE', help='Draw the run in this .svg or .png file.')
+@click.option('--only', default='', metavar='WORD', help='Inject only the faults whose name contains this.')
+@click.option('--plot', is_flag=True, help='Plot the run in chaos.svg. It needs matplotlib.')
+@click.option('--plot-file', type=NEW_FILE, metavar='FILE', help='Plot the run in this .svg or .png file.')
 @OUTER_DATA_DIR
 @click.argument('words', metavar='[-- COMMAND]', nargs=-1)
 @one_line_errors
@@ -190,7 +192,7 @@ def run(
     plot_file: Path | None,
     data_dir: Path,
 ) -> None:
-    """Draw one fault after another, and check that the cluster goes on.
+    """Inject one random fault after another, and check that the cluster keeps working.
 
     It fails for a lost write, a skipped event, a Deployment that does not converge, or a long pause.
     COMMAND gets the cluster's KUBECONFIG, and keeps its exit code if it fails.

@@ -256,17 +256,17 @@ def kubeconfig(data_dir: Path, user: str | None, *, merge: bool) -> None:
 @SHOWN_DATA_DIR
 @one_line_errors
 def status(data_dir: Path) -> None:
-    """Show the cluster's components, leaders and addresses, and which parts are lost, silent, slow or cut off."""
+    """Show the cluster's components, leaders and addresses, and which parts are down, hung, slow or partitioned."""
     operations_in(data_dir).show_status()
 
 
 @command.command()
 @DATA_DIR
-@click.option('--authorities', is_flag=True, help='Exchange the authorities too; the old ones stay trusted.')
-@click.option('--forget-old', is_flag=True, help='Stop trusting earlier authorities and token keys.')
+@click.option('--authorities', is_flag=True, help='Rotate the CA certificates too; the old ones stay trusted.')
+@click.option('--forget-old', is_flag=True, help='Stop trusting earlier CA certificates and token signing keys.')
 @one_line_errors
 def rotate(data_dir: Path, *, authorities: bool, forget_old: bool) -> None:
-    """Give every component new keys and certificates; a running cluster takes them over without a restart."""
+    """Give every component new keys and certificates; a running cluster reloads them without a restart."""
     operations_in(data_dir).rotate(authorities=authorities, forget_old=forget_old)
 
 
@@ -288,5 +288,5 @@ def kill(who: str, data_dir: Path, name: str) -> None:
 @DATA_DIR
 @one_line_errors
 def replace_(who: str, data_dir: Path) -> None:
-    """Put a new, empty member in the place of a store member whose data are damaged: store-2, say."""
+    """Replace a store member whose data are damaged, such as store-2, with a new and empty member."""
     print(operations_in(data_dir).replace_member(who))

@@ -40,7 +40,9 @@ WRITING = ('dry_run', 'output', 'validate', 'field_manager', 'save_config')
 @click.option('--docker-password', default='', help='For a docker-registry secret.')
 @click.option('--docker-email', default='', help='For a docker-registry secret.')
 @click.option('--group', 'groups', multiple=True, help='For a user: a group that it is in; may be repeated.')
-@click.option('--lasts', default='', help='For a user: how long its certificate is good, such as 720h (a year).')
+@click.option(
+    '--lasts', default='', help='For a user: how long its certificate is valid, such as 720h. Default: a year.'
+)
 @click.option('--save-config', is_flag=True, help='Record the object as `apply` does.')
 @writing.FIELD_MANAGER
 @writing.VALIDATE

@@ -39,7 +39,7 @@ def command(session: Session, port: int | None, browser: bool) -> None:
         gateway = Gateway(session.config, acting_as)
         async with gateway.listening(port) as base:
             say(f'Dashboard: {base}/ui/#{urlencode({"token": gateway.token, **scope})}')
-            say('The link carries your rights until you press Ctrl-C. Do not share it.')
+            say('The link grants your permissions until you press Ctrl-C. Do not share it.')
             if browser:
                 link = f'{base}/ui/#{urlencode({"code": gateway.new_code(), **scope})}'
                 threading.Thread(target=webbrowser.open, args=(link,), daemon=True).start()

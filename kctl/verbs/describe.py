@@ -23,7 +23,7 @@ from kctl.verbs.lib.targets import Target, objects
 @flags.ALL_NAMESPACES
 @click.option('--show-events/--no-show-events', default=None, help='By default only for a single object.')
 def command(session: Session, **options: Any) -> None:
-    """Describe objects: `describe pod x`, `describe nodes`, `describe -l app=x pods`. A name may be cut short."""
+    """Describe objects: `describe pod x`, `describe nodes`, `describe -l app=x pods`. A name may be a prefix."""
     found = objects(session, options, bare=True)
     alone = len(found) == 1 and not session.failures
     guessed = [] if found else _by_prefix(session, options['args'])

@@ -46,7 +46,7 @@ CHUNKS_WAITING_MAX = 16
 @click.argument('args', nargs=-1)
 @click.option('-c', '--container', default='', help='Name of the container.')
 @click.option('-i', '--stdin', is_flag=True, help='Pass standard input on.')
-@click.option('-t', '--tty', is_flag=True, help='With a terminal.')
+@click.option('-t', '--tty', is_flag=True, help='Allocate a TTY.')
 @click.option('-q', '--quiet', is_flag=True, help='Print only the output of the program.')
 def command(session: Session, args: tuple[str, ...], **options: Any) -> int:
     """Run a command in a container: `exec hello-x -- ls -l`, `exec -it deploy/hello -- sh`."""

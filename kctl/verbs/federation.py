@@ -46,7 +46,7 @@ def join(
     pairs: Sequence[str],
     timeout: str,
 ) -> None:
-    """Make the cluster of CONTEXT a member. The hub gets full rights in it."""
+    """Make the cluster of CONTEXT a member. The hub becomes cluster-admin in it."""
     with imports.quickly():
         from kubeling.cluster.federation import joining  # noqa: PLC0415
 
@@ -76,7 +76,7 @@ def leave(session: Session, name: str, *, keep: bool, force: bool, timeout: str)
         from kubeling.cluster.federation import joining  # noqa: PLC0415
 
     _run(partial(joining.leave, name=name, keep=keep, force=force, timeout_s=seconds(timeout)), session)
-    say(f'member {name} left' + (f"; run {joining.REVOKE} in it to end the hub's rights" if force else ''))
+    say(f'member {name} left' + (f"; run {joining.REVOKE} in it to revoke the hub's access" if force else ''))
 
 
 def _run(step: Callable[..., Awaitable[None]], *sessions: Session) -> None:

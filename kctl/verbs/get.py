@@ -31,8 +31,8 @@ WATCH_SILENCE_S = 75.0
 @flags.ALL_NAMESPACES
 @flags.SELECTOR
 @flags.FIELD_SELECTOR
-@click.option('-w', '--watch', is_flag=True, help='After listing, go on with changes.')
-@click.option('--watch-only', is_flag=True, help='Changes only.')
+@click.option('-w', '--watch', is_flag=True, help='After listing, watch for changes.')
+@click.option('--watch-only', is_flag=True, help='Watch for changes without listing first.')
 @click.option('--sort-by', default='', help='A JSONPath such as .metadata.creationTimestamp.')
 @click.option('--show-kind', is_flag=True, help='Name the rows TYPE/NAME.')
 @click.option('--show-labels', is_flag=True, help='Add a column with all labels.')
@@ -40,8 +40,8 @@ WATCH_SILENCE_S = 75.0
 @click.option('--no-headers', is_flag=True, help='Print no header line.')
 @click.option('--show-managed-fields', is_flag=True, help='Keep managedFields in JSON and YAML.')
 @click.option('--ignore-not-found', is_flag=True, help='A missing object is no error.')
-@click.option('--chunk-size', type=int, default=targets.PAGE, help='Objects in one answer; 0: all.')
-@click.option('--raw', default='', metavar='PATH', help='Print what the server answers at this path.')
+@click.option('--chunk-size', type=int, default=targets.PAGE, help='Objects per page of a list; 0: all.')
+@click.option('--raw', default='', metavar='PATH', help='Print the raw response for this URL path.')
 @click.option('--subresource', default='', help='status or scale.')
 @click.option('--as-of', default='', help='Show the state at an age (5m) or a time ("2026-01-31 14:00").')
 @flags.FILES

@@ -85,10 +85,14 @@ def _with_flags(verb: Callable[[Session, str, Flags], int]) -> Callable[..., int
     help='A directory, docker-image://IMAGE or oci-layout://PATH for FROM and --from; may be repeated.',
 )
 @click.option('--platform', default='', metavar='linux/ARCH', help="Platform of the image. Default: this machine's.")
-@click.option('--network', type=click.Choice(['default', 'host', 'none']), help="RUN has the machine's, or none.")
+@click.option(
+    '--network', type=click.Choice(['default', 'host', 'none']), help="Network of RUN: the machine's, or none."
+)
 @click.option('--add-host', multiple=True, callback=listed, metavar='NAME=ADDRESS', help='Entries of /etc/hosts.')
 @click.option('--no-cache', is_flag=True, help='Run every step again, with empty cache mounts.')
-@click.option('--no-cache-filter', multiple=True, callback=listed, metavar='STAGE', help='The same for these stages.')
+@click.option(
+    '--no-cache-filter', multiple=True, callback=listed, metavar='STAGE', help='Use no cache for these stages.'
+)
 @click.option('--pull', is_flag=True, help='Take base images from their registries only.')
 @click.option('--registry-mirror', multiple=True, metavar='[REGISTRY=]URL', help='A mirror to try first.')
 @click.option(

@@ -131,7 +131,7 @@ def push(name: str, platform: str, *, quiet: bool) -> None:
 @click.option('-p', '--password', default='', help='The password or token. Other users can see a command line.')
 @click.option('--password-stdin', is_flag=True, help='Read the password from standard input.')
 def login(server: str, username: str, password: str, *, password_stdin: bool) -> None:
-    """Check a login at a registry, and store it where Docker does. Builds, pushes and this machine's nodes use it."""
+    """Log in to a registry, and store the credentials where Docker does. Builds, pushes and local nodes use them."""
     if password_stdin:
         password = sys.stdin.read().rstrip('\r\n')
     elif sys.stdin.isatty():
@@ -151,7 +151,7 @@ def login(server: str, username: str, password: str, *, password_stdin: bool) ->
 @click.command(cls=Verb)
 @click.argument('server', default='')
 def logout(server: str) -> None:
-    """Remove the stored login of a registry."""
+    """Remove the stored credentials of a registry."""
     say(f'Removing login credentials for {logins.host_of(server)}')
     with at(0):
         logins.erase(Env.real(), logins.host_of(server))

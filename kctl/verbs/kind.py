@@ -150,7 +150,7 @@ def install(directory: Path) -> None:
 
 @command.command('env')
 @click.option('--shadow-docker', is_flag=True, help="Use Kubeling's docker even if a real one works.")
-@click.option('--strict', is_flag=True, help='New clusters use no stand-ins, and `kctl kind gaps` judges them.')
+@click.option('--strict', is_flag=True, help='New clusters use no stand-ins, and `kctl kind gaps` checks them.')
 @click.option('--accept', multiple=True, metavar='GAP,...', help='Neither report these gaps nor fail for them.')
 def environment(*, shadow_docker: bool, strict: bool, accept: tuple[str, ...]) -> None:
     """Print the command that gives this shell `kind` and `docker`: `eval "$(kctl kind env)"`."""

@@ -25,7 +25,7 @@ _options: Callable[[Any], Any] = flags.together(
     flags.ALL,
     flags.ALL_NAMESPACES,
     click.option('--overwrite', is_flag=True, help='Replace values that are there already.'),
-    click.option('--list', 'list_', is_flag=True, help='Print what there is, and change nothing.'),
+    click.option('--list', 'list_', is_flag=True, help='Print the current values, and change nothing.'),
     writing.DRY_RUN,
     writing.OUTPUT,
 )

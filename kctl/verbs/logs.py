@@ -54,15 +54,15 @@ class _Logs(Verb):
 @click.option('--tail', type=int, help='Only this many last lines; -1: all. Default: all, or 10 with a selector.')
 @click.option('--since', default='', help='Only newer than this, such as 5m.')
 @click.option('--since-time', default='', help='Only after this time (RFC 3339).')
-@click.option('-p', '--previous', is_flag=True, help='Of the previous instance of the container.')
+@click.option('-p', '--previous', is_flag=True, help='Print the log of the previous container instance.')
 @click.option('--timestamps', is_flag=True, help='Begin each line with its time.')
 @click.option('--limit-bytes', type=int, help='Print at most this many bytes.')
-@click.option('--prefix', is_flag=True, help='Say in front of each line where it is from.')
+@click.option('--prefix', is_flag=True, help='Prefix each line with its pod and container.')
 @click.option('-l', '--selector', default='', help='Label selector.')
 @click.option(
-    '--max-log-requests', type=int, default=STREAMS_MAX, show_default=True, help='Most logs to follow at once.'
+    '--max-log-requests', type=int, default=STREAMS_MAX, show_default=True, help='Maximum logs to follow at once.'
 )
-@click.option('--ignore-errors', is_flag=True, help='Go on if a log cannot be read.')
+@click.option('--ignore-errors', is_flag=True, help='Continue if a log cannot be read.')
 @click.option('--search', metavar='TEXT', help="Search the log store, which also has deleted pods; '': all lines.")
 @click.option('-E', '--regexp', is_flag=True, help='The text of --search is a regular expression (RE2).')
 @click.option('-i', '--ignore-case', is_flag=True, help='With --search: ignore case.')

@@ -40,8 +40,8 @@ def command(ctx: click.Context, data_dir: Path, output: str | None) -> None:
 @command.command()
 @click.argument('name')
 @DATA_DIR
-@click.option('--force', is_flag=True, help='Also if the machine does not answer, or has pods without a controller.')
-@click.option('--timeout', default='5m', show_default=True, help='How long to wait for its pods to leave; 0 for ever.')
+@click.option('--force', is_flag=True, help='Even if the machine is unreachable, or has pods without a controller.')
+@click.option('--timeout', default='5m', show_default=True, help='How long to wait for the drain; 0: no limit.')
 @one_line_errors
 def remove(name: str, data_dir: Path, timeout: str, *, force: bool) -> None:
     """Drain a machine, take it out of the cluster and revoke its certificates."""
@@ -60,5 +60,5 @@ def remove(name: str, data_dir: Path, timeout: str, *, force: bool) -> None:
 @one_line_errors
 @settings_options(Command.UPGRADE)
 def upgrade(data_dir: Path, given: Overrides, *, check: bool, force: bool) -> None:
-    """Move this machine to the release of this kctl, or the cluster to another Kubernetes. Pods keep running."""
+    """Upgrade this machine to the release of this kctl, or the cluster to another Kubernetes. Pods keep running."""
     operations_in(data_dir).upgrade(given.release, check=check, force=force)

@@ -24,7 +24,9 @@ WITH_REPLAY = frozenset({'program', 'replay', 'directory', 'accepted', 'junit', 
 @click.argument('program', metavar='-- COMMAND [ARGS]...', nargs=-1)
 @click.option('-f', '--filename', 'manifests', type=PATH, multiple=True, help='Manifests, a Helm chart, and samples.')
 @click.option('--scenario', type=PATH, help='A file of steps, or a kuttl or chainsaw test. Default: from the samples.')
-@click.option('--deployment', metavar='NAME', default='', help="The operator's own, if the manifests have several.")
+@click.option(
+    '--deployment', metavar='NAME', default='', help="The operator's Deployment, if the manifests have several."
+)
 @click.option('-n', '--namespace', metavar='NAME', default='', help="For objects without one. Default: the operator's.")
 @click.option('--pods', metavar='KEY=VALUE,...', default='', help='How simulated pods behave, such as ready=false.')
 @click.option('--faults', metavar='KINDS', multiple=True, callback=flags.listed, help=f'Or none. Default: {KINDS}.')
@@ -33,11 +35,13 @@ WITH_REPLAY = frozenset({'program', 'replay', 'directory', 'accepted', 'junit', 
     metavar='N',
     type=click.IntRange(min=0),
     default=CHANGES,
-    help=f'The most changes of fields to try. Default: {CHANGES}.',
+    help=f'Maximum field changes to try. Default: {CHANGES}.',
 )
-@click.option('--undisturbed', metavar='N', type=COUNT, help='Inject no fault, and judge N runs to see false alarms.')
+@click.option(
+    '--undisturbed', metavar='N', type=COUNT, help='Inject no fault, and judge N runs to see false positives.'
+)
 @click.option('--budget', metavar='DURATION', help='Try no further fault after this real time, such as 5m.')
-@click.option('--workers', metavar='N', type=COUNT, help='How many runs go on at once. Default: one for each core.')
+@click.option('--workers', metavar='N', type=COUNT, help='Number of parallel runs. Default: one for each core.')
 @click.option('--controllers', metavar='NAMES', default='*', help="The built-in controllers to run, such as '*,-job'.")
 @click.option('--kubernetes-version', 'release', metavar='1.NN', default='', help='Default: the newest release.')
 @click.option('--seed', metavar='N', default=0, help="The seed of the cluster's random choices.")

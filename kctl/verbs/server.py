@@ -29,7 +29,7 @@ from kubeling.cluster.settings.systems import require_linux
 )
 @TOKEN
 @TOKEN_FILE
-@click.option('--recover', is_flag=True, help='After most servers are lost for good: continue with this one alone.')
+@click.option('--recover', is_flag=True, help='After the quorum is lost for good: continue with this server alone.')
 @click.pass_context
 @one_line_errors
 @configurable

@@ -49,7 +49,7 @@ def command() -> None:
 @click.option(
     '--role', type=click.Choice(list(TTLS)), default='agent', show_default=True, help='What may join with it.'
 )
-@click.option('--ttl', help='How long the token is good; 0 for ever. Default: 24h, or 2h for a server.')
+@click.option('--ttl', help='How long the token is valid; 0 for ever. Default: 24h, or 2h for a server.')
 @click.option('--description', default='', help='What it is for.')
 @click.option('--print-join-command', 'join', is_flag=True, help='Print the whole command for the new node.')
 @one_line_errors

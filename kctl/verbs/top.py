@@ -35,7 +35,7 @@ def command() -> None:
 @click.option('--sort-by', type=SORTS, help='Sort by usage, highest first.')
 @click.option('--no-headers', is_flag=True, help='Print no header line.')
 def node(session: Session, name: str, **options: Any) -> None:
-    """Show the CPU and memory use of nodes. Percentages refer to what a node can give to pods."""
+    """Show the CPU and memory use of nodes. Percentages refer to a node's allocatable resources."""
     items = _ask(session, f'{METRICS}/nodes', name, options['selector'])
     nodes = session.items(session.catalog.find('nodes'), labels=options['selector'])
     allocatable = {n['metadata']['name']: status_of(n).get('allocatable') or {} for n in nodes}

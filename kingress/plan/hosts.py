@@ -60,7 +60,9 @@ class HostSettings:
             if check and check.mode != 'off':
                 self.checks.setdefault(key, check)
                 if self.verifiers.setdefault(host, check.verifier) != check.verifier:
-                    raise ValueError(f'{PREFIX}auth-tls-secret: an older Ingress has other authorities for its host')
+                    raise ValueError(
+                        f'{PREFIX}auth-tls-secret: an older Ingress has other CA certificates for its host'
+                    )
             if notes.passthrough and host not in self.streams and uid_of(ingress) not in self._plan.closed:
                 self.streams[host] = self._passthrough(host, ingress, notes, sharing)
         except ValueError as e:

@@ -183,7 +183,7 @@ class Remote:
                 except RegistryRefused as e:
                     why = str(e)
                     if e.status == 401:
-                        why = why.replace(PULL_DENIED, f'access denied; it needs a valid login for {name.host}')
+                        why = why.replace(PULL_DENIED, f'access denied; it needs valid credentials for {name.host}')
                     elif e.status != 403:
                         break
                 except RegistryUnreachable as e:

@@ -27,7 +27,7 @@ SLOW_S = 0.1
 TERM_SHARE = 0.06
 """The share of a row's width that the name of a term needs."""
 ROLES = {Role.LEADER: '#1b7f3b', Role.FOLLOWER: '#cfe8d5', Role.LEADERLESS: '#f5a300', Role.SILENT: '#55595e'}
-OUTCOMES = {True: ('acknowledged write', '#1f6fb2'), False: ('write without an answer', '#c62828')}
+OUTCOMES = {True: ('acknowledged write', '#1f6fb2'), False: ('write without a response', '#c62828')}
 BAND = '#c62828'
 STAR: dict[str, Any] = {
     'marker': '*',

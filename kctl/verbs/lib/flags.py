@@ -116,7 +116,7 @@ def _no_kustomize(ctx: click.Context, option: click.Parameter, value: str | None
 ARGS = click.argument('args', nargs=-1)
 FILES: Callable[[Any], Any] = together(
     click.option('-f', '--filename', 'files', multiple=True, callback=listed, help='File, directory, URL or -.'),
-    click.option('-R', '--recursive', is_flag=True, help='Read directories within directories too.'),
+    click.option('-R', '--recursive', is_flag=True, help='Read subdirectories too.'),
 )
 KUSTOMIZE = click.option('-k', '--kustomize', hidden=True, expose_value=False, callback=_no_kustomize)
 SELECTOR = click.option('-l', '--selector', default='', callback=lambda c, o, v: v.strip(), help='Label selector.')

@@ -20,7 +20,7 @@ from kctl.verbs.lib.targets import Target, named
 from kubeling.text.durations import seconds
 from kubeling.text.explanations import local
 
-OUTPUT = click.option('-o', '--output', type=click.Choice(['json', 'yaml']), help="Print the server's answer.")
+OUTPUT = click.option('-o', '--output', type=click.Choice(['json', 'yaml']), help="Print the server's response.")
 STATUS = click.option('--status', is_flag=True, help='Also show changes of the status.')
 NO_HISTORY = 'this server keeps no history: the command needs a current Kubeling API server'
 DIFF_LINES_MAX = 2_000

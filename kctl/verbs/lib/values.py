@@ -21,7 +21,9 @@ from kubeling.files import read
 options: Callable[[Any], Any] = flags.together(
     click.option('--from-literal', 'literals', multiple=True, help='key=value; may be repeated.'),
     click.option('--from-file', 'from_files', multiple=True, callback=flags.listed, help='[key=]file, or a directory.'),
-    click.option('--from-env-file', 'env_files', multiple=True, callback=flags.listed, help='A key=value a line.'),
+    click.option(
+        '--from-env-file', 'env_files', multiple=True, callback=flags.listed, help='File with one key=value per line.'
+    ),
 )
 OPTIONS = ('literals', 'from_files', 'env_files')
 

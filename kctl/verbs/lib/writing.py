@@ -55,7 +55,7 @@ VALIDATE = click.option(
     help='What an unknown field causes: strict, warn or ignore.',
 )
 OUTPUT = click.option('-o', '--output', default='', help='name, yaml, json, jsonpath=…')
-FIELD_MANAGER = click.option('--field-manager', default='', help='Name to own the fields under.')
+FIELD_MANAGER = click.option('--field-manager', default='', help='Name of the manager that owns the fields.')
 
 
 class Writer:

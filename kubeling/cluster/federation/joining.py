@@ -101,9 +101,7 @@ async def leave(hub: Client, name: str, *, keep: bool = False, force: bool = Fal
     if not deleting(record):
         await hub.delete(MEMBERS, name)
     if await _wait(hub, MEMBERS, name, lambda obj: not obj, timeout_s):
-        raise CommandError(
-            f'{name} still holds copies and goes on leaving; see `kctl federation status`, or use --force'
-        )
+        raise CommandError(f'{name} holds copies and is still leaving; see `kctl federation status`, or use --force')
 
 
 async def _check_name(hub: Client, name: str, identity: str) -> None:

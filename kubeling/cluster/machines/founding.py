@@ -116,7 +116,9 @@ def _check_others(old: MachineLayout, found: overview.Overview, *, moves: bool) 
         say(f'! This server reaches {total - len(silent)} of {total} store members, its own included.')
         for name, contact in silent.items():
             say(f'  {name}: {contact.problem or "its store member gives no status"}.')
-        say('  If those servers are only cut off, they go on as a separate cluster, whose writes this one lacks.')
+        say(
+            '  If those servers are only partitioned, they continue as a separate cluster, whose writes this one lacks.'
+        )
 
 
 async def take_over(old: Layout, given: Overrides, env: Env) -> MachineLayout:

@@ -55,7 +55,7 @@ class LoneNode:
         credentials = Credentials(env, self.data.absolute(), name, host)
         if found is not None:
             asyncio.run(credentials.request(found))
-        print(f'node {name} at {listen}; Ctrl-C stops it, its pods go on', file=sys.stderr, flush=True)
+        print(f'node {name} at {listen}; Ctrl-C stops it, its pods keep running', file=sys.stderr, flush=True)
         settings = override(image_sources=image_sources(self.data, given, env)).applied_to(layout.settings)
         certificate, key = credentials.pair('serving')
         flags = {

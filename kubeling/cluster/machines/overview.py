@@ -140,7 +140,7 @@ class Overview:
         elif self.rivals:
             yield f'{min(self.rivals)} has been recovered already.'
         elif any(contact.expires for contact in self.silent.values()):
-            yield 'Pods keep running. A member that runs is not lost, so mend the fault above instead of recovering.'
+            yield 'Pods keep running. A member that runs is not lost, so fix the fault above instead of recovering.'
         else:
             yield 'Pods keep running. The others may still work without this server: run `kctl machines` there first.'
             if self.voting:

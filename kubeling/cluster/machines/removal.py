@@ -82,10 +82,10 @@ async def remove(layout: MachineLayout, name: str, env: Env, *, force: bool, tim
             '  To give the data up, delete the claim and then its pod.'
         )
     if server:
-        say('! Copies of its kubeconfig are void; `kctl cluster kubeconfig --user NAME` prints one that lasts.')
+        say('! Copies of its kubeconfig are revoked; `kctl cluster kubeconfig --user NAME` prints one that lasts.')
         say((await overview.settled(layout, env, STOP_S)).tolerance())
     if server and not stopped:
-        say(f"! {name} still holds the cluster's keys. `kctl cluster rotate --authorities --forget-old` voids them.")
+        say(f"! {name} still holds the cluster's keys. `kctl cluster rotate --authorities --forget-old` revokes them.")
 
 
 def stranded(volumes: Iterable[Obj], name: str) -> list[str]:
@@ -113,7 +113,7 @@ def _check(found: overview.Overview, here: str, name: str) -> None:
         raise ClusterError('a server cannot remove itself; run this command on another server.')
     if len(found.membership['voters']) > 1 and name in found.voting and not found.commits_without([name], removed=True):
         raise ClusterError(
-            f'the store would lose its majority without {name}; `kctl machines` shows the fault to mend first.'
+            f'the store would lose its majority without {name}; `kctl machines` shows the fault to fix first.'
         )
 
 

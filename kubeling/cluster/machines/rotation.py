@@ -51,7 +51,7 @@ def steps(
             yield new, 'every machine uses the new keys and has new certificates'
         if forget_old:
             Plan(scratch, env).forget_old()
-            yield SharedKeys.read(scratch.pki, env), 'no machine trusts earlier authorities and token keys'
+            yield SharedKeys.read(scratch.pki, env), 'no machine trusts earlier CA certificates and token keys'
 
 
 async def rotate(layout: MachineLayout, env: Env, *, authorities: bool, forget_old: bool) -> None:

@@ -322,7 +322,7 @@ class Layout:
             return Layout.parse(data, text)
         except (ValueError, TypeError) as e:
             raise ClusterError(
-                f'{data / "cluster.json"} is damaged ({e}); mend it and delete its "checksum-crc32", '
+                f'{data / "cluster.json"} is damaged ({e}); fix it and delete its key "checksum-crc32", '
                 'or restore a backup with `kctl restore FILE --force`.'
             ) from e
 

@@ -151,7 +151,7 @@ class ClusterSettings(_KindSettings):
     )
     control_plane_dir: str = setting(
         '',
-        'The directory of those three programs; implies --control-plane upstream. Default: the PATH, else a pull.',
+        'The directory of the upstream binaries; implies --control-plane upstream. Default: the PATH, else a pull.',
         commands=_LOCAL | Command.KIND,
         metavar='DIR',
         variable=PROGRAMS_VARIABLE,
@@ -253,7 +253,7 @@ class ClusterSettings(_KindSettings):
     # The nodes
     mounts: tuple[str, ...] = setting(
         (),
-        "With --pod-network private: put a path of this machine into the nodes' files; may be repeated.",
+        'With --pod-network private: mount a path of this machine in each node; may be repeated.',
         commands=Command.STARTS,
         restored=False,
         option='mount',
@@ -283,7 +283,7 @@ class ClusterSettings(_KindSettings):
     )
     machine_programs: str = setting(
         'allow',
-        "Whether pods may run a machine's own programs, such as host: images (allow; refuse for `kctl server`).",
+        'Whether pods may run host programs, such as host: images (allow; refuse for `kctl server`).',
         commands=_LASTING,
         travels=True,
         on_machines='refuse',
@@ -300,7 +300,7 @@ class ClusterSettings(_KindSettings):
     labels: str = setting('', 'Further node labels, a=b,c=d.', commands=Command.MACHINES, check=values.check_labels)
     taints: tuple[str, ...] = setting(
         (),
-        'A taint that the node has from its first moment; may be repeated.',
+        'A taint that the node registers with; may be repeated.',
         commands=Command.MACHINES,
         restored=False,
         option='node-taint',
@@ -357,7 +357,7 @@ class ClusterSettings(_KindSettings):
     )
     registry_port: int = setting(
         0,
-        'Port of that registry (PORT_BASE+15); implies --registry.',
+        'Port of the built-in registry (PORT_BASE+15); implies --registry.',
         commands=_LOCAL | Command.KIND | Command.SERVER,
         metavar='PORT',
         between=range(1024, values.PORT_MAX + 1),
@@ -483,7 +483,7 @@ class StartSettings(ClusterSettings):
     )
     feature_gates: tuple[str, ...] = setting(
         (),
-        "Gates that differ from the release's defaults; '' clears the list.",
+        "Feature gates that differ from the release's defaults; '' clears the list.",
         commands=_RELEASE,
         travels=True,
         user_default=True,
@@ -492,7 +492,7 @@ class StartSettings(ClusterSettings):
     )
     runtime_config: tuple[str, ...] = setting(
         (),
-        "APIs to turn on or off: api/all, GROUP/VERSION or GROUP/VERSION/RESOURCE; '' clears the list.",
+        "APIs to enable or disable: api/all, GROUP/VERSION or GROUP/VERSION/RESOURCE; '' clears the list.",
         commands=_RELEASE,
         travels=True,
         user_default=True,
@@ -512,7 +512,7 @@ class StartSettings(ClusterSettings):
     )
     base_image: str = setting(
         '',
-        "The base of that container's image; it needs python3 and pip. Default: the official Python image.",
+        "With --in: the container's base image; it needs python3 and pip. Default: the official Python image.",
         commands=Command.UP | Command.KIND | Command.RESTORE,
         user_default=True,
         variable='KUBELING_BASE_IMAGE',

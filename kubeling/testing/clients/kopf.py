@@ -76,7 +76,7 @@ def _has(name: str) -> bool:
 def _check_release() -> None:
     """Raise UsageError if the installed kopf lacks something that this test needs."""
     if not (_has(VAULT) and _has('kopf:spawn_tasks') and 'vault' in inspect.signature(kopf.spawn_tasks).parameters):
-        raise LIBRARY.refusal("cannot be given the test's login, so it could reach your own cluster")
+        raise LIBRARY.refusal("cannot be given the test's credentials, so it could reach your own cluster")
     if not _has(BASETIME) and isinstance(asyncio.get_running_loop(), LiveLoop) and not systemtime.is_patched():
         raise LIBRARY.refusal('would wait for its retries in real time', 'Or give the cluster patch_time=True')
 

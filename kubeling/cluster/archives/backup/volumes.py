@@ -124,7 +124,7 @@ class Fleet:
             while volumes:
                 name = _next_name(frames)
                 if name not in volumes:
-                    raise Unreachable('its answer is malformed')
+                    raise Unreachable('its response is malformed')
                 yield name, _write_part(volumes.pop(name), frames, writer)
         except Refused as e:
             if e.code != 404:
@@ -192,7 +192,7 @@ def _frames(chunks: Iterable[bytes]) -> Frames:
         while len(rest) >= FRAME.size:
             kind, size = FRAME.unpack_from(rest)
             if size > FRAME_BYTES_MAX:
-                raise Unreachable('its answer is malformed')
+                raise Unreachable('its response is malformed')
             end = FRAME.size + size
             if len(rest) < end:
                 break
@@ -233,7 +233,7 @@ def _result(data: bytes) -> Obj:
     try:
         return dict(orjson.loads(data))
     except (ValueError, TypeError):
-        raise Unreachable('its answer is malformed') from None
+        raise Unreachable('its response is malformed') from None
 
 
 def torn(volume: Volume, outcome: Obj) -> list[str]:

@@ -175,5 +175,5 @@ def apply(command: FileCommand, node: KindNode, read: Callable[[], str], warn: C
     except ValueError as e:
         raise CommandError(f'the hosts.toml for {command.host} is not valid: {e}') from None
     for key in sorted(set(_IGNORED_KEYS.findall(text))):
-        warn(f'WARNING: {key} in hosts.toml has no effect; see `kctl help images` for certificates and logins.')
+        warn(f'WARNING: {key} in hosts.toml has no effect; see `kctl help images` for certificates and credentials.')
     return text if command.verb == 'tee' else ''

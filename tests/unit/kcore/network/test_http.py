@@ -73,7 +73,7 @@ async def test_with_an_untested_aiohttp_the_number_of_headers_limits_their_total
 @pytest.mark.needs('tested-aiohttp')
 async def test_the_limit_on_headers_applies_to_their_total_and_not_to_the_body():
     assert len(await get(with_headers(1_000), 2 << 20)) == 2 << 20
-    with pytest.raises(http.TooLarge, match='headers of the answer exceed 10485760 bytes'):
+    with pytest.raises(http.TooLarge, match='response headers exceed 10485760 bytes'):
         await get(with_headers(1_100))
 
 
