@@ -6,6 +6,7 @@ that is not in the table is a bug of ours: the client gets a generic 500, the lo
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
@@ -15,6 +16,11 @@ from kcore.meta import status
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kcore.meta.selectors import SelectorError
+
+
+def quoted(text: str) -> str:
+    """Text in double quotes, with its own quotes and line breaks escaped."""
+    return json.dumps(text, ensure_ascii=False)
 
 
 class ApiError(Exception):
@@ -50,7 +56,7 @@ class Forbidden(ApiError):
 
     @classmethod
     def on(cls, resource: Resource, name: str, why: str, **extra: Any) -> Forbidden:
-        subject = f'{resource.qualified} "{name}"' if name else resource.qualified
+        subject = f'{resource.qualified} {quoted(name)}' if name else resource.qualified
         return cls(f'{subject} is forbidden: {why}', details=_details(resource, name, **extra))
 
 

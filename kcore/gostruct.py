@@ -21,7 +21,7 @@ from typing import Annotated, Any, TypeVar, get_args, get_origin, get_type_hints
 
 import orjson
 
-from kcore.meta.times import parse_duration
+from kcore.meta.times import duration_ns
 
 T = TypeVar('T')
 _Reader = Callable[[Any], Any]
@@ -137,9 +137,12 @@ def _bytes(value: Any) -> bytes:
 def _duration(value: Any) -> timedelta:
     text = _exactly(str, value)
     try:
-        return parse_duration(text)
+        nanoseconds = duration_ns(text)
     except ValueError:
         raise Mismatch('must be a duration, such as 1m30s') from None
+    # This rounds away from zero, because zero often stands for a default, and `1ns` is how people disable a cache.
+    size = timedelta(microseconds=(abs(nanoseconds) + 999) // 1000)
+    return size if nanoseconds >= 0 else -size
 
 
 _SCALARS: dict[Any, _Reader] = {

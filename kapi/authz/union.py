@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import html
-import json
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Literal, NamedTuple, Protocol
 
 from kapi.authn.user import User
 from kapi.authz.selectors import Selector
-from kapi.errors import Forbidden
+from kapi.errors import Forbidden, quoted
 from kcore.meta.gvk import Resource
 
 
@@ -76,10 +75,6 @@ def aggregate(errors: Iterable[str]) -> str:
     distinct = dict.fromkeys(errors)
     listed = ', '.join(distinct)
     return f'[{listed}]' if len(distinct) > 1 else listed
-
-
-def quoted(text: str) -> str:
-    return json.dumps(text, ensure_ascii=False)
 
 
 def forbidden(a: AccessRequest, reason: str = '') -> Forbidden:

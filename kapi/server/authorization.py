@@ -9,8 +9,8 @@ from urllib.parse import unquote
 
 from kapi.authn.user import User
 from kapi.authz import impersonation
-from kapi.authz.union import AccessRequest, forbidden, quoted
-from kapi.errors import BadRequest
+from kapi.authz.union import AccessRequest, forbidden
+from kapi.errors import BadRequest, quoted
 from kapi.server.context import Context, Reply
 
 EXTRA = 'impersonate-extra-'

@@ -90,8 +90,9 @@ class RbacEscalation(Plugin):
             f'user "{a.user.name}" (groups=[{groups}]) is attempting to grant RBAC permissions not currently held:\n'
             f'{listed}'
         )
-        if held.errors:
-            why += f'; resolution errors: [{aggregate(held.errors)}]'
+        if held.errors:  # Upstream reads these roles from its storage, whose errors have the plural.
+            errors = (error.replace('role.', 'roles.', 1) for error in held.errors)
+            why += f'; resolution errors: [{aggregate(errors)}]'
         raise Forbidden.on(a.kind.resource, a.name, why)
 
 
