@@ -59,6 +59,7 @@ CASES: dict[str, Callable[[Work], Measured]] = {
         for row, (measure, kind) in ROWS.items()
         for wire in WIRES[kind]
     },
+    'webhook': Work.inject,
 }
 Start = Callable[[], contextlib.AbstractContextManager[planes.Plane]]
 
@@ -84,8 +85,8 @@ def chosen(patterns: Sequence[str]) -> list[str]:
         if not any(matches(case, pattern) for case in known):
             wires = dict.fromkeys(wire.name for wires in WIRES.values() for wire in wires)
             raise CannotRun(
-                f'no case matches {pattern!r}. The cases are start, deployments, and ROW or ROW/WIRE with the rows '
-                f'{", ".join(ROWS)} and the wires {", ".join(wires)}'
+                f'no case matches {pattern!r}. The cases are start, deployments, webhook, and ROW or ROW/WIRE '
+                f'with the rows {", ".join(ROWS)} and the wires {", ".join(wires)}'
             )
     return [case for case in known if any(matches(case, pattern) for pattern in patterns)]
 

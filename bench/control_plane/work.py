@@ -13,15 +13,17 @@ from urllib.parse import urlsplit
 import orjson
 
 from bench.common import now, percentile
-from bench.control_plane import objects
+from bench.control_plane import injector, objects
 from bench.control_plane.load import Account, Audience, Broadcast, Session
 from bench.control_plane.objects import CUSTOM, PODS, Kind
 from bench.control_plane.planes import Plane, wait_for
-from bench.control_plane.wires import JSON, JSON_1, Call, Wire, WrongAnswer
+from bench.control_plane.wires import JSON, JSON_1, PROTOBUF_2, Call, Wire, WrongAnswer
 from kclient import kubeconfig
 from kcore.env import Env
 
 CLIENTS = 50
+INJECTED_CLIENTS = 10
+"""kube-apiserver keeps 25 idle connections to a webhook, so more clients would make it pay for new handshakes."""
 LISTERS = 4
 WRITERS = 10
 """The number of concurrent writers in the watch cases.
@@ -169,6 +171,13 @@ class Work:
         if kind is CUSTOM:
             time.sleep(max(0, self._defined + NEW_DEFINITION_S - now()))
         return self._calls(wire, clients, kind.creates(CREATED, self._numbers, wire, self._plane.admin.gates))
+
+    def inject(self) -> Measured:
+        """Measure the creation of pods through a mutating webhook, with client-go's encoding."""
+        creates = PODS.creates(CREATED, self._numbers, PROTOBUF_2, self._plane.admin.gates)
+        checked = (call._replace(mark=injector.SIDECAR.encode()) for call in creates)
+        with injector.injecting(self._plane):
+            return self._calls(PROTOBUF_2, INJECTED_CLIENTS, checked)
 
     def get(self, kind: Kind, wire: Wire) -> Measured:
         self._stock(kind)
