@@ -33,7 +33,7 @@ async def advice(
     if always and image in present:
         return [f'The node has this image, but the pull policy Always asks the registry. {policy}']
     if reason == 'ErrImageNeverPull' and image in present:
-        return ["The node has pulled this image with another pod's login. Add that login to imagePullSecrets."]
+        return ["The node has pulled this image with another pod's credentials. Add them to imagePullSecrets."]
     similar = sorted(name for name in present if _repository(name) == _repository(image) and '@' not in name)
     no_secret = reason != 'ErrImageNeverPull' and any(e.get('reason') == _NO_LOGIN for e in events)
     load = 'Load it with `docker save IMAGE | kctl image load`, or set imagePullPolicy: IfNotPresent.'

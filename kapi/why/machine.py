@@ -53,7 +53,7 @@ def host_path(reader: Inquiry) -> str:
             'give the nodes a path of the machine: `kctl cluster restart --mount PATH:NODE_PATH`.'
         )
     return (
-        "A hostPath is a path of the node's machine, and the agent uses it with its own user's rights. Prepare the "
+        "A hostPath is a path of the node's machine, and the agent uses it with its user's permissions. Prepare the "
         f'path there, or use a PersistentVolumeClaim. In {_PRIVATE}, each node has files of its own.'
     )
 

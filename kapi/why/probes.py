@@ -12,10 +12,10 @@ _RESULTS: Remedies = (
     (r'Atoi: parsing "(.*?)"', 'The container has no port named "{0}". Add the name to its ports, or use the number.'),
     (r'failed to exec in container', 'The image cannot run this command. Use one that it has, or an httpGet probe.'),
     (r'statuscode: 404', 'The program does not know this path. Correct the path of the probe.'),
-    (r'statuscode: 40[13]', 'The path needs a login. Probe a path that is open, or set httpHeaders.'),
+    (r'statuscode: 40[13]', 'The path needs authentication. Probe a public path, or set httpHeaders.'),
     (r'statuscode: 400', 'The program rejects the request. If it speaks TLS, set scheme: HTTPS.'),
     (r'statuscode: 5', f'The program reports an error. Check what it depends on. {_MORE_TIME}'),
-    (r'deadline exceeded|timed out|i/o timeout', 'The answer came too late. Raise timeoutSeconds (1 by default).'),
+    (r'deadline exceeded|timed out|i/o timeout', 'The probe timed out. Raise timeoutSeconds (1 by default).'),
     (r'connection refused', f'The program has to listen on this port, and not only on 127.0.0.1. {_MORE_TIME}'),
     (r'', f'Check that this fits the program. {_MORE_TIME}'),
 )

@@ -19,7 +19,7 @@ PULLS: Remedies = (
     (r': 429 |toomanyrequests', 'The registry limits pulls. Wait, or add imagePullSecrets with an account.'),
     (
         r'pull access denied|: 403 |unauthorized|denied:',
-        'Check the name of the image. If it is private, add imagePullSecrets with a valid login. ' + _LOAD,
+        'Check the name of the image. If it is private, add imagePullSecrets with valid credentials. ' + _LOAD,
     ),
     (
         r'failed to do request.*(?i:certificate|ssl|tls)',

@@ -60,7 +60,7 @@ class Mover:
     async def move(self, requested: RequestedChoice, *, force: bool) -> None:
         """Fulfil the request, and wait for the API servers and the nodes. Raises ClusterError."""
         if not force and not await self.check(requested):
-            raise ClusterError('nothing has changed. Mend what is refused, or add --force: stored objects stay.')
+            raise ClusterError('nothing has changed. Fix what is refused, or add --force: stored objects stay.')
         choice = parse(Choice, await _call(self._clients[0], 'PUT', PATH, requested))
         try:
             async with asyncio.timeout(MOVE_S):

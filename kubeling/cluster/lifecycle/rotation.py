@@ -30,10 +30,10 @@ def rotate(layout: Layout, env: Env, *, authorities: bool, forget_old: bool) -> 
             plan.rotate(authorities=authorities)
             yield 'Every component has a new key and certificate; service account tokens and Secrets have new keys.'
         if authorities:
-            yield 'The authorities are new; certificates and kubeconfigs of the old ones are good until `--forget-old`.'
+            yield 'The CAs are new; certificates and kubeconfigs from the old CAs stay valid until `--forget-old`.'
         if forget_old:
             plan.forget_old()
-            yield 'Earlier authorities and token keys are believed no more.'
+            yield 'Earlier CA certificates and token keys are no longer trusted.'
     if authorities or forget_old:
         yield from _tell_nodes(layout, env)
 
@@ -46,7 +46,7 @@ def _tell_nodes(layout: Layout, env: Env) -> Iterator[str]:
         publish(http, token_secrets(http))
         yield 'Nodes that joined by a token follow within 10 minutes.'
     except Unreachable:
-        yield 'The cluster does not run; after its start, `kctl token create` tells joined nodes of the authority.'
+        yield 'The cluster does not run; after its start, `kctl token create` tells joined nodes of the new CA.'
     except Refused as e:
         if e.code != 404:
             raise

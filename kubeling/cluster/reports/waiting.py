@@ -44,7 +44,7 @@ class Watcher:
         try:
             await self.progress.wait(what, seen(self.client, resource, namespace, done), timeout_s=START_TIMEOUT_S)
         except TimeoutError as e:
-            raise ClusterError(f'waited {START_TIMEOUT_S:.0f} s in vain for {what}; {hint}.') from e
+            raise ClusterError(f'timed out after {START_TIMEOUT_S:.0f} s waiting for {what}; {hint}.') from e
 
 
 async def seen(client: Client, resource: Resource, namespace: str | None, done: Callable[[list[Obj]], bool]) -> None:

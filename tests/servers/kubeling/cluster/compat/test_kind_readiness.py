@@ -33,7 +33,7 @@ async def test_nodes_are_marked_and_the_account_of_the_default_namespace_is_awai
     async with Cluster(nodes=1, controllers=('gc',)) as cluster:
         shutil.copy(cluster.kubeconfig, layout.kubeconfig)
         await cluster.client.create(SERVICEACCOUNTS, {'metadata': {'name': 'other', 'namespace': 'kube-system'}})
-        with pytest.raises(ClusterError, match='in vain for the default ServiceAccount'):
+        with pytest.raises(ClusterError, match='waiting for the default ServiceAccount'):
             await create._finish(layout, Plan([], None, {}), 0, env, Progress(env))
         await cluster.client.create(SERVICEACCOUNTS, account)
         await create._finish(layout, PLAN, 0, env, Progress(env))
