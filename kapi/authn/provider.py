@@ -29,6 +29,8 @@ DISCOVERY_RETRY_S = 10.0
 NOT_BEFORE_LEEWAY_S = 60
 KEYS_LEEWAY_S = 30
 """Cached keys may be fetched again this long before their `max-age` ends."""
+FETCH_BURST = 30
+"""After so many fetches of the keys in quick succession, forged tokens can cause only one a second."""
 _VERIFY = 'oidc: verify token'
 _MALFORMED = f'{_VERIFY}: oidc: failed to unmarshal claims'
 _MAX_AGE = re.compile(r'\bmax-age=([0-9]{1,10})')
@@ -151,7 +153,8 @@ class Provider:
             except (RemoteError, ValueError, jwt.PyJWTError) as e:
                 log.warning('keys of the identity provider were not fetched', issuer=self._url, err=str(e))
                 pause_s = DISCOVERY_RETRY_S if self._keys_url is None else 0
-            self._next_fetch_at = self._clock.monotonic() + pause_s
+            now = self._clock.monotonic()
+            self._next_fetch_at = now + pause_s if pause_s > 0 else max(self._next_fetch_at, now - FETCH_BURST) + 1
             self._fetches += 1
 
     async def _fetch_keys(self) -> float:

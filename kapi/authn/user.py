@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import re
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from urllib.parse import unquote
 
 MASTERS = 'system:masters'
 AUTHENTICATED = 'system:authenticated'
 UNAUTHENTICATED = 'system:unauthenticated'
 CREDENTIAL_ID = 'authentication.kubernetes.io/credential-id'
+_BAD_ESCAPE = re.compile(r'%(?![0-9a-f]{2})')
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,3 +43,14 @@ def authenticated(user: User) -> User:
     if user.name == ANONYMOUS.name or AUTHENTICATED in user.groups or UNAUTHENTICATED in user.groups:
         return user
     return replace(user, groups=(*user.groups, AUTHENTICATED))
+
+
+def extra_in_headers(headers: Mapping[str, str], prefixes: Iterable[str]) -> dict[str, tuple[str, ...]]:
+    """A user's extra values in the headers with these prefixes. A key with a malformed escape stays as it is."""
+    extra: dict[str, list[str]] = {}
+    for prefix in map(str.lower, prefixes):
+        for header, value in headers.items():
+            if header.lower().startswith(prefix):
+                key = header.lower().removeprefix(prefix)
+                extra.setdefault(key if _BAD_ESCAPE.search(key) else unquote(key), []).append(value)
+    return {key: tuple(values) for key, values in extra.items()}

@@ -7,14 +7,12 @@ Source: apiserver pkg/authentication/request/{x509,headerrequest}.
 
 from __future__ import annotations
 
-import re
 import ssl
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from functools import lru_cache
 from pathlib import Path
-from urllib.parse import unquote
 from weakref import WeakKeyDictionary
 
 import structlog
@@ -23,7 +21,7 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
 from cryptography.x509.oid import NameOID
 
-from kapi.authn.user import CREDENTIAL_ID, User, authenticated
+from kapi.authn.user import CREDENTIAL_ID, User, authenticated, extra_in_headers
 from kapi.config import ApiConfig
 from kapi.errors import Unauthorized
 from kapi.storage.cache import Cache
@@ -38,7 +36,6 @@ CONFIGMAPS = '/registry/configmaps/'
 REVOKED_KEY = f'{CONFIGMAPS}kube-system/{revocation.CONFIGMAP}'
 UID = x509.ObjectIdentifier('1.3.6.1.4.1.57683.2')
 """Kubernetes' attribute of a subject for the user's uid."""
-_BAD_ESCAPE = re.compile(r'%(?![0-9a-f]{2})')
 
 Chain = tuple[bytes, ...]
 """A client's certificate and its intermediates in DER, without the CA certificate."""
@@ -177,11 +174,5 @@ def _user_in_headers(request: HttpRequest, config: ApiConfig) -> User | None:
     if not name:
         return None
     groups = (group.strip(' \t') for key in config.requestheader_group_headers for group in headers.getall(key, ()))
-    values: dict[str, list[str]] = {}
-    for prefix in config.requestheader_extra_headers_prefix:
-        for header, value in headers.items():
-            if header.lower().startswith(prefix.lower()):
-                key = header[len(prefix) :].lower()
-                values.setdefault(key if _BAD_ESCAPE.search(key) else unquote(key), []).append(value)
-    extra = {key: tuple(listed) for key, listed in values.items()}
+    extra = extra_in_headers(headers, config.requestheader_extra_headers_prefix)
     return authenticated(User(name, tuple(filter(None, groups)), first(config.requestheader_uid_headers), extra))

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import html
-import re
 from collections.abc import Awaitable
-from urllib.parse import unquote
 
-from kapi.authn.user import User
+from kapi.authn.user import User, extra_in_headers
 from kapi.authz import impersonation
 from kapi.authz.union import AccessRequest, forbidden
 from kapi.errors import BadRequest, quoted
@@ -16,7 +14,6 @@ from kapi.server.context import Context, Reply
 EXTRA = 'impersonate-extra-'
 DECISION = 'authorization.k8s.io/decision'
 REASON = 'authorization.k8s.io/reason'
-_BAD_ESCAPE = re.compile(r'%(?![0-9a-f]{2})')
 
 
 class NoDecision(Exception):
@@ -48,12 +45,7 @@ async def _impersonate(ctx: Context) -> None:
 
 def _wanted_user(ctx: Context) -> User:
     headers = ctx.raw.headers
-    extra: dict[str, tuple[str, ...]] = {}
-    for header, value in headers.items():
-        if header.lower().startswith(EXTRA):
-            escaped = header.lower().removeprefix(EXTRA)
-            key = escaped if _BAD_ESCAPE.search(escaped) else unquote(escaped)
-            extra[key] = (*extra.get(key, ()), value)
+    extra = extra_in_headers(headers, [EXTRA])
     groups = tuple(headers.getall('Impersonate-Group', ()))
     return User(headers.get('Impersonate-User', ''), groups, headers.get('Impersonate-Uid', ''), extra)
 

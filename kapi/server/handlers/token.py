@@ -64,8 +64,8 @@ async def token(ctx: Context, kind: Kind) -> Reply:
     await ctx.server.admission.validate(attributes)
     bound = await _bound(ctx, namespace, name, spec.get('boundObjectRef'))
     expires = ctx.server.env.clock.wall() + timedelta(seconds=lifetime_s)
-    made = '' if options.dry_run else _issue(ctx, account, spec, bound)
-    request['status'] = {'token': made, 'expirationTimestamp': format_time(expires)}
+    made = _issue(ctx, account, spec, bound)
+    request['status'] = {'token': '' if options.dry_run else made, 'expirationTimestamp': format_time(expires)}
     return Reply(orjson.dumps(request), 201)
 
 
