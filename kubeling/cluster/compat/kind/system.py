@@ -17,6 +17,7 @@ from kcontrol.kinds import DAEMONSETS, STORAGECLASSES
 from kcore.contracts.clusterdns import DOMAIN
 from kcore.contracts.components import BUILT_IN_IMAGE, STORAGE_NAMESPACE
 from kcore.contracts.localvolumes import LOCAL_PATH
+from kcore.contracts.programs import ENFORCE
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, NAMESPACES, SERVICEACCOUNTS, Resource
 from kcore.meta.objects import Obj, annotations_of, name_of, status_of
 from kubeling.cluster.compat.kind.kubeconfig import internal_url
@@ -45,7 +46,8 @@ WORKLOADS = {
 async def install(watcher: Watcher, layout: Layout, without: Collection[str]) -> None:
     """Create the objects, and wait for their pods. Raises ClusterError, ClientError."""
     client = watcher.client
-    await client.create(NAMESPACES, {'metadata': {'name': STORAGE_NAMESPACE}})
+    # Unlike kind's provisioner, ours has the host's network, which a cluster-wide Pod Security level would refuse.
+    await client.create(NAMESPACES, {'metadata': {'name': STORAGE_NAMESPACE, 'labels': {ENFORCE: 'privileged'}}})
     await _publish_cluster_info(client, layout)
     await _rename_provisioner(client)
     await _name_domain(client, layout.settings.cluster_domain)
@@ -53,8 +55,11 @@ async def install(watcher: Watcher, layout: Layout, without: Collection[str]) ->
         if name not in without:
             await client.create(SERVICEACCOUNTS, {'metadata': {'name': name, 'namespace': workload.namespace}})
             await client.create(workload.resource, _manifest(name, workload, layout.node_name(1)))
+    hint = f'see the logs; a default level of Pod Security must exempt {SYSTEM}'
     for resource in (DEPLOYMENTS, DAEMONSETS):
-        await watcher.until(f"kind's {resource.kind}s", resource, lambda found: all(map(_is_available, found)))
+        await watcher.until(
+            f"kind's {resource.kind}s", resource, lambda found: all(map(_is_available, found)), hint=hint
+        )
 
 
 def _is_available(workload: Obj) -> bool:

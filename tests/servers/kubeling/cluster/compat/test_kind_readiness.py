@@ -22,6 +22,17 @@ from kubeling.cluster.settings.overrides import override
 from kubeling.testing import Cluster
 
 PLAN = Plan([NodePlan('node-1', {'disk': 'ssd'}, is_tainted=True)], None, {})
+BASELINE = """
+apiVersion: apiserver.config.k8s.io/v1
+kind: AdmissionConfiguration
+plugins:
+- name: PodSecurity
+  configuration:
+    apiVersion: pod-security.admission.config.k8s.io/v1
+    kind: PodSecurityConfiguration
+    defaults: {enforce: baseline}
+    exemptions: {namespaces: [kube-system]}
+"""
 
 
 @pytest.mark.kubeling
@@ -43,7 +54,9 @@ async def test_nodes_are_marked_and_the_account_of_the_default_namespace_is_awai
 
 
 @pytest.mark.kubeling
-async def test_the_workloads_that_kind_would_install_are_awaited(tmp_path):
+async def test_the_workloads_that_kind_would_install_are_awaited(tmp_path, monkeypatch):
+    (tmp_path / 'admission.yaml').write_text(BASELINE)
+    monkeypatch.setenv('KAPI_ADMISSION_CONTROL_CONFIG_FILE', str(tmp_path / 'admission.yaml'))
     layout = Layout(tmp_path).changed(override(cluster_domain='c7.test'))
     async with (
         Cluster(nodes=2) as cluster,

@@ -210,3 +210,11 @@ nodes: [{labels: {node-role.kubernetes.io/worker: ""}}, {role: worker, labels: {
 def test_an_audit_log_without_a_mount_is_among_the_clusters_logs():
     _, warnings = patched('{kind: ClusterConfiguration, apiServer: {extraArgs: {audit-log-path: /a}}}')
     assert 'k/logs/audit.log' in warnings[-1]
+
+
+def test_an_option_of_the_cluster_replaces_the_patched_flag_of_the_api_server(tmp_path):
+    found, _ = patched('{kind: ClusterConfiguration, apiServer: {extraArgs: {authorization-mode: AlwaysAllow}}}')
+    options = override(authorization_mode='RBAC,Node', authentication_config='/a', stores=1)
+    api = Plan(Layout(tmp_path).changed(found.settings | options), ENV).components()[1]
+    config = ApiConfig.load(api.flags, prog=api.name)
+    assert (config.authorization_modes, config.authentication_config) == (('RBAC', 'Node'), Path('/a'))
