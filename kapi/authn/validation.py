@@ -54,7 +54,7 @@ def read(document: Any, own_issuer: str, gates: Gates) -> Configuration:
 
 
 def _errors(configuration: Configuration, own_issuer: str, gates: Gates) -> Errors:
-    versions = ['v1alpha1', 'v1beta1', *(['v1'] if gates.release != '1.33' else ())]
+    versions = ['v1alpha1', 'v1beta1', *(['v1'] if gates.is_open('AuthenticationConfiguration has v1') else ())]
     api_versions = [f'apiserver.config.k8s.io/{version}' for version in versions]
     if configuration.api_version not in api_versions:
         yield not_supported('apiVersion', configuration.api_version, api_versions)

@@ -253,6 +253,7 @@ RULES: dict[str, Gate] = {
     'admission has plugins for pod groups': Gate(36),
     'admission refuses a resize beyond the node': Gate(36),
     'audit rules may name all groups': Gate(36),
+    'AuthenticationConfiguration has v1': Gate(34),
     'names of admission manifests get a warning': Gate(36),
     'the audit log lists all failed validations': Gate(37),
     'an undecodable patch is a failed call': Gate(34),

@@ -78,3 +78,7 @@ def test_an_invalid_configuration_is_refused_with_its_reason(fields, why):
 @pytest.mark.parametrize('fields', [fields for fields, why in CASES if not why])
 def test_a_valid_configuration_is_read(fields):
     assert read(HEAD | fields, OWN_ISSUER, gates_of('1.33')).jwt[0].issuer.audiences == ('a',)
+
+
+def test_version_v1_is_read_from_1_34_on():
+    assert read(HEAD | {'apiVersion': 'apiserver.config.k8s.io/v1', 'jwt': [ITEM]}, OWN_ISSUER, gates_of('1.34')).jwt
