@@ -18,7 +18,9 @@ from kapi.registry.alias import served_entry
 from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
 from kapi.storage.cache import Cache
+from kapi.storage.delayed import DelayedCopy
 from kapi.storage.entries import Entry
+from kcore.meta.gvk import CRDS
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.selectors import from_label_selector
 
@@ -27,6 +29,13 @@ POLICY_RESOURCES = tuple(
     for phase in ('mutating', 'validating')
     for ending in ('policies', 'policybindings')
 )
+DEFINITIONS = key_prefix(CRDS)
+
+
+def find_param_kind(find: Find, definitions: Cache | DelayedCopy, group: str, version: str, name: str) -> Kind | None:
+    """Find a paramKind. A custom one needs its CRD in `definitions`, which may lag as upstream's discovery does."""
+    kind = find(group, version, name)
+    return None if kind and kind.edition and definitions.peek(DEFINITIONS + kind.resource.qualified) is None else kind
 
 
 class PolicyError(CelError):

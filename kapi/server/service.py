@@ -12,7 +12,7 @@ from kapi import kinds, requestinfo
 from kapi.admission import plugins
 from kapi.admission.chain import Chain
 from kapi.admission.configuration import load_settings
-from kapi.admission.policies import POLICY_RESOURCES
+from kapi.admission.policies import DEFINITIONS, POLICY_RESOURCES
 from kapi.admission.switches import Switches
 from kapi.admission.webhooks.client import WebhookClient
 from kapi.aggregation.aggregator import Aggregator
@@ -65,7 +65,7 @@ from kapi.usage.figures import Figures
 from kapi.usage.trends import Trends
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import outer_collection
-from kcore.contracts.pace import KUBERNETES, POLICY, WEBHOOK, Delay
+from kcore.contracts.pace import KUBERNETES, PARAM_KIND, POLICY, WEBHOOK, Delay
 from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
 from kcore.features.choice import Choice
@@ -177,6 +177,7 @@ class ApiServer(Services):
             gates=self.gates,
             static=self.manifests.objects if self.manifests else {},
             policies=self._paced(POLICY_RESOURCES, POLICY, ticks=True),
+            definitions=self._paced((DEFINITIONS,), PARAM_KIND, ticks=True),
             pod_security=self.pod_security,
         )
         switches = Switches(

@@ -143,6 +143,13 @@ REVOKED_TOKEN = Delay(
     'kubeapiserver/options/authentication.go',
     'Repeat the request until it gets 401.',
 )
+PARAM_KIND = Delay(
+    30,
+    "A new CRD can be a policy's `paramKind` at once.",
+    'after up to {}; until then the policy fails',
+    'server/options/admission.go',
+    'Repeat a dry run until it passes.',
+)
 PENDING_CLAIM = Delay(
     15,
     'A pending claim is bound as soon as a fitting volume exists.',

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from functools import partial
 
 from kapi.admission.chain import Chain
 from kapi.admission.matching import Equivalents, Static, WriteMatcher
@@ -43,6 +44,7 @@ from kapi.admission.plugins.topology_labels import PodTopologyLabels
 from kapi.admission.plugins.validating_policy import ValidatingPolicies
 from kapi.admission.plugins.webhooks import MutatingWebhooks, ValidatingWebhooks
 from kapi.admission.podsecurity.settings import PodSecuritySettings
+from kapi.admission.policies import find_param_kind
 from kapi.admission.switches import Switches
 from kapi.admission.typechecking import TypeChecking
 from kapi.admission.webhooks.client import WebhookClient
@@ -79,6 +81,8 @@ class Needs:
     gates: Gates
     static: Static
     policies: Cache | DelayedCopy
+    definitions: Cache | DelayedCopy
+    """The source of the CRDs that policies know as a paramKind."""
     pod_security: PodSecuritySettings
 
 
@@ -87,6 +91,7 @@ def chain(needs: Needs, switches: Switches) -> Chain:
     cache = needs.cache
     authz = needs.authz
     selection = WriteMatcher(cache, needs.equivalents, needs.static, needs.policies)
+    find_param = partial(find_param_kind, needs.find_kind, needs.definitions)
     return Chain(
         switches.chosen(
             (
@@ -122,13 +127,11 @@ def chain(needs: Needs, switches: Switches) -> Chain:
                 FaultRuleCheck(cache, needs.kinds),
                 RbacEscalation(authz, needs.rbac),
                 InProcess.load(switches.modules),
-                MutatingPolicies(
-                    cache, needs.find_kind, authz, conform=needs.conform, node=needs.node, selection=selection
-                ),
+                MutatingPolicies(cache, find_param, authz, conform=needs.conform, node=needs.node, selection=selection),
                 MutatingWebhooks(cache, needs.env, needs.webhooks, authz, selection=selection, conform=needs.conform),
                 ValidatingPolicies(
                     cache,
-                    needs.find_kind,
+                    find_param,
                     authz,
                     selection=selection,
                     gates=needs.gates,

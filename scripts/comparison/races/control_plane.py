@@ -33,8 +33,8 @@ def _unscheduled(a: Attempt) -> Obj:
     return {'containers': [a.container()], 'schedulerName': 'none'}
 
 
-async def new_kind(a: Attempt) -> float:
-    """From the deletion of an object of a new CRD until its ConfigMap is gone."""
+async def _define(a: Attempt) -> Resource:
+    """Create a CRD, and wait until it is established."""
     owners = Resource(f'{a.name}.example.com', 'v1', 'owners', 'Owner')
     version = {'name': 'v1', 'served': True, 'storage': True, 'schema': {'openAPIV3Schema': {'type': 'object'}}}
     names = {'plural': owners.plural, 'kind': owners.kind}
@@ -45,6 +45,12 @@ async def new_kind(a: Attempt) -> float:
         return condition_is(await a.get(CRDS, owners.qualified), 'Established')
 
     await a.require(is_established)
+    return owners
+
+
+async def new_kind(a: Attempt) -> float:
+    """From the deletion of an object of a new CRD until its ConfigMap is gone."""
+    owners = await _define(a)
     owner = await a.create(owners, {})
     reference = {'apiVersion': owners.api_version, 'kind': owners.kind, 'name': a.name, 'uid': uid_of(owner)}
     await a.create(CONFIGMAPS, {'metadata': {'ownerReferences': [reference]}})
@@ -52,12 +58,28 @@ async def new_kind(a: Attempt) -> float:
     return await a.time(a.shows(CONFIGMAPS, operator.not_))
 
 
+async def _deny_secrets(a: Attempt, **spec: object) -> None:
+    constraints = {'resourceRules': NEW_SECRETS, 'namespaceSelector': {'matchLabels': a.labels}}
+    spec |= {'matchConstraints': constraints, 'validations': [{'expression': 'false'}]}
+    await a.create(POLICIES, {'spec': spec})
+    await a.create(BINDINGS, {'spec': {'policyName': a.name, 'validationActions': ['Deny']}})
+
+
 async def policy(a: Attempt) -> float:
     """From the creation of a policy's binding until it denies a request."""
-    constraints = {'resourceRules': NEW_SECRETS, 'namespaceSelector': {'matchLabels': a.labels}}
-    await a.create(POLICIES, {'spec': {'matchConstraints': constraints, 'validations': [{'expression': 'false'}]}})
-    await a.create(BINDINGS, {'spec': {'policyName': a.name, 'validationActions': ['Deny']}})
+    await _deny_secrets(a)
     return await a.time(a.refusal)
+
+
+async def param_kind(a: Attempt) -> float:
+    """From the binding of a policy whose paramKind is a new CRD until its expression is evaluated."""
+    owners = await _define(a)
+    await _deny_secrets(a, paramKind={'apiVersion': owners.api_version, 'kind': owners.kind})
+
+    async def is_evaluated() -> bool:
+        return 'failed expression' in await a.refusal()
+
+    return await a.time(is_evaluated)
 
 
 async def revoked_token(a: Attempt) -> float:
@@ -130,6 +152,7 @@ RACES = (
     Race(new_kind, 3),
     Race(policy, 0.1, round=1),
     Race(revoked_token, 2),
+    Race(param_kind, 3),
     Race(pending_claim, 2),
     Race(requests, 4),
     Race(budget, 2),
