@@ -13,6 +13,7 @@ import orjson
 from kapi.errors import Denied
 from kapi.registry.options import cannot_unmarshal
 from kapi.schemas import gojson
+from kapi.webhook_call import Status, StatusDetails
 from kcore import gostruct
 from kcore.meta.objects import Obj
 
@@ -25,39 +26,12 @@ class CallFailed(Exception):
 
 
 @dataclass(slots=True)
-class _Cause:
-    reason: str = ''
-    message: str = ''
-    field: str = ''
-
-
-@dataclass(slots=True)
-class _Details:
-    name: str = ''
-    group: str = ''
-    kind: str = ''
-    uid: str = ''
-    causes: tuple[_Cause, ...] = ()
-    retry_after_seconds: int = 0
-
-
-@dataclass(slots=True)
-class _Status:
-    metadata: dict[str, Any] | None = None
-    status: str = ''
-    message: str = ''
-    reason: str = ''
-    details: _Details | None = None
-    code: int = 0
-
-
-@dataclass(slots=True)
 class Response:
     """The `response` of an AdmissionReview."""
 
     uid: str = ''
     allowed: bool = False
-    status: _Status | None = None
+    status: Status | None = None
     patch: bytes = b''
     patch_type: str | None = None
     audit_annotations: dict[str, str] = field(default_factory=dict)
@@ -89,7 +63,7 @@ def verified(body: bytes, api_version: str, uid: str, *, mutating: bool) -> Resp
     if response.uid != uid:
         why = f'expected response.uid="{uid}", got "{response.uid}"'
     elif not review.api_version or not review.kind:
-        why = _wrong_type(review, api_version)
+        why = f'expected webhook response of {V1}, Kind={KIND}, got {review.api_version or "/"}, Kind={review.kind}'
     else:
         why = _patch_error(response, mutating=mutating)
     if why:
@@ -98,9 +72,12 @@ def verified(body: bytes, api_version: str, uid: str, *, mutating: bool) -> Resp
 
 
 def _wrong_type(review: _Review, api_version: str) -> str:
-    return (
-        f'expected webhook response of {api_version}, Kind={KIND}, got {review.api_version or "/"}, Kind={review.kind}'
-    )
+    kind = review.kind or KIND
+    given = review.api_version or api_version
+    if kind != KIND or given not in {V1, f'{V1}beta1'}:
+        return f'no kind "{kind}" is registered for version "{given}" in scheme "pkg/util/webhook/client.go:71"'
+    source, target = (name.rpartition('/')[2] for name in (given, api_version))
+    return f'converting ({source}.{KIND}) to ({target}.{KIND}): unknown conversion'
 
 
 def _patch_error(response: Response, *, mutating: bool) -> str:
@@ -132,10 +109,10 @@ def operations_of(response: Response) -> list[Obj]:
 
 def denial(webhook: str, response: Response) -> Denied:
     """The error for a webhook's denial, with its code, reason and details."""
-    status = response.status or _Status()
+    status = response.status or Status()
     why = status.message or status.reason
     text = f'admission webhook "{webhook}" denied the request' + (f': {why}' if why else ' without explanation')
-    details = asdict(status.details or _Details(), dict_factory=_json_fields)
+    details = asdict(status.details or StatusDetails(), dict_factory=_json_fields)
     error = Denied(text, reason=status.reason, details=details, code=status.code if 400 <= status.code < 1000 else 400)
     if details.get('retryAfterSeconds', 0) > 0:
         error.headers = {'Retry-After': str(details['retryAfterSeconds'])}
