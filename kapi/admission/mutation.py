@@ -9,8 +9,8 @@ from collections.abc import Callable
 
 from kapi.admission.chain import Attributes
 from kapi.admission.reinvocation import Reinvocation
-from kapi.admission.versions import take_over
-from kapi.errors import BadRequest, Denied, InternalError
+from kapi.admission.versions import check_version, take_over
+from kapi.errors import BadRequest, InternalError
 from kapi.registry.normal import normalise
 from kapi.registry.options import Validation
 from kapi.schemas.builtin import definitions
@@ -58,7 +58,7 @@ def decoded(seen: Attributes, patched: Obj, conform: Conform, validation: Valida
     """Decode the result of a patch of `seen.obj`. Raises InternalError."""
     try:
         as_object(patched)
-        if seen.kind.edition and seen.shown is None:
+        if seen.kind.edition:
             return _custom(seen.body, patched, conform)
         _check_type(seen, patched)
         if seen.operation == 'CONNECT':
@@ -90,17 +90,27 @@ async def adopt(a: Attributes, seen: Attributes, obj: Obj) -> None:
         normalise(a.kind, a.obj)
 
 
-def end(a: Attributes, plugin: str) -> None:
-    """End a plugin's pass. Only now does upstream convert a patched built-in object to its internal type."""
+def end(a: Attributes, plugin: str, conform: Conform) -> None:
+    """End a plugin's pass. Only now does upstream convert a patched object back to the type of the request."""
     state = a.reinvocation
     if state is None:
         return
-    if state.is_unconverted and a.obj is not None and (a.shown is not None or not a.kind.edition):
-        a.obj.update(apiVersion=a.body.api_version, kind=a.body.kind)
-        if a.shown is None:
-            a.kind.strategy.default(a.obj)
+    if state.is_unconverted and a.obj is not None:
+        _convert(a, a.obj, conform)
     state.is_unconverted = False
     state.leave(plugin, a.obj)
+
+
+def _convert(a: Attributes, obj: Obj, conform: Conform) -> None:
+    if a.kind.edition and a.shown is None:
+        check_version(obj, a.kind)
+        return
+    _check_type(a, obj)
+    obj.update(apiVersion=a.body.api_version, kind=a.body.kind)
+    if a.shown is None:
+        a.kind.strategy.default(obj)
+    elif a.kind.edition:
+        conform(a.body, obj, 'Ignore')  # it prunes the Scale in place
 
 
 def is_changed(a: Attributes, seen: Attributes, obj: Obj) -> bool:
@@ -110,7 +120,7 @@ def is_changed(a: Attributes, seen: Attributes, obj: Obj) -> bool:
     """
     if obj != seen.obj:
         return True
-    if a.is_patched or (a.kind.edition and a.shown is None):
+    if a.is_patched or a.kind.edition:
         return False
     new, old = (get_path(one or {}, 'metadata.managedFields') or () for one in (seen.obj, seen.old))
     return any('time' in entry and entry not in old for entry in new)
@@ -141,13 +151,9 @@ def _check_type(seen: Attributes, obj: Obj) -> None:
 
 
 def _custom(r: Resource, obj: Obj, conform: Conform) -> Obj:
-    """A patched custom resource. It keeps unknown and empty fields, which are pruned only when it is stored."""
+    """A patched custom resource, or its Scale. It keeps unknown and empty fields, which are pruned later."""
     if not obj.get('kind'):
         raise InternalError("Object 'Kind' is missing in the patched object")
-    if obj.get('apiVersion') != r.api_version:
-        named = f'{obj.get("apiVersion") or "/"}, Kind={obj["kind"]}'
-        why = f'{named} is unstructured and is not suitable for converting to "{r.api_version}"'
-        raise Denied(why, reason='', details={}, code=500)
     given = obj['metadata'] = obj.get('metadata') or {}
     if not isinstance(given, dict):
         raise InternalError('the metadata of the patched object is no object')

@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from kapi.admission.chain import Attributes
+from kapi.errors import ConversionFailed
 from kapi.registry.alias import to_served, to_stored
 from kapi.registry.kind import Kind
 from kcore.meta.objects import Obj
@@ -38,6 +39,14 @@ async def take_over(a: Attributes, seen: Attributes) -> None:
     a.obj.update(changed)
 
 
+def check_version(obj: Obj, kind: Kind) -> None:
+    """Raise ConversionFailed if a patch has changed the apiVersion of a custom resource."""
+    wanted = kind.resource.api_version
+    if obj.get('apiVersion') != wanted:
+        named = f'{obj.get("apiVersion") or "/"}, Kind={obj["kind"]}'
+        raise ConversionFailed(f'{named} is unstructured and is not suitable for converting to "{wanted}"')
+
+
 def _version(kind: Kind) -> tuple[str, str]:
     return kind.resource.group, kind.resource.version
 
@@ -45,7 +54,9 @@ def _version(kind: Kind) -> tuple[str, str]:
 async def _converted(obj: Obj | None, was: Kind, wanted: Kind) -> Obj | None:
     if obj is None:
         return None
+    if was.edition:
+        check_version(obj, was)
     api_version = wanted.resource.api_version
-    if was.conversion is not None and not was.conversion.simple:
+    if was.conversion is not None:
         return await was.conversion.converted(obj, api_version)
     return {**to_served(wanted, to_stored(was, obj)), 'apiVersion': api_version}

@@ -33,6 +33,11 @@ async def encoded(kind: Kind, obj: Obj, write: Write) -> bytes:
     return bare
 
 
+async def rehearsed(kind: Kind, obj: Obj, kept: str) -> bytes:
+    """The `unstored` value of a dry run. It has the storage version, so a failing conversion fails the dry run too."""
+    return unstored(obj if kind.conversion is None else await kind.conversion.stored(obj), kept)
+
+
 def unstored(obj: Obj, kept: str) -> bytes:
     """The value that a dry run returns. It still has the metadata field `kept`, which only storing removes."""
     value = encode(obj)

@@ -18,6 +18,8 @@ from kcore.meta.objects import Obj
 
 
 class Misfiled:
+    """Compares stored values with their keys, for the built-in `kinds` and for all custom resources."""
+
     def __init__(self, kinds: Iterable[Kind]) -> None:
         self._types: dict[str, Obj] = {
             key_prefix(kind.resource): {'kind': kind.resource.kind, 'apiVersion': kind.resource.api_version}

@@ -30,7 +30,7 @@ from kapi.admission.mutation import Conform
 from kapi.errors import AlreadyExists, Conflict, Forbidden, InternalError, InvalidObject, NotFound
 from kapi.registry import builtins, deletion, metadata
 from kapi.registry.catalog import Catalog, key_prefix
-from kapi.registry.encoding import encoded, unless_same, unstored
+from kapi.registry.encoding import encoded, rehearsed, unless_same
 from kapi.registry.kind import Kind
 from kapi.registry.normal import dropped, normalise
 from kapi.registry.options import DeleteOptions
@@ -202,7 +202,7 @@ class Registry:
             if write.options.dry_run:
                 if self.cache.peek(key) is not None:
                     raise KeyExists(key)
-                return Entry(key, unstored(obj, 'resourceVersion'), 0)
+                return await _converted(kind, Entry(key, await rehearsed(kind, obj, 'resourceVersion'), 0))
             value = await encoded(kind, obj, write)
             stored = await self.cache.create(key, value, ttl_s=self.ttl_s.get(kind.resource.qualified, 0))
         except BaseException as e:
@@ -252,7 +252,7 @@ class Registry:
                 if finished:
                     raise _Finished(current, new)
                 if write.options.dry_run:
-                    return unstored(new, 'selfLink')
+                    return await rehearsed(kind, new, 'selfLink')
                 return unless_same(await encoded(kind, new, write), current.value, new, old)
 
             try:
@@ -281,7 +281,7 @@ class Registry:
     ) -> Entry:
         if write.options.dry_run:
             current = await self.cache.get(key)
-            return Entry(key, await change(current), current.rv)
+            return await _converted(kind, Entry(key, await change(current), current.rv))
         ttl_s = self.ttl_s.get(kind.resource.qualified, 0)
         stored = await self.cache.update(key, change, ttl_s=ttl_s)
         return await _converted(kind, self.cache.entry_of(stored))

@@ -112,10 +112,9 @@ class Part(Rules):
 
     def shape(self, kind: Kind, new: Obj, old: Obj) -> Obj:
         shaped = clone(old)
-        shaped['metadata']['name'] = new['metadata']['name']  # validation refuses a webhook's change of it
-        managed = new['metadata'].get('managedFields')
-        if managed:  # they may have been updated already
-            shaped['metadata']['managedFields'] = managed
+        # Validation refuses another name or uid. The managed fields may have been updated already.
+        shaped['metadata'].pop('managedFields', None)
+        shaped['metadata'] |= {k: v for k, v in new['metadata'].items() if k in {'name', 'uid', 'managedFields'}}
         self.copy(new, shaped, *self._more(kind))
         return shaped
 

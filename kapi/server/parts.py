@@ -50,11 +50,5 @@ def _validate_namespace(new: Obj, old: Obj, gates: Gates) -> Iterable[Invalid]:
 
 
 EPHEMERAL_CONTAINERS = Part(_copy_ephemeral, pod_ephemeral, takes_gates=True, owns_ignored=True)
-_RESIZED: Obj = {'*': {'f:resources': {}, 'f:resizePolicy': {}}}
-CONTAINER_RESOURCES = Part(
-    _copy_resources,
-    pod_resize,
-    fields={'f:spec': {'f:containers': _RESIZED, 'f:initContainers': _RESIZED, 'f:resources': {}}},
-    takes_gates=True,
-)
+CONTAINER_RESOURCES = Part(_copy_resources, pod_resize, takes_gates=True, owns_ignored=True)
 NAMESPACE_FINALIZERS = Part(_copy_finalizers, _validate_namespace, counts_generation=False, takes_gates=True)

@@ -73,7 +73,7 @@ class MutatingPolicies(Reviewer):
             applied = [await self._invoke(a, bound, params, decisions, failures) for bound, params in invocations]
             if any(applied):  # unlike a webhook, a policy runs again for its own patch, even one that changed nothing
                 state.note_change(self.name)
-            end(a, self.name)
+            end(a, self.name, self._conform)
         if failures:
             message, reason = next(iter(failures.items()))
             raise Denied(message, reason=reason, details=refusal(a, [*failures]).details or {}, code=403)
@@ -97,6 +97,9 @@ class MutatingPolicies(Reviewer):
         for mutation in bound.rules.get('mutations') or ():
             try:
                 obj = await decisions.during(partial(self._mutated, seen, mutation, scope))
+            except patch.ValueDiffers:  # a `test` operation makes a patch conditional
+                applied = True
+                continue
             except CelError as e:
                 failures |= _failure(bound, e, 'Invalid')
                 continue
@@ -108,7 +111,7 @@ class MutatingPolicies(Reviewer):
         return applied
 
     def _mutated(self, seen: Attributes, mutation: Obj, scope: Callable[[], Scope]) -> Obj:
-        """A copy of the object after one mutation. Raises CelError, Undecided, InternalError."""
+        """A copy of the object after one mutation. Raises CelError, Undecided, InternalError, ValueDiffers."""
         assert seen.obj is not None
         if mutation.get('patchType') == 'JSONPatch':
             operations = scope().value((mutation.get('jsonPatch') or {}).get('expression') or '')
@@ -151,8 +154,8 @@ def _patched(obj: Obj, operations: Any) -> Obj:
         raise NotApplicable('JSONPatch must be a list of JSONPatch objects')
     try:
         return patch.json_patch(obj, operations)
-    except patch.ValueDiffers:  # a `test` operation makes the patch conditional
-        return clone(obj)
+    except patch.ValueDiffers:
+        raise
     except patch.PatchError as e:
         raise NotApplicable(f'JSON Patch: {e.detail}') from None
 

@@ -163,7 +163,7 @@ class MutatingWebhooks(_Webhooks):
                 if await self._run(hook, a, seen, f'round_{state.round}_index_{index}'):
                     state.note_change(self.name)
                 state.note_call(self.name, key, hook.spec)
-        mutation.end(a, self.name)
+        mutation.end(a, self.name, self._conform)
 
     async def _run(self, hook: Hook, a: Attributes, seen: Attributes, place: str) -> bool:
         """Call the webhook and apply its patch. Returns whether the object changed."""

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 
-from kapi.errors import NotFound
+from kapi.errors import Conflict, NotFound
 from kapi.registry.kind import Kind, Scale
 from kapi.registry.metadata import check_name, check_uid, place, repair_admitted
 from kapi.registry.options import write_options
@@ -21,7 +22,7 @@ from kapi.server.handlers.update import IGNORES_UID
 from kapi.server.respond import obj_reply, served_obj
 from kapi.storage.codec import clone
 from kapi.storage.entries import Entry
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, name_of, uid_of
 
 
 async def serve(scale: Scale, ctx: Context, kind: Kind) -> Reply:
@@ -80,12 +81,14 @@ async def _written(ctx: Context, kind: Kind, scale: Scale, write: Write, change:
         wanted = change(clone(before))
         place(kind, wanted, namespace)
         check_name(wanted, ctx.info.name)
-        if not kind.edition or ctx.info.verb != 'patch':
+        if ctx.info.verb != 'patch':
             check_uid(kind.resource, wanted, obj)
         registry.ownership.record(SCALES, wanted, before, write)
         entries = wanted['metadata'].get('managedFields')
         await registry.admission.mutate(attributes(wanted, old=before))
         repair_admitted(wanted, entries, ctx.warnings)
+        if not kind.edition:
+            _check_same_object(kind, wanted, obj)
         take_managers(scale, wanted, obj)
         return apply_scale(kind, scale, wanted, obj)
 
@@ -96,3 +99,11 @@ async def _written(ctx: Context, kind: Kind, scale: Scale, write: Write, change:
         ctx.user, write.options, ctx.warnings, subresource='scale', recorded=True, admitted=True, review=review
     )
     return _reply(ctx, kind, scale, await registry.update(kind, namespace, ctx.info.name, transform, parent))
+
+
+def _check_same_object(kind: Kind, wanted: Obj, obj: Obj) -> None:
+    """Raise Conflict if the patch of a client or a webhook has given the Scale another uid."""
+    given = wanted['metadata'].get('uid')
+    if given and given != uid_of(obj):
+        why = f'Precondition failed: UID in precondition: {given}, UID in object meta: {uid_of(obj)}'
+        raise Conflict.of(replace(kind.resource, plural=f'{kind.resource.plural}/scale'), name_of(obj), why)

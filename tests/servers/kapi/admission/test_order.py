@@ -167,6 +167,7 @@ async def test_the_body_of_a_subresource_is_validated_after_its_patch(api, hook,
         ('POST', f'{CORE}/pods/p/eviction', named, adding('/metadata/name', 'q'), 400),
         ('POST', f'{CORE}/serviceaccounts/a/token', {}, adding('/spec/expirationSeconds', 1), 422),
         ('PUT', f'{DEPLOYMENTS}/a/scale', MAP, adding('/spec/replicas', -1), 422),
+        ('PUT', f'{DEPLOYMENTS}/a/scale', MAP, adding('/metadata/uid', 'other'), 409),
     ):
         respond(hook, response)
         assert (await api.call(method, path, body)).status == status
