@@ -143,7 +143,7 @@ class ApiConfig(Config):
     )
     feature_gates: tuple[str, ...] = Field((), description="Name=true and Name=false pairs; default: the cluster's.")
     runtime_config: tuple[str, ...] = Field(
-        (), description="APIs to turn on or off, such as batch/v1=false; default: the cluster's."
+        (), description="APIs to enable or disable, such as batch/v1=false; default: the cluster's."
     )
     release_file: Path | None = Field(None, description='File through which kctl reads and changes these three.')
     machine_programs: MachinePrograms = Field(
@@ -159,7 +159,7 @@ class ApiConfig(Config):
         None, description='Keys that encrypt Secrets at rest; default: no encryption.'
     )
     skip_unreadable_secrets: bool = Field(
-        default=False, description='Start without the Secrets that no key opens, so that they can be deleted.'
+        default=False, description='Start without the Secrets that no key decrypts, so that they can be deleted.'
     )
     keep_stored_templates: bool = Field(
         False, description='Serve the pod templates that 0.2.0 stored unchanged; needed while its API servers run.'

@@ -145,4 +145,4 @@ def from_flags(config: ApiConfig, env: Env) -> IdTokens:
         issuer = Issuer(url, certificate_authority=authority, audiences=(config.oidc_client_id,))
         return _WithoutSystemNames(JwtRules(issuer, required, mappings), env, config.oidc_signing_algs)
     except (OSError, ssl.SSLError) as e:
-        raise BadSetting(f'--oidc-ca-file {file}: no authority in PEM form ({e})') from None
+        raise BadSetting(f'--oidc-ca-file {file}: no CA certificate in PEM form ({e})') from None

@@ -57,7 +57,7 @@ MOUNTED_CHANGE = Delay(
 MISSING_VOLUME = Delay(
     0.5,
     'A pod whose volume lacks its Secret or ConfigMap starts within 10 s of their creation.',
-    f'after a pause that doubles from {{}} to {MOUNT_RETRY_MAX_S:g} s',
+    f'after a backoff that doubles from {{}} to {MOUNT_RETRY_MAX_S:g} s',
     'exponential_backoff.go',
     'Create them before the pod.',
 )

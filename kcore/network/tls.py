@@ -120,7 +120,7 @@ class Identity:
             try:
                 context.load_verify_locations(file)
             except ssl.SSLError as e:
-                raise BadCertificate(f'{file}: no authority in PEM form ({e})') from e
+                raise BadCertificate(f'{file}: no CA certificate in PEM form ({e})') from e
         further = self._trusted()
         if further:
             context.load_verify_locations(cadata=further)

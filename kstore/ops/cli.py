@@ -253,7 +253,7 @@ def _add_key_verbs(verb: Callable[[str, Any, str], argparse.ArgumentParser]) -> 
     sub.add_argument('--keys-only', action='store_true', help='without the values')
     sub.add_argument('--serializable', action='store_true', help='what one member has, perhaps not the newest')
     orders = tuple(target.name.lower() for target in SortTarget)
-    sub.add_argument('--sort-by', choices=orders, default='key', help='order of the answer')
+    sub.add_argument('--sort-by', choices=orders, default='key', help='sort order')
     sub.add_argument('--descending', action='store_true', help='the other way round')
     sub = verb('put', put, 'write a key')
     sub.add_argument('key', help='the key')

@@ -39,7 +39,7 @@ def _hindrance(core: RaftCore, applied: int, writer: LogWriter, traffic: Traffic
     if writer.disk_full:
         return 'the disk of its log is full'
     if writer.waited_s > HUNG_SYNC_S:
-        return 'a sync of its log hangs'
+        return 'an fsync of its log hangs'
     if not core.has_live_leader:
         return NO_LEADER
     if core.contact.is_one_way:

@@ -22,7 +22,7 @@ MISTAKES: list[tuple[str, bytes | None, str]] = [
     ('token_auth_file', None, '--token-auth-file .*No such file'),
     ('tls_cert', None, '{file}: No such file'),
     ('tls_key', b'x', 'key'),
-    ('client_ca', b'x', '{file}: no authority in PEM form'),
+    ('client_ca', b'x', '{file}: no CA certificate in PEM form'),
     ('service_account_signing_key_file', b'x', '{file}: no private key in PEM form'),
     ('encryption_key_file', b'x', '{file}: line 1: NAME and 32 bytes'),
     ('token_auth_file', b'one,ada,1,"dev\ntwo,bob,2,admins\n', 'line 1: a quote is not closed'),
@@ -36,7 +36,7 @@ MISTAKES: list[tuple[str, bytes | None, str]] = [
     ),
     ('authentication_token_webhook_config_file', b'x', '{file}: no kubeconfig'),
     ('authorization_webhook_config_file', b'x', '{file}: no kubeconfig'),
-    ('requestheader_client_ca_file', b'x', '{file}: no authority in PEM form'),
+    ('requestheader_client_ca_file', b'x', '{file}: no CA certificate in PEM form'),
 ]
 
 

@@ -120,7 +120,7 @@ def test_unusable_certificate_files_are_named_in_the_error(tmp_path: Path):
     with pytest.raises(BadCertificate, match=r'server\.crt and .*client\.key do not belong together'):
         Identity(env, (cert, key), (authority.file,)).server()
     (tmp_path / 'empty').write_text('')
-    with pytest.raises(BadCertificate, match=r'empty: no authority in PEM form'):
+    with pytest.raises(BadCertificate, match=r'empty: no CA certificate in PEM form'):
         Identity(env, None, (tmp_path / 'empty',)).client()
     with pytest.raises(BadCertificate, match=r'missing: No such file'):
         Identity(env, None, (tmp_path / 'missing',)).client()
