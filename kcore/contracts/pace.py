@@ -150,6 +150,14 @@ PARAM_KIND = Delay(
     'server/options/admission.go',
     'Repeat a dry run until it passes.',
 )
+MUTATED_KIND = Delay(
+    5,
+    'A mutating policy can change the objects of a new CRD at once.',
+    'after up to {}; until then their writes fail',
+    'mutating/patch/typeconverter.go',
+    'Repeat a dry run until it passes.',
+    is_covered=False,
+)
 PENDING_CLAIM = Delay(
     15,
     'A pending claim is bound as soon as a fitting volume exists.',
