@@ -5,13 +5,11 @@ Source: apiserver pkg/admission/plugin/webhook/mutating/dispatcher.go, plugin/po
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from kapi.admission.chain import Attributes
 from kapi.admission.reinvocation import Reinvocation
 from kapi.admission.versions import check_version, take_over
 from kapi.errors import BadRequest, InternalError
-from kapi.registry.normal import normalise
+from kapi.registry.normal import Conform, normalise
 from kapi.registry.options import Validation
 from kapi.schemas.builtin import definitions
 from kapi.schemas.decode import DecodeError, as_object
@@ -20,8 +18,6 @@ from kcore import gostruct
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
 
-Conform = Callable[[Resource, Obj, Validation], tuple[Obj, list[str]]]
-"""A function that normalises and prunes an object by its schema, and also returns warnings. It raises BadRequest."""
 _RETIRED = frozenset(
     {
         *(f'apps/v1beta1/{kind}' for kind in ('Deployment', 'StatefulSet')),

@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import reduce
 from typing import Any
 
 from kapi.registry.kind import Kind
+from kapi.registry.options import Validation
 from kapi.schemas.builtin import find
 from kapi.schemas.normal import normalise as normalise_value
 from kcore.meta import quantity
+from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kcore.meta.schema import Node
 
 Path = tuple[str | int, ...]
+Conform = Callable[[Resource, Obj, Validation], tuple[Obj, list[str]]]
+"""A function that normalises and prunes an object by its schema, and also returns warnings. It raises BadRequest."""
 
 _STRUCTS = frozenset({'metadata', 'spec', 'status'})
 

@@ -26,13 +26,12 @@ from typing import Protocol
 import orjson
 
 from kapi.admission.chain import Attributes, Chain, Operation
-from kapi.admission.mutation import Conform
 from kapi.errors import AlreadyExists, Conflict, Forbidden, InternalError, InvalidObject, NotFound
 from kapi.registry import builtins, deletion, metadata
 from kapi.registry.catalog import Catalog, key_prefix
 from kapi.registry.encoding import encoded, rehearsed, unless_same
 from kapi.registry.kind import Kind
-from kapi.registry.normal import dropped, normalise
+from kapi.registry.normal import Conform, dropped, normalise
 from kapi.registry.options import DeleteOptions
 from kapi.registry.ownership import Ownership
 from kapi.registry.strategy import Invalid
@@ -219,7 +218,12 @@ class Registry:
 
     def _pruned(self, kind: Kind, obj: Obj) -> Obj:
         """A patched object without unknown fields. A built-in one has lost them when the patch was decoded."""
-        return self._conform(kind.resource, clone(obj), 'Ignore')[0] if kind.edition else obj
+        if kind.conversion is None:
+            return obj
+        pruned = self._conform(kind.resource, clone(obj), 'Ignore')[0]
+        if kind.conversion.storage_version == kind.resource.api_version:
+            return pruned
+        return obj | {'metadata': pruned['metadata']}  # the storage version's schema prunes the rest
 
     # — update —
 
@@ -307,9 +311,9 @@ class Registry:
         new = attributes.obj = write.rules.shape(kind, new, old)
         strategy = kind.strategy
         write.rules.default(kind, new, old)
-        if effect == 'change':
+        if attributes.is_patched:
             _refuse(kind, new, metadata.wrong_kind(kind, new))
-        else:
+        if effect != 'change':
             self.ownership.record(kind, new, old, write, sent)
             metadata.drop_repeated_owners(
                 new, write.warnings, metadata.AFTER_ADMISSION if write.options.patches else ''

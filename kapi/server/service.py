@@ -115,9 +115,6 @@ class ApiServer(Services):
         routes = self._paced(ROUTES, WEBHOOK, ticks=False)
         self.transport = Transport(routes, env, pods, pods.private, config.proxy_client_pair)
         self.webhooks = WebhookClient(Transport(routes, env, pods, pods.private, detours=self.transport.detours))
-        admission = load_settings(config.admission_control_config_file, env.disk, config.mounted)
-        self.pod_security = admission.pod_security
-        self.manifests = manifests.load(admission, env, self.catalog, self.schemas)
         self.admission = self._admission_chain()
         self.registry = Registry(
             self.cache, env, self.admission, self.schemas.node, self.catalog, conform=self.schemas.conform
@@ -160,7 +157,11 @@ class ApiServer(Services):
         return self._copies[-1]
 
     def _admission_chain(self) -> Chain:
+        """Load the admission settings and manifests, and build the chain. Raises BadSetting."""
         config = self.config
+        admission = load_settings(config.admission_control_config_file, self.env.disk, config.mounted)
+        self.pod_security = admission.pod_security
+        self.manifests = manifests.load(admission, self.env, self.catalog, self.schemas)
         needs = plugins.Needs(
             cache=self.cache,
             env=self.env,

@@ -8,7 +8,6 @@ from functools import partial
 
 from kapi.admission.chain import Chain
 from kapi.admission.matching import Equivalents, Static, WriteMatcher
-from kapi.admission.mutation import Conform
 from kapi.admission.plugins.always_pull_images import AlwaysPullImages
 from kapi.admission.plugins.certificates import (
     CertificateApproval,
@@ -52,6 +51,7 @@ from kapi.authn.tokens import Tokens
 from kapi.authz.rbac import Rbac
 from kapi.authz.union import Authorizers
 from kapi.registry.kind import Kind
+from kapi.registry.normal import Conform
 from kapi.storage.cache import Cache
 from kapi.storage.delayed import DelayedCopy
 from kcore.env import Env

@@ -14,12 +14,13 @@ from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
 from kapi.admission.chain import Attributes, Operation, Reviewer
 from kapi.admission.matching import WriteMatcher
-from kapi.admission.mutation import Conform, adopt, begin, decoded, end
+from kapi.admission.mutation import adopt, begin, decoded, end
 from kapi.admission.plugins.owner_references import Find
 from kapi.admission.policies import BoundPolicy, Policies, PolicyError, refusal
 from kapi.admission.versions import seen_as
 from kapi.authz.union import Authorizers
 from kapi.errors import ApiError, Denied
+from kapi.registry.normal import Conform
 from kapi.storage.cache import Cache
 from kapi.storage.codec import clone
 from kcore.meta import fields, patch
@@ -27,6 +28,9 @@ from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, key_of, name_of
 from kcore.meta.schema import Node
 from kcore.meta.typed import joined, misfits
+
+Failures = list[tuple[str, str]]
+"""The message and the reason of each error that denies a write."""
 
 
 class NotApplicable(CelError):
@@ -58,14 +62,13 @@ class MutatingPolicies(Reviewer):
 
     async def mutate(self, a: Attributes) -> None:
         # All selectors and parameters are resolved before the first mutation.
-        failures: dict[str, str] = {}
-        """The reason of each failure that denies the write, by its message."""
+        failures: Failures = []
         invocations: list[tuple[BoundPolicy, Obj | None]] = []
         for bound in list(self._policies.bound(a)):
             try:
                 invocations += [(bound, params) for params in await self._policies.params(a, bound)]
             except CelError as e:
-                failures |= _failure(bound, e, 'Forbidden')
+                failures += _failure(bound, e, 'Forbidden')
         if invocations:
             state = begin(a)
             state.enter(self.name, a.obj)
@@ -75,11 +78,12 @@ class MutatingPolicies(Reviewer):
                 state.note_change(self.name)
             end(a, self.name, self._conform)
         if failures:
-            message, reason = next(iter(failures.items()))
-            raise Denied(message, reason=reason, details=refusal(a, [*failures]).details or {}, code=403)
+            message, reason = failures[0]
+            details = refusal(a, [text for text, _ in failures]).details
+            raise Denied(message, reason=reason, details=details or {}, code=403)
 
     async def _invoke(
-        self, a: Attributes, bound: BoundPolicy, params: Obj | None, decisions: Decisions, failures: dict[str, str]
+        self, a: Attributes, bound: BoundPolicy, params: Obj | None, decisions: Decisions, failures: Failures
     ) -> bool:
         """Run a bound policy with one parameter object. Returns whether a mutation was applied."""
         state = begin(a)
@@ -88,7 +92,7 @@ class MutatingPolicies(Reviewer):
         try:
             holds = await decisions.during(partial(self._policies.holds, seen, bound, params, decisions))
         except CelError as e:
-            failures |= _failure(bound, e, 'Invalid')
+            failures += _failure(bound, e, 'Invalid')
             return False
         if not holds or not state.is_due(self.name, key):
             return False
@@ -101,7 +105,7 @@ class MutatingPolicies(Reviewer):
                 applied = True
                 continue
             except CelError as e:
-                failures |= _failure(bound, e, 'Invalid')
+                failures += _failure(bound, e, 'Invalid')
                 continue
             if obj != seen.obj:
                 state.note_change(self.name)
@@ -140,13 +144,13 @@ class MutatingPolicies(Reviewer):
         return merged
 
 
-def _failure(bound: BoundPolicy, error: CelError, reason: str) -> dict[str, str]:
+def _failure(bound: BoundPolicy, error: CelError, reason: str) -> Failures:
     """The message and reason with which an error denies the write; empty if the failurePolicy ignores it."""
     if bound.may_fail:
-        return {}
+        return []
     if isinstance(error, PolicyError):
-        return {f'policy "{bound.name}" denied request: {error}': reason}
-    return {f"policy '{bound.name}' with binding '{name_of(bound.binding)}' denied request: {error}": reason}
+        return [(f'policy "{bound.name}" denied request: {error}', reason)]
+    return [(f"policy '{bound.name}' with binding '{name_of(bound.binding)}' denied request: {error}", reason)]
 
 
 def _patched(obj: Obj, operations: Any) -> Obj:

@@ -19,7 +19,6 @@ from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
 from kapi.admission.chain import OPERATIONS, Attributes, Reviewer
 from kapi.admission.matching import CONFIGURATION_GROUP, WriteMatcher, cel_request, condition_names, exempt
-from kapi.admission.mutation import Conform
 from kapi.admission.versions import seen_as
 from kapi.admission.webhooks.client import WebhookClient
 from kapi.admission.webhooks.review import CallFailed, Response, denial, operations_of
@@ -27,6 +26,7 @@ from kapi.audit.audit import PATCH_ANNOTATION
 from kapi.authz.union import Authorizers
 from kapi.errors import Forbidden, InternalError
 from kapi.registry.kind import Kind
+from kapi.registry.normal import Conform
 from kapi.storage.cache import Cache
 from kapi.storage.codec import escaped
 from kcore.env import Env

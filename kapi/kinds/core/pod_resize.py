@@ -40,7 +40,7 @@ def check_resize(pod: Field) -> None:
         pod.entry('').forbidden('pods with pod-level resources cannot be resized')
     elif spec['os'].get('name') == 'windows':
         pod.entry('').forbidden('windows pods cannot be resized')
-    elif all(_same_containers(spec[key]) for key in FIELDS):
+    else:
         was_class = pod['status']['qosClass'].old or qos_class(pod.old, pod.gates)
         if qos_class(pod.value, pod.gates) != was_class:
             spec.holding(was_class).invalid('Pod QOS Class may not change as a result of resizing')
@@ -49,8 +49,9 @@ def check_resize(pod: Field) -> None:
             spec.forbidden('Pod running on node without support for resize')
         if has_own:
             _whole_pod(spec['resources'])
-        for container in spec.each(*FIELDS):
-            _container(container, spec)
+        if all([_same_containers(spec[key]) for key in FIELDS]):  # noqa: C419 — each list reports its own errors
+            for container in spec.each(*FIELDS):
+                _container(container, spec)
 
 
 def _same_containers(containers: Field) -> bool:

@@ -1,6 +1,7 @@
 """The steps of a write around its webhooks: what they are sent, and what becomes of their patches."""
 
 import base64
+import itertools
 
 import pytest
 
@@ -172,6 +173,32 @@ async def test_the_body_of_a_subresource_is_validated_after_its_patch(api, hook,
         respond(hook, response)
         assert (await api.call(method, path, body)).status == status
         assert [request['object']['metadata']['namespace'] for request in hook.seen] == ['default']
+
+
+async def test_no_patch_crashes_a_write(api, custom, hook, watch):
+    scale = {'specReplicasPath': '.spec.replicas', 'statusReplicasPath': '.status.replicas'}
+    await custom.declare(definition(subresources={'status': {}, 'scale': scale}))
+    await custom.create({'replicas': 1})
+    await api.post(f'{CORE}/pods', POD)
+    await api.post(f'{CORE}/serviceaccounts', MAP)
+    await api.post(DEPLOYMENTS, DEPLOYMENT)
+    await watch('mutating', '*/*')
+    patched = [f'{CORE}/pods/p{part}' for part in ('', '/status', '/resize')] + [CORE, f'{DEPLOYMENTS}/a/scale']
+    patched += [f'{custom.path}/x{part}' for part in ('', '/status', '/scale')]
+    requests = [('PATCH', path, {}, 'application/merge-patch+json') for path in patched]
+    for path, body in (
+        (f'{CORE}/pods', POD | MAP),
+        (custom.path, custom.obj('y')),
+        (f'{CORE}/pods/p/binding', {'metadata': {'name': 'p'}, 'target': {'name': 'n'}}),
+        (f'{CORE}/serviceaccounts/a/token', {}),
+    ):
+        requests.append(('POST', path, body, 'application/json'))
+    pointers = '/kind', '/metadata', '/metadata/name', '/metadata/managedFields', '/spec', '/status'
+    for (method, path, body, media), pointer, value in itertools.product(requests, pointers, (None, [None], 1)):
+        respond(hook, adding(pointer, value))
+        response = await api.call(method, f'{path}?dryRun=All', body, content_type=media)
+        assert hook.seen
+        assert 'unexpected condition' not in response.text, (path, pointer, value)
 
 
 async def test_no_object_selector_matches_an_exec(api, hook, watch):
