@@ -90,8 +90,8 @@ class RbacEscalation(Plugin):
             f'user "{a.user.name}" (groups=[{groups}]) is attempting to grant RBAC permissions not currently held:\n'
             f'{listed}'
         )
-        if held.errors:  # Upstream reads these roles from its storage, whose errors have the plural.
-            errors = (error.replace('role.', 'roles.', 1) for error in held.errors)
+        if held.errors:  # Upstream calls a missing role by the resource of the request, as it does for a binding's.
+            errors = (f'{a.kind.resource.plural}.{error.partition(".")[2]}' for error in held.errors)
             why += f'; resolution errors: [{aggregate(errors)}]'
         raise Forbidden.on(a.kind.resource, a.name, why)
 
