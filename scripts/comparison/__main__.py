@@ -8,6 +8,7 @@ import sys
 from scripts.comparison.sides import SetupError
 
 MODES = {
+    'access': 'chains.access.command',
     'scenarios': 'scenarios.command',
     'controllers': 'generated.command',
     'churn': 'churn',
