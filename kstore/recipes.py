@@ -6,7 +6,12 @@ one before it, so a release wakes one waiter and not all. A holder that dies los
 A lock alone does not make a slow holder harmless: it may still act after its lease has run out. So the lock gives out a
 *fencing token*, a number that only grows from holder to holder. Hand it to whatever the lock guards, which refuses
 smaller ones; for keys of this store, `guard` does it: a write in the same transaction as a check that the lock is
-still held. Source: etcd client/v3/concurrency; Kleppmann, "How to do distributed locking" (2016).
+still held.
+
+A write can arrive after its call has timed out. So each acquisition writes its key, and each deletion compares the
+key's mod revision: a late deletion cannot release a later acquisition.
+
+Source: etcd client/v3/concurrency; Kleppmann, "How to do distributed locking" (2016).
 """
 
 from __future__ import annotations
@@ -15,19 +20,57 @@ import asyncio
 from collections.abc import AsyncIterator, Coroutine, Sequence
 from typing import Any, Self
 
+import structlog
+
 from kcore.tasks import start_detached, stop
 from kstore.client import StoreClient
 from kstore.errors import Compacted, StoreError
 from kstore.model import Do, KeyValue, RangeReply, Relation, SortOrder, SortTarget, Target, TxnReply, prefix_end
 
+log = structlog.get_logger('kstore.recipes')
+
 NEVER = (1 << 63) - 1
 """A revision that no key has."""
 TTL_S = 10
 """The default time to live of a session's lease."""
+_RETRY_S = 0.25
+"""The pause between two attempts to delete a key that was given up."""
 
 
 class LockLost(StoreError):
     """The lease ended: another client may hold the lock."""
+
+
+class _Cleanup:
+    """Deletes the keys of failed acquisitions and releases, which would block all waiters while their lease lives."""
+
+    def __init__(self, client: StoreClient) -> None:
+        self._client = client
+        self._tasks: dict[bytes, asyncio.Task[None]] = {}
+
+    def begin(self, key: bytes) -> asyncio.Task[None]:
+        """Delete a key in the background, however long the store is unavailable."""
+        if key not in self._tasks:
+            self._tasks[key] = start_detached('lock cleanup', self._run(key))
+        return self._tasks[key]
+
+    async def cancel(self, key: bytes) -> None:
+        await stop(self._tasks.pop(key, None))
+
+    async def close(self) -> None:
+        await stop(*self._tasks.values())
+
+    async def _run(self, key: bytes) -> None:
+        while True:
+            try:
+                await self._client.settle()  # the write that creates the key may still be on its way
+                await _delete(self._client, key, 0)
+            except StoreError as e:
+                log.debug('the key of a lock was not deleted yet', err=str(e))
+                await asyncio.sleep(_RETRY_S)
+            else:
+                del self._tasks[key]
+                return
 
 
 class Session:
@@ -40,6 +83,7 @@ class Session:
         """Set when the lease has ended while the session was open."""
         self._ttl_s = ttl_s
         self._keeper: asyncio.Task[None] | None = None
+        self._cleanup = _Cleanup(client)
 
     async def __aenter__(self) -> Self:
         self.lease = await self.client.lease_grant(self._ttl_s)
@@ -48,6 +92,7 @@ class Session:
 
     async def __aexit__(self, *exc: object) -> None:
         await stop(self._keeper)
+        await self._cleanup.close()
         if not self.lost.is_set():
             await self.client.lease_revoke(self.lease)
 
@@ -84,6 +129,7 @@ class Lock:
         self._client = session.client
         self._prefix = prefix.rstrip(b'/') + b'/'
         self._value = value
+        self._cleanup = session._cleanup
         self.key = self._prefix + b'%016x' % session.lease
         self.token = 0
         """Fencing token of the holder: grows from holder to holder. 0 while we do not hold the lock."""
@@ -95,31 +141,32 @@ class Lock:
         await self.release()
 
     async def acquire(self) -> int:
-        """Wait for our turn; returns the fencing token. Raises LockLost. Cancelling gives the place up."""
-        reply = await self._client.cas(self.key, 0, self._value, lease=self._session.lease)
-        if reply.succeeded:
-            mine = reply.revision
-        elif reply.kv:
-            mine = reply.kv.create_revision
-        else:
-            mine = 0
+        """Wait for our turn; returns the fencing token. Raises LockLost. Failing or cancelling gives the place up."""
         try:
+            await self._cleanup.cancel(self.key)
+            mine = await self._enter()
             while (before := await self._before(mine)).kvs:
                 await self._session.until_lost(_gone(self._client, before.kvs[0], before.revision))
                 if self._session.lost.is_set():
                     raise LockLost(f'the lease ran out while waiting for {self._prefix!r}')
+            held = (await self._client.get(self.key)).kv
         except BaseException:
-            await self._client.delete(self.key)
+            self.token = 0
+            await asyncio.wait([self._cleanup.begin(self.key)], timeout=self._client.deadline_s)
             raise
-        held = (await self._client.get(self.key)).kv
         if held is None or held.create_revision != mine:
             raise LockLost(f'the lease ran out while waiting for {self._prefix!r}')
         self.token = mine
         return mine
 
     async def release(self) -> None:
-        self.token = 0
-        await self._client.delete(self.key)
+        """Give the lock up. If that raises an error, the session goes on trying."""
+        token, self.token = self.token, 0
+        try:
+            await _delete(self._client, self.key, token)
+        except BaseException:
+            self._cleanup.begin(self.key)
+            raise
 
     async def guard(self, operations: Sequence[Any]) -> TxnReply:
         """Do `operations` only if we still hold the lock, checked in the same transaction. Raises LockLost."""
@@ -129,6 +176,16 @@ class Lock:
         if not reply.succeeded:
             raise LockLost(f'the lock {self._prefix!r} is not held any more')
         return reply
+
+    async def _enter(self) -> int:
+        """Write our key, even if an earlier acquisition has left it, and return its create revision."""
+        found: KeyValue | None = None
+        while True:
+            expected = found.mod_revision if found else 0
+            reply = await self._client.cas(self.key, expected, self._value, lease=self._session.lease)
+            if reply.succeeded:
+                return found.create_revision if found else reply.revision
+            found = reply.kv
 
     async def _before(self, mine: int) -> RangeReply:
         """The waiter directly before ours in the lock's queue, if there is one."""
@@ -204,6 +261,15 @@ class Barrier:
         reply = await self._client.get(self._key)
         if reply.kv is not None:
             await _gone(self._client, reply.kv, reply.revision)
+
+
+async def _delete(client: StoreClient, key: bytes, mod_revision: int) -> None:
+    """Delete the present version of a key, and never a later one. `mod_revision` is a guess, which saves a read."""
+    while True:
+        reply = await client.cad(key, mod_revision)
+        if reply.succeeded or reply.kv is None:
+            return
+        mod_revision = reply.kv.mod_revision
 
 
 async def _gone(client: StoreClient, kv: KeyValue, revision: int) -> None:

@@ -77,6 +77,7 @@ class Op(IntEnum):
     DEFRAG = 14
     USAGE = 15
     ALARMS = 16  # only between members
+    CANCEL = 17  # the id of an earlier request, whose sender has given up. Members up to 0.5.0 refuse it
 
 
 WRITE = int(Op.WRITE)

@@ -2,6 +2,9 @@
 
 A new connection gets every unanswered request again. Repeating a read is harmless. A write carries its session and
 sequence number, so it is applied once however often it is sent.
+
+When a caller gives up on a write, the member is told not to begin or repeat it. The write may be on its way already,
+but the state machine refuses it once a later write of the session has said that its result is no longer awaited.
 """
 
 from __future__ import annotations
@@ -216,13 +219,20 @@ class Calls:
             return await self._run(WRITE, command, sequence)
         except Outdated:
             pass  # not applied, and the store's level has been raised for it
-        except (Timeout, SessionExpired):
-            self._session = 0  # what it was sent may still be applied: no later number may be taken for it
+        except SessionExpired:
+            self._session = 0
             raise
         finally:
             self._unacked.pop(sequence, None)
             self._slots.release()
         return await self._write(*command)
+
+    async def settle(self) -> None:
+        """Wait until each earlier write of this client has been applied or never will be, even if it has timed out."""
+        under_way = [call.future for call in self._calls.values() if call.op == WRITE]
+        if under_way:  # a write acknowledges only those before the oldest that is still awaited
+            await asyncio.wait(under_way)
+        await self._write(Action.NOTHING)
 
     async def _open_session(self) -> None:
         """Make the session known before its first real write, so that an unknown session means a forgotten one."""
@@ -251,6 +261,9 @@ class Calls:
         try:
             self._send(call)
             return await call.future
+        except asyncio.CancelledError:
+            self._cancel(call)
+            raise
         finally:
             self._calls.pop(call.number, None)
 
@@ -295,6 +308,7 @@ class Calls:
         self._timer = None
         for call in tuple(self._calls.values()):
             if self._deadline_of(call) <= loop.time():
+                self._cancel(call)
                 self._fail(call, call.error or self.unavailable())
         next_ = min(map(self._deadline_of, self._calls.values()), default=math.inf)
         if next_ < math.inf:
@@ -306,6 +320,11 @@ class Calls:
         if link is None:
             return call.deadline
         return min(max(call.deadline, link.transfer_at + self.deadline_s), call.deadline + self.transfer_s)
+
+    def _cancel(self, call: _Call) -> None:
+        """Tell the member that nobody waits for a request any more, if that request changes something."""
+        if call.tries and call.op in (WRITE, Op.ADMIN, Op.KEEPALIVE):
+            self._notify(Op.CANCEL, call.number)
 
     def _fail(self, call: _Call, error: StoreError) -> None:
         self._calls.pop(call.number, None)
@@ -354,12 +373,12 @@ class Calls:
         for stream in tuple(self._watches.streams.values()):
             self.resume(stream)
 
-    def _notify(self, op: Op, watch_id: int) -> None:
-        """Send a request about a watch and ignore its reply. Does nothing while disconnected."""
+    def _notify(self, op: Op, subject: int) -> None:
+        """Send a request about a watch or a call, and ignore its reply. Does nothing while disconnected."""
         link = self._connector.link
         if link is not None and link.up:
             self._number += 1
-            link.send(frame(pack((self._number, int(op), watch_id))))
+            link.send(frame(pack((self._number, int(op), subject))))
 
 
 def _swapped_key(command: tuple[Any, ...]) -> bytes | None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any
 
@@ -13,10 +13,10 @@ from kcore.network.grpc.calls import Call
 from kcore.tasks import start_detached
 from kstore.command import Action, Caller
 from kstore.etcdapi.callers import Callers
-from kstore.etcdapi.proposer import Proposer
+from kstore.etcdapi.proposer import Proposer, Write
 from kstore.etcdapi.uses import Uses
 from kstore.member.member import Member
-from kstore.member.tickets import answer_of
+from kstore.member.tickets import Respond, answer_of
 from kstore.state.auth import ROOT
 from kstore.wire import cluster_id
 
@@ -47,6 +47,7 @@ class EtcdApi:
         """The newest revision of an answered write. A follower answers before it has applied the write itself."""
         self.slow_watchers: Callable[[], int] = int
         """Counts the watchers that read history, for the metrics."""
+        self.is_closed = False
         self._tasks: dict[asyncio.Task[Any], None] = {}
         self._closers: list[Callable[[], object]] = []
         self._header_only = pb.PutResponse(header={'cluster_id': self.cluster_id, 'member_id': self.member_id})
@@ -55,9 +56,14 @@ class EtcdApi:
         self._last_header = (0, 0), b''
         uses.wake()  # the last run may have left a record
 
+    @property
+    def revision(self) -> int:
+        """The newest revision that this member has applied, or has named in the response to a write."""
+        return max(self.member.store.revision, self.acknowledged)
+
     def header(self, revision: int = 0) -> pb.ResponseHeader:
         """The header of a response at a revision; by default at the current one."""
-        revision = revision or self.member.store.revision
+        revision = revision or self.revision
         term = self.member.node.term
         return pb.ResponseHeader(
             cluster_id=self.cluster_id, member_id=self.member_id, revision=revision, raft_term=term
@@ -87,7 +93,14 @@ class EtcdApi:
     async def write(self, call: Call | None, action: Action, *arguments: Any) -> Any:
         """Replicate a command for the client of a call, or else as root, and return its result. Raises StoreError."""
         caller = Caller(ROOT) if call is None else self.caller(call)
-        return await answer_of(lambda respond: self.proposer.propose(action, arguments, respond, caller))
+        return await self.write_as(caller, action, arguments)
+
+    async def write_as(
+        self, caller: Caller | None, action: Action, arguments: Sequence[Any], *, on_settled: Respond | None = None
+    ) -> Any:
+        """Replicate a user's command, and return its result. Cancelling the task gives it up. Raises StoreError."""
+        write = partial(Write, action, arguments, caller=caller, on_settled=on_settled)
+        return await answer_of(lambda respond, gave_up: self.proposer.propose(write(respond, gave_up)))
 
     def acknowledge(self, revision: int) -> pb.ResponseHeader:
         """Record that a write at this revision is answered, and return the header of its response."""
@@ -102,6 +115,7 @@ class EtcdApi:
         self._closers.append(callback)
 
     def close(self) -> None:
+        self.is_closed = True
         for task in self._tasks:
             task.cancel()
         while self._closers:
@@ -117,6 +131,11 @@ async def _await(call: Call, handling: Coroutine[Any, Any, Any]) -> None:
             reply(call, result)
     except Exception as e:
         call.end(e)
+
+
+def has_ended(call: Call) -> bool:
+    """The `GaveUp` of a call, for `functools.partial`."""
+    return call.is_closed
 
 
 def reply(call: Call, result: Any) -> None:

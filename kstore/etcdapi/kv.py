@@ -13,8 +13,9 @@ from kcore.network.grpc.calls import Call
 from kstore.command import Action
 from kstore.errors import ResultTooLarge, StoreError
 from kstore.etcdapi import translation
-from kstore.etcdapi.core import EtcdApi, Handler, Parts
+from kstore.etcdapi.core import EtcdApi, Handler, Parts, has_ended
 from kstore.etcdapi.deferred import Deferred, wide_reads
+from kstore.etcdapi.proposer import Write
 from kstore.etcdapi.reader import RangeReader
 from kstore.etcdapi.results import Allowance, estimate
 from kstore.member.pacing import paced
@@ -79,7 +80,7 @@ class KeyValues:
                 await api.up_to_date()
                 api.member.fsm.auth.check_txn(api.caller(call), operations.parse(*asked))
             propose = partial(self._propose, call, Action.TXN, deferred.command, size=size, guard=guard)
-            result = await answer_of(propose)
+            result = await answer_of(lambda respond, _: propose(respond))
             api.acknowledged = max(api.acknowledged, result[0])
             if deferred.is_whole(result):
                 return [api.header_field(result[0]), _txn_response(asked, result)]
@@ -99,7 +100,7 @@ class KeyValues:
             await self._api.up_to_date()
             while self._store.sweeping:  # noqa: ASYNC110 — the flusher sweeps in slices
                 await asyncio.sleep(SWEEP_POLL_S)
-        return pb.CompactionResponse(header=self._api.header(revision))
+        return pb.CompactionResponse(header=self._api.acknowledge(revision))
 
     def _write(
         self,
@@ -126,8 +127,9 @@ class KeyValues:
         """Replicate a command once there is room for its result, unless the call has closed by then."""
         proposer = self._api.proposer
         caller = self._api.caller(call)
+        gave_up = partial(has_ended, call)
         if not size:
-            proposer.propose(action, arguments, respond, caller, guard)
+            proposer.propose(Write(action, arguments, respond, gave_up, caller, guard))
             return
 
         def answered(packed: bytes) -> None:
@@ -138,7 +140,7 @@ class KeyValues:
             if call.is_closed:
                 self._results.give_back(size)
             else:
-                proposer.propose(action, arguments, answered, caller, guard)
+                proposer.propose(Write(action, arguments, answered, gave_up, caller, guard))
 
         self._results.take(size, lambda: len(pack(arguments)), start)
 

@@ -10,10 +10,10 @@ from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
 from kstore.command import Action, Caller
 from kstore.errors import LeaseExists
-from kstore.etcdapi.core import EtcdApi, Handler
+from kstore.etcdapi.core import EtcdApi, Handler, has_ended
 from kstore.member.leasekeeper import WITHOUT_KEYS
 from kstore.member.pacing import paced
-from kstore.member.tickets import answer_of, outcome
+from kstore.member.tickets import outcome
 from kstore.mvcc.lease import TTL_S_MAX
 from kstore.mvcc.steps import Steps
 from kstore.wire import Op
@@ -37,6 +37,7 @@ class Leases:
     async def grant(self, call: Call, request: pb.LeaseGrantRequest) -> pb.LeaseGrantResponse:
         if request.TTL > TTL_S_MAX:
             raise errors.LEASE_TTL_TOO_LARGE()
+        await self._api.up_to_date()  # the result of a grant has no revision, so the header names this member's own
         while True:
             lease_id = request.ID or self._api.env.rng.getrandbits(62) + 1
             try:
@@ -55,8 +56,7 @@ class Leases:
         """Report a lease's remaining time, which the leader knows. Its keys may be many, so this member lists them."""
         caller = self._api.caller(call)
         self._auth.check_known(caller)
-        ask = partial(self._member.router.submit, Op.LEASE_TTL, request.ID, guard=WITHOUT_KEYS)
-        _, ttl_s, remaining_s, _ = await answer_of(ask)
+        _, ttl_s, remaining_s, _ = await self._member.router.ask(Op.LEASE_TTL, request.ID, WITHOUT_KEYS)
         response = pb.LeaseTimeToLiveResponse(header=self._api.header(), ID=request.ID, TTL=-1)
         if ttl_s > 0:
             response.TTL = min(int(remaining_s), ttl_s - 1)  # rounded down
@@ -92,6 +92,7 @@ class _Renewals:
     def __init__(self, api: EtcdApi, call: Call) -> None:
         self._api = api
         self._call = call
+        self._gave_up = partial(has_ended, call)
         self._slots: deque[list[bytes]] = deque()
         """For each unanswered request its header, and then also the rest of its response."""
         self._is_last = False
@@ -100,9 +101,10 @@ class _Renewals:
 
     def take(self, request: pb.LeaseKeepAliveRequest) -> None:
         self._api.member.fsm.auth.check_lease(self._api.caller(self._call), request.ID, write=True)
-        slot = [self._api.header_field()]  # taken now: the lease may be gone at a later revision
+        slot = [self._api.header_field(self._api.revision)]  # taken now: the lease may be gone at a later revision
         self._slots.append(slot)
-        self._api.member.router.submit(Op.KEEPALIVE, request.ID, partial(self._call.run, self._renewed, slot))
+        respond = partial(self._call.run, self._renewed, slot)
+        self._api.member.router.submit(Op.KEEPALIVE, request.ID, respond, None, self._gave_up)
 
     def _renewed(self, slot: list[bytes], result: bytes) -> None:
         lease_id, ttl_s = outcome(result)

@@ -93,7 +93,7 @@ class Maintenance:
 
     async def _defragment(self, call: Call, request: pb.DefragmentRequest) -> pb.DefragmentResponse:
         await self._admit(call)
-        await answer_of(self._member.flusher.defragment)
+        await answer_of(lambda respond, _: self._member.flusher.defragment(respond))
         return pb.DefragmentResponse()
 
     async def _move_leader(self, call: Call, request: pb.MoveLeaderRequest) -> pb.MoveLeaderResponse:

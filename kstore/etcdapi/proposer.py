@@ -6,6 +6,7 @@ router can then repeat a write whose outcome is unknown, where etcd answers with
 
 from __future__ import annotations
 
+import asyncio
 from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -16,22 +17,44 @@ from kcore.env import Env
 from kstore.command import COMMAND_BYTES_MAX, Action, Caller, Command, too_large
 from kstore.errors import OK, NoLeader, Outdated, Overloaded, ResultTooLarge, SessionExpired, Timeout
 from kstore.member.member import Member
-from kstore.member.tickets import INFLIGHT_BYTES_MAX, ORDINARY_INFLIGHT_MAX, Respond
+from kstore.member.router import SWEEP_S
+from kstore.member.tickets import INFLIGHT_BYTES_MAX, ORDINARY_INFLIGHT_MAX, GaveUp, Respond, never
 from kstore.state.session import SESSION_RESULTS_MAX
 from kstore.wire import WRITE, failure
 
 WINDOW = SESSION_RESULTS_MAX // 2 - 1
 """How far a session's numbers may run ahead of its oldest unanswered write. Further writes get a new session."""
 _UNSETTLED = (NoLeader.code, Timeout.code, SessionExpired.code)
-_Again = tuple[Action, Sequence[Any], Respond, Caller | None, bytes | None] | None
-"""The arguments with which a write may be proposed once more; None if it has been."""
 
 
 @dataclass(slots=True)
-class _Write:
+class Write:
+    """A write of one of etcd's clients."""
+
+    action: Action
+    arguments: Sequence[Any]
+    respond: Respond
+    """After the errors Timeout, SessionExpired and ResultTooLarge the outcome is unknown. No other changes anything."""
+    gave_up: GaveUp
+    caller: Caller | None
+    guard: bytes | None = None
+    """The key of a compare-and-swap: see kstore.member.contention."""
+    on_settled: Respond | None = None
+    """Gets the final result, for which the member goes on asking after a Timeout, or after the client has given up.
+
+    That is the result of `Action.NOTHING` if the write turns out not to be applied.
+    """
+    is_resent: bool = False
+
+
+@dataclass(slots=True)
+class _Held:
+    """An encoded write that waits until its session is open."""
+
     command: bytes
     respond: Respond
     guard: bytes | None
+    gave_up: GaveUp
     since: float
 
 
@@ -43,7 +66,7 @@ class _Session:
     """The numbers of the writes under way. A plain dict would search through its deleted entries for the oldest."""
     known: bool = False
     """Whether the state machine has the session. It refuses a retry in a session that it does not know."""
-    held: list[_Write] = field(default_factory=list)
+    held: list[_Held] = field(default_factory=list)
     """The writes that wait until the session is known."""
 
 
@@ -57,21 +80,8 @@ class Proposer:
         self._session = self._new_session()
         self._held = self._held_bytes = 0
 
-    def propose(
-        self,
-        action: Action,
-        arguments: Sequence[Any],
-        respond: Respond,
-        caller: Caller | None,
-        guard: bytes | None = None,
-        *,
-        is_resent: bool = False,
-    ) -> None:
-        """Replicate a command, and call `respond` once with its packed result.
-
-        `guard` is the key of a compare-and-swap (see kstore.member.contention). After the errors Timeout,
-        SessionExpired and ResultTooLarge the outcome is unknown; after any other the command has changed nothing.
-        """
+    def propose(self, write: Write) -> None:
+        """Replicate a write, and call its `respond` once with the packed result."""
         session = self._session
         acked = next(iter(session.unanswered), session.sequence + 1)
         if session.sequence - acked >= WINDOW:
@@ -79,44 +89,66 @@ class Proposer:
             acked = 1
             self._session = session
         sequence = session.sequence + 1
-        command = Command(action, arguments, session.id, sequence, acked, caller=caller).encode()
+        command = Command(write.action, write.arguments, session.id, sequence, acked, caller=write.caller).encode()
         session.sequence = sequence
         session.unanswered[sequence] = None
-        again = None if is_resent else (action, arguments, respond, caller, guard)
         # Closures would leave a dozen objects for the garbage collector to visit, for each write under way.
-        answered = partial(self._answered, session, sequence, respond, again)
+        answered = partial(self._answered, session, sequence, write)
         if len(command) > COMMAND_BYTES_MAX:
             answered(failure(too_large(command)))
         elif session.known:
-            self._submit(command, answered, guard)
+            self._submit(command, answered, write.guard, write.gave_up)
         else:
-            self._hold(session, _Write(command, answered, guard, self._now()))
+            self._hold(session, _Held(command, answered, write.guard, write.gave_up, self._now()))
 
-    def _answered(self, session: _Session, sequence: int, respond: Respond, again: _Again, result: bytes) -> None:
-        if result[0] == ResultTooLarge.code:
-            self._member.barrier.read(partial(self._answer_from_state, session, sequence, respond, result))
+    def _answered(self, session: _Session, sequence: int, write: Write, result: bytes) -> None:
+        code = result[0]
+        if code == ResultTooLarge.code:
+            self._member.barrier.read(partial(self._answer_from_state, session, sequence, write.respond, result))
+            return
+        if write.on_settled is not None and code == Timeout.code:
+            write.respond(result)
+            self._settle(session, sequence, write.on_settled)
             return
         del session.unanswered[sequence]
-        if result[0] == Outdated.code and again:  # the store's level has been raised for it
-            self.propose(*again, is_resent=True)
-        else:
-            respond(result)
+        if code == Outdated.code and not write.is_resent and not write.gave_up():  # the level has been raised for it
+            write.is_resent = True
+            self.propose(write)
+            return
+        write.respond(result)
+        if write.on_settled is not None:
+            write.on_settled(result)
 
     def _answer_from_state(self, session: _Session, sequence: int, respond: Respond, error: bytes, _: object) -> None:
         """Answer with a result that was too large to be forwarded. This member has it too, once it has caught up."""
         del session.unanswered[sequence]
         respond(self._member.fsm.sessions.result(session.id, sequence) or error)
 
+    def _settle(self, session: _Session, sequence: int, on_settled: Respond) -> None:
+        """Learn the outcome of a write without repeating it, by sending an empty command under its sequence number.
+
+        The state machine applies whichever of the two arrives first, and answers both with that result.
+        """
+
+        def answered(result: bytes) -> None:
+            if result[0] in (NoLeader.code, Timeout.code, Overloaded.code):
+                asyncio.get_running_loop().call_later(SWEEP_S, self._settle, session, sequence, on_settled)
+            else:
+                del session.unanswered[sequence]
+                on_settled(result)
+
+        self._submit(Command(Action.NOTHING, (), session.id, sequence, retry=True).encode(), answered)
+
     def _new_session(self) -> _Session:
         return _Session(self._rng.getrandbits(63) + 1)
 
-    def _submit(self, command: bytes, respond: Respond, guard: bytes | None = None) -> None:
+    def _submit(self, command: bytes, respond: Respond, guard: bytes | None = None, gave_up: GaveUp = never) -> None:
         try:
-            self._member.router.submit(WRITE, command, respond, guard)
+            self._member.router.submit(WRITE, command, respond, guard, gave_up)
         except Overloaded as e:
             respond(failure(e))
 
-    def _hold(self, session: _Session, write: _Write) -> None:
+    def _hold(self, session: _Session, write: _Held) -> None:
         if self._held >= ORDINARY_INFLIGHT_MAX or self._held_bytes + len(write.command) > INFLIGHT_BYTES_MAX:
             write.respond(failure(Overloaded('too many writes wait for a leader')))
             return
@@ -137,8 +169,10 @@ class Proposer:
         self._held -= len(held)
         self._held_bytes -= sum(len(write.command) for write in held)
         for write in held:
-            if session.known:
-                self._submit(write.command, write.respond, write.guard)
+            if write.gave_up():
+                write.respond(failure(NoLeader('the client has given up')))
+            elif session.known:
+                self._submit(write.command, write.respond, write.guard, write.gave_up)
             elif result[0] not in _UNSETTLED:
                 write.respond(result)
             elif self._now() - write.since < self._member.config.request_timeout_s:

@@ -57,6 +57,9 @@ class Admin:
         """Serve one request, once this member has proved that it leads."""
 
         def ready(error: StoreError | None) -> None:
+            if ticket.gave_up():
+                self._tickets.drop(ticket)
+                return
             if error is not None or not self._node.is_leader:
                 self._tickets.retry(ticket, uncertain=False)
                 return

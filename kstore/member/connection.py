@@ -16,6 +16,7 @@ from typing import Any, Protocol, cast
 import structlog
 
 from kstore.errors import Corrupt, ProtocolError, StoreError
+from kstore.member.tickets import Cancellations
 from kstore.member.watching import Watches
 from kstore.mvcc.encoding import Scope
 from kstore.mvcc.store import Store
@@ -182,6 +183,11 @@ class Connection(asyncio.Protocol):
         """What a peer's hello offered as proof, until `hold` takes it."""
         self._held: list[bytes] = []
         self.watches = Watches(handler.hub, handler.store, self)
+        self.cancelled = Cancellations()
+
+    def has_given_up(self, request: int) -> bool:
+        """Whether the client has cancelled a request, or has left. On a new connection it sends its requests again."""
+        return self._transport is None or self.cancelled.has(request)
 
     # -- asyncio.Protocol ----------------------------------------------------------------------------------------
 

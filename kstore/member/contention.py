@@ -135,6 +135,9 @@ class Contention:
         while room and not line.busy and line.held and line.ready:
             ticket = line.held.popleft()
             self._count -= 1
+            if ticket.gave_up():
+                self._tickets.drop(ticket)
+                continue
             refusal = self._fsm.refusal(ticket.body)
             if refusal is None:
                 self._swap(line, ticket)

@@ -131,7 +131,7 @@ class Member:
             leases=self.leases,
             services=services,
         )
-        self.router = Router(node, self.peers, leader, tickets=tickets, barrier=barrier, clock=clock, pending=pending)
+        self.router = Router(node, self.peers, leader, tickets=tickets, barrier=barrier, env=env, pending=pending)
         self.verifier = Verifier(self.fsm, node, self.router, config.hash_check_s, config.advice)
         self.flusher = Flusher(self.fsm, self.space, clock, config.flush_ms / 1000)
         self.backups = Backups(self.fsm)

@@ -70,7 +70,16 @@ class Requests:
             raise BadRequest('a command and its guard must be bytes')
         if len(command) > COMMAND_BYTES_MAX:
             raise too_large(command)
-        self.router.submit(WRITE, self.access.stamped(connection, command), partial(connection.answer, number), guard)
+        command = self.access.stamped(connection, command)
+        gave_up = partial(connection.has_given_up, number)
+        self.router.submit(WRITE, command, partial(connection.answer, number), guard, gave_up)
+
+    def _submit(self, connection: Connection, number: int, op: Op, body: Any) -> None:
+        self.router.submit(op, body, partial(connection.answer, number), None, partial(connection.has_given_up, number))
+
+    def _cancel(self, connection: Connection, number: int, request: Any) -> None:
+        connection.cancelled.add(operations.check_int(request, 'request'))
+        connection.answer(number, success(pack(None)))
 
     def _range(self, connection: Connection, number: int, *raw: Any) -> None:
         query = operations.parse_range(raw)
@@ -86,15 +95,11 @@ class Requests:
         else:
             self.barrier.read(ready)
 
-    def _lease_request(self, op: Op, connection: Connection, number: int, lease_id: Any) -> None:
-        operations.check_lease(lease_id)
-        self.router.submit(op, lease_id, partial(connection.answer, number))
-
     def _keepalive(self, connection: Connection, number: int, lease_id: Any) -> None:
-        self._lease_request(Op.KEEPALIVE, connection, number, lease_id)
+        self._submit(connection, number, Op.KEEPALIVE, operations.check_lease(lease_id))
 
     def _lease_ttl(self, connection: Connection, number: int, lease_id: Any) -> None:
-        self._lease_request(Op.LEASE_TTL, connection, number, lease_id)
+        self._submit(connection, number, Op.LEASE_TTL, operations.check_lease(lease_id))
 
     def _leases(self, connection: Connection, number: int) -> None:
         self._after_read(connection, number, lambda: pack([lease.id for lease in self.store.leases.all()]))
@@ -148,7 +153,7 @@ class Requests:
     def _admin(self, connection: Connection, number: int, *request: Any) -> None:
         if not request or not isinstance(request[0], str):
             raise BadRequest('an administrative request is a word and its arguments')
-        self.router.submit(Op.ADMIN, list(request), partial(connection.answer, number))
+        self._submit(connection, number, Op.ADMIN, list(request))
 
     def _snapshot(self, connection: Connection, number: int, chunk: Any) -> None:
         self.backups.serve(connection, number, chunk)
@@ -193,4 +198,5 @@ _HANDLERS: dict[int, Callable[..., None]] = {
     Op.HASH: Requests._hash,
     Op.DEFRAG: Requests._defrag,
     Op.USAGE: Requests._usage,
+    Op.CANCEL: Requests._cancel,
 }

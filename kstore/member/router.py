@@ -1,22 +1,27 @@
 """Brings each ticket to the leader: serves it here, forwards it, or holds it until a leader is known.
 
 A ticket waits at most until its deadline. Then it fails with NoLeader, or with Timeout if it may have been applied.
+
+Only the member that has the client's connection knows whether the client still waits. So it alone brings a ticket to a
+new leader, and it tells the leader when the client gives up.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, NoReturn
 
-from kcore.env import Clock
+from kcore.env import Env
 from kstore.errors import NoLeader, NotLeader, Overloaded, ResultTooLarge, StoreError, Timeout
 from kstore.member.barrier import ReadBarrier
 from kstore.member.leader import Leader
-from kstore.member.tickets import Respond, Ticket, Tickets, answer_of
+from kstore.member.tickets import Cancellations, GaveUp, Respond, Ticket, Tickets, answer_of, never
 from kstore.replication.node import Node
 from kstore.replication.peers import Peers
-from kstore.wire import FRAME_BYTES_MAX, Op, failure
+from kstore.wire import FRAME_BYTES_MAX, WRITE, Op, failure
 
 SWEEP_S = 0.05
 """Interval at which waiting requests are retried and their deadlines checked."""
@@ -24,6 +29,8 @@ ANSWER_BYTES_MAX = FRAME_BYTES_MAX // 2
 """The largest result for a forwarded request. A frame over the limit would close the link to the follower."""
 _NOT_TRIED = (NoLeader.code, Overloaded.code)
 """Errors that tell a client that its write was not applied. After an attempt with an unknown outcome they could lie."""
+_NO_ID = 0
+"""The id of a forwarded request whose answer is of no interest."""
 
 
 class Router:
@@ -37,7 +44,7 @@ class Router:
         *,
         tickets: Tickets,
         barrier: ReadBarrier,
-        clock: Clock,
+        env: Env,
         pending: asyncio.Event,
     ) -> None:
         """`pending` is set when a ticket or a read starts to wait."""
@@ -46,21 +53,24 @@ class Router:
         self._leader = leader
         self._tickets = tickets
         self._barrier = barrier
-        self._clock = clock
+        self._clock = env.clock
         self._pending = pending
         self._forwarded: dict[int, tuple[int, Ticket]] = {}
         """Forward id → the member that got the ticket, and the ticket."""
-        self._last_id = 0
+        self._last_id = env.rng.getrandbits(48)
+        """It starts at random, because the leader may still answer what this member forwarded before a restart."""
+        self._cancelled: defaultdict[int, Cancellations] = defaultdict(Cancellations)
+        """The forwarded requests that each follower has cancelled."""
         self.failed = 0
         """Tickets that reached their deadline."""
 
-    def submit(self, op: int, body: Any, respond: Respond, guard: bytes | None = None) -> None:
+    def submit(self, op: int, body: Any, respond: Respond, guard: bytes | None = None, gave_up: GaveUp = never) -> None:
         """Have the leader serve a request. Raises Overloaded."""
-        self._route(self._tickets.open(op, body, respond, guard))
+        self._route(self._tickets.open(op, body, respond, guard, gave_up))
 
-    async def ask(self, op: int, body: Any) -> Any:
+    async def ask(self, op: int, body: Any, guard: bytes | None = None) -> Any:
         """Have the leader serve a request, and return the body of its result. Raises StoreError."""
-        return await answer_of(lambda respond: self.submit(op, body, respond))
+        return await answer_of(lambda respond, gave_up: self.submit(op, body, respond, guard, gave_up))
 
     def _route(self, ticket: Ticket) -> None:
         if self._node.is_leader:
@@ -84,6 +94,9 @@ class Router:
     def serve_forwarded(self, peer: int, item: Sequence[Any]) -> None:
         """Serve `[id, op, body, guard]` from a peer that takes this member for the leader."""
         number, op, body, guard = item
+        if op == Op.CANCEL:
+            self._cancelled[peer].add(body)
+            return
 
         def respond(result: bytes) -> None:
             if len(result) > ANSWER_BYTES_MAX:
@@ -94,9 +107,12 @@ class Router:
             respond(failure(NotLeader('leadership has moved')))
             return
         try:
-            self.submit(op, body, respond, guard)
+            ticket = self._tickets.open(op, body, respond, guard, partial(self._cancelled[peer].has, number))
         except Overloaded as e:
             respond(failure(e))
+            return
+        ticket.forwarded_in = self._node.term
+        self._leader.serve(ticket)
 
     def answered(self, number: int, result: bytes) -> None:
         """Take the leader's answer to a forwarded ticket. A late answer is dropped."""
@@ -107,6 +123,8 @@ class Router:
         code = result[0] if result else 0
         if code == NotLeader.code or (ticket.uncertain and code in _NOT_TRIED):
             self._tickets.retry(ticket, uncertain=False)
+        elif code == Timeout.code and ticket.op == WRITE:  # see `_hand_back`
+            self._tickets.retry(ticket, uncertain=True)
         else:
             self._tickets.finish(ticket, result)
 
@@ -135,15 +153,42 @@ class Router:
         waiting = self._tickets.waiting
         self._tickets.waiting = []
         for ticket in waiting:
-            if ticket.deadline > now:
-                self._route(ticket)
-            elif ticket.uncertain:
-                self._expire(ticket, Timeout('the write was not confirmed in time; retrying the same request is safe'))
-            else:
-                self._expire(ticket, NoLeader('no leader was elected in time'))
-        for number in [number for number, (_, ticket) in self._forwarded.items() if ticket.deadline <= now]:
-            self._expire(self._forwarded.pop(number)[1], Timeout('the leader did not answer in time'))
+            self._try_again(ticket, now)
+        ended = [n for n, (_, ticket) in self._forwarded.items() if ticket.deadline <= now or ticket.gave_up()]
+        for number in ended:
+            self._cancel(number)
         self._barrier.sweep(now)
+
+    def _try_again(self, ticket: Ticket, now: float) -> None:
+        if ticket.gave_up():
+            self._tickets.drop(ticket)
+        elif ticket.deadline <= now and ticket.uncertain:
+            self._expire(ticket, Timeout('the write was not confirmed in time; retrying the same request is safe'))
+        elif ticket.deadline <= now:
+            self._expire(ticket, NoLeader('no leader was elected in time'))
+        elif ticket.forwarded_in and ticket.forwarded_in != self._node.term and self._node.leader_id:
+            self._hand_back(ticket)
+        else:
+            self._route(ticket)
+
+    def _hand_back(self, ticket: Ticket) -> None:
+        """Return a ticket to the follower that forwarded it, because a new leader has been elected since.
+
+        A follower of 0.5.0 would pass the Timeout on to its client. But it has usually learnt of the election too, and
+        has then taken the ticket back already.
+        """
+        kind = Timeout if ticket.uncertain else NotLeader
+        self._tickets.fail(ticket, kind('leadership has moved'))
+
+    def _cancel(self, number: int) -> None:
+        """End a forwarded ticket without its answer. The leader may still hold it in a queue, so it is told."""
+        leader, ticket = self._forwarded.pop(number)
+        self._peers.forward(leader, [_NO_ID, Op.CANCEL, number, None])
+        ticket.uncertain = True
+        if ticket.gave_up():
+            self._tickets.drop(ticket)
+        else:
+            self._expire(ticket, Timeout('the leader did not answer in time'))
 
     def _leave_former_leaders(self) -> None:
         """Take tickets back from a leader that was replaced. It may be paused, cut off or removed, and never answer.

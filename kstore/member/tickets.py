@@ -2,11 +2,15 @@
 
 A write carries its client's request id. An attempt with an unknown outcome (leadership lost, link down) is therefore
 repeated, marked as a retry, and the state machine answers it with the result of the first attempt.
+
+A ticket that had to wait is dropped if its client has given up meanwhile. That client has gone on, and a late write
+could undo its newer ones: a late deletion would release a lock that it has acquired again.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any
@@ -15,7 +19,7 @@ import msgpack
 
 from kcore.env import Clock
 from kstore.command import Command
-from kstore.errors import Overloaded, StoreError, from_wire
+from kstore.errors import NoLeader, Overloaded, StoreError, Timeout, from_wire
 from kstore.wire import WRITE, failure, split_result
 
 INFLIGHT_MAX = 20_000
@@ -26,15 +30,42 @@ INFLIGHT_BYTES_MAX = 128 * 1024 * 1024
 """Bytes of commands in flight at one member; a write beyond that is refused as Overloaded."""
 SLOWEST_BYTES_PER_S = 100_000
 """The rate that a write's deadline allows for: a link of 5 Mbit/s, which carries the bytes up to six times."""
+CANCELLATIONS_MAX = 4_096
+"""The cancelled requests that are remembered of one client or peer. The next sweep drops their tickets."""
 
 Respond = Callable[[bytes], None]
 """A callback that takes the packed result of a request, once."""
+GaveUp = Callable[[], bool]
+"""Tells whether the client of a request has stopped waiting for the result."""
 
 
-async def answer_of(request: Callable[[Respond], None]) -> Any:
-    """Make a request, and return the body of its result. Raises the StoreError that the result holds."""
+def never() -> bool:
+    """The `GaveUp` of a member's own request."""
+    return False
+
+
+class Cancellations:
+    """The ids of the latest requests that one client or peer has cancelled."""
+
+    def __init__(self) -> None:
+        self._ids: OrderedDict[int, None] = OrderedDict()
+
+    def add(self, number: int) -> None:
+        self._ids[number] = None
+        if len(self._ids) > CANCELLATIONS_MAX:
+            self._ids.popitem(last=False)
+
+    def has(self, number: int) -> bool:
+        return number in self._ids
+
+
+async def answer_of(request: Callable[[Respond, GaveUp], None]) -> Any:
+    """Make a request, and return the body of its result. Raises the StoreError that the result holds.
+
+    Cancelling the task gives the request up.
+    """
     answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-    request(lambda result: None if answer.done() else answer.set_result(result))
+    request(lambda result: None if answer.done() else answer.set_result(result), answer.cancelled)
     return outcome(await answer)
 
 
@@ -58,8 +89,11 @@ class Ticket:
     """Key of a compare-and-swap: see kstore.member.contention."""
     size: int = 0
     """Bytes that count against INFLIGHT_BYTES_MAX."""
+    gave_up: GaveUp = never
     uncertain: bool = False
     """Whether an earlier attempt by this member may have been applied."""
+    forwarded_in: int = 0
+    """The term in which a follower forwarded the request to this member; 0 for a request of its own clients."""
 
     @property
     def command(self) -> Command | None:
@@ -87,7 +121,7 @@ class Tickets:
         self.inflight = self._bytes = 0
         self.waiting: list[Ticket] = []
 
-    def open(self, op: int, body: Any, respond: Respond, guard: bytes | None = None) -> Ticket:
+    def open(self, op: int, body: Any, respond: Respond, guard: bytes | None = None, gave_up: GaveUp = never) -> Ticket:
         """Admit a request. Raises Overloaded."""
         most, size = (ORDINARY_INFLIGHT_MAX, len(body)) if op == WRITE else (INFLIGHT_MAX, 0)
         if self.inflight >= most:
@@ -97,7 +131,7 @@ class Tickets:
         self.inflight += 1
         self._bytes += size
         deadline = self._now() + self._timeout_s + size / SLOWEST_BYTES_PER_S
-        return Ticket(op, body, respond, deadline, guard, size)
+        return Ticket(op, body, respond, deadline, guard, size, gave_up)
 
     def finish(self, ticket: Ticket, result: bytes) -> None:
         self.inflight -= 1
@@ -106,6 +140,11 @@ class Tickets:
 
     def fail(self, ticket: Ticket, error: StoreError) -> None:
         self.finish(ticket, failure(error))
+
+    def drop(self, ticket: Ticket) -> None:
+        """End a ticket whose client has given up. The error tells the member's own code whether the outcome is open."""
+        kind = Timeout if ticket.uncertain else NoLeader
+        self.fail(ticket, kind('the client has given up'))
 
     def retry(self, ticket: Ticket, *, uncertain: bool) -> None:
         """Queue the ticket for the router's next sweep. uncertain: the last attempt may have been applied."""

@@ -25,7 +25,7 @@ from kstore.engine.layers import Engine
 from kstore.engine.memory import Image, MemoryBackend
 from kstore.etcdapi.lazy import LazyFrontend
 from kstore.member.member import Member
-from kstore.member.tickets import Respond
+from kstore.member.tickets import Ticket
 from kstore.mvcc.watch import HISTORY_RECORDS
 from kstore.raft.confchange import ConfChange, Op
 from kstore.raft.errors import RaftError
@@ -205,15 +205,15 @@ class StoreWorld:
 
     def _record_renewals(self, member: Member) -> None:
         """Count a renewal from its arrival. A paused member reads one long after its client has asked another."""
-        submit = member.router.submit
+        open_ticket = member.tickets.open
 
-        def recording(op: int, body: Any, respond: Respond, guard: bytes | None = None) -> None:
+        def recording(op: int, body: Any, *rest: Any) -> Ticket:
             if op == wire.Op.KEEPALIVE and body in self.history.leases:
                 run = self.history.leases[body]
                 run.last_asked = max(run.last_asked, self.world.clock.monotonic())
-            submit(op, body, respond, guard)
+            return open_ticket(op, body, *rest)
 
-        member.router.submit = recording
+        member.tickets.open = recording
 
     def _led(self, member: int, leader: int, term: int) -> None:
         if leader and term not in self.ledger.leaders:

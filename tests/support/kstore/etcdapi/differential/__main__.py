@@ -54,6 +54,11 @@ class Comparison:
                 continue
             if name == 'KV/Compact':
                 await self._catch_up()
+            # A contender that finds its key in place writes it again here, and in etcd only with a new value.
+            if name == 'Lock/Lock':
+                await self._ask('Lock/Unlock', key=b'%b/%x' % (fields['name'], fields['lease']))
+            if name == 'Election/Campaign':
+                fields['value'] += b'#%d' % self.asked
             await self._ask(name, **fields)
         await self._let_a_lease_expire()
         await self._keep_leases_over_restarts(rounds=1 + operations // 20_000)
