@@ -78,6 +78,8 @@ class Op(IntEnum):
     USAGE = 15
     ALARMS = 16  # only between members
     CANCEL = 17  # the id of an earlier request, whose sender has given up. Members up to 0.5.0 refuse it
+    ASK_TERM = 18  # only between members: see kstore.member.leaselinks
+    CONFIRM_TERM = 19
 
 
 WRITE = int(Op.WRITE)

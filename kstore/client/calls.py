@@ -105,7 +105,7 @@ class Calls:
         self._tasks: list[asyncio.Task[Any]] = []
         self._slots = asyncio.Semaphore(INFLIGHT_MAX)
         self._closed = False
-        self._opening: asyncio.Future[None] | None = None
+        self._opening: asyncio.Event | None = None
         self._timer: asyncio.TimerHandle | None = None
         """Fires when the oldest call may be overdue."""
         hooks = Hooks(
@@ -237,7 +237,7 @@ class Calls:
     async def _open_session(self) -> None:
         """Make the session known before its first real write, so that an unknown session means a forgotten one."""
         if self._opening is None:
-            self._opening = asyncio.get_running_loop().create_future()
+            self._opening = asyncio.Event()
             session = self._env.rng.getrandbits(63) + 1
             try:
                 await self._run(WRITE, (Action.NOTHING,), -session)
@@ -245,9 +245,9 @@ class Calls:
             finally:
                 opening = self._opening
                 self._opening = None
-                opening.set_result(None)
+                opening.set()
         else:
-            await self._opening
+            await self._opening.wait()
             if self._session == 0:
                 await self._open_session()
 

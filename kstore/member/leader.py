@@ -74,7 +74,7 @@ class Leader:
         if self._fsm.alarms or self._fsm.auth.accounts.enabled:
             self._admit(ticket)
         self._space.admit(ticket.body)
-        if self._leases.holds_back(ticket):
+        if self._leases.settled_term != self._node.term and self._leases.holds_back(ticket):
             self._tickets.retry(ticket, uncertain=False)
         elif not self._contention.take(ticket):
             self._propose(ticket)

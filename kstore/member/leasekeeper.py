@@ -1,12 +1,9 @@
 """The leader's lease work: renewals in batches, checkpoints, expiry.
 
-A renewal is answered only if a read round has proved that this member still leads, and expiry is proposed only after
-one: a leader that was stalled or cut off neither keeps a lease alive nor ends one. Neither costs a log write, but for a
-lease with a checkpoint on record, which is withdrawn first (see kstore.mvcc.lease).
-
-A round also covers the renewals in the PROOF_S after it was asked for. A successor is elected later than that moment,
-so it need only add PROOF_S to every lease, and revoke none in its first PROOF_S. Members of 0.2.0 do neither, so this
-needs level 2.
+A renewal is answered only with a proof that this member still leads (see kstore.member.proof), and expiry is proposed
+only after a linearizable read: a leader that was stalled or partitioned neither keeps a lease alive nor ends one.
+A renewal is judged by its arrival, and its lease cannot expire while it waits. It costs no log entry, unless the lease
+has a checkpoint, which is withdrawn first (see kstore.mvcc.lease).
 
 Source: etcd's LeaseRenew (server/etcdserver/v3_server.go) and Promote (server/lease/lessor.go); differs: etcd's leader
 renews without proof until it steps down.
@@ -16,15 +13,18 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, NoReturn
 
-from kcore.env import Env
+from kcore.env import Clock
 from kcore.tasks import set_within
 from kstore.command import Action, Command
 from kstore.errors import StoreError, TooLarge
 from kstore.member.barrier import ReadBarrier
+from kstore.member.proof import PROOF_S, LeadershipProof
+from kstore.member.revocations import Revocations
 from kstore.member.tickets import Ticket, Tickets
-from kstore.mvcc.lease import LeaseClock
+from kstore.mvcc.lease import CHECKPOINT_BATCH_MAX, LeaseClock
 from kstore.replication.node import Node
 from kstore.state.fsm import StoreFsm
 from kstore.wire import ITEMS_MAX, Op, pack, success
@@ -38,8 +38,6 @@ No lease is shorter, so none can begin and end between two passes.
 """
 IDLE_S_MAX = 60.0
 """The longest sleep while no lease needs anything."""
-PROOF_S = 0.1
-"""For how long a read round proves to renewals that this member leads. It doubles the rate of a single client."""
 EXPIRE_KEYS_MAX = 1_000
 """The number of attached keys at which a log entry that expires leases takes no further lease."""
 WITHOUT_KEYS = b'without keys'
@@ -49,12 +47,16 @@ WITHOUT_KEYS = b'without keys'
 class LeaseKeeper:
     """Runs the lease clocks while this member leads."""
 
-    def __init__(self, fsm: StoreFsm, node: Node, tickets: Tickets, barrier: ReadBarrier, env: Env) -> None:
+    def __init__(
+        self, fsm: StoreFsm, node: Node, *, tickets: Tickets, barrier: ReadBarrier, proof: LeadershipProof, clock: Clock
+    ) -> None:
         self._fsm = fsm
         self._node = node
         self._tickets = tickets
         self._barrier = barrier
-        self._clock = env.clock
+        self._proof = proof
+        self._clock = clock
+        self._revocations = Revocations(node)
         self._leases = LeaseClock(fsm.store.leases)
         self._leading = 0
         """The term that this member leads.
@@ -63,7 +65,16 @@ class LeaseKeeper:
         """
         self._term = 0
         self._proposed = False
-        self._proved_until = self._revocable_from = 0.0
+        self._revocable_from = self._checkpoint_at = 0.0
+        self.settled_term = 0
+        """A term in which `holds_back` need not be asked any more."""
+        self._led_since: float | None = None
+        """When this member learnt of the present leader."""
+        self._last_term_s = 0.0
+        """For how long this member knew the former leader; 0 after a restart."""
+        self._late: list[Ticket] = []
+        """The renewals that wait for the next withdrawal of checkpoints."""
+        self._is_withdrawing = False
         self._started = asyncio.Event()
         """Set when the clock of a lease starts."""
         fsm.lease_commands.on_granted = self._granted
@@ -71,12 +82,17 @@ class LeaseKeeper:
 
     def leadership(self, leader: int, term: int, member: int) -> None:
         """Start or stop the lease clocks after a change of leader."""
+        now = self._clock.monotonic()
+        if self._led_since is not None:
+            self._last_term_s = now - self._led_since
+        self._led_since = now if leader else None
         if leader != member or self._leading != term:
             self._leases.demote()
             self._term = 0
             self._leading = term if leader == member else 0
-            self._proved_until = 0.0
-            self._revocable_from = self._clock.monotonic() + PROOF_S
+            self._proof.reset()
+            self._revocations = Revocations(self._node)
+            self._revocable_from = now + PROOF_S
             if self._leading:
                 self._start_clocks(term)
 
@@ -93,49 +109,46 @@ class LeaseKeeper:
                 self._start_clocks(term)
                 return
             self._term = term
-            self._leases.promote(self._fsm.store.leases, self._clock.monotonic() + PROOF_S)
+            start = self._clock.monotonic() + PROOF_S
+            self._leases.promote(self._fsm.store.leases, start, last_term_s=self._last_term_s)
+            self._checkpoint_at = start + CHECKPOINT_S + LEASE_TICK_S  # just after early checkpoints come due
             self._started.set()
 
         self._barrier.read(ready)
 
     def serve(self, ticket: Ticket) -> None:
         """Serve a KEEPALIVE or LEASE_TTL request at the leader. The ticket's body is the id of the lease."""
-        asked = self._clock.monotonic()
-        term = self._term
-        if ticket.op == Op.KEEPALIVE and asked < self._proved_until and self._surely_lives(ticket.body, asked):
-            self._renew(ticket)
+        if ticket.op == Op.LEASE_TTL:
+            self._barrier.read(partial(self._describe, ticket))
             return
-
-        def ready(error: StoreError | None) -> None:
-            if error is not None or not self._term:
-                self._tickets.retry(ticket, uncertain=False)
-            elif ticket.op == Op.KEEPALIVE:
-                if self._term == term and self._fsm.level > 1:
-                    self._proved_until = asked + PROOF_S
-                self._renew(ticket)
-            else:
-                self._describe(ticket)
-
-        self._barrier.read(ready)
+        now = self._clock.monotonic()
+        # A successor of 0.2.0 would not allow for PROOF_S, so at level 1 each renewal needs a read of its own.
+        is_simple = self._fsm.level > 1 and self._surely_lives(ticket.body, now)
+        if is_simple and now < self._proof.until:
+            self._renew(ticket, True)
+            return
+        self._leases.hold(ticket.body, now)
+        if is_simple:
+            self._proof.ask(partial(self._renew, ticket))
+        else:
+            self._barrier.read(lambda error: self._renew(ticket, error is None))
 
     def _surely_lives(self, lease_id: int, now: float) -> bool:
-        """Whether a lease is certainly alive.
-
-        That is uncertain while the log has an unapplied entry. It may revoke the lease, and another member may have
-        applied it already.
-        """
-        return self._node.all_applied and self._leases.remaining(lease_id, now) > 0
+        """Whether a lease is alive, whatever is still to be applied. Any other answer needs a linearizable read."""
+        return self._leases.remaining(lease_id, now) > 0 and not self._revocations.is_pending(lease_id)
 
     def holds_back(self, ticket: Ticket) -> bool:
         """Whether a write revokes a lease while the former leader may still renew it."""
         if self._leading == self._node.term and self._clock.monotonic() >= self._revocable_from:
+            self.settled_term = self._leading
             return False
         command = ticket.command
         return command is not None and command.action == Action.REVOKE
 
-    def _describe(self, ticket: Ticket) -> None:
+    def _describe(self, ticket: Ticket, error: StoreError | None) -> None:
         with_keys = ticket.guard != WITHOUT_KEYS
-        if with_keys and self._fsm.is_paused:  # `Lease.keys` may show a part of that write
+        is_torn = with_keys and self._fsm.is_paused  # `Lease.keys` may show a part of that write
+        if error is not None or not self._term or is_torn:
             self._tickets.retry(ticket, uncertain=False)
             return
         try:
@@ -156,24 +169,37 @@ class LeaseKeeper:
         remaining = min(float(lease.ttl_s), self._leases.remaining(lease_id, self._clock.monotonic()))
         return [lease_id, lease.ttl_s, round(remaining, 3), sorted(keys)]
 
-    def _renew(self, ticket: Ticket) -> None:
+    def _renew(self, ticket: Ticket, is_proved: bool) -> None:
+        """Restart a lease's clock, and answer its renewal if this member has proved that it leads."""
         lease_id = ticket.body
-        withdrawals = self._leases.needs_withdrawal([lease_id])
-        if not withdrawals:
-            self._answer(ticket)
+        now = self._clock.monotonic()
+        ttl_s = self._leases.renew(lease_id, now)
+        if not (is_proved and self._term):
+            self._tickets.retry(ticket, uncertain=False)
+        elif ttl_s and self._leases.needs_withdrawal(lease_id):
+            self._leases.hold(lease_id, now)
+            self._late.append(ticket)
+            self._withdraw()
+        else:
+            self._tickets.finish(ticket, success(pack([lease_id, ttl_s])))
+
+    def _withdraw(self) -> None:
+        """Withdraw the checkpoints of all late renewals in one entry, unless such an entry is under way."""
+        if self._is_withdrawing or not self._late:
             return
+        self._is_withdrawing = True
+        batch = self._late[:CHECKPOINT_BATCH_MAX]
+        del self._late[:CHECKPOINT_BATCH_MAX]
+        leases = (self._fsm.store.leases.get(ticket.body) for ticket in batch)
+        full_times = [(lease.id, lease.ttl_s) for lease in leases if lease is not None]
 
         def done(result: Any) -> None:
-            if isinstance(result, bytes):
-                self._renew(ticket)  # looks again: another checkpoint may be on its way behind the withdrawal
-            else:
-                self._tickets.retry(ticket, uncertain=False)
+            for ticket in batch:
+                self._renew(ticket, isinstance(result, bytes))
+            self._is_withdrawing = False
+            self._withdraw()
 
-        self._node.propose(Command(Action.CHECKPOINT, [withdrawals]).encode(), done)
-
-    def _answer(self, ticket: Ticket) -> None:
-        ttl_s = self._leases.renew(ticket.body, self._clock.monotonic())
-        self._tickets.finish(ticket, success(pack([ticket.body, ttl_s])))
+        self._node.propose(Command(Action.CHECKPOINT, [full_times]).encode(), done)
 
     def _granted(self, lease_id: int) -> None:
         lease = self._fsm.store.leases.get(lease_id)
@@ -183,15 +209,14 @@ class LeaseKeeper:
 
     async def run(self) -> NoReturn:
         """Expire and checkpoint until cancelled; does nothing while another member leads."""
-        checkpoint_at = 0.0
         while True:
             due = self._leases.next_deadline()
-            until = checkpoint_at if due is None else min(due, checkpoint_at)
+            until = self._checkpoint_at if due is None else min(due, self._checkpoint_at)
             await asyncio.sleep(max(LEASE_TICK_S, until - self._clock.monotonic()))
             now = self._clock.monotonic()
-            look = now >= checkpoint_at
+            look = now >= self._checkpoint_at
             if look:
-                checkpoint_at = now + CHECKPOINT_S
+                self._checkpoint_at = now + CHECKPOINT_S
             if self._proposed:
                 continue
             if self._leases.expired(now):

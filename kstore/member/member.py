@@ -31,7 +31,9 @@ from kstore.member.connection import Connection, HttpFrontend, Outbox
 from kstore.member.histories import HistoryCheck, parse_mark
 from kstore.member.leader import Leader, Service
 from kstore.member.leasekeeper import LeaseKeeper
+from kstore.member.leaselinks import LeaseLinks
 from kstore.member.levels import Levels
+from kstore.member.proof import LeadershipProof
 from kstore.member.ranges import RangeReads
 from kstore.member.replay import replayed
 from kstore.member.requests import Requests
@@ -110,7 +112,9 @@ class Member:
         tickets = self.tickets = Tickets(clock, config.request_timeout_s, pending.set)
         barrier = self.barrier = ReadBarrier(node, clock, config.request_timeout_s, pending.set)
         self.space = Space(config.quota_mb << 20, engine.backend.used_bytes)
-        self.leases = LeaseKeeper(self.fsm, node, tickets, barrier, env)
+        links = self._lease_links = LeaseLinks(self.peers, lambda: node.term)
+        proof = LeadershipProof(node, barrier, links, clock)
+        self.leases = LeaseKeeper(self.fsm, node, tickets=tickets, barrier=barrier, proof=proof, clock=clock)
         hasher = Hasher(self.fsm, tickets)
         self.alarms = Alarms(config.id, self.fsm, tickets, barrier, own=self._own_alarms, router=lambda: self.router)
         services: dict[int, Service] = {
@@ -131,7 +135,9 @@ class Member:
             leases=self.leases,
             services=services,
         )
-        self.router = Router(node, self.peers, leader, tickets=tickets, barrier=barrier, env=env, pending=pending)
+        self.router = Router(
+            node, self.peers, leader, lease_links=links, tickets=tickets, barrier=barrier, env=env, pending=pending
+        )
         self.verifier = Verifier(self.fsm, node, self.router, config.hash_check_s, config.advice)
         self.flusher = Flusher(self.fsm, self.space, clock, config.flush_ms / 1000)
         self.backups = Backups(self.fsm)
@@ -195,6 +201,7 @@ class Member:
                 start(group, 'replay', self._admit_clients())
                 await self.node.started.wait()  # a new link is judged by the log
                 start_essential(group, 'peers', self.peers.run(tls))
+                start_essential(group, 'lease links', self._lease_links.peers.run(tls))
         finally:
             self.stop_serving()
         raise AssertionError('essential tasks never return')
@@ -296,10 +303,7 @@ class Member:
                     if peer in self.histories.vetted:
                         self.node.receive(message)
             elif kind == Peer.FORWARD:
-                if self.node.is_leader:
-                    self.node.hear(peer)  # its answers to heartbeats may wait behind many of these
-                for item in items:
-                    self.router.serve_forwarded(peer, item)
+                self.router.serve_forwarded(peer, items)
             elif kind == Peer.ANSWER:
                 for number, result in items:
                     self.router.answered(number, result)
@@ -357,11 +361,13 @@ class Member:
         self._levels.raise_if_known()
 
     def _peer_up(self) -> None:
+        self._lease_links.follow_main()
         self.node.peer_found()
         self.histories.announce()
         self._levels.raise_if_known()
 
     def _peer_down(self, peer: int) -> None:
+        self._lease_links.follow_main()
         self.router.peer_lost(peer)
         self.node.peer_lost(peer)
 

@@ -9,7 +9,7 @@ new leader, and it tells the leader when the client gives up.
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Sequence
 from functools import partial
 from typing import Any, NoReturn
@@ -18,6 +18,7 @@ from kcore.env import Env
 from kstore.errors import NoLeader, NotLeader, Overloaded, ResultTooLarge, StoreError, Timeout
 from kstore.member.barrier import ReadBarrier
 from kstore.member.leader import Leader
+from kstore.member.leaselinks import MARKER, NO_ID, LeaseLinks
 from kstore.member.tickets import Cancellations, GaveUp, Respond, Ticket, Tickets, answer_of, never
 from kstore.replication.node import Node
 from kstore.replication.peers import Peers
@@ -29,8 +30,10 @@ ANSWER_BYTES_MAX = FRAME_BYTES_MAX // 2
 """The largest result for a forwarded request. A frame over the limit would close the link to the follower."""
 _NOT_TRIED = (NoLeader.code, Overloaded.code)
 """Errors that tell a client that its write was not applied. After an attempt with an unknown outcome they could lie."""
-_NO_ID = 0
-"""The id of a forwarded request whose answer is of no interest."""
+LEASE_LINK_S = 0.5
+"""How long a renewal waits for its answer on the lease link, before it is sent on the main link too."""
+_KEEPALIVE = int(Op.KEEPALIVE)
+_CANCEL = int(Op.CANCEL)
 
 
 class Router:
@@ -42,6 +45,7 @@ class Router:
         peers: Peers,
         leader: Leader,
         *,
+        lease_links: LeaseLinks,
         tickets: Tickets,
         barrier: ReadBarrier,
         env: Env,
@@ -50,6 +54,7 @@ class Router:
         """`pending` is set when a ticket or a read starts to wait."""
         self._node = node
         self._peers = peers
+        self._lease_links = lease_links
         self._leader = leader
         self._tickets = tickets
         self._barrier = barrier
@@ -57,6 +62,8 @@ class Router:
         self._pending = pending
         self._forwarded: dict[int, tuple[int, Ticket]] = {}
         """Forward id → the member that got the ticket, and the ticket."""
+        self._on_lease_link: deque[tuple[float, int]] = deque()
+        """When each recent renewal was forwarded on a lease link, with its id."""
         self._last_id = env.rng.getrandbits(48)
         """It starts at random, because the leader may still answer what this member forwarded before a restart."""
         self._cancelled: defaultdict[int, Cancellations] = defaultdict(Cancellations)
@@ -85,23 +92,39 @@ class Router:
         if not leader:
             return False
         self._last_id += 1
-        if not self._peers.forward(leader, [self._last_id, ticket.op, ticket.body, ticket.guard]):
+        if ticket.op == _KEEPALIVE and self._lease_links.forward(leader, self._last_id, ticket.op, ticket.body):
+            self._on_lease_link.append((self._clock.monotonic(), self._last_id))
+        elif not self._peers.forward(leader, [self._last_id, ticket.op, ticket.body, ticket.guard]):
             return False
         self._forwarded[self._last_id] = (leader, ticket)
         self._pending.set()
         return True
 
-    def serve_forwarded(self, peer: int, item: Sequence[Any]) -> None:
-        """Serve `[id, op, body, guard]` from a peer that takes this member for the leader."""
+    def serve_forwarded(self, peer: int, items: Sequence[Any]) -> None:
+        """Serve one frame of `[id, op, body, guard]` from a peer."""
+        match items:
+            case [[_, op, _, guard], *_] if guard == MARKER and op != WRITE:
+                for item in items:
+                    _, op, body, _ = item
+                    if not self._lease_links.take(peer, op, body):
+                        self._serve_item(peer, item, self._lease_links)
+            case _:
+                if self._node.is_leader:
+                    self._node.hear(peer)  # its answers to heartbeats may wait behind many of these
+                for item in items:
+                    self._serve_item(peer, item, self._peers)
+
+    def _serve_item(self, peer: int, item: Sequence[Any], links: Peers | LeaseLinks) -> None:
+        """Serve a request from a peer that takes this member for the leader, and answer on `links`."""
         number, op, body, guard = item
-        if op == Op.CANCEL:
+        if op == _CANCEL:
             self._cancelled[peer].add(body)
             return
 
         def respond(result: bytes) -> None:
             if len(result) > ANSWER_BYTES_MAX:
                 result = failure(ResultTooLarge(f'the request was served, but its result has {len(result)} bytes'))
-            self._peers.answer(peer, [number, result])
+            links.answer(peer, [number, result])
 
         if not self._node.is_leader:
             respond(failure(NotLeader('leadership has moved')))
@@ -157,7 +180,16 @@ class Router:
         ended = [n for n, (_, ticket) in self._forwarded.items() if ticket.deadline <= now or ticket.gave_up()]
         for number in ended:
             self._cancel(number)
+        self._resend_renewals(now)
         self._barrier.sweep(now)
+
+    def _resend_renewals(self, now: float) -> None:
+        """Send overdue renewals on the main link. After a partition, TCP may resume that one seconds earlier."""
+        while self._on_lease_link and self._on_lease_link[0][0] + LEASE_LINK_S <= now:
+            _, number = self._on_lease_link.popleft()
+            if number in self._forwarded:
+                leader, ticket = self._forwarded[number]
+                self._peers.forward(leader, [number, ticket.op, ticket.body, None])
 
     def _try_again(self, ticket: Ticket, now: float) -> None:
         if ticket.gave_up():
@@ -183,7 +215,7 @@ class Router:
     def _cancel(self, number: int) -> None:
         """End a forwarded ticket without its answer. The leader may still hold it in a queue, so it is told."""
         leader, ticket = self._forwarded.pop(number)
-        self._peers.forward(leader, [_NO_ID, Op.CANCEL, number, None])
+        self._peers.forward(leader, [NO_ID, Op.CANCEL, number, None])
         ticket.uncertain = True
         if ticket.gave_up():
             self._tickets.drop(ticket)

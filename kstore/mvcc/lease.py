@@ -7,6 +7,10 @@ time, so a change of leader may lengthen a lease by about the time since its las
 A renewal is not replicated, except that a lease which has a checkpoint on record, or on its way there, must first have
 it withdrawn: else a later leader would count from the old, shorter figure.
 
+Clients renew after a third of the TTL, and the first checkpoint comes after more than half, so they cause no entries.
+Leaders that change more often than that would keep a lease alive for ever. So if its predecessor led for less than a
+lease's TTL, a leader checkpoints that lease after 1, 2, 4, ... seconds, until it sees a renewal.
+
 Source: etcd server/lease/lessor.go; differs: etcd restarts TTLs in full unless checkpoints are switched on.
 """
 
@@ -14,7 +18,7 @@ from __future__ import annotations
 
 import heapq
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 TTL_S_MIN = 1
@@ -25,8 +29,10 @@ EXPIRE_BATCH_MAX = 256
 """Leases ended by one log entry."""
 CHECKPOINT_BATCH_MAX = 1_024
 """The leases in one checkpoint. The rest follows in the next round."""
-CHECKPOINT_S_MIN = 5.0
-"""A lease is checkpointed when this much of its time, or a tenth of its TTL if that is longer, has passed."""
+CHECKPOINT_S_MIN = 5
+"""The least time between a lease's checkpoints under a lasting leader."""
+_HELD = math.inf
+"""The deadline of a lease whose renewal has arrived in time, and is not answered yet."""
 
 
 @dataclass(slots=True)
@@ -38,9 +44,10 @@ class Lease:
     keys: set[bytes] = field(default_factory=set)
 
     @property
-    def checkpoint_s(self) -> float:
-        """The time between two checkpoints."""
-        return max(CHECKPOINT_S_MIN, self.ttl_s / 10)
+    def checkpoint_s(self) -> int:
+        """The time from its renewal to its first checkpoint, or from its last checkpoint to the next."""
+        is_first = self.remaining_s == self.ttl_s
+        return max(CHECKPOINT_S_MIN, self.ttl_s // 2 + 1 if is_first else self.ttl_s // 10)
 
 
 class LeaseBook:
@@ -89,18 +96,24 @@ class LeaseClock:
         self._book = book
         self._deadlines: dict[int, float] = {}
         self._heap: list[tuple[float, int]] = []
+        self._promoted_at = 0.0
+        self._inherited: dict[int, int] = {}
+        """The leases that get early checkpoints, each with its remaining time when this member became the leader."""
         self.on_the_way: set[int] = set()
         """The leases whose checkpoint is proposed but not yet committed."""
 
-    def promote(self, book: LeaseBook, now: float) -> None:
-        """Start every lease's clock at its remaining time, because this member has become the leader."""
+    def promote(self, book: LeaseBook, now: float, *, last_term_s: float = math.inf) -> None:
+        """Start every lease's clock at its remaining time. `last_term_s` is how long the former leader has led."""
         self._book = book
+        self._promoted_at = now
+        self._inherited = {lease.id: lease.remaining_s for lease in book.all() if last_term_s < lease.ttl_s + 1}
         self._deadlines = {lease.id: now + lease.remaining_s for lease in book.all()}
         self._heap = [(deadline, lease_id) for lease_id, deadline in self._deadlines.items()]
         heapq.heapify(self._heap)
 
     def demote(self) -> None:
         self._deadlines = {}
+        self._inherited = {}
         self._heap = []
 
     def granted(self, lease: Lease, now: float) -> None:
@@ -108,17 +121,21 @@ class LeaseClock:
 
     def forget(self, lease_id: int) -> None:
         self._deadlines.pop(lease_id, None)
+        self._inherited.pop(lease_id, None)
+
+    def hold(self, lease_id: int, now: float) -> None:
+        """Stop the clock of a live lease until `renew`, because its renewal has to wait."""
+        if self.remaining(lease_id, now) > 0:
+            self._deadlines[lease_id] = _HELD
 
     def renew(self, lease_id: int, now: float) -> int:
-        """Push the deadline to `now` + TTL and return the TTL; 0 for a lease that is unknown or past its deadline.
-
-        The deadline never moves backwards.
-        """
+        """Push the deadline to `now` + TTL and return the TTL; 0 for a lease that is unknown or past its deadline."""
         lease = self._book.get(lease_id)
         deadline = self._deadlines.get(lease_id)
         if lease is None or deadline is None or deadline <= now:
             return 0
-        self._set(lease_id, max(deadline, now + lease.ttl_s))
+        self._inherited.pop(lease_id, None)
+        self._set(lease_id, max(now, self._promoted_at) + lease.ttl_s)  # the former leader may renew until then
         return lease.ttl_s
 
     def remaining(self, lease_id: int, now: float) -> float:
@@ -148,9 +165,11 @@ class LeaseClock:
         """A time before which no lease expires or needs a checkpoint."""
         found = math.inf
         for lease_id, deadline in self._deadlines.items():
+            if deadline == _HELD:
+                return -math.inf  # its clock may start again at any moment
             lease = self._book.get(lease_id)
             if lease is not None:
-                found = min(found, deadline - max(0.0, lease.remaining_s - lease.checkpoint_s))
+                found = min(found, deadline - max(0, self._next_checkpoint(lease)))
         return found
 
     def due_checkpoints(self, now: float) -> list[tuple[int, int]]:
@@ -158,19 +177,24 @@ class LeaseClock:
         due = []
         for lease_id, deadline in self._deadlines.items():
             lease = self._book.get(lease_id)
-            if lease is None:
-                continue
-            left = int(max(0.0, deadline - now)) + 1
-            if lease.remaining_s - left >= lease.checkpoint_s:
-                due.append((lease_id, left))
+            if lease is not None and 0 < deadline - now <= self._next_checkpoint(lease):
+                due.append((lease_id, math.ceil(deadline - now)))
                 if len(due) == CHECKPOINT_BATCH_MAX:
                     break
         return due
 
-    def needs_withdrawal(self, lease_ids: Sequence[int]) -> list[tuple[int, int]]:
-        """Those of `lease_ids` whose checkpoint must be withdrawn before a renewal is answered, as `(lease, TTL)`."""
-        found = [lease for lease in map(self._book.get, lease_ids) if lease is not None]
-        return [(e.id, e.ttl_s) for e in found if e.remaining_s < e.ttl_s or e.id in self.on_the_way]
+    def _next_checkpoint(self, lease: Lease) -> int:
+        """The remaining time at which a lease gets its next checkpoint."""
+        step_s = lease.checkpoint_s
+        if lease.id in self._inherited:
+            recorded_s = self._inherited[lease.id] - lease.remaining_s
+            step_s = min(step_s, max(1, recorded_s))
+        return lease.remaining_s - step_s
+
+    def needs_withdrawal(self, lease_id: int) -> bool:
+        """Whether a lease has a checkpoint, which must be withdrawn before a renewal is answered."""
+        lease = self._book.get(lease_id)
+        return lease is not None and (lease.remaining_s < lease.ttl_s or lease_id in self.on_the_way)
 
     def _set(self, lease_id: int, deadline: float) -> None:
         self._deadlines[lease_id] = deadline

@@ -354,10 +354,6 @@ class Node:
         return self._core is not None and self._core.has_live_leader
 
     @property
-    def all_applied(self) -> bool:
-        return self._core is not None and self._core.log.last == self._fsm.applied_index
-
-    @property
     def applied_index(self) -> int:
         return self._fsm.applied_index
 

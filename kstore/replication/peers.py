@@ -172,6 +172,7 @@ class Peers:
         self.vet: Callable[[Hello], None] = lambda theirs: None
         """These two compare the histories of both ends of a new link: see `kstore.member.histories`."""
         self._env = env
+        self._new_link: Callable[[int], PeerLink] = self._link
         self._links: dict[int, PeerLink] = {}
         self._sent_bytes: dict[int, int] = {}
         """The bytes sent to each peer over links that have closed."""
@@ -179,6 +180,12 @@ class Peers:
         self.on_up: Callable[[], None] = lambda: None
         self.on_down: Callable[[int], None] = lambda peer: None
         """Called when the link to a peer breaks."""
+
+    def second_links(self) -> Peers:
+        """Another set of links, at first to no peer, which greet and vet their peers as these do."""
+        second = Peers(self._hello, {}, self._env)
+        second._new_link = self._link
+        return second
 
     def send(self, messages: Sequence[Message]) -> None:
         """Queue each message for its peer, or drop it if that link is down or full."""
@@ -261,7 +268,9 @@ class Peers:
             link: PeerLink | None = None
             try:
                 async with asyncio.timeout(DIAL_TIMEOUT_S):
-                    _, protocol = await self._env.net.connect(lambda: self._link(peer), host, port, tls=tls and tls())
+                    _, protocol = await self._env.net.connect(
+                        lambda: self._new_link(peer), host, port, tls=tls and tls()
+                    )
                     link = cast(PeerLink, protocol)
                     await link.ready
                 self._links[peer] = link

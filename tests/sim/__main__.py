@@ -40,6 +40,10 @@ The store has these worlds. Those after `members` run only with `--only`.
   Checkers: the majority goes on with exactly its own writes, and no member serves the old history.
 - `amnesia`. Runs: `store`. Faults: one directory is emptied or replaced by an old copy; starts in any order. Checkers:
   no write is lost if a peer knew that member's past; otherwise never two histories, and no loss in silence.
+- `locks`. Runs: clients of both protocols that time out and go on, contend for a lock, and renew leases beside bulk
+  writers. Faults: partitions of followers and leaders, slow links and disks, leaders that keep changing. Checkers: no
+  write that was given up is sent; a lock has one holder, and no key of a failed call stays; a lease that is renewed on
+  time lives, and costs no wait and no entry; one that is not renewed ends; no response names a past revision.
 
 Odd `store` seeds add split brains, paused leaders, full tables, small history slices and quick disks. Three in ten of
 them use long leases, and three in ten make all clients swap one key. Even `raft` seeds add late duplicates and small
@@ -77,6 +81,7 @@ from tests.support.sim.kstore import (
     amnesia_world,
     etcdapi_world,
     liveness_world,
+    locks_world,
     members_world,
     node_world,
     raft_world,
@@ -97,6 +102,7 @@ WORLDS: dict[str, Callable[[int], Any]] = {
     'snapshot': snapshot_world.simulate,
     'restore': restore_world.simulate,
     'amnesia': amnesia_world.simulate,
+    'locks': locks_world.simulate,
     'cluster': cluster_world.simulate,
 }
 SHARES = ('raft', 'store', 'raft', 'node', 'members', 'raft', 'store', 'members', 'etcdapi', 'raft')

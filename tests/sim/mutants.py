@@ -18,6 +18,7 @@ from pathlib import Path
 
 from tests.sim.cluster_mutants import CLUSTER_MUTANTS
 from tests.sim.lasting_mutants import LASTING_MUTANTS
+from tests.sim.lease_mutants import LEASE_MUTANTS
 from tests.sim.mutant import Mutant
 from tests.support.paths import ROOT
 
@@ -140,7 +141,7 @@ MUTANTS = (
     Mutant('a snapshot discards the events of a resting feed', 'unit tests/servers/kstore/test_connection.py', 0, 'kstore/mvcc/watch.py',
            '            self._send(feed)\n        served', '            feed.pending.clear()\n        served'),
     Mutant('the etcd API repeats a write without a session', 'etcdapi', 28, 'kstore/etcdapi/proposer.py',
-           'Command(action, arguments, session.id, sequence,', 'Command(action, arguments, 0, sequence,'),
+           'write.arguments, session.id, sequence,', 'write.arguments, 0, sequence,'),
     Mutant('the etcd API reads without the barrier', 'etcdapi', 1, 'kstore/etcdapi/reader.py',
            'self._member.barrier.read(passed)', 'passed(None)'),
     Mutant('a watcher of the etcd API is silent about a restored snapshot', 'etcdapi', 97, 'kstore/etcdapi/watchers.py',
@@ -153,36 +154,7 @@ MUTANTS = (
            '        self.group.flush()\n', ''),
     Mutant('a snapshot discards the events of a waiting group', 'unit tests/servers/kstore/etcdapi/test_watch.py', 0, 'kstore/etcdapi/watchers.py',
            '            watcher.group.flush()\n            watcher.fall', '            watcher.fall'),
-    # --- leases ---------------------------------------------------------------------------------------------------
-    Mutant('a renewal needs no proof of leadership', 'store', 669, 'kstore/member/leasekeeper.py',
-           '        self._barrier.read(ready)\n\n    def _surely_lives', '        ready(None)\n\n    def _surely_lives'),
-    Mutant('a proof of leadership counts from its answer', 'unit tests/servers/sim/kstore/test_renewals.py', 0, 'kstore/member/leasekeeper.py',
-           'self._proved_until = asked + PROOF_S', 'self._proved_until = self._clock.monotonic() + 0.001 + PROOF_S'),
-    Mutant("a new leader leaves no time for its predecessor's renewals", 'unit tests/servers/sim/kstore/test_renewals.py', 0, 'kstore/member/leasekeeper.py',
-           'leases, self._clock.monotonic() + PROOF_S)', 'leases, self._clock.monotonic())'),
-    Mutant('a new leader revokes a lease at once', 'unit tests/servers/sim/kstore/test_renewals.py', 0, 'kstore/member/leasekeeper.py',
-           'command.action == Action.REVOKE', 'False'),
-    Mutant('a lease is denied without a round', 'unit tests/servers/sim/kstore/test_renewals.py', 0, 'kstore/member/leasekeeper.py',
-           ' and self._leases.remaining(lease_id, now) > 0', ''),
-    Mutant('a renewal overtakes a revocation in the log', 'unit tests/servers/sim/kstore/test_renewals.py', 0, 'kstore/member/leasekeeper.py',
-           'self._node.all_applied and ', ''),
-    Mutant('renewals share a round although a member of 0.2.0 may succeed', 'unit tests/servers/sim/kstore/test_renewals.py', 0, 'kstore/member/leasekeeper.py',
-           ' and self._fsm.level > 1:', ':'),
-    Mutant('a lease is revived after its deadline', 'unit tests/unit/kstore/test_lease.py', 0, 'kstore/mvcc/lease.py',
-           'if lease is None or deadline is None or deadline <= now:', 'if lease is None or deadline is None:'),
-    Mutant('a renewal keeps the old checkpoint', 'store', 45, 'kstore/member/leasekeeper.py',
-           'withdrawals = self._leases.needs_withdrawal([lease_id])', 'withdrawals: list[Any] = []'),
-    Mutant('a renewal overlooks a checkpoint on its way', 'unit tests/unit/kstore/test_leasekeeper.py', 0, 'kstore/mvcc/lease.py',
-           'if e.remaining_s < e.ttl_s or e.id in self.on_the_way]', 'if e.remaining_s < e.ttl_s]'),
-    Mutant('a new leader counts leases before all is applied', 'unit tests/unit/kstore/test_leasekeeper.py', 0, 'kstore/member/leasekeeper.py',
-           '        self._barrier.read(ready)\n\n    def serve', '        ready(None)\n\n    def serve'),
-    Mutant('a new leader starts every lease anew', 'store', 211, 'kstore/mvcc/lease.py',
-           'now + lease.remaining_s for lease', 'now + lease.ttl_s for lease'),
-    Mutant('a lease ends and its keys stay', 'store', 2, 'kstore/mvcc/txn.py', 'in store.leased(lease_id):', 'in ():'),
-    Mutant('a restored snapshot keeps the old leases', 'store', 53, 'kstore/mvcc/store.py',
-           "        self.leases = LeaseBook()\n        for raw, ttl", '        for raw, ttl'),
-    Mutant('a detached key goes with its old lease', 'store', 5, 'kstore/mvcc/store.py',
-           'if old_lease and old_lease != lease:', 'if False:'),
+    *LEASE_MUTANTS,
     *LASTING_MUTANTS,
     *CLUSTER_MUTANTS,
 )  # fmt: skip

@@ -36,15 +36,16 @@ def test_a_renewal_starts_the_ttl_again_but_never_after_the_deadline():
 
 def test_a_new_leader_goes_on_from_the_last_checkpoint():
     book, clock = clock_with(100)
-    assert clock.due_checkpoints(105.0) == []
-    assert clock.due_checkpoints(130.5) == [(1, 70)]
+    assert clock.due_checkpoints(150.5) == []
+    assert clock.due_checkpoints(160.5) == [(1, 40)]
     lease = book.get(1)
     assert lease is not None
-    lease.remaining_s = 70
-    assert clock.due_checkpoints(131.0) == []
+    lease.remaining_s = 40
+    assert clock.due_checkpoints(161.0) == []
+    assert clock.due_checkpoints(170.5) == [(1, 30)]
     successor = LeaseClock(book)
     successor.promote(book, 1000.0)
-    assert successor.remaining(1, 1000.0) == 70.0
+    assert successor.remaining(1, 1000.0) == 40.0
 
 
 def test_a_renewal_of_a_checkpointed_lease_withdraws_the_checkpoint_first():
@@ -52,7 +53,7 @@ def test_a_renewal_of_a_checkpointed_lease_withdraws_the_checkpoint_first():
     lease = book.get(2)
     assert lease is not None
     lease.remaining_s = 40
-    assert clock.needs_withdrawal([1, 2, 3]) == [(2, 100)]
+    assert list(filter(clock.needs_withdrawal, [1, 2, 3])) == [2]
 
 
 def test_many_renewals_do_not_grow_the_heap():

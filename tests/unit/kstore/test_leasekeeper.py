@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from types import SimpleNamespace
 from typing import Any
 
 from kcore.sim import World
 from kstore.command import Action, Command
 from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend
-from kstore.member.leasekeeper import CHECKPOINT_S, LEASE_TICK_S, PROOF_S, LeaseKeeper
+from kstore.member.leasekeeper import CHECKPOINT_S, LEASE_TICK_S, LeaseKeeper
+from kstore.member.proof import PROOF_S
 from kstore.member.tickets import Ticket
 from kstore.raft.messages import Entry, EntryKind
 from kstore.state.fsm import StoreFsm
@@ -64,7 +66,8 @@ class Stage:
         self.fsm = StoreFsm(Engine(MemoryBackend()))
         self.log = Log(self.fsm)
         env = self.world.host('10.0.0.1').env
-        self.keeper = LeaseKeeper(self.fsm, self.log, self.log, self.log, env)  # type: ignore[arg-type]
+        proof = SimpleNamespace(reset=lambda: None)  # at level 1, reads are the proof
+        self.keeper = LeaseKeeper(self.fsm, self.log, tickets=self.log, barrier=self.log, proof=proof, clock=env.clock)
 
     def lead(self, term: int) -> None:
         self.keeper.leadership(ME, term, ME)
@@ -97,11 +100,11 @@ def test_a_renewal_withdraws_a_checkpoint_that_is_still_being_proposed():
         stage.lead(3)
         log.confirm()
         log.commit(grant())
-        await asyncio.sleep(6.5)
+        await asyncio.sleep(7.5)
         assert len(log.proposed) == 1, 'the checkpoint of what is left'
         stage.renew()
         assert log.answers == [], 'a leader that came now would count from the checkpoint'
-        assert log.commit_next() == [Action.CHECKPOINT, [[LEASE, 7]]]
+        assert log.commit_next() == [Action.CHECKPOINT, [[LEASE, 5]]]
         assert log.answers == []
         assert log.commit_next() == [Action.CHECKPOINT, [[LEASE, TTL_S]]]
         assert log.answers == [[LEASE, TTL_S]]
@@ -110,7 +113,7 @@ def test_a_renewal_withdraws_a_checkpoint_that_is_still_being_proposed():
     stage.run(main)
 
 
-def test_a_checkpoint_proposed_after_a_withdrawal_is_withdrawn_too():
+def test_a_lease_neither_expires_nor_gets_a_checkpoint_while_its_renewal_waits():
     stage = Stage()
 
     async def main() -> None:
@@ -118,15 +121,13 @@ def test_a_checkpoint_proposed_after_a_withdrawal_is_withdrawn_too():
         stage.lead(3)
         log.confirm()
         log.commit(grant())
-        await asyncio.sleep(6.5)
+        await asyncio.sleep(7.5)
         log.commit_next()
         stage.renew()
-        await asyncio.sleep(5.2)  # the withdrawal is slow, and meanwhile the next checkpoint is due
-        assert len(log.proposed) == 2
+        await asyncio.sleep(2 * TTL_S)  # the withdrawal is slow
+        log.confirm()
         assert log.commit_next() == [Action.CHECKPOINT, [[LEASE, TTL_S]]]
-        assert log.answers == []
-        log.commit_next()
-        log.commit_next()
+        assert log.proposed == []
         assert log.answers == [[LEASE, TTL_S]]
         assert stage.fsm.store.leases.get(LEASE).remaining_s == TTL_S  # type: ignore[union-attr]
 
@@ -145,7 +146,7 @@ def test_a_new_leader_starts_lease_clocks_from_its_predecessors_last_entries():
         log.commit(Command(Action.CHECKPOINT, [[[LEASE, TTL_S]]]).encode())  # withdrawn by the one before
         log.confirm()
         await asyncio.sleep(5.0)
-        assert not log.proposed, 'two seconds would be over'
+        assert not log.reads, 'two seconds would be over'
         assert stage.remaining() == round(TTL_S + PROOF_S - 5.0, 3)
 
     stage.run(main)

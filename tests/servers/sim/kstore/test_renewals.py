@@ -1,14 +1,16 @@
-"""Renewals that no quorum confirms, at a leader that is being replaced, on virtual time."""
+"""Renewals at a leader that is being replaced, and renewals that have to wait, on virtual time."""
 
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from kstore.command import Action, Command
-from kstore.member.leasekeeper import PROOF_S
+from kstore.errors import NoLeader
+from kstore.member.proof import PROOF_S
 from kstore.wire import Op, split_result
 from tests.support.kstore.etcdapi.simulated import simulated
 
@@ -104,3 +106,61 @@ async def test_a_renewal_needs_its_own_round_behind_an_open_write_and_at_level_1
         leader.member.router.submit(Op.WRITE, Command(Action.REVOKE, [LEASE]).encode(), lambda _: None)
         await asyncio.sleep(0.00005)
     assert renew_at_once(leader.member) == []
+
+
+@simulated(members=3)
+async def test_followers_in_a_later_term_confirm_no_renewal_over_the_lease_links(store: Any) -> None:
+    leader, until = await renewed(store)
+    leader.member.node.receive = lambda message: None  # its main links stall
+    leader.host.pause()
+    await sleep_until(until + 1.0)
+    assert store.leader() is not leader
+    leader.host.resume()
+    with pytest.raises(NoLeader):
+        await leader.member.router.ask(Op.KEEPALIVE, LEASE)
+
+
+@simulated(members=3)
+async def test_a_renewal_takes_the_main_links_while_the_lease_links_stall(store: Any) -> None:
+    await write(store.member, Action.GRANT, LEASE, TTL_S)
+    for machine in store.machines:
+        machine.member._lease_links.peers.forward = lambda peer, item: True
+    assert await store.follower.member.router.ask(Op.KEEPALIVE, LEASE) == [LEASE, TTL_S]
+
+
+@simulated(members=3)
+async def test_many_late_renewals_share_the_entries_that_withdraw_their_checkpoints(store: Any) -> None:
+    member = store.member
+    leases = range(1, 101)
+    await asyncio.gather(*(write(member, Action.GRANT, lease, 30) for lease in leases))
+    await asyncio.sleep(20)
+    before = member.node.log.last
+    await asyncio.gather(*(member.router.ask(Op.KEEPALIVE, lease) for lease in leases))
+    assert member.node.log.last - before == 2
+    assert {lease.remaining_s for lease in member.store.leases.all()} == {30}
+
+
+@simulated(members=3)
+async def test_after_a_single_failover_renewals_on_time_cost_no_entry(store: Any) -> None:
+    client = await store.native()
+    lease = await client.lease_grant(12)
+    for turn in range(8):
+        if turn == 4:
+            await store.kill(store.leader())
+        await asyncio.sleep(4)
+        assert await client.lease_keepalive(lease) == 12
+    assert store.ledger.checkpoints == {}
+
+
+@simulated(members=3)
+async def test_a_lease_is_renewed_while_a_long_write_is_applied(store: Any) -> None:
+    client = await store.native()
+    await asyncio.gather(*(client.put(b'k%d' % n, b'') for n in range(50)))
+    lease = await client.lease_grant(TTL_S)
+    store.member.fsm.turn_rows = 1
+    store.member.node.config = replace(store.member.node.config, apply_pause_s=0.2)
+    store.member.router.submit(Op.WRITE, Command(Action.DELETE, [b'k', b'l']).encode(), lambda _: None)
+    for _ in range(4):
+        await asyncio.sleep(TTL_S / 3)
+        assert await client.lease_keepalive(lease) == TTL_S
+    assert store.member.fsm.is_paused

@@ -258,7 +258,7 @@ def _not_late(lease: LeaseRun, at: float, took_over: Sequence[float], dark: Dark
     last = lease.last_asked
     for change in took_over:
         # A new leader gives back what passed since the last checkpoint, and no more than what passed at all.
-        bound += min(change - last, max(5.0, lease.ttl_s / 10)) + SLACK_S
+        bound += min(change - last, max(5, lease.ttl_s // 2 + 1)) + SLACK_S
         last = change
     bound += dark.between(lease.last_asked, at) + SLACK_S
     if at > bound:
