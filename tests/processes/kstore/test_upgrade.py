@@ -234,19 +234,21 @@ async def test_members_of_the_last_release_are_replaced_one_by_one_under_writes(
             store.start_old(i)
         client = await store.client(deadline_s=60)
         written = []
+        lease = await client.lease_grant(600)
+        members = [await store.one(i) for i in store.addresses]
 
         async def write_during(step):
             task = asyncio.ensure_future(step)
             while not task.done():
                 written.append(await client.put(b'/%d' % len(written), bytes(2_000)))
             task.result()
+            assert [await one.lease_keepalive(lease) for one in members] == [600] * 3
 
         for i in store.addresses:
             await write_during(store.lead(i))  # so an old member leads new ones, and then a new member old ones
             store.kill_old(i)
             await write_during(store.start(i))
             await write_during(store.lead(i))
-        members = [await store.one(i) for i in store.addresses]
         assert [(await one.range(b'/', b'0')).count for one in members] == [len(written)] * 3
         assert [reply.revision for reply in written] == list(range(2, len(written) + 2))
         assert len({await one.content_hash() for one in members}) == 1
