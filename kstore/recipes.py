@@ -47,6 +47,7 @@ class _Cleanup:
     def __init__(self, client: StoreClient) -> None:
         self._client = client
         self._tasks: dict[bytes, asyncio.Task[None]] = {}
+        self._is_closed = False
 
     def begin(self, key: bytes) -> asyncio.Task[None]:
         """Delete a key in the background, however long the store is unavailable."""
@@ -58,10 +59,12 @@ class _Cleanup:
         await stop(self._tasks.pop(key, None))
 
     async def close(self) -> None:
+        """Stop deleting, because the keys end with their lease."""
+        self._is_closed = True
         await stop(*self._tasks.values())
 
     async def _run(self, key: bytes) -> None:
-        while True:
+        while not self._is_closed:
             try:
                 await self._client.settle()  # the write that creates the key may still be on its way
                 await _delete(self._client, key, 0)
