@@ -33,7 +33,7 @@ class Connection(BoundedConnection):
     It also holds a new request unparsed while its flow has had its share of the event-loop turn.
     """
 
-    __slots__ = '_held', '_multiplex', '_reads', '_serve', 'flow', 'head_since', 'is_full'
+    __slots__ = '_held', '_multiplex', '_reads', '_serve', 'flow', 'head_since', 'is_full', 'on_left'
 
     def __init__(
         self,
@@ -52,6 +52,8 @@ class Connection(BoundedConnection):
         self._held = b''
         self.is_full = False
         """Whether the client is so far behind that no more should be written."""
+        self.on_left: Callable[[], None] | None = None
+        """Called if the client disconnects during the present request."""
         self.flow = ''
         """The flow of the last request; empty before the first one and for exempt flows."""
         self.head_since: float | None = asyncio.get_running_loop().time()
@@ -63,6 +65,11 @@ class Connection(BoundedConnection):
             self._multiplex(cast(asyncio.Transport, transport))
         else:
             super().connection_made(transport)
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        super().connection_lost(exc)
+        if self.on_left is not None:
+            self.on_left()
 
     def pause_writing(self) -> None:
         self.is_full = True
@@ -108,6 +115,7 @@ class Connection(BoundedConnection):
         try:
             return await self._serve(request)
         finally:
+            self.on_left = None
             self.end_request()
 
     def abort(self, why: str) -> None:

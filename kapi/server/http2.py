@@ -151,6 +151,15 @@ def when_left(request: HttpRequest, callback: Callable[[], None]) -> None:
         request.on_left = callback
 
 
+def when_abandoned(request: HttpRequest, callback: Callable[[], None]) -> None:
+    """Call `callback` when the client of either protocol stops waiting for the response; at once if it has."""
+    carrier: object = request if isinstance(request, StreamRequest) else request.protocol
+    if isinstance(carrier, (StreamRequest, Connection)):
+        carrier.on_left = callback
+        if carrier.transport is None:
+            callback()
+
+
 def outlet_of(request: HttpRequest) -> Callable[[bytes], bool] | None:
     """A function that writes a chunk to the request's started, chunked response without waiting.
 

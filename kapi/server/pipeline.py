@@ -26,7 +26,7 @@ from kapi.server.authorization import NoDecision, authorize, impersonate
 from kapi.server.connection import Answer
 from kapi.server.context import Context, Reply
 from kapi.server.dispatch import dispatch
-from kapi.server.http2 import UNKNOWN, connection_of
+from kapi.server.http2 import UNKNOWN, connection_of, when_abandoned
 from kapi.server.respond import choose_form, error_reply, finish, not_found_text
 from kcore.meta.times import parse_duration
 from kcore.network.deadlines import Deadline
@@ -36,6 +36,11 @@ log = structlog.get_logger('kapi.request')
 Stage = Callable[[Context], Awaitable[None] | None]
 REFUSED = 'refused'
 """The flow-control flow of connections without a known user. It limits how many of their requests are parsed."""
+ABANDONED_S = 0.1
+"""How long a write may go on after its client has left, which is enough to finish one on a healthy store.
+
+One that still waits, for a leader or a webhook, could later undo the client's next write. kube-apiserver ends it too.
+"""
 _WIDE = frozenset({'list', 'watch', 'deletecollection'})
 
 
@@ -140,7 +145,10 @@ PIPELINE: tuple[Stage, ...] = (
 
 async def run_stages(ctx: Context) -> None:
     try:
-        with Deadline(ctx.server.deadlines, time_limit(ctx)):
+        deadline = Deadline(ctx.server.deadlines, time_limit(ctx))
+        with deadline:
+            if ctx.raw.method != 'GET' and not ctx.info.long_running:
+                when_abandoned(ctx.raw, partial(ctx.server.deadlines.move, deadline, ABANDONED_S))
             for stage in PIPELINE:
                 waiting = stage(ctx)
                 if waiting is not None:

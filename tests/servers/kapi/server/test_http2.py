@@ -20,6 +20,7 @@ from kapi.server.http2 import HANDLERS_MAX
 from kapi.server.listener import Listener
 from kapi.server.negotiation import JSON, PROTOBUF
 from kapi.server.streamed import Streamed
+from kcore import tasks
 from kcore.network.http2 import fields, frames
 from kcore.network.http2.frames import Code, frame
 from kcore.network.served_request import UNREAD_BYTES_MAX, HttpRequest
@@ -313,3 +314,26 @@ async def test_a_client_that_expects_100_continue_gets_it_before_the_response(wo
         client.write(frame(frames.DATA, frames.END_STREAM, 1, b'{"metadata": {"name": "asked"}}'))
         _, body = await client.next(frames.DATA)
         assert orjson.loads(body)['metadata']['name'] == 'asked'
+
+
+@pytest.mark.parametrize('protocol', ['h2', 'http/1.1'])
+async def test_a_write_that_waits_for_the_store_is_cancelled_when_its_client_leaves(
+    aiohttp_way: str, world: Any, authority: Any, monkeypatch: pytest.MonkeyPatch, protocol: str
+) -> None:
+    waits = asyncio.Event()
+    cancelled = asyncio.Event()
+
+    async def create(*_: object, **__: object) -> None:
+        waits.set()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            cancelled.set()
+
+    async with asyncio.timeout(20):  # well before the request's own deadline
+        async with httpx.AsyncClient(
+            base_url=world.base, verify=client_tls(authority), http2=protocol == 'h2'
+        ) as client:
+            monkeypatch.setattr(world.server.cache, 'create', create)
+            await tasks.first(client.post(CM, json={'metadata': {'name': 'late'}}), waits.wait())
+        await cancelled.wait()
