@@ -53,7 +53,9 @@ class StoreConfig(Config):
     )
     max_concurrent_streams: int = Field(10_000, ge=1, lt=1 << 32, description='Open gRPC calls on one connection.')
     grpc_keepalive_interval_s: float = Field(0.0, ge=0, description='Silence before a gRPC client is pinged; 0: never.')
-    grpc_keepalive_timeout_s: float = Field(20.0, gt=0, description='Time for its answer, before it is disconnected.')
+    grpc_keepalive_timeout_s: float = Field(
+        20.0, gt=0, description='Timeout of that ping, which disconnects the client.'
+    )
     tls_cert: Path | None = Field(None, description='Certificate of this member (PEM), for clients and peers.')
     tls_key: Path | None = Field(None, description='Private key of --tls-cert.')
     tls_ca: Path | None = Field(None, description='CA of the certificates that clients and peers must present.')

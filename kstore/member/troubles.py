@@ -96,7 +96,7 @@ class Troubles:
         writer = self._node.writer
         longest_s = max(writer.waited_s, *writer.recent_s)
         if longest_s >= SLOW_SYNC_S or min(writer.recent_s) >= SLOW_SYNCS_S:
-            yield 'disk', f'the disk is slow: a sync of the log takes {longest_s * 1000:.0f} ms'
+            yield 'disk', f'the disk is slow: an fsync of the log takes {longest_s * 1000:.0f} ms'
         if len(self._terms_began) == ELECTIONS and now - self._terms_began[0] < ELECTIONS_S:
             yield 'elections', f'elections repeat: {ELECTIONS} within {ELECTIONS_S:g} s, up to term {status.term}'
         if status.hindrance:

@@ -76,7 +76,7 @@ def test_a_slow_disk_is_named_with_its_time():
                 await asyncio.sleep(0.1)
 
     began, ended = play(body)
-    assert began.startswith('the disk is slow: a sync of the log takes ')
+    assert began.startswith('the disk is slow: an fsync of the log takes ')
     assert ended.startswith('over: the disk is slow')
 
 
