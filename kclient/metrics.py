@@ -20,7 +20,7 @@ class RequestMetrics:
         )
         self._request_s = Histogram(
             'rest_client_request_duration_seconds',
-            'Until the headers of an answer came.',
+            'Time until the response headers arrived.',
             ['verb', 'host'],
             buckets=REQUEST_BUCKETS_S,
             registry=registry,

@@ -196,7 +196,7 @@ class Credentials:
         if authority != self._env.disk.read(self.authority):
             self._require_valid("cluster's authority", authority)
             self._env.disk.replace(self.authority, authority, mode=0o644)
-            log.info('the cluster has another authority now', node=self._name)
+            log.info('the cluster has another CA certificate now', node=self._name)
 
     def _require_valid(self, what: str, pem: bytes) -> None:
         """Raise JoinError for a certificate that a wrong clock has dated. It would lock this node out."""

@@ -58,10 +58,12 @@ class EtcdFlags(Config):
     )
     initial_cluster: str = Field('', description='The first members as NAME=URL,...; default: this one alone.')
     initial_cluster_state: Literal['new', 'existing'] = Field(
-        'new', description='Whether an empty directory founds a cluster, or joins one after `etcdctl member add`.'
+        'new', description='Whether an empty directory bootstraps a cluster, or joins one after `etcdctl member add`.'
     )
     initial_cluster_token: str = Field('etcd-cluster', description='Tells clusters with the same URLs apart.')
-    force_new_cluster: bool = Field(False, description='Go on as the only member, after a majority is lost for good.')
+    force_new_cluster: bool = Field(
+        False, description='Continue as the only member, after the quorum is lost for good.'
+    )
     cert_file: Path | None = Field(None, description='Certificate (PEM) for https client URLs.')
     key_file: Path | None = Field(None, description='Private key of --cert-file.')
     trusted_ca_file: Path | None = Field(None, description='CA of the certificates that clients must then present.')
@@ -103,7 +105,7 @@ class EtcdFlags(Config):
         7200, ge=0, description='Silence before a gRPC client is pinged, such as 2h; 0: never.'
     )
     grpc_keepalive_timeout: Seconds = Field(
-        20, ge=0, description='Time for its answer, before it is disconnected, such as 20s; 0: no pings.'
+        20, ge=0, description='Timeout of that ping, which disconnects the client, such as 20s; 0: no pings.'
     )
     grpc_keepalive_min_time: Seconds = Field(
         5, ge=0, description='Clients may ping this often, such as 5s. Unlike etcd, this store allows faster pings too.'

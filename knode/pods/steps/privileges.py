@@ -19,7 +19,7 @@ SINGLE_USER = Note(
     'fsGroup and supplementalGroups have no effect, because this node has one user id for each container. '
     '`kctl cluster status` shows how to get more ids',
 )
-ROOTLESS = Note('SecurityNotEnforced', 'privileged gives no rights on the machine: this node agent is not root')
+ROOTLESS = Note('SecurityNotEnforced', 'privileged gives no privileges on the machine: this node agent is not root')
 IMITATED = Note(
     'SecurityNotEnforced',
     'A traced container gets no real privileges: it cannot mount, make namespaces or devices, or change packet rules',

@@ -53,10 +53,10 @@ _OPEN = (
 )
 _WATCH = "In a stand-in, the first change of a machine's file shows as its creation, and its removal does not show."
 _DEVICE = 'A device file is refused.'
-_LISTS = 'An access control list gives rights, but takes none away.'
+_LISTS = 'A POSIX ACL can grant access, but not deny it.'
 _EXEC = 'A 32-bit program fails with ENOEXEC.'
 _NAMESPACE = 'A new namespace is refused.'
-_NO_RIGHTS = 'Capabilities give no rights in the kernel.'
+_NO_RIGHTS = 'Capabilities have no effect in the kernel.'
 _PID = "All process ids but 1 are the machine's."
 _TID = "A futex that is robust or inherits priority must hold the machine's id of thread 1. The C library uses that."
 _SIGNALFD = "A `signalfd` shows the sender with the machine's ids."
@@ -234,7 +234,7 @@ PROCESSES = (
     Row('semtimedop', 220, 192, Ipc.use, of=Ipc),
     Row('msgsnd', 69, 189, Ipc.use, of=Ipc),
     Row('msgrcv', 70, 188, Ipc.use, of=Ipc),
-    Row('mq_open', 240, 180, Ipc.queue, "Each user of the pod has the rights of a queue's owner.", of=Ipc),
+    Row('mq_open', 240, 180, Ipc.queue, "Each user of the pod has the permissions of a queue's owner.", of=Ipc),
     Row('mq_unlink', 241, 181, Ipc.queue, of=Ipc),
     Row('uname', 63, 160, machine.uname),
     Row('setns', 308, 268, machine.refuse, _REFUSED),

@@ -59,7 +59,7 @@ def read_project(options: Options) -> Project:
         if _PLACEHOLDER.search(container.get('image') or ''):
             container['image'] = 'operator'  # the command takes its place, but its pod needs a valid name
     if workload is None:
-        remarks.append("The manifests have no Deployment, so the operator ran with an administrator's rights.")
+        remarks.append("The manifests have no Deployment, so the operator ran with an administrator's permissions.")
     else:
         remarks += unserved.leave_out(objects, workload)
         remarks += certificates.add_missing(objects, workload, home)

@@ -32,8 +32,8 @@ HOST_KINDS: Mapping[str, tuple[Callable[[int], bool], str]] = {
 """For each `hostPath.type`: the test of the file's mode, and the words for that kind of file."""
 CREATED: Mapping[str, Missing] = {'': 'directory', 'DirectoryOrCreate': 'directory', 'FileOrCreate': 'file'}
 REFUSED = (
-    "A hostPath is a path of the machine, used with the agent's rights. Prepare it there, use a PersistentVolumeClaim, "
-    'or give each node a root directory of its own with --pod-network private'
+    "A hostPath is a path of the machine, used with the agent's permissions. Prepare it there, "
+    'use a PersistentVolumeClaim, or give each node a root directory of its own with --pod-network private'
 )
 MISSING = "It is a path of the node's own root directory; --mount MACHINE_PATH:NODE_PATH adds one of the machine"
 
