@@ -44,7 +44,10 @@ class Misfiled:
             if not namespace:
                 del metadata['namespace']
             right = obj | self._types.get(prefix, {}) | {'metadata': metadata}
-            return value if right == obj else encode(right)
+            if right == obj:
+                return value
+            # `kapi.registry.earlier` knows a value of 0.2.0 by its order, which `encode` would change.
+            return encode(right) if value.startswith(b'{"kind"') else orjson.dumps(right)
         except (ValueError, LookupError, TypeError):
             return value  # it is no object, which its reader reports
 

@@ -129,7 +129,7 @@ async def test_an_api_server_of_an_earlier_release_still_finds_the_template_that
 
 async def test_an_object_that_has_no_normal_form_is_served_as_it_is_stored():
     storage = open_storage('memory://', Env.real())
-    odd = b'{"apiVersion":"v1","kind":"Pod","metadata":{},"spec":1}'
+    odd = b'{"apiVersion":"v1","kind":"Pod","metadata":{"name":"odd","namespace":"default"},"spec":1}'
     await storage.create('/registry/pods/default/odd', odd)
     assert (await EarlierObjects(storage, kinds.KINDS).get('/registry/pods/default/odd')).value == odd
 

@@ -2,6 +2,8 @@
 
 import orjson
 
+from kapi.kinds import KINDS
+from kapi.registry.earlier import EarlierObjects
 from kapi.storage.urls import open_storage
 
 MAPS = '/api/v1/namespaces/default/configmaps'
@@ -34,3 +36,10 @@ async def test_an_object_that_contradicts_its_key_is_listed_changed_and_deleted(
             await api.delete(MAPS)
             assert (await event())['object']['kind'] == 'ConfigMap'
         assert (await api.get(MAPS)).json['items'] == []
+
+
+async def test_a_repaired_object_of_0_2_0_still_gets_its_defaults(env):
+    storage = open_storage('memory://', env)
+    await storage.create('/registry/secrets/default/a', b'{"apiVersion":"v1","kind":"Secret","metadata":{"name":"b"}}')
+    found = orjson.loads((await EarlierObjects(storage, KINDS).get('/registry/secrets/default/a')).value)
+    assert (found['metadata']['name'], found.get('type')) == ('a', 'Opaque')
