@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
-from kapi.registry.broken import Invalid, invalid, too_long
+from kapi.registry.broken import invalid, too_long
 from kapi.webhook_call import Status
 from kcore import gostruct
 from kcore.meta import names
@@ -110,7 +110,6 @@ def _checked(before: Obj, after: Any, api_version: str, index: int) -> Obj:
 
 def _check_map(name: str, values: Obj) -> None:
     """Raise BadConversion unless these labels or annotations are valid."""
-    broken: list[Invalid]
     if None in values.values():
         raise BadConversion(f'returned invalid metadata: a value of metadata.{name} is null')
     if name == 'labels':

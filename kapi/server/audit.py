@@ -61,7 +61,7 @@ def decoded(ctx: Context, kind: Kind, obj: Obj) -> None:
             ctx.audit_event['objectRef'].setdefault(field, obj['metadata'][field])
     if ctx.audit.request_body:
         copy = to_stored(kind, orjson.loads(orjson.dumps(obj)))
-        stored_kind(kind).strategy.default(copy)
+        stored_kind(kind).strategy.default_patched(copy)
         _keep_body(ctx, 'requestObject', orjson.dumps(to_served(kind, copy)), JSON)
 
 

@@ -42,6 +42,7 @@ def _without_structures(causes: list[Obj]) -> list[Obj]:
 
 LISTED = (
     Listed('Errors show structures as JSON', equalised=_with_causes(_without_structures)),
+    Listed('Errors show structures as JSON', there=r'message: "Invalid value: [-\d: ]+ \+0000 UTC: '),
     Listed('The causes of a 422 can have another order', equalised=_with_causes(_as_set)),
     Listed(
         "The error for a webhook's response that cannot be decoded",
@@ -51,6 +52,12 @@ LISTED = (
     Listed(
         'Secrets, TokenReviews and `token` subresources are audited',
         there=r'^audit\.(level|requestObject|responseObject|annotations\.patch\.)',
+        given=r'\A\S+ \S+/(secrets|token)\b',
+    ),
+    Listed(
+        'The audit event of a refused write of those',
+        there=r'^audit\.responseStatus\.(message|reason|details):',
+        here='<absent>$',
         given=r'\A\S+ \S+/(secrets|token)\b',
     ),
     Listed(
