@@ -54,12 +54,12 @@ async def test_nodes_are_marked_and_the_account_of_the_default_namespace_is_awai
 
 
 @pytest.mark.kubeling
-async def test_the_workloads_that_kind_would_install_are_awaited(tmp_path, monkeypatch):
+async def test_the_workloads_that_kind_would_install_are_awaited(tmp_path):
     (tmp_path / 'admission.yaml').write_text(BASELINE)
-    monkeypatch.setenv('KAPI_ADMISSION_CONTROL_CONFIG_FILE', str(tmp_path / 'admission.yaml'))
+    settings = {'api': {'admission_control_config_file': tmp_path / 'admission.yaml'}}
     layout = Layout(tmp_path).changed(override(cluster_domain='c7.test'))
     async with (
-        Cluster(nodes=2) as cluster,
+        Cluster(nodes=2, settings=settings) as cluster,
         Client(load(cluster.kubeconfig, Env.real()), Env.real(), user_agent='test') as client,
     ):
         await system.install(Watcher(client, Progress(Env.real())), layout, without=['kindnet'])
