@@ -179,7 +179,9 @@ class HistoryCheck:
         if self._config.join and not self._node.is_voter(self._config.id):
             raise ProtocolError(evidence)
         self._refuse(peer, evidence)
-        if peer not in self._strays and peer not in self._accusations:
+        # If this member has committed another entry in that place, it has lost none: the histories conflict.
+        is_conflict = marks.contradicts(self._node.log, past)
+        if not (is_conflict or peer in self._strays or peer in self._accusations):
             self._accusations[peer] = evidence
             self._save_soon()
             self._stop_if_emptied()

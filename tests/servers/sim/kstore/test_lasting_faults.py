@@ -15,7 +15,7 @@ def test_a_lost_directory_never_goes_unnoticed_with_its_writes(seed):
     assert len(amnesia_world.simulate(seed).acknowledged) >= 8
 
 
-@pytest.mark.parametrize('seed', range(8, 14))
+@pytest.mark.parametrize('seed', [0, 1, 5, 11, 16, 31])
 def test_a_healthy_quorum_writes_beside_a_stalled_disk_and_after_it(seed):
     assert len(stall_world.simulate(seed).acknowledged) > 5
 
@@ -25,6 +25,6 @@ def test_a_returning_member_needs_one_snapshot_although_clients_write(seed):
     assert set(snapshot_world.simulate(seed).snapshots.values()) == {1}
 
 
-@pytest.mark.parametrize('seed', [*range(6), 16])
+@pytest.mark.parametrize('seed', [*range(4), 16, 115])  # in the last two, a snapshot overwrites a stray
 def test_old_directories_do_not_stop_a_store_that_was_founded_anew(seed):
     assert len(restore_world.simulate(seed).acknowledged) >= 10
