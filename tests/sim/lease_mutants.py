@@ -52,7 +52,7 @@ LEASE_MUTANTS = (
     # --- writes that are given up, and locks ----------------------------------------------------------------------
     Mutant('a ticket is sent after its client has given up', 'locks', 0, 'kstore/member/router.py',
            'float) -> None:\n        if ticket.gave_up():', 'float) -> None:\n        if False:'),
-    Mutant('a write that waits for its session outlives its call', 'locks', 0, 'kstore/etcdapi/proposer.py', 'if write.gave_up():', 'if False:'),
+    Mutant('a write that waits for its session outlives its call', 'locks', 4, 'kstore/etcdapi/proposer.py', 'if write.gave_up():', 'if False:'),
     Mutant('the native client gives up in silence', 'locks', 0, 'kstore/client/calls.py', 'self._notify(Op.CANCEL, call.number)', 'pass'),
     Mutant('a write outlives its connection', 'locks', 0, 'kstore/member/connection.py', 'self._transport is None or self.cancelled', 'self.cancelled'),
     Mutant('a queued swap outlives its call', GIVEN_UP, 0, 'kstore/member/contention.py', 'if ticket.gave_up():', 'if False:'),
@@ -60,7 +60,7 @@ LEASE_MUTANTS = (
     Mutant('a failed Lock call leaves its key', 'locks', 1, 'kstore/etcdapi/concurrency.py', 'contender.has_failed = True', 'pass'),
     Mutant('a Lock call that is late on the wire leaves its key', GIVEN_UP, 0, 'kstore/etcdapi/proposer.py',
            'if write.on_settled is not None and code', 'if False and code'),
-    Mutant('a Lock call takes over a key that is about to be deleted', 'locks', 1, 'kstore/etcdapi/concurrency.py', 'if place.mod == contender.owned:', 'if True:'),
+    Mutant('a Lock call takes over a key that is about to be deleted', 'locks', 25, 'kstore/etcdapi/concurrency.py', 'if place.mod == contender.owned:', 'if True:'),
     Mutant('a native lock is released without a compare', GIVEN_UP, 0, 'kstore/recipes.py',
            'await _delete(self._client, self.key, token)', 'await self._client.delete(self.key)'),
 )  # fmt: skip
