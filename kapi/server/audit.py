@@ -61,7 +61,9 @@ def decoded(ctx: Context, kind: Kind, obj: Obj) -> None:
             ctx.audit_event['objectRef'].setdefault(field, obj['metadata'][field])
     if ctx.audit.request_body:
         copy = to_stored(kind, orjson.loads(orjson.dumps(obj)))
-        stored_kind(kind).strategy.default_patched(copy)
+        strategy = stored_kind(kind).strategy
+        strategy.default(copy)
+        strategy.default_status(copy)
         _keep_body(ctx, 'requestObject', orjson.dumps(to_served(kind, copy)), JSON)
 
 

@@ -199,3 +199,16 @@ async def test_events_have_upstreams_fields_in_a_folder_that_was_missing(serve: 
     assert (unknown['user'], unknown['responseStatus']['reason']) == ({}, 'Unauthorized')
     stages = [(event['stage'], event['responseStatus']['reason']) for event in watched]
     assert stages == [('ResponseStarted', 'Forbidden'), ('ResponseComplete', 'Forbidden')]
+
+
+async def test_a_requests_object_is_logged_with_the_defaults_of_its_spec_and_status(serve: Any, tmp_path: Path) -> None:
+    policy = tmp_path / 'policy.yaml'
+    log = tmp_path / 'audit.log'
+    policy.write_text(BODIES)
+    async with serve(audit_policy_file=policy, audit_log_path=log) as world:
+        api = await world.user('admin', 'system:masters')
+        await api.post('/api/v1/namespaces', {'metadata': {'name': 'n'}})
+        await api.post('/api/v1/namespaces/n/pods', {'spec': {'serviceAccountName': 'a'}})
+    namespace, pod = (orjson.loads(line)['requestObject'] for line in log.read_bytes().splitlines())
+    assert namespace['status'] == {'phase': 'Active'}
+    assert pod['spec']['serviceAccount'] == 'a'
