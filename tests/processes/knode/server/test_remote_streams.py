@@ -172,6 +172,17 @@ async def test_a_terminal_gets_its_size_and_a_quiet_client_its_pongs(node: Any) 
     assert client.pings == [5]
 
 
+async def test_the_end_of_a_terminals_input_cuts_off_its_output(node: Any) -> None:
+    client = await node.dial(
+        exec_path('sh', '-c', 'read+code;echo+late;exit+$code', stdin='1', stdout='1', tty='1'), V4
+    )
+    error, stdin, out, _resize = [await client.open(streamtype=t) for t in ('error', 'stdin', 'stdout', 'resize')]
+    await client.duplex.send(data_frame(stdin, b'7\n', fin=True))
+    said, outcome = await client.all_ended(out, error)
+    assert said == b''
+    assert b'exit code 7' in outcome
+
+
 async def test_the_oldest_protocols_report_a_failure_as_plain_text(node: Any) -> None:
     for protocols in ([], ['channel.k8s.io'], ['v9.channel.k8s.io', 'v2.channel.k8s.io', V4]):
         client = await node.dial(exec_path('sh', '-c', 'exit+3', stdout='1'), *protocols)
