@@ -53,8 +53,18 @@ def controller_list(view: View) -> Trees:
         yield _bound(path), '/proc/cgroups'
 
 
+def separate(view: View) -> None:
+    """Prepare a host process for `show`. The caller has a private mount namespace. Raises OSError."""
+    if not view:
+        return
+    # In a cgroup namespace, the machine's mounts of version 1 have a root such as `/../..`, at which Java's management
+    # API crashes. So the namespace is entered only if they can be removed, or if the container's own groups need it.
+    if not view['hierarchies'] or _unmount_machines_groups() or view['enforced']:
+        kernel.unshare(kernel.CLONE_NEWCGROUP)
+
+
 def show(view: View) -> None:
-    """Give a program of the machine its view, on top of the machine's mounts. Raises OSError."""
+    """Give a host process its view, on top of the machine's mounts. Raises OSError."""
     try:
         mounts = list(trees(view))
     except OSError as e:
@@ -63,6 +73,15 @@ def show(view: View) -> None:
         raise
     for tree, target in mounts:
         kernel.attach_tree(tree, target)
+
+
+def _unmount_machines_groups() -> bool:
+    """Returns whether that was possible. In a user namespace, inherited mounts are locked."""
+    try:
+        kernel.detach(ROOT)
+    except OSError:
+        return False
+    return True
 
 
 def sysfs_without_groups() -> Trees:

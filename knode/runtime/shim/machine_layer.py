@@ -32,8 +32,9 @@ _ESCAPES = (('\\040', ' '), ('\\011', '\t'), ('\\012', '\n'), ('\\134', '\\'))
 
 def enter(spec: Spec) -> None:
     """Give the caller a stand-in's files, in a new mount namespace. Raises OSError, MountError."""
+    volumes = list(mounts.separate(spec['mounts']))
     groups = spec.get('cgroup_view')
-    volumes = list(mounts.separate(spec['mounts'], kernel.CLONE_NEWCGROUP if groups else 0))
+    cgroup_view.separate(groups)
     # These are taken now, while the machine's mounts are still writable.
     of_kernel = {'/proc': kernel.new_tree('proc', rootfs.INERT) if spec['own_proc'] else kernel.copy_tree('/proc')}
     if spec['privileged']:

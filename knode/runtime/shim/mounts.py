@@ -113,7 +113,8 @@ def mount_all(
     own_proc:  /proc shows the PID namespace of the caller, not the machine's.
     groups:    the view of control groups, for a container with limits.
     """
-    trees = list(separate(mounts, kernel.CLONE_NEWCGROUP if groups else 0))
+    trees = list(separate(mounts))
+    cgroup_view.separate(groups)
     cgroup_view.show(groups)
     if own_proc:
         kernel.mount('proc', '/proc', 'proc', MS_NOSUID | MS_NODEV | MS_NOEXEC)
