@@ -40,7 +40,7 @@ _KINDS = (
         'Read its rules: `kctl get validatingadmissionpolicy {0} -o yaml`.',
     ),
     (
-        r"policy '([^']+)' (?:with binding '[^']+' )?denied", 'PolicyDenied', 'the admission policy {0} denied it',
+        r"policy ['\"](\S+)['\"] (?:with binding \S+ )?denied", 'PolicyDenied', 'the admission policy {0} denied it',
         'Read its rules: `kctl get mutatingadmissionpolicy {0} -o yaml`.',
     ),
     (

@@ -133,7 +133,9 @@ def _named_in(message: str, configured: Sequence[Obj]) -> str:
     for obj in configured:
         mentions = [f'webhook "{hook["name"]}"' for hook in obj.get('webhooks') or ()]
         if 'spec' in obj:
-            mentions.append(f"'{obj['spec'].get('policyName')}' with binding '{name_of(obj)}'")
+            policy = obj['spec'].get('policyName')
+            # A policy that cannot be evaluated at all, such as for a missing paramKind, is named without its binding.
+            mentions += [f"'{policy}' with binding '{name_of(obj)}'", f"Policy '{policy}' denied", f'policy "{policy}"']
         if any(mention in message for mention in mentions):
             return f'{obj["kind"].lower()}/{name_of(obj)}'
     return ''

@@ -20,7 +20,6 @@ def test_up_names_a_dead_webhook_and_leaves_the_api_running(new_cluster):
     cluster.down()
 
     done = cluster.up(check=False)
-    print(done.stderr)
     assert done.returncode == 1
     assert f'! {CULPRIT} refuses the writes of node-1' in done.stderr
     assert 'It keeps running' in done.stderr

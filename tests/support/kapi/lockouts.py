@@ -24,10 +24,10 @@ def dead_webhook(resource, client_config=None, kind='ValidatingWebhookConfigurat
     return _named_down(kind, webhooks=[hook])
 
 
-def policy(resource, expression='false'):
+def policy(resource, expression='false', **more):
     spec = {'matchConstraints': {'resourceRules': _rules(resource)}, 'validations': [{'expression': expression}]}
     binding = {'policyName': 'down', 'validationActions': ['Deny']}
     return [
-        _named_down('ValidatingAdmissionPolicy', spec=spec),
+        _named_down('ValidatingAdmissionPolicy', spec=spec | more),
         _named_down('ValidatingAdmissionPolicyBinding', spec=binding),
     ]

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.kubeling
         ([dead_webhook('leases')], 'node-1, new, the controllers, the scheduler'),
         ([dead_webhook('nodes/status', kind='MutatingWebhookConfiguration')], 'node-1'),
         (policy('nodes'), 'new'),
+        (policy('nodes', 'true', paramKind={'apiVersion': 'example.com/v1', 'kind': 'Gone'}), 'new'),
         (policy('pods/status'), 'node-1'),
         (policy('leases', 'request.userInfo.username != "system:kube-scheduler"'), 'the scheduler'),
     ],
