@@ -20,6 +20,7 @@ from kcore.env import Env
 from kcore.etcd.client import Client, StreamingCall
 from kcore.network.grpc.status import GrpcError
 from scripts.etcd_clients.store import Store
+from scripts.lab import guard
 
 TTL_S = 30
 VALUE = bytes(1_000_000)
@@ -95,6 +96,7 @@ def main() -> int:
     parser.add_argument('--seconds', type=float, default=300.0)
     parser.add_argument('--etcd', metavar='PROGRAM', help='run this etcd in place of our store')
     args = parser.parse_args()
+    guard.begin('lease_load')
     command = [args.etcd] if args.etcd else [sys.executable, '-m', 'kstore']
     load = LeaseLoad()
     with tempfile.TemporaryDirectory(prefix='leases-') as folder, Store(command, Path(folder)) as store:
