@@ -6,7 +6,7 @@ from tests.sim.mutant import Mutant
 
 LASTING_MUTANTS = (
     # --- elections ------------------------------------------------------------------------------------------------
-    Mutant('late votes do not count', 'liveness', 24, 'kstore/raft/core.py',
+    Mutant('late votes do not count', 'liveness', 30, 'kstore/raft/core.py',
            'self.ballot.votes = votes', 'pass'),
     Mutant('a member times out while it writes its vote', 'unit tests/unit/kstore/raft/test_core.py', 0,
            'kstore/raft/core.py', '        if self._open_terms:\n', '        if False:\n'),

@@ -62,7 +62,7 @@ MUTANTS = (
            'return reached'),
     Mutant('an old snapshot replaces a longer log', 'raft', 454, 'kstore/raft/roles.py',
            'if m.snapshot is not None and m.snapshot.index > log.committed:', 'if m.snapshot is not None:'),
-    Mutant('a snapshot that the log proves replaces it', 'raft', 1031, 'kstore/raft/roles.py',
+    Mutant('a snapshot that the log proves replaces it', 'raft', 1250, 'kstore/raft/roles.py',
            'if log.matches(m.snapshot.index, m.snapshot.term):', 'if False:'),
     Mutant('a read needs no round of its own', 'raft', 354, 'kstore/raft/leader.py',
            'if self._round == self._round_sent:', 'if self._round == 0:'),
