@@ -88,7 +88,9 @@ class VersionView:
         return converted
 
     def _pruned(self, converted: Obj) -> Obj:
-        return self._schemas[converted['apiVersion']].pruned(converted)
+        """A converted object without unknown fields, and without the empty labels that a webhook may return."""
+        metadata = {name: value for name, value in converted['metadata'].items() if value != {}}
+        return self._schemas[converted['apiVersion']].pruned({**converted, 'metadata': metadata})
 
     def _settled(self, obj: Obj) -> Obj:
         """A stored object as its own version's schema shapes it today. That of a removed version stays whole."""

@@ -42,8 +42,8 @@ class _Metadata:
     name: str = ''
     namespace: str = ''
     uid: str = ''
-    labels: dict[str, str | None] = field(default_factory=dict)
-    annotations: dict[str, str | None] = field(default_factory=dict)
+    labels: dict[str, str | None] | None = None
+    annotations: dict[str, str | None] | None = None
 
 
 @dataclass(slots=True)
@@ -100,11 +100,11 @@ def _checked(before: Obj, after: Any, api_version: str, index: int) -> Obj:
         if got != expected:
             raise BadConversion(f'returned invalid object: must have the same {what}: {expected} != {got}')
     for name, values in (('labels', given.labels), ('annotations', given.annotations)):
-        if values != metadata.get(name):
+        if values is None:
+            metadata.pop(name, None)
+        elif values != metadata.get(name):
             _check_map(name, values)
-        metadata[name] = values
-        if not values:
-            del metadata[name]
+            metadata[name] = values
     return {**after, 'metadata': metadata}
 
 

@@ -43,6 +43,7 @@ def _without_structures(causes: list[Obj]) -> list[Obj]:
 LISTED = (
     Listed('Errors show structures as JSON', equalised=_with_causes(_without_structures)),
     Listed('Errors show structures as JSON', there=r'message: "Invalid value: [-\d: ]+ \+0000 UTC: '),
+    Listed('Errors show structures as JSON', there="'Kind' is missing in '", here='is missing in the patched object'),
     Listed('The causes of a 422 can have another order', equalised=_with_causes(_as_set)),
     Listed(
         "The error for a webhook's response that cannot be decoded",
@@ -70,6 +71,16 @@ LISTED = (
         'A write to `/scale` that keeps the replicas',
         there=r'^stored\.(changed: true|objects\[0\]\.metadata\.managedFields\.setup )',
         given=r'\A\S+ \S+/scale\b(?!.*"replicas")',
+    ),
+    Listed(
+        'A mutating policy for one version of HorizontalPodAutoscaler',
+        there=r'denied request: converting \(v\d.HorizontalPodAutoscaler\) .*unknown conversion',
+        has_consequences=True,
+    ),
+    Listed(
+        'An apply finds no conflict in a field that a conversion webhook renames',
+        there=r'managedFields\.setup .*f:colour: ',
+        given='converter: makes a field null',
     ),
     Listed(
         'An apply to `/scale` works',

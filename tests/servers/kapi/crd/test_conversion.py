@@ -192,7 +192,7 @@ async def test_a_converted_object_is_pruned_and_keeps_its_metadata(custom: Any, 
     await custom.declare(two_versions(define(), webhook))
     made = (await custom.api.post(V1, custom.obj('x', hostPort='h:1'))).json
     webhook.fields = {'unknown': 1, 'port': None}
-    webhook.metadata = {'generation': 9, 'managedFields': None, 'labels': {'a': 'b'}}
+    webhook.metadata = {'generation': 9, 'managedFields': None, 'annotations': {}, 'labels': {'a': 'b'}}
     seen = (await custom.api.get(f'{V2}/x')).json
     assert seen['metadata'] == made['metadata'] | {'labels': {'a': 'b'}}
     assert seen.keys() == {'apiVersion', 'kind', 'metadata', 'host'}
