@@ -34,7 +34,7 @@ FAR_FUTURE = 'Fri, 31 Dec 2094 23:59:59 GMT'
 async def nonresource(ctx: Context) -> Reply | web.StreamResponse:
     """Serve a path that names no resource. Raises UnknownPath, MethodNotAllowed, NotAcceptable."""
     path = ctx.info.path.rstrip('/') or '/'
-    if ctx.raw.method not in {'GET', 'HEAD'}:
+    if ctx.raw.method not in ({'GET'} if path == '/version' else {'GET', 'HEAD'}):
         raise MethodNotAllowed if _known(ctx, path) else unknown_path(path)
     if path == '/version':
         gates = ctx.server.gates

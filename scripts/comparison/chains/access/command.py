@@ -58,7 +58,8 @@ def play(program: Program, seeds: Sequence[int]) -> Iterator[Outcome]:
             server.start(*flags, without=['authorization-mode'])
             _create_objects(session, dice)
             _wait_until_known(session, settings.ISSUERS if structured else settings.ISSUERS[:1])
-            yield from session.observe(seed, [draw(dice) for draw, count in CASES.items() for _ in range(count)])
+            cases = [draw(dice) for draw, count in CASES.items() for _ in range(count)]
+            yield from session.observe(seed, cases, 'with files' if structured else 'with flags')
 
 
 def _create_objects(session: Session, dice: Dice) -> None:

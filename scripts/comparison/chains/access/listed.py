@@ -24,6 +24,18 @@ LISTED = (
         has_consequences=True,
     ),
     Listed(
+        'With `--anonymous-auth=false`',
+        there='^response.code: 401',
+        given=r'^(GET|HEAD) /(version|livez|healthz|readyz)\S* \(with flags\)',
+        has_consequences=True,
+    ),
+    Listed(
+        'The `--oidc-*` flags refuse',
+        there='^response.status.*"system:(admin|masters)"',
+        given=r"key='provider'.*'system:(admin|masters)'.*\(with flags\)",
+        has_consequences=True,
+    ),
+    Listed(
         'Secrets, TokenReviews and',
         here=r'^audit.responseStatus.(message|reason|details): <absent>',
         given=r'^(?!GET)\S+ \S+/(secrets|token)\b',

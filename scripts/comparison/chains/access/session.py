@@ -93,7 +93,7 @@ class Session:
         is_json = text and response.headers.get_content_type() == JSON
         return Answer(response.status, json.loads(text) if is_json else text)
 
-    def observe(self, seed: int, cases: Sequence[Case]) -> Iterator[Outcome]:
+    def observe(self, seed: int, cases: Sequence[Case], setup: str) -> Iterator[Outcome]:
         """The response to each case, the reviews that it caused, and its audit event."""
         server = self._server
         server.provider.take()
@@ -105,7 +105,7 @@ class Session:
                 'reviews': [{'to': urlsplit(r.target).path, **r.body} for r in received if r.method == 'POST'],
                 'audit': server.audit_event(f'case-{number}') if answer.code != NO_HANDSHAKE else {},
             }
-            yield Outcome(seed, str(case), _is_allowed(case, answer), _cut(server.masked(seen)))
+            yield Outcome(seed, f'{case} ({setup})', _is_allowed(case, answer), _cut(server.masked(seen)))
 
 
 def _is_allowed(case: Case, answer: Answer) -> bool:
