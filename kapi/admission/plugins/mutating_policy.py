@@ -137,6 +137,10 @@ class MutatingPolicies(Reviewer):
             errors = [f'no corresponding type for {a.shown.group}/{a.shown.version}, Kind={a.shown.kind}']
         if errors:
             raise NotApplicable(f'failed to convert patch object to typed object: {joined(errors)}')
+        if a.kind.edition:  # a custom resource still has what an earlier patch added against its schema
+            errors = [error for error in misfits(a.obj, node, some_keys=some_keys) if 'duplicate entries' not in error]
+            if errors:
+                raise NotApplicable(f'failed to convert original object to typed object: {joined(errors)}')
         place = _atomic(wanted, node, '')
         if place:
             raise NotApplicable(f'invalid ApplyConfiguration: may not mutate atomic arrays, maps or structs: {place}')
