@@ -222,8 +222,13 @@ def kinds_of(hard: Iterable[str]) -> list[Resource]:
 
 
 def _text(quota: Obj, names: Sequence[str], wanted: Amounts, used: Amounts, hard: dict[str, str]) -> str:
+    def shown(name: str, amount: Decimal) -> str:
+        # A limit of zero has no notation to follow, and bytes are usually requested in binary units.
+        is_binary = hard[name] == '0' and name.endswith(('memory', 'storage'))
+        return format(amount, format_of('1Ki' if is_binary else hard[name]))
+
     def listed(amounts: dict[str, Decimal]) -> str:
-        return ','.join(f'{n}={format(amounts.get(n, Decimal(0)), format_of(hard[n]))}' for n in names)
+        return ','.join(f'{n}={shown(n, amounts.get(n, Decimal(0)))}' for n in names)
 
     limits = {n: parse(hard[n]) for n in names}
     return (

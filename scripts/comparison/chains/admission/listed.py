@@ -83,6 +83,12 @@ LISTED = (
         given='converter: makes a field null',
     ),
     Listed(
+        "A webhook's patch that gives a custom resource's metadata a wrong type",
+        here=r'^response.body.message: .*cannot unmarshal .* field (Thing|Widget)\.metadata\.',
+        given='"/metadata/labels", "text"',
+        has_consequences=True,
+    ),
+    Listed(
         'An apply to `/scale` works',
         there='request to convert CR to an invalid group/version: autoscaling/v1',
         has_consequences=True,
