@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -20,20 +19,6 @@ PROVIDER = '<provider>'
 """In any text, this stands for the provider's URL."""
 ABSENT = '<absent>'
 """A field with this value is left out."""
-
-
-class Dice(random.Random):
-    def one(self, *choices: Any) -> Any:
-        return self.choice(choices)
-
-    def chance(self, probability: float) -> bool:
-        return self.random() < probability
-
-    def mostly(self, usual: Any, *odd: Any, rate: float = 0.15) -> Any:
-        return self.choice(odd) if self.chance(rate) else usual
-
-    def some(self, choices: Sequence[Any], least: int = 0, most: int = 2) -> list[Any]:
-        return self.sample(choices, self.randint(least, most))
 
 
 @dataclass(frozen=True)

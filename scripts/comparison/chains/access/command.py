@@ -8,20 +8,10 @@ from functools import partial
 from pathlib import Path
 
 from scripts.comparison.chains.access import logins, nodes, roles, settings
-from scripts.comparison.chains.access.case import (
-    ADMIN,
-    CORE,
-    SPACE,
-    WHO_AM_I,
-    Bearer,
-    Case,
-    Dice,
-    UidOf,
-    as_user,
-    named,
-)
+from scripts.comparison.chains.access.case import ADMIN, CORE, SPACE, WHO_AM_I, Bearer, Case, UidOf, as_user, named
 from scripts.comparison.chains.access.listed import LISTED
 from scripts.comparison.chains.access.session import Session
+from scripts.comparison.chains.dice import Dice
 from scripts.comparison.chains.outcomes import Outcome
 from scripts.comparison.chains.servers import Program
 from scripts.comparison.chains.suite import Suite

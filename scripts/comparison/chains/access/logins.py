@@ -19,13 +19,13 @@ from scripts.comparison.chains.access.case import (
     Bearer,
     Case,
     Certificate,
-    Dice,
     FromNow,
     Jwt,
     UidOf,
     named,
 )
 from scripts.comparison.chains.access.settings import TOKEN_HOOK
+from scripts.comparison.chains.dice import Dice
 
 NAMES = ('ada', 'bob', 'system:anonymous', 'system:node:n1', f'system:serviceaccount:{SPACE}:app', 'A "b" <c>')
 GROUPS = ('dev', 'ops', 'system:authenticated', 'system:unauthenticated', 'system:masters', 'a,b')

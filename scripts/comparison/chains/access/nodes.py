@@ -13,13 +13,13 @@ from scripts.comparison.chains.access.case import (
     REVIEWS,
     SPACE,
     Case,
-    Dice,
     SigningRequest,
     UidOf,
     as_user,
     named,
 )
 from scripts.comparison.chains.access.roles import VERBS, granted
+from scripts.comparison.chains.dice import Dice
 
 STORAGE = '/apis/storage.k8s.io/v1'
 NODES = ('n1', 'n2')

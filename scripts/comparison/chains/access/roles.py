@@ -8,8 +8,9 @@ from urllib.parse import urlencode
 
 from kcore.meta.objects import Obj
 from scripts.comparison.chains.access import logins
-from scripts.comparison.chains.access.case import ABSENT, ADMIN, REVIEWS, SPACE, WHO_AM_I, Case, Dice, as_user, named
+from scripts.comparison.chains.access.case import ABSENT, ADMIN, REVIEWS, SPACE, WHO_AM_I, Case, as_user, named
 from scripts.comparison.chains.access.settings import ACCESS_HOOKS
+from scripts.comparison.chains.dice import Dice
 
 GROUP = 'rbac.authorization.k8s.io'
 RBAC = f'/apis/{GROUP}/v1'

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from kcore.meta.objects import Obj
-from scripts.comparison.chains.access.case import ABSENT, PROVIDER, Dice
+from scripts.comparison.chains.access.case import ABSENT, PROVIDER
 from scripts.comparison.chains.access.material import Material
+from scripts.comparison.chains.dice import Dice
 from scripts.comparison.chains.servers import Server
 
 ISSUERS = ('first', 'second')

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from kcore.meta.objects import Obj
 from scripts.comparison.cases._objects import named
-from scripts.comparison.chains.admission.case import AdmissionCase, Dice
+from scripts.comparison.chains.admission.case import AdmissionCase
+from scripts.comparison.chains.dice import Dice
 from scripts.comparison.chains.provider import SERVICE, Received, Reply
 from scripts.lab.rawclient import JSON, Request
 
@@ -44,7 +45,7 @@ def add_request(dice: Dice, case: AdmissionCase) -> None:
     method = dice.one('GET', 'GET', 'POST', 'PUT', 'PATCH', 'DELETE')
     path = f'{ROOT}/namespaces/{case.namespace}/fishes' + dice.one('', '/a', '/a/status', '/a%20b', '/a/')
     query = dice.optional(0.25, labelSelector=['a in (b)'], dryRun=['All'])
-    headers = {name: value for drawn in dice.some(HEADERS, 2) for name, value in drawn.items()}
+    headers = {name: value for drawn in dice.some(HEADERS, 1, 2) for name, value in drawn.items()}
     case.request = Request(method, path, _FISH if method.startswith('P') else None, query, headers)
     case.aggregated = dice.one('an object', *REPLIES)
 

@@ -1,36 +1,15 @@
-"""A case of admission as plain data, and the random choices that draw it."""
+"""A case of admission as plain data."""
 
 from __future__ import annotations
 
 import json
-import random
-from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
 from kcore.meta.objects import Obj
 from scripts.lab.rawclient import Request
 
 USERS = {'ada': 'Metadata', 'bob': 'Request', 'eve': 'RequestResponse'}
 """The users who send the compared requests, each with the level at which they are audited."""
-
-
-class Dice(random.Random):
-    """The source of all choices of one seed."""
-
-    def chance(self, probability: float) -> bool:
-        return self.random() < probability
-
-    def one(self, *choices: Any) -> Any:
-        return self.choice(choices)
-
-    def some(self, choices: Sequence[Any], most: int) -> list[Any]:
-        """At least one of the choices."""
-        return self.sample(choices, self.randint(1, min(most, len(choices))))
-
-    def optional(self, probability: float, **fields: Sequence[Any]) -> Obj:
-        """An object that has each field with that probability, and with one of its values."""
-        return {name: self.choice(values) for name, values in fields.items() if self.chance(probability)}
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from scripts.comparison.chains.admission import aggregation, conversion, plugins, policies, webhooks
-from scripts.comparison.chains.admission.case import USERS, AdmissionCase, Dice
+from scripts.comparison.chains.admission.case import USERS, AdmissionCase
 from scripts.comparison.chains.admission.kinds import SAMPLES
 from scripts.comparison.chains.admission.requests import RequestDraw
+from scripts.comparison.chains.dice import Dice
 
 
 def case_of(seed: int) -> AdmissionCase:

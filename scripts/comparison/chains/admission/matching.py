@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from kcore.meta.objects import Obj
-from scripts.comparison.chains.admission.case import Dice
 from scripts.comparison.chains.admission.requests import Target
+from scripts.comparison.chains.dice import Dice
 
 NAME_LABEL = 'kubernetes.io/metadata.name'
 REQUIREMENTS = (
@@ -50,7 +50,7 @@ def rule(dice: Dice, target: Target) -> Obj:
 def selectors(dice: Dice) -> Obj:
     """The selectors and the match policy. They spare the namespaces of the server's own writes and of the twin's."""
     requirements = [{'key': NAME_LABEL, 'operator': 'NotIn', 'values': ['default', 'kube-system']}]
-    requirements += dice.some(REQUIREMENTS, 1) if dice.chance(0.12) else []
+    requirements += dice.some(REQUIREMENTS, 1, 1) if dice.chance(0.12) else []
     of_objects = [{'matchExpressions': [requirement]} for requirement in REQUIREMENTS]
     return {
         'namespaceSelector': {'matchExpressions': requirements},
@@ -60,5 +60,5 @@ def selectors(dice: Dice) -> Obj:
 
 def conditions(dice: Dice) -> Obj:
     """The match conditions and the failure policy."""
-    drawn = [{'name': f'c{n}', 'expression': text} for n, text in enumerate(dice.some(CONDITIONS, 2))]
+    drawn = [{'name': f'c{n}', 'expression': text} for n, text in enumerate(dice.some(CONDITIONS, 1, 2))]
     return dice.optional(0.25, matchConditions=[drawn], failurePolicy=['Ignore'])

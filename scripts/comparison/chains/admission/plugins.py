@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from scripts.comparison.cases._objects import named
-from scripts.comparison.chains.admission.case import AdmissionCase, Dice
+from scripts.comparison.chains.admission.case import AdmissionCase
 from scripts.comparison.chains.admission.kinds import Sample, creation
+from scripts.comparison.chains.dice import Dice
 from scripts.comparison.session import PATCHES
 from scripts.lab.rawclient import Request
 
@@ -54,10 +55,10 @@ def add_restrictions(dice: Dice, case: AdmissionCase, sample: Sample) -> None:
     """Restrict the case's namespace. Its objects exist by then, so they may break the restrictions."""
     namespace = f'/api/v1/namespaces/{case.namespace}'
     if sample.plural in LIMITS and dice.chance(0.3):
-        spec = {'limits': dice.some(LIMITS[sample.plural], 1)}
+        spec = {'limits': dice.some(LIMITS[sample.plural], 1, 1)}
         case.setup.append(creation(named('v1', 'LimitRange', spec=spec), case.namespace))
     if sample.plural in ('pods', 'deployments', 'statefulsets', 'jobs') and dice.chance(0.3):
-        modes = dice.some(('enforce', 'warn', 'audit'), 3)
+        modes = dice.some(('enforce', 'warn', 'audit'), 1, 3)
         labels = {f'pod-security.kubernetes.io/{mode}': dice.one('baseline', 'restricted') for mode in modes}
         case.setup.append(Request('PATCH', namespace, {'metadata': {'labels': labels}}, headers=MERGE))
     if dice.chance(0.25 if sample.plural in QUOTAS else 0.08):

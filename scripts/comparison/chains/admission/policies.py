@@ -5,9 +5,10 @@ from __future__ import annotations
 from kcore.meta.objects import Obj
 from scripts.comparison.cases._objects import named
 from scripts.comparison.chains.admission import matching
-from scripts.comparison.chains.admission.case import AdmissionCase, Dice
+from scripts.comparison.chains.admission.case import AdmissionCase
 from scripts.comparison.chains.admission.kinds import creation
 from scripts.comparison.chains.admission.requests import Target
+from scripts.comparison.chains.dice import Dice
 
 GROUP = 'admissionregistration.k8s.io'
 _ROLE = named('rbac.authorization.k8s.io/v1', 'Role', 'params', {'labels': {'size': '3'}})
@@ -49,7 +50,7 @@ def applied(expression: str) -> Obj:
 
 def add_validating(dice: Dice, case: AdmissionCase, target: Target) -> None:
     policy, binding = _matching(dice, case, target)
-    checks = dice.some((*CHECKS, *target.sample.checks) if dice.chance(0.5) else matching.CONDITIONS, 2)
+    checks = dice.some((*CHECKS, *target.sample.checks) if dice.chance(0.5) else matching.CONDITIONS, 1, 2)
     if target.sample.is_namespaced and dice.chance(0.3):
         checks.append(f"string({_add_parameters(dice, case, policy, binding)}) == '3'")
     texts = {
@@ -68,7 +69,7 @@ def add_mutating(dice: Dice, case: AdmissionCase, target: Target) -> None:
     mutations = [*map(applied, (*APPLIED, *target.sample.mutations))]
     if dice.chance(0.35):
         mutations = [{'patchType': 'JSONPatch', 'jsonPatch': {'expression': patch}} for patch in PATCHES]
-    policy['mutations'] = dice.some(mutations, 2)
+    policy['mutations'] = dice.some(mutations, 1, 2)
     if target.sample.is_namespaced and dice.chance(0.2):
         size = _add_parameters(dice, case, policy, binding)
         policy['mutations'].append(applied(f"Object{{metadata: Object.metadata{{labels: {{'a': string({size})}}}}}}"))

@@ -5,8 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from kcore.meta.objects import Obj
-from scripts.comparison.chains.admission.case import AdmissionCase, Dice
+from scripts.comparison.chains.admission.case import AdmissionCase
 from scripts.comparison.chains.admission.kinds import Sample, collection_of, creation
+from scripts.comparison.chains.dice import Dice
 from scripts.comparison.session import PATCHES
 from scripts.lab.rawclient import Request
 

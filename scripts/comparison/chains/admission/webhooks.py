@@ -10,8 +10,9 @@ from typing import Any
 
 from kcore.meta.objects import Obj
 from scripts.comparison.chains.admission import matching
-from scripts.comparison.chains.admission.case import Dice, Hook
+from scripts.comparison.chains.admission.case import Hook
 from scripts.comparison.chains.admission.requests import Target
+from scripts.comparison.chains.dice import Dice
 from scripts.comparison.chains.provider import Reply
 
 EDITS = (
@@ -101,10 +102,12 @@ def draw(dice: Dice, target: Target) -> Iterator[Hook]:
     for number in range(dice.one(0, 1, 1, 1, 2, 2, 3)):
         settings = _settings(dice, target, f'm{number}') | matching.conditions(dice)
         settings |= dice.optional(0.4, reinvocationPolicy=['IfNeeded'])
-        edits = dice.some(target.sample.edits if dice.chance(0.6) else EDITS, 2)
+        edits = dice.some(target.sample.edits if dice.chance(0.6) else EDITS, 1, 2)
         if dice.chance(0.1):
             # Another name at the cluster's scope could collide with that of another case.
-            edits = dice.some([edit for edit in WRONG_EDITS if target.sample.is_namespaced or 'renamed' not in edit], 1)
+            edits = dice.some(
+                [edit for edit in WRONG_EDITS if target.sample.is_namespaced or 'renamed' not in edit], 1, 1
+            )
         behaviour = _trouble(dice) if dice.chance(0.13) else {'edits': edits, 'response': _remarks(dice)}
         yield Hook(True, dice.one('first', 'first', 'second'), settings, behaviour)
     for number in range(dice.one(0, 1, 1, 1, 2)):
