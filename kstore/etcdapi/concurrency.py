@@ -25,13 +25,13 @@ from kcore.etcd import errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
 from kcore.network.grpc.status import Code, GrpcError
+from kcore.pacing import paced
 from kstore.command import Action, Caller
 from kstore.errors import OK, LeaseNotFound, StoreError, Timeout
 from kstore.etcdapi import translation
 from kstore.etcdapi.core import EtcdApi, Handler
 from kstore.etcdapi.lease import Leases
 from kstore.etcdapi.watchers import Watcher, Watchers
-from kstore.member.pacing import paced
 from kstore.member.tickets import Respond, outcome
 from kstore.model import Do, KeyValue, RangeQuery, Relation, SortOrder, SortTarget, Target, prefix_end
 

@@ -13,13 +13,13 @@ from typing import Any
 from kcore.etcd import messages as pb
 from kcore.network.grpc.status import GrpcError
 from kcore.protobuf import message
+from kcore.steps import TURN_ROWS, Steps
 from kstore.errors import StoreError
 from kstore.etcdapi import translation
 from kstore.etcdapi.core import Parts
 from kstore.etcdapi.reader import Reply, embedded
 from kstore.model import NO_END, Do, RangeFlag, RangeQuery
 from kstore.mvcc.reading import RangeResult
-from kstore.mvcc.steps import TURN_ROWS, Steps
 from kstore.mvcc.store import Store
 from kstore.mvcc.walk import Moment
 

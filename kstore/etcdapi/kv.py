@@ -10,6 +10,7 @@ from typing import Any
 from kcore.etcd import errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
+from kcore.pacing import paced
 from kstore.command import Action
 from kstore.errors import ResultTooLarge, StoreError
 from kstore.etcdapi import translation
@@ -18,7 +19,6 @@ from kstore.etcdapi.deferred import Deferred, wide_reads
 from kstore.etcdapi.proposer import Write
 from kstore.etcdapi.reader import RangeReader
 from kstore.etcdapi.results import Allowance, estimate
-from kstore.member.pacing import paced
 from kstore.member.tickets import Respond, answer_of, outcome
 from kstore.model import Do
 from kstore.mvcc import operations

@@ -8,14 +8,14 @@ from functools import partial
 from kcore.etcd import errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
+from kcore.pacing import paced
+from kcore.steps import Steps
 from kstore.command import Action, Caller
 from kstore.errors import LeaseExists
 from kstore.etcdapi.core import EtcdApi, Handler, has_ended
 from kstore.member.leasekeeper import WITHOUT_KEYS
-from kstore.member.pacing import paced
 from kstore.member.tickets import outcome
 from kstore.mvcc.lease import TTL_S_MAX
-from kstore.mvcc.steps import Steps
 from kstore.wire import Op
 
 

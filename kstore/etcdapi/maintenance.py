@@ -16,6 +16,8 @@ from google_crc32c import extend as crc32c
 from kcore.etcd import VERSION, errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
+from kcore.pacing import paced
+from kcore.steps import Steps
 from kstore.command import Action
 from kstore.errors import Overloaded, Refused
 from kstore.etcdapi.cluster import catch_up, move_leader
@@ -23,11 +25,9 @@ from kstore.etcdapi.core import EtcdApi, Handler
 from kstore.etcdfile import rows
 from kstore.etcdfile.bolt import Writer
 from kstore.member.backups import BACKUPS_MAX
-from kstore.member.pacing import paced
 from kstore.member.tickets import answer_of
 from kstore.model import NO_END, KeyValue
 from kstore.mvcc.records import Place
-from kstore.mvcc.steps import Steps
 from kstore.mvcc.walk import Moment, Walk
 from kstore.state.transfer import Contents, read_out
 

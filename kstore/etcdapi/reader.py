@@ -13,16 +13,16 @@ from functools import partial
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
 from kcore.network.grpc.status import Code, GrpcError
+from kcore.pacing import finish
 from kcore.protobuf import BYTES, message, varint
+from kcore.steps import Job, Steps
 from kstore.command import Caller
 from kstore.errors import StoreError
 from kstore.etcdapi import translation
 from kstore.etcdapi.core import EtcdApi, Parts
-from kstore.member.pacing import finish
 from kstore.model import RangeQuery
 from kstore.mvcc import operations, txn
-from kstore.mvcc.reading import UNLIMITED, AnswerLimits, RangeResult, Reading
-from kstore.mvcc.steps import LONG_READS_MAX, Job, Steps
+from kstore.mvcc.reading import LONG_READS_MAX, UNLIMITED, AnswerLimits, RangeResult, Reading
 from kstore.mvcc.store import Store, is_one
 from kstore.mvcc.walk import Moment, cost_of
 

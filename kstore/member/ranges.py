@@ -6,12 +6,13 @@ import asyncio
 import contextlib
 from functools import partial
 
+from kcore.steps import Job, Steps
 from kcore.tasks import start_detached
 from kstore.errors import StoreError
 from kstore.member.access import Access
 from kstore.member.connection import Connection
 from kstore.model import RangeQuery
-from kstore.mvcc.steps import LONG_READS_MAX, Job, Steps
+from kstore.mvcc.reading import LONG_READS_MAX
 from kstore.mvcc.store import Store
 from kstore.wire import failure, success
 

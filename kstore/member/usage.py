@@ -11,9 +11,9 @@ from typing import NamedTuple
 import structlog
 
 from kcore.env import Clock
+from kcore.pacing import paced
 from kcore.tasks import start_detached
 from kstore.errors import Overloaded, StoreError
-from kstore.member.pacing import paced
 from kstore.model import prefix_end
 from kstore.mvcc import select
 from kstore.mvcc.store import Store

@@ -15,9 +15,9 @@ from typing import Any, NoReturn
 
 import structlog
 
+from kcore.pacing import paced
 from kcore.tasks import start_detached
 from kstore.errors import Corrupt, Overloaded, StoreError
-from kstore.member.pacing import paced
 from kstore.member.router import Router
 from kstore.member.tickets import Respond, Ticket, Tickets
 from kstore.model import NO_END

@@ -6,10 +6,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from kcore.steps import Steps
 from kstore.model import NO_END, WatchFlag
 from kstore.mvcc.records import pack_array
 from kstore.mvcc.runs import Runs
-from kstore.mvcc.steps import Steps
 from kstore.mvcc.store import Change, Store
 from kstore.mvcc.walk import cost_of
 from kstore.wire import Stream, frame, pack

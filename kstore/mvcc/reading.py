@@ -11,15 +11,17 @@ from collections.abc import Iterator
 from operator import itemgetter
 from typing import NamedTuple
 
+from kcore.steps import Steps
 from kstore.model import KeyValue, RangeFlag, RangeQuery, SortOrder, SortTarget
 from kstore.mvcc import select
 from kstore.mvcc.records import Place, pack_array
-from kstore.mvcc.steps import Steps
 from kstore.mvcc.walk import Moment, Row, Versions, Walk, cost_of
 from kstore.wire import pack, unpack
 
 RANGE_BYTES_MAX = 4 * 1024 * 1024
 """Bytes of key-values in one answer; a longer one is cut there, and the client fetches on at the same revision."""
+LONG_READS_MAX = 4
+"""The reads of each protocol that need several iterations and run at a time. Further ones wait."""
 RANGE_KEYS_MAX = 100_000
 """The most key-values in one answer, fewer than a frame may have items (`wire.ITEMS_MAX`). A longer one is cut."""
 REMEMBERED_KEY_BYTES_MAX = 8_192

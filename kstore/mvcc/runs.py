@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from operator import attrgetter
 
+from kcore.steps import Steps
 from kstore.model import NO_END
-from kstore.mvcc.steps import Steps
 from kstore.mvcc.store import Change
 
 _KEY = attrgetter('key')

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from itertools import islice
 from struct import Struct
 
+from kcore.steps import Steps, at_once
 from kstore.engine.layers import Table, Tables
 from kstore.errors import Compacted, FutureRevision, Stopped
 from kstore.model import NO_END, KeyValue, RangeQuery, prefix_end
@@ -25,7 +26,6 @@ from kstore.mvcc import select
 from kstore.mvcc.lease import Lease, LeaseBook
 from kstore.mvcc.reading import COUNT_ONLY, FRAME, KEYS_ONLY, AnswerLimits, RangeResult, Reading
 from kstore.mvcc.records import HEAD, LOG_KEY, NOWHERE, PLACE, Place
-from kstore.mvcc.steps import Steps, at_once
 from kstore.mvcc.walk import BATCH_ROWS, Moment, Walk
 from kstore.wire import pack, unpack
 

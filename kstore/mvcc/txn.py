@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from kcore.steps import Steps, at_once
 from kstore.engine.layers import Table
 from kstore.errors import KeyNotFound, LeaseNotFound
 from kstore.model import Do, RangeQuery, Relation, Target
@@ -30,13 +31,12 @@ from kstore.mvcc.operations import (
     check_put_arguments,
 )
 from kstore.mvcc.records import Place, array_head, pack_array
-from kstore.mvcc.steps import Steps, at_once
 from kstore.mvcc.store import Change, Store
 from kstore.mvcc.walk import Moment, Walk, cost_of
 from kstore.wire import LEVEL, pack, unpack
 
 DELETE_ROWS = 5
-"""What it costs to delete a key: see `kstore.mvcc.steps`."""
+"""What it costs to delete a key: see `kcore.steps`."""
 _NIL = b'\xc0'
 _VALUE = int(Target.VALUE)
 _SWAP = (Target.MOD, Relation.EQUAL, Do.PUT.value, Do.RANGE.value)

@@ -8,10 +8,10 @@ from itertools import islice
 from operator import itemgetter
 from typing import NamedTuple, Protocol
 
+from kcore.steps import ROW_BYTES, Steps
 from kstore.engine.layers import Table, Tables
 from kstore.model import NO_END, KeyValue
 from kstore.mvcc.records import HEAD, LOG_KEY, NOWHERE, PLACE
-from kstore.mvcc.steps import ROW_BYTES, Steps
 from kstore.wire import unpack
 
 BATCH_ROWS = 256
@@ -114,5 +114,5 @@ class Walk:
 
 
 def cost_of(record: bytes) -> int:
-    """The cost of reading a record, in rows: see `kstore.mvcc.steps`."""
+    """The cost of reading a record, in rows: see `kcore.steps`."""
     return 2 + len(record) // ROW_BYTES

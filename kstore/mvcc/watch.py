@@ -22,11 +22,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
+from kcore.steps import Steps, at_once
 from kstore.errors import Compacted
 from kstore.model import NO_END, WatchFlag
 from kstore.mvcc.encoding import PREV_KV, SCAN_RECORDS, Encoding, Fragments, Scope, fragments_for, progress_frame
 from kstore.mvcc.runs import Runs
-from kstore.mvcc.steps import Steps, at_once
 from kstore.mvcc.store import Change, Store
 
 HISTORY_RECORDS = 1_000

@@ -15,12 +15,12 @@ from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterator, Se
 from functools import partial
 from typing import Any
 
+from kcore.steps import Job, Steps, at_once
 from kstore import wire
 from kstore.command import Action, Command
 from kstore.engine.layers import Engine, EngineView, Table
 from kstore.errors import BadRequest, Corrupt, Outdated, Refused, StoreError, TooLarge
 from kstore.mvcc import operations, txn
-from kstore.mvcc.steps import Job, Steps, at_once
 from kstore.mvcc.store import Change, Store
 from kstore.raft.messages import Entry, SnapshotMeta
 from kstore.state import auth

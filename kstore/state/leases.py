@@ -6,11 +6,11 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
+from kcore.steps import Steps
 from kstore.errors import BadRequest, LeaseExists, LeaseNotFound, TooLarge
 from kstore.mvcc import operations, txn
 from kstore.mvcc.changes import Changes
 from kstore.mvcc.lease import LEASES_MAX, TTL_S_MAX, TTL_S_MIN
-from kstore.mvcc.steps import Steps
 from kstore.mvcc.store import Store
 from kstore.state.writes import LongWrites
 from kstore.wire import pack

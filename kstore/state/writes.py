@@ -10,10 +10,10 @@ from collections.abc import Callable, Sequence
 
 import structlog
 
+from kcore.steps import PAUSE, Steps, T
 from kstore.engine.draft import Draft
 from kstore.engine.layers import Engine
 from kstore.mvcc.changes import Changes, PackedChanges
-from kstore.mvcc.steps import PAUSE, Steps, T
 from kstore.mvcc.store import Change, Store
 
 log = structlog.get_logger('kstore.state')

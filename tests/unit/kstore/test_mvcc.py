@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from kcore.steps import at_once
 from kstore.engine.layers import Engine, Table
 from kstore.engine.memory import Image, MemoryBackend
 from kstore.errors import BadRequest, Compacted, FutureRevision, KeyNotFound, LeaseNotFound, TooLarge
@@ -17,7 +18,6 @@ from kstore.model import NO_END, KeyValue, PutFlag, RangeFlag, RangeQuery, Relat
 from kstore.mvcc import operations, txn
 from kstore.mvcc.encoding import Scope
 from kstore.mvcc.reading import RANGE_KEYS_MAX, AnswerLimits
-from kstore.mvcc.steps import at_once
 from kstore.mvcc.store import Change, Store
 from kstore.mvcc.watch import Backlog, Hub
 from kstore.wire import ITEMS_MAX, unpack

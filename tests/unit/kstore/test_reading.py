@@ -6,12 +6,12 @@ import random
 
 import pytest
 
+from kcore.steps import Job
 from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend
 from kstore.errors import Stopped
 from kstore.model import NO_END, KeyValue, RangeFlag, RangeQuery, SortOrder, SortTarget
 from kstore.mvcc.reading import AnswerLimits
-from kstore.mvcc.steps import Job
 from kstore.mvcc.store import Store
 from kstore.wire import pack, unpack
 
@@ -22,7 +22,7 @@ FIELDS = ('key', 'version', 'create_revision', 'mod_revision', 'value')
 @pytest.fixture
 def store(monkeypatch: pytest.MonkeyPatch) -> Store:
     monkeypatch.setattr('kstore.mvcc.walk.BATCH_ROWS', 3)
-    monkeypatch.setattr('kstore.mvcc.steps.TURN_ROWS', 5)
+    monkeypatch.setattr('kcore.steps.TURN_ROWS', 5)
     monkeypatch.setattr('kstore.mvcc.store.COMPACT_STEP_RECORDS', 2)
     return Store(Engine(MemoryBackend()))
 

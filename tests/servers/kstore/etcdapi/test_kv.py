@@ -115,7 +115,7 @@ async def test_more_writes_may_be_in_flight_than_one_session_holds(store, monkey
 
 @simulated()
 async def test_a_long_range_is_one_response_of_one_revision(store, monkeypatch):
-    monkeypatch.setattr('kstore.mvcc.steps.TURN_ROWS', 5)
+    monkeypatch.setattr('kcore.steps.TURN_ROWS', 5)
     etcd = await store.etcd()
     keys = await fill(etcd, 20)
     for request, expected, more in [
@@ -187,7 +187,7 @@ async def test_the_long_ranges_of_a_transaction_see_the_writes_before_them_and_n
 
 @simulated()
 async def test_a_response_over_the_limit_is_refused(store, monkeypatch):
-    monkeypatch.setattr('kstore.mvcc.steps.TURN_ROWS', 5)
+    monkeypatch.setattr('kcore.steps.TURN_ROWS', 5)
     monkeypatch.setattr(reader, 'REPLY_BYTES_MAX', 3000)
     etcd = await store.etcd()
     await fill(etcd, 20)

@@ -8,7 +8,7 @@ import pytest
 
 from kcore.network.grpc import client
 from kcore.network.grpc.status import GrpcError
-from kstore.mvcc.steps import LONG_READS_MAX
+from kstore.mvcc.reading import LONG_READS_MAX
 from tests.support.kstore.etcdapi.simulated import simulated
 
 
@@ -46,7 +46,7 @@ async def test_long_reads_beyond_the_limit_wait_and_are_answered_in_full(store, 
     etcd = await store.etcd()
     for first in range(8):
         await etcd.call('KV/Txn', success=[{'request_put': {'key': b'k%d-%d' % (first, n)}} for n in range(128)])
-    monkeypatch.setattr('kstore.mvcc.steps.TURN_ROWS', 1)
+    monkeypatch.setattr('kcore.steps.TURN_ROWS', 1)
     reads = [etcd.call('KV/Range', key=b'k', range_end=b'l') for _ in range(LONG_READS_MAX + 2)]
     assert {len(reply.kvs) for reply in await asyncio.gather(*reads)} == {1024}
 

@@ -43,7 +43,7 @@ class Turns:
 
         monkeypatch.setattr(MemoryBackend, 'get', counted_get)
         monkeypatch.setattr(MemoryBackend, 'scan', counted_scan)
-        monkeypatch.setattr('kstore.mvcc.steps.TURN_ROWS', 400)
+        monkeypatch.setattr('kcore.steps.TURN_ROWS', 400)
         monkeypatch.setattr('kstore.etcdapi.deferred.TURN_ROWS', 400)
 
     def _count(self) -> None:

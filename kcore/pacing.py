@@ -1,11 +1,11 @@
-"""Runs work that can pause (see `kstore.mvcc.steps`) between the other work of the event loop."""
+"""Runs work that can pause (see `kcore.steps`) between the other work of the event loop."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 
-from kstore.mvcc.steps import Job, Steps, T
+from kcore.steps import Job, Steps, T
 
 
 async def finish(job: Job[T]) -> T:

@@ -1,7 +1,7 @@
-"""Work that can pause, so that a long request does not keep a member from its heartbeats.
+"""Work that can pause, so that a long request does not keep a server from other requests and heartbeats.
 
-Such work is a generator that yields the cost of what it has just done. The unit is a row, about two microseconds.
-The tables may change at every `yield`, so no scan may be open there.
+Such work is a generator that yields the cost of what it has just done. The unit is a row of the store's tables, about
+two microseconds. Shared state may change at every `yield`, so no scan of a table or a dictionary may be open there.
 """
 
 from __future__ import annotations
@@ -15,8 +15,6 @@ PAUSE = 1 << 62
 """A cost so high that yielding it always pauses the work."""
 ROW_BYTES = 1024
 """The bytes of values that cost as much as a row."""
-LONG_READS_MAX = 4
-"""The reads of each protocol that need several iterations and run at a time. Further ones wait."""
 
 T = TypeVar('T')
 Steps = Generator[int, None, T]
