@@ -249,6 +249,19 @@ class Store:
             revision, position = LOG_KEY.unpack(log_key)
             yield Change(revision, select.key_of(record[HEAD:]), record, position)
 
+    def versions(self, key: bytes, start: int) -> Iterator[Change]:
+        """The changes of one key from revision `start` on, newest first. Use it up before the next write or `await`."""
+        place = self.engine.get(_KEYS, key) or self.engine.get(_DEAD, key)
+        log_key = NOWHERE if place is None else place[8:20]
+        first = LOG_KEY.pack(start, 0)
+        while log_key != NOWHERE and log_key >= first:
+            record = self.engine.get(_LOG, log_key)
+            if record is None:  # a later write of the compacted revision has replaced it
+                return
+            revision, position = LOG_KEY.unpack(log_key)
+            yield Change(revision, key, record, position)
+            log_key = record[:12]
+
     # -- writes --------------------------------------------------------------------------------------------------
 
     def put(self, key: bytes, value: bytes, lease: int, revision: int, sub: int) -> Change:

@@ -9,23 +9,20 @@ Each listener costs a system call per frame, however many events the frame holds
 waits for a batching delay, and sends the events of that time as one frame. After a single event the delay is only as
 long as the sending takes, so events wait for little but each other. It grows with the square root of the events in the
 frame, which makes it proportional to their rate. An event that comes after the delay leaves at once.
-
-To find the feeds of a key, the line of keys is cut at every start and end of a feed. The pieces are the leaves of a
-segment tree, so a look-up takes logarithmic time, and overlapping ranges need little memory.
 """
 
 from __future__ import annotations
 
 import math
-from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from kcore.steps import Steps, at_once
+from kcore.steps import ROW_BYTES, Steps, at_once
 from kstore.errors import Compacted
-from kstore.model import NO_END, WatchFlag
+from kstore.model import WatchFlag
 from kstore.mvcc.encoding import PREV_KV, SCAN_RECORDS, Encoding, Fragments, Scope, fragments_for, progress_frame
+from kstore.mvcc.intervals import Intervals
 from kstore.mvcc.runs import Runs
 from kstore.mvcc.store import Change, Store
 
@@ -74,12 +71,14 @@ class Feed:
 
 @dataclass(slots=True)
 class Backlog:
-    """What a watch has read so far of a revision that is longer than one slice of history."""
+    """A watch's state between slices of history, such as the part of a long revision that it has read."""
 
     revision: int = 0
     sub: int = 0
     """The sub-revision at which reading continues."""
     events: list[bytes] = field(default_factory=list)
+    follows_key: bool = True
+    """False once the watch's single key has had too many changes for one slice. The watch then scans the log."""
 
 
 class Hub:
@@ -90,16 +89,9 @@ class Hub:
         self._store = store
         self._feeds: dict[Scope, Feed] = {}
         self._next_id = 1
-        self._cuts: list[bytes] = []
-        self._tree: list[list[Feed]] = []
-        """The segment tree that finds the feeds of a key.
-
-        Node n has the children 2n and 2n + 1, and holds the feeds that cover both. The second half are the leaves.
-        """
         self._exact: dict[bytes, list[Feed]] = {}
-        self._ranges: dict[Feed, bytes] = {}
-        """The feeds of more than one key, each with its end."""
-        self._stale = False
+        self._ranges = Intervals[Feed]()
+        """The feeds of more than one key."""
         self._prepared: tuple[Runs, dict[Scope, Fragments]] | None = None
         self._reporting: dict[Feed, None] = {}
         """The feeds that asked for progress notices."""
@@ -137,8 +129,7 @@ class Hub:
             if scope.end is None:
                 self._exact.setdefault(scope.key, []).append(feed)
             else:
-                self._ranges[feed] = scope.end
-                self._stale = True
+                self._ranges.add(feed, scope.key, scope.end)
         feed.listeners[listener] = None
         if scope.flags & WatchFlag.PROGRESS:
             self._reporting[feed] = None
@@ -151,24 +142,15 @@ class Hub:
             return
         del self._feeds[feed.scope]
         self._reporting.pop(feed, None)
-        if self._ranges.pop(feed, None) is not None:
-            self._stale = True
+        if feed.scope.end is not None:
+            self._ranges.remove(feed)
         else:
             others = [other for other in self._exact.pop(feed.scope.key) if other is not feed]
             if others:
                 self._exact[feed.scope.key] = others
 
     def feeds_of(self, key: bytes) -> Sequence[Feed]:
-        if self._stale:
-            self._rebuild()
-        found = [*self._exact.get(key, ())]
-        tree = self._tree
-        piece = bisect_right(self._cuts, key)
-        node = piece and len(self._cuts) + piece - 1
-        while node:
-            found += tree[node]
-            node >>= 1
-        return found
+        return [*self._exact.get(key, ()), *self._ranges.containing(key)]
 
     def prepare(self, draft: Store, changes: Sequence[Change]) -> Steps[None]:
         """Encode the events of a large write before it is committed. The next `publish` must have just these."""
@@ -288,6 +270,13 @@ class Hub:
         size = whole = 0
         revision = start
         self.history_cost += SCAN_RECORDS
+        if scope.end is None and not sub and backlog.follows_key:
+            # The key's own versions spare each resuming watcher a pass over the writes of all other keys.
+            changes = self._changes_of(scope.key, start)
+            if changes is not None:
+                wanted = filter(scope.wants, changes)
+                return [scope.encoding.past_event(store, change, scope.flags) for change in wanted], store.revision
+            backlog.follows_key = False
         for seen, change in enumerate(store.history(start, store.revision + 1, sub)):
             if change.revision != revision:
                 if sub:  # a long revision is sent by itself
@@ -307,18 +296,14 @@ class Hub:
                 events.append(scope.encoding.past_event(store, change, scope.flags))
         return events, store.revision
 
-    def _rebuild(self) -> None:
-        self._stale = False
-        self._cuts = sorted({feed.scope.key for feed in self._ranges} | (set(self._ranges.values()) - {NO_END}))
-        size = len(self._cuts)
-        self._tree = [[] for _ in range(2 * size)]
-        for feed, end in self._ranges.items():
-            low = size + bisect_left(self._cuts, feed.scope.key)
-            high = size + (size if end == NO_END else bisect_left(self._cuts, end))
-            while low < high:
-                if low & 1:
-                    self._tree[low].append(feed)
-                if high & 1:
-                    self._tree[high - 1].append(feed)
-                low = (low + 1) >> 1
-                high = high >> 1
+    def _changes_of(self, key: bytes, start: int) -> list[Change] | None:
+        """All changes of one key from `start` on, or None if they are more than one slice of history."""
+        changes: list[Change] = []
+        size = 0
+        for change in self._store.versions(key, start):
+            if len(changes) >= self.history_records or size >= HISTORY_BYTES:
+                return None
+            self.history_cost += 1 + len(change.record) // ROW_BYTES
+            size += len(change.record)
+            changes.append(change)
+        return changes[::-1]
