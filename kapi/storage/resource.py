@@ -29,6 +29,8 @@ class ResourceCache:
         self.history = history
         self.changes = 0
         """A counter of the resource's changes. Data derived from the entries stay valid until it grows."""
+        self.loads = 0
+        """How often all entries were replaced. The history has no events for that."""
         self._by_node: dict[str, set[str]] | None = None
         """The keys of the objects on each node; built at the first use."""
 
@@ -60,6 +62,7 @@ class ResourceCache:
         self.keys = sorted(entries)
         self._by_node = None
         self.coming.clear()
+        self.loads += 1
         self.changes += 1
 
     def apply(self, event: Event) -> int:

@@ -19,6 +19,7 @@ from typing import Any
 
 import orjson
 
+from kapi.admission.quota.tally import Tallies, usage_in
 from kapi.registry.catalog import key_prefix
 from kapi.storage.base import KeyMissing, Versioned
 from kapi.storage.cache import Cache
@@ -28,18 +29,16 @@ from kcore.env import Env
 from kcore.features.gates import Gates
 from kcore.meta.devices import DEVICECLASSES, RESOURCECLAIMS
 from kcore.meta.gvk import PODS, Resource
-from kcore.meta.objects import Obj, spec_of, status_of
-from kcore.meta.quantity import QuantityError, format, format_of, parse
+from kcore.meta.objects import Obj, namespace_of, spec_of, status_of
+from kcore.meta.quantity import format, format_of, parse
 from kcore.meta.quota import (
     DEVICE_CLASS,
     PENDING,
     Amounts,
     ExtendedDevices,
-    in_scope,
     limits_extended,
     pending_of,
     sum_up,
-    usage_of,
 )
 
 QUOTAS = '/registry/resourcequotas/'
@@ -67,6 +66,7 @@ class Ledger:
         self._cache = cache
         self._gates = gates
         self._env = env
+        self._tallies = Tallies(cache)
         self._locks: dict[str, asyncio.Lock] = {}
         """One lock for each quota, so that only the writes of different API servers can conflict.
 
@@ -176,20 +176,16 @@ class Ledger:
 
     def _stored(self, quota: Obj, hard: Iterable[str]) -> Amounts:
         """The namespace's current usage of the resources that the quota limits."""
-        namespace = quota['metadata']['namespace']
-        extended = self.extended(quota)
         parts: list[Amounts] = []
         for resource in kinds_of(hard):
-            objects = self._objects(resource, f'{namespace}/')
-            parts += [_safe_usage(resource, o, extended) for o in objects if in_scope(quota, resource.qualified, o)]
+            if resource.qualified == RESOURCECLAIMS.qualified:
+                # A claim's usage also depends on its pod and its classes, so its own changes cannot keep a sum.
+                extended = self.extended(quota)
+                claims = self._objects(resource, f'{namespace_of(quota)}/')
+                parts += [usage_in(quota, resource, claim, extended) for claim in claims]
+            else:
+                parts.append(self._tallies.used(quota, resource))
         return sum_up(parts)
-
-
-def _safe_usage(resource: Resource, obj: Obj, extended: ExtendedDevices | None) -> Amounts:
-    try:
-        return usage_of(resource.qualified, obj, extended)
-    except QuantityError:
-        return {}
 
 
 def _prefix(key: str) -> str:

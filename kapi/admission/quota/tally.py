@@ -1,0 +1,77 @@
+"""The quota usage of stored objects, as sums that follow the changes in the watch cache."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from decimal import Context, Decimal
+
+import orjson
+
+from kapi.registry.catalog import key_prefix
+from kapi.storage.cache import Cache
+from kapi.storage.entries import Entry
+from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj, namespace_of, spec_of
+from kcore.meta.quantity import QuantityError
+from kcore.meta.quota import Amounts, ExtendedDevices, in_scope, usage_of
+
+TALLIES_MAX = 4_096
+"""The most sums that are kept. The least recently used one is dropped, and is recounted at its next use."""
+_EXACT = Context(prec=100)
+"""The default precision would round a small amount beside a huge one, and the error would outlast the huge one."""
+
+
+def usage_in(quota: Obj, resource: Resource, obj: Obj, extended: ExtendedDevices | None = None) -> Amounts:
+    """What one object counts towards a quota. An object with an invalid quantity counts for nothing."""
+    try:
+        return usage_of(resource.qualified, obj, extended) if in_scope(quota, resource.qualified, obj) else {}
+    except QuantityError:
+        return {}
+
+
+@dataclass(slots=True)
+class _Tally:
+    """The usage of one resource in one namespace under a set of scopes, as of a revision."""
+
+    loads: int
+    """The value of `ResourceCache.loads` when the objects were counted."""
+    revision: int = 0
+    used: Amounts = field(default_factory=dict)
+
+    def add(self, amounts: Amounts, sign: int) -> None:
+        for name, amount in amounts.items():
+            total = _EXACT.fma(amount, sign, self.used.pop(name, Decimal(0)))
+            if total:
+                self.used[name] = total
+
+
+class Tallies:
+    """The sums of one API server. Each is brought up to date when it is read."""
+
+    def __init__(self, cache: Cache) -> None:
+        self._cache = cache
+        self._tallies: dict[tuple[str, bytes], _Tally] = {}
+
+    def used(self, quota: Obj, resource: Resource) -> Amounts:
+        """What the stored objects of a resource count towards a quota. Do not change the result."""
+        cached = self._cache.resource(key_prefix(resource))
+        prefix = f'{cached.prefix}{namespace_of(quota)}/'
+        spec = spec_of(quota)
+        identity = prefix, orjson.dumps([spec.get('scopes'), spec.get('scopeSelector')])
+        tally = self._tallies.pop(identity, None)
+        counted_versions: dict[str, Entry | None] = {}  # of the objects that have changed since the last use
+        if tally is None or tally.loads != cached.loads or tally.revision < cached.history.floor:
+            tally = _Tally(cached.loads)
+            counted_versions = dict.fromkeys(cached.range(prefix))
+        else:
+            for event in cached.history.since(tally.revision, prefix):
+                counted_versions.setdefault(event.entry.key, event.prev)
+        for key, counted in counted_versions.items():
+            for entry, sign in ((counted, -1), (cached.entries.get(key), 1)):
+                if entry is not None:
+                    tally.add(usage_in(quota, resource, entry.glance()), sign)
+        tally.revision = self._cache.revision
+        self._tallies[identity] = tally
+        if len(self._tallies) > TALLIES_MAX:
+            del self._tallies[next(iter(self._tallies))]
+        return tally.used
