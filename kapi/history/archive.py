@@ -43,6 +43,14 @@ class NoRoom(Exception):
     """The history cannot be written within its limits."""
 
 
+class SnapshotTooLarge(NoRoom):
+    """The present objects take more than half of the history's size limit."""
+
+    def __init__(self, size: int, bytes_max: int) -> None:
+        super().__init__(f'the objects alone take {size} bytes, over half of the limit {bytes_max}')
+        self.excess = size - bytes_max // 2
+
+
 FAILURES = (sqlite3.Error, OSError, Damaged, NoRoom)
 
 
@@ -110,7 +118,7 @@ class Archive:
         try:
             segment.append(snapshot, span, self._running.now_s())
             if segment.size > self._bytes_max // 2:
-                raise NoRoom(f'the objects alone take {segment.size} bytes, over half of the limit {self._bytes_max}')
+                raise SnapshotTooLarge(segment.size, self._bytes_max)
         except FAILURES:
             self._remove(segment)
             raise

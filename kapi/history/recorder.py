@@ -14,7 +14,7 @@ from typing import NoReturn, cast
 import orjson
 import structlog
 
-from kapi.history.archive import FAILURES, Archive
+from kapi.history.archive import FAILURES, Archive, SnapshotTooLarge
 from kapi.history.notes import Notes
 from kapi.history.records import LEASES, NOTES, SECOND, UNRECORDED, Record, is_recorded, micros
 from kapi.history.segment import Span
@@ -133,7 +133,7 @@ class Recorder(Observer):
         try:
             while True:
                 try:
-                    await self._record()
+                    await self._record_if_it_fits()
                 except FAILURES as e:
                     self._fail(f'it could not be written ({e.strerror if isinstance(e, OSError) else e})')
                 await asyncio.sleep(RETRY_S)
@@ -141,6 +141,31 @@ class Recorder(Observer):
             self._cache.observers.remove(self)
             await tasks.stop(publisher)
             await self._finish()
+
+    async def _record_if_it_fits(self) -> None:
+        """Record changes. If the snapshot is too large, wait until its objects have shrunk. Raises FAILURES.
+
+        Each attempt writes all objects, so an attempt in every RETRY_S would wear the disk out.
+        """
+        try:
+            await self._record()
+        except SnapshotTooLarge as e:
+            self._fail(f'it could not be written ({e})')
+            needed = e.excess / 2  # a record can be larger than its object, by encryption and the index
+        else:
+            return
+        while self._freed_bytes() < needed:
+            await asyncio.sleep(RETRY_S)
+            self._notes.forget(self._cache.revision)
+            await self._archive.run(self._archive.trim)
+
+    def _freed_bytes(self) -> int:
+        """By how much the objects of the refused snapshot have shrunk, which includes the deleted ones."""
+        freed = 0
+        for key, size in self._writer.refused_sizes.items():
+            entry = self._cache.peek(key)
+            freed += size if entry is None else max(0, size - entry.size)
+        return freed
 
     async def _record(self) -> None:
         """Open the archive, catch up, and record changes. This returns or raises only after a failure."""

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 import orjson
 
 from kapi.history import milestones
-from kapi.history.archive import CLOCK_STEP_MAX, Archive
+from kapi.history.archive import CLOCK_STEP_MAX, Archive, SnapshotTooLarge
 from kapi.history.records import MILESTONE, Record, Type
 from kapi.history.segment import Span
 from kapi.storage.base import Event
@@ -35,6 +35,8 @@ class Writer:
         self._seal = seal
         self.latest = 0
         """The time of the last written record. No later record gets an earlier time."""
+        self.refused_sizes: dict[str, int] = {}
+        """If the last snapshot was too large, the sizes of its objects by their keys."""
 
     def write(self, items: Sequence[Queued], notes: Noted, end: int, rv: int) -> None:
         """Write items that complete the history up to time `end` and revision `rv`.
@@ -49,7 +51,7 @@ class Writer:
                     self._archive.append(records, at, max(r.rv for r in records) if item.gap else item.rv)
                 end_of_last = max([estimate, *(segment.span.end for segment in self._archive.segments[-1:])])
                 at = end_of_last if end_of_last - estimate <= CLOCK_STEP_MAX else estimate
-                self._archive.begin(self._observed(item, at), Span(at, at, item.rv, item.gap))
+                self._begin(item, at)
                 records = []
                 continue
             at = max(at, estimate)
@@ -67,8 +69,14 @@ class Writer:
         self._archive.append(records, max(at, end), rv)
         self.latest = at
 
-    def _observed(self, snapshot: Snapshot, at: int) -> Iterator[Record]:
-        return (Record(e.key, at, 'observed', e.rv, self._stored(e.key, e.value)) for e in snapshot.entries)
+    def _begin(self, snapshot: Snapshot, at: int) -> None:
+        records = (Record(e.key, at, 'observed', e.rv, self._stored(e.key, e.value)) for e in snapshot.entries)
+        self.refused_sizes = {}
+        try:
+            self._archive.begin(records, Span(at, at, snapshot.rv, snapshot.gap))
+        except SnapshotTooLarge:
+            self.refused_sizes = {entry.key: entry.size for entry in snapshot.entries}
+            raise
 
     def _stored(self, key: str, value: bytes) -> bytes:
         return self._seal(key, value) if key.startswith(SEALED) else value

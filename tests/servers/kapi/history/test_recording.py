@@ -284,6 +284,27 @@ async def test_old_changes_expire_and_unchanged_objects_stay_known(site, limit):
     assert sum(file.stat().st_size for file in (site.folder / 'a').iterdir()) <= 2**20
 
 
+@virtual
+async def test_objects_that_do_not_fit_are_written_again_only_after_they_have_shrunk(site, monkeypatch):
+    server = await site.start(history_max_mib=1)
+    rng = random.Random(1)
+    for name in 'abc':
+        await server.set(name, rng.randbytes(300_000).hex())
+    await asyncio.sleep(60)
+    attempts = []
+    begin = archive.Archive.begin
+    monkeypatch.setattr(archive.Archive, 'begin', lambda *args: attempts.append(args) or begin(*args))
+    await server.set('small', '1')
+    await asyncio.sleep(600)
+    assert not attempts
+    assert 'the objects alone take' in str((await server.history(f'{MAPS}/a'))['coverage']['gaps'])
+    await server.set('a', '')
+    await server.delete(f'{MAPS}/b')
+    await asyncio.sleep(2 * recorder.RETRY_S + 10)
+    await server.set('small', '2')
+    assert (await server.values(await site.moment()))['small'] == '2'
+
+
 @pytest.mark.parametrize('keys', [True, False])
 @virtual
 async def test_secrets_never_reach_the_disk_in_clear_text(site, keys):
