@@ -8,12 +8,14 @@ Source: apiextensions-apiserver pkg/apiserver/conversion/{converter,webhook_conv
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from kapi.registry.encoding import unstored
 from kapi.schemas.structural import Structural
 from kapi.storage.entries import Entry
+from kapi.storage.scans import mapped
 from kcore.meta.objects import Obj
 
 
@@ -43,6 +45,8 @@ class VersionView:
         self._schemas = schemas
         """The schema of each version, by apiVersion."""
         self._converter = converter
+        self._key = weakref.ref(self)
+        """Entries know this view by a weak reference, so that they can tell when nothing uses it any more."""
 
     @property
     def simple(self) -> bool:
@@ -51,7 +55,7 @@ class VersionView:
 
     def seen(self, entry: Entry) -> Entry | None:
         """The entry in this version, when that is already known or needs no webhook."""
-        found = entry.served_as(self)
+        found = entry.served_as(self._key)
         if found is not None:
             return found
         stored = entry.glance() if entry.rv else entry.decoded
@@ -65,14 +69,19 @@ class VersionView:
 
     async def served(self, entries: Sequence[Entry]) -> list[Entry]:
         """The entries converted to this version. Raises InternalError when the webhook fails."""
-        found = [self.seen(e) for e in entries]
-        missing = [i for i, e in enumerate(found) if e is None]
+        found = {entry: entry.served_as(self._key) for entry in entries}
+        missing = [entry for entry, served in found.items() if served is None]
         if missing:
-            objects = [self._settled(entries[i].decoded) for i in missing]
-            converted = await self._converter.convert(objects, self._api_version)
-            for i, obj in zip(missing, converted, strict=True):
-                found[i] = self._keep(entries[i], self._pruned(obj))
-        return [e for e in found if e is not None]
+            found.update(zip(missing, await mapped(self.seen, missing), strict=True))
+            missing = [entry for entry in missing if found[entry] is None]
+        if missing:
+            found.update(zip(missing, await self._by_webhook(missing), strict=True))
+        return [served for served in map(found.get, entries) if served is not None]
+
+    async def _by_webhook(self, entries: Sequence[Entry]) -> list[Entry]:
+        objects = await mapped(lambda entry: self._settled(entry.decoded), entries)
+        converted = dict(zip(entries, await self._converter.convert(objects, self._api_version), strict=True))
+        return await mapped(lambda entry: self._keep(entry, self._pruned(converted[entry])), entries)
 
     async def stored(self, obj: Obj) -> Obj:
         """Convert an object of this version to the storage version."""
@@ -107,7 +116,7 @@ class VersionView:
         """Cache `obj` as the entry's form in this version. None means that the stored form needs no conversion."""
         kept = 'selfLink' if entry.rv else 'resourceVersion'
         made = entry if obj is None else Entry(entry.key, unstored(obj, kept), entry.rv)
-        entry.keep_served(self, made)
+        entry.keep_served(self._key, made)
         if made is not entry:
-            made.keep_served(self, made)
+            made.keep_served(self._key, made)
         return made

@@ -13,13 +13,13 @@ from kapi.history.changes import Change, Ref
 from kapi.history.fields import is_status
 from kapi.history.reader import SEARCH_VERSIONS_MAX, Reader
 from kapi.history.records import LEASES, MILESTONE, Record, time_text
-from kapi.registry.listing import SELECT_ITEMS
 from kapi.storage.cache import REGISTRY
 from kcore.meta.objects import Obj, uid_of
 
 ANSWER_BYTES_MAX = 16 * 2**20
 """The size limit of a history response. A longer one is cut and marked with `more`, but holds at least one item."""
 DIFF_ITEMS_MAX = 2_000
+MILESTONES_PER_TURN = 500
 MILESTONES_MAX = 50_000
 """The most milestones that a timeline query examines, newest first, to find those that the user may see."""
 
@@ -113,7 +113,7 @@ async def timeline(reader: Reader, namespace: str, since: int, until: int, limit
     )
     items: list[Obj] = []
     for count, record in enumerate(records, 1):
-        if count % SELECT_ITEMS == 0:
+        if count % MILESTONES_PER_TURN == 0:
             await asyncio.sleep(0)
         key = record.key.removeprefix(MILESTONE)
         ref = reader.ref(key)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from itertools import chain, islice, pairwise
 
@@ -13,8 +12,8 @@ from kapi.history.changes import Change, Ref
 from kapi.history.records import FOREVER, REMARK, SECOND, Record, Type, time_text
 from kapi.history.service import History
 from kapi.registry.catalog import Catalog, key_prefix
-from kapi.registry.listing import SELECT_ITEMS
 from kapi.storage.cache import Cache, resource_prefix
+from kapi.storage.scans import mapped, selected
 from kcore.meta.gvk import NAMESPACES, Resource
 from kcore.meta.objects import Obj, split_key, uid_of
 from kcore.meta.times import human_duration
@@ -118,13 +117,8 @@ class Reader:
         ref = Ref(resource, namespace)
         needle = containing.encode()
         entries = self._cache.resource(key_prefix(resource)).select(ref.key) if await self.may(ref) else ()
-        found: list[Obj] = []
-        for count, entry in enumerate(list(entries), 1):
-            if needle in entry.value:
-                found.append(entry.obj)
-            if count % SELECT_ITEMS == 0:
-                await asyncio.sleep(0)
-        return found
+        found = await selected(lambda entry: needle in entry.value, list(entries))
+        return await mapped(lambda entry: entry.obj, found)
 
     # — the past —
 

@@ -6,7 +6,6 @@ pkg/storage/continue.go, storage/etcd3/errors.go.
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import binascii
 from collections.abc import Sequence
@@ -23,11 +22,10 @@ from kapi.storage.base import Compacted, FutureRevision
 from kapi.storage.cache import Cache
 from kapi.storage.entries import Entry
 from kapi.storage.resource import ResourceCache
+from kapi.storage.scans import selected
 
 PAGE_READ_FACTOR = 4
 """A page of an old version that is filtered by a selector reads this many times its limit at once."""
-SELECT_ITEMS = 500
-"""A selector decodes and tests this many objects before other requests get a turn."""
 CONTINUE_CHARS_MAX = 4_096
 """A longer continue token gets 400."""
 
@@ -136,14 +134,9 @@ async def _cached(asked: _Range, rv: int, *, after: str, limit: int) -> Listed:
     if matches is None:
         more = len(keys) - len(taken)
         return Listed(taken, rv, _token(rv, taken[-1].key, scope), more) if more else Listed(taken, rv)
-    picked: list[Entry] = []
-    for count, entry in enumerate(taken, 1):
-        if count % SELECT_ITEMS == 0:
-            await asyncio.sleep(0)
-        if matches(entry):
-            picked.append(entry)
-            if len(picked) == limit and count < len(taken):  # the next page may be empty
-                return Listed(picked, rv, _token(rv, entry.key, scope))
+    picked = await selected(matches, taken, limit)
+    if limit and len(picked) == limit and picked[-1] is not taken[-1]:  # the next page may be empty
+        return Listed(picked, rv, _token(rv, picked[-1].key, scope))
     return Listed(picked, rv)
 
 

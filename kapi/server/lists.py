@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any, TypeVar
 
 import orjson
@@ -20,6 +21,7 @@ from kapi.server.context import Context, Parts, Reply
 from kapi.server.negotiation import JSON, PARTIAL, PARTIAL_LIST, PROTOBUF, YAML
 from kapi.server.respond import PRETTY_BYTES_MAX, dump, protobuf_message, protobuf_view, shown, wants_indentation
 from kapi.storage.entries import Entry
+from kapi.storage.scans import mapped
 from kcore.meta.objects import Obj
 
 T = TypeVar('T')
@@ -38,7 +40,7 @@ async def list_reply(ctx: Context, kind: Kind, listed: Listed) -> Reply:
         meta['continue'] = listed.continue_
     if listed.remaining:
         meta['remainingItemCount'] = listed.remaining
-    entries = listed.entries if kind.alias is None else [served_entry(kind, e) for e in listed.entries]
+    entries = listed.entries if kind.alias is None else await mapped(partial(served_entry, kind), listed.entries)
     if ctx.form.media == PROTOBUF:
         if ctx.audit.response_body:
             ctx.audit_reply = await list_reply(replace(ctx, form=replace(ctx.form, media=JSON)), kind, listed)

@@ -53,9 +53,9 @@ async def nonresource(ctx: Context) -> Reply | web.StreamResponse:
     if path in openid.PATHS:
         return openid.document(path, ctx.server.tokens)
     if path == '/openapi/v3' or path.startswith('/openapi/v3/'):
-        return _openapi(ctx, path)
+        return await _openapi(ctx, path)
     if path == '/openapi/v2':
-        return _openapi_v2(ctx)
+        return await _openapi_v2(ctx)
     if path in {'/api', '/apis'}:
         version = asked_version(ctx.raw.headers.get('Accept', ''))
         if version:
@@ -142,13 +142,13 @@ def _aggregated(ctx: Context, path: str, version: str) -> Reply:
     return Reply(body, 200, content_type, headers)
 
 
-def _openapi_v2(ctx: Context) -> Reply:
+async def _openapi_v2(ctx: Context) -> Reply:
     """The OpenAPI v2 document, as protobuf if the client accepts that and else as JSON. Raises NotAcceptable."""
     accept = ctx.raw.headers.get('Accept', '')
     protobuf = openapiv2.MEDIA_TYPE in accept
     if not protobuf and negotiate(accept) != PLAIN:
         raise NotAcceptable(f'only the following media types are accepted: {JSON}, {openapiv2.MEDIA_TYPE}')
-    body, digest = ctx.server.openapi.v2(protobuf=protobuf)
+    body, digest = await ctx.server.openapi.v2(protobuf=protobuf)
     media = openapiv2.SENT_TYPE if protobuf else JSON
     etag = f'"{digest}"'
     headers = {'ETag': etag, 'Vary': 'Accept'}
@@ -157,11 +157,11 @@ def _openapi_v2(ctx: Context) -> Reply:
     return Reply(body, content_type=media, headers=headers)
 
 
-def _openapi(ctx: Context, path: str) -> Reply:
+async def _openapi(ctx: Context, path: str) -> Reply:
     openapi = ctx.server.openapi
     name = path.removeprefix('/openapi/v3').strip('/')
     if not name:
-        return Reply(openapi.index())
+        return Reply(await openapi.index())
     found = openapi.document(name)
     if found is None:
         raise UnknownPath(path)

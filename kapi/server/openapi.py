@@ -1,9 +1,11 @@
-"""OpenAPI v3: an index and one document per group-version. The hash in the index is of the content."""
+"""The OpenAPI documents: one of v2, and for v3 an index and one per group-version. Each hash is of the content."""
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
 
 import orjson
 
@@ -16,6 +18,22 @@ from kapi.server.discovery import Advertised, groups_of
 from kapi.server.openapipaths import Paths, discovery_path
 from kapi.server.schemas import Schemas
 from kcore.meta.objects import Obj
+from kcore.pacing import paced
+from kcore.steps import PAUSE, ROW_BYTES, Steps
+
+
+@dataclass(slots=True)
+class _V2Cache:
+    """The v2 document in one encoding, and its parts. A changed definition invalidates only its own part."""
+
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    generation: int = -1
+    """The catalog's generation when the build of `document` began."""
+    document: tuple[bytes, str] = (b'', '')
+    builtin_kinds: list[Kind] = field(default_factory=list)
+    builtin: openapiv2.Part = field(default_factory=openapiv2.Part)
+    custom: dict[int, tuple[Kind, openapiv2.Part]] = field(default_factory=dict)
+    """The part of each custom kind by the kind's `id`. The kind is kept so that no other object gets that `id`."""
 
 
 class OpenApi:
@@ -35,10 +53,11 @@ class OpenApi:
         self._generation = -1
         self._kinds: dict[str, list[Kind]] = {}
         self._documents: dict[str, tuple[bytes, str]] = {}
-        self._v2: dict[bool, tuple[bytes, str]] = {}
-        """The v2 document and its hash, keyed by whether it is protobuf."""
+        self._v2 = {False: _V2Cache(), True: _V2Cache()}
+        """The v2 document, keyed by whether it is protobuf."""
 
-    def index(self) -> bytes:
+    async def index(self) -> bytes:
+        await paced(self._build_missing())
         self._refresh()
         paths = {}
         for name in self._kinds:
@@ -54,21 +73,56 @@ class OpenApi:
         self._refresh()
         return self._document(name) if name in self._kinds else None
 
-    def v2(self, *, protobuf: bool) -> tuple[bytes, str]:
-        """The OpenAPI v2 document, as protobuf or JSON, and its hash."""
+    def _build_missing(self) -> Steps[None]:
         self._refresh()
-        if protobuf not in self._v2:
-            swagger = openapiv2.swagger(self._build(kinds) for kinds in self._kinds.values())
-            body = openapiv2.encode(swagger) if protobuf else orjson.dumps(swagger)
-            self._v2[protobuf] = (body, hashlib.sha512(body).hexdigest().upper())
-        return self._v2[protobuf]
+        for name in self._kinds:  # a refresh replaces this dictionary, and does not change it
+            if name not in self._documents:
+                self.document(name)
+                yield PAUSE
+
+    async def v2(self, *, protobuf: bool) -> tuple[bytes, str]:
+        """The OpenAPI v2 document, as protobuf or JSON, and its hash."""
+        cache = self._v2[protobuf]
+        async with cache.lock:  # concurrent requests share one build
+            generation = self._catalog.generation
+            if cache.generation != generation:
+                cache.document = await paced(self._build_v2(cache, protobuf=protobuf))
+                cache.generation = generation
+            return cache.document
+
+    def _build_v2(self, cache: _V2Cache, *, protobuf: bool) -> Steps[tuple[bytes, str]]:
+        """Encode the parts that the cache lacks, and join all parts."""
+        self._refresh()
+        is_builtin = self._schemas.builtin
+        groups = [[kind for kind in kinds if is_builtin(kind.resource)] for kinds in self._kinds.values()]
+        custom = [kind for kinds in self._kinds.values() for kind in kinds if not is_builtin(kind.resource)]
+        builtin = [kind for kinds in groups for kind in kinds]
+        if not _same(cache.builtin_kinds, builtin):
+            cache.builtin = yield from openapiv2.part(map(self._build, filter(None, groups)), protobuf=protobuf)
+            cache.builtin_kinds = builtin
+            cache.custom = {}
+        cache.custom = {id(kind): cache.custom[id(kind)] for kind in custom if id(kind) in cache.custom}
+        for kind in custom:
+            # A definition that was deleted during a pause has no schema any more.
+            if id(kind) not in cache.custom and self._schemas.custom(kind.resource) is not None:
+                steps = openapiv2.part([self._build([kind])], protobuf=protobuf, without=cache.builtin.definitions)
+                cache.custom[id(kind)] = kind, (yield from steps)
+        parts = [cache.builtin, *(part for _, part in cache.custom.values())]
+        pieces = openapiv2.pieces(self._info(), parts, protobuf=protobuf)
+        digest = hashlib.sha512()
+        for piece in pieces:
+            digest.update(piece)
+            yield 1 + len(piece) // ROW_BYTES
+        return b''.join(pieces), digest.hexdigest().upper()
+
+    def _info(self) -> Obj:
+        return {'title': 'Kubernetes', 'version': self._schemas.gates.release}
 
     def _refresh(self) -> None:
         if self._generation == self._catalog.generation:
             return
         self._generation = self._catalog.generation
         before = self._kinds
-        self._v2 = {}
         self._kinds = {}
         for group, versions in groups_of(self._catalog).items():
             for version, kinds in versions.items():
@@ -114,7 +168,7 @@ class OpenApi:
             schemas |= self._schemas.components(kind)
         return {
             'openapi': '3.0.0',
-            'info': {'title': 'Kubernetes', 'version': self._schemas.gates.release},
+            'info': self._info(),
             'paths': paths,
             'components': {'schemas': referred([paths, schemas], self._schemas.gates) | schemas}
             | ({'securitySchemes': openapiv2.SECURITY} if builtin else {}),

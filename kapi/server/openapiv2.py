@@ -8,7 +8,8 @@ a custom resource is left out as in apiextensions-apiserver pkg/controller/opena
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Any
 
 import orjson
@@ -16,6 +17,7 @@ import orjson
 from kapi.schemas.structural import child
 from kcore.meta.objects import Obj
 from kcore.protobuf import varint
+from kcore.steps import Steps
 
 MEDIA_TYPE = 'application/com.github.proto-openapi.spec.v2@v1.0+protobuf'
 SENT_TYPE = 'application/com.github.proto-openapi.spec.v2.v1.0+protobuf'
@@ -23,6 +25,10 @@ SENT_TYPE = 'application/com.github.proto-openapi.spec.v2.v1.0+protobuf'
 
 It lacks the `@` of the requested type, which Go's media type parser refuses.
 """
+PATH_ROWS = 400
+"""The cost of building and encoding a path, in the unit of `kcore.steps`."""
+SCHEMA_ROW_BYTES = 16
+"""The bytes of an encoded schema that cost one such unit."""
 _METHODS = {'get': 2, 'put': 3, 'post': 4, 'delete': 5, 'patch': 8}
 _REF = '#/components/schemas/'
 _KINDS = 'x-kubernetes-group-version-kind'
@@ -96,38 +102,69 @@ def _path(item: Mapping[str, Any]) -> bytes:
     return out + _parameters(9, item.get('parameters', ()))
 
 
-def encode(swagger: Obj) -> bytes:
-    """`swagger` as gnostic's protobuf."""
-    info = _text(1, swagger['info']['title']) + _text(2, swagger['info']['version'])
-    listed = b''.join(_message(2, _named(k, _path(v))) for k, v in swagger['paths'].items())
-    defined = b''.join(_message(1, _named(k, _schema(v))) for k, v in swagger['definitions'].items())
-    return _text(1, '2.0') + _message(2, info) + _message(8, listed) + _message(9, defined)
+# — whole documents —
 
 
-# — from v3 —
+@dataclass(slots=True)
+class Part:
+    """Some paths and definitions of the document by their names, each encoded as a member of its map."""
+
+    paths: dict[str, bytes] = field(default_factory=dict)
+    definitions: dict[str, bytes] = field(default_factory=dict)
 
 
-def swagger(documents: Iterable[Obj]) -> Obj:
-    """One v2 document out of the v3 documents of all group-versions."""
-    paths: dict[str, Obj] = {}
+def part(documents: Iterable[Obj], *, protobuf: bool, without: Container[str] = ()) -> Steps[Part]:
+    """Convert and encode v3 documents. `without` names the definitions that another part has."""
+    found = Part()
     definitions: dict[str, Obj] = {}
-    info: Obj = {}
     for document in documents:
-        info = document['info']
-        paths |= document['paths']
+        for path, item in document['paths'].items():
+            v2 = _v2_path(item)
+            found.paths[path] = _message(2, _named(path, _path(v2))) if protobuf else _json_member(path, v2)
+            yield PATH_ROWS
         for name, schema in document['components']['schemas'].items():
             # A definition names its kind only in its own group's document, and may serve several versions.
             known = definitions.get(name, {}).get(_KINDS, [])
             kinds = known + [kind for kind in schema.get(_KINDS, ()) if kind not in known]
             definitions[name] = {**schema, _KINDS: kinds} if kinds else schema
-    return {
-        'swagger': '2.0',
-        'info': info,
-        'securityDefinitions': SECURITY,
-        'security': [{name: []} for name in SECURITY],
-        'paths': {path: _v2_path(item) for path, item in sorted(paths.items())},
-        'definitions': {name: v2_schema(schema) for name, schema in sorted(definitions.items())},
-    }
+    for name, schema in definitions.items():
+        if name not in without:
+            v2 = v2_schema(schema)
+            found.definitions[name] = _message(1, _named(name, _schema(v2))) if protobuf else _json_member(name, v2)
+            yield len(found.definitions[name]) // SCHEMA_ROW_BYTES
+    return found
+
+
+def _json_member(name: str, value: Obj) -> bytes:
+    return orjson.dumps({name: value})[1:-1]
+
+
+def pieces(info: Obj, parts: Sequence[Part], *, protobuf: bool) -> list[bytes]:
+    """The pieces whose concatenation is the document."""
+    paths = _by_name(one.paths for one in parts)
+    definitions = _by_name(one.definitions for one in parts)
+    if protobuf:
+        head = _text(1, '2.0') + _message(2, _text(1, info['title']) + _text(2, info['version']))
+        return [head, *_long_message(8, paths), *_long_message(9, definitions)]
+    security = [dict.fromkeys(SECURITY, ())]
+    head = orjson.dumps({'swagger': '2.0', 'info': info, 'securityDefinitions': SECURITY, 'security': security})
+    return [head[:-1], b',"paths":{', *_with_commas(paths), b'},"definitions":{', *_with_commas(definitions), b'}}']
+
+
+def _by_name(maps: Iterable[Mapping[str, bytes]]) -> list[bytes]:
+    members = {name: member for one in maps for name, member in one.items()}
+    return [members[name] for name in sorted(members)]
+
+
+def _long_message(number: int, body: list[bytes]) -> list[bytes]:
+    return [varint(number << 3 | _BYTES), varint(sum(map(len, body))), *body]
+
+
+def _with_commas(members: list[bytes]) -> list[bytes]:
+    return [piece for member in members for piece in (b',', member)][1:]
+
+
+# — from v3 —
 
 
 def v2_schema(schema: Mapping[str, Any]) -> Obj:

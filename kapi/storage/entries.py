@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Callable
 from functools import lru_cache
 from typing import Literal
@@ -14,7 +15,7 @@ from kcore.meta.objects import Obj, get_path
 
 EventType = Literal['ADDED', 'MODIFIED', 'DELETED']
 VIEWS_MAX = 16
-"""The most converted forms that are cached of one custom resource. A definition that changes leaves old ones behind."""
+"""The most converted forms that are cached of one custom resource."""
 Render = Callable[['Entry'], bytes]
 """A function that renders an entry in another form, for example as a Table row."""
 FieldPath = str | Callable[[Obj], str]
@@ -125,11 +126,16 @@ class Entry:
         return None if served is None or view not in served else served[view] or self
 
     def keep_served(self, view: object, entry: Entry) -> None:
-        """Remember how this entry looks in another version. A view replaces the oldest beyond VIEWS_MAX."""
-        served = self._served
-        if served is None:
-            served = self._served = {}
-        elif len(served) >= VIEWS_MAX:
+        """Remember how this entry looks in another version.
+
+        A view that is a dead weak reference is forgotten, and so is the oldest beyond VIEWS_MAX.
+        """
+        served = self._served = {
+            other: form
+            for other, form in (self._served or {}).items()
+            if not isinstance(other, weakref.ref) or other() is not None
+        }
+        if len(served) >= VIEWS_MAX:
             del served[next(iter(served))]
         served[view] = None if entry is self else entry
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
+from itertools import compress
 
 import orjson
 
@@ -17,7 +18,7 @@ from kapi.history.records import FOREVER, LEASES, SECOND, UNRECORDED, micros, mo
 from kapi.registry.alias import stored_kind
 from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
-from kapi.registry.listing import SELECT_ITEMS, Listed
+from kapi.registry.listing import Listed
 from kapi.registry.options import flag, list_options, number, text
 from kapi.registry.selection import select
 from kapi.server.context import Context, Reply
@@ -25,6 +26,7 @@ from kapi.server.lists import list_reply
 from kapi.server.respond import entry_reply
 from kapi.storage.encryption import PREFIXES as SEALED
 from kapi.storage.entries import Entry
+from kapi.storage.scans import mapped
 from kcore.meta.gvk import NODES, Resource
 from kcore.meta.objects import Obj
 from kcore.meta.times import parse_duration, parse_time
@@ -239,10 +241,5 @@ async def as_of(ctx: Context, kind: Kind) -> Reply:
         if not served:
             raise NotFound(f'{kind.resource.qualified} "{info.name}" did not exist at {time_text(at)}')
         return entry_reply(ctx, kind, served[0])
-    picked: list[Entry] = []
-    for count, (stored, entry) in enumerate(zip(entries, served, strict=True), 1):
-        if matches is None or matches(stored):
-            picked.append(entry)
-        if count % SELECT_ITEMS == 0:
-            await asyncio.sleep(0)
+    picked = served if matches is None else list(compress(served, await mapped(matches, entries)))
     return await list_reply(ctx, kind, Listed(picked, max((entry.rv for entry in picked), default=0)))

@@ -38,6 +38,7 @@ from kapi.server.watchviews import View, notice, view_of
 from kapi.server.websockets import Lines, Messages, Sink
 from kapi.storage.base import Compacted
 from kapi.storage.entries import Entry
+from kapi.storage.scans import selected
 from kapi.storage.watchers import Deliveries, Delivery, Matches, Overflow, Watcher, replay
 from kcore import routine
 from kcore.contracts.catchup import QUESTION
@@ -70,8 +71,8 @@ async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
     await settle(ctx.server.cache, options)
     watcher, initial, failure = _subscribe(ctx, options, selection, prefix, scope)
     try:
-        if kind.conversion is not None:
-            initial = await _converted(kind.conversion, selection, initial)
+        if initial:
+            initial = await _initial_objects(kind.conversion, selection, initial)
         response = _opened(ctx, options, watcher)
         try:
             audit.started(ctx, response.status)
@@ -113,7 +114,7 @@ def _opened(ctx: Context, options: ListOptions, watcher: Watcher | None) -> Sink
 def _subscribe(
     ctx: Context, options: ListOptions, selection: Selection, prefix: str, scope: str
 ) -> tuple[Watcher | None, list[Entry], bytes | None]:
-    """Subscribe, and return the watcher, the objects to send first, and the frame of a failure.
+    """Subscribe, and return the watcher, the candidates for the initial events, and the frame of a failure.
 
     There is no await here, so that no change falls between the snapshot and the subscription.
     """
@@ -129,17 +130,19 @@ def _subscribe(
     initial: list[Entry] = []
     if wants_state:
         resource = cache.resource(prefix)
-        found = (resource.entries[key] for key in resource.candidates(scope, only))
-        initial = [entry for entry in found if only is None or only.matches(entry)]
+        initial = [resource.entries[key] for key in resource.candidates(scope, only)]
     watcher.progress = start
     return watcher, initial, None
 
 
-async def _converted(conversion: Conversion, selection: Selection, entries: list[Entry]) -> list[Entry]:
-    """Convert entries to the watch's version, and apply a selector that needs the converted form."""
-    served = await conversion.served(entries)
+async def _initial_objects(conversion: Conversion | None, selection: Selection, entries: list[Entry]) -> list[Entry]:
+    """The selected entries in the watch's version. Some selectors need the converted form, and so come last."""
     matches = selection.matches
-    return [e for e in served if matches is None or matches(e)] if selection.asks else served
+    if matches is not None and not selection.asks:
+        entries = await selected(matches, entries)
+    if conversion is not None:
+        entries = await conversion.served(entries)
+    return await selected(matches, entries) if matches is not None and selection.asks else entries
 
 
 class _Stream:

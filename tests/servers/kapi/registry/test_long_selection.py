@@ -1,4 +1,4 @@
-"""A selector over many objects lets other requests run, and still lists one version."""
+"""A selector over many bytes lets other requests run, and still lists one version."""
 
 import pytest
 
@@ -9,10 +9,9 @@ from kapi.registry.options import ListOptions
 PATH = '/api/v1/namespaces/default/configmaps'
 
 
-async def test_a_write_in_the_middle_of_a_selection_is_not_in_the_list(world, api, monkeypatch):
-    monkeypatch.setattr(listing, 'SELECT_ITEMS', 2)
+async def test_a_write_in_the_middle_of_a_selection_is_not_in_the_list(world, api):
     for name in 'abc':
-        await api.post(PATH, {'metadata': {'name': name, 'labels': {'x': 'y'}}})
+        await api.post(PATH, {'metadata': {'name': name, 'labels': {'x': 'y'}}, 'data': {'v': 'x' * 300_000}})
     options = ListOptions(label_selector='x=y', resource_version='0')
     selecting = listing.list_objects(world.server.cache, KIND, 'default', options)
     selecting.send(None)  # returns only if the selection pauses

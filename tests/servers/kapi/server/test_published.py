@@ -33,10 +33,10 @@ OF_THE_FORK = {36: (r'^v3 schemas .* (items|additionalProperties) (default|allOf
 """The fork's 1.36 was made with the kube-openapi of 1.37, which gives no default to the elements of lists and maps."""
 
 
-def served(server: ApiServer) -> dict[str, Any]:
-    v2 = orjson.loads(server.openapi.v2(protobuf=False)[0])
+async def served(server: ApiServer) -> dict[str, Any]:
+    v2 = orjson.loads((await server.openapi.v2(protobuf=False))[0])
     found = {'v2 paths': v2['paths'], 'v2 schemas': v2['definitions'], 'v3 paths': {}, 'v3 schemas': {}}
-    names = sorted(orjson.loads(server.openapi.index())['paths'], key=lambda name: name.replace('/', '__'))
+    names = sorted(orjson.loads(await server.openapi.index())['paths'], key=lambda name: name.replace('/', '__'))
     for document in (orjson.loads(server.openapi.document(name)[0]) for name in names):
         found['v3 paths'] |= document['paths']
         found['v3 schemas'] |= document['components']['schemas']
@@ -74,7 +74,7 @@ def differences(theirs: Any, ours: Any, at: str) -> Iterator[tuple[str, Any, Any
 async def test_discovery_and_openapi_equal_the_published_ones_field_by_field(serve: Any, minor: int) -> None:
     published = orjson.loads(lzma.decompress((TARGET / f'1.{minor}.json.xz').read_bytes()))
     async with serve(kubernetes_version=f'1.{minor}') as world:
-        ours = served(world.server)
+        ours = await served(world.server)
     allowed = re.compile('|'.join((*DIFFERENCES, *OF_THE_FORK.get(minor, ()))))
     found = [
         f'{at}: {str(theirs)[:100]}, but we have {str(own)[:100]}'
@@ -94,7 +94,7 @@ async def test_the_operations_and_their_parameters_are_those_of_the_python_clien
             method, path = re.search(r"method='(\w+)',\s+resource_path='(.+)'", text).groups()
             theirs[f'{method.lower()} {path}'] = set(re.findall(r"_query_params.append\(\('(\w+)'", text))
     async with serve(kubernetes_version=f'1.{client.version.partition(".")[0]}') as world:
-        paths = orjson.loads(world.server.openapi.v2(protobuf=False)[0])['paths']
+        paths = orjson.loads((await world.server.openapi.v2(protobuf=False))[0])['paths']
     ours = {
         f'{method} {path}': {
             p['name'] for p in (*item.get('parameters', ()), *item[method].get('parameters', ())) if p['in'] == 'query'
