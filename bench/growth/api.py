@@ -17,7 +17,8 @@ from bench.growth import Case
 from scripts.lab.apiserver import Connection, Server, connected, request, serving
 from scripts.lab.usage import peak_rss_mb, rss_mb
 
-MAPS = '/api/v1/namespaces/default/configmaps'
+NAMESPACES = '/api/v1/namespaces'
+MAPS = f'{NAMESPACES}/default/configmaps'
 CRDS = '/apis/apiextensions.k8s.io/v1/customresourcedefinitions'
 LARGE_BYTES = 1_000_000
 LISTED = 2_000
@@ -73,6 +74,16 @@ async def _objects(connection: Connection, count: int) -> None:
     await connection.call(request('GET', MAPS))
 
 
+async def _objects_under_a_quota(connection: Connection, count: int) -> None:
+    """Small objects in a namespace whose quota counts them."""
+    name = f'limited-{count}'
+    await _ask(connection, 'POST', NAMESPACES, {'metadata': {'name': name}})
+    quota = {'metadata': {'name': 'maps'}, 'spec': {'hard': {'configmaps': str(count)}}}
+    await _ask(connection, 'POST', f'{NAMESPACES}/{name}/resourcequotas', quota)
+    for i in range(count):
+        await _ask(connection, 'POST', f'{NAMESPACES}/{name}/configmaps', {'metadata': {'name': f'small-{i}'}})
+
+
 async def _keys(connection: Connection, count: int) -> None:
     """Create one ConfigMap with `count` keys."""
     data = {f'key-{i}': 'v' for i in range(count)}
@@ -124,6 +135,7 @@ CASES = tuple(
     for name, usual, job in (
         ('updates-of-1-mb', 50, _updates),
         ('objects', 1_000, _objects),
+        ('quota', 200, _objects_under_a_quota),
         ('fields-of-an-object', 500, _keys),
         ('fields-of-a-definition', 200, _definition),
     )
