@@ -19,7 +19,8 @@ from knode.node.config import NodeConfig
 from knode.node.linux import userns
 from knode.node.linux.userns import Ids
 from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
-from knode.runtime.shim.state import STATE_FILE, is_running, latest
+from knode.runtime.shim.liveness import is_running
+from knode.runtime.shim.state import STATE_FILE, latest
 
 log = structlog.get_logger('knode.ownership')
 

@@ -19,7 +19,8 @@ from typing import NamedTuple
 
 from kcore.env import Env
 from knode.node.linux import host
-from knode.runtime.shim.state import STATE_FILE, is_running, latest
+from knode.runtime.shim.liveness import is_running
+from knode.runtime.shim.state import STATE_FILE, latest
 
 RECORD = 'paused.json'
 """The file in a node's directory that has a `PausedPod` by the uid of each paused pod."""

@@ -100,10 +100,6 @@ class NotFoundError(NodeError):
     """A request to the node's server names a pod or container that is not here. HTTP 404."""
 
 
-class NotRunningError(NodeError):
-    """An exec or an attach names a container that does not run. HTTP 500, as from a kubelet."""
-
-
 class BadRequestError(NodeError):
     """A request to the node's server that cannot be served. HTTP 400."""
 

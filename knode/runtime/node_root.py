@@ -28,7 +28,8 @@ from knode.node.config import NodeConfig
 from knode.node.errors import ShimError
 from knode.runtime.driver import Mount
 from knode.runtime.shim.contract import NODE_ROOT_FD
-from knode.runtime.shim.state import STATE_FILE, is_running, latest
+from knode.runtime.shim.liveness import is_running
+from knode.runtime.shim.state import STATE_FILE, latest
 from knode.runtime.shim_client import ShimConnection
 
 log = structlog.get_logger('knode.node_root')

@@ -44,7 +44,8 @@ from knode.runtime.facts import Facts
 from knode.runtime.limiter import Limiter
 from knode.runtime.networked import Networked, TracedNetworked
 from knode.runtime.shim.contract import SOCKET_FILE
-from knode.runtime.shim.state import STATE_FILE, State, is_running, latest
+from knode.runtime.shim.liveness import is_running
+from knode.runtime.shim.state import STATE_FILE, State, latest
 from knode.runtime.shim_client import FdChannel, ShimConnection
 from knode.runtime.zygote import Zygote
 

@@ -12,7 +12,7 @@ from typing import Any
 from kcore import linux
 from knode.node.linux import host
 from knode.runtime.shim.contract import MARK, TRACER_DIRECTORY
-from knode.runtime.shim.state import is_copy
+from knode.runtime.shim.liveness import is_copy
 from knode.runtime.tracer.ipc_objects import remove_recorded
 
 State = Mapping[str, Any]

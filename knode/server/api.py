@@ -30,7 +30,7 @@ from knode.logs.live.container import read_log
 from knode.logs.live.records import LogOptions
 from knode.network.netns.node import NodeNetwork
 from knode.node.config import NodeConfig
-from knode.node.errors import BadRequestError, NotFoundError, NotRunningError, ProtocolRefused
+from knode.node.errors import BadRequestError, NotFoundError, ProtocolRefused
 from knode.node.linux.loopback import AddressMap
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
@@ -276,8 +276,6 @@ async def _errors(request: web.Request, handler: Handler) -> web.StreamResponse:
         return web.Response(status=404, text=str(e))
     except (BadRequestError, ValueError) as e:
         return web.Response(status=400, text=str(e))
-    except NotRunningError as e:
-        return web.Response(status=500, text=str(e))
     except ProtocolRefused as e:
         return web.Response(status=403, text=str(e), headers=CIMultiDict(e.headers))
 

@@ -13,7 +13,7 @@ from aiohttp import web
 
 from kcore.tasks import first
 from knode.network.netns.node import NodeNetwork
-from knode.node.errors import BadRequestError, NotFoundError, NotRunningError, ShimError
+from knode.node.errors import BadRequestError, NodeError, NotFoundError, ShimError
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.pods.workers import Workers
@@ -37,6 +37,10 @@ PARAMETERS = {
 """What each query parameter asks for. The API has the first names, and a kubelet the others."""
 
 
+class NotRunningError(NodeError):
+    """An exec or an attach names a container that does not run. HTTP 500, as from a kubelet."""
+
+
 class StreamHandlers:
     def __init__(self, workers: Workers, node: NodeNetwork | None = None) -> None:
         self._workers = workers
@@ -45,7 +49,10 @@ class StreamHandlers:
     async def serve(self, request: web.Request) -> web.StreamResponse:
         verb = request.path.split('/')[1]
         if verb in ('exec', 'attach'):
-            return await self._join(request, is_exec=verb == 'exec')
+            try:
+                return await self._join(request, is_exec=verb == 'exec')
+            except NotRunningError as e:
+                return web.Response(status=500, text=str(e))
         return await (self._forward(request) if verb == 'portForward' else self._connect(request))
 
     def _pod(self, request: web.Request) -> PodState:
