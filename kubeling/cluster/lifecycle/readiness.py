@@ -120,40 +120,44 @@ async def up(layout: Layout, reports_fd: int, env: Env, progress: Progress) -> N
     If admission refuses the components' writes, the error is LeftRunning.
     """
     reports = Reports(reports_fd)
-    async with Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client:
-        refusals = Refusals(client, layout, progress)
-        try:
-            async with asyncio.TaskGroup() as group:
-                observers = [
-                    start(group, 'reports', reports.read()),
-                    start(group, 'crashes', _report_crashes(layout, reports, env, progress)),
-                    start(group, 'refusals', refusals.follow(reports)),
-                ]
-                await _components(layout, reports, progress)
+    refusals = Refusals(layout, env, progress)
+    try:
+        async with asyncio.TaskGroup() as group:
+            observers = [
+                start(group, 'reports', reports.read()),
+                start(group, 'crashes', _report_crashes(layout, reports, env, progress)),
+                start(group, 'refusals', refusals.follow(reports)),
+            ]
+            await _components(layout, reports, progress)
+            async with _client(layout, env) as client:
                 await _objects(layout, client, env, progress)
-                for task in observers:
-                    task.cancel()
-        except ExceptionGroup as errors:
-            failure = causes(errors)[0]
-            if isinstance(failure, LeftRunning):
-                raise failure from None
-            if refusals.current:
-                raise LeftRunning(
-                    'the cluster is not ready, because the writes named above are refused. It keeps running, and '
-                    f'becomes ready once they are admitted. Use it with KUBECONFIG={layout.kubeconfig}'
-                ) from errors
-            raise
-        await refusals.check()  # a manager reports that it is ready before it has its Lease
+                await refusals.check(client)  # a manager reports that it is ready before it has its Lease
+            for task in observers:
+                task.cancel()
+    except ExceptionGroup as errors:
+        failure = causes(errors)[0]
+        if isinstance(failure, LeftRunning):
+            raise failure from None
+        if refusals.current:
+            raise LeftRunning(
+                'the cluster is not ready, because the writes named above are refused. It keeps running, and '
+                f'becomes ready once they are admitted. Use it with KUBECONFIG={layout.kubeconfig}'
+            ) from errors
+        raise
     for line in reports.warnings():
         progress.say(line)
+
+
+def _client(layout: Layout, env: Env) -> Client:
+    return Client(load(layout.kubeconfig, env), env, user_agent='kctl')
 
 
 class Refusals:
     """Prints what admission refuses during a start. The start goes on, since a webhook's pod may still come up."""
 
-    def __init__(self, client: Client, layout: Layout, progress: Progress) -> None:
-        self._client = client
-        self._nodes = admission.nodes_of(layout)
+    def __init__(self, layout: Layout, env: Env, progress: Progress) -> None:
+        self._layout = layout
+        self._env = env
         self._progress = progress
         self.current: list[str] = []
 
@@ -162,10 +166,11 @@ class Refusals:
             await asyncio.sleep(REFUSALS_S)
             # Until an API server is ready, the roles of the components may be missing.
             if reports.is_ready(name_of('api', 1)) or reports.is_ready(name_of(API_SERVER, 1)):
-                await self.check(always=True)
+                async with _client(self._layout, self._env) as client:
+                    await self.check(client, always=True)
 
-    async def check(self, *, always: bool = False) -> None:
-        found = await admission.refusals(self._client, self._nodes, always=always)
+    async def check(self, client: Client, *, always: bool = False) -> None:
+        found = await admission.refusals(client, admission.nodes_of(self._layout), always=always)
         for refusal in found:
             if refusal not in self.current:
                 self._progress.say(f'! {refusal}')
@@ -201,7 +206,7 @@ async def _report_crashes(layout: Layout, reports: Reports, env: Env, progress: 
 
 
 async def _fails_a_request(layout: Layout, env: Env) -> bool:
-    async with Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client:
+    async with _client(layout, env) as client:
         try:
             await client.get(NAMESPACES, 'default')
         except ClientError:
