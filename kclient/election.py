@@ -137,6 +137,10 @@ class LeaderElector:
         self._met = False
         self.transitions = 0
         """Times that this elector became leader."""
+        self.is_abstaining = False
+        """Whether this elector has just stepped down, and leaves the lease to others."""
+        self.may_compete: Callable[[], bool] = lambda: True
+        """Is asked before each further attempt to acquire the lease."""
 
     @property
     def leading(self) -> bool:
@@ -175,7 +179,9 @@ class LeaderElector:
             log.warning('leadership lost', object=f'{self._namespace}/{self._name}', identity=self._identity)
             if hindered:
                 log.warning('the leader has stepped down', object=f'{self._namespace}/{self._name}', err=hindered)
+                self.is_abstaining = True
                 await asyncio.sleep(ABSTAIN_PERIODS * self.timing.retry_period_s)
+                self.is_abstaining = False
 
     async def _work(self, lead: Callable[[], Awaitable[None]]) -> str:
         """Run `lead` until it is deposed. Returns the reason as a hindrance, or '' if the lease has run out."""
@@ -197,7 +203,7 @@ class LeaderElector:
             if expires_in_s > 0:
                 usual = min(usual, expires_in_s)
             await asyncio.sleep(usual if self._met else meeting.next())
-            won = await self._try()
+            won = self.may_compete() and await self._try()
 
     async def _hold(self, task: asyncio.Task[str], hindrance: Callable[[], str]) -> str:
         """Renew until the deadline passes without success, or until there is a hindrance, which is returned.

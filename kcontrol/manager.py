@@ -175,6 +175,8 @@ class Manager:
         elector = LeaderElector(
             client, self._env, lease, LEASE_NAMESPACE, self._config.identity, timing=self._config.timing()
         )
+        # What made this manager give up one Lease would hinder it under the other too.
+        elector.may_compete = lambda: not any(other.is_abstaining for other in self.electors.values())
         self.electors[lease] = elector
         return elector
 
