@@ -15,7 +15,7 @@ from kcore.tasks import BadSetting
 T = TypeVar('T')
 log = structlog.get_logger('kapi.configfile')
 POLL_S = 1.0
-"""How often a file is compared. Upstream is told of a change by the kernel, and also polls once a minute."""
+"""How often a file is compared. kube-apiserver watches it with inotify, and also polls once a minute."""
 RETRY_S = 10.0
 """How long a valid file that could not be applied waits for its next attempt, unless it changes."""
 

@@ -3,7 +3,7 @@
 A new connection gets every unanswered request again. Repeating a read is harmless. A write carries its session and
 sequence number, so it is applied once however often it is sent.
 
-When a caller gives up on a write, the member is told not to begin or repeat it. The write may be on its way already,
+If a caller cancels a write, the client asks the member not to start or retry it. The write may be on its way already,
 but the state machine refuses it once a later write of the session has said that its result is no longer awaited.
 """
 
@@ -322,7 +322,7 @@ class Calls:
         return min(max(call.deadline, link.transfer_at + self.deadline_s), call.deadline + self.transfer_s)
 
     def _cancel(self, call: _Call) -> None:
-        """Tell the member that nobody waits for a request any more, if that request changes something."""
+        """If the request is a write, tell the member that its caller has stopped waiting."""
         if call.tries and call.op in (WRITE, Op.ADMIN, Op.KEEPALIVE):
             self._notify(Op.CANCEL, call.number)
 

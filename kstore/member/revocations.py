@@ -1,7 +1,7 @@
 """The leases that the leader's log is about to revoke.
 
 Another member may have applied such an entry already, so the leader must not confirm a renewal of that lease from its
-own state. The log is searched when a renewal asks, so that writes pay nothing while nobody renews.
+own state. Only a lease renewal searches the log, so the search adds no cost to writes.
 """
 
 from __future__ import annotations
