@@ -14,6 +14,7 @@ from prometheus_client.registry import Collector
 
 from kcore.features.gates import DEFAULT, Gates
 from kcore.features.table import GATES
+from kcore.loop_metrics import LoopCollector
 
 __all__ = ['CONTENT_TYPE', 'CollectorRegistry', 'describe_process', 'render', 'scrape']
 
@@ -61,10 +62,11 @@ def _joined(sections: Iterable[_Section]) -> bytes:
 
 
 def describe_process(registry: CollectorRegistry, gates: Callable[[], Gates] = lambda: DEFAULT) -> None:
-    """Add what every Kubernetes component exports: `process_*`, the version and the feature gates."""
+    """Add what every component exports: `process_*`, the version, the feature gates and the event loop's delay."""
     ProcessCollector(registry=registry)
     PlatformCollector(registry=registry)
     registry.register(_Release(gates))
+    registry.register(LoopCollector())
 
 
 class _OneFamily(Collector):

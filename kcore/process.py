@@ -14,7 +14,7 @@ import os
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypeVar
 
-from kcore import heap, log
+from kcore import heap, log, loop_delay
 from kcore.env import Env
 from kcore.env.openfiles import raise_open_files
 from kcore.priority import prefer_latency
@@ -42,14 +42,18 @@ def main(component: str, run: Run[C], config: C, *, ready: Ready = lambda: None)
     if config.latency_critical:
         prefer_latency()
 
+    while_serving = contextlib.ExitStack()
+
     @functools.cache  # a component that starts again inside its process reports again
     def serving() -> None:
         gc.freeze()  # modules, schemas and the objects read first stay; the collector need not look at them again
+        while_serving.enter_context(loop_delay.monitored())  # before now, a hold keeps nobody waiting
         ready()
 
     async def body() -> None:
         heap.keep_small()
-        await run(config, Env.real(), serving)
+        with while_serving:
+            await run(config, Env.real(), serving)
 
     with asyncio.Runner(loop_factory=_loop_factory()) as runner:
         return runner.run(until_signalled(body()))

@@ -1,7 +1,10 @@
 """Finds superlinear cost: runs every case at its usual size and at ten times that.
 
 A figure's `growth` is what one item costs in the larger run, as a part of what it costs in the smaller one: 1 is
-linear, 10 is quadratic. A new case is one entry in `CASES` of a module here.
+linear, 10 is quadratic. The longest hold of an event loop and the cost of one small operation are not divided by the
+size, so their `growth` is 1 if the size does not matter. `bench.growth.holds` shows how a case measures them.
+
+A new case is one entry in `CASES` of a module here.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ from dataclasses import dataclass
 
 from bench.common import Settings
 from bench.figures import Figures, emit
+from bench.growth import holds
 from scripts.lab import progress
 
 TIMES = 10
@@ -31,8 +35,9 @@ def run(settings: Settings) -> None:
     from bench.growth import api, node, workloads  # noqa: PLC0415 — they need `Case`
 
     wanted = [case for case in (*api.CASES, *node.CASES, *workloads.CASES) if settings.wants('growth', case.name)]
-    for case in progress.steps(wanted, 30, '{0.name}'):
-        _compare(case, smoke=settings.smoke)
+    with holds.recording():
+        for case in progress.steps(wanted, 30, '{0.name}'):
+            _compare(case, smoke=settings.smoke)
 
 
 def _compare(case: Case, *, smoke: bool) -> None:
@@ -44,6 +49,7 @@ def _compare(case: Case, *, smoke: bool) -> None:
     growth = Figures()
     for name in small.values:
         before = small.median(name)
+        items = 1 if name.endswith(holds.UNDIVIDED) else TIMES
         if before:
-            growth.add(**{name: large.median(name) / before / TIMES})
+            growth.add(**{name: large.median(name) / before / items})
     emit('growth', f'{case.name}/growth', growth)

@@ -28,6 +28,7 @@ from kapi.server.context import Context, Reply
 from kapi.server.dispatch import dispatch
 from kapi.server.http2 import UNKNOWN, connection_of, when_abandoned
 from kapi.server.respond import choose_form, error_reply, finish, not_found_text
+from kcore.loop_delay import serves_requests
 from kcore.meta.times import parse_duration
 from kcore.network.deadlines import Deadline
 
@@ -160,6 +161,7 @@ async def run_stages(ctx: Context) -> None:
             undo()
 
 
+@serves_requests(lambda ctx: f'{ctx.raw.method} {ctx.info.path:.200}')
 async def serve(ctx: Context) -> Answer:
     """Answer one request, whatever happens."""
     clock = ctx.server.env.clock

@@ -10,6 +10,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 
 from kcore.buckets import Buckets
 from kcore.etcd import CLUSTER_VERSION
+from kcore.loop_metrics import LoopCollector
 from kcore.network.grpc.calls import GrpcServer
 from kstore import __version__
 from kstore.member.member import Member
@@ -24,6 +25,7 @@ def render(member: Member, server: GrpcServer, dispatcher: Dispatcher | None, *,
     """The text for a scraper. prefixes: with the use of space by prefix, which shows parts of keys. Raises Stopped."""
     registry = CollectorRegistry()
     ProcessCollector(registry=registry)
+    registry.register(LoopCollector())
     registry.register(MemberCollector(member, server, dispatcher, prefixes=prefixes))
     return generate_latest(registry)
 
