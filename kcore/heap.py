@@ -3,31 +3,68 @@
 Otherwise a server under steady load grows for hours, for two reasons. Closed connections and watches are garbage with
 cycles, which is too old for the collector's frequent passes. And malloc keeps the freed pages between the large buffers
 of TLS connections, which move about in its heap until they have touched all of it.
+
+A collection holds the event loop for about 0.7 µs per object, and CPython cannot divide it. So many old objects are
+frozen, which hides them from the collector. Those without a cycle are still freed when they lose their last reference.
+The others wait for a collection of the whole heap, which runs only when the process has doubled in size.
 """
 
 from __future__ import annotations
 
 import asyncio
 import gc
-import sys
+from dataclasses import dataclass
 
 from kcore import linux
 
 PERIOD_S = 120.0
-BLOCKS_MAX = 2_000_000
-"""The most allocated objects with which garbage is collected here.
-
-With more, the pause could cost a store its leader. Such a process is left to the collector's own thresholds.
-"""
+OBJECTS_MAX = 50_000
+"""The most objects that a periodic collection examines. More are frozen instead."""
+GROWTH_MAX = 2
+"""Frozen objects are examined again when the process's memory has grown by this factor."""
+FROZEN_PERIODS_MIN = 30
+"""The least number of periods between two collections of the whole heap."""
 
 
 def keep_small() -> None:
     """Release unused memory once in every period, for as long as the event loop runs."""
-    asyncio.get_running_loop().call_later(PERIOD_S, _release)
+    _Keeper(asyncio.get_running_loop()).wait()
 
 
-def _release() -> None:
-    if sys.getallocatedblocks() <= BLOCKS_MAX:
-        gc.collect()
-    linux.trim_heap()
-    keep_small()
+@dataclass(slots=True)
+class _Keeper:
+    loop: asyncio.AbstractEventLoop
+    baseline_bytes: int = 0
+    """The memory in use at the first freeze, or after the last collection of the whole heap. It is 0 before both."""
+    frozen_periods: int = 0
+    """The periods since `baseline_bytes` was measured."""
+
+    def wait(self) -> None:
+        self.loop.call_later(PERIOD_S, self._collect_young)
+
+    def _collect_young(self) -> None:
+        gc.collect(1)  # so that young garbage is not frozen
+        self.loop.call_soon(self._collect_old)
+
+    def _collect_old(self) -> None:
+        if self.baseline_bytes:
+            self.frozen_periods += 1
+        if self.frozen_periods >= FROZEN_PERIODS_MIN and _resident_bytes() > GROWTH_MAX * self.baseline_bytes:
+            gc.unfreeze()
+            gc.collect()
+            self.baseline_bytes = self.frozen_periods = 0
+        is_large = len(gc.get_objects()) > OBJECTS_MAX
+        if is_large:
+            gc.freeze()
+        else:
+            gc.collect()
+        linux.trim_heap()
+        if is_large and not self.baseline_bytes:
+            self.baseline_bytes = _resident_bytes()
+        self.wait()
+
+
+def _resident_bytes() -> int:
+    import psutil  # noqa: PLC0415 — only a large process needs it
+
+    return int(psutil.Process().memory_info().rss)

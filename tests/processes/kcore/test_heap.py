@@ -29,6 +29,36 @@ async def serve(config, env, ready):
 heap.PERIOD_S = 0.01
 process.main('test', serve, Config())
 """
+LARGE_PROGRAM = """
+import asyncio, gc, weakref
+from kcore import heap, process
+from kcore.config import Config
+
+class Connection:
+    def __init__(self):
+        self.cycle = self
+
+async def serve(config, env, ready):
+    examined = []
+    gc.callbacks.append(lambda phase, info: info['generation'] == 2 and examined.append(len(gc.get_objects())))
+    connection = Connection()
+    collected = asyncio.Event()
+    weakref.finalize(connection, collected.set)
+    objects = [[] for _ in range(2 * heap.OBJECTS_MAX)]
+    while len(examined) < 10:
+        await asyncio.sleep(heap.PERIOD_S)
+    del connection
+    print(max(examined) <= heap.OBJECTS_MAX)
+    grown = b'x' * 2 * heap._resident_bytes()
+    await collected.wait()
+
+heap.PERIOD_S = 0.001
+process.main('test', serve, Config())
+"""
+
+
+def test_a_large_heap_is_examined_whole_only_after_the_process_has_doubled():
+    assert subprocess.check_output([sys.executable, '-c', LARGE_PROGRAM], text=True, timeout=60) == 'True\n'
 
 
 def test_the_memory_of_closed_connections_goes_back_to_the_system_again_and_again():
