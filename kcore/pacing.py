@@ -5,7 +5,21 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
-from kcore.steps import Job, Steps, T
+from kcore.steps import TURN_ROWS, Job, Steps, T
+
+
+class Pacer:
+    """Paces a loop that awaits other things too, and so cannot be written as `Steps`. Costs have the same unit."""
+
+    def __init__(self) -> None:
+        self._cost = 0
+
+    async def spend(self, cost: int) -> None:
+        """Count some work, and pause if the work since the last pause is enough for one event-loop iteration."""
+        self._cost += cost
+        if self._cost >= TURN_ROWS:
+            self._cost = 0
+            await asyncio.sleep(0)
 
 
 async def finish(job: Job[T]) -> T:

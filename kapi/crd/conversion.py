@@ -1,7 +1,7 @@
 """One stored object, several served versions: what readers of each version see, and what is written.
 
 A stored value may be older than the definition: it is pruned and defaulted under the version it was written in, then
-converted and pruned again. With strategy None that is a new apiVersion, with Webhook a ConversionReview for all
+converted and pruned again. With strategy None that is a new apiVersion, with Webhook a ConversionReview for many
 objects of a list at once. The result is kept beside the cache entry until either changes.
 Source: apiextensions-apiserver pkg/apiserver/conversion/{converter,webhook_converter}.go.
 """
@@ -9,14 +9,20 @@ Source: apiextensions-apiserver pkg/apiserver/conversion/{converter,webhook_conv
 from __future__ import annotations
 
 import weakref
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Protocol
 
 from kapi.registry.encoding import unstored
 from kapi.schemas.structural import Structural
 from kapi.storage.entries import Entry
-from kapi.storage.scans import mapped
+from kapi.storage.scans import cost_of, mapped
 from kcore.meta.objects import Obj
+
+REVIEW_ROWS_MAX = 4_096
+"""The highest cost of the objects of a ConversionReview, in the unit of `kcore.steps`: about 500 kB or 400 objects.
+
+A review is encoded, and its response is checked, without a pause.
+"""
 
 
 class Converter(Protocol):
@@ -31,6 +37,21 @@ class Renaming:
 
     async def convert(self, objects: Sequence[Obj], api_version: str) -> list[Obj]:
         return [{**o, 'apiVersion': api_version} for o in objects]
+
+
+def _batches(entries: Sequence[Entry]) -> Iterator[list[Entry]]:
+    """Divide entries among ConversionReviews."""
+    batch: list[Entry] = []
+    cost = 0
+    for entry in entries:
+        if batch and cost + cost_of(entry) > REVIEW_ROWS_MAX:
+            yield batch
+            batch = []
+            cost = 0
+        batch.append(entry)
+        cost += cost_of(entry)
+    if batch:
+        yield batch
 
 
 class VersionView:
@@ -74,8 +95,8 @@ class VersionView:
         if missing:
             found.update(zip(missing, await mapped(self.seen, missing), strict=True))
             missing = [entry for entry in missing if found[entry] is None]
-        if missing:
-            found.update(zip(missing, await self._by_webhook(missing), strict=True))
+        for batch in _batches(missing):
+            found.update(zip(batch, await self._by_webhook(batch), strict=True))
         return [served for served in map(found.get, entries) if served is not None]
 
     async def _by_webhook(self, entries: Sequence[Entry]) -> list[Entry]:

@@ -12,8 +12,11 @@ from kapi.schemas.builtin import OBJECT_META
 from kapi.schemas.openapi import META, reference
 from kapi.schemas.structural import EMBEDDED, INT_OR_STRING, Props
 from kcore.meta.gvk import Resource
+from kcore.steps import Steps
 
 Json = dict[str, Any]
+FIELD_ROWS = 2
+"""The cost of copying the schema of one field, in the unit of `kcore.steps`."""
 _API_VERSION = {'type': 'string', 'description': 'APIVersion defines the group and version that this object follows.'}
 _KIND = {'type': 'string', 'description': 'Name of the type that this object is of.'}
 _METADATA = {'allOf': [reference(OBJECT_META)], 'description': "Standard object's metadata: name, labels, owners."}
@@ -25,11 +28,11 @@ def component_name(resource: Resource) -> str:
     return '.'.join((*reversed(resource.group.split('.')), resource.version, resource.kind))
 
 
-def components(kind: Kind, props: Props) -> dict[str, Json]:
+def components(kind: Kind, props: Props) -> Steps[dict[str, Json]]:
     """The component schemas of one served version: the object and its list."""
     r = kind.resource
     name = component_name(r)
-    own = _resource(_published(props)) | {'type': 'object'}
+    own = _resource((yield from _published(props))) | {'type': 'object'}
     own['x-kubernetes-group-version-kind'] = [{'group': r.group, 'version': r.version, 'kind': r.kind}]
     listed: Json = {
         'type': 'object',
@@ -51,14 +54,17 @@ def _resource(props: Props) -> Json:
     return props | {'properties': fields}
 
 
-def _published(props: Props) -> Json:
+def _published(props: Props) -> Steps[Json]:
     """The schema to publish, with the additions that the embedded-resource and int-or-string extensions imply."""
     made = dict(props)
     if props.get('properties'):
-        made['properties'] = {key: _published(field) for key, field in props['properties'].items()}
+        made['properties'] = fields = {}
+        for key, field in props['properties'].items():
+            fields[key] = yield from _published(field)
+        yield FIELD_ROWS * len(fields)
     for word in ('items', 'additionalProperties'):
         if isinstance(props.get(word), dict):
-            made[word] = _published(props[word])
+            made[word] = yield from _published(props[word])
     if props.get(EMBEDDED):
         made = _resource(made) | {'required': list(dict.fromkeys((*props.get('required', ()), 'kind', 'apiVersion')))}
     if props.get(INT_OR_STRING) and not props.keys() & {'anyOf', 'allOf'}:

@@ -20,7 +20,7 @@ class Stranded:
         self._defined = frozenset(api_versions)
         # Every stored value begins with its type, so only unusual ones need decoding.
         usual = tuple(f'{{"kind":"{kind}","apiVersion":"{api_version}"'.encode() for api_version in self._defined)
-        self._suspects = [key for key, entry in cached.entries.items() if not entry.value.startswith(usual)]
+        self._suspects = [key for key, entry in cached.entries.items() if not entry.starts_with(usual)]
 
     def example(self) -> Obj | None:
         """One that is neither migrated nor deleted yet."""

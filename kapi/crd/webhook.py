@@ -1,4 +1,4 @@
-"""The conversion strategy Webhook, which sends all objects of a request to another server in one ConversionReview.
+"""The conversion strategy Webhook, which sends objects to another server in a ConversionReview.
 
 Source: apiextensions-apiserver pkg/apiserver/conversion/webhook_converter.go.
 """

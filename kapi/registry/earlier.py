@@ -33,6 +33,7 @@ from kapi.schemas.schema import Schema
 from kapi.schemas.structural import PRESERVE, children
 from kapi.storage.base import Batch, Change, Check, Event, Page, Storage, Versioned
 from kapi.storage.codec import encode
+from kapi.storage.scans import rewritten
 from kcore.meta.objects import Obj, get_path
 from kcore.meta.schema import Node
 from kcore.meta.times import format_micro, parse_time
@@ -78,7 +79,7 @@ class EarlierObjects:
 
     async def list(self, prefix: str, *, rv: int = 0, limit: int = 0, after: str = '') -> Page:
         page = await self._inner.list(prefix, rv=rv, limit=limit, after=after)
-        return replace(page, items=[self._read(item) for item in page.items])
+        return replace(page, items=await rewritten(self._read, page.items))
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> Versioned:
         return await self._inner.create(key, value, ttl_s=ttl_s)

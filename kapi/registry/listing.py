@@ -22,7 +22,8 @@ from kapi.storage.base import Compacted, FutureRevision
 from kapi.storage.cache import Cache
 from kapi.storage.entries import Entry
 from kapi.storage.resource import ResourceCache
-from kapi.storage.scans import selected
+from kapi.storage.scans import cost_of, selected
+from kcore.pacing import Pacer
 
 PAGE_READ_FACTOR = 4
 """A page of an old version that is filtered by a selector reads this many times its limit at once."""
@@ -70,6 +71,7 @@ async def list_objects(cache: Cache, kind: Kind, namespace: str, options: ListOp
     if kind.conversion is not None and selection.asks:
         await settle(cache, options)
         await kind.conversion.served(list(cache.resource(prefix).select(scope)))
+    await cache.resource(prefix).prepare(selection.filter)
     narrowed = scope_of(kind, namespace, selection.name)[1]
     listed = await _listed(cache, _Range(cache.resource(prefix), scope, narrowed, selection), options)
     if kind.conversion is not None:
@@ -144,6 +146,7 @@ async def _stored(cache: Cache, scope: str, selection: Selection, rv: int, *, af
     """A page at exactly `rv`, read from the store's history."""
     picked: list[Entry] = []
     step = limit if selection.matches is None else limit * PAGE_READ_FACTOR
+    pacer = Pacer()
     while True:
         page = await cache.storage.list(scope, rv=rv, limit=step, after=after)
         for i, item in enumerate(page.items):
@@ -151,6 +154,7 @@ async def _stored(cache: Cache, scope: str, selection: Selection, rv: int, *, af
             if entry is None or entry.rv != item.rv:
                 entry = Entry(item.key, item.value, item.rv)
             after = item.key
+            await pacer.spend(cost_of(entry))
             if selection.matches is not None and not selection.matches(entry):
                 continue
             picked.append(entry)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Iterable, Iterator
 from itertools import chain
 from typing import Literal, NamedTuple
@@ -16,14 +15,17 @@ from kapi.registry.kind import Kind
 from kapi.release.clients import DeprecatedUses
 from kapi.storage.cache import Cache
 from kapi.storage.codec import decode
+from kapi.storage.scans import cost_of
 from kcore.env import Disk
 from kcore.features.gates import Gates
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, annotations_of, controller_of, key_of, namespace_of
 from kcore.meta.podrefs import api_reference
+from kcore.pacing import Pacer
 
 Verdict = Literal['refused', 'deprecated', 'warning']
-OBJECTS_PER_TURN = 20
+CHECK_FACTOR = 8
+"""How many times dearer than decoding an object it is to validate it for two releases."""
 _COMPONENT_USERS = ('system:kube-', 'system:node:', 'system:apiserver', 'kubeling:')
 _COMPONENT_MANAGERS = frozenset({'kube-apiserver', 'kube-controller-manager', 'kubeling-controller-manager'})
 _STAMPED = frozenset({'Pod', 'ReplicaSet', 'Job'})
@@ -45,19 +47,19 @@ async def of_objects(
     cache: Cache, kinds: Iterable[Kind], target: Gates, disk: Disk, security: PodSecuritySettings
 ) -> AsyncIterator[ReleaseFinding]:
     """Check all stored objects of `kinds` against the `target` release. The kinds must have the present gates."""
+    pacer = Pacer()
     for kind in kinds:
         if kind.alias is not None or kind.resource.kind == 'Event' or 'watch' not in kind.verbs:
             continue
         later = kind.under(target)
-        for number, entry in enumerate([*cache.resource(key_prefix(kind.resource)).entries.values()], 1):
+        for entry in [*cache.resource(key_prefix(kind.resource)).entries.values()]:
             obj = decode(entry.value, entry.rv)
             if obj.get('apiVersion') == kind.resource.api_version and not _is_stamped(obj):
                 lazy = chain(_verdicts(obj, kind, later), _of_pods(obj, kind, target, cache, security))
                 found = await disk.offload(list, lazy) if kind.strategy.is_slow_to_validate(obj) else list(lazy)
                 for verdict, message in found:
                     yield ReleaseFinding(verdict, f'{kind.resource.kind} {key_of(obj)}', _managers(obj), message)
-            if number % OBJECTS_PER_TURN == 0:
-                await asyncio.sleep(0)
+            await pacer.spend(CHECK_FACTOR * cost_of(entry))
 
 
 def of_clients(uses: DeprecatedUses, later: Iterable[Kind]) -> Iterator[ReleaseFinding]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import zip_longest
 from typing import Any, TypeVar
 
 import orjson
@@ -21,17 +22,36 @@ from kapi.server.context import Context, Parts, Reply
 from kapi.server.negotiation import JSON, PARTIAL, PARTIAL_LIST, PROTOBUF, YAML
 from kapi.server.respond import PRETTY_BYTES_MAX, dump, protobuf_message, protobuf_view, shown, wants_indentation
 from kapi.storage.entries import Entry
-from kapi.storage.scans import mapped
+from kapi.storage.scans import ENTRY_ROWS, cost_of, mapped
 from kcore.meta.objects import Obj
+from kcore.pacing import Pacer
 
-T = TypeVar('T')
+T = TypeVar('T', bound=Entry | Obj)
 
-SLICE_ITEMS = 20
-"""How many items of a list are rendered in one event-loop iteration: about half a millisecond of work."""
-ITEM_BYTES = 2048
-"""When a list is encoded as protobuf, an item counts against SLICE_ITEMS once more per this many bytes."""
+SLICE_ROWS = 200
+"""The cost of the rendering that one place in the event loop's budget allows, in the unit of `kcore.steps`."""
+ENCODING_FACTORS = {PROTOBUF: 2, YAML: 32}
+"""How many times dearer than decoding an object it is to encode it in these media types."""
 CHUNK_BYTES = 128 * 1024
 """About this much of a long list is joined and sent in one event-loop iteration."""
+
+
+class Slices:
+    """Paces the rendering of many objects for one response. Each slice also waits for its turn in flow control."""
+
+    def __init__(self, ctx: Context) -> None:
+        self._pieces = ctx.server.fairness.turns.pieces
+        self._factor = ENCODING_FACTORS.get(ctx.form.media, 1)
+        self._pacer = Pacer()
+        self._cost = 0
+
+    async def spend(self, item: Entry | Obj) -> None:
+        """Count the rendering of an entry or of a small computed object, and wait if that ends a slice."""
+        self._cost += self._factor * (cost_of(item) if isinstance(item, Entry) else ENTRY_ROWS)
+        if self._cost >= SLICE_ROWS:
+            await self._pacer.spend(self._cost)  # flow control may grant several slices in one iteration
+            await self._pieces.turn()
+            self._cost = 0
 
 
 async def list_reply(ctx: Context, kind: Kind, listed: Listed) -> Reply:
@@ -50,7 +70,9 @@ async def list_reply(ctx: Context, kind: Kind, listed: Listed) -> Reply:
         return _protobuf_reply(ctx, kind, messages, meta)
     if ctx.form.media != JSON or ctx.form.transform:
         return await _reply(ctx, kind, entries, Entry.glance, meta)
-    items = [e.raw for e in entries]  # shared with the cache
+    items = [entry.known_raw for entry in entries]  # shared with the cache
+    if not all(items):
+        items = await mapped(lambda entry: entry.raw, entries)
     head = orjson.dumps(_empty_list(kind, meta))[:-2]
     tail = b']}'
     if not items:
@@ -72,6 +94,16 @@ async def objects_reply(ctx: Context, kind: Kind, objects: Sequence[Obj]) -> Rep
         messages = await _encoded(ctx, objects, lambda obj: protoencode.message(shown(kind, obj, form), gates), unknown)
         return _protobuf_reply(ctx, kind, messages, {})
     return await _reply(ctx, kind, objects, lambda obj: obj, {})
+
+
+def in_chunks(body: bytes, whole_bytes_max: int = PRETTY_BYTES_MAX) -> bytes | Parts:
+    """A body as it should be sent. A long one goes in chunks, because encrypting it at once would stall others."""
+
+    async def chunks() -> AsyncIterator[bytes]:
+        for start in range(0, len(body), CHUNK_BYTES):
+            yield body[start : start + CHUNK_BYTES]
+
+    return body if len(body) <= whole_bytes_max else Parts(len(body), chunks())
 
 
 def _empty_list(kind: Kind, meta: Obj) -> Obj:
@@ -106,14 +138,11 @@ async def _encoded(
 ) -> list[bytes]:
     """Encode the items whose bytes are not `known`, letting other requests run in between."""
     messages = []
-    work = 0
+    slices = Slices(ctx)
     for item, found in zip(items, known, strict=True):
         messages.append(found or encode(item))
         if not found:
-            work += 1 + len(messages[-1]) // ITEM_BYTES
-            if work >= SLICE_ITEMS:
-                await ctx.server.fairness.turns.pieces.turn()
-                work = 0
+            await slices.spend(item)
     return messages
 
 
@@ -147,7 +176,7 @@ async def _reply(ctx: Context, kind: Kind, items: Sequence[T], obj_of: Callable[
         if ctx.form.transform == PARTIAL_LIST:
             empty['items'] = None
         return Reply(dump(empty, ctx.form, ctx.server.gates), content_type=ctx.form.content_type)
-    body = _Rendering(ctx, _fragments(ctx, empty, (show(obj_of(item)) for item in items)))
+    body = _Rendering(ctx, _fragments(ctx, empty, (show(obj_of(item)) for item in items)), items)
     await body.fill(_whole_bytes_max(ctx))
     return Reply(body.take() if body.is_done else Parts(None, body.chunks()), content_type=ctx.form.content_type)
 
@@ -155,9 +184,10 @@ async def _reply(ctx: Context, kind: Kind, items: Sequence[T], obj_of: Callable[
 async def _mapped(ctx: Context, items: Sequence[T], function: Callable[[T], Any]) -> list[Any]:
     """Call a function on each item, letting other requests run in between, because it may decode an object."""
     results: list[Any] = []
-    for at in range(0, len(items), SLICE_ITEMS):
-        await ctx.server.fairness.turns.pieces.turn()
-        results += map(function, items[at : at + SLICE_ITEMS])
+    slices = Slices(ctx)
+    for item in items:
+        results.append(function(item))
+        await slices.spend(item)
     return results
 
 
@@ -187,15 +217,16 @@ def _layout(ctx: Context, kind: Kind, meta: Obj) -> tuple[Obj, Callable[[Obj], O
 
 
 def _fragments(ctx: Context, empty: Obj, items: Iterable[Obj]) -> Iterator[bytes]:
-    """The text of a non-empty list response, in one fragment for each item."""
+    """The text of a non-empty list response, in one fragment for each item and one for the end."""
     form = ctx.form
     gates = ctx.server.gates
     if form.media == YAML:
         field = next(reversed(empty)).encode()
         before, _, after = dump(empty, form, gates).partition(field + b': []\n')
-        yield before + field + b':\n'
+        before += field + b':\n'
         for item in items:
-            yield b'- ' + dump(item, form, gates).rstrip(b'\n').replace(b'\n', b'\n  ') + b'\n'
+            yield before + b'- ' + dump(item, form, gates).rstrip(b'\n').replace(b'\n', b'\n  ') + b'\n'
+            before = b''
         yield after
         return
     before = orjson.dumps(empty)[:-2]
@@ -206,21 +237,21 @@ def _fragments(ctx: Context, empty: Obj, items: Iterable[Obj]) -> Iterator[bytes
 
 
 class _Rendering:
-    """Collects fragments into chunks, and lets other requests run after every SLICE_ITEMS fragments."""
+    """Collects the fragments of some items into chunks, and lets other requests run in between."""
 
-    def __init__(self, ctx: Context, fragments: Iterator[bytes]) -> None:
-        self._pieces = ctx.server.fairness.turns.pieces
-        self._fragments = enumerate(fragments, 1)
+    def __init__(self, ctx: Context, fragments: Iterator[bytes], items: Iterable[Entry | Obj]) -> None:
+        self._slices = Slices(ctx)
+        self._fragments = zip_longest(fragments, items)
         self._buffer = bytearray()
         self.is_done = False
 
     async def fill(self, size: int) -> None:
-        for number, fragment in self._fragments:
+        for fragment, item in self._fragments:
             self._buffer += fragment
+            if item is not None:
+                await self._slices.spend(item)
             if len(self._buffer) > size:
                 return
-            if number % SLICE_ITEMS == 0:
-                await self._pieces.turn()
         self.is_done = True
 
     def take(self) -> bytes:

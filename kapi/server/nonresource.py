@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import platform
-from collections.abc import AsyncIterator
 from datetime import timedelta
 
 import orjson
@@ -13,10 +12,10 @@ from kapi.errors import MethodNotAllowed, NotAcceptable, UnknownPath
 from kapi.flow import dump
 from kapi.registry.options import text
 from kapi.server import members, openapiv2, openid
-from kapi.server.context import Context, Parts, Reply
+from kapi.server.context import Context, Reply
 from kapi.server.discovery import asked_version, unknown_path
 from kapi.server.health import health
-from kapi.server.lists import CHUNK_BYTES
+from kapi.server.lists import CHUNK_BYTES, in_chunks
 from kapi.server.negotiation import JSON, PLAIN, negotiate
 from kapi.server.zpages import zpage
 from kcore.features import zpages
@@ -24,6 +23,7 @@ from kcore.features.gates import HEADER, Gates
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_micro
 from kcore.metrics import CONTENT_TYPE, scrape
+from kcore.pacing import paced
 
 _ARCHITECTURE = {'x86_64': 'amd64', 'aarch64': 'arm64'}.get(platform.machine(), platform.machine())
 HEALTH = ('/healthz', '/livez', '/readyz')
@@ -87,17 +87,9 @@ def _version(gates: Gates) -> Obj:
 
 
 async def _metrics(ctx: Context, path: str) -> Reply:
-    """The metrics, in chunks: they can have megabytes, and encrypting those at once would stall other requests."""
     metrics = ctx.server.metrics
     body = await scrape(metrics.registry if path == '/metrics' else metrics.health.registry)
-    if len(body) <= CHUNK_BYTES:
-        return Reply(body, content_type=CONTENT_TYPE)
-
-    async def chunks() -> AsyncIterator[bytes]:
-        for start in range(0, len(body), CHUNK_BYTES):
-            yield body[start : start + CHUNK_BYTES]
-
-    return Reply(Parts(len(body), chunks()), content_type=CONTENT_TYPE)
+    return Reply(in_chunks(body, CHUNK_BYTES), content_type=CONTENT_TYPE)
 
 
 def _dump(ctx: Context, what: str) -> Reply:
@@ -154,7 +146,7 @@ async def _openapi_v2(ctx: Context) -> Reply:
     headers = {'ETag': etag, 'Vary': 'Accept'}
     if ctx.raw.headers.get('If-None-Match') == etag:
         return Reply(b'', 304, media, headers)
-    return Reply(body, content_type=media, headers=headers)
+    return Reply(in_chunks(body), content_type=media, headers=headers)
 
 
 async def _openapi(ctx: Context, path: str) -> Reply:
@@ -162,7 +154,7 @@ async def _openapi(ctx: Context, path: str) -> Reply:
     name = path.removeprefix('/openapi/v3').strip('/')
     if not name:
         return Reply(await openapi.index())
-    found = openapi.document(name)
+    found = await paced(openapi.building(name))
     if found is None:
         raise UnknownPath(path)
     body, digest = found
@@ -172,4 +164,4 @@ async def _openapi(ctx: Context, path: str) -> Reply:
         headers |= {'Cache-Control': 'public, immutable', 'Expires': FAR_FUTURE}
     if ctx.raw.headers.get('If-None-Match') == etag:
         return Reply(b'', 304, headers=headers)
-    return Reply(body, headers=headers)
+    return Reply(in_chunks(body), headers=headers)

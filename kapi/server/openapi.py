@@ -19,7 +19,14 @@ from kapi.server.openapipaths import Paths, discovery_path
 from kapi.server.schemas import Schemas
 from kcore.meta.objects import Obj
 from kcore.pacing import paced
-from kcore.steps import PAUSE, ROW_BYTES, Steps
+from kcore.steps import PAUSE, Steps, at_once
+
+KIND_ROWS = 1_000
+"""The cost of building the paths and schemas of a built-in kind, in the unit of `kcore.steps`."""
+ENCODED_ROW_BYTES = 512
+"""The bytes that can be encoded as JSON, or hashed, at the cost of one such unit."""
+HASHED_BYTES = 1024 * 1024
+"""The most bytes that are hashed in one step."""
 
 
 @dataclass(slots=True)
@@ -57,12 +64,8 @@ class OpenApi:
         """The v2 document, keyed by whether it is protobuf."""
 
     async def index(self) -> bytes:
-        await paced(self._build_missing())
-        self._refresh()
-        paths = {}
-        for name in self._kinds:
-            _, digest = self._document(name)
-            paths[name] = {'serverRelativeURL': f'/openapi/v3/{name}?hash={digest}'}
+        digests = await paced(self._digests())
+        paths = {name: {'serverRelativeURL': f'/openapi/v3/{name}?hash={digest}'} for name, digest in digests.items()}
         for remote in self._aggregator.remotes():
             if remote.openapi_url:
                 paths[f'apis/{remote.group}/{remote.version}'] = {'serverRelativeURL': remote.openapi_url}
@@ -70,15 +73,36 @@ class OpenApi:
 
     def document(self, name: str) -> tuple[bytes, str] | None:
         """The OpenAPI v3 document of a name such as `api/v1` or `apis/apps/v1`, and its hash."""
-        self._refresh()
-        return self._document(name) if name in self._kinds else None
+        return at_once(self.building(name))
 
-    def _build_missing(self) -> Steps[None]:
+    def building(self, name: str) -> Steps[tuple[bytes, str] | None]:
+        """Compute `document` in steps."""
         self._refresh()
+        kinds = self._kinds.get(name)
+        if kinds is None or name in self._documents:
+            return self._documents.get(name)
+        document = yield from self._narrowed(kinds)
+        schemas = document['components']['schemas']
+        for key, schema in schemas.items():
+            encoded = orjson.dumps(schema, option=orjson.OPT_SORT_KEYS)
+            schemas[key] = orjson.Fragment(encoded)
+            yield 1 + len(encoded) // ENCODED_ROW_BYTES
+        body = orjson.dumps(document, option=orjson.OPT_SORT_KEYS)
+        found = body, (yield from _digest([body]))
+        self._refresh()
+        if _same(kinds, self._kinds.get(name, [])):  # else a definition has changed in a pause
+            self._documents[name] = found
+        return found
+
+    def _digests(self) -> Steps[dict[str, str]]:
+        """The hash of each OpenAPI v3 document, by its name."""
+        self._refresh()
+        digests = {}
         for name in self._kinds:  # a refresh replaces this dictionary, and does not change it
-            if name not in self._documents:
-                self.document(name)
-                yield PAUSE
+            found = yield from self.building(name)
+            if found is not None:
+                digests[name] = found[1]
+        return digests
 
     async def v2(self, *, protobuf: bool) -> tuple[bytes, str]:
         """The OpenAPI v2 document, as protobuf or JSON, and its hash."""
@@ -98,22 +122,23 @@ class OpenApi:
         custom = [kind for kinds in self._kinds.values() for kind in kinds if not is_builtin(kind.resource)]
         builtin = [kind for kinds in groups for kind in kinds]
         if not _same(cache.builtin_kinds, builtin):
-            cache.builtin = yield from openapiv2.part(map(self._build, filter(None, groups)), protobuf=protobuf)
+            documents = []
+            for kinds in filter(None, groups):
+                documents.append((yield from self._build(kinds)))  # noqa: PERF401 — a comprehension cannot yield
+            cache.builtin = yield from openapiv2.part(documents, protobuf=protobuf)
             cache.builtin_kinds = builtin
             cache.custom = {}
         cache.custom = {id(kind): cache.custom[id(kind)] for kind in custom if id(kind) in cache.custom}
         for kind in custom:
-            # A definition that was deleted during a pause has no schema any more.
-            if id(kind) not in cache.custom and self._schemas.custom(kind.resource) is not None:
-                steps = openapiv2.part([self._build([kind])], protobuf=protobuf, without=cache.builtin.definitions)
+            if id(kind) not in cache.custom:
+                document = yield from self._build([kind])
+                steps = openapiv2.part([document], protobuf=protobuf, without=cache.builtin.definitions)
                 cache.custom[id(kind)] = kind, (yield from steps)
         parts = [cache.builtin, *(part for _, part in cache.custom.values())]
         pieces = openapiv2.pieces(self._info(), parts, protobuf=protobuf)
-        digest = hashlib.sha512()
-        for piece in pieces:
-            digest.update(piece)
-            yield 1 + len(piece) // ROW_BYTES
-        return b''.join(pieces), digest.hexdigest().upper()
+        digest = yield from _digest(pieces)
+        yield PAUSE
+        return b''.join(pieces), digest
 
     def _info(self) -> Obj:
         return {'title': 'Kubernetes', 'version': self._schemas.gates.release}
@@ -134,45 +159,52 @@ class OpenApi:
             if name in self._kinds and _same(before[name], self._kinds[name])
         }
 
-    def _document(self, name: str) -> tuple[bytes, str]:
-        found = self._documents.get(name)
-        if found is None:
-            body = orjson.dumps(self._narrowed(self._kinds[name]), option=orjson.OPT_SORT_KEYS)
-            found = self._documents[name] = (body, hashlib.sha512(body).hexdigest().upper())
-        return found
-
-    def _narrowed(self, kinds: list[Kind]) -> Obj:
+    def _narrowed(self, kinds: list[Kind]) -> Steps[Obj]:
         """Build the OpenAPI v3 document of one group and version.
 
         DeleteOptions and WatchEvent belong to every group, but later Kubernetes releases list only the core group and
         the document's own.
         """
-        document = self._build(kinds)
+        document = yield from self._build(kinds)
         r = kinds[0].resource
         schemas = document['components']['schemas']
         named = {('', 'v1'), (r.group, r.version)}
-        if self._schemas.builtin(r) and self._schemas.gates.is_open(
-            'OpenAPI names only its own group for shared kinds'
-        ):
+        if not kinds[0].edition and self._schemas.gates.is_open('OpenAPI names only its own group for shared kinds'):
             for name in schemas.keys() & {f'{META}.DeleteOptions', f'{META}.WatchEvent'}:
                 kept = [gvk for gvk in schemas[name][KINDS] if (gvk['group'], gvk['version']) in named]
                 schemas[name] = schemas[name] | {KINDS: kept}
         return document
 
-    def _build(self, kinds: list[Kind]) -> Obj:
-        builtin = self._schemas.builtin(kinds[0].resource)
+    def _build(self, kinds: list[Kind]) -> Steps[Obj]:
+        builtin = not kinds[0].edition
         paths = discovery_path(kinds[0].resource) if builtin else {}
         schemas: Obj = {}
+        shared = referred(paths, self._schemas.gates)
         for kind in kinds:
-            paths |= Paths(kind, self._schemas).all(self._subresources(kind))
-            schemas |= self._schemas.components(kind)
+            if kind.edition and self._schemas.custom(kind.resource) is None:  # it was deleted in a pause
+                continue
+            own_paths = Paths(kind, self._schemas).all(self._subresources(kind))
+            own_schemas = yield from self._schemas.components(kind)
+            paths |= own_paths
+            schemas |= own_schemas
+            shared |= referred([own_paths, own_schemas], self._schemas.gates)
+            yield PAUSE if kind.edition else KIND_ROWS
         return {
             'openapi': '3.0.0',
             'info': self._info(),
             'paths': paths,
-            'components': {'schemas': referred([paths, schemas], self._schemas.gates) | schemas}
-            | ({'securitySchemes': openapiv2.SECURITY} if builtin else {}),
+            'components': {'schemas': shared | schemas} | ({'securitySchemes': openapiv2.SECURITY} if builtin else {}),
         }
+
+
+def _digest(pieces: Iterable[bytes]) -> Steps[str]:
+    digest = hashlib.sha512()
+    for piece in pieces:
+        for start in range(0, len(piece), HASHED_BYTES):
+            hashed = piece[start : start + HASHED_BYTES]
+            digest.update(hashed)
+            yield 1 + len(hashed) // ENCODED_ROW_BYTES
+    return digest.hexdigest().upper()
 
 
 def _same(before: list[Kind], now: list[Kind]) -> bool:

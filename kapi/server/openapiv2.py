@@ -17,7 +17,7 @@ import orjson
 from kapi.schemas.structural import child
 from kcore.meta.objects import Obj
 from kcore.protobuf import varint
-from kcore.steps import Steps
+from kcore.steps import ROW_BYTES, Steps, at_once
 
 MEDIA_TYPE = 'application/com.github.proto-openapi.spec.v2@v1.0+protobuf'
 SENT_TYPE = 'application/com.github.proto-openapi.spec.v2.v1.0+protobuf'
@@ -27,8 +27,8 @@ It lacks the `@` of the requested type, which Go's media type parser refuses.
 """
 PATH_ROWS = 400
 """The cost of building and encoding a path, in the unit of `kcore.steps`."""
-SCHEMA_ROW_BYTES = 16
-"""The bytes of an encoded schema that cost one such unit."""
+SCHEMA_ROWS = 4
+"""The cost of converting or encoding one level of a schema, in the same unit."""
 _METHODS = {'get': 2, 'put': 3, 'post': 4, 'delete': 5, 'patch': 8}
 _REF = '#/components/schemas/'
 _KINDS = 'x-kubernetes-group-version-kind'
@@ -58,7 +58,7 @@ def _extensions(number: int, obj: Mapping[str, Any]) -> bytes:
     return b''.join(_message(number, _named(k, _text(2, orjson.dumps(v).decode() + '\n'))) for k, v in found)
 
 
-def _schema(schema: Mapping[str, Any]) -> bytes:
+def _schema(schema: Mapping[str, Any]) -> Steps[bytes]:
     out = _text(1, schema['$ref']) if isinstance(schema.get('$ref'), str) else b''
     if 'format' in schema:
         out += _text(2, schema['format'])
@@ -66,14 +66,18 @@ def _schema(schema: Mapping[str, Any]) -> bytes:
         out += _text(4, schema['description'])
     out += b''.join(_text(19, name) for name in schema.get('required', ()))
     if isinstance(schema.get('additionalProperties'), dict):
-        out += _message(21, _message(1, _schema(schema['additionalProperties'])))
+        out += _message(21, _message(1, (yield from _schema(schema['additionalProperties']))))
     if 'type' in schema:
         out += _message(22, _text(1, schema['type']))
     if 'items' in schema:
-        out += _message(23, _message(1, _schema(schema['items'])))
+        out += _message(23, _message(1, (yield from _schema(schema['items']))))
     if schema.get('properties'):
-        entries = (_message(1, _named(k, _schema(v))) for k, v in schema['properties'].items())
+        entries = []
+        for name, below in schema['properties'].items():
+            encoded = yield from _schema(below)
+            entries.append(_message(1, _named(name, encoded)))
         out += _message(25, b''.join(entries))
+        yield SCHEMA_ROWS * len(entries) + len(out) // ROW_BYTES
     return out + _extensions(31, schema)
 
 
@@ -129,9 +133,10 @@ def part(documents: Iterable[Obj], *, protobuf: bool, without: Container[str] = 
             definitions[name] = {**schema, _KINDS: kinds} if kinds else schema
     for name, schema in definitions.items():
         if name not in without:
-            v2 = v2_schema(schema)
-            found.definitions[name] = _message(1, _named(name, _schema(v2))) if protobuf else _json_member(name, v2)
-            yield len(found.definitions[name]) // SCHEMA_ROW_BYTES
+            v2 = yield from _converting(schema)
+            member = _message(1, _named(name, (yield from _schema(v2)))) if protobuf else _json_member(name, v2)
+            found.definitions[name] = member
+            yield SCHEMA_ROWS + len(member) // ROW_BYTES
     return found
 
 
@@ -169,6 +174,11 @@ def _with_commas(members: list[bytes]) -> list[bytes]:
 
 def v2_schema(schema: Mapping[str, Any]) -> Obj:
     """Convert an OpenAPI v3 schema to v2, dropping the keywords that v2 cannot express."""
+    return at_once(_converting(schema))
+
+
+def _converting(schema: Mapping[str, Any]) -> Steps[Obj]:
+    """Compute `v2_schema` in steps. The schema of a custom resource can have ten thousand fields."""
     ref = next((s['$ref'] for s in (schema, *schema.get('allOf', ())) if isinstance(s.get('$ref'), str)), None)
     found = {k: v for k, v in schema.items() if k not in _ONLY_V3}
     if ref is not None:
@@ -184,10 +194,13 @@ def v2_schema(schema: Mapping[str, Any]) -> Obj:
     if required:
         found['required'] = required  # kubectl takes null for missing
     if 'properties' in found:
-        found['properties'] = {k: v2_schema(v) for k, v in found['properties'].items()}
+        found['properties'] = properties = dict(found['properties'])
+        for name, below in properties.items():
+            properties[name] = yield from _converting(below)
+        yield SCHEMA_ROWS * len(properties)
     for word in ('items', 'additionalProperties'):
         if isinstance(found.get(word), dict):
-            found[word] = v2_schema(found[word])
+            found[word] = yield from _converting(found[word])
     return found
 
 

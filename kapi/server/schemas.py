@@ -18,6 +18,7 @@ from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kcore.meta.schema import ANY, Node
 from kcore.protobuf import ProtobufError
+from kcore.steps import Steps
 
 
 class Schemas:
@@ -86,10 +87,10 @@ class Schemas:
         """Whether the resource is built in. Only those accept strategic merge patches."""
         return self.custom(resource) is None
 
-    def components(self, kind: Kind) -> Obj:
+    def components(self, kind: Kind) -> Steps[Obj]:
         """The component schemas of a kind and of its list."""
         r = kind.resource
         own = self.custom(r)
-        return (
-            builtin.components(r.group, r.version, [r.kind], self.gates) if own is None else components(kind, own.props)
-        )
+        if own is None:
+            return builtin.components(r.group, r.version, [r.kind], self.gates)
+        return (yield from components(kind, own.props))

@@ -380,9 +380,7 @@ class Cache:
         cache = self.resource(prefix)
         if from_rv < cache.history.floor:
             raise Compacted(oldest=cache.history.floor)
-        watcher = Watcher(only)
-        for event in cache.history.since(from_rv, scope):
-            watcher.offer(event)
+        watcher = Watcher(only, [*cache.history.since(from_rv, scope)])
         cache.hub.add(scope, watcher)
         return watcher
 

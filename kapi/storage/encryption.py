@@ -21,6 +21,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from kapi.storage.base import Batch, Change, Check, Event, KeyMissing, Page, Storage, StorageError, Versioned
+from kapi.storage.scans import rewritten
 from kcore.env import Env
 from kcore.tasks import BadSetting
 
@@ -266,7 +267,7 @@ class EncryptedStorage:
         page = await self._inner.list(prefix, rv=rv, limit=limit, after=after)
         while not (items := [i for i in page.items if not self._is_skipped(i.key, i.value)]) and page.remaining:
             page = await self._inner.list(prefix, rv=page.rv, limit=limit, after=page.items[-1].key)
-        return Page([self._clear(item) for item in items], page.rv, page.remaining)
+        return Page(await rewritten(self._clear, items), page.rv, page.remaining)
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> Versioned:
         if not _covered(key):

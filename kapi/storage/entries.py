@@ -25,14 +25,15 @@ FieldPath = str | Callable[[Obj], str]
 class Entry:
     """One version of one object. It holds one text, the stored or the served one, and other forms on demand."""
 
-    __slots__ = ('_fields', '_labels', '_obj', '_raw', '_served', '_value', '_views', 'key', 'rv', 'size')
+    __slots__ = ('_fields', '_labels', '_obj', '_served', '_value', '_views', 'key', 'known_raw', 'rv', 'size')
 
     def __init__(self, key: str, value: bytes, rv: int) -> None:
         self.key = key
         self.rv = rv
         self.size = len(value)
         self._value: bytes | None = value
-        self._raw = b''
+        self.known_raw = b''
+        """`raw`, or empty before its first use, which copies the whole text."""
         self._labels: dict[str, str] | None = None
         self._fields: dict[FieldPath, str] | None = None
         self._obj: Obj | None = None
@@ -49,15 +50,19 @@ class Entry:
         """The object's JSON with its resourceVersion. All readers share it."""
         value = self._value
         if value is not None:
-            self._raw = stamp(value, self.rv)
+            self.known_raw = stamp(value, self.rv)
             self._value = None  # last, because the recorder's thread reads `value`
-        return self._raw
+        return self.known_raw
 
     @property
     def value(self) -> bytes:
         """The JSON as it is stored, without resourceVersion."""
         value = self._value
-        return unstamp(self._raw, self.rv) if value is None else value
+        return unstamp(self.known_raw, self.rv) if value is None else value
+
+    def starts_with(self, prefixes: tuple[bytes, ...]) -> bool:
+        """Whether the JSON has one of these prefixes, which must end before its metadata. It copies nothing."""
+        return (self._value or self.known_raw).startswith(prefixes)
 
     @property
     def obj(self) -> Obj:

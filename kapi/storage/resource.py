@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from kapi.storage.base import Event
 from kapi.storage.entries import CacheEvent, Entry
 from kapi.storage.history import WatchHistory
+from kapi.storage.scans import mapped
 from kapi.storage.watchers import Filter, Hub
 
 NODE_NAME = 'spec.nodeName'
@@ -44,6 +45,11 @@ class ResourceCache:
     def select(self, prefix: str) -> Iterator[Entry]:
         entries = self.entries
         return (entries[k] for k in self.range(prefix))
+
+    async def prepare(self, only: Filter | None) -> None:
+        """Decode, with pauses, what `candidates` will need to build its index for this filter."""
+        if self._by_node is None and only is not None and only.path == NODE_NAME:
+            await mapped(lambda entry: entry.field(NODE_NAME), [*self.entries.values()])
 
     def candidates(self, scope: str, only: Filter | None, after: str = '') -> list[str]:
         """A sorted superset of the keys that the filter selects. `scope` may be the key of one object."""

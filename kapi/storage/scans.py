@@ -8,8 +8,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
+from kapi.storage.base import Versioned
 from kapi.storage.entries import Entry
 from kcore.pacing import paced
+from kcore.steps import ROW_BYTES as COPIED_ROW_BYTES
 from kcore.steps import Steps
 
 T = TypeVar('T')
@@ -19,6 +21,11 @@ ROW_BYTES = 128
 """The bytes of an entry that add one to its cost. Decoding is cheaper than that, and a conversion is dearer."""
 
 
+def cost_of(entry: Entry) -> int:
+    """The cost of decoding an entry and doing some light work with it."""
+    return ENTRY_ROWS + entry.size // ROW_BYTES
+
+
 async def mapped(function: Callable[[Entry], T], entries: Sequence[Entry]) -> list[T]:
     """The result of the function for each entry. The function is called in the order of the entries."""
 
@@ -26,7 +33,20 @@ async def mapped(function: Callable[[Entry], T], entries: Sequence[Entry]) -> li
         results = []
         for entry in entries:
             results.append(function(entry))
-            yield ENTRY_ROWS + entry.size // ROW_BYTES
+            yield cost_of(entry)
+        return results
+
+    return await paced(steps())
+
+
+async def rewritten(function: Callable[[Versioned], Versioned], items: Sequence[Versioned]) -> list[Versioned]:
+    """The result of a cheap function, such as decryption, for each item of a page from the store."""
+
+    def steps() -> Steps[list[Versioned]]:
+        results = []
+        for item in items:
+            results.append(function(item))
+            yield ENTRY_ROWS + len(item.value) // COPIED_ROW_BYTES
         return results
 
     return await paced(steps())
@@ -42,7 +62,7 @@ async def selected(matches: Callable[[Entry], bool], entries: Sequence[Entry], l
                 found.append(entry)
                 if len(found) == limit:
                     break
-            yield ENTRY_ROWS + entry.size // ROW_BYTES
+            yield cost_of(entry)
         return found
 
     return await paced(steps())

@@ -16,10 +16,12 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Hashable, Iterable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from kapi.storage.entries import CacheEvent, Entry, EventType, FieldPath
+from kapi.storage.scans import cost_of
+from kcore.pacing import Pacer
 
 WATCH_BUFFER_EVENTS_MAX = 10_000
 """The most events by which a watcher may lag before it is closed: a few seconds of the busiest resource."""
@@ -73,10 +75,14 @@ class Overflow(Exception):
 class Watcher:
     """One watch: a filter, a bounded buffer and a wake-up."""
 
-    __slots__ = ('_buffer', '_closed', '_loop', '_size', '_waiter', 'filter', 'groups', 'on_cut', 'progress', 'push')
+    __slots__ = (
+        '_buffer', '_closed', '_loop', '_missed', '_size', '_waiter', 'filter', 'groups', 'on_cut', 'progress', 'push',
+    )  # fmt: skip
 
-    def __init__(self, only: Filter | None) -> None:
+    def __init__(self, only: Filter | None, missed: Sequence[CacheEvent] = ()) -> None:
+        """`missed` are the events from before the subscription. The first `take` filters them."""
         self.filter = only
+        self._missed = missed
         self.groups: list[Group] = []
         self.push: Callable[[Deliveries, int], bool] | None = None
         """A function that sends deliveries directly, without waking `take`.
@@ -92,11 +98,6 @@ class Watcher:
         """Called when the watcher is cut, to break off a write that is stuck."""
         self.progress = 0
         """Everything up to this revision that concerns the watcher is in the buffer or was taken from it."""
-
-    def offer(self, event: CacheEvent) -> None:
-        """Buffer the event if it concerns this watcher; never waits."""
-        for delivery in replay(self.filter.matches if self.filter else None, (event,)):
-            self.deliver((delivery,), delivery.entry.size)
 
     def deliver(self, deliveries: Deliveries, size: int) -> None:
         """Buffer the deliveries, whose objects have `size` stored bytes, and end the wait of `take`."""
@@ -114,6 +115,7 @@ class Watcher:
         self._closed = Overflow
         self._size = 0
         self._buffer.clear()
+        self._missed = ()
         self.wake()
         if self.on_cut is not None:
             self.on_cut()
@@ -121,7 +123,7 @@ class Watcher:
     @property
     def pending(self) -> bool:
         """Whether the watcher has deliveries to get, from its buffer or from its groups."""
-        return bool(self._buffer) or any(group.members[self] < group.end for group in self.groups)
+        return bool(self._buffer or self._missed) or any(group.members[self] < group.end for group in self.groups)
 
     def wake(self) -> None:
         waiter = self._waiter
@@ -131,6 +133,10 @@ class Watcher:
 
     async def take(self) -> list[Delivery]:
         """Take all buffered deliveries, waiting while there are none. Returns none after a `wake`. Raises Overflow."""
+        if self._missed:
+            await self._replay_missed()
+            if not self._buffer and self._closed is None:
+                return []  # a `wake` in a pause has found no waiter
         self._catch_up()
         if not self._buffer and self._closed is None:
             self._loop = self._loop or asyncio.get_running_loop()  # a system call before Python 3.12
@@ -146,6 +152,16 @@ class Watcher:
         self._buffer = []
         self._size = 0
         return taken
+
+    async def _replay_missed(self) -> None:
+        matches = self.filter.matches if self.filter else None
+        pacer = Pacer()
+        deliveries: list[Delivery] = []
+        for event in self._missed:
+            deliveries += replay(matches, (event,))
+            await pacer.spend(2 * cost_of(event.entry) if matches else 1)  # a selector reads both versions
+        self._missed = ()
+        self._buffer[:0] = deliveries
 
     def _catch_up(self) -> None:
         for group in self.groups:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -18,13 +17,15 @@ from kcore.allocator.search import AllocationError, Search
 from kcore.meta.devices import DEVICECLASSES, DEVICETAINTRULES, RESOURCECLAIMS, RESOURCESLICES, results_of
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import Obj, key_of, labels_of, name_of, status_of
+from kcore.pacing import Pacer
+from kcore.steps import PAUSE
 
 STEPS_MAX = 50_000
 """The steps that one survey may spend on device selectors, and again on searches."""
 STEPS_PER_DEVICE = 100
 """Each device of the cluster raises a survey's STEPS_MAX by this much."""
-TURN_ITEMS = 100
-"""Other requests get a turn after this many slices or devices."""
+ITEM_ROWS = 40
+"""The cost of looking at a slice, a claim or a device, in the unit of `kcore.steps`."""
 
 
 class Cause(NamedTuple):
@@ -47,6 +48,7 @@ class Survey:
         self._nodes: dict[str, Mapping[str, str]] | None = None
         self._selecting = Effort()
         self._looks = Effort()
+        self._pacer = Pacer()
 
     async def explain(self, ref: Ref, title: str, claim: Obj) -> list[Finding]:
         """The findings about a claim that has no allocation. `title` begins a sentence about it."""
@@ -94,18 +96,18 @@ class Survey:
         if self._nodes is not None:
             return
         reader = self.reader
-        for i, one in enumerate(await reader.objects(RESOURCESLICES)):
+        for one in await reader.objects(RESOURCESLICES):
             self._inventory.slice_changed(None, one)
-            await _turn(i)
+            await self._pacer.spend(ITEM_ROWS)
         for rule in await reader.objects(DEVICETAINTRULES) if reader.serves(DEVICETAINTRULES) else ():
             self._inventory.rule_changed(None, rule)
         scope = '' if await reader.may(Ref(RESOURCECLAIMS)) else self._namespace
-        for i, claim in enumerate(await reader.objects(RESOURCECLAIMS, scope, containing='"allocation"')):
+        for claim in await reader.objects(RESOURCECLAIMS, scope, containing='"allocation"'):
             self._usage.count(results_of(claim), 1)
             for result in results_of(claim):
                 if not result.get('adminAccess'):
                     self._holders.setdefault(DeviceId.of(result), []).append(claim)
-            await _turn(i)
+            await self._pacer.spend(ITEM_ROWS)
         self._nodes = {name_of(node): labels_of(node) for node in await reader.objects(NODES)}
         if not await reader.allowed(Ref(NODES)):
             self._nodes = {name: {} for name in sorted({ANY_NODE, *self._inventory.nodes})}
@@ -116,7 +118,7 @@ class Survey:
     async def _node_for(self, requests: Sequence[Alternatives]) -> str | None:
         """The first node on which the requests can be served. Raises AllocationError, OutOfSteps."""
         for name, labels in (self._nodes or {}).items():
-            await asyncio.sleep(0)
+            await self._pacer.spend(PAUSE)
             self._looks.spend(self._inventory.shared_pools)
             looks = Effort(min(STEPS_MAX, self._looks.left))
             search = Search(self._inventory.on(name, labels), self._usage, self.reader.gates, self._selecting, looks)
@@ -175,10 +177,10 @@ class Survey:
         ):
             kept: list[Device] = []
             lost: list[Device] = []
-            for i, device in enumerate(left):
+            for device in left:
                 self._looks.spend(1)
                 (kept if step.passes(device) else lost).append(device)
-                await _turn(i)
+                await self._pacer.spend(ITEM_ROWS)
             left = kept
             if lost:
                 rows.append([step.title, str(len(left))])
@@ -245,11 +247,6 @@ class Step(NamedTuple):
     passes: Callable[[Device], bool]
     cause: Callable[[list[Device]], Cause]
     """A function that explains why the given devices fail this condition."""
-
-
-async def _turn(count: int) -> None:
-    if count % TURN_ITEMS == 0:
-        await asyncio.sleep(0)
 
 
 def _taint(taint: Obj) -> str:

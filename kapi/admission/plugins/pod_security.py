@@ -27,14 +27,18 @@ from kapi.admission.podsecurity.templates import TEMPLATES, template_of
 from kapi.errors import InvalidObject
 from kapi.registry.strategy import Invalid
 from kapi.storage.cache import Cache
+from kapi.storage.scans import cost_of
 from kcore.contracts.programs import NETWORK
 from kcore.features.gates import Gates
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of
+from kcore.pacing import Pacer
 
 ENFORCE_POLICY = f'{PREFIX}enforce-policy'
 EXEMPT = f'{PREFIX}exempt'
 _LABELS = frozenset(PREFIX + key for key in KEYS)
+CHECK_ROWS = 50
+"""The cost of checking a decoded pod, in the unit of `kcore.steps`."""
 PODS_MAX = 3_000
 """The most pods that are checked when a namespace's security level is raised (upstream's figure)."""
 
@@ -60,7 +64,8 @@ class PodSecurity(Plugin):
             return
         if a.is_for('', 'namespaces'):
             _check_labels(a.obj, a.old)
-            a.warnings += [*_later_versions(a.obj, a.old, self._latest), *self._of_namespace(a.obj, a.old)]
+            a.warnings += _later_versions(a.obj, a.old, self._latest)
+            a.warnings += await self._of_namespace(a.obj, a.old)
             return
         exemptions = self._settings.exemptions
         if a.namespace in exemptions.namespaces or a.user.name in exemptions.usernames:
@@ -99,7 +104,7 @@ class PodSecurity(Plugin):
         if broken(policy.warn):
             a.warnings.append(f'would violate {broken(policy.warn)}')
 
-    def _of_namespace(self, namespace: Obj, old: Obj | None) -> Iterator[str]:
+    async def _of_namespace(self, namespace: Obj, old: Obj | None) -> list[str]:
         """The warnings for a new namespace, or for one whose `enforce` label may now refuse more."""
         name = name_of(namespace)
         labels = labels_of(namespace)
@@ -110,27 +115,33 @@ class PodSecurity(Plugin):
             if enforce.level == 'privileged' or (
                 enforce.version == before.version and not enforce.is_stricter_than(before)
             ):
-                return
+                return []
         modes = policy.restrictions()
         if name not in self._settings.exemptions.namespaces:
-            yield from () if old is None else self._of_existing_pods(name, enforce)
-        elif modes and modes != self._default_restrictions:
+            return [] if old is None else await self._of_existing_pods(name, enforce)
+        if modes and modes != self._default_restrictions:
             labelled = [mode for mode in modes if f'{PREFIX}{mode}' in labels or f'{PREFIX}{mode}-version' in labels]
             listed = ', '.join(f'{mode}={modes[mode]}' for mode in labelled)
-            yield f'namespace "{name}" is exempt from Pod Security, and the policy ({listed}) will be ignored'
+            return [f'namespace "{name}" is exempt from Pod Security, and the policy ({listed}) will be ignored']
+        return []
 
-    def _of_existing_pods(self, name: str, enforce: Standard) -> Iterator[str]:
+    async def _of_existing_pods(self, name: str, enforce: Standard) -> list[str]:
         faulty = defaultdict[str, list[str]](list)
-        for entry in islice(self._cache.resource('/registry/pods/').select(f'/registry/pods/{name}/'), PODS_MAX):
-            broken = _violations(enforce, entry.obj, self._latest)
-            if broken and not self._settings.exempts(entry.obj):
-                faulty[', '.join(dict.fromkeys(v.reason for v in broken))].append(name_of(entry.obj))
-        if faulty:
-            yield f'existing pods in namespace "{name}" violate the new PodSecurity enforce level "{enforce}"'
+        pacer = Pacer()
+        for entry in [*islice(self._cache.resource('/registry/pods/').select(f'/registry/pods/{name}/'), PODS_MAX)]:
+            await pacer.spend(CHECK_ROWS + cost_of(entry))
+            pod = entry.glance()
+            broken = _violations(enforce, pod, self._latest)
+            if broken and not self._settings.exempts(pod):
+                faulty[', '.join(dict.fromkeys(v.reason for v in broken))].append(name_of(pod))
+        if not faulty:
+            return []
+        warnings = [f'existing pods in namespace "{name}" violate the new PodSecurity enforce level "{enforce}"']
         for reasons, names in sorted(faulty.items(), key=lambda f: f[1]):
             more = len(names) - 1
             others = f' (and {more} other pod{"s" if more > 1 else ""})' if more else ''
-            yield f'{names[0]}{others}: {reasons}'
+            warnings.append(f'{names[0]}{others}: {reasons}')
+        return warnings
 
 
 def enforced_violations(settings: PodSecuritySettings, namespace: Obj, template: Obj, gates: Gates) -> list[str]:

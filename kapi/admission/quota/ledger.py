@@ -40,6 +40,7 @@ from kcore.meta.quota import (
     pending_of,
     sum_up,
 )
+from kcore.pacing import paced
 
 QUOTAS = '/registry/resourcequotas/'
 UNDER_WAY_S = 75.0
@@ -107,6 +108,8 @@ class Ledger:
         async def put(current: Versioned) -> bytes:
             await self._cache.reach(current.rv)
             quota = decode(current.value, current.rv)
+            for resource in kinds_of(spec_of(quota).get('hard') or ()):
+                await paced(self._tallies.counting(quota, resource))  # `_enter` cannot pause
             self._enter(quota, change)
             return encode(quota)
 

@@ -23,7 +23,12 @@ from kapi.server.lists import list_reply
 from kapi.server.negotiation import PROTOBUF, body_media
 from kapi.server.respond import entry_reply
 from kapi.storage.encryption import EncryptedStorage
+from kapi.storage.scans import cost_of
 from kcore.meta.objects import Obj
+from kcore.pacing import Pacer
+
+DELETE_ROWS = 100
+"""The cost of deleting one small object, in the unit of `kcore.steps`."""
 
 
 async def read_options(ctx: Context) -> DeleteOptions:
@@ -95,8 +100,10 @@ async def delete_collection(ctx: Context, kind: Kind) -> Reply:
     listed = await list_objects(ctx.server.cache, kind, namespace_of(ctx, kind), wanted)
     write = _write(ctx, kind, options)
     write.is_of_collection = True
+    pacer = Pacer()
     for entry in listed.entries:
-        meta = entry.obj['metadata']
+        await pacer.spend(DELETE_ROWS + cost_of(entry))  # a dry run waits for nothing else
+        meta = entry.glance()['metadata']
         with suppress(NotFound):  # another client deleted it first
             await builtins.delete(ctx, stored_kind(kind), (meta.get('namespace', ''), meta['name']), options, write)
     return await list_reply(ctx, kind, listed)

@@ -15,6 +15,7 @@ from kapi.registry.selection import select
 from kapi.server.context import Context, Reply
 from kapi.server.lists import objects_reply
 from kapi.server.respond import obj_reply
+from kapi.storage.scans import mapped
 from kapi.usage import simulated
 from kapi.usage.objects import of_node, of_pods
 from kapi.usage.trends import Subject
@@ -47,7 +48,7 @@ async def list_(ctx: Context, kind: Kind) -> Reply:
         return _history(ctx, kind)
     options = replace(list_options(ctx.info.query), resource_version='0', match='', limit=0, continue_='')
     listed = await list_objects(ctx.server.cache, _measured(ctx, kind), ctx.info.namespace, options)
-    found = await _metrics(ctx, kind, [e.obj for e in listed.entries])
+    found = await _metrics(ctx, kind, await mapped(lambda entry: entry.obj, listed.entries))
     return await objects_reply(ctx, kind, found)
 
 

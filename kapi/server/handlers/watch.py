@@ -30,7 +30,7 @@ from kapi.server.handlers import catchup
 from kapi.server.handlers.get import namespace_of
 from kapi.server.handlers.kubectl import read_options
 from kapi.server.http2 import outlet_of, when_left
-from kapi.server.lists import CHUNK_BYTES, SLICE_ITEMS
+from kapi.server.lists import CHUNK_BYTES, Slices
 from kapi.server.negotiation import JSON, PROTOBUF
 from kapi.server.respond import in_form, takes_gzip, warning_headers
 from kapi.server.streamed import Streamed
@@ -44,6 +44,8 @@ from kcore import routine
 from kcore.contracts.catchup import QUESTION
 from kcore.features.gates import HEADER as RELEASE_HEADER
 from kcore.meta.objects import Obj
+from kcore.pacing import Pacer
+from kcore.steps import PAUSE, ROW_BYTES
 
 BOOKMARK_INTERVAL_S = 60.0
 TIMEOUT_MIN_S = 1800
@@ -68,6 +70,7 @@ async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
     prefix, scope = scope_of(kind, namespace_of(ctx, kind), name)
     if ctx.server.cache.is_stale:
         await ctx.server.cache.fresh()  # which refuses the watch, unless the store is back
+    await ctx.server.cache.resource(prefix).prepare(selection.filter)
     await settle(ctx.server.cache, options)
     watcher, initial, failure = _subscribe(ctx, options, selection, prefix, scope)
     try:
@@ -246,9 +249,10 @@ class _Stream:
         pieces = self.ctx.server.fairness.turns.pieces
         chunk: list[bytes] = []
         size = 0
-        for number, entry in enumerate(initial):
-            if self.view.render is not None and number % SLICE_ITEMS == SLICE_ITEMS - 1:
-                await pieces.turn()
+        slices = Slices(self.ctx)
+        for entry in initial:
+            if self.view.render is not None:
+                await slices.spend(entry)
             chunk.append(self.view.event('ADDED', entry))
             size += len(chunk[-1])
             if size > CHUNK_BYTES:
@@ -268,6 +272,7 @@ class _Stream:
         transport = self.ctx.raw.transport
         cache = self.ctx.server.cache
         faults = self.ctx.server.faults
+        pacer = Pacer()
         while cache.serves_watches:
             taken = await take()
             if taken and self._webhook is not None:
@@ -278,8 +283,10 @@ class _Stream:
                     return
                 taken = disturbed
             if taken:
-                for chunk in self.view.chunks(taken):
+                for number, chunk in enumerate(self.view.chunks(taken)):
                     await write(chunk)
+                    if number:
+                        await pacer.spend(PAUSE if self.view.render else len(chunk) // ROW_BYTES)
                 self._note_sent(taken)
             elif transport is None or transport.is_closing():
                 return  # the client left

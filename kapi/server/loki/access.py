@@ -9,8 +9,11 @@ from kapi.server.context import Context
 from kcore.logql.model import Grant, nanoseconds
 from kcore.logql.pipeline import LogQuery
 from kcore.meta.times import parse_time
+from kcore.pacing import Pacer
 
 NAMESPACES = '/registry/namespaces/'
+NAMESPACE_ROWS = 50
+"""The cost of the authorization for one namespace, in the unit of `kcore.steps`."""
 
 
 async def require_any(ctx: Context) -> None:
@@ -18,7 +21,9 @@ async def require_any(ctx: Context) -> None:
     everywhere = AccessRequest(ctx.user, 'get', '', 'v1', 'pods', 'log')
     if await _allowed(ctx, everywhere):
         return
+    pacer = Pacer()
     for key in list(ctx.server.cache.resource(NAMESPACES).keys):
+        await pacer.spend(NAMESPACE_ROWS)
         if await _pods(ctx, everywhere._replace(namespace=key.removeprefix(NAMESPACES))) != []:
             return
     raise forbidden(everywhere)
@@ -36,7 +41,9 @@ async def grants(ctx: Context, queries: Sequence[LogQuery]) -> dict[str, Grant] 
         return None
     named = [query.exact('namespace') for query in queries]
     found: dict[str, Grant] = {}
+    pacer = Pacer()
     for entry in list(ctx.server.cache.resource(NAMESPACES).entries.values()):
+        await pacer.spend(NAMESPACE_ROWS)
         meta = entry.obj['metadata']
         if meta['name'] in named or '' in named:
             pods = await _pods(ctx, everywhere._replace(namespace=meta['name']))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections import Counter, defaultdict
 from dataclasses import replace
 
@@ -10,9 +9,12 @@ from kapi.server.loki.nodes import Nodes
 from kcore.logql.metrics import Key, Metric, Range, Vector, evaluate, ranges
 from kcore.logql.model import SECOND, SERIES_MAX, TOO_MANY_SERIES, QueryError, Search
 from kcore.meta.objects import Obj
+from kcore.pacing import Pacer
 
 SAMPLES_MAX = 500_000
 """A query that yields more samples gets 400."""
+SAMPLE_ROWS = 2
+"""The cost of computing one sample, in the unit of `kcore.steps`."""
 
 
 async def samples(nodes: Nodes, metric: Metric, search: Search) -> dict[Key, list[tuple[float, str]]]:
@@ -36,6 +38,7 @@ async def samples(nodes: Nodes, metric: Metric, search: Search) -> dict[Key, lis
     await nodes.ask_all(replace(search, kind='samples'), take)
     found = defaultdict(list)
     total = 0
+    pacer = Pacer()
     values: dict[Key, str] = {}
     for point, time in enumerate(search.points):
         if point in changes or not point:
@@ -47,8 +50,7 @@ async def samples(nodes: Nodes, metric: Metric, search: Search) -> dict[Key, lis
         total = total + len(values)
         if total > SAMPLES_MAX:
             raise QueryError(f'the result has more than {SAMPLES_MAX} samples: increase the step')
-        if point % 16 == 0:
-            await asyncio.sleep(0)  # other requests go on
+        await pacer.spend(1 + SAMPLE_ROWS * len(values) + sum(map(len, counts.values())))
     return dict(sorted(found.items()))
 
 

@@ -127,6 +127,16 @@ async def test_a_list_is_converted_in_one_webhook_call_and_cached(custom: Any, d
     assert webhook.asked == [5]
 
 
+async def test_a_list_of_many_bytes_is_converted_in_several_calls(custom, define, webhook):
+    await custom.declare(two_versions(define(), webhook))
+    for name in 'abcde':
+        body = {'apiVersion': 'stable.example.com/v1', 'kind': 'CronTab', 'metadata': {'name': name}}
+        assert (await custom.api.post(V1, body | {'hostPort': 'h' * 200_000 + f':{name}'})).status == 201
+    webhook.asked.clear()
+    assert [item['port'] for item in (await custom.api.get(V2)).json['items']] == [*'abcde']
+    assert webhook.asked == [2, 2, 1]
+
+
 async def test_a_watch_and_a_field_selector_see_the_converted_object(custom: Any, define: Any, webhook: Any) -> None:
     await custom.declare(two_versions(define(), webhook))
     await custom.api.post(V1, custom.obj('a', hostPort='a:1'))

@@ -4,37 +4,21 @@ import asyncio
 import gc
 
 import orjson
+import pytest
 
+from kapi.crd import openapi
 from kapi.crd.conversion import VersionView
+from kapi.server import openapiv2
 from kapi.server.openapi import OpenApi
 from kapi.storage.entries import Entry
 from tests.support.kapi.crd.fixtures import CRDS, definition
+from tests.support.kapi.iterations import calls_by_iteration
 
 NAME = 'crontabs.stable.example.com'
 
 
 def in_group(group):
     return orjson.loads(orjson.dumps(definition()).replace(b'stable.', group.encode() + b'.'))
-
-
-def calls_by_iteration(monkeypatch, owner, name):
-    """Spy on a method. The result gets a list of its first arguments for each event-loop iteration that calls it."""
-    iterations = []
-    current = []
-    method = getattr(owner, name)
-
-    def end_iteration():
-        iterations.append(current.copy())
-        current.clear()
-
-    def spy(self, argument):
-        if not current:
-            asyncio.get_running_loop().call_soon(end_iteration)
-        current.append(argument)
-        return method(self, argument)
-
-    monkeypatch.setattr(owner, name, spy)
-    return iterations
 
 
 async def set_default(custom, value):
@@ -70,10 +54,23 @@ async def test_a_definition_can_be_deleted_during_a_build_of_openapi_v2(world, c
     assert b'crontabs' not in document
 
 
-async def test_the_index_of_openapi_v3_builds_one_document_in_an_iteration(api, monkeypatch):
+async def test_the_index_of_openapi_v3_builds_few_documents_in_an_iteration(api, monkeypatch):
     built = calls_by_iteration(monkeypatch, OpenApi, '_build')
     await api.get('/openapi/v3')
-    assert set(map(len, built)) == {1}
+    assert max(map(len, built)) <= 4
+
+
+@pytest.mark.parametrize(
+    ('module', 'walk'), [(openapi, '_published'), (openapiv2, '_converting'), (openapiv2, '_schema')]
+)
+async def test_openapi_pauses_inside_a_large_schema(world, custom, monkeypatch, module, walk):
+    part = {'type': 'object', 'properties': {f'f{n}': {'type': 'string'} for n in range(60)}}
+    await custom.declare(definition({'type': 'object', 'properties': {f'p{n}': part for n in range(100)}}))
+    fields = calls_by_iteration(monkeypatch, module, walk)
+    await world.server.openapi.v2(protobuf=True)
+    await asyncio.sleep(0)
+    assert sum(map(len, fields)) > 6_000
+    assert max(map(len, fields)) < 3_000
 
 
 async def test_the_first_list_after_an_edit_pauses_and_frees_the_earlier_forms(custom, monkeypatch):

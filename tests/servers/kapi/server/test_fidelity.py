@@ -232,13 +232,12 @@ async def test_a_watch_whose_timeout_passes_during_a_write_still_ends(env):
         request=None,
         headers={},
     )
-    watcher = Watcher(None)
+    watcher = Watcher(None, [CacheEvent('ADDED', Entry('/registry/configmaps/default/a', encode(obj), 8), None)])
     sink = _SlowSink()
     options = ListOptions(watch=True, bookmarks=True, timeout_s=1)
     stream = watches._Stream(ctx, kind, options, view=View(None), watcher=watcher, response=sink)
     sink.stream = stream
     stream.end = asyncio.get_running_loop().time() + 0.02
-    watcher.offer(CacheEvent('ADDED', Entry('/registry/configmaps/default/a', encode(obj), 8), None))
     async with asyncio.timeout(5):
         await stream.run([])
     assert [line[:12] for line in sink.lines] == [b'{"type":"ADD', b'{"type":"BOO']

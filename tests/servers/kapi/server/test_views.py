@@ -242,7 +242,7 @@ FORMS = {
 
 @pytest.mark.parametrize('form', FORMS)
 async def test_a_long_list_is_complete_in_every_form_and_lets_other_requests_run(api: Any, form: str) -> None:
-    count = 3 * lists.SLICE_ITEMS + 1
+    count = 61
     text = 'a: b\n- c\n\n  d "e" #f'
     bodies = [{'metadata': {'name': f'c{n:04}'}, 'data': {'text': text, 'n': str(n)}} for n in range(count)]
     answers = await asyncio.gather(*(api.post('/api/v1/namespaces/default/configmaps', body) for body in bodies))

@@ -12,7 +12,7 @@ import pytest
 from kapi.storage.base import Batch, Event
 from kapi.storage.cache import Cache
 from kapi.storage.entries import CacheEvent, Entry
-from kapi.storage.watchers import Overflow, Watcher
+from kapi.storage.watchers import Delivery, Overflow, Watcher
 from kcore.env import Env
 
 PODS = '/registry/pods/'
@@ -106,11 +106,16 @@ def test_an_entry_that_is_its_own_converted_view_is_freed_without_the_garbage_co
 async def test_a_watcher_is_cut_off_when_its_buffered_events_are_too_large(monkeypatch: Any) -> None:
     monkeypatch.setattr('kapi.storage.watchers.WATCH_BUFFER_BYTES_MAX', 100 * KIB)
     watcher = Watcher(None)
+
+    def deliver(rv):
+        entry = Entry(PODS, value('a', 10 * KIB), rv)
+        watcher.deliver((Delivery('ADDED', CacheEvent('ADDED', entry, None)),), entry.size)
+
     for _ in range(3):  # what was taken counts no more
         for rv in range(1, 10):
-            watcher.offer(CacheEvent('ADDED', Entry(PODS, value('a', 10 * KIB), rv), None))
+            deliver(rv)
         assert len(await watcher.take()) == 9
     for rv in range(1, 12):
-        watcher.offer(CacheEvent('ADDED', Entry(PODS, value('a', 10 * KIB), rv), None))
+        deliver(rv)
     with pytest.raises(Overflow):
         await watcher.take()
