@@ -1,6 +1,6 @@
 """Which objects a node needs: its pods, what they refer to, the volumes of their claims, and those volumes' Secrets.
 
-The references are indexed from the watch cache's history, so a decision is a look-up.
+The references are indexed as the watch cache changes, so a decision is a look-up.
 Source: plugin/pkg/auth/authorizer/node/graph.go.
 """
 
@@ -10,6 +10,8 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator
 
 from kapi.storage.cache import Cache
+from kapi.storage.entries import Entry
+from kapi.storage.follower import Follower
 from kcore.meta.objects import Obj, annotations_of, spec_of, status_of
 from kcore.meta.podrefs import named_in
 
@@ -28,8 +30,10 @@ class NodeGraph:
         self._pods = _Index(cache, '/registry/pods/', _pod_edges)
         self._volumes = _Index(cache, VOLUMES, _volume_edges)
 
-    def leads(self, node: str, resource: str, namespace: str, name: str) -> bool:
+    async def leads(self, node: str, resource: str, namespace: str, name: str) -> bool:
         """Whether a chain of references leads from the node to the object."""
+        await self._volumes.follower.catch_up()
+        await self._pods.follower.catch_up()
         if (namespace, name) in self._pods.targets((node, resource)):
             return True
         claims = self._pods.targets((node, 'persistentvolumeclaims'))
@@ -43,31 +47,17 @@ class _Index:
     """The edges that the objects of one resource contribute. Several objects may contribute the same edge."""
 
     def __init__(self, cache: Cache, prefix: str, edges_of: Callable[[Obj], Iterator[Edge]]) -> None:
-        self._cache = cache
-        self._prefix = prefix
+        self.follower = Follower(cache.resource(prefix), self._put)
         self._edges_of = edges_of
-        self._seen = -1
         self._by_key: dict[str, tuple[Edge, ...]] = {}
         self._targets: dict[Vertex, Counter[Vertex]] = defaultdict(Counter)
 
     def targets(self, source: Vertex) -> Collection[Vertex]:
-        self._catch_up()
+        self.follower.catch_up_at_once()
         return self._targets.get(source, ())
 
-    def _catch_up(self) -> None:
-        objects = self._cache.resource(self._prefix)
-        if self._seen < objects.history.floor:
-            self._by_key.clear()
-            self._targets.clear()
-            for entry in objects.select(self._prefix):
-                self._put(entry.key, entry.glance())
-        elif self._seen < self._cache.revision:
-            for event in objects.history.since(self._seen, self._prefix):
-                self._put(event.entry.key, None if event.type == 'DELETED' else event.entry.glance())
-        self._seen = max(self._cache.revision, objects.history.floor)
-
-    def _put(self, key: str, obj: Obj | None) -> None:
-        new = tuple(self._edges_of(obj)) if obj is not None else ()
+    def _put(self, key: str, entry: Entry | None) -> None:
+        new = tuple(self._edges_of(entry.glance())) if entry is not None else ()
         old = self._by_key.get(key, ())
         if new == old:
             return

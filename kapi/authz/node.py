@@ -169,10 +169,10 @@ class NodeAuthorizer:
         """Allow the request if a pod of the node needs its object."""
         if not a.name:
             return _unrelated(a, node)
-        if self._graph.leads(node, a.resource, a.namespace, a.name):
+        if await self._graph.leads(node, a.resource, a.namespace, a.name):
             return ALLOW
         await self._cache.fresh()  # the pod may have been bound a moment ago, through another API server
-        return ALLOW if self._graph.leads(node, a.resource, a.namespace, a.name) else _unrelated(a, node)
+        return ALLOW if await self._graph.leads(node, a.resource, a.namespace, a.name) else _unrelated(a, node)
 
 
 async def _lease(a: AccessRequest, node: str) -> Decision:

@@ -1,13 +1,13 @@
 """RBAC: roles say what, bindings say who; every binding that names the caller adds its role's rules.
 
-The objects are read from the watch cache and compiled into an index by subject, which is built again only when one of
-the four resources has changed. An aggregated ClusterRole is the union of the roles that its selectors match, computed
-here, so it is never behind. Source: pkg/registry/rbac/validation/rule.go, plugin/pkg/auth/authorizer/rbac/rbac.go.
+The bindings are read from the watch cache into an index by subject, which each change updates. A role is compiled at
+its first use. An aggregated ClusterRole is the union of the roles that its selectors match, computed here, so it is
+never behind. Source: pkg/registry/rbac/validation/rule.go, plugin/pkg/auth/authorizer/rbac/rbac.go.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from itertools import islice
 from sys import getsizeof
@@ -17,6 +17,8 @@ from kapi.authz.rules import PolicyRule, RuleList, rule_of
 from kapi.authz.union import NO_OPINION, AccessRequest, Decision, aggregate
 from kapi.memo import Memo
 from kapi.storage.cache import Cache
+from kapi.storage.entries import Entry
+from kapi.storage.follower import Follower
 from kcore.meta.objects import Obj
 from kcore.meta.selectors import from_label_selector
 
@@ -41,11 +43,17 @@ def _subject_key(subject: Obj, namespace: str) -> str:
     return f'{subject.get("kind")}:{subject.get("name")}'
 
 
+def _role_key(ref: Obj, namespace: str) -> str:
+    is_cluster_role = ref.get('kind') == 'ClusterRole'
+    return f'{CLUSTER_ROLES}{ref.get("name")}' if is_cluster_role else f'{ROLES}{namespace}/{ref.get("name")}'
+
+
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """The rules that a role binding grants to one of its subjects."""
+    """The role that a binding grants to one of its subjects."""
 
-    rules: Sequence[PolicyRule]
+    role: str
+    """The role's key in the store."""
     binding: Obj
     subject: Obj
     position: int
@@ -76,15 +84,25 @@ class Rbac:
     def __init__(self, cache: Cache) -> None:
         self._cache = cache
         self._sources = tuple(cache.resource(prefix) for prefix in _ALL)
+        appliers = (self._role_changed, self._role_changed, self._binding_changed, self._binding_changed)
+        self._followers = tuple(map(Follower, self._sources, appliers))
         self._seen = -1
-        self._grants: dict[str, dict[str, list[Grant]]] = {}
-        """The grants of all bindings, by subject and then by namespace (or EVERYWHERE)."""
+        """The sum of the sources' counters of changes when the index was last complete."""
+        self._grants: dict[tuple[str, str], dict[str, Grant]] = {}
+        """The grants by subject and namespace (or EVERYWHERE), and then by the binding's key."""
+        self._places: dict[str, set[tuple[str, str]]] = {}
+        """The keys in `_grants` that each binding has, by the binding's key."""
         self._verdicts: Memo[tuple[str | tuple[str, ...], ...], Verdict] = Memo()
         self._rules: dict[str, list[PolicyRule]] = {}
-        """The rules of each role, by its key. All bindings of a role share one list."""
+        """The rules of each role that has been used, by its key."""
+        self._aggregated: set[str] = set()
+        """The keys in `_rules` of the roles that aggregate others."""
 
     async def decide(self, a: AccessRequest) -> Decision:
-        self._index()  # forgets the verdicts when it is built anew
+        if self._seen != self._changes():
+            for follower in self._followers:
+                await follower.catch_up()
+            self._update_index()
         key = (a.user.name, a.user.groups, a.namespace, a.verb, a.group, a.version, a.resource, a.subresource, a.path)
         verdict = self._verdicts.get(key)
         if verdict is None:
@@ -98,11 +116,11 @@ class Rbac:
         return Decision('no opinion', f'RBAC: {missing}') if missing else NO_OPINION
 
     def _missing_roles(self, user: User, namespace: str) -> list[str]:
-        dangling = (g.binding for g in self._grants_for(user, namespace) if not g.rules)
+        grants = self._grants_for(user, namespace)
+        dangling = (grant.binding['roleRef'] for grant in grants if self._compiled(grant.role) is None)
         return [
-            f'{b["roleRef"]["kind"].lower()}.rbac.authorization.k8s.io "{b["roleRef"]["name"]}" not found'
-            for b in islice(dangling, MISSING_ROLES_MAX)
-            if self._compiled(b['roleRef'], b['metadata'].get('namespace') or EVERYWHERE) is None
+            f'{ref["kind"].lower()}.rbac.authorization.k8s.io "{ref["name"]}" not found'
+            for ref in islice(dangling, MISSING_ROLES_MAX)
         ]
 
     def list_rules(self, user: User, namespace: str) -> RuleList:
@@ -111,7 +129,7 @@ class Rbac:
     def _evaluate(self, a: AccessRequest) -> Verdict:
         names: dict[str, Decision] = {}
         for grant in self._grants_for(a.user, a.namespace):
-            matching = [rule for rule in grant.rules if rule.covers(a)]
+            matching = [rule for rule in self._compiled(grant.role) or () if rule.covers(a)]
             if not matching:
                 continue
             allowed = Decision('allow', grant.reason)
@@ -128,55 +146,71 @@ class Rbac:
         Without a namespace, only the cluster-wide ones.
         """
         for grant in self._grants_for(user, namespace):
-            yield from grant.rules
+            yield from self._compiled(grant.role) or ()
 
     def _grants_for(self, user: User, namespace: str) -> Iterator[Grant]:
         """One grant for each binding that names the user: that of its first matching subject."""
-        grants = self._index()
+        self._update_index()
         for where in (EVERYWHERE, namespace) if namespace else (EVERYWHERE,):
             first: dict[str, Grant] = {}
-            for key in subject_keys(user):
-                for grant in grants.get(key, {}).get(where, ()):
-                    name = grant.binding['metadata']['name']
-                    if name not in first or grant.position < first[name].position:
-                        first[name] = grant
+            for subject in subject_keys(user):
+                for key, grant in sorted(self._grants.get((subject, where), {}).items()):
+                    if key not in first or grant.position < first[key].position:
+                        first[key] = grant
             yield from first.values()
-
-    def _index(self) -> dict[str, dict[str, list[Grant]]]:
-        seen = 0
-        for source in self._sources:
-            seen += source.changes
-        if seen != self._seen:
-            self._grants = {}
-            self._rules = {}
-            self._verdicts.clear()
-            for prefix in (CLUSTER_BINDINGS, BINDINGS):
-                for entry in self._cache.resource(prefix).select(prefix):
-                    self._grant(entry.obj)
-            self._seen = seen
-        return self._grants
-
-    def _grant(self, binding: Obj) -> None:
-        namespace = binding['metadata'].get('namespace') or EVERYWHERE
-        rules = self._compiled(binding.get('roleRef') or {}, namespace) or []
-        for position, subject in enumerate(binding.get('subjects') or ()):
-            grant = Grant(rules, binding, subject, position)
-            key = _subject_key(subject, namespace)
-            self._grants.setdefault(key, {}).setdefault(namespace, []).append(grant)
 
     def role_rules(self, ref: Obj, namespace: str) -> list[PolicyRule] | None:
         """The rules of a roleRef; None when the role does not exist."""
-        self._index()
-        return self._compiled(ref, namespace)
+        self._update_index()
+        return self._compiled(_role_key(ref, namespace))
 
-    def _compiled(self, ref: Obj, namespace: str) -> list[PolicyRule] | None:
-        cluster = ref.get('kind') == 'ClusterRole'
-        key = f'{CLUSTER_ROLES}{ref.get("name")}' if cluster else f'{ROLES}{namespace}/{ref.get("name")}'
+    # — the index —
+
+    def _changes(self) -> int:
+        changes = 0
+        for source in self._sources:
+            changes += source.changes
+        return changes
+
+    def _update_index(self) -> None:
+        changes = self._changes()
+        if changes != self._seen:
+            for follower in self._followers:
+                follower.catch_up_at_once()
+            self._verdicts.clear()
+            self._seen = changes
+
+    def _binding_changed(self, key: str, entry: Entry | None) -> None:
+        for place in self._places.pop(key, ()):
+            del self._grants[place][key]
+            if not self._grants[place]:
+                del self._grants[place]
+        if entry is None:
+            return
+        binding = entry.obj
+        namespace = binding['metadata'].get('namespace') or EVERYWHERE
+        role = _role_key(binding.get('roleRef') or {}, namespace)
+        places = self._places[key] = set()
+        for position, subject in enumerate(binding.get('subjects') or ()):
+            place = _subject_key(subject, namespace), namespace
+            places.add(place)
+            self._grants.setdefault(place, {}).setdefault(key, Grant(role, binding, subject, position))
+
+    def _role_changed(self, key: str, _entry: Entry | None) -> None:
+        self._rules.pop(key, None)
+        while self._aggregated and key.startswith(CLUSTER_ROLES):
+            self._rules.pop(self._aggregated.pop(), None)
+
+    def _compiled(self, key: str) -> list[PolicyRule] | None:
+        """The rules of the role with this key; None when it does not exist."""
         if key not in self._rules:
             entry = self._cache.peek(key)
-            if entry is not None:
-                self._rules[key] = list(dict.fromkeys(map(rule_of, self._expanded(entry.obj, set()))))
-        return self._rules.get(key)
+            if entry is None:
+                return None
+            self._rules[key] = list(dict.fromkeys(map(rule_of, self._expanded(entry.obj, set()))))
+            if entry.obj.get('aggregationRule'):
+                self._aggregated.add(key)
+        return self._rules[key]
 
     def _expanded(self, role: Obj, seen: set[str]) -> Iterator[Obj]:
         """The rules of a role and, recursively, of the roles that it aggregates. `seen` holds the visited names."""

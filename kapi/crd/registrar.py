@@ -23,6 +23,7 @@ from kapi.registry.catalog import Catalog, key_prefix
 from kapi.server.schemas import Schemas
 from kapi.storage.cache import Cache
 from kapi.storage.entries import Entry
+from kapi.storage.follower import Follower
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import Gap
 from kcore.meta.gvk import Resource
@@ -39,7 +40,6 @@ WATCH_GRACE_S = 1.0
 class Known:
     """The registration of one CustomResourceDefinition."""
 
-    rv: int
     edition: tuple[str, int, bool]
     """The definition's uid, generation and whether it is terminating. Only these change what is served."""
     versions: tuple[Version, ...]
@@ -66,26 +66,22 @@ class Registrar:
         self._gaps = gaps
         self.stranded: dict[str, Stranded] = {}
         """The objects of removed versions, by the prefix of their keys. It is usually empty."""
-        self._changes = -1
+        self._follower = Follower(cache.resource(PREFIX), self._changed)
         self._known: dict[str, Known] = {}
         """The registered definitions, by their key in the store."""
 
-    def sync(self) -> None:
-        resource = self._cache.resource(PREFIX)
-        if resource.changes == self._changes:
-            return
-        self._changes = resource.changes
-        for key in [k for k in self._known if k not in resource.entries]:
-            self._drop(self._known.pop(key))
-        for key, entry in resource.entries.items():
-            known = self._known.get(key)
-            if known is None or known.rv != entry.rv:
-                self._take(key, entry, known)
+    async def sync(self) -> None:
+        """Register the definitions that have changed in the cache."""
+        await self._follower.catch_up()
+
+    @property
+    def is_behind(self) -> bool:
+        return self._follower.is_behind
 
     async def settle(self) -> None:
         """Wait until the cache has caught up with the store, then `sync`. Raises StorageUnavailable."""
         await self._cache.fresh()
-        self.sync()
+        await self.sync()
 
     def versions(self, name: str) -> tuple[Version, ...]:
         """The versions of a registered definition; empty for one that is not."""
@@ -103,14 +99,18 @@ class Registrar:
             self._gaps.record(Gap.REMOVED_VERSIONS, example)
         return [warning(example)]
 
-    def _take(self, key: str, entry: Entry, known: Known | None) -> None:
-        crd = entry.obj
+    def _changed(self, key: str, entry: Entry | None) -> None:
+        if entry is not None:
+            self._take(key, entry.obj, self._known.get(key))
+        elif key in self._known:
+            self._drop(self._known.pop(key))
+
+    def _take(self, key: str, crd: Obj, known: Known | None) -> None:
         if not condition_is(crd, 'Established'):
             return
         meta = crd['metadata']
         edition = (meta['uid'], int(meta.get('generation') or 0), condition_is(crd, 'Terminating'))
         if known is not None and known.edition == edition:
-            known.rv = entry.rv
             return
         try:
             versions = build(crd, self._converter(crd), self._catalog.gates)
@@ -123,7 +123,7 @@ class Registrar:
             if version.served:
                 self._schemas.add_custom(version.kind.resource, version.schema)
                 self._catalog.add(version.kind)
-        self._known[key] = Known(entry.rv, edition, versions)
+        self._known[key] = Known(edition, versions)
         if versions:
             self._find_stranded([version.kind.resource for version in versions])
 

@@ -48,7 +48,7 @@ class Addons:
 
     async def install(self) -> None:
         """Install the pending add-ons. Raises StorageUnavailable."""
-        self._registrar.sync()
+        await self._registrar.sync()
         for name in list(self._pending):
             try:
                 await self._install(name)

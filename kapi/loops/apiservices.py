@@ -81,7 +81,7 @@ class ApiServices:
                     self._generation = -1
 
     async def _pass(self) -> None:
-        self._registrar.sync()
+        await self._registrar.sync()
         try:
             if self._generation != self._catalog.generation:
                 generation = self._catalog.generation

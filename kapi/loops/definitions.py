@@ -26,6 +26,7 @@ from kapi.storage.base import StorageError
 from kapi.storage.entries import Entry
 from kcore import tasks
 from kcore.meta.objects import Obj, condition_is, deleting, finalizers_of, name_of, set_condition, uid_of
+from kcore.pacing import Pacer
 
 log = structlog.get_logger('kapi.crd')
 
@@ -33,6 +34,8 @@ RETRY_S = 0.5
 """The pause before a failed pass over the definitions is repeated."""
 ESTABLISH_S = 0.02
 """The delay from accepted names to a served kind, about as long as upstream's. A client that does not wait gets 404."""
+SETTLE_ROWS = 100
+"""The cost of looking at one definition, besides reading the names of the others, in the unit of `kcore.steps`."""
 DELETES_AT_ONCE = 16
 """How many custom resources are deleted concurrently when their definition is deleted."""
 
@@ -60,7 +63,7 @@ class DefinitionLoop:
         async with asyncio.TaskGroup() as group:
             with Changes(self._own.cache, PREFIX) as changes:
                 while True:
-                    self._registrar.sync()
+                    await self._registrar.sync()
                     again = await self._pass(group)
                     await changes.wait(RETRY_S if again else None)
         raise AssertionError('unreachable')
@@ -73,9 +76,11 @@ class DefinitionLoop:
         self._installing &= uids
         self._due &= uids
         again = False
+        pacer = Pacer()
         for key, entry in list(entries.items()):
             if self._done.get(key) == entry.rv:
                 continue
+            await pacer.spend(SETTLE_ROWS + len(entries))
             try:
                 if deleting(entry.obj):
                     self._empty(group, key, entry)
@@ -145,13 +150,13 @@ class DefinitionLoop:
         cache = self._own.cache
         prefix = key_prefix(kind.resource)
         await cache.fresh()
-        slots = asyncio.Semaphore(DELETES_AT_ONCE)
+        remaining = iter([*cache.resource(prefix).entries.values()])
 
-        async def delete(entry: Entry) -> None:
-            async with slots:
-                await self._own.delete(kind, entry.obj)
+        async def delete_some() -> None:
+            for entry in remaining:
+                await self._own.delete(kind, entry.glance())
 
-        await asyncio.gather(*map(delete, cache.resource(prefix).entries.values()))
+        await asyncio.gather(*(delete_some() for _ in range(DELETES_AT_ONCE)))
         with Changes(cache, prefix) as changes:
             while cache.resource(prefix).keys:
                 await changes.wait()

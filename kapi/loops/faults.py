@@ -150,7 +150,7 @@ class FaultRules:
             current['status']['conditions'][0] |= observed  # `kubectl wait` reads it
             current['status'] |= {'matched': matched, 'injected': injected, **observed}
 
-        self._custom.sync()
+        await self._custom.sync()
         if any(new) or reason != loaded.announced:
             versions = self._custom.versions(FAULTRULES.qualified)
             if versions:

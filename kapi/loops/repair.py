@@ -8,63 +8,36 @@ an event on the one without the claim says so. Reasons and sense of the events a
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable
 from typing import NoReturn
 
 import structlog
 
 from kapi.kinds.core.event import KIND as EVENTS
 from kapi.loops.triggers import every
-from kapi.registry.addresses import ALLOCATOR, IPS, MANAGED_BY, RANGES, SHOWN_IPS, ServiceAddresses
+from kapi.registry.addresses import ALLOCATOR, CIDRS, IPS, MANAGED_BY, RANGES, SHOWN_IPS, ServiceAddresses, shown_key
 from kapi.registry.own import OwnWrites
 from kapi.storage.base import KeyMissing, Versioned
 from kapi.storage.entries import Entry
-from kcore.meta.objects import Obj, key_of, labels_of
+from kapi.storage.follower import Follower
+from kcore.meta.objects import Obj, key_of
 from kcore.meta.times import format_time
+from kcore.pacing import Pacer
 
 log = structlog.get_logger('kapi.repair')
 
 SERVICES = '/registry/services/'
 REPAIR_S = 5.0
+COMPARE_ROWS = 40
+"""The cost of comparing one address, in the unit of `kcore.steps`."""
 ORPHAN_S = 120.0
 """A claim that has had no Service for this long has leaked. It is longer than any request lives."""
 
 
-@dataclass(frozen=True, slots=True)
-class Mismatches:
-    """The mismatches between claims and Services. Each pair is a claim's key and a Service."""
-
-    orphans: frozenset[str] = frozenset()
-    """The keys of address claims that no Service uses."""
-    lost: list[tuple[str, Obj]] = field(default_factory=list)
-    """The addresses in use that have no stored claim, each with the oldest Service that uses it."""
-    doubles: list[tuple[str, Obj]] = field(default_factory=list)
-    """Services whose address is claimed by another Service."""
-    outside: list[tuple[str, Obj]] = field(default_factory=list)
-    """Services whose address is in no range that this cluster gives away."""
-
-
-def compare(users: Mapping[str, list[Obj]], claims: Mapping[str, Obj], inside: Iterable[str]) -> Mismatches:
-    """Find the mismatches between claims and Services.
-
-    `users` maps a claim's key to the Services with that address, and `inside` holds those of these keys that are within
-    a range.
-    """
-    found = Mismatches(frozenset(claims.keys() - users.keys()))
-    within = frozenset(inside)
-    for key, services in users.items():
-        owner = claims.get(key, {}).get('owner')
-        # The owner named in the claim goes first, then the oldest.
-        by_right = sorted(
-            services, key=lambda s: (key_of(s) != owner, s['metadata'].get('creationTimestamp') or '', key_of(s))
-        )
-        found.doubles.extend((key, other) for other in by_right[1:])
-        if key not in within:
-            found.outside.append((key, by_right[0]))
-        elif key not in claims:
-            found.lost.append((key, by_right[0]))
-    return found
+def by_right(services: Iterable[Obj], claim: Obj) -> list[Obj]:
+    """Sort the Services that have one address. The owner named in the claim goes first, then the oldest."""
+    owner = claim.get('owner')
+    return sorted(services, key=lambda s: (key_of(s) != owner, s['metadata'].get('creationTimestamp') or '', key_of(s)))
 
 
 class AddressRepair:
@@ -75,34 +48,89 @@ class AddressRepair:
         self._addresses = addresses
         self._since: dict[tuple[str, int], float] = {}
         """The monotonic time at which each unused address claim was first seen, by its key and revision."""
+        self._users: dict[str, dict[str, None]] = {}
+        """The keys of the Services that have an address, by the key of its claim."""
+        self._held: dict[str, list[str]] = {}
+        """The keys of the claims that each Service needs, by its key."""
+        self._suspects: dict[str, None] = {}
+        """The keys of the claims to compare: those that a change has touched, and those that did not match."""
+        self._followers = [
+            Follower(own.cache.resource(prefix), apply)
+            for prefix, apply in (
+                (SERVICES, self._service_changed),
+                (RANGES, self._claim_changed),
+                (SHOWN_IPS, self._claim_changed),
+                (CIDRS, self._range_changed),
+            )
+        ]
 
     async def run(self) -> NoReturn:
         await every(REPAIR_S, 'address repair', self.run_once)
 
     async def run_once(self) -> None:
-        """Compare and repair once. Raises StorageError, ApiError."""
+        """Compare and repair the addresses that have changed or did not match. Raises StorageError, ApiError."""
+        pacer = Pacer()
+        orphans: list[Entry] = []
+        await self._catch_up()
+        for key in list(self._suspects):
+            await pacer.spend(COMPARE_ROWS)
+            await self._catch_up()
+            orphans += await self._repair(key)
+        await self._release(orphans)
+
+    async def _catch_up(self) -> None:
+        for follower in self._followers:
+            await follower.catch_up()
+
+    def _service_changed(self, key: str, entry: Entry | None) -> None:
+        for claim in self._held.pop(key, ()):
+            self._suspects[claim] = None
+            del self._users[claim][key]
+            if not self._users[claim]:
+                del self._users[claim]
+        if entry is not None:
+            self._held[key] = list(dict.fromkeys(self._addresses.held(entry.glance())))
+            for claim in self._held[key]:
+                self._suspects[claim] = None
+                self._users.setdefault(claim, {})[key] = None
+
+    def _claim_changed(self, key: str, _entry: Entry | None) -> None:
+        """Note the change of a claim, or of the IPAddress that shows it."""
+        self._suspects[key if key.startswith(RANGES) else IPS + key.removeprefix(SHOWN_IPS)] = None
+
+    def _range_changed(self, _key: str, _entry: Entry | None) -> None:
+        self._suspects.update(dict.fromkeys(self._users))
+
+    async def _repair(self, key: str) -> list[Entry]:
+        """Compare and repair the address of one claim. If no Service has it, returns the claim and its IPAddress."""
         cache = self._own.cache
         addresses = self._addresses
-        claims = dict(cache.resource(RANGES).entries)
-        users: dict[str, list[Obj]] = {}
-        for entry in cache.resource(SERVICES).entries.values():
-            for key in addresses.held(entry.obj):
-                users.setdefault(key, []).append(entry.obj)
-        found = compare(users, {k: e.obj for k, e in claims.items()}, filter(addresses.gives, users))
-        shown = {IPS + key.removeprefix(SHOWN_IPS): entry for key, entry in cache.resource(SHOWN_IPS).entries.items()}
-        ours = [e for key, e in shown.items() if key not in users and labels_of(e.obj).get(MANAGED_BY) == ALLOCATOR]
-        await self._release([claims[key] for key in sorted(found.orphans)] + ours)
-        for key, services in users.items():
-            if key.startswith(IPS) and key not in shown:
-                await addresses.show(key, services[0])
-        for key, service in found.lost:
-            if await addresses.reserve(key, service):
-                log.warning('an address in use was not claimed; claimed again', claim=key, object=key_of(service))
-                await self._report(key, service, 'NotAllocated', 'is not allocated; repairing')
-        for key, service in found.doubles:
-            await self._report(key, service, 'AlreadyAllocated', 'is assigned to several services; recreate this one')
-        for key, service in found.outside:
-            await self._report(key, service, 'OutOfRange', 'is not in the range of this cluster; recreate the service')
+        claim = cache.peek(key)
+        is_ip = key.startswith(IPS)
+        shown = cache.peek(shown_key(key)) if is_ip else None
+        services = [entry.glance() for entry in map(cache.peek, self._users.get(key, ())) if entry]
+        if not services:
+            is_ours = shown is not None and shown.labels.get(MANAGED_BY) == ALLOCATOR
+            orphans = [entry for entry in (claim, shown if is_ours else None) if entry]
+            if not orphans:
+                del self._suspects[key]
+            return orphans
+        owner, *others = by_right(services, claim.glance() if claim else {})
+        is_in_range = addresses.gives(key)
+        lacks_ip_address = is_ip and shown is None
+        if claim and is_in_range and not others and not lacks_ip_address:
+            del self._suspects[key]
+            return []
+        if lacks_ip_address:
+            await addresses.show(key, owner)
+        if not is_in_range:
+            await self._report(key, owner, 'OutOfRange', 'is not in the range of this cluster; recreate the service')
+        elif claim is None and await addresses.reserve(key, owner):
+            log.warning('an address in use was not claimed; claimed again', claim=key, object=key_of(owner))
+            await self._report(key, owner, 'NotAllocated', 'is not allocated; repairing')
+        for other in others:
+            await self._report(key, other, 'AlreadyAllocated', 'is assigned to several services; recreate this one')
+        return []
 
     async def _release(self, orphans: list[Entry]) -> None:
         now = self._own.clock.monotonic()

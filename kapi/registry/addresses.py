@@ -185,7 +185,7 @@ class ServiceAddresses:
         raise _refusal(new, f'spec.{field}', number, f'provided port is {"already allocated" if in_range else outside}')
 
     async def _create(self, key: str, new: Obj, claimed: list[str], *, dry_run: bool) -> bool:
-        shown = self._cache.peek(_shown_key(key)) if key.startswith(IPS) else None
+        shown = self._cache.peek(shown_key(key)) if key.startswith(IPS) else None
         if shown is not None and labels_of(shown.obj).get(MANAGED_BY) != ALLOCATOR:
             return False
         if dry_run:
@@ -209,7 +209,7 @@ class ServiceAddresses:
         parent = {'resource': 'services', 'namespace': namespace_of(service), 'name': name_of(service)}
         shown = {'apiVersion': IP_ADDRESSES.api_version, 'kind': IP_ADDRESSES.kind, 'metadata': metadata}
         with suppress(KeyExists):
-            await self._cache.create(_shown_key(key), encode(shown | {'spec': {'parentRef': parent}}))
+            await self._cache.create(shown_key(key), encode(shown | {'spec': {'parentRef': parent}}))
 
     async def reserve(self, key: str, service: Obj) -> bool:
         """Store the claim of an address or node port for a Service. Returns False if it is claimed already."""
@@ -235,7 +235,7 @@ class ServiceAddresses:
 
     async def release(self, keys: list[str]) -> None:
         for key in keys:
-            for doomed in (_shown_key(key), key) if key.startswith(IPS) else (key,):
+            for doomed in (shown_key(key), key) if key.startswith(IPS) else (key,):
                 with suppress(KeyMissing):
                     await self._cache.delete(doomed)
 
@@ -244,7 +244,8 @@ def _is_closed(service_cidr: Obj) -> bool:
     return deleting(service_cidr) or condition_is(service_cidr, 'Ready', 'False')
 
 
-def _shown_key(claim: str) -> str:
+def shown_key(claim: str) -> str:
+    """The key of the IPAddress that shows the claim of a cluster IP."""
     return SHOWN_IPS + claim.removeprefix(IPS)
 
 

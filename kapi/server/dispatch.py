@@ -28,7 +28,8 @@ async def dispatch(ctx: Context) -> None:
     """
     info = ctx.info
     server = ctx.server
-    server.custom.sync()
+    if server.custom.is_behind:
+        await server.custom.sync()
     if ctx.user_agent.startswith(helm.AGENT):
         ctx.hides_built_ins = server.helm.hides(ctx.raw.get_extra_info('peername'), info)
     past = 'asOf' in info.query and info.subresource != 'proxy'

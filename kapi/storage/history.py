@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from itertools import islice
 
 from kapi.storage.entries import CacheEvent, within
 
@@ -16,6 +17,8 @@ HISTORY_EVENTS_MAX = 10_000
 """The most changes that are kept for one resource. A watch with an older start gets 410 and lists again."""
 HISTORY_BYTES_MAX = 64 * 1024 * 1024
 """The default size limit of the recent changes of all resources together."""
+TRIM_PARTS = 256
+"""A history gives up 1/TRIM_PARTS of the limit at once, so that few writes pay for a search among all resources."""
 EVENT_BYTES = 400
 """The memory of a change besides its texts: the event, its entry, the key and the revision."""
 
@@ -70,6 +73,10 @@ class WatchHistory:
                 recent.append(event)
         return reversed(recent)
 
+    def latest(self, count: int) -> list[CacheEvent] | None:
+        """The last `count` events, oldest first; None if some of them are forgotten."""
+        return [*islice(reversed(self._events), count)][::-1] if count <= len(self._events) else None
+
     def _count(self, size: int) -> None:
         self.size += size
         self._total.size += size
@@ -91,4 +98,7 @@ def trim(total: Total, histories: Iterable[WatchHistory]) -> None:
         return
     held = list(histories)
     while total.size > total.limit:
-        max(held, key=lambda h: h.size).forget_oldest()
+        largest = max(held, key=lambda h: h.size)
+        goal = max(0, largest.size - 1 - total.limit // TRIM_PARTS)
+        while largest.size > goal:
+            largest.forget_oldest()

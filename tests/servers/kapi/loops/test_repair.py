@@ -9,7 +9,7 @@ import orjson
 import pytest
 
 from kapi.loops import repair
-from kapi.loops.repair import AddressRepair, Mismatches, compare
+from kapi.loops.repair import AddressRepair, by_right
 from kapi.registry.addresses import IPS, PORTS, SHOWN_IPS
 from kapi.registry.own import OwnWrites
 
@@ -23,12 +23,8 @@ def service(name: str, made: str = '2026-01-01T00:00:00Z') -> dict[str, Any]:
 def test_a_shared_address_belongs_to_the_service_that_its_claim_names_or_else_the_oldest() -> None:
     old = service('b')
     new = service('a', '2026-01-02T00:00:00Z')
-    assert compare({'k': [new, old]}, {}, ['k']) == Mismatches(lost=[('k', old)], doubles=[('k', new)])
-    assert compare({'k': [old, new]}, {'k': {'owner': 'default/a'}}, ['k']) == Mismatches(doubles=[('k', old)])
-
-
-def test_an_address_outside_of_the_ranges_is_reported_and_never_claimed() -> None:
-    assert compare({'k': [service('a')]}, {}, []) == Mismatches(outside=[('k', service('a'))])
+    assert by_right([new, old], {}) == [old, new]
+    assert by_right([old, new], {'owner': 'default/a'}) == [new, old]
 
 
 class Shop:
@@ -76,6 +72,17 @@ async def test_a_leaked_address_claim_is_released_once_no_request_can_still_use_
     again = await shop.service('again', clusterIP='127.96.7.7')
     assert again['spec']['clusterIP'] == '127.96.7.7'
     assert shop.cache.peek(IPS + kept['spec']['clusterIP'])
+
+
+async def test_a_pass_compares_only_the_addresses_that_have_changed(shop, monkeypatch):
+    await shop.service('old')
+    await shop.repair()
+    compared = []
+    monkeypatch.setattr(repair, 'by_right', lambda services, _: compared.extend(services) or services)
+    await shop.service('new', type='ClusterIP')
+    for _ in range(2):
+        await shop.repair()
+    assert [one['metadata']['name'] for one in compared] == ['new']
 
 
 async def test_a_lost_address_claim_is_restored_so_that_no_other_service_gets_the_address(shop: Shop) -> None:
