@@ -62,7 +62,7 @@ class Archive:
         self._begun_s = self._verified_s = 0.0
         """The server's running times at which the active segment began, and all verifications became due."""
         self.is_durable = directory is not None
-        self._bytes_max = bytes_max
+        self.bytes_max = bytes_max
         self._retention = retention
         self._all: tuple[Segment, ...] = ()
         self._active: Segment | None = None
@@ -117,8 +117,8 @@ class Archive:
         segment = self._segment(self._all[-1].number + 1 if self._all else 1)
         try:
             segment.append(snapshot, span, self._running.now_s())
-            if segment.size > self._bytes_max // 2:
-                raise SnapshotTooLarge(segment.size, self._bytes_max)
+            if segment.size > self.bytes_max // 2:
+                raise SnapshotTooLarge(segment.size, self.bytes_max)
         except FAILURES:
             self._remove(segment)
             raise
@@ -138,7 +138,7 @@ class Archive:
     def wants_segment(self, now: int) -> bool:
         active = self._active
         return active is not None and (
-            active.size - self._snapshot_bytes > self._bytes_max // PARTS
+            active.size - self._snapshot_bytes > self.bytes_max // PARTS
             or (self._running.now_s() - self._begun_s) * SECOND > self._retention // PARTS
             or active.span.end > now + CLOCK_STEP_MAX
         )
@@ -156,7 +156,7 @@ class Archive:
                 segment.verified = False
         while len(self._all) > 1 and (
             (now_s - (self._all[0].ran_s or 0.0)) * SECOND >= self._retention
-            or sum(segment.size for segment in self._all) > self._bytes_max
+            or sum(segment.size for segment in self._all) > self.bytes_max
             or len(self._all) > SEGMENTS_MAX
             or self._disk_is_full()
         ):

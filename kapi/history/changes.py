@@ -7,7 +7,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from kapi.history import fields
-from kapi.history.records import Note, Record, time_text
+from kapi.history.records import TOO_LARGE, Note, Record, time_text
 from kapi.registry.catalog import key_prefix
 from kapi.storage.codec import decode
 from kapi.storage.encryption import PREFIXES as SEALED
@@ -81,6 +81,11 @@ class Change:
         return fields.changed_fields(self.old, self.new, secret=self.record.key.startswith(SEALED))
 
     @property
+    def is_unrecorded(self) -> bool:
+        """Whether the history has left out the content of one of the two versions."""
+        return not self.record.value or (self._previous is not None and not self._previous.value)
+
+    @property
     def status_only(self) -> bool:
         return bool(self.fields) and all(map(fields.is_status, self.fields))
 
@@ -105,6 +110,9 @@ class Change:
         match self.record.type:
             case 'created' | 'deleted':
                 return self.record.type
+            case _ if self.is_unrecorded:
+                what = 'seen by the history' if self.record.type == 'observed' else 'updated'
+                return f'{what}; the details are unknown, because {TOO_LARGE}'
             case _ if not self.new or (self._previous is not None and not self.old):
                 return 'unreadable, because its encryption key is gone'
             case 'observed' if not self.old:

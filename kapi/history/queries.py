@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 from itertools import islice
 
@@ -14,12 +13,13 @@ from kapi.history.fields import is_status
 from kapi.history.reader import SEARCH_VERSIONS_MAX, Reader
 from kapi.history.records import LEASES, MILESTONE, Record, time_text
 from kapi.storage.cache import REGISTRY
+from kapi.storage.scans import ENTRY_ROWS, ROW_BYTES
 from kcore.meta.objects import Obj, uid_of
+from kcore.pacing import Pacer
 
 ANSWER_BYTES_MAX = 16 * 2**20
 """The size limit of a history response. A longer one is cut and marked with `more`, but holds at least one item."""
 DIFF_ITEMS_MAX = 2_000
-MILESTONES_PER_TURN = 500
 MILESTONES_MAX = 50_000
 """The most milestones that a timeline query examines, newest first, to find those that the user may see."""
 
@@ -83,7 +83,8 @@ def _difference(reader: Reader, ref: Ref, old: Record | None, new: Record | None
     fields = [f for f in change.fields if (status or not is_status(f)) and f['path'] != renewal]
     readable = change.old and change.new
     kind = 'replaced' if readable and uid_of(change.old) != uid_of(change.new) else 'updated'
-    return {'object': ref.json(), 'type': kind, 'fields': fields} if fields or not readable else None
+    unrecorded = {'unrecorded': True} if change.is_unrecorded else {}
+    return {'object': ref.json(), 'type': kind, 'fields': fields, **unrecorded} if fields or not readable else None
 
 
 def _author(reader: Reader, ref: Ref, item: Obj, start: int, end: int) -> Obj:
@@ -112,9 +113,9 @@ async def timeline(reader: Reader, namespace: str, since: int, until: int, limit
         lambda: list(islice(archive.backwards(MILESTONE + REGISTRY, since, until), MILESTONES_MAX))
     )
     items: list[Obj] = []
-    for count, record in enumerate(records, 1):
-        if count % MILESTONES_PER_TURN == 0:
-            await asyncio.sleep(0)
+    pacer = Pacer()
+    for record in records:
+        await pacer.spend(ENTRY_ROWS + len(record.value) // ROW_BYTES)
         key = record.key.removeprefix(MILESTONE)
         ref = reader.ref(key)
         if ref is None or not await reader.allowed(ref._replace(name='')):

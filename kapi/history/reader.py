@@ -97,7 +97,8 @@ class Reader:
 
             def birth() -> int:
                 changes = self.changes(Ref(NAMESPACES, '', namespace), 0)
-                return next((c.record.at for c in changes if uid_of(c.old) != uid_of(c.new)), 0)
+                # A version without its content may be of another namespace.
+                return next((c.record.at for c in changes if not c.new or uid_of(c.old) != uid_of(c.new)), 0)
 
             self._births[namespace] = await self.history.read(birth)
         return self._births[namespace]

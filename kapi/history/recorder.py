@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from contextlib import aclosing, suppress
+from functools import partial
 from typing import NoReturn, cast
 
 import orjson
@@ -179,6 +180,7 @@ class Recorder(Observer):
         missed = None
         if last is not None and last.usable and self._notes.key and last.span.rv <= snapshot.rv:
             self._writer.latest = await self._archive.run(last.latest)
+            await self._archive.run(partial(self._writer.fit, snapshot))
             missed = await self._replay(last.span, snapshot.rv)
         self._queue[:0] = [(at, snapshot)] if missed is None else [*missed, (at, snapshot._replace(gap=''))]
         if self._notes.key:

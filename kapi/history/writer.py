@@ -1,11 +1,18 @@
-"""Turns queued changes into records: gives them their time and author, seals Secrets, and writes them."""
+"""Turns queued changes into records: gives them their time and author, seals Secrets, and writes them.
+
+Each segment repeats all objects. So if they are large together, the largest are recorded without their content: the
+history then knows when and by whom they were changed, but not how.
+"""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping, Sequence
+from itertools import accumulate
 from typing import NamedTuple
 
 import orjson
+import structlog
 
 from kapi.history import milestones
 from kapi.history.archive import CLOCK_STEP_MAX, Archive, SnapshotTooLarge
@@ -14,6 +21,13 @@ from kapi.history.segment import Span
 from kapi.storage.base import Event
 from kapi.storage.encryption import PREFIXES as SEALED
 from kapi.storage.entries import Entry
+
+log = structlog.get_logger('kapi.history')
+
+SNAPSHOT_PARTS = 4
+"""The recorded objects of a snapshot may take 1/SNAPSHOT_PARTS of the history's size limit, before compression."""
+OBJECT_BYTES_MIN = 32 * 1024
+"""An object up to this size is always recorded with its content."""
 
 
 class Snapshot(NamedTuple):
@@ -36,7 +50,18 @@ class Writer:
         self.latest = 0
         """The time of the last written record. No later record gets an earlier time."""
         self.refused_sizes: dict[str, int] = {}
-        """If the last snapshot was too large, the sizes of its objects by their keys."""
+        """If the last snapshot was too large, the sizes of its recorded objects by their keys."""
+        self._object_bytes_max = math.inf
+        """The size of the largest object whose content is recorded."""
+
+    def fit(self, snapshot: Snapshot) -> None:
+        """Choose by a snapshot's sizes which objects are recorded with their content from now on. Blocks."""
+        sizes = sorted(entry.size for entry in snapshot.entries)
+        limit = size_limit(sizes, self._archive.bytes_max // SNAPSHOT_PARTS)
+        count = sum(size > limit for size in sizes)
+        if count and limit != self._object_bytes_max:
+            log.warning('history leaves out the content of large objects', over_bytes=limit, objects=count)
+        self._object_bytes_max = limit
 
     def write(self, items: Sequence[Queued], notes: Noted, end: int, rv: int) -> None:
         """Write items that complete the history up to time `end` and revision `rv`.
@@ -70,16 +95,34 @@ class Writer:
         self.latest = at
 
     def _begin(self, snapshot: Snapshot, at: int) -> None:
-        records = (Record(e.key, at, 'observed', e.rv, self._stored(e.key, e.value)) for e in snapshot.entries)
+        self.fit(snapshot)
+        limit = self._object_bytes_max
+        records = (
+            Record(e.key, at, 'observed', e.rv, self._stored(e.key, e.value) if e.size <= limit else b'')
+            for e in snapshot.entries
+        )
         self.refused_sizes = {}
         try:
             self._archive.begin(records, Span(at, at, snapshot.rv, snapshot.gap))
         except SnapshotTooLarge:
-            self.refused_sizes = {entry.key: entry.size for entry in snapshot.entries}
+            self.refused_sizes = {entry.key: entry.size for entry in snapshot.entries if entry.size <= limit}
             raise
 
     def _stored(self, key: str, value: bytes) -> bytes:
+        if len(value) > self._object_bytes_max:
+            return b''
         return self._seal(key, value) if key.startswith(SEALED) else value
+
+
+def size_limit(sizes: Sequence[int], budget: int) -> float:
+    """The size above which objects must be left out so that the others fit the budget. `sizes` are sorted.
+
+    It is a power of two, so that it stays the same while objects come and go. It is infinite if all fit.
+    """
+    for size, total in zip(sizes, accumulate(sizes), strict=True):
+        if total > budget:
+            return max(OBJECT_BYTES_MIN, 1 << ((size - 1).bit_length() - 1))
+    return math.inf
 
 
 def _times(items: Sequence[Queued], notes: Noted) -> list[int]:

@@ -14,7 +14,7 @@ from kapi.errors import BadRequest, Expired, MethodNotAllowed, NotFound, Unknown
 from kapi.history import queries
 from kapi.history.changes import Ref
 from kapi.history.reader import Reader
-from kapi.history.records import FOREVER, LEASES, SECOND, UNRECORDED, micros, moment_of, time_text
+from kapi.history.records import FOREVER, LEASES, SECOND, TOO_LARGE, UNRECORDED, micros, moment_of, time_text
 from kapi.registry.alias import stored_kind
 from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
@@ -22,7 +22,7 @@ from kapi.registry.listing import Listed
 from kapi.registry.options import flag, list_options, number, text
 from kapi.registry.selection import select
 from kapi.server.context import Context, Reply
-from kapi.server.lists import list_reply
+from kapi.server.lists import in_chunks, list_reply
 from kapi.server.respond import entry_reply
 from kapi.storage.encryption import PREFIXES as SEALED
 from kapi.storage.entries import Entry
@@ -30,6 +30,8 @@ from kapi.storage.scans import mapped
 from kcore.meta.gvk import NODES, Resource
 from kcore.meta.objects import Obj
 from kcore.meta.times import parse_duration, parse_time
+from kcore.pacing import Pacer
+from kcore.steps import ROW_BYTES
 
 PATHS = ('/kubeling/why/', '/kubeling/history/', '/kubeling/diff', '/kubeling/timeline')
 CHANGES_MAX = 1_000
@@ -61,7 +63,7 @@ async def route(ctx: Context) -> Reply:
             answer = await _timeline(ctx)
         case _:
             raise UnknownPath(ctx.info.path)
-    return Reply(orjson.dumps(answer))
+    return Reply(in_chunks(orjson.dumps(answer)))
 
 
 def _reader(ctx: Context) -> Reader:
@@ -183,7 +185,11 @@ async def _diff(ctx: Context) -> Obj:
         start = reader.history.since
         ctx.warnings.append(f'the history begins at {time_text(start)}, so the comparison starts there')
     skipped = sorted(ref.resource.qualified for ref in wanted if ref not in refs)
-    return await queries.diff(reader, refs, start, end, status=_with_status(ctx)) | {'forbidden': skipped}
+    answer = await queries.diff(reader, refs, start, end, status=_with_status(ctx))
+    unrecorded = sum('unrecorded' in item for item in answer['items'])
+    if unrecorded:
+        ctx.warnings.append(f'the changed fields of {unrecorded} of these objects are unknown, because {TOO_LARGE}')
+    return answer | {'forbidden': skipped}
 
 
 async def _timeline(ctx: Context) -> Obj:
@@ -212,6 +218,27 @@ async def _timeline(ctx: Context) -> Obj:
         reader = _reader(ctx)
 
 
+async def _past_entries(ctx: Context, reader: Reader, ref: Ref, at: int) -> list[Entry]:
+    """The objects of a get or list at a past time. Raises Expired."""
+    qualified = ref.resource.qualified
+    records = await reader.state([ref], at)
+    entries: list[Entry] = []
+    pacer = Pacer()
+    for key in sorted(records):
+        value = reader.history.opened(records[key])
+        if value is None:
+            raise Expired(f'the key that encrypted this version of {qualified} is gone')
+        if value:
+            entries.append(Entry(key, value, records[key].rv))
+        await pacer.spend(1 + len(value) // ROW_BYTES)
+    unrecorded = len(records) - len(entries)
+    if unrecorded and ref.name:
+        raise Expired(f'the content of {qualified} "{ref.name}" at that time is unknown, because {TOO_LARGE}')
+    if unrecorded:
+        ctx.warnings.append(f'this list lacks {unrecorded} of the {qualified}, because {TOO_LARGE}')
+    return entries
+
+
 async def as_of(ctx: Context, kind: Kind) -> Reply:
     """Serve an authorized get or list as of a past time.
 
@@ -226,12 +253,7 @@ async def as_of(ctx: Context, kind: Kind) -> Reply:
     matches = select(kind, list_options(info.query)).matches
     await _may_see_content(reader, ref)
     await reader.history.settle()
-    entries: list[Entry] = []
-    for key, record in sorted((await reader.state([ref], at)).items()):
-        value = reader.history.opened(record)
-        if value is None:
-            raise Expired(f'the key that encrypted this version of {kind.resource.qualified} is gone')
-        entries.append(Entry(key, value, record.rv))
+    entries = await _past_entries(ctx, reader, ref, at)
     ctx.as_of = moment_of(at)
     ctx.warnings += [f'{gap.text()}; this is the state at its start' for gap in reader.history.gaps(at, at)]
     if ref.key.startswith(LEASES):

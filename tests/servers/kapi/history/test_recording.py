@@ -11,7 +11,7 @@ from contextlib import closing
 import orjson
 import pytest
 
-from kapi.history import archive, recorder
+from kapi.history import archive, recorder, writer
 from kapi.history.notes import REQUEST
 from kapi.history.records import Note, Record
 from kapi.history.segment import Span, zstd
@@ -268,7 +268,8 @@ async def test_recording_starts_again_after_the_directory_was_deleted(site):
 
 @pytest.mark.parametrize('limit', [{'history_max_mib': 1}, {'history_retention_s': 100}])
 @virtual
-async def test_old_changes_expire_and_unchanged_objects_stay_known(site, limit):
+async def test_old_changes_expire_and_unchanged_objects_stay_known(site, monkeypatch, limit):
+    monkeypatch.setattr(writer, 'OBJECT_BYTES_MIN', 2**20)
     server = await site.start(**limit)
     rng = random.Random(1)
     await server.set('quiet', 'old')
@@ -286,6 +287,7 @@ async def test_old_changes_expire_and_unchanged_objects_stay_known(site, limit):
 
 @virtual
 async def test_objects_that_do_not_fit_are_written_again_only_after_they_have_shrunk(site, monkeypatch):
+    monkeypatch.setattr(writer, 'OBJECT_BYTES_MIN', 2**20)  # as if they were many small ones
     server = await site.start(history_max_mib=1)
     rng = random.Random(1)
     for name in 'abc':
@@ -303,6 +305,39 @@ async def test_objects_that_do_not_fit_are_written_again_only_after_they_have_sh
     await asyncio.sleep(2 * recorder.RETRY_S + 10)
     await server.set('small', '2')
     assert (await server.values(await site.moment()))['small'] == '2'
+
+
+@virtual
+async def test_large_objects_lose_their_content_and_the_others_keep_their_history(site):
+    server = await site.start(history_max_mib=2)
+    rng = random.Random(1)
+    for name in 'abcde':
+        await server.set(name, rng.randbytes(300_000).hex())
+    await asyncio.sleep(60)
+    await server.set('small', '1')
+    moment = await site.moment()
+    await server.set('a', rng.randbytes(300_000).hex(), headers=user('bob'))
+    await site.stop()
+    server = await site.start(history_max_mib=2)
+    assert site.files()[-1].stat().st_size < 300_000
+    listed = await server.get(MAPS, params={'asOf': moment})
+    assert [item['data'] for item in listed.json['items']] == [{'v': '1'}]
+    assert 'this list lacks 5 of the configmaps' in listed.headers['Warning']
+    assert 'do not fit' in (await server.get(f'{MAPS}/a', params={'asOf': moment})).json['message']
+    history = await server.history(f'{MAPS}/a')
+    assert history['coverage']['gaps'] == []
+    assert history['changes'][0]['author']['user'] == 'bob'
+    assert 'do not fit' in history['changes'][0]['summary']
+    assert 'do not fit' in str((await server.ask(f'why{MAPS}/a'))['notes'])
+    (difference,) = (await server.ask('diff', namespace='default', **{'from': moment}))['items']
+    assert difference['unrecorded']
+
+    for name in 'abcde':
+        await server.delete(f'{MAPS}/{name}')
+    await site.stop()
+    server = await site.start(history_max_mib=2)
+    await server.set('large', 'x' * 600_000)
+    assert 'large' in await server.values(await site.moment())
 
 
 @pytest.mark.parametrize('keys', [True, False])
