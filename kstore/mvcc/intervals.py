@@ -1,89 +1,131 @@
 """An index of key ranges, which finds the ranges that contain a key.
 
-The line of keys is cut at every start and end of a range. The pieces are the leaves of a segment tree, so a look-up
-takes logarithmic time, and overlapping ranges need little memory.
+It is an interval tree: a search tree by start, in which each node knows the highest end below it. It is balanced as a
+treap, so adding and removing a range take logarithmic time, and nothing is ever rebuilt. The priorities are hashes of a
+counter, so that a simulation replays exactly.
 
-A new range would need new cuts, so it first waits in a list that each look-up searches. The tree is rebuilt once those
-searches have cost as much as a rebuild. A range that comes and goes before then never touches the tree.
+Sources: Cormen et al., "Introduction to Algorithms", 14.3; Seidel and Aragon, "Randomized Search Trees".
 """
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
-from collections.abc import Iterator
-from typing import Generic, TypeVar
+import hashlib
+from dataclasses import dataclass
+from typing import Any, Generic, TypeVar
 
 from kstore.model import NO_END
 
 T = TypeVar('T')
-REBUILD_COST = 50
-"""The cost of a rebuild for each range, in comparisons of a key with a range."""
+
+
+class _Infinity:
+    """The end of a range that has none. It is greater than every key."""
+
+    def __gt__(self, other: object) -> bool:
+        return other is not self
+
+    def __lt__(self, other: object) -> bool:
+        return False
+
+
+_INFINITY = _Infinity()
+
+
+@dataclass(eq=False, slots=True)
+class _Node(Generic[T]):
+    item: T
+    start: bytes
+    end: Any
+    """A key, or `_INFINITY`."""
+    reach: Any
+    """The highest end in this subtree."""
+    priority: bytes
+    """No node below has a higher one."""
+    number: int
+    """It orders the nodes of one start."""
+    left: _Node[T] | None = None
+    right: _Node[T] | None = None
+
+    def precedes(self, other: _Node[T]) -> bool:
+        return (self.start, self.number) < (other.start, other.number)
+
+    def with_children(self, left: _Node[T] | None, right: _Node[T] | None) -> _Node[T]:
+        """Set the children, and return this node."""
+        self.left = left
+        self.right = right
+        self.reach = self.end
+        for child in (left, right):
+            if child is not None and child.reach > self.reach:
+                self.reach = child.reach
+        return self
 
 
 class Intervals(Generic[T]):
     """A set of items, each with a half-open range of keys. An end of NO_END means that the range has none."""
 
     def __init__(self) -> None:
-        self._indexed: dict[T, tuple[bytes, bytes]] = {}
-        self._recent: dict[T, tuple[bytes, bytes]] = {}
-        """The items that were added since the last rebuild."""
-        self._comparisons = 0
-        """How often a key was compared with a recent range since the last rebuild."""
-        self._cuts: list[bytes] = []
-        self._tree: list[dict[T, None]] = []
-        """Node n has the children 2n and 2n + 1, and the items that cover both. The second half are the leaves."""
+        self._nodes: dict[T, _Node[T]] = {}
+        self._root: _Node[T] | None = None
+        self._added = 0
 
     def add(self, item: T, start: bytes, end: bytes) -> None:
-        self._recent[item] = start, end
+        self._added += 1
+        priority = hashlib.blake2s(b'%d' % self._added, digest_size=4).digest()
+        bound = _INFINITY if end == NO_END else end
+        node = self._nodes[item] = _Node(item, start, bound, bound, priority, self._added)
+        self._root = _insert(self._root, node)
 
     def remove(self, item: T) -> None:
-        if self._recent.pop(item, None):
-            return
-        for node in self._nodes(*self._indexed.pop(item)):
-            del node[item]
-        # A range needs two cuts. Free the tree's memory when three quarters of the cuts are unused.
-        if len(self._cuts) > 8 * (len(self._indexed) + len(self._recent)):
-            self._rebuild()
+        self._root = _delete(self._root, self._nodes.pop(item))
 
     def containing(self, key: bytes) -> list[T]:
         found: list[T] = []
-        if self._recent:
-            self._comparisons += len(self._recent)
-            if self._comparisons > REBUILD_COST * (len(self._indexed) + len(self._recent)):
-                self._rebuild()
-            for item, (start, end) in self._recent.items():
-                if start <= key and (key < end or end == NO_END):
-                    found.append(item)
-        tree = self._tree
-        piece = bisect_right(self._cuts, key)
-        node = piece and len(self._cuts) + piece - 1
-        while node:
-            if tree[node]:
-                found += tree[node]
-            node >>= 1
+        subtrees = [self._root]
+        while subtrees:
+            node = subtrees.pop()
+            while node is not None and key < node.reach:
+                if key < node.start:
+                    node = node.left
+                    continue
+                if key < node.end:
+                    found.append(node.item)
+                subtrees.append(node.left)
+                node = node.right
         return found
 
-    def _rebuild(self) -> None:
-        self._indexed |= self._recent
-        self._recent = {}
-        self._comparisons = 0
-        starts = {start for start, _ in self._indexed.values()}
-        ends = {end for _, end in self._indexed.values() if end != NO_END}
-        self._cuts = sorted(starts | ends)
-        self._tree = [{} for _ in range(2 * len(self._cuts))]
-        for item, (start, end) in self._indexed.items():
-            for node in self._nodes(start, end):
-                node[item] = None
 
-    def _nodes(self, start: bytes, end: bytes) -> Iterator[dict[T, None]]:
-        """The fewest nodes that together cover a range."""
-        size = len(self._cuts)
-        low = size + bisect_left(self._cuts, start)
-        high = size + (size if end == NO_END else bisect_left(self._cuts, end))
-        while low < high:
-            if low & 1:
-                yield self._tree[low]
-            if high & 1:
-                yield self._tree[high - 1]
-            low = (low + 1) >> 1
-            high = high >> 1
+def _insert(tree: _Node[T] | None, node: _Node[T]) -> _Node[T]:
+    if tree is None or node.priority > tree.priority:
+        return node.with_children(*_split(tree, node))
+    if node.precedes(tree):
+        return tree.with_children(_insert(tree.left, node), tree.right)
+    return tree.with_children(tree.left, _insert(tree.right, node))
+
+
+def _delete(tree: _Node[T] | None, node: _Node[T]) -> _Node[T] | None:
+    assert tree is not None, 'the node is in the tree'
+    if tree is node:
+        return _join(tree.left, tree.right)
+    if node.precedes(tree):
+        return tree.with_children(_delete(tree.left, node), tree.right)
+    return tree.with_children(tree.left, _delete(tree.right, node))
+
+
+def _split(tree: _Node[T] | None, at: _Node[T]) -> tuple[_Node[T] | None, _Node[T] | None]:
+    """Divide a tree into the nodes before `at`, and those after it."""
+    if tree is None:
+        return None, None
+    if tree.precedes(at):
+        before, after = _split(tree.right, at)
+        return tree.with_children(tree.left, before), after
+    before, after = _split(tree.left, at)
+    return before, tree.with_children(after, tree.right)
+
+
+def _join(before: _Node[T] | None, after: _Node[T] | None) -> _Node[T] | None:
+    """Join two trees, of which the first has only nodes that precede those of the second."""
+    if before is None or after is None:
+        return before or after
+    if before.priority > after.priority:
+        return before.with_children(before.left, _join(before.right, after))
+    return after.with_children(_join(before, after.left), after.right)
