@@ -32,3 +32,13 @@ async def finish(job: Job[T]) -> T:
 async def paced(steps: Steps[T]) -> T:
     """Do the work. Short work is done without a pause."""
     return await finish(Job(steps))
+
+
+def begin(steps: Steps[None]) -> None:
+    """Begin work in a callback, which cannot wait for it. Short work is done on return, and the rest follows."""
+    _advance(Job(steps))
+
+
+def _advance(job: Job[None]) -> None:
+    if not job.advance():
+        asyncio.get_running_loop().call_soon(_advance, job)

@@ -8,11 +8,14 @@ from functools import partial
 from kcore.etcd import errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
+from kcore.pacing import begin
+from kcore.steps import Steps
 from kstore.errors import Denied
 from kstore.etcdapi.core import EtcdApi
 from kstore.etcdapi.failures import status_of
 from kstore.etcdapi.watchers import Watcher, Watchers
 from kstore.model import NO_END, WatchFlag
+from kstore.mvcc.watch import WATCH_ROWS
 
 WATCHERS_MAX = 100_000
 """The most watchers on all streams of a member. Each KiB of a watcher's keys counts as one more."""
@@ -144,12 +147,18 @@ class WatchCall:
         self._await_no_more(watch_id)
 
     def _close(self) -> None:
-        for watcher in self._watchers.values():
-            watcher.close()
-        self._watchers.clear()
-        self._all.forget(self._call)
         if self._timer is not None:
             self._timer.cancel()
+        self._notified.clear()
+        self._awaited = None
+        begin(self._close_watchers())
+
+    def _close_watchers(self) -> Steps[None]:
+        while self._watchers:
+            _, watcher = self._watchers.popitem()
+            watcher.close()
+            yield WATCH_ROWS
+        self._all.forget(self._call)
 
     # -- progress ------------------------------------------------------------------------------------------------
 
@@ -170,13 +179,20 @@ class WatchCall:
                 self._report_progress()
 
     def _later(self) -> asyncio.TimerHandle:
-        return asyncio.get_running_loop().call_later(self._member.config.watch_progress_s, self._notify)
+        return asyncio.get_running_loop().call_later(self._member.config.watch_progress_s, self._end_interval)
 
-    def _notify(self) -> None:
+    def _end_interval(self) -> None:
+        self._timer = self._later() if self._notified else None
+        begin(self._notify())
+
+    def _notify(self) -> Steps[None]:
         """Send the present revision to each watcher that asked for it and had no event in the last interval."""
-        now = self._hub.published
-        for watch_id, watcher in self._notified.items():
+        for watch_id in tuple(self._notified):
+            watcher = self._notified.get(watch_id)
+            if watcher is None:  # it was cancelled during a pause
+                continue
+            now = self._hub.published
             if watcher.settle() and watcher.is_quiet and watcher.start <= now + 1 and self._call.writable:
                 self._send(now, watch_id=watch_id)
             watcher.is_quiet = True
-        self._timer = self._later() if self._notified else None
+            yield WATCH_ROWS

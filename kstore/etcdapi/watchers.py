@@ -17,13 +17,14 @@ from itertools import groupby
 from typing import Protocol
 
 from kcore.etcd import messages as pb
+from kcore.steps import ROW_BYTES
 from kstore.errors import Compacted, Corrupt
 from kstore.etcdapi.core import EtcdApi
 from kstore.etcdapi.translation import fill_key_value
 from kstore.model import WatchFlag
 from kstore.mvcc.encoding import FRAGMENT_BYTES, Encoding, Fragments, Scope
 from kstore.mvcc.store import Change, Store
-from kstore.mvcc.watch import Backlog
+from kstore.mvcc.watch import WATCH_ROWS, Backlog
 
 _PREV_KV = int(WatchFlag.PREV_KV)
 STREAM_WEIGHT = 1.5
@@ -32,6 +33,10 @@ WATCHER_WEIGHT = 0.2
 """The cost that each watcher of a stream adds to STREAM_WEIGHT."""
 WEIGHT_AT_ONCE = 48
 """The total `Listener.weight` of the watcher groups that are served in one event-loop iteration."""
+GROUP_WATCHERS_MAX = 1_000
+"""The most watchers of one group, which is served without a pause. Further ones form another group."""
+SLICES_KEPT = 4
+"""The slices of history that are kept encoded, for the other watchers of their scopes."""
 GATHER_BYTES = 64 * 1024
 """The size at which the responses for a group's watchers are sent, and the client's pace is checked."""
 
@@ -172,8 +177,11 @@ class Watcher:
 
     def settle(self) -> bool:
         """Send the events that the feed still holds. Returns whether the client has all up to the present."""
-        self._watchers.hub.settle(self.scope)
-        self.group.flush()
+        group = self.group
+        if group.feed.pending:
+            self._watchers.hub.settle(self.scope)
+        if group.batches:
+            group.flush()
         return not self.behind
 
     def close(self) -> None:
@@ -186,7 +194,8 @@ class Group:
     def __init__(self, all_watchers: Watchers, outlet: ResponseSink, scope: Scope) -> None:
         self._all = all_watchers
         self._outlet = outlet
-        self._batches: list[tuple[EventBatch, int]] = []
+        self.batches: list[tuple[EventBatch, int]] = []
+        """The batches that wait for `flush`, each with its first revision."""
         self.watchers: dict[Watcher, None] = {}
         self.feed = all_watchers.hub.join(scope, self)
 
@@ -195,15 +204,15 @@ class Group:
         return STREAM_WEIGHT + WATCHER_WEIGHT * len(self.watchers)
 
     def deliver(self, batch: EventBatch, first: int) -> None:
-        if not self._batches:
+        if not self.batches:
             self._all.enqueue(self)
-        self._batches.append((batch, first))
+        self.batches.append((batch, first))
         self._all.hub.events += batch.count * (len(self.watchers) - 1)  # the hub has counted one
 
     def flush(self) -> None:
         """Send the queued batches of events to the group's watchers."""
-        batches = self._batches
-        self._batches = []
+        batches = self.batches
+        self.batches = []
         messages: list[bytes] = []
         size = 0
         writable = self._outlet.writable
@@ -224,6 +233,10 @@ class Group:
         self._outlet.send_all(messages)
 
 
+_Slice = tuple[EventBatch | None, int]
+"""The events of a slice of history, and its last revision."""
+
+
 def _weight(scope: Scope) -> int:
     return 1 + (len(scope.key) + len(scope.end or b'')) // 1024
 
@@ -238,11 +251,14 @@ class Watchers:
         self._encoding = _Protobuf(api)
         self._all: dict[Watcher, None] = {}
         self._groups: dict[tuple[ResponseSink, Scope], Group] = {}
+        """The group that a new watcher of a stream and a scope joins."""
         self._queue: deque[Group] = deque()
         """The groups that have something to send. While there is one, `_flush` is scheduled."""
         self._due: dict[Watcher, None] = {}
         """The watchers that are behind and whose client reads. The newest is served first, as it is least behind."""
         self._blocked: dict[ResponseSink, dict[Watcher, None]] = {}
+        self._slices: dict[tuple[Scope, int, int], _Slice] = {}
+        """The slices that were read last, by scope, first revision and compacted revision, while a watcher is due."""
         self._is_scheduled = False
         self.weight = 0
         """The number of watchers, and one more for each KiB of their keys."""
@@ -255,7 +271,9 @@ class Watchers:
     def add(self, watcher: Watcher) -> Group:
         self.hub.settle(watcher.scope)
         place = watcher.outlet, watcher.scope
-        group = self._groups[place] = self._groups.get(place) or Group(self, *place)
+        group = self._groups.get(place)
+        if group is None or len(group.watchers) >= GROUP_WATCHERS_MAX:
+            group = self._groups[place] = Group(self, *place)
         group.flush()
         group.watchers[watcher] = None
         self._all[watcher] = None
@@ -273,8 +291,10 @@ class Watchers:
             group = watcher.group
             del group.watchers[watcher]
             if not group.watchers:
-                del self._groups[watcher.outlet, watcher.scope]
                 self.hub.leave(group.feed, group)
+                place = watcher.outlet, watcher.scope
+                if self._groups.get(place) is group:
+                    del self._groups[place]
 
     def enqueue(self, group: Group) -> None:
         if not self._queue:
@@ -324,39 +344,35 @@ class Watchers:
         self._is_scheduled = False
         if not self._store.whole:
             return  # `_restart` comes when the snapshot is in
-        slices: dict[tuple[Scope, int], tuple[EventBatch | None, int]] = {}
         budget = self.hub.history_records
         with contextlib.suppress(Corrupt):  # the member closes all connections, and ends
             while self._due and budget > 0:
                 watcher, _ = self._due.popitem()
-                budget -= self._serve(watcher, slices)
+                budget -= self._serve(watcher)
         if self._due:
             self._schedule()
+        else:
+            self._slices.clear()
 
-    def _serve(self, watcher: Watcher, slices: dict[tuple[Scope, int], tuple[EventBatch | None, int]]) -> int:
-        """Send one slice of history if the client reads, and return the cost. `slices` has those read just before."""
-        place = (watcher.scope, watcher.behind)
-        cost = 1
+    def _serve(self, watcher: Watcher) -> int:
+        """Send one slice of history if the client reads, and return the cost."""
+        cost = WATCH_ROWS
         if watcher.outlet.writable and watcher.behind <= self.hub.published:
-            found = slices.get(place)
-            if found is None:
-                before = self.hub.history_cost
-                try:
-                    found = self._read(watcher)
-                except Compacted as e:
-                    watcher.compacted = e.compact_revision
-                    watcher.close()
-                    watcher.on_settled()
-                    return cost
-                cost += self.hub.history_cost - before
-                if not watcher.backlog.revision:
-                    slices[place] = found
-            batch, last = found
+            before = self.hub.history_cost
+            try:
+                batch, last = self._next_slice(watcher)
+            except Compacted as e:
+                watcher.compacted = e.compact_revision
+                watcher.close()
+                watcher.on_settled()
+                return cost
+            cost += self.hub.history_cost - before
             watcher.behind = last + 1
             if batch is not None:
                 messages: list[bytes] = []
                 watcher.add_responses(batch, messages)
                 watcher.outlet.send_all(messages)
+                cost += batch.size // ROW_BYTES
         if watcher.behind <= self.hub.published:
             self.catch_up(watcher)
         else:
@@ -366,7 +382,15 @@ class Watchers:
             watcher.on_settled()
         return cost
 
-    def _read(self, watcher: Watcher) -> tuple[EventBatch | None, int]:
-        """The next slice of a watcher's history, and its last revision."""
+    def _next_slice(self, watcher: Watcher) -> _Slice:
+        """The next slice of a watcher's history, which another watcher may just have read. Raises Compacted."""
+        place = watcher.scope, watcher.behind, self._store.compacted
+        if place in self._slices:
+            return self._slices[place]
         events, last = self.hub.history(watcher.scope, watcher.behind, watcher.backlog)
-        return EventBatch(self._api, events, last) if events else None, last
+        found = EventBatch(self._api, events, last) if events else None, last
+        if not watcher.backlog.revision:
+            self._slices[place] = found
+            if len(self._slices) > SLICES_KEPT:
+                del self._slices[next(iter(self._slices))]
+        return found

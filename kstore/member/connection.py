@@ -17,7 +17,7 @@ import structlog
 
 from kstore.errors import Corrupt, ProtocolError, StoreError
 from kstore.member.tickets import Cancellations
-from kstore.member.watching import Watches
+from kstore.member.watching import Pumps, Watches
 from kstore.mvcc.encoding import Scope
 from kstore.mvcc.store import Store
 from kstore.mvcc.watch import Hub
@@ -108,6 +108,7 @@ class Handler(Protocol):
     hub: Hub
     store: Store
     outbox: Outbox
+    pumps: Pumps
     http_frontend: HttpFrontend | None
     is_replaying: bool
 
@@ -295,7 +296,7 @@ class Connection(asyncio.Protocol):
                 self.answer(request, found)
 
     def call_soon_pump(self) -> None:
-        self._loop.call_soon(self._pump)
+        self._handler.pumps.add(self._pump)
 
     def close(self) -> None:
         if self._transport is not None:

@@ -16,6 +16,7 @@ import structlog
 from kcore.env import Env
 from kcore.ip import is_loopback, split_address
 from kcore.network.tls import ClientTls
+from kcore.pacing import paced
 from kcore.settings import is_address
 from kcore.tasks import set_within, start, start_essential
 from kstore import __version__
@@ -44,6 +45,7 @@ from kstore.member.troubles import Troubles
 from kstore.member.upkeep import Flusher, compact_history
 from kstore.member.usage import Usage
 from kstore.member.verify import Hasher, Verifier
+from kstore.member.watching import Pumps
 from kstore.mvcc.store import Change
 from kstore.mvcc.watch import Hub
 from kstore.raft.messages import Message
@@ -97,6 +99,7 @@ class Member:
         self.is_replaying = True
         """Whether clients must wait, because the state may lack writes that were acknowledged before the start."""
         self.outbox = Outbox()
+        self.pumps = Pumps(self.hub)
         self.http_frontend: HttpFrontend | None = None
         self.connections: dict[Connection, None] = {}  # ordered, so that a simulation replays exactly
         self._serving = True
@@ -389,7 +392,7 @@ class Member:
         while True:
             await asyncio.sleep(PROGRESS_S)
             unreported.clear()
-            self.hub.progress()
+            await paced(self.hub.progress())
             await set_within(unreported, PROGRESS_REPEAT_S - PROGRESS_S)
 
 

@@ -8,13 +8,19 @@ resumed.
 
 from __future__ import annotations
 
+import asyncio
+from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import Protocol
 
+from kcore.pacing import begin
+from kcore.steps import Steps
 from kstore.errors import BadRequest, Compacted, Overloaded, StoreError, to_wire
 from kstore.mvcc.encoding import Scope, encode_frames, feed_head, history_head, progress_frame
 from kstore.mvcc.store import Store
-from kstore.mvcc.watch import Backlog, Hub
+from kstore.mvcc.watch import WATCH_ROWS, Backlog, Hub
 from kstore.wire import Stream, frame, pack
 
 WATCHES_MAX = 10_000
@@ -32,6 +38,35 @@ class Outlet(Protocol):
 
     def call_soon_pump(self) -> None:
         """Call `Watches.pump` in a later loop iteration."""
+
+
+class Pumps:
+    """Lets the connections of a member read history in turns. Together they get one slice in each loop iteration."""
+
+    def __init__(self, hub: Hub) -> None:
+        self._hub = hub
+        self._waiting: deque[Callable[[], None]] = deque()
+        self._is_scheduled = False
+
+    def add(self, pump: Callable[[], None]) -> None:
+        self._waiting.append(pump)
+        self._schedule()
+
+    def _schedule(self) -> None:
+        if self._waiting and not self._is_scheduled:
+            self._is_scheduled = True
+            asyncio.get_running_loop().call_soon(self._run)
+
+    def _run(self) -> None:
+        self._is_scheduled = False
+        enough = self._hub.history_cost + self._hub.history_records
+        try:
+            for _ in range(len(self._waiting)):
+                self._waiting.popleft()()
+                if self._hub.history_cost >= enough:
+                    break
+        finally:
+            self._schedule()
 
 
 @dataclass(eq=False, slots=True)
@@ -77,6 +112,8 @@ class Watches:
         self._catching_up: dict[int, Watch] = {}
         self._fed: dict[int, Subscription] = {}
         self._subscriptions: dict[Scope, Subscription] = {}
+        self._lagging: deque[Subscription] = deque()
+        """The subscriptions that were behind when the connection last became writable, in the order of their turns."""
         self._pumping = False
         self.requested: set[int] = set()
         """Watches that wait for the read barrier before they are added."""
@@ -129,20 +166,27 @@ class Watches:
 
     def close(self) -> None:
         self._hub.watches -= len(self)
-        for subscription in tuple(self._subscriptions.values()):
-            self._unsubscribe(subscription)
         self._catching_up.clear()
         self._fed.clear()
+        self._lagging.clear()
         self.requested.clear()
+        begin(self._leave_feeds())
+
+    def _leave_feeds(self) -> Steps[None]:
+        while self._subscriptions:
+            _, subscription = self._subscriptions.popitem()
+            self._hub.leave(subscription.feed, subscription)
+            yield WATCH_ROWS
 
     def restart(self, published: int) -> None:
         """Resume all watches from history after `published`, because a snapshot has replaced the state."""
         for subscription in self._subscriptions.values():
             subscription.behind = subscription.behind or published + 1
-        self._schedule()
+        self.resume()
 
     def resume(self) -> None:
         """Resume serving lagging watches, because the connection's buffer has drained."""
+        self._lagging = deque(subscription for subscription in self._subscriptions.values() if subscription.behind)
         self._schedule()
 
     def pump(self) -> None:
@@ -151,19 +195,20 @@ class Watches:
         if not self._store.whole:
             return  # `restart` comes when the snapshot is in
         enough = self._hub.history_cost + self._hub.history_records
-        for subscription in [s for s in self._subscriptions.values() if s.behind]:
-            if not self._outlet.writable or self._hub.history_cost >= enough:
-                break
-            scope = subscription.feed.scope
-            self._subscriptions[scope] = self._subscriptions.pop(scope)  # its next turn comes last
-            self._pump_subscription(subscription)
+        while self._lagging and self._outlet.writable and self._hub.history_cost < enough:
+            subscription = self._lagging.popleft()
+            if subscription.watches:
+                self._pump_subscription(subscription)
+                if subscription.behind:
+                    self._lagging.append(subscription)
         enough = self._hub.history_cost + self._hub.history_records
-        for watch in list(self._catching_up.values()):
+        for watch in list(islice(self._catching_up.values(), self._hub.history_records)):
             if not self._outlet.writable or self._hub.history_cost >= enough:
                 break
-            self._catching_up[watch.id] = self._catching_up.pop(watch.id)
+            self._catching_up[watch.id] = self._catching_up.pop(watch.id)  # its next turn comes last
+            self._hub.history_cost += WATCH_ROWS
             self._pump_watch(watch)
-        if self._catching_up or any(s.behind for s in self._subscriptions.values()):
+        if self._catching_up or self._lagging:
             self._schedule()
 
     def _schedule(self) -> None:

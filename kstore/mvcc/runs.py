@@ -21,6 +21,9 @@ class Runs:
         self.changes = changes
         self._bounds = bounds
 
+    def __len__(self) -> int:
+        return len(self._bounds) - 1
+
     @staticmethod
     def of(changes: Sequence[Change]) -> Steps[Runs]:
         bounds = [0]

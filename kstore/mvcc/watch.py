@@ -23,12 +23,15 @@ from kstore.errors import Compacted
 from kstore.model import WatchFlag
 from kstore.mvcc.encoding import PREV_KV, SCAN_RECORDS, Encoding, Fragments, Scope, fragments_for, progress_frame
 from kstore.mvcc.intervals import Intervals
+from kstore.mvcc.logindex import LogIndex, Position
 from kstore.mvcc.runs import Runs
 from kstore.mvcc.store import Change, Store
 
 HISTORY_RECORDS = 1_000
 HISTORY_BYTES = 4 * 1024 * 1024
 """Log records, and their bytes, read for one watch per event-loop iteration. A revision is sent only as a whole."""
+WATCH_ROWS = 10
+"""What it costs to add, notify or remove one watch: see `kcore.steps`."""
 DELAY_PER_LISTENER_S = 0.000025
 """About what it takes to send one frame to a listener of weight 1."""
 DELAY_S_MIN = 0.001
@@ -78,15 +81,16 @@ class Backlog:
     """The sub-revision at which reading continues."""
     events: list[bytes] = field(default_factory=list)
     follows_key: bool = True
-    """False once the watch's single key has had too many changes for one slice. The watch then scans the log."""
+    """False once the watch's single key has had too many changes for one slice. The watch then reads the log."""
 
 
 class Hub:
     """Distributes a member's changes to its feeds, each of which serves all watches of one scope."""
 
-    def __init__(self, store: Store, call_later: Callable[[float, Callable[[Feed], None], Feed], object]) -> None:
+    def __init__(self, store: Store, call_later: Callable[..., object]) -> None:
         self._call_later = call_later
         self._store = store
+        self._index = LogIndex(store, call_later)
         self._feeds: dict[Scope, Feed] = {}
         self._next_id = 1
         self._exact: dict[bytes, list[Feed]] = {}
@@ -156,11 +160,23 @@ class Hub:
         """Encode the events of a large write before it is committed. The next `publish` must have just these."""
         runs = yield from Runs.of(changes)
         found: dict[Scope, Fragments] = {}
+        if len(changes) < len(runs) * len(self._feeds):  # it is cheaper to look up the keys than to ask each feed
+            found = dict.fromkeys((yield from self._untouched(changes)), Fragments())
         for _ in range(PREPARE_PASSES):
             for scope in tuple(self._feeds):
                 if scope in self._feeds and scope not in found:
                     found[scope] = yield from fragments_for(scope, draft, runs)
         self._prepared = runs, found
+
+    def _untouched(self, changes: Sequence[Change]) -> Steps[list[Scope]]:
+        """The scopes that contain none of the changed keys."""
+        feeds = dict.fromkeys(self._feeds.values())
+        for change in changes:
+            touched = self.feeds_of(change.key)
+            for feed in touched:
+                feeds.pop(feed, None)
+            yield 2 + len(touched)
+        return [feed.scope for feed in feeds if feed.listeners]  # one that has left meanwhile has missed look-ups
 
     def _publish_prepared(self, runs: Runs, found: dict[Scope, Fragments], revision: int) -> None:
         self._prepared = None
@@ -245,7 +261,7 @@ class Hub:
         for listener in tuple(feed.listeners):
             listener.deliver(frames, feed.first)
 
-    def progress(self) -> None:
+    def progress(self) -> Steps[None]:
         """Send the current revision to the feeds that asked for progress and were idle since the last call."""
         for feed in tuple(self._reporting):
             if not feed.pending:
@@ -254,6 +270,7 @@ class Hub:
                     for listener in tuple(feed.listeners):
                         listener.deliver(note, self.published + 1)
                 feed.progress = -1  # idle: one notice per interval
+            yield 2 + len(feed.listeners)
 
     def history(self, scope: Scope, start: int, backlog: Backlog) -> tuple[list[bytes], int]:
         """Read one slice of the log from `start` on. Returns the events of whole revisions, and the last of those.
@@ -267,8 +284,6 @@ class Hub:
         events, sub = (backlog.events, backlog.sub) if backlog.revision == start else ([], 0)
         backlog.revision = 0
         backlog.events = []
-        size = whole = 0
-        revision = start
         self.history_cost += SCAN_RECORDS
         if scope.end is None and not sub and backlog.follows_key:
             # The key's own versions spare each resuming watcher a pass over the writes of all other keys.
@@ -277,24 +292,31 @@ class Hub:
                 wanted = filter(scope.wants, changes)
                 return [scope.encoding.past_event(store, change, scope.flags) for change in wanted], store.revision
             backlog.follows_key = False
-        for seen, change in enumerate(store.history(start, store.revision + 1, sub)):
-            if change.revision != revision:
-                if sub:  # a long revision is sent by itself
-                    return events, revision
-                revision = change.revision
-                whole = len(events)
-            if seen >= self.history_records or size >= HISTORY_BYTES:
-                self.history_cost += self.history_records - seen
-                if revision == start:
-                    backlog.revision = start
-                    backlog.sub = change.sub
-                    backlog.events = events
-                return events[:whole], revision - 1
-            size += len(change.record)
-            self.history_cost += 1
-            if scope.covers(change.key) and scope.wants(change):
-                events.append(scope.encoding.past_event(store, change, scope.flags))
-        return events, store.revision
+        changes, (unfinished, next_sub) = self._slice(scope, (start, sub))
+        last = unfinished - 1
+        if sub:  # a long revision is sent by itself
+            last = min(last, start)
+        sent_up_to = max(last, start)  # the events of an unfinished `start` wait in the backlog
+        wanted = filter(scope.wants, [change for change in changes if change.revision <= sent_up_to])
+        events += [scope.encoding.past_event(store, change, scope.flags) for change in wanted]
+        if last >= start:
+            return events, last
+        backlog.revision = start
+        backlog.sub = next_sub
+        backlog.events = events
+        return [], last
+
+    def _slice(self, scope: Scope, position: Position) -> tuple[list[Change], Position]:
+        """The next changes of a scope that can be read in one iteration, and the position after them."""
+        changes: list[Change] = []
+        enough = self.history_cost + self.history_records
+        size = 0
+        while position[0] <= self._store.revision and self.history_cost < enough and size < HISTORY_BYTES:
+            found, position, cost = self._index.read(scope, position, self.history_records, HISTORY_BYTES)
+            changes += found
+            size += sum([len(change.record) for change in found])
+            self.history_cost += cost
+        return changes, position
 
     def _changes_of(self, key: bytes, start: int) -> list[Change] | None:
         """All changes of one key from `start` on, or None if they are more than one slice of history."""

@@ -7,7 +7,7 @@ import pytest
 from kstore.engine.layers import Engine
 from kstore.engine.memory import Image, MemoryBackend
 from kstore.model import NO_END
-from kstore.mvcc.encoding import Scope
+from kstore.mvcc.encoding import Scope, encode_event
 from kstore.mvcc.store import Store
 from kstore.mvcc.watch import Backlog, Hub
 
@@ -15,6 +15,13 @@ from kstore.mvcc.watch import Backlog, Hub
 @pytest.fixture
 def store():
     return Store(Engine(MemoryBackend(Image())))
+
+
+class Listener:
+    weight = 1
+
+    def deliver(self, frames, first):
+        pass
 
 
 def resume(hub, scope, start):
@@ -36,10 +43,37 @@ def test_a_watch_of_one_key_resumes_without_reading_other_keys(store):
     assert hub.history_cost < 100
 
 
+def test_watches_of_ranges_that_resume_share_one_pass_over_the_log(store):
+    for number in range(3_000):
+        store.revision += 1
+        store.put(b'%d/' % (number % 1_000), b'', 0, store.revision, 0)
+    timers = []
+    hub = Hub(store, lambda _, callback: timers.append(callback))
+    for number in range(100):
+        assert len(resume(hub, Scope(b'%d/' % number, b'%d0' % number, 0), 1 + number % 2)) == 3
+    assert hub.history_cost < 3_000 + 100 * 100
+    while timers:
+        timers.pop()()
+    assert hub._index.size == 0
+
+
+def test_a_full_index_of_the_log_does_not_grow(store, monkeypatch):
+    monkeypatch.setattr('kstore.mvcc.logindex.INDEX_BYTES_MAX', 1_000)
+    for _ in range(100):
+        store.revision += 1
+        store.put(b'a', b'', 0, store.revision, 0)
+    hub = Hub(store, lambda *_: None)
+    hub.history_records = 5
+    for _ in range(2):
+        assert len(resume(hub, Scope(b'a', b'b', 0), 1)) == 100
+    assert hub._index.size < 1_500
+
+
 @pytest.mark.parametrize('seed', range(10))
-def test_the_history_of_a_key_equals_that_of_a_range_with_only_that_key(store, seed):
+def test_a_resumed_watch_gets_the_events_of_a_plain_scan(store, seed):
     rng = random.Random(seed)
     keys = [b'a', b'b', b'c']
+    hub = Hub(store, lambda *_: None)
     for _ in range(100):
         store.revision += 1
         for sub, key in enumerate(rng.choices(keys, k=rng.randint(1, 3))):
@@ -51,11 +85,22 @@ def test_the_history_of_a_key_equals_that_of_a_range_with_only_that_key(store, s
             store.compact(rng.randint(store.compacted + 1, store.revision))
         if rng.random() < 0.5:
             store.sweep()
-        hub = Hub(store, lambda *_: None)
-        hub.history_records = rng.choice([2, 1_000])
-        key, flags = rng.choice(keys), rng.randrange(16)
-        for start in (store.compacted or 1, rng.randint(store.compacted or 1, store.revision)):
-            assert resume(hub, Scope(key, None, flags), start) == resume(hub, Scope(key, key + b'\0', flags), start)
+        hub.published = store.revision
+        hub.history_records = rng.choice([2, 5, 1_000])
+        for start in rng.choices(range(store.compacted or 1, store.revision + 1), k=rng.randrange(3)):
+            scope = Scope(rng.choice(keys), rng.choice([None, b'c', b'd', NO_END]), rng.randrange(16))
+            changes = [c for c in store.history(start, store.revision + 1) if scope.covers(c.key) and scope.wants(c)]
+            assert resume(hub, scope, start) == [encode_event(store, change, scope.flags) for change in changes]
+
+
+def test_a_large_write_does_not_ask_each_watch_about_each_of_its_revisions(store):
+    hub = Hub(store, lambda *_: None)
+    feeds = [hub.join(Scope(b'%d/' % number, b'%d0' % number, 0), Listener()) for number in range(300)]
+    changes = [store.put(b'7/%d' % revision, b'', 0, revision, 0) for revision in range(2, 302)]
+    assert sum(hub.prepare(store, changes)) < 20_000
+    hub.publish(changes, 301)
+    assert [feed.id for feed in feeds if feed.progress] == [feeds[7].id]
+    assert hub.events == 300
 
 
 def test_a_passing_watch_of_a_range_is_compared_with_few_others(store):
@@ -73,11 +118,10 @@ def test_a_passing_watch_of_a_range_is_compared_with_few_others(store):
     hub = Hub(store, lambda *_: None)
     for number in range(1_000):
         hub.join(Scope(Key(b'%d/' % number), Key(b'%d0' % number), 0), None)
-    for _ in range(100):
-        assert len(hub.feeds_of(b'7/x')) == 1
     comparisons.clear()
+    assert len(hub.feeds_of(b'7/x')) == 1
     feed = hub.join(Scope(b'z', NO_END, 0), None)
     assert hub.feeds_of(b'zz') == [feed]
     hub.leave(feed, None)
     assert not hub.feeds_of(b'zz')
-    assert len(comparisons) < 100
+    assert len(comparisons) < 200
