@@ -24,6 +24,7 @@ import resource
 import shutil
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from itertools import product
 from pathlib import Path
 from typing import NoReturn
@@ -32,6 +33,8 @@ from weakref import WeakSet
 import lmdb
 import structlog
 
+from kcore.pacing import paced
+from kcore.steps import ROW_BYTES, Steps
 from kstore.engine import files, rows
 from kstore.engine.files import DATA, DRAFT
 from kstore.engine.layers import Layer, Records, Table
@@ -43,11 +46,13 @@ log = structlog.get_logger('kstore.engine')
 MAP_BYTES_MIN = 1 << 30
 """Address space reserved at first (not disk); doubled whenever half of it is used."""
 SLICE_RECORDS = 256
-"""The fewest records that a flush puts per event-loop iteration, and the number that `scrub` reads in one."""
+"""The fewest records that a flush puts per event-loop iteration, unless they are large."""
 SLICES = 16
 """The iterations that a flush is spread over, so that it keeps up with heavy writes."""
 SLICE_RECORDS_MAX = 4_096
 """The most records that a flush puts per iteration, unless writers would outrun it. A large deletion takes longer."""
+SLICE_BYTES_MAX = 2 << 20
+"""The same limit for large records, in bytes. They are estimated from the mean size."""
 ROOM_BYTES = 1 << 20
 """The free space that a flush may need besides its own pages. With less, a failed write counts as a full disk."""
 READERS_MAX = 1024
@@ -137,6 +142,9 @@ class LmdbBackend:
     def scan(self, table: Table, start: bytes, end: bytes | None) -> Records:
         return self._read.scan(table, start, end)
 
+    def key_after(self, table: Table, start: bytes, rows: int) -> bytes | None:
+        return self._read.key_after(table, start, rows)
+
     def view(self) -> LmdbView:
         view = LmdbView(self._rows(), self._views.discard)
         self._views.add(view)
@@ -145,10 +153,7 @@ class LmdbBackend:
     async def scrub(self) -> None:
         """Verify all rows, also those that are never read. Raises OSError when its view is revoked."""
         with contextlib.closing(self.view()) as view:
-            for table in Table:
-                for n, _ in enumerate(view.scan(table, b'', None), 1):
-                    if n % SLICE_RECORDS == 0:
-                        await asyncio.sleep(0)
+            await paced(_read_all(view))
 
     async def write(self, layers: Sequence[Layer], applied: int) -> None:
         async def change(txn: lmdb.Transaction, before: Summary) -> Summary:
@@ -158,8 +163,9 @@ class LmdbBackend:
 
     async def clear(self) -> None:
         async def change(txn: lmdb.Transaction, _: Summary) -> Summary:
-            for table in Table:
-                txn.drop(self._tables[table], delete=False)
+            for table in Table:  # LMDB visits the pages of each
+                drop = partial(txn.drop, self._tables[table], delete=False)
+                await asyncio.get_running_loop().run_in_executor(self._thread, drop)
             return Summary()
 
         await self._transact(change, 0)
@@ -202,8 +208,11 @@ class LmdbBackend:
         self._read = self._rows()
 
     async def _fill(self, txn: lmdb.Transaction, layers: Sequence[Layer], digests: list[int]) -> tuple[int, ...]:
-        share = max(SLICE_RECORDS, -(-sum(layer.records for layer in layers) // SLICES))
-        budget = min(share, SLICE_RECORDS_MAX)
+        records = sum(layer.records for layer in layers)
+        size = sum(layer.bytes for layer in layers)
+        share = max(SLICE_RECORDS, -(-records // SLICES))
+        most = min(SLICE_RECORDS_MAX, 1 + SLICE_BYTES_MAX * records // max(size, 1))
+        budget = min(share, most)
         for layer, table in product(layers, Table):
             keys = layer.keys[table]
             values = layer.values[table]
@@ -215,7 +224,7 @@ class LmdbBackend:
                 if budget == 0:
                     before = layers[-1].records_behind
                     await asyncio.sleep(0)
-                    budget = min(share, SLICE_RECORDS_MAX + 2 * (layers[-1].records_behind - before))
+                    budget = min(share, most + 2 * (layers[-1].records_behind - before))
         return tuple(digests)
 
     async def compact(self) -> None:
@@ -224,6 +233,7 @@ class LmdbBackend:
             raise OSError(errno.EBUSY, 'a snapshot is under way')
         twin = self._directory / DRAFT
         loop = asyncio.get_running_loop()
+        old = (self._directory / DATA).open('rb')  # the kernel frees its pages at the last close, which takes long
         try:
             await loop.run_in_executor(self._thread, self._copy, twin)
             if self._views:
@@ -237,6 +247,7 @@ class LmdbBackend:
                 self._open()
                 self._read = self._rows()
         finally:
+            self._thread.submit(old.close)
             await loop.run_in_executor(self._thread, shutil.rmtree, twin, True)
 
     def _copy(self, twin: Path) -> None:
@@ -281,6 +292,12 @@ class LmdbBackend:
         self._read.txn.abort()
         self._env.set_mapsize(self._map_bytes)
         self._read = self._rows()
+
+
+def _read_all(view: LmdbView) -> Steps[None]:
+    for table in Table:
+        for _, value in view.scan(table, b'', None):
+            yield 1 + len(value) // ROW_BYTES
 
 
 class LmdbView:

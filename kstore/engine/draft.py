@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kstore.engine.layers import Engine, Layer, Records, Table, Visits, present
+from kstore.engine.layers import Engine, Layer, Leap, Records, Table, Visits, present
 from kstore.engine.longkeys import STORED_BYTES_MAX
 
 DRAFT_LAYER_RECORDS = 131_072
@@ -46,6 +46,9 @@ class Draft:
         for layer in (*self._layers, self._long):
             found = layer.over(found, table, start, end)
         return found
+
+    def leap(self, table: Table, start: bytes, end: bytes | None) -> Leap | None:
+        return self._engine.leap(table, start, end, (*self._layers, self._long))
 
     def commit(self) -> None:
         """Make all changes part of the engine's tables."""

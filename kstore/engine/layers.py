@@ -17,7 +17,8 @@ import heapq
 from bisect import bisect_left, insort
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
-from typing import Protocol
+from itertools import islice
+from typing import NamedTuple, Protocol
 
 from kstore.engine import longkeys
 from kstore.engine.longkeys import STORED_BYTES_MAX, LongKeys
@@ -26,6 +27,8 @@ LAYER_RECORDS_MAX = 8_192
 """The number of changed records in memory that triggers a flush."""
 LAYER_BYTES_MAX = 16 * 1024 * 1024
 """The size of the changed records in memory that triggers a flush."""
+LEAP_ROWS = 1_024
+"""The stored rows that one leap passes, and the most unflushed changes among them."""
 _START_BYTES = STORED_BYTES_MAX + 1
 """The length to which a scan's start key is cut for the backend. No stored key lies between the cut and the whole."""
 
@@ -54,6 +57,16 @@ class Table(IntEnum):
 Records = Iterator[tuple[bytes, bytes]]
 Visits = Iterator[tuple[bytes, bytes | None]]
 """An iterator of keys and values, in which None is the value of a record whose deletion is not flushed yet."""
+
+
+class Leap(NamedTuple):
+    """A part of a range whose records were counted without being read."""
+
+    records: int
+    stop: bytes
+    """The key at which the rest of the range begins."""
+    cost: int
+    """The work of counting them: see `kcore.steps`."""
 
 
 class View(Protocol):
@@ -87,6 +100,9 @@ class Backend(Protocol):
     def scan(self, table: Table, start: bytes, end: bytes | None) -> Records:
         """Records with start <= key < end, ascending; `None` has no end. Use it up before the next `write` ends."""
 
+    def key_after(self, table: Table, start: bytes, rows: int) -> bytes | None:
+        """The key that follows the first `rows` records from `start` on; None if the table ends before."""
+
     def view(self) -> View: ...
 
     async def write(self, layers: Sequence[Layer], applied: int) -> None:
@@ -116,6 +132,8 @@ class Tables(Protocol):
     def scan(self, table: Table, start: bytes = b'', end: bytes | None = None) -> Records: ...
 
     def visit(self, table: Table, start: bytes, end: bytes | None) -> Visits: ...
+
+    def leap(self, table: Table, start: bytes, end: bytes | None) -> Leap | None: ...
 
 
 class Layer:
@@ -283,6 +301,26 @@ class Engine:
     def visit(self, table: Table, start: bytes, end: bytes | None) -> Visits:
         """Scan a range, including deleted records, so that a reader can count them against its limit of work."""
         return _visit(self.backend, (*reversed(self._frozen), self._active), self._long, table, (start, end))
+
+    def leap(self, table: Table, start: bytes, end: bytes | None, above: Sequence[Layer] = ()) -> Leap | None:
+        """Count the first records of a range, about ten times as fast as a scan. `above` are the layers of a draft.
+
+        Returns None if the range is too short for that, or if too much of it is not flushed.
+        """
+        stop = self.backend.key_after(table, start[:_START_BYTES], LEAP_ROWS)
+        if stop is None or (end is not None and stop > end):
+            return None
+        unflushed: Visits = self._long.scan(table, start, stop)
+        for layer in (*reversed(self._frozen), self._active, *above):
+            unflushed = layer.over(unflushed, table, start, stop)
+        changes = list(islice(unflushed, LEAP_ROWS))
+        if len(changes) == LEAP_ROWS:
+            return None
+        records = LEAP_ROWS
+        for key, value in changes:
+            is_stored = len(key) <= STORED_BYTES_MAX and self.backend.get(table, key) is not None
+            records += (value is not None) - is_stored
+        return Leap(records, stop, 1 + LEAP_ROWS // 8 + 2 * len(changes))
 
     def view(self) -> EngineView:
         """A fixed state, unmoved by later writes and flushes."""

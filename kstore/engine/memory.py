@@ -49,6 +49,11 @@ class MemoryBackend:
     def scan(self, table: Table, start: bytes, end: bytes | None) -> Records:
         return _scan(self._image.tables[table], self._keys[table], start, end)
 
+    def key_after(self, table: Table, start: bytes, rows: int) -> bytes | None:
+        keys = self._keys[table]
+        at = bisect_left(keys, start) + rows
+        return keys[at] if at < len(keys) else None
+
     def view(self) -> MemoryView:
         return MemoryView([dict(t) for t in self._image.tables])
 

@@ -9,6 +9,7 @@ with every batch, with the applied index and a digest of each table. Every scan 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from itertools import islice
 from struct import Struct
 from typing import Any, NamedTuple, NoReturn
 
@@ -130,6 +131,22 @@ class Rows:
             self._damaged(table, str(e))
         if whole and digest != self._digests[table]:
             self._damaged(table, 'its rows are not those that were written')
+
+    def key_after(self, table: Table, start: bytes, rows: int) -> bytes | None:
+        """The key that follows the first `rows` rows from `start` on; None if the table ends before.
+
+        Only the rows at both ends are verified. Those between them are only counted, so their bytes do not matter.
+        """
+        self.get(table, start)
+        try:
+            with self.txn.cursor(self._dbs[table]) as cursor:
+                keys = cursor.iternext(values=False) if cursor.set_range(start) else iter(())
+                key: bytes | None = next(islice(keys, rows, None), None)
+                if key is not None and (key <= start or crc32c(key + cursor.value()) != SOUND_CRC):
+                    self._damaged(table)
+        except lmdb.Error as e:
+            self._damaged(table, str(e))
+        return key
 
     def _damaged(self, table: Table, why: str = 'a row is out of order or does not match its checksum') -> NoReturn:
         self._fail(f'table {table.name} is damaged: {why}')

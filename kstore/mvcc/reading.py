@@ -1,6 +1,6 @@
 """Answers a range query in steps: it counts, filters, sorts and lists.
 
-The count covers the whole range, so every key is visited. Values are read only for the answer, or to sort by them.
+The count covers the whole range: see `Walk.count`. Values are read only for the answer, or to sort by them.
 The state machine uses this too, so a result must be the same, byte for byte, in every release.
 """
 
@@ -141,6 +141,8 @@ class Reading:
             if known is not None and self._is_full:
                 self._total = self._matches = known
                 return
+            if self._is_full and self._matches > len(self._kvs):
+                self._total += yield from self._walk.count()
 
     def _list_sorted(self) -> Steps[None]:
         """Sort each batch by itself, and merge these runs. Rows with equal measures stay in the order of their keys."""

@@ -16,6 +16,8 @@ from kstore.wire import unpack
 
 BATCH_ROWS = 256
 """The rows that one scan takes from the tables."""
+NEWS_ROWS_MAX = 4_096
+"""The most work for reading what was written during a pause of a count. With more, the count reads each key."""
 _NO_VERSION = bytes(8)
 
 Row = tuple[bytes, bytes]
@@ -55,6 +57,10 @@ class Walk:
         self._writing = writing
         self._unseen = LOG_KEY.pack(moment.revision + 1, moment.writes)
         """The first log key that is too new."""
+        self._news_from = self._unseen
+        """The log key from which `_created` lacks the writes."""
+        self._created: dict[bytes, int] = {}
+        """For each key, how much more often it was created than deleted since the moment."""
         self.is_done = False
 
     def batch(self) -> Steps[list[Row]]:
@@ -75,6 +81,41 @@ class Walk:
                 found.append((key, place))
         yield cost
         return found
+
+    def count(self) -> Steps[int]:
+        """Count the remaining keys. Raises Stopped.
+
+        The tables can count their present keys quickly, and the log tells which of these came or went since the moment.
+        """
+        total = 0
+        may_leap = True
+        while not self.is_done:
+            self._store.check_retained(self._moment.revision)
+            end = None if self._end == NO_END else self._end
+            leap = self._store.engine.leap(Table.KEYS, self._start, end) if may_leap else None
+            news_cost = 0 if leap is None else self._read_news()
+            may_leap = may_leap and news_cost < NEWS_ROWS_MAX
+            if leap is None or not may_leap:
+                total += len((yield from self.batch()))
+                continue
+            total += leap.records - sum(n for key, n in self._created.items() if self._start <= key < leap.stop)
+            self._start = leap.stop
+            yield leap.cost + news_cost + len(self._created) // 8
+        return total
+
+    def _read_news(self) -> int:
+        """Bring `_created` up to the present, and return the cost. It gives up at NEWS_ROWS_MAX."""
+        cost = 0
+        for log_key, record in self._store.engine.scan(Table.LOG, self._news_from):
+            kv = KeyValue(*unpack(record[HEAD:]))
+            is_ahead = self._start <= kv.key and (kv.key < self._end or self._end == NO_END)
+            if is_ahead and kv.version <= 1:  # a deletion has version 0
+                self._created[kv.key] = self._created.get(kv.key, 0) + (1 if kv.version else -1)
+            self._news_from = log_key + b'\0'
+            cost += cost_of(record)
+            if cost >= NEWS_ROWS_MAX:
+                break
+        return cost
 
     def key_value(self, place: bytes) -> bytes:
         """The packed key-value of a row. Raises Stopped."""
