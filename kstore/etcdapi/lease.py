@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from functools import partial
+from operator import attrgetter
 
 from kcore.etcd import errors
 from kcore.etcd import messages as pb
@@ -16,6 +17,7 @@ from kstore.etcdapi.core import EtcdApi, Handler, has_ended
 from kstore.member.leasekeeper import WITHOUT_KEYS
 from kstore.member.tickets import outcome
 from kstore.mvcc.lease import TTL_S_MAX
+from kstore.state.auth import FEW_KEYS
 from kstore.wire import Op
 
 
@@ -80,10 +82,15 @@ class Leases:
         await call.drain()
         caller = self._api.caller(call)
         self._auth.check_known(caller)
-        found = sorted(self._member.store.leases.all(), key=lambda lease: lease.remaining_s)
-        for lease in found:
+        return await paced(self._list(caller))
+
+    def _list(self, caller: Caller | None) -> Steps[pb.LeaseLeasesResponse]:
+        response = pb.LeaseLeasesResponse(header=self._api.header())
+        for lease in sorted(self._member.store.leases.all(), key=attrgetter('remaining_s')):
             self._auth.check_lease(caller, lease.id, write=False)
-        return pb.LeaseLeasesResponse(header=self._api.header(), leases=[{'ID': lease.id} for lease in found])
+            response.leases.add(ID=lease.id)
+            yield 2 + min(len(lease.keys), FEW_KEYS)
+        return response
 
 
 class _Renewals:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 import os
 from collections.abc import Iterable, Iterator
-from itertools import islice, starmap
+from itertools import islice
 from struct import Struct
 from typing import Any, BinaryIO
 
@@ -44,10 +44,10 @@ def buckets(contents: Contents) -> dict[bytes, Iterable[Row]]:
     return dict.fromkeys(_EMPTY, ()) | {
         b'key': map(version_row, contents.versions),
         b'meta': [(name, compacted) for name in _COMPACTED if contents.compacted],
-        b'lease': starmap(_lease_row, sorted((lease % (1 << 64), ttl_s) for lease, ttl_s, _ in contents.leases)),
+        b'lease': (_lease_row(lease % (1 << 64), ttl_s) for lease, ttl_s, _ in contents.leases),
         b'auth': [(b'authEnabled', bytes([auth.enabled])), (b'authRevision', max(auth.revision, 1).to_bytes(8, 'big'))],
-        b'authUsers': sorted(_user_row(name.encode(), user) for name, user in auth.users.items()),
-        b'authRoles': sorted(_role_row(name.encode(), role) for name, role in auth.roles.items()),
+        b'authUsers': (_user_row(name.encode(), auth.users[name]) for name in sorted(auth.users)),
+        b'authRoles': (_role_row(name.encode(), auth.roles[name]) for name in sorted(auth.roles)),
     }
 
 

@@ -12,11 +12,14 @@ renews without proof until it steps down.
 from __future__ import annotations
 
 import asyncio
+import heapq
 from collections.abc import Sequence
 from functools import partial
 from typing import Any, NoReturn
 
 from kcore.env import Clock
+from kcore.pacing import begin, paced
+from kcore.steps import Steps
 from kcore.tasks import set_within
 from kstore.command import Action, Command
 from kstore.errors import StoreError, TooLarge
@@ -40,6 +43,8 @@ IDLE_S_MAX = 60.0
 """The longest sleep while no lease needs anything."""
 EXPIRE_KEYS_MAX = 1_000
 """The number of attached keys at which a log entry that expires leases takes no further lease."""
+SORT_RUN_KEYS = 8_192
+"""The keys of a lease that are sorted without a pause."""
 WITHOUT_KEYS = b'without keys'
 """The guard of a LEASE_TTL request that needs no keys. A leader of an earlier release ignores it and lists them."""
 
@@ -156,7 +161,12 @@ class LeaseKeeper:
         except TooLarge as e:
             self._tickets.fail(ticket, e)
         else:
-            self._tickets.finish(ticket, success(pack(found)))
+            begin(self._answer_description(ticket, *found))
+
+    def _answer_description(self, ticket: Ticket, *description: Any) -> Steps[None]:
+        *figures, keys = description
+        keys = yield from _sorted(keys)
+        self._tickets.finish(ticket, success(pack([*figures, keys])))
 
     def describe(self, lease_id: int, *, with_keys: bool = True) -> list[Any]:
         """A lease as `[lease, ttl, remaining, keys]`; ttl is -1 for an unknown lease. Raises TooLarge."""
@@ -167,7 +177,7 @@ class LeaseKeeper:
         if len(keys) > ITEMS_MAX:
             raise TooLarge(f'the lease has {len(keys)} keys, and an answer holds {ITEMS_MAX}')
         remaining = min(float(lease.ttl_s), self._leases.remaining(lease_id, self._clock.monotonic()))
-        return [lease_id, lease.ttl_s, round(remaining, 3), sorted(keys)]
+        return [lease_id, lease.ttl_s, round(remaining, 3), list(keys)]
 
     def _renew(self, ticket: Ticket, is_proved: bool) -> None:
         """Restart a lease's clock, and answer its renewal if this member has proved that it leads."""
@@ -210,10 +220,12 @@ class LeaseKeeper:
     async def run(self) -> NoReturn:
         """Expire and checkpoint until cancelled; does nothing while another member leads."""
         while True:
+            await paced(self._leases.tidy(self._clock.monotonic()))
             due = self._leases.next_deadline()
             until = self._checkpoint_at if due is None else min(due, self._checkpoint_at)
             await asyncio.sleep(max(LEASE_TICK_S, until - self._clock.monotonic()))
             now = self._clock.monotonic()
+            await paced(self._leases.tidy(now))
             look = now >= self._checkpoint_at
             if look:
                 self._checkpoint_at = now + CHECKPOINT_S
@@ -223,10 +235,11 @@ class LeaseKeeper:
                 self._proposed = True
                 self._barrier.read(self._expire)
             elif look:
-                self._checkpoint()
-                idle_s = self._leases.next_duty() - now - CHECKPOINT_S
+                self._started.clear()
+                duties = await paced(self._leases.survey(now))
+                self._checkpoint(duties.checkpoints)
+                idle_s = duties.earliest - self._clock.monotonic() - CHECKPOINT_S
                 if idle_s > 0:
-                    self._started.clear()
                     await set_within(self._started, min(idle_s, IDLE_S_MAX))
 
     def _expire(self, error: StoreError | None) -> None:
@@ -245,8 +258,8 @@ class LeaseKeeper:
                 return due[:count]
         return due
 
-    def _checkpoint(self) -> None:
-        due = self._leases.due_checkpoints(self._clock.monotonic())
+    def _checkpoint(self, lease_ids: list[int]) -> None:
+        due = self._leases.checkpoints(lease_ids, self._clock.monotonic())
         if due:
             self._proposed = True
             self._leases.on_the_way = {lease_id for lease_id, _ in due}
@@ -258,3 +271,15 @@ class LeaseKeeper:
             self._proposed = False  # applied, or leadership moved: either way look again
 
         self._node.propose(Command(action, [arguments]).encode(), done)
+
+
+def _sorted(keys: list[bytes]) -> Steps[list[bytes]]:
+    runs = []
+    for first in range(0, len(keys), SORT_RUN_KEYS):
+        runs.append(sorted(keys[first : first + SORT_RUN_KEYS]))
+        yield len(runs[-1]) // 2
+    merged = []
+    for key in heapq.merge(*runs):
+        merged.append(key)
+        yield 1
+    return merged

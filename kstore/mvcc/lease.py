@@ -20,6 +20,10 @@ import heapq
 import math
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from itertools import islice
+from typing import NamedTuple
+
+from kcore.steps import Steps, at_once
 
 TTL_S_MIN = 1
 TTL_S_MAX = 9_000_000_000
@@ -89,6 +93,15 @@ class LeaseBook:
             lease.keys.discard(key)
 
 
+class Duties(NamedTuple):
+    """What the leases need of their leader."""
+
+    checkpoints: list[int]
+    """The leases whose recorded remaining time is too old."""
+    earliest: float
+    """A time before which no lease expires or needs a checkpoint."""
+
+
 class LeaseClock:
     """The deadlines of leases, which only the leader keeps. `now` is `Env.clock.monotonic()` everywhere."""
 
@@ -96,6 +109,8 @@ class LeaseClock:
         self._book = book
         self._deadlines: dict[int, float] = {}
         self._heap: list[tuple[float, int]] = []
+        self._expired: dict[int, float] = {}
+        """The leases that `tidy` has found past their deadlines, with those, the earliest first."""
         self._promoted_at = 0.0
         self._inherited: dict[int, int] = {}
         """The leases that get early checkpoints, each with its remaining time when this member became the leader."""
@@ -108,12 +123,13 @@ class LeaseClock:
         self._promoted_at = now
         self._inherited = {lease.id: lease.remaining_s for lease in book.all() if last_term_s < lease.ttl_s + 1}
         self._deadlines = {lease.id: now + lease.remaining_s for lease in book.all()}
-        self._heap = [(deadline, lease_id) for lease_id, deadline in self._deadlines.items()]
-        heapq.heapify(self._heap)
+        self._expired = {}
+        self._rebuild_heap()
 
     def demote(self) -> None:
         self._deadlines = {}
         self._inherited = {}
+        self._expired = {}
         self._heap = []
 
     def granted(self, lease: Lease, now: float) -> None:
@@ -121,6 +137,7 @@ class LeaseClock:
 
     def forget(self, lease_id: int) -> None:
         self._deadlines.pop(lease_id, None)
+        self._expired.pop(lease_id, None)
         self._inherited.pop(lease_id, None)
 
     def hold(self, lease_id: int, now: float) -> None:
@@ -143,45 +160,56 @@ class LeaseClock:
         deadline = self._deadlines.get(lease_id)
         return -1.0 if deadline is None else max(0.0, deadline - now)
 
+    def tidy(self, now: float) -> Steps[None]:
+        """Take renewed and expired leases off the top of the heap. After that, `expired` has little to do."""
+        while self._heap:
+            deadline, lease_id = self._heap[0]
+            if self._deadlines.get(lease_id) == deadline:
+                if deadline > now:
+                    return
+                self._expired[lease_id] = deadline
+            heapq.heappop(self._heap)
+            yield 2
+
     def expired(self, now: float) -> list[int]:
         """Up to EXPIRE_BATCH_MAX leases past their deadline. They stay until `forget`: expiry is a log entry."""
-        due: list[int] = []
-        keep: list[tuple[float, int]] = []
-        while self._heap and self._heap[0][0] <= now and len(due) < EXPIRE_BATCH_MAX:
-            deadline, lease_id = heapq.heappop(self._heap)
-            if self._deadlines.get(lease_id) == deadline:
-                due.append(lease_id)
-                keep.append((deadline, lease_id))
-        for item in keep:
-            heapq.heappush(self._heap, item)
-        return due
+        at_once(self.tidy(now))
+        return list(islice(self._expired, EXPIRE_BATCH_MAX))
 
     def next_deadline(self) -> float | None:
-        while self._heap and self._deadlines.get(self._heap[0][1]) != self._heap[0][0]:
-            heapq.heappop(self._heap)
+        """A time before which no lease expires. After `tidy` it is the earliest deadline."""
+        if self._expired:
+            return next(iter(self._expired.values()))
         return self._heap[0][0] if self._heap else None
 
-    def next_duty(self) -> float:
-        """A time before which no lease expires or needs a checkpoint."""
-        found = math.inf
-        for lease_id, deadline in self._deadlines.items():
+    def survey(self, now: float) -> Steps[Duties]:
+        """Look at every lease, for those that need a checkpoint and for the time of the next duty."""
+        due: list[int] = []
+        earliest = math.inf
+        for lease_id in tuple(self._deadlines):
+            lease = self._book.get(lease_id)
+            deadline = self._deadlines.get(lease_id)
             if deadline == _HELD:
-                return -math.inf  # its clock may start again at any moment
-            lease = self._book.get(lease_id)
-            if lease is not None:
-                found = min(found, deadline - max(0, self._next_checkpoint(lease)))
-        return found
+                earliest = -math.inf  # its clock may start again at any moment
+            elif lease is not None and deadline is not None:
+                left_s = self._next_checkpoint(lease)
+                earliest = min(earliest, deadline - max(0, left_s))
+                if 0 < deadline - now <= left_s:
+                    due.append(lease_id)
+                    if len(due) == CHECKPOINT_BATCH_MAX:
+                        break
+            yield 1
+        return Duties(due, earliest)
 
-    def due_checkpoints(self, now: float) -> list[tuple[int, int]]:
-        """`(lease, remaining seconds rounded up)` for leases whose recorded remaining time is too old."""
-        due = []
-        for lease_id, deadline in self._deadlines.items():
+    def checkpoints(self, due: list[int], now: float) -> list[tuple[int, int]]:
+        """`(lease, remaining seconds rounded up)` for those of a survey's leases that were not renewed meanwhile."""
+        found = []
+        for lease_id in due:
             lease = self._book.get(lease_id)
-            if lease is not None and 0 < deadline - now <= self._next_checkpoint(lease):
-                due.append((lease_id, math.ceil(deadline - now)))
-                if len(due) == CHECKPOINT_BATCH_MAX:
-                    break
-        return due
+            left_s = self.remaining(lease_id, now)
+            if lease is not None and 0 < left_s <= self._next_checkpoint(lease):
+                found.append((lease_id, math.ceil(left_s)))
+        return found
 
     def _next_checkpoint(self, lease: Lease) -> int:
         """The remaining time at which a lease gets its next checkpoint."""
@@ -199,6 +227,9 @@ class LeaseClock:
     def _set(self, lease_id: int, deadline: float) -> None:
         self._deadlines[lease_id] = deadline
         heapq.heappush(self._heap, (deadline, lease_id))
-        if len(self._heap) > 64 + 4 * len(self._deadlines):  # renewals left too many stale items behind
-            self._heap = [(d, i) for i, d in self._deadlines.items()]
-            heapq.heapify(self._heap)
+        if len(self._heap) > 64 + 2 * len(self._deadlines):  # renewals left too many stale items behind
+            self._rebuild_heap()
+
+    def _rebuild_heap(self) -> None:
+        self._heap = list(zip(self._deadlines.values(), self._deadlines, strict=True))
+        heapq.heapify(self._heap)

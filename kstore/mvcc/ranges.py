@@ -27,6 +27,11 @@ class Ranges:
             high = bisect_right(cuts, stop)
             cuts[low:high] = start if high % 2 else [*start, stop]
 
+    def end_around(self, key: bytes) -> bytes:
+        """The end of the range that covers a key."""
+        at = bisect_right(self._cuts, key)
+        return self._cuts[at] if at < len(self._cuts) else NO_END
+
     def covers(self, key: bytes, end: bytes | None = None) -> bool:
         """Whether the whole range is in the set."""
         at = bisect_right(self._cuts, key)

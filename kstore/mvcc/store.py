@@ -19,7 +19,7 @@ from itertools import islice
 from struct import Struct
 
 from kcore.steps import Steps, at_once
-from kstore.engine.layers import Table, Tables
+from kstore.engine.layers import Records, Table, Tables
 from kstore.errors import Compacted, FutureRevision, Stopped
 from kstore.model import NO_END, KeyValue, RangeQuery, prefix_end
 from kstore.mvcc import select
@@ -68,6 +68,12 @@ def version_of(log_key: bytes, record: bytes) -> tuple[int, KeyValue]:
     return LOG_KEY.unpack(log_key)[1], KeyValue(*unpack(record[HEAD:]))
 
 
+def leases_in(rows: Records) -> Iterator[tuple[int, int, int]]:
+    """The id, the TTL and the remaining seconds in each row of `Table.LEASES`."""
+    for raw, times in rows:
+        yield _LEASE.unpack(raw)[0], int.from_bytes(times[:8], 'big'), int.from_bytes(times[8:], 'big')
+
+
 def _counter(tables: Tables, name: bytes, default: int) -> int:
     raw = tables.get(Table.META, name)
     return default if raw is None else int(_U64.unpack(raw)[0])
@@ -83,13 +89,23 @@ class Store:
 
     def __init__(self, engine: Tables) -> None:
         self.engine = engine
-        self.leases = LeaseBook()
         self._held: list[int] = []
         """The revisions that reads under way need. See `holding`."""
-        self.load()
+        self.load(at_once(self.stored_leases()))
 
-    def load(self) -> None:
-        """Read the counters and leases again, after a start or a restored snapshot."""
+    def stored_leases(self) -> Steps[LeaseBook]:
+        """Read the leases and their keys from the tables, which must not change meanwhile."""
+        book = LeaseBook()
+        for lease in leases_in(self.engine.scan(Table.LEASES)):
+            book.grant(*lease)
+            yield 3
+        for raw, _ in self.engine.scan(Table.LEASED):
+            book.attach(raw[8:], _LEASE.unpack_from(raw)[0])
+            yield 2
+        return book
+
+    def load(self, leases: LeaseBook) -> None:
+        """Read the counters again and take the `stored_leases`, after a start or a restored snapshot."""
         self.revision = _counter(self.engine, b'revision', 1)
         """The revision of the newest write; an empty store is at 1."""
         self.compacted = _counter(self.engine, b'compacted', 0)
@@ -102,12 +118,7 @@ class Store:
         """The sub-revision within `_swept` at which the removal of compacted versions continues."""
         self._swept = _counter(self.engine, b'swept', 0)
         self._swept_for = self._swept
-        self.leases = LeaseBook()
-        for raw, ttl in self.engine.scan(Table.LEASES):
-            (lease_id,) = _LEASE.unpack(raw)
-            self.leases.grant(lease_id, int.from_bytes(ttl[:8], 'big'), int.from_bytes(ttl[8:], 'big'))
-        for raw, _ in self.engine.scan(Table.LEASED):
-            self.leases.attach(raw[8:], _LEASE.unpack_from(raw)[0])
+        self.leases = leases
         self.whole = True
         """False while a snapshot replaces the tables, whose contents are inconsistent until then."""
 
@@ -216,6 +227,13 @@ class Store:
         """The keys attached to a lease, ascending, with None for each deleted row that the scan passes."""
         prefix = _LEASE.pack(lease_id)
         return (name and name[len(prefix) :] for name in self._names(Table.LEASED, prefix, prefix_end(prefix)))
+
+    def first_leased(self, lease_id: int, start: bytes) -> bytes | None:
+        """The lowest key from `start` on that is attached to a lease."""
+        prefix = _LEASE.pack(lease_id)
+        end = prefix_end(prefix)
+        rows = self.engine.scan(Table.LEASED, prefix + start, None if end == NO_END else end)
+        return next((name[len(prefix) :] for name, _ in rows), None)
 
     def _names(self, table: Table, start: bytes, end: bytes) -> Iterator[bytes | None]:
         while True:

@@ -116,7 +116,8 @@ def _count(contents: Contents) -> tuple[int, int]:
 
 
 def _etcd_summary(path: Path, contents: Contents, keys: int, versions: int) -> BackupSummary:
-    return BackupSummary(IMPORTED_INDEX, contents.revision, keys, len(contents.leases), versions, path.stat().st_size)
+    leases = sum(1 for _ in contents.leases)
+    return BackupSummary(IMPORTED_INDEX, contents.revision, keys, leases, versions, path.stat().st_size)
 
 
 def _summarize(path: Path, data: bytes) -> BackupSummary:

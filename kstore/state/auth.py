@@ -28,6 +28,8 @@ PREFIX = b'auth/'
 """The key prefix of this module's rows in `Table.META`."""
 END = b'auth0'
 """The first key after all keys that begin with PREFIX."""
+FEW_KEYS = 16
+"""Up to this many keys of a lease are checked one by one. Of more, one in each permitted range is checked."""
 _SETTINGS = b'auth/settings'
 _USER = b'auth/user/'
 _ROLE = b'auth/role/'
@@ -119,11 +121,18 @@ class Auth:
 
     def check_lease(self, caller: Caller | None, lease_id: int, *, write: bool) -> None:
         """Check that the caller may write, or read, every key of a lease."""
-        if not self._is_root(caller):
-            lease = self._store.leases.get(lease_id)
-            if lease is not None:
-                for key in lease.keys:
-                    self._check(caller, WRITE if write else READ, key, None)
+        lease = None if self._is_root(caller) else self._store.leases.get(lease_id)
+        if lease is None:
+            return
+        kind = WRITE if write else READ
+        if len(lease.keys) <= FEW_KEYS or not self._store.whole:
+            for key in lease.keys:
+                self._check(caller, kind, key, None)
+            return
+        start = b''
+        while start != NO_END and (first := self._store.first_leased(lease_id, start)):
+            self._check(caller, kind, first, None)
+            start = self._permitted(caller, kind).end_around(first)
 
     def check_txn(self, caller: Caller | None, transaction: operations.Txn) -> None:
         """Check all compares and both branches, whichever will run."""
@@ -180,6 +189,10 @@ class Auth:
             self.check_lease(caller, lease_id, write=True)
 
     def _check(self, caller: Caller | None, kind: int, key: bytes, end: bytes | None) -> None:
+        if not self._permitted(caller, kind).covers(key, end or None):
+            raise Denied(PERMISSION_DENIED)
+
+    def _permitted(self, caller: Caller | None, kind: int) -> Ranges:
         if caller is None or caller.name not in self.accounts.users:
             raise Denied(PERMISSION_DENIED)
         ranges = self._ranges.get((caller.name, kind))
@@ -189,8 +202,7 @@ class Auth:
                 for permission in self.accounts.roles.get(role, ()):
                     if permission.kind in (kind, READ_WRITE):
                         ranges.add(permission.key, permission.end or None)
-        if not ranges.covers(key, end or None):
-            raise Denied(PERMISSION_DENIED)
+        return ranges
 
     # -- changes -------------------------------------------------------------------------------------------------
 

@@ -9,12 +9,14 @@ they stand for (see kstore.engine.layers). The snapshot is those tables as a str
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import zlib
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterator, Sequence
 from functools import partial
 from typing import Any
 
+from kcore.pacing import paced
 from kcore.steps import Job, Steps, at_once
 from kstore import wire
 from kstore.command import Action, Command
@@ -32,6 +34,8 @@ from kstore.wire import LEVEL, pack
 ALARMS_MAX = 256
 """Alarms raised by hand; one more is refused."""
 SNAPSHOT_CHUNK_BYTES = 512 * 1024
+SNAPSHOT_TURN_BYTES = 128 * 1024
+"""The part of a snapshot that is made in one iteration of the event loop. It may be 5,000 small rows."""
 SNAPSHOT_MAGIC = 'kstore-snapshot'
 SNAPSHOT_VERSIONS = range(1, LEVEL + 1)
 """A snapshot's version is the level of its store."""
@@ -319,8 +323,9 @@ class StoreFsm:
             self.store.whole = False
             await self.engine.clear()
             await load_snapshot(self.engine, chunks, meta.index)
+            leases = await paced(self.store.stored_leases())
             self._applied = meta.index
-            self.store.load()
+            self.store.load(leases)
             self.sessions.load()
             self.auth.load()
             self._load()
@@ -332,10 +337,14 @@ class StoreFsm:
 
 async def _stream(view: EngineView, level: int, index: int, chunk_bytes: int) -> AsyncIterator[bytes]:
     """Pieces of `_frames`, cut to size, and a trailer with the CRC-32 of all before it."""
-    crc = 0
+    crc = unpaused = 0
     pending = b''
     try:
-        for frame in _frames(view, level, index, chunk_bytes):
+        for frame in _frames(view, level, index, min(chunk_bytes, SNAPSHOT_TURN_BYTES)):
+            unpaused += len(frame)
+            if unpaused >= SNAPSHOT_TURN_BYTES:
+                unpaused = 0
+                await asyncio.sleep(0)
             crc = zlib.crc32(frame, crc)
             pending += frame
             while len(pending) >= chunk_bytes:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -11,7 +11,7 @@ from kstore.engine.layers import Engine, EngineView, Table
 from kstore.errors import Corrupt
 from kstore.model import KeyValue
 from kstore.mvcc.lease import LEASES_MAX, TTL_S_MAX, TTL_S_MIN
-from kstore.mvcc.store import version_of
+from kstore.mvcc.store import leases_in, version_of
 from kstore.state import auth
 from kstore.state.auth import Accounts
 from kstore.state.fsm import StoreFsm
@@ -31,8 +31,8 @@ class Contents:
     compacted: int
     versions: Iterable[Version]
     """All versions of all keys, by ascending revision and `sub`. Some that are compacted may still be among them."""
-    leases: Sequence[tuple[int, int, int]] = ()
-    """Each lease's id, TTL and remaining seconds; 0 remaining seconds mean the whole TTL."""
+    leases: Iterable[tuple[int, int, int]] = ()
+    """Each lease's id, TTL and remaining seconds, by ascending unsigned id. 0 remaining seconds mean the whole TTL."""
     auth: Accounts = field(default_factory=Accounts)
 
 
@@ -44,9 +44,10 @@ async def build(engine: Engine, contents: Contents, index: int) -> None:
     fsm = StoreFsm(engine)
     store = fsm.store
     fsm.raise_level()
-    if len(contents.leases) > LEASES_MAX:
-        raise Corrupt(f'there are {len(contents.leases)} leases, and the limit is {LEASES_MAX}')
-    for lease_id, ttl_s, remaining_s in contents.leases:
+    leases = list(contents.leases)
+    if len(leases) > LEASES_MAX:
+        raise Corrupt(f'there are {len(leases)} leases, and the limit is {LEASES_MAX}')
+    for lease_id, ttl_s, remaining_s in leases:
         if not lease_id or ttl_s > TTL_S_MAX:
             raise Corrupt(f'lease {lease_id} is malformed')
         store.save_lease(store.leases.grant(lease_id, max(ttl_s, TTL_S_MIN), max(0, min(remaining_s, ttl_s))))
@@ -74,11 +75,19 @@ class _Versions:
         return (Version(*version_of(log_key, record)) for log_key, record in self.view.scan(Table.LOG))
 
 
+@dataclass(frozen=True, slots=True)
+class _Leases:
+    view: EngineView
+
+    def __iter__(self) -> Iterator[tuple[int, int, int]]:
+        return leases_in(self.view.scan(Table.LEASES))
+
+
 @contextlib.contextmanager
 def read_out(fsm: StoreFsm) -> Iterator[Contents]:
     """The present contents, which later writes do not change.
 
-    Raises Stopped while a snapshot is being installed. Each pass over the versions may raise OSError, Corrupt.
+    Raises Stopped while a snapshot is being installed. A pass over versions or leases may raise OSError, Corrupt.
     """
     store = fsm.store
     store.check_whole()
@@ -87,6 +96,6 @@ def read_out(fsm: StoreFsm) -> Iterator[Contents]:
             store.revision,
             store.compacted,
             _Versions(view),
-            sorted((lease.id, lease.ttl_s, lease.remaining_s) for lease in store.leases.all()),
+            _Leases(view),
             Accounts.read(view.scan(Table.META, auth.PREFIX, auth.END)),
         )

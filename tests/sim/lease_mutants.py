@@ -34,7 +34,7 @@ LEASE_MUTANTS = (
            'now + lease.remaining_s for lease', 'now + lease.ttl_s for lease'),
     Mutant('a lease ends and its keys stay', 'store', 2, 'kstore/mvcc/txn.py', 'in store.leased(lease_id):', 'in ():'),
     Mutant('a restored snapshot keeps the old leases', 'store', 53, 'kstore/mvcc/store.py',
-           "        self.leases = LeaseBook()\n        for raw, ttl", '        for raw, ttl'),
+           'self.leases = leases', "self.leases = getattr(self, 'leases', leases)"),
     Mutant('a detached key goes with its old lease', 'store', 5, 'kstore/mvcc/store.py',
            'if old_lease and old_lease != lease:', 'if False:'),
     Mutant('a proof of leadership waits behind entries', 'locks', 2, 'kstore/member/proof.py',

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kcore.steps import Job, at_once
 from kstore.mvcc.lease import LeaseBook, LeaseClock
 
 
@@ -12,6 +13,10 @@ def clock_with(*ttls: int) -> tuple[LeaseBook, LeaseClock]:
     clock = LeaseClock(book)
     clock.promote(book, 100.0)
     return book, clock
+
+
+def due_checkpoints(clock, now):
+    return clock.checkpoints(at_once(clock.survey(now)).checkpoints, now)
 
 
 def test_a_lease_expires_at_its_deadline_and_not_before():
@@ -36,13 +41,13 @@ def test_a_renewal_starts_the_ttl_again_but_never_after_the_deadline():
 
 def test_a_new_leader_goes_on_from_the_last_checkpoint():
     book, clock = clock_with(100)
-    assert clock.due_checkpoints(150.5) == []
-    assert clock.due_checkpoints(160.5) == [(1, 40)]
+    assert due_checkpoints(clock, 150.5) == []
+    assert due_checkpoints(clock, 160.5) == [(1, 40)]
     lease = book.get(1)
     assert lease is not None
     lease.remaining_s = 40
-    assert clock.due_checkpoints(161.0) == []
-    assert clock.due_checkpoints(170.5) == [(1, 30)]
+    assert due_checkpoints(clock, 161.0) == []
+    assert due_checkpoints(clock, 170.5) == [(1, 30)]
     successor = LeaseClock(book)
     successor.promote(book, 1000.0)
     assert successor.remaining(1, 1000.0) == 40.0
@@ -62,6 +67,23 @@ def test_many_renewals_do_not_grow_the_heap():
         clock.renew(1, 100.0 + n / 1000)
     assert len(clock._heap) < 100
     assert clock.remaining(1, 110.0) > 9.0
+
+
+def test_passes_over_many_leases_pause():
+    _, clock = clock_with(*[100] * 10_000)
+    assert not Job(clock.survey(101.0)).advance()
+    for lease_id in range(2, 10_001):
+        clock.renew(lease_id, 150.0)
+    assert not Job(clock.tidy(200.0)).advance()
+    assert clock.expired(200.0) == [1]
+
+
+def test_a_lease_that_is_renewed_or_ended_during_a_survey_gets_no_checkpoint():
+    _, clock = clock_with(100, 100, 100)
+    due = at_once(clock.survey(160.5)).checkpoints
+    clock.renew(1, 160.6)
+    clock.forget(2)
+    assert clock.checkpoints(due, 160.7) == [(3, 40)]
 
 
 def test_a_demoted_leader_expires_nothing():

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import random
 
 import pytest
 
 from kcore.steps import Job
+from kstore.engine.disk import LmdbBackend
+from kstore.engine.draft import Draft
 from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend
 from kstore.errors import Stopped
@@ -22,6 +25,8 @@ FIELDS = ('key', 'version', 'create_revision', 'mod_revision', 'value')
 @pytest.fixture
 def store(monkeypatch: pytest.MonkeyPatch) -> Store:
     monkeypatch.setattr('kstore.mvcc.walk.BATCH_ROWS', 3)
+    monkeypatch.setattr('kstore.engine.layers.LEAP_ROWS', 4)
+    monkeypatch.setattr('kstore.mvcc.walk.NEWS_ROWS_MAX', 60)
     monkeypatch.setattr('kcore.steps.TURN_ROWS', 5)
     monkeypatch.setattr('kstore.mvcc.store.COMPACT_STEP_RECORDS', 2)
     return Store(Engine(MemoryBackend()))
@@ -57,6 +62,18 @@ def expected(state: list[KeyValue], query: RangeQuery, room: AnswerLimits) -> tu
     return len(inside), len(matches) > len(listed), listed
 
 
+async def test_writes_between_the_steps_do_not_change_a_count(store: Store):
+    rng = random.Random(2)
+    for _ in range(100):
+        await change(store, rng)
+        await store.engine.flush(1)
+        count = len(store.keys(b'0', NO_END))
+        job = Job(store.reading(RangeQuery(b'0', NO_END, limit=1)))
+        while not job.advance(1):
+            await change(store, rng)
+        assert job.result.total == count
+
+
 async def test_writes_flushes_and_compactions_between_the_steps_do_not_change_the_answer(store: Store):
     rng = random.Random(1)
     for _ in range(250):
@@ -79,6 +96,30 @@ async def test_writes_flushes_and_compactions_between_the_steps_do_not_change_th
         assert (job.result.total, job.result.more, listed) == expected(state, query, room), query
 
 
+async def test_a_count_of_many_keys_is_right_without_reading_them(tmp_path, monkeypatch):
+    monkeypatch.setattr('kstore.engine.layers.LEAP_ROWS', 64)
+    monkeypatch.setattr('kstore.mvcc.walk.BATCH_ROWS', 16)
+    with contextlib.closing(Engine(LmdbBackend(tmp_path))) as engine:
+        store = Store(engine)
+        for sub in range(3_000):
+            store.put(b'%04d' % sub, b'', 0, 2, sub)
+        await engine.flush(1)
+        store.delete(b'0500', 3, 0)
+        store.put(b'1500' + bytes(600), b'', 0, 3, 1)
+        store.put(b'1501+', b'', 0, 3, 2)
+        store.put(b'1502', b'', 0, 3, 3)
+        store.revision = 3
+        draft = store.over(Draft(engine))
+        draft.delete(b'1000', 4, 0)
+        draft.delete(b'1001', 4, 1)
+        draft.revision = 4
+        for reader, revision, count in [(store, 2, 2_900), (store, 3, 2_901), (draft, 4, 2_899)]:
+            for options in ({'limit': 1}, {'flags': RangeFlag.COUNT_ONLY}):
+                query = RangeQuery(b'0', b'2900', revision=revision, **options)
+                assert reader.range(query).total == count
+                assert sum(reader.reading(query)) < 1_000
+
+
 def test_an_old_version_of_a_busy_key_is_found_in_steps(store: Store):
     for revision in range(2, 102):
         store.put(b'a', b'%d' % revision, 0, revision, 0)
@@ -99,6 +140,6 @@ def test_a_read_ends_when_a_snapshot_replaces_the_tables(store: Store):
     assert not job.advance()
     store.revision = store.compacted = 9
     store.save()
-    store.load()
+    store.load(store.leases)
     with pytest.raises(Stopped):
         job.advance()

@@ -1,7 +1,8 @@
-"""A slow reader of a snapshot or a backup never stops a member's writes."""
+"""Flushes, snapshots and their slow readers never stop a member's other work."""
 
 from __future__ import annotations
 
+import asyncio
 import errno
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,8 +11,9 @@ from typing import Any
 import pytest
 
 from kcore.env import is_full
-from kstore.engine import disk
+from kstore.engine import disk, rows
 from kstore.engine.layers import Engine, Table
+from kstore.state.fsm import StoreFsm
 
 
 @pytest.fixture(autouse=True)
@@ -68,3 +70,40 @@ async def test_a_lack_of_address_space_counts_as_a_full_disk(engine: Engine, mon
             await engine.flush(1)
     await engine.flush(1)
     assert engine.backend.get(Table.KEYS, b'large') == bytes(5 << 20)
+
+
+async def turns_of(work) -> int:
+    task = asyncio.ensure_future(work)
+    turns = 0
+    while not task.done():
+        await asyncio.sleep(0)
+        turns += 1
+    await task
+    return turns
+
+
+async def test_large_values_are_flushed_and_verified_in_slices(engine: Engine, monkeypatch):
+    sizes = []
+    change = rows.change
+
+    def counted(txn, db, records):
+        records = list(records)
+        sizes.append(len(records))
+        return change(txn, db, records)
+
+    monkeypatch.setattr(rows, 'change', counted)
+    for number in range(20):
+        engine.put(Table.LOG, b'%d' % number, bytes(1 << 20))
+    await engine.flush(1)
+    assert max(sizes) <= 2
+    assert await turns_of(engine.backend.scrub()) >= 5
+
+
+async def test_a_snapshot_of_small_rows_is_made_in_slices(engine: Engine):
+    for number in range(8_000):
+        engine.put(Table.KEYS, b'%08d' % number, bytes(42))
+
+    async def read():
+        return [chunk async for chunk in StoreFsm(engine).snapshot()]
+
+    assert await turns_of(read()) >= 4
