@@ -7,11 +7,12 @@ The state machine uses this too, so a result must be the same, byte for byte, in
 from __future__ import annotations
 
 import heapq
+from collections import deque
 from collections.abc import Iterator
 from operator import itemgetter
 from typing import NamedTuple
 
-from kcore.steps import Steps
+from kcore.steps import ROW_BYTES, Steps
 from kstore.model import KeyValue, RangeFlag, RangeQuery, SortOrder, SortTarget
 from kstore.mvcc import select
 from kstore.mvcc.records import Place, pack_array
@@ -24,6 +25,8 @@ LONG_READS_MAX = 4
 """The reads of each protocol that need several iterations and run at a time. Further ones wait."""
 RANGE_KEYS_MAX = 100_000
 """The most key-values in one answer, fewer than a frame may have items (`wire.ITEMS_MAX`). A longer one is cut."""
+RUN_BYTES_MAX = 4 * 1024 * 1024
+"""The bytes of values that are sorted without a pause."""
 REMEMBERED_KEY_BYTES_MAX = 8_192
 """The count after a page is not remembered if the two keys that bound the rest are longer than this together."""
 PAGES_REMEMBERED = 1_000
@@ -149,22 +152,32 @@ class Reading:
         runs: list[list[_Ranked]] = []
         count = size = 0
         while not self._walk.is_done:
-            run = []
-            for key, place in (yield from self._matching()):
-                measure = yield from self._measure(key, place)
-                run.append((measure, place))
-                size += self._value_bytes(measure)
-            run.sort(key=_MEASURE, reverse=self._descending)
-            runs.append(run)
-            count += len(run)
-            if count > 2 * self._most or size > 2 * self._limits.bytes:
-                best, size = yield from self._best(runs)
-                runs = [best]
-                count = len(best)
+            rows = deque((yield from self._matching()))
+            while rows:
+                run, run_bytes = yield from self._sorted_run(rows)
+                runs.append(run)
+                count += len(run)
+                size += run_bytes
+                if count > 2 * self._most or size > 2 * self._limits.bytes:
+                    best, size = yield from self._best(runs)
+                    runs = [best]
+                    count = len(best)
         for _, place in self._merged(runs):
             if self._is_full:
                 break
             yield 1 + self._list(place)
+
+    def _sorted_run(self, rows: deque[Row]) -> Steps[tuple[list[_Ranked], int]]:
+        """Take the first rows and sort them. Returns them with the bytes of values that they hold."""
+        run = []
+        size = 0
+        while rows and size < RUN_BYTES_MAX:
+            key, place = rows.popleft()
+            measure = yield from self._measure(key, place)
+            run.append((measure, place))
+            size += self._value_bytes(measure)
+        run.sort(key=_MEASURE, reverse=self._descending)
+        return run, size
 
     def _measure(self, key: bytes, place: bytes) -> Steps[bytes]:
         if self._query.sort_target != SortTarget.VALUE:
@@ -189,5 +202,5 @@ class Reading:
                 break
             best.append(row)
             size += self._value_bytes(row[0])
-            yield 1
+            yield 1 + len(row[0]) // ROW_BYTES
         return best, size

@@ -27,6 +27,7 @@ def store(monkeypatch: pytest.MonkeyPatch) -> Store:
     monkeypatch.setattr('kstore.mvcc.walk.BATCH_ROWS', 3)
     monkeypatch.setattr('kstore.engine.layers.LEAP_ROWS', 4)
     monkeypatch.setattr('kstore.mvcc.walk.NEWS_ROWS_MAX', 60)
+    monkeypatch.setattr('kstore.mvcc.reading.RUN_BYTES_MAX', 30)
     monkeypatch.setattr('kcore.steps.TURN_ROWS', 5)
     monkeypatch.setattr('kstore.mvcc.store.COMPACT_STEP_RECORDS', 2)
     return Store(Engine(MemoryBackend()))
