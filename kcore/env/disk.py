@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import errno
 import fcntl
+import mmap
 import os
 import threading
 import time
@@ -19,6 +20,8 @@ from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
 T = TypeVar('T')
+SECTOR_BYTES = 512
+"""A disk writes an aligned piece of this size completely or not at all."""
 
 
 class AppendFile(Protocol):
@@ -56,6 +59,13 @@ class Disk(Protocol):
         """Replace a file atomically: after a crash it holds the old or the new content, never a mixture.
 
         sync:  False for what need not outlive a power cut, which then may leave anything.
+        """
+
+    def overwrite(self, path: Path, data: bytes) -> None:
+        """Like `replace`, for a tiny file that changes often.
+
+        If it keeps a length within SECTOR_BYTES, it is written in place. That costs the disk one page, whereas a new
+        file costs two commits of the file system's journal.
         """
 
     def rename(self, old: Path, new: Path) -> None: ...
@@ -125,7 +135,8 @@ class RealAppendFile:
         if self._zeroed < end <= self._reserved:
             ahead = min(end + AHEAD_BYTES, self._reserved)
             try:
-                self._put(data + bytes(ahead - end))
+                self._put(data)
+                self._put_zeros(end, ahead)
             except OSError as e:
                 if not is_full(e):
                     raise
@@ -144,6 +155,14 @@ class RealAppendFile:
             written = os.pwrite(self._fd, view, at)
             at += written
             view = view[written:]
+
+    def _put_zeros(self, at: int, end: int) -> None:
+        """Write zeros page by page.
+
+        One large write would make one large folio in the page cache. Each later append would dirty that as a whole.
+        """
+        while at < end:
+            at += os.pwrite(self._fd, bytes(min(mmap.PAGESIZE - at % mmap.PAGESIZE, end - at)), at)
 
     def sync(self) -> None:
         _datasync(self._fd)
@@ -250,6 +269,15 @@ class RealDisk:
         os.replace(draft, path)
         if sync:
             _sync_directory(path.parent)
+
+    def overwrite(self, path: Path, data: bytes) -> None:
+        if len(data) > SECTOR_BYTES or not path.exists() or path.stat().st_size != len(data):
+            self.replace(path, data)
+            return
+        with path.open('r+b') as file:
+            file.write(data)
+            file.flush()
+            _datasync(file.fileno())
 
     def rename(self, old: Path, new: Path) -> None:
         os.replace(old, new)

@@ -250,5 +250,9 @@ class SlowDisk(RealDisk):
             time.sleep(self.sync_delay_s)
         super().replace(path, data, mode, sync=sync)
 
+    def overwrite(self, path: Path, data: bytes) -> None:
+        time.sleep(self.sync_delay_s)
+        super().overwrite(path, data)
+
     def _open(self, path: Path, preallocate: int, mode: int) -> RealAppendFile:
         return SlowFile(path, preallocate, mode, self)

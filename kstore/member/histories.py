@@ -20,6 +20,7 @@ Only the answer to a hello is believed, because it comes from the peer's known a
 from __future__ import annotations
 
 import asyncio
+import json
 import re
 from dataclasses import replace
 from typing import Any, NoReturn
@@ -27,7 +28,7 @@ from typing import Any, NoReturn
 import structlog
 
 from kcore.env import Env, is_full
-from kcore.statefile import Damaged, read_state, write_state
+from kcore.statefile import Damaged, read_state, seal
 from kcore.tasks import set_within
 from kstore.config import StoreConfig
 from kstore.datadir import PEER_HISTORIES
@@ -49,6 +50,8 @@ ANNOUNCE_S = 1.0
 """A member announces its mark in each new term, and otherwise after so many entries and seconds."""
 SAVE_S = 5.0
 """The pause between two writes of the file. A mark of a new term is written at once."""
+PADDED_BYTES = 448
+"""The least length of the file's text. With its checksum it fits one sector."""
 
 
 class HistoryCheck:
@@ -284,8 +287,10 @@ class HistoryCheck:
             'accusations': dict(self._accusations),
             'strays': sorted(self._strays),
         }
+        # Spaces keep the length the same, so that the file is written in place.
+        text = json.dumps(state, separators=(',', ':')).encode().ljust(PADDED_BYTES)
         try:
-            await self._disk.offload(write_state, self._disk, self._path, state)
+            await self._disk.offload(self._disk.overwrite, self._path, seal(text))
         except OSError as e:
             if not is_full(e):
                 raise

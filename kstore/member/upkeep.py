@@ -27,13 +27,13 @@ log = structlog.get_logger('kstore.member')
 COMPACT_CHECK_S = 10.0
 COMPACT_SAMPLES = 64
 """Points of (time, revision) remembered for compaction by age: revisions are kept up to 1/64 longer than asked."""
-FEW_ENTRIES = 32
+FEW_ENTRIES = 128
 """The number of log entries that are not worth a flush of their own, such as the leases of an idle cluster."""
-FEW_BYTES = 128 * 1024
+FEW_BYTES = 256 * 1024
 """The size of changes that are not worth a flush of their own."""
 CALM_INTERVALS = 20
 """The number of flush intervals without a large flush after which a member counts as calm."""
-LINGER_INTERVALS = 80
+LINGER_INTERVALS = 240
 """The number of flush intervals for which a calm member lets a few changes wait."""
 
 

@@ -156,6 +156,9 @@ class SimDisk:
         if not sync:
             self._files[path].durable = 0
 
+    def overwrite(self, path: Path, data: bytes) -> None:
+        self.replace(path, data)
+
     def rename(self, old: Path, new: Path) -> None:
         self._files[new] = self._find(old)
         del self._files[old]

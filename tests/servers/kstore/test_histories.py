@@ -5,9 +5,11 @@ import shutil
 import pytest
 from structlog.testing import capture_logs
 
+from kcore.env.disk import SECTOR_BYTES
 from kcore.statefile import write_state
 from kstore.datadir import PEER_HISTORIES
 from kstore.errors import Refused
+from kstore.member.histories import PADDED_BYTES
 from kstore.ops import backup
 from kstore.server import Unusable
 from scripts.lab.waiting import until
@@ -62,6 +64,7 @@ async def test_a_damaged_file_is_written_again_and_a_newer_one_is_refused(stores
     await store.start(3)
     await remembered(store, by=3, of=2)
     await store.kill(3)
+    assert PADDED_BYTES < path.stat().st_size <= SECTOR_BYTES, 'it can be written in place'
     write_state(env.disk, path, {'version': 3})
     with pytest.raises(Refused, match='has version 3'):
         await start_and_end(store, 3)

@@ -15,6 +15,16 @@ from kcore.env import disk as files
 ENV = Env.real()
 
 
+def test_overwrite_keeps_the_file_only_if_one_sector_holds_the_whole_change(tmp_path: Path) -> None:
+    target = tmp_path / 'state'
+    ENV.disk.overwrite(target, b'old')
+    for data, is_in_place in [(b'new', True), (b'no', False), (b'a' * 513, False), (b'b' * 513, False)]:
+        before = target.stat().st_ino
+        ENV.disk.overwrite(target, data)
+        assert target.read_bytes() == data
+        assert (target.stat().st_ino == before) == is_in_place
+
+
 def test_replace_is_atomic_and_leaves_no_temporary_file(tmp_path: Path) -> None:
     target = tmp_path / 'f'
     ENV.disk.replace(target, b'old')
