@@ -32,12 +32,14 @@ class Case:
 
 
 def run(settings: Settings) -> None:
-    from bench.growth import api, node, workloads  # noqa: PLC0415 — they need `Case`
+    from bench.growth import api, node, store, store_beside_etcd, workloads  # noqa: PLC0415 — they need `Case`
 
-    wanted = [case for case in (*api.CASES, *node.CASES, *workloads.CASES) if settings.wants('growth', case.name)]
+    cases = (*api.CASES, *node.CASES, *workloads.CASES, *store.CASES)
+    wanted = [case for case in cases if settings.wants('growth', case.name)]
     with holds.recording():
         for case in progress.steps(wanted, 30, '{0.name}'):
             _compare(case, smoke=settings.smoke)
+    store_beside_etcd.run(settings)
 
 
 def _compare(case: Case, *, smoke: bool) -> None:

@@ -74,7 +74,7 @@ def test_a_comparison_without_the_programs_of_kubernetes_says_how_to_install_the
         control_plane.run(Settings(kubernetes=True, programs=tmp_path))
 
 
-@pytest.mark.parametrize('case', ['objects', 'containers-of-a-pod', 'applications'])
+@pytest.mark.parametrize('case', ['objects', 'containers-of-a-pod', 'applications', 'store-watchers'])
 @pytest.mark.repetition
 def test_the_growth_benchmark_compares_two_sizes(case: str):
     assert f'{case}/growth' in {figure['case'] for figure in bench('growth', f'--case={case}')}
