@@ -1,4 +1,4 @@
-"""`python -m bench footprint`: start time, idle memory and idle CPU of a local cluster with all its processes."""
+"""`python -m bench footprint`: start time, and idle memory, CPU and writes of a local cluster."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from pathlib import Path
 
 import psutil
 
+from bench import idle_writes
 from bench.common import Settings, now
 from bench.figures import Figures, emit, reporting
 from kcore.env import Env
@@ -97,3 +98,4 @@ def run(settings: Settings) -> None:
         case = f'run, {pods} pods'
         times = [kctl('cluster', 'run', f'--pods={pods}', '--', 'true') for _ in settings.runs_of(case)]
         emit('footprint', case, Figures({'whole_s': times}))
+    idle_writes.run(settings, processes)

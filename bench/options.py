@@ -126,8 +126,8 @@ def _mistake(args: argparse.Namespace) -> str:
         return f'--beside takes 0 to {BESIDE_MAX}'
     if args.against and (args.name not in COMPARING or not (args.against / 'kctl').is_dir()):
         return f'--against is an option of {", ".join(COMPARING)}, and names a checkout of Kubeling'
-    if args.vs and ((args.vs == 'kubernetes') != (args.name == 'control-plane') or args.against):
-        return 'the peer of control-plane is kubernetes or a checkout; that of the others is etcd'
+    if args.vs and ((args.vs == 'kubernetes') != (args.name in ('control-plane', 'footprint')) or args.against):
+        return 'the peer of control-plane is kubernetes or a checkout, that of footprint kubernetes, and else etcd'
     if args.protocol == 'etcd' and args.name not in (*store.PARTS, 'store'):
         return f'--protocol is an option of store, {", ".join(store.PARTS)}'
     if (args.plot or args.name == 'page') and importlib.util.find_spec('matplotlib') is None:
