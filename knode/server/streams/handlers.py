@@ -113,7 +113,7 @@ class StreamHandlers:
             if V5 not in request.headers.get(OFFER, '') or not _is_websocket(request):
                 raise
             # Kubernetes translates v5 to SPDY. Its translator accepts the client before it asks the runtime.
-            work = partial(streams.finish, failure(f'Internal error occurred: unable to upgrade connection: {e}'))
+            work = partial(streams.finish, failure(f'unable to upgrade connection: {e}'))
         try:
             await streams.open(request)
         except ConnectionError as e:
@@ -156,7 +156,7 @@ async def _attach(streams: RemoteStreams, state: PodState, handle: Handle, recor
     except ShimError as e:
         os.close(out)
         os.close(err)
-        await streams.finish(failure(str(e)))
+        await streams.finish(failure(f'error attaching to container: {e}'))
         return
     finally:
         os.close(child_out)

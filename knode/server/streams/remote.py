@@ -46,8 +46,16 @@ def exit_status(code: int) -> dict[str, Any]:
     }
 
 
-def failure(message: str) -> dict[str, Any]:
-    return {'metadata': {}, 'status': 'Failure', 'message': message, 'reason': 'InternalError', 'code': 500}
+def failure(cause: str) -> dict[str, Any]:
+    """The Status that reports why a command did not run. Clients read `details.causes` of every failure."""
+    return {
+        'metadata': {},
+        'status': 'Failure',
+        'message': f'Internal error occurred: {cause}',
+        'reason': 'InternalError',
+        'details': {'causes': [{'message': cause}]},
+        'code': 500,
+    }
 
 
 async def _discard(fd: int) -> None:

@@ -134,6 +134,15 @@ async def test_a_command_has_its_streams_and_its_exit_code(node: Any) -> None:
     assert orjson.loads(said[2])['details']['causes'] == [{'reason': 'ExitCode', 'message': '7'}]
 
 
+async def test_a_missing_program_is_an_internal_error_with_a_cause(node):
+    client = await node.dial(exec_path('nosuch', stdout='1'), V4)
+    error, out = [await client.open(streamtype=t) for t in ('error', 'stdout')]
+    status = orjson.loads((await client.all_ended(out, error))[1])
+    [cause] = status['details']['causes']
+    assert 'exec: "nosuch": executable file not found' in cause['message']
+    assert status['message'] == f'Internal error occurred: {cause["message"]}'
+
+
 async def test_ten_megabytes_go_through_a_command_unchanged(node: Any) -> None:
     client = await node.dial(exec_path('cat', stdin='1', stdout='1'), V4)
     error, stdin, out = [await client.open(streamtype=t) for t in ('error', 'stdin', 'stdout')]
