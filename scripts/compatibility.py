@@ -37,6 +37,8 @@ VERSIONS = ('1.27', '1.28', '1.29', '1.30', '1.31', '1.32', '1.33', '1.34', '1.3
 TIMEOUT_S = 240
 WORKERS = 4
 REPORT = Path(__file__).resolve().parent.parent / 'docs' / 'evidence' / 'clients.md'
+SINGLE_RUNS = '\n## Single runs\n'
+"""The heading of the report's last section, which this script does not generate."""
 
 
 @dataclass(frozen=True)
@@ -199,7 +201,7 @@ def report(found: Found, versions: Sequence[str]) -> str:
     lines = [
         '# kubectl and other clients',
         '',
-        '`python scripts/compatibility.py --write` runs these checks and writes this page.',
+        '`python scripts/compatibility.py --write` runs these checks and writes this page, except its last section.',
         '',
         '## kubectl',
         '',
@@ -231,7 +233,8 @@ def report(found: Found, versions: Sequence[str]) -> str:
         for check in dict.fromkeys(o.check for o in failed):
             who = ', '.join(o.subject for o in failed if o.check == check)
             lines.append(f'- **{check}** ({who}): {KNOWN_MISSING.get(check, "a defect")}')
-    return '\n'.join(lines) + '\n'
+    _, heading, single_runs = REPORT.read_text().partition(SINGLE_RUNS)
+    return '\n'.join(lines) + '\n' + heading + single_runs
 
 
 def main() -> int:
