@@ -99,11 +99,11 @@ def _renew(client: Client, node: str) -> None:
 
 
 def run(settings: Settings, processes: Processes) -> None:
-    """`processes` lists those of the cluster in a data directory."""
-    if not settings.wants('footprint', CASE) or settings.smoke:
+    """Measure the case if --case or --vs asks for it, since it is slow. `processes` lists those of a cluster."""
+    if not settings.wants('footprint', CASE) or not (settings.cases or settings.kubernetes):
         return
     programs = Upstream.find(settings.programs) if settings.kubernetes else None
-    seconds = max(settings.seconds, IDLE_S)
+    seconds = settings.seconds if settings.smoke else max(settings.seconds, IDLE_S)
     settings.plan(1, (SETTLE_S + seconds) * (2 if programs else 1))
     ours = Figures()
     theirs = Figures()
