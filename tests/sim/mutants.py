@@ -118,7 +118,7 @@ MUTANTS = (
     Mutant('compaction takes the version that is still valid', 'store', 1, 'kstore/mvcc/store.py',
            'if record[:12] != NOWHERE:\n                doomed.append((Table.LOG, record[:12]))',
            'if record[12] and revision < target:\n                doomed.append((Table.LOG, log_key))'),
-    Mutant('a watch is silent about a restored snapshot', 'store', 107, 'kstore/member/watching.py',
+    Mutant('a watch is silent about a restored snapshot', 'store', 177, 'kstore/member/watching.py',
            'subscription.behind = subscription.behind or published + 1', 'pass'),
     Mutant('a resumed watch begins one late', 'store', 0, 'kstore/client/watchstream.py',
            '        self.next = revision + 1\n        if not batch.events:', '        self.next = revision + 2\n        if not batch.events:'),
