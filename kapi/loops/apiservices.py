@@ -126,7 +126,8 @@ class ApiServices:
         entries = self._own.cache.resource(PREFIX).entries
         writers = dict.fromkeys(BUILT_IN_METRICS, self._own.of_additions())
         await self._own.of_additions().adopt(KIND, {'metadata': {'name': BUILT_IN_METRICS[0]}})
-        await asyncio.gather(*(writers.get(name, self._own).ensure(KIND, o) for name, o in wanted.items()))
+        missing = [name for name in wanted if PREFIX + name not in entries]
+        await asyncio.gather(*(writers.get(name, self._own).ensure(KIND, wanted[name]) for name in missing))
         for entry in list(entries.values()):
             name = entry.obj['metadata']['name']
             labels = entry.obj['metadata'].get('labels') or {}

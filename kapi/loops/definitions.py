@@ -71,10 +71,11 @@ class DefinitionLoop:
     async def _pass(self, group: asyncio.TaskGroup) -> bool:
         """Look at every definition that changed. Returns whether something is to be tried again."""
         entries = self._own.cache.resource(PREFIX).entries
-        self._done = {k: rv for k, rv in self._done.items() if k in entries}
-        uids = {uid_of(entry.obj) for entry in entries.values()}
-        self._installing &= uids
-        self._due &= uids
+        if max(map(len, (self._done, self._installing, self._due))) > len(entries):  # a definition is gone
+            self._done = {k: rv for k, rv in self._done.items() if k in entries}
+            uids = {uid_of(entry.obj) for entry in entries.values()}
+            self._installing &= uids
+            self._due &= uids
         again = False
         pacer = Pacer()
         for key, entry in list(entries.items()):
@@ -97,7 +98,9 @@ class DefinitionLoop:
 
     async def _settle(self, entry: Entry) -> None:
         def settle(crd: Obj) -> bool:
-            others = (e.obj for k, e in self._own.cache.resource(PREFIX).entries.items() if k != entry.key)
+            entries = self._own.cache.resource(PREFIX).entries
+            suffix = f'.{crd["spec"]["group"]}'  # a definition's name ends with its group
+            others = (entries[key].obj for key in entries if key.endswith(suffix) and key != entry.key)
             return accept(crd, others, self._own.clock.wall(), establish=uid_of(crd) in self._due)
 
         if settle(STATUS.draft(entry.obj)):
