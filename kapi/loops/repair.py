@@ -13,6 +13,7 @@ from typing import NoReturn
 
 import structlog
 
+from kapi.errors import ApiError
 from kapi.kinds.core.event import KIND as EVENTS
 from kapi.loops.triggers import every
 from kapi.registry.addresses import ALLOCATOR, CIDRS, IPS, MANAGED_BY, RANGES, SHOWN_IPS, ServiceAddresses, shown_key
@@ -68,14 +69,17 @@ class AddressRepair:
         await every(REPAIR_S, 'address repair', self.run_once)
 
     async def run_once(self) -> None:
-        """Compare and repair the addresses that have changed or did not match. Raises StorageError, ApiError."""
+        """Compare and repair the addresses that have changed or did not match. Raises StorageError."""
         pacer = Pacer()
         orphans: list[Entry] = []
         await self._catch_up()
         for key in list(self._suspects):
             await pacer.spend(COMPARE_ROWS)
             await self._catch_up()
-            orphans += await self._repair(key)
+            try:
+                orphans += await self._repair(key)
+            except ApiError as e:  # an Event that is refused in every pass must not block the other addresses
+                log.warning('a mismatch of an address was not reported', claim=key, err=str(e))
         await self._release(orphans)
 
     async def _catch_up(self) -> None:

@@ -23,7 +23,6 @@ from kcore.features.gates import HEADER, Gates
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_micro
 from kcore.metrics import CONTENT_TYPE, scrape
-from kcore.pacing import paced
 
 _ARCHITECTURE = {'x86_64': 'amd64', 'aarch64': 'arm64'}.get(platform.machine(), platform.machine())
 HEALTH = ('/healthz', '/livez', '/readyz')
@@ -154,7 +153,7 @@ async def _openapi(ctx: Context, path: str) -> Reply:
     name = path.removeprefix('/openapi/v3').strip('/')
     if not name:
         return Reply(await openapi.index())
-    found = await paced(openapi.building(name))
+    found = await openapi.v3(name)
     if found is None:
         raise UnknownPath(path)
     body, digest = found

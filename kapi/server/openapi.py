@@ -60,23 +60,30 @@ class OpenApi:
         self._generation = -1
         self._kinds: dict[str, list[Kind]] = {}
         self._documents: dict[str, tuple[bytes, str]] = {}
+        self._v3_lock = asyncio.Lock()
+        """Lets concurrent requests share the build of a v3 document."""
         self._v2 = {False: _V2Cache(), True: _V2Cache()}
         """The v2 document, keyed by whether it is protobuf."""
 
     async def index(self) -> bytes:
-        digests = await paced(self._digests())
+        async with self._v3_lock:
+            digests = await paced(self._digests())
         paths = {name: {'serverRelativeURL': f'/openapi/v3/{name}?hash={digest}'} for name, digest in digests.items()}
         for remote in self._aggregator.remotes():
             if remote.openapi_url:
                 paths[f'apis/{remote.group}/{remote.version}'] = {'serverRelativeURL': remote.openapi_url}
         return orjson.dumps({'paths': paths})
 
-    def document(self, name: str) -> tuple[bytes, str] | None:
+    async def v3(self, name: str) -> tuple[bytes, str] | None:
         """The OpenAPI v3 document of a name such as `api/v1` or `apis/apps/v1`, and its hash."""
-        return at_once(self.building(name))
+        async with self._v3_lock:
+            return await paced(self._document(name))
 
-    def building(self, name: str) -> Steps[tuple[bytes, str] | None]:
-        """Compute `document` in steps."""
+    def document(self, name: str) -> tuple[bytes, str] | None:
+        """Like `v3`, for a caller that cannot wait."""
+        return at_once(self._document(name))
+
+    def _document(self, name: str) -> Steps[tuple[bytes, str] | None]:
         self._refresh()
         kinds = self._kinds.get(name)
         if kinds is None or name in self._documents:
@@ -99,7 +106,7 @@ class OpenApi:
         self._refresh()
         digests = {}
         for name in self._kinds:  # a refresh replaces this dictionary, and does not change it
-            found = yield from self.building(name)
+            found = yield from self._document(name)
             if found is not None:
                 digests[name] = found[1]
         return digests

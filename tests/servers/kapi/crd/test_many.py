@@ -54,6 +54,12 @@ async def test_a_definition_can_be_deleted_during_a_build_of_openapi_v2(world, c
     assert b'crontabs' not in document
 
 
+async def test_concurrent_requests_share_the_build_of_an_openapi_v3_document(world, monkeypatch):
+    built = calls_by_iteration(monkeypatch, OpenApi, '_build')
+    await asyncio.gather(*(world.server.openapi.v3('api/v1') for _ in range(3)))
+    assert sum(map(len, built)) == 1
+
+
 async def test_the_index_of_openapi_v3_builds_few_documents_in_an_iteration(api, monkeypatch):
     built = calls_by_iteration(monkeypatch, OpenApi, '_build')
     await api.get('/openapi/v3')

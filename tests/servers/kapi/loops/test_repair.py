@@ -96,6 +96,18 @@ async def test_a_lost_address_claim_is_restored_so_that_no_other_service_gets_th
     assert await shop.reasons() == ['ClusterIPNotAllocated', 'PortNotAllocated']
 
 
+async def test_a_refused_event_does_not_keep_other_addresses_from_their_repair(shop):
+    spec = (await shop.service('web'))['spec']
+    keys = [IPS + spec['clusterIP'], f'{PORTS}{spec["ports"][0]["nodePort"]}']
+    for key in keys:
+        await shop.cache.delete(key)
+    quota = {'metadata': {'name': 'q'}, 'spec': {'hard': {'count/events': '0'}}}
+    assert (await shop.api.post('/api/v1/namespaces/default/resourcequotas', quota)).status == 201
+    await shop.repair()
+    assert await shop.reasons() == []
+    assert all(map(shop.cache.peek, keys))
+
+
 async def test_two_services_with_one_address_get_one_event_and_are_left_unchanged(shop: Shop) -> None:
     spec = (await shop.service('web'))['spec']
     await shop.cache.delete(IPS + spec['clusterIP'])
