@@ -14,6 +14,8 @@ from kcore.ip import parse_ip, split_address
 from kubeling.cluster.settings.model import API_PROCESSES_MAX
 
 SECONDS_MAX = 3600
+PEERS = {'control-plane': ('kubernetes',), 'footprint': ('kubernetes',), 'growth': ('etcd', 'kubernetes')}
+"""What --vs may name for a benchmark. For all others it is etcd."""
 BESIDE_MAX = 256
 OBJECTS = range(50, 100_001)
 """The values of --objects. With fewer, the 50 clients would change the same objects at once."""
@@ -126,8 +128,8 @@ def _mistake(args: argparse.Namespace) -> str:
         return f'--beside takes 0 to {BESIDE_MAX}'
     if args.against and (args.name not in COMPARING or not (args.against / 'kctl').is_dir()):
         return f'--against is an option of {", ".join(COMPARING)}, and names a checkout of Kubeling'
-    if args.vs and ((args.vs == 'kubernetes') != (args.name in ('control-plane', 'footprint')) or args.against):
-        return 'the peer of control-plane is kubernetes or a checkout, that of footprint kubernetes, and else etcd'
+    if args.vs and (args.vs not in PEERS.get(args.name, ('etcd',)) or args.against):
+        return f'--vs takes {" or ".join(PEERS.get(args.name, ("etcd",)))} for {args.name}, and excludes --against'
     if args.protocol == 'etcd' and args.name not in (*store.PARTS, 'store'):
         return f'--protocol is an option of store, {", ".join(store.PARTS)}'
     if (args.plot or args.name == 'page') and importlib.util.find_spec('matplotlib') is None:

@@ -32,7 +32,7 @@ class Case:
 
 
 def run(settings: Settings) -> None:
-    from bench.growth import api, node, store, store_beside_etcd, workloads  # noqa: PLC0415 — they need `Case`
+    from bench.growth import api, api_beside_kubernetes, node, store, store_beside_etcd, workloads  # noqa: PLC0415 — they need `Case`
 
     cases = (*api.CASES, *node.CASES, *workloads.CASES, *store.CASES)
     wanted = [case for case in cases if settings.wants('growth', case.name)]
@@ -40,6 +40,7 @@ def run(settings: Settings) -> None:
         for case in progress.steps(wanted, 30, '{0.name}'):
             _compare(case, smoke=settings.smoke)
     store_beside_etcd.run(settings)
+    api_beside_kubernetes.run(settings)
 
 
 def _compare(case: Case, *, smoke: bool) -> None:

@@ -5,16 +5,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-import tempfile
-from collections.abc import Awaitable, Callable, Iterator
-from pathlib import Path
+from collections.abc import Awaitable, Callable
 
 import orjson
 
-from bench.common import kstore
 from bench.figures import Figures
-from bench.growth import Case
-from scripts.lab.apiserver import Connection, Server, connected, request, serving
+from bench.growth import Case, holds
+from bench.growth import api_states as states
+from bench.growth.api_client import TABLE, Starter, client_of, our_servers
+from scripts.lab.apiserver import Connection, Server, connected, request
 from scripts.lab.usage import peak_rss_mb, rss_mb
 
 NAMESPACES = '/api/v1/namespaces'
@@ -22,17 +21,55 @@ MAPS = f'{NAMESPACES}/default/configmaps'
 CRDS = '/apis/apiextensions.k8s.io/v1/customresourcedefinitions'
 LARGE_BYTES = 1_000_000
 LISTED = 2_000
-TABLE = 'application/json;as=Table;g=meta.k8s.io;v=v1'
+EDITS = 5
 Job = Callable[[Connection, int], Awaitable[None]]
 
 
-@contextlib.contextmanager
-def _server() -> Iterator[Server]:
-    """An API server over a store of one member."""
-    with kstore(1) as target, tempfile.TemporaryDirectory(prefix='bench-growth-') as directory:
-        host, port = target.endpoints[0]
-        with serving(f'kstore://{host}:{port}', Path(directory)) as (server, _):
-            yield server
+def _beside_many(kind: type[states.State], count: int, *, restarts: bool = False) -> Figures:
+    """Fill a server, read all that it has, and make small changes. `cpu_s` is that of the reads.
+
+    With `restarts` a new process does the reads, and `start_cpu_s` is the cost of its start.
+    """
+    figures = Figures()
+
+    async def measure(start: Starter) -> None:
+        async with contextlib.AsyncExitStack() as running:
+            server = running.enter_context(start())
+            state = kind(await running.enter_async_context(client_of(server)), count)
+            with holds.longest(figures, server.pid, name='fill_held_ms'):
+                await state.fill()
+            if restarts:
+                await running.aclose()
+                server = running.enter_context(start())
+                state.client = await running.enter_async_context(client_of(server))
+                figures.add(start_cpu_s=server.cpu_s())
+            with holds.longest(figures, server.pid):
+                cpu = server.cpu_s()
+                await state.read()
+                figures.add(cpu_s=server.cpu_s() - cpu)
+                await holds.small_operation(figures, state.change, server.pid)
+
+    with our_servers() as start:
+        asyncio.run(measure(start))
+    return figures
+
+
+def _edits(count: int) -> Figures:
+    """The memory that stays after further edits of a definition, each followed by a list of its objects."""
+
+    async def measure(server: Server) -> Figures:
+        async with client_of(server) as client:
+            things = states.CustomObjects(client, count)
+            await things.fill()
+            memory = []
+            for _ in range(EDITS):
+                await things.edit()
+                await client.read(things.converted)
+                memory.append(rss_mb(server.pid))
+            return Figures({'grown_mb': [max(memory[-1] - memory[0], 0)]})
+
+    with our_servers() as start, start() as server:
+        return asyncio.run(measure(server))
 
 
 def _measured(job: Job, size: int) -> Figures:
@@ -43,12 +80,13 @@ def _measured(job: Job, size: int) -> Figures:
             await job(connection, 1)
             cpu = server.cpu_s()
             memory = rss_mb(server.pid)
-            await job(connection, size)
             figures = Figures()
+            with holds.longest(figures, server.pid):
+                await job(connection, size)
             figures.add(cpu_s=server.cpu_s() - cpu, grown_mb=max(rss_mb(server.pid) - memory, 0))
             return figures
 
-    with _server() as server:
+    with our_servers() as start, start() as server:
         return asyncio.run(measure(server))
 
 
@@ -121,12 +159,13 @@ def _lists_at_once(accept: str, clients: int) -> Figures:
         async with connected(server, clients) as connections:
             cpu = server.cpu_s()
             memory = rss_mb(server.pid)
-            await asyncio.gather(*map(read, connections))
             figures = Figures()
+            with holds.longest(figures, server.pid):
+                await asyncio.gather(*map(read, connections))
             figures.add(cpu_s=server.cpu_s() - cpu, grown_mb=peak_rss_mb(server.pid) - memory)
             return figures
 
-    with _server() as server:
+    with our_servers() as start, start() as server:
         return asyncio.run(measure(server))
 
 
@@ -144,3 +183,20 @@ CASES += (
     Case('lists-at-once', 60, functools.partial(_lists_at_once, 'application/json')),
     Case('tables-at-once', 40, functools.partial(_lists_at_once, TABLE)),
 )
+CASES += tuple(
+    Case(name, usual, functools.partial(_beside_many, kind, restarts=kind in {states.Secrets, states.Definitions}))
+    for name, usual, kind in (
+        ('definitions', 30, states.Definitions),
+        ('custom-objects', 500, states.CustomObjects),
+        ('large-secrets', 100, states.Secrets),
+        ('namespaces', 100, states.Namespaces),
+        ('role-bindings', 200, states.RoleBindings),
+        ('events', 500, states.Events),
+        ('services', 300, states.Services),
+        ('finished-jobs', 200, states.FinishedJobs),
+        ('leases', 200, states.Leases),
+        ('pods-under-a-quota', 200, states.PodsUnderQuota),
+        ('watchers', 100, states.Watchers),
+    )
+)
+CASES += (Case('edits-of-a-definition', 500, _edits),)
