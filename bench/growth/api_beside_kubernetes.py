@@ -18,7 +18,7 @@ from bench.common import CannotRun, Settings, now
 from bench.control_plane.planes import Upstream
 from bench.figures import Figures, emit
 from bench.growth import SMOKE_FRACTION, holds
-from bench.growth.api_client import ApiClient, client_of, our_servers
+from bench.growth.api_client import ApiClient, client_of, our_servers, patiently
 from bench.growth.api_states import CORE, CustomObjects, Definitions, PodsUnderQuota, Secrets
 from kapi.server import openapiv2
 from kclient import kubeconfig
@@ -102,7 +102,7 @@ async def _list_after_an_edit(server: Server, client: ApiClient, count: int, fig
     await things.fill()
     async with _beside_a_reader(server, figures):
         await things.edit()
-        await client.read(things.converted)
+        await patiently(lambda: client.read(things.converted))
 
 
 async def _idle_writes(server: Server, client: ApiClient, count: int, figures: Figures) -> None:

@@ -7,9 +7,9 @@ import base64
 import contextlib
 import os
 import tempfile
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import aiohttp
 import orjson
@@ -18,6 +18,8 @@ from bench.common import kstore
 from kapi.storage.encryption import KEY_BYTES
 from kcore.meta.objects import Obj
 from scripts.lab.apiserver import MANY_IN_FLIGHT, Server, serving
+
+T = TypeVar('T')
 
 JSON = 'application/json'
 PROTOBUF = 'application/vnd.kubernetes.protobuf'
@@ -114,14 +116,20 @@ class ApiClient:
     async def until(self, path: str, is_reached: Callable[[Any], object] = bool) -> None:
         """Get a path until it exists, and the server's response passes the test."""
         async with asyncio.timeout(PATIENCE_S):
-            while True:
-                try:
-                    if is_reached(await self.ask('GET', path)):
-                        return
-                except Refused as e:
-                    if e.status not in {404, 429}:  # Kubernetes sends 429 while it fills a new cache
-                        raise
+            while not is_reached(await patiently(lambda: self.ask('GET', path))):
                 await asyncio.sleep(POLL_S)
+
+
+async def patiently(request: Callable[[], Awaitable[T]]) -> T:
+    """Repeat a request while its kind is not served yet, or while Kubernetes fills its cache of the kind."""
+    async with asyncio.timeout(PATIENCE_S):
+        while True:
+            try:
+                return await request()
+            except Refused as e:
+                if e.status not in {404, 429}:
+                    raise
+            await asyncio.sleep(POLL_S)
 
 
 @contextlib.asynccontextmanager

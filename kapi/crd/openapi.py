@@ -15,7 +15,7 @@ from kcore.meta.gvk import Resource
 from kcore.steps import Steps
 
 Json = dict[str, Any]
-FIELD_ROWS = 2
+FIELD_ROWS = 4
 """The cost of copying the schema of one field, in the unit of `kcore.steps`."""
 _API_VERSION = {'type': 'string', 'description': 'APIVersion defines the group and version that this object follows.'}
 _KIND = {'type': 'string', 'description': 'Name of the type that this object is of.'}

@@ -21,10 +21,8 @@ from kcore.meta.objects import Obj
 from kcore.pacing import paced
 from kcore.steps import PAUSE, Steps, at_once
 
-KIND_ROWS = 1_000
-"""The cost of building the paths and schemas of a built-in kind, in the unit of `kcore.steps`."""
 ENCODED_ROW_BYTES = 512
-"""The bytes that can be encoded as JSON, or hashed, at the cost of one such unit."""
+"""The bytes that can be encoded as JSON, or hashed, at the cost of one unit of `kcore.steps`."""
 HASHED_BYTES = 1024 * 1024
 """The most bytes that are hashed in one step."""
 
@@ -195,7 +193,7 @@ class OpenApi:
             paths |= own_paths
             schemas |= own_schemas
             shared |= referred([own_paths, own_schemas], self._schemas.gates)
-            yield PAUSE if kind.edition else KIND_ROWS
+            yield PAUSE
         return {
             'openapi': '3.0.0',
             'info': self._info(),

@@ -25,9 +25,9 @@ SENT_TYPE = 'application/com.github.proto-openapi.spec.v2.v1.0+protobuf'
 
 It lacks the `@` of the requested type, which Go's media type parser refuses.
 """
-PATH_ROWS = 400
+PATH_ROWS = 800
 """The cost of building and encoding a path, in the unit of `kcore.steps`."""
-SCHEMA_ROWS = 4
+SCHEMA_ROWS = 12
 """The cost of converting or encoding one level of a schema, in the same unit."""
 _METHODS = {'get': 2, 'put': 3, 'post': 4, 'delete': 5, 'patch': 8}
 _REF = '#/components/schemas/'

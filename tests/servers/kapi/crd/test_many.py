@@ -60,10 +60,10 @@ async def test_concurrent_requests_share_the_build_of_an_openapi_v3_document(wor
     assert sum(map(len, built)) == 1
 
 
-async def test_the_index_of_openapi_v3_builds_few_documents_in_an_iteration(api, monkeypatch):
+async def test_the_index_of_openapi_v3_builds_one_document_in_an_iteration(api, monkeypatch):
     built = calls_by_iteration(monkeypatch, OpenApi, '_build')
     await api.get('/openapi/v3')
-    assert max(map(len, built)) <= 4
+    assert set(map(len, built)) == {1}
 
 
 @pytest.mark.parametrize(
