@@ -7,7 +7,7 @@ Theory: controller-runtime pkg/reconcile/reconcile.go.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Literal, cast
@@ -54,6 +54,8 @@ class Terminal(Exception):
 Reconcile = Callable[['Ctx', str], Awaitable[Result | None]]
 Keys = Callable[['Ctx', Obj | None, Obj | None], Iterable[str]]
 """A function that maps a change (context, old, new) to the keys of the primary resource to reconcile."""
+FieldSelectors = Mapping[Resource, str]
+"""A field selector for each resource of which a controller caches only some objects, as with Secrets."""
 
 
 def own_key(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
@@ -88,6 +90,7 @@ class Controller:
     workers: int = 1
     concerns: Keys = own_key
     """Maps a change of the primary resource to the keys to reconcile."""
+    only: FieldSelectors = field(default_factory=dict, compare=False)
 
     @property
     def resources(self) -> tuple[Resource, ...]:
@@ -102,6 +105,7 @@ class Loop:
     run: Callable[[Ctx], Awaitable[object]]
     resources: tuple[Resource, ...] = ()
     """The resources that the server must have for this controller to run."""
+    only: FieldSelectors = field(default_factory=dict, compare=False)
 
 
 def controller(
@@ -112,23 +116,27 @@ def controller(
     watches: Iterable[Watching] = (),
     workers: int = 1,
     concerns: Keys | None = None,
+    only: FieldSelectors | None = None,
 ) -> Callable[[Reconcile], Controller]:
     """Declare the decorated function as a controller.
 
     A change of an object in `owns` enqueues its controlling owner, and every possible adopter when it has none.
     `concerns` selects the changes of the primary resource to reconcile; by default all.
+    `only` limits what the controller's caches hold.
     """
 
     def declare(reconcile: Reconcile) -> Controller:
         keys = concerns if concerns is not None else own_key
-        return Controller(name, primary, reconcile, tuple(owns), tuple(watches), workers, keys)
+        return Controller(name, primary, reconcile, tuple(owns), tuple(watches), workers, keys, only or {})
 
     return declare
 
 
-def loop(name: str, *, needs: Iterable[Resource] = ()) -> Callable[[Callable[[Ctx], Awaitable[object]]], Loop]:
+def loop(
+    name: str, *, needs: Iterable[Resource] = (), only: FieldSelectors | None = None
+) -> Callable[[Callable[[Ctx], Awaitable[object]]], Loop]:
     """Declare the function below as a controller that runs by itself. `needs`: what it reads from caches."""
-    return lambda run: Loop(name, run, tuple(needs))
+    return lambda run: Loop(name, run, tuple(needs), only or {})
 
 
 def by_controller(obj: Obj) -> Iterable[str]:
@@ -163,6 +171,7 @@ class Ctx:
     """For each key in work, the monotonic second before which it is not reconciled again."""
     gates: Gates = DEFAULT
     """The cluster's gates. The controllers restart when they change."""
+    only: FieldSelectors = field(default_factory=dict)
     _indexed: dict[Resource, Informer] = field(default_factory=dict, init=False)
     """The results of `informer`, which the handlers ask for at every event."""
 
@@ -188,7 +197,7 @@ class Ctx:
     def informer(self, r: Resource) -> Informer:
         informer = self._indexed.get(r)
         if informer is None or informer.is_dropped:
-            informer = self._indexed[r] = self.informers.get(r, indexers=_INDEXERS)
+            informer = self._indexed[r] = self.informers.get(r, field_selector=self.only.get(r, ''), indexers=_INDEXERS)
         return informer
 
     def get(self, r: Resource, key: str) -> Obj | None:
@@ -207,7 +216,9 @@ class Ctx:
         `by` must be a module-level function; its first use builds the index.
         """
         name = f'{by.__module__}.{by.__qualname__}'
-        return self.informers.get(r, indexers={name: by}).store.by_index(name, value)
+        store = self.informer(r).store
+        store.add_indexer(name, by)
+        return store.by_index(name, value)
 
     def owned(self, r: Resource, owner: Obj) -> Objects:
         """Objects whose controller is `owner`."""

@@ -69,7 +69,7 @@ class Runner:
     ) -> None:
         self._env = env
         self.metrics = metrics if metrics is not None else Metrics()
-        self._informers = InformerSet(client, transform=strip_managed_fields)
+        self._informers = InformerSet(client, transform=_slim)
         self._client = client
         self._reconciles = count(1)
         self._recorders: list[EventRecorder] = []
@@ -90,6 +90,7 @@ class Runner:
                 declared.name,
                 figures=self.metrics.figures,
                 gates=client.release.gates,
+                only=declared.only,
             )
             ctx.templates = templates
             if declared.name == FEDERATION:
@@ -178,6 +179,17 @@ class Runner:
             finally:
                 _release(ctx, key)
             self.metrics.reconciled(declared.name, outcome, self._env.clock.monotonic() - began)
+
+
+def _slim(obj: Obj) -> None:
+    """Remove what no controller reads.
+
+    Nobody reads the annotations of an object that is cached as metadata. One of them is `kubectl apply`'s copy of the
+    whole object, with a Secret's data.
+    """
+    strip_managed_fields(obj)
+    if obj.get('kind') == 'PartialObjectMetadata':
+        obj['metadata'].pop('annotations', None)
 
 
 def _release(ctx: Ctx, key: str) -> None:
@@ -339,5 +351,6 @@ def _feed(ctx: Ctx, declared: Controller, triggers: Triggers) -> None:
     for resource in declared.owns:
         follow(resource, controller_keys(declared.primary))
     for watching in declared.watches:
-        ctx.informers.get(watching.resource, indexers=watching.indexers)
+        for name, index in watching.indexers.items():
+            ctx.informer(watching.resource).store.add_indexer(name, index)
         follow(watching.resource, watching.keys)

@@ -34,8 +34,8 @@ ROUTING = (
     ingress.INGRESSES, ingress.INGRESSCLASSES, ingress.GATEWAYCLASSES, ingress.GATEWAYS, *ingress.ROUTES,
     ingress.REFERENCEGRANTS, ingress.LISTENERSETS, ingress.BACKENDTLSPOLICIES,
 )  # fmt: skip
-REFERENCED = SERVICES, SECRETS, NAMESPACES
-"""Resources whose changes matter only if the latest plan has looked the object up."""
+NO_HELM_RELEASES = 'type!=helm.sh/release.v1'
+"""The Secrets to watch. Those in which Helm keeps its releases are many and large, and no route can use one."""
 REST_FACTOR = 4
 """The pause between two plans, as a multiple of the time that the first one took."""
 REBIND_S = 2.0
@@ -72,7 +72,8 @@ class Controller:
         self._pool = Pool(Endpoints(self._informers.get(ENDPOINTSLICES)).lookup, dial)
         self.server = Server(self._pool, self._env.rng, connections_max)
         self._elector = LeaderElector(client, self._env, NAME, 'kube-system', identity)
-        watched = {resource: self._informers.get(resource) for resource in (*ROUTING, *REFERENCED)}
+        watched = {resource: self._informers.get(resource) for resource in (*ROUTING, SERVICES, NAMESPACES)}
+        watched[SECRETS] = self._informers.get(SECRETS, field_selector=NO_HELM_RELEASES)
         watched[NODES] = self._informers.get(NODES, label_selector=REAL_NODES)
         self._stores = {resource: informer.store for resource, informer in watched.items()}
         self._stores[ingress.REFERENCEGRANTS].add_indexer(NAMESPACE_INDEX, by_namespace)
@@ -102,6 +103,7 @@ class Controller:
 
     def _on_change(self, resource: Resource, old: Obj | None, new: Obj | None) -> None:
         obj = new or old or {}
+        # A change of any other resource matters only if the latest plan has looked the object up.
         if resource in ROUTING or (resource, key_of(obj)) in self._next.read or ingress.is_managed(obj):
             self._stale.set()
         if resource == NODES and machine_of(old or {}) != machine_of(new or {}):

@@ -11,13 +11,17 @@ from kclient.errors import NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcore.contracts.jointoken import SIGNATURE, detached_signature
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
-from kcore.meta.objects import Obj, deleting, name_of, namespace_of
+from kcore.meta.objects import Obj, deleting, name_of
 from kcore.meta.times import parse_time
 
 TYPE = 'bootstrap.kubernetes.io/token'
 NAMESPACE = 'kube-system'
 PUBLIC = 'kube-public'
 CLUSTER_INFO = 'cluster-info'
+ONLY = {
+    SECRETS: f'metadata.namespace={NAMESPACE},type={TYPE}',
+    CONFIGMAPS: f'metadata.namespace={PUBLIC},metadata.name={CLUSTER_INFO}',
+}
 
 
 def field(secret: Obj, name: str) -> str:
@@ -26,10 +30,6 @@ def field(secret: Obj, name: str) -> str:
         return base64.b64decode(str((secret.get('data') or {}).get(name) or '')).decode('utf-8')
     except ValueError:
         return ''
-
-
-def is_token(secret: Obj) -> bool:
-    return secret.get('type') == TYPE and namespace_of(secret) == NAMESPACE
 
 
 def expires_in_s(secret: Obj, now: datetime) -> float | None:
@@ -56,30 +56,27 @@ def signatures(content: str, secrets: Iterable[Obj], now: datetime) -> dict[str,
     return found
 
 
-def cluster_info(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    return (f'{PUBLIC}/{CLUSTER_INFO}',) if any(s is not None and is_token(s) for s in (old, new)) else ()
+def cluster_info(_c: Ctx, _old: Obj | None, _new: Obj | None) -> Iterable[str]:
+    return (f'{PUBLIC}/{CLUSTER_INFO}',)
 
 
-@controller('bootstrap-signer', primary=CONFIGMAPS, watches=[Watching(SECRETS, cluster_info)])
+@controller('bootstrap-signer', primary=CONFIGMAPS, watches=[Watching(SECRETS, cluster_info)], only=ONLY)
 async def sign(c: Ctx, key: str) -> Result | None:
-    if key != f'{PUBLIC}/{CLUSTER_INFO}':
-        return None
     info = c.get(CONFIGMAPS, key)
     content = str((info.get('data') or {}).get('kubeconfig') or '') if info is not None else ''
     if info is None or not content:
         return None
-    tokens = [s for s in c.in_namespace(SECRETS, NAMESPACE) if is_token(s)]
-    wanted = signatures(content, tokens, c.now())
+    wanted = signatures(content, c.list(SECRETS), c.now())
     held = {k: v for k, v in info['data'].items() if k.startswith(SIGNATURE)}
     if wanted != held:
         await c.patch(CONFIGMAPS, info, {'data': {**dict.fromkeys(held), **wanted}})
     return None
 
 
-@controller('token-cleaner', primary=SECRETS)
+@controller('token-cleaner', primary=SECRETS, only=ONLY)
 async def clean(c: Ctx, key: str) -> Result | None:
     secret = c.get(SECRETS, key)
-    if secret is None or not is_token(secret) or deleting(secret):
+    if secret is None or deleting(secret):
         return None
     left = expires_in_s(secret, c.now())
     if left is None:

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 from kclient.errors import AlreadyExists, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller
-from kcontrol.controllers.rootca.reconcile import NAME as ROOT_CA
+from kcontrol.controllers.rootca.reconcile import ONLY as ROOT_CA_ONLY
 from kcore.contracts.certificates import BUNDLES, REQUESTS, bundle_prefix
 from kcore.meta.gvk import CONFIGMAPS
 from kcore.meta.objects import Obj, name_of, namespace_of, spec_of, uid_of
@@ -33,10 +33,16 @@ def _of_root_ca(_: Ctx, _old: Obj | None, new: Obj | None) -> Iterable[str]:
 
     That happens in a new cluster, and whenever the authority changes.
     """
-    return (KEY,) if new is not None and name_of(new) == ROOT_CA and namespace_of(new) == 'kube-system' else ()
+    return (KEY,) if new is not None and namespace_of(new) == 'kube-system' else ()
 
 
-@controller('trustbundlepublisher', primary=BUNDLES, concerns=_of_bundle, watches=[Watching(CONFIGMAPS, _of_root_ca)])
+@controller(
+    'trustbundlepublisher',
+    primary=BUNDLES,
+    concerns=_of_bundle,
+    watches=[Watching(CONFIGMAPS, _of_root_ca)],
+    only=ROOT_CA_ONLY,
+)
 async def publish(c: Ctx, _key: str) -> Result | None:
     """Keep one ClusterTrustBundle for the API server's signer, with the CA that the manager's kubeconfig trusts."""
     if c.client.config.ca_data is None:

@@ -22,7 +22,7 @@ NEEDS = SECRETS, SERVICEACCOUNTS, PODS
 PERIOD_S = 86_400.0
 
 
-@loop('legacy-serviceaccount-token-cleaner', needs=NEEDS)
+@loop('legacy-serviceaccount-token-cleaner', needs=NEEDS, only={SECRETS: f'type={TYPE}'})
 async def run(c: Ctx) -> NoReturn:
     for informer in [c.informer(resource) for resource in NEEDS]:
         await informer.synced()
@@ -43,8 +43,6 @@ async def sweep(c: Ctx) -> None:
     if not tracked_long_enough(tracking, now, period):
         return
     for secret in c.list(SECRETS):
-        if secret.get('type') != TYPE:
-            continue
         account = c.get(SERVICEACCOUNTS, f'{namespace_of(secret)}/{annotations_of(secret).get(ACCOUNT)}')
         match plan(secret, account, _mounted(c, namespace_of(secret)), now, period):
             case 'mark':

@@ -11,7 +11,7 @@ import copy
 from collections.abc import Iterable
 
 from kclient.errors import Conflict, NotFound
-from kcontrol.controller import Ctx, Result, Watching, controller, own_key
+from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.loadbalancer.plan import Assignment, Settings, assign
 from kcontrol.controllers.loadbalancer.pool import Pool
 from kcore.contracts.balancer import CONDITION, LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION, entries_of
@@ -73,8 +73,8 @@ def _on_node(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     return (KEY,) if before != after else ()
 
 
-def _on_settings(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    return (KEY,) if SETTINGS in own_key(c, old, new) else ()
+def _on_settings(_c: Ctx, _old: Obj | None, _new: Obj | None) -> Iterable[str]:
+    return (KEY,)
 
 
 @controller(
@@ -82,6 +82,7 @@ def _on_settings(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     primary=SERVICES,
     concerns=_on_service,
     watches=[Watching(NODES, _on_node), Watching(CONFIGMAPS, _on_settings)],
+    only={CONFIGMAPS: 'metadata.namespace=kube-system,metadata.name=load-balancer'},
 )
 async def reconcile(c: Ctx, key: str) -> Result | None:
     written = c.state['written'] = [k for k in c.state.get('written', ()) if not c.sees_itself(k)]

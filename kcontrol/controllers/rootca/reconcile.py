@@ -11,6 +11,7 @@ from kcore.meta.gvk import CONFIGMAPS, NAMESPACES
 from kcore.meta.objects import Obj, annotations_of, deleting, namespace_of
 
 NAME = 'kube-root-ca.crt'
+ONLY = {CONFIGMAPS: f'metadata.name={NAME}'}
 DESCRIPTION = 'kubernetes.io/description'
 LOOK_AGAIN_S = 30.0
 """The interval at which the CA is read again. It may be replaced without any change of an object."""
@@ -23,10 +24,10 @@ TEXT = (
 
 def namespace_of_changed(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     obj = new if new is not None else old
-    return (namespace_of(obj),) if obj is not None and obj['metadata']['name'] == NAME else ()
+    return (namespace_of(obj),) if obj is not None else ()
 
 
-@controller('rootca', primary=NAMESPACES, watches=[Watching(CONFIGMAPS, namespace_of_changed)])
+@controller('rootca', primary=NAMESPACES, watches=[Watching(CONFIGMAPS, namespace_of_changed)], only=ONLY)
 async def reconcile(c: Ctx, key: str) -> Result | None:
     began = c.env.clock.monotonic()
     code = 500

@@ -30,13 +30,18 @@ def secrets_of(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def _by_account(secret: Obj) -> Iterable[str]:
-    return (f'{namespace_of(secret)}/{annotations_of(secret).get(ACCOUNT, "")}',) if secret.get('type') == TYPE else ()
+    return (f'{namespace_of(secret)}/{annotations_of(secret).get(ACCOUNT, "")}',)
 
 
-@controller('serviceaccount-token', primary=SECRETS, watches=[Watching(SERVICEACCOUNTS, secrets_of)])
+@controller(
+    'serviceaccount-token',
+    primary=SECRETS,
+    watches=[Watching(SERVICEACCOUNTS, secrets_of)],
+    only={SECRETS: f'type={TYPE}'},
+)
 async def reconcile(c: Ctx, key: str) -> Result | None:
     secret = c.get(SECRETS, key)
-    if secret is None or secret.get('type') != TYPE or deleting(secret):
+    if secret is None or deleting(secret):
         return None
     name = annotations_of(secret).get(ACCOUNT, '')
     namespace = namespace_of(secret)
