@@ -172,6 +172,7 @@ class LeaderElector:
             task = start_detached(f'leading {self._name}', self._work(lead))
             try:
                 hindered = await self._hold(task, hindrance)
+                self.is_abstaining = bool(hindered)
             finally:
                 # Order matters: nothing of ours acts any more when the lease is given back.
                 await _stopped(task)
@@ -179,7 +180,6 @@ class LeaderElector:
             log.warning('leadership lost', object=f'{self._namespace}/{self._name}', identity=self._identity)
             if hindered:
                 log.warning('the leader has stepped down', object=f'{self._namespace}/{self._name}', err=hindered)
-                self.is_abstaining = True
                 await asyncio.sleep(ABSTAIN_PERIODS * self.timing.retry_period_s)
                 self.is_abstaining = False
 

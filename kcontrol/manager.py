@@ -104,12 +104,12 @@ def scheduler_policy(config: ControlConfig, env: Env) -> Policy:
     return read_policy(config.scheduler_config, env)
 
 
-def _blindness(client: Client) -> str:
-    """Why a leader with this client cannot see its work; empty if it can."""
+def _blindness(client: Client, limit_s: float = BLIND_S_MAX) -> str:
+    """Why a leader with this client cannot see its work; empty if it can, or could within `limit_s`."""
     now = client.env.clock.monotonic()
     for resource in (PODS, NODES):
-        if now - client.failing_since.get(resource, now) > BLIND_S_MAX:
-            return f'it could not watch {resource.plural} for {BLIND_S_MAX:g} s'
+        if now - client.failing_since.get(resource, now) > limit_s:
+            return f'it could not watch {resource.plural} for {limit_s:g} s'
     return ''
 
 
@@ -122,6 +122,8 @@ class Manager:
         self._policy = scheduler_policy(config, env)
         self.metrics = Metrics()
         self.electors: dict[str, LeaderElector] = {}
+        self._clients: dict[str, Client] = {}
+        """The client of each Lease's work."""
         self.runner: Runner | None = None
 
     def stuck(self) -> dict[str, bool]:
@@ -175,10 +177,18 @@ class Manager:
         elector = LeaderElector(
             client, self._env, lease, LEASE_NAMESPACE, self._config.identity, timing=self._config.timing()
         )
-        # What made this manager give up one Lease would hinder it under the other too.
-        elector.may_compete = lambda: not any(other.is_abstaining for other in self.electors.values())
+        elector.may_compete = self._may_compete
         self.electors[lease] = elector
+        self._clients[lease] = client
         return elector
+
+    def _may_compete(self) -> bool:
+        """Whether this manager may take a Lease. What makes it give up one would hinder it under the other too."""
+        for lease, elector in self.electors.items():
+            will_step_down = elector.leading and _blindness(self._clients[lease], BLIND_S_MAX / 2)
+            if will_step_down or elector.is_abstaining:
+                return False
+        return True
 
     async def _compete(
         self, lease: str, client: Client, lead: Callable[[], Coroutine[Any, Any, None]], hindrance: Callable[[], str]
