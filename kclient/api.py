@@ -28,6 +28,7 @@ from kcore.env import Env
 from kcore.features.gates import HEADER as RELEASE_HEADER
 from kcore.meta.gvk import BadNameError, Resource
 from kcore.meta.objects import Obj
+from kcore.pacing import Pacer
 from kcore.turns import Turns
 
 __all__ = ['Client', 'Obj', 'ObjectList', 'WatchEvent']
@@ -42,6 +43,11 @@ REQUESTS_AT_ONCE = 16
 """How many requests of a client run at once, so that they share a few connections."""
 PATIENCE_S = 1.0
 """After this long a slow request releases its slot, so that a hung request delays no others."""
+BURST_EVENTS = 16
+"""A watch pauses now and then if more events than this have arrived at once, as during a streamed list."""
+EVENT_ROWS = 64
+DECODED_ROW_BYTES = 128
+"""The cost of handling one event, and the bytes of it whose decoding costs one more, in the unit of `kcore.steps`."""
 FRAME_BYTES_MAX = 16 * 1024 * 1024
 """Longest watch frame; a longer one ends the watch with Unavailable."""
 
@@ -468,6 +474,7 @@ def _give_up(response: Response) -> None:
 async def _frames(response: Response) -> AsyncGenerator[bytes, None]:
     """Lines of a watch stream. A clean end of the stream ends the iteration."""
     rest = bytearray()
+    pacer = Pacer()
     while True:
         try:
             chunk = await response.content.readany()
@@ -488,3 +495,5 @@ async def _frames(response: Response) -> AsyncGenerator[bytes, None]:
         for line in lines:
             if not line.isspace():
                 yield line
+            if len(lines) > BURST_EVENTS:
+                await pacer.spend(EVENT_ROWS + len(line) // DECODED_ROW_BYTES)

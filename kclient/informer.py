@@ -2,6 +2,7 @@
 
 Handlers run synchronously on the event loop right after the store changed; they must be quick (enqueue a key).
 After a relist they receive exactly the differences, deletions included, so a lost watch event is repaired there.
+A long list is applied in steps, so other tasks can see a part of a relist's differences, as in client-go.
 """
 
 from __future__ import annotations
@@ -23,6 +24,8 @@ from kcore.backoff import Backoff
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, key_of
 from kcore.meta.sharing import share
+from kcore.pacing import paced
+from kcore.steps import Steps, at_once
 from kcore.tasks import start_restarting, stop
 
 log = structlog.get_logger('kclient.informer')
@@ -34,6 +37,8 @@ INITIAL_EVENTS_S = 60.0
 """The time limit of a streamed list, after which pages are requested. Some servers never mark the list's end."""
 HEALTHY_S = 1.0
 """How long a watch without events must last to count as successful."""
+OBJECT_ROWS = 32
+"""The cost of caching or delivering one object, in the unit of `kcore.steps`."""
 
 Handler = Callable[[Obj | None, Obj | None], None]
 """A callback for a change, as (old, new). `old` is None for a new object, and `new` is None for a deleted one."""
@@ -100,6 +105,24 @@ class Informer:
         for obj in self.store.list():
             _notify((handler,), None, obj)
 
+    def subscribing(self, handler: Handler) -> Steps[None]:
+        """Like `on_change`, but in steps. An object that changes before its turn is delivered as it is then."""
+        waiting = set(self.store)
+
+        def unless_waiting(old: Obj | None, new: Obj | None) -> None:
+            if key_of(new or old or {}) not in waiting:
+                handler(old, new)
+
+        position = len(self._handlers)
+        self._handlers.append(unless_waiting)
+        for key in list(self.store):
+            waiting.remove(key)
+            obj = self.store.get(key)
+            if obj is not None:
+                _notify((handler,), None, obj)
+            yield OBJECT_ROWS
+        self._handlers[position] = handler
+
     @property
     def has_synced(self) -> bool:
         return self._synced.is_set()
@@ -156,7 +179,7 @@ class Informer:
                 metadata_only=self._metadata_only,
             )
             self._client.failing_since.pop(self.resource, None)
-            self.apply(machine.feed(page))
+            await paced(self._applying(machine.feed(page)))
             return True
         try:
             return await self._follow(machine, call)
@@ -182,11 +205,14 @@ class Informer:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(INITIAL_EVENTS_S if streams else None) as patience, contextlib.aclosing(events):
                 async for event in events:
-                    self.apply(machine.feed(event))
+                    ops = machine.feed(event)
+                    if machine.in_step and patience.when() is not None:  # the event ends the streamed list
+                        patience.reschedule(None)
+                        await paced(self._applying(ops))
+                    else:
+                        self.apply(ops)
                     if event.type == 'BOOKMARK' and machine.in_step:
                         self._client.progress.note_bookmark(self._position, event.object)
-                    if machine.in_step and patience.when() is not None:
-                        patience.reschedule(None)
                     progressed = progressed or event.type != 'ERROR'
                     if event.type == 'ERROR':
                         break
@@ -213,7 +239,16 @@ class Informer:
                     self._remove(key_of(obj))
                     self._see(obj['metadata'].get('resourceVersion'))
                 case Commit(resource_version=rv):
-                    self._commit(rv)
+                    at_once(self._commit(rv))
+
+    def _applying(self, ops: Iterable[StoreOp]) -> Steps[None]:
+        """Like `apply`, but in steps."""
+        for op in ops:
+            if isinstance(op, Commit):
+                yield from self._commit(op.resource_version)
+            else:
+                self.apply((op,))
+                yield OBJECT_ROWS
 
     def _condensed(self, key: str, obj: Obj) -> Obj:
         """Transform an object, and share its equal parts with its last version, or else with the object before it."""
@@ -223,13 +258,15 @@ class Informer:
         self._latest = share(obj, known if known is not None else self._latest)
         return self._latest
 
-    def _commit(self, resource_version: str) -> None:
+    def _commit(self, resource_version: str) -> Steps[None]:
         staged = self._staged or {}
         self._staged = None
         for key in sorted(self.store.keys() - staged.keys()):
             self._remove(key)
+            yield OBJECT_ROWS
         for key, obj in staged.items():
             self._put(key, obj)
+            yield OBJECT_ROWS
         self.resource_version = resource_version
         self._see(resource_version)
         self._synced.set()

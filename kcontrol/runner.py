@@ -6,6 +6,7 @@ Nothing outlives the term: caches are built anew by the next leader, so a depose
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Iterable
 from functools import partial
 from itertools import count
@@ -34,6 +35,8 @@ from kcore.contracts.pace import AUTOSCALER, JOB, KUBERNETES
 from kcore.env import Env
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, Resource
 from kcore.meta.objects import Obj, key_of, status_of
+from kcore.pacing import Pacer, paced
+from kcore.steps import Steps
 from kcore.tasks import start, start_essential, start_restarting
 
 log = structlog.get_logger('kcontrol')
@@ -44,6 +47,10 @@ REQUESTS_AT_ONCE = 64
 _VOLUMES = PERSISTENTVOLUMES, PERSISTENTVOLUMECLAIMS
 RECHECK_MIN_S = 0.05
 """The shortest delay before a reconcile is repeated at its own request, so that it cannot starve the event loop."""
+BACKLOG = 16
+"""Workers pause now and then while more keys than this wait. A reconcile that has nothing to write never pauses."""
+RECONCILE_ROWS = 256
+"""The cost of such a reconcile, in the unit of `kcore.steps`. It is set high, since many controllers work at once."""
 
 BEHIND_S = 5.0
 """A fallback delay until a key is tried again.
@@ -74,6 +81,7 @@ class Runner:
         self._reconciles = count(1)
         self._recorders: list[EventRecorder] = []
         self._running: list[tuple[Controller | Loop, Ctx]] = []
+        self._triggers: dict[str, Triggers] = defaultdict(Triggers)
         templates = Templates()
         for declared in controllers:
             recorder = EventRecorder(client, env, component_of(declared.name))
@@ -130,6 +138,7 @@ class Runner:
                 start_restarting(group, 'progress', partial(answer_questions, self._client), self._env)
                 with self._client.progress.working('start'):
                     await self._informers.synced()
+                    await paced(self._feed_all())
                 self.metrics.watch_volumes(self._volumes)
                 log.info('caches synced', kinds=len(list(self._informers)))
                 for declared, ctx in self._running:
@@ -140,13 +149,17 @@ class Runner:
                 ctx.queue.close()
                 self.metrics.figures.observe(RUNNING, 0, declared.name, MANAGER)
 
+    def _feed_all(self) -> Steps[None]:
+        for declared, ctx in self._running:
+            if isinstance(declared, Controller):
+                yield from _feed(ctx, declared, self._triggers[declared.name])
+
     def _start(self, group: asyncio.TaskGroup, declared: Controller | Loop, ctx: Ctx) -> None:
         if isinstance(declared, Loop):
             with caused_by(Cause(controller=declared.name)):
                 start_restarting(group, declared.name, lambda: _loop(declared, ctx), self._env)
             return
-        triggers = Triggers()
-        _feed(ctx, declared, triggers)
+        triggers = self._triggers[declared.name]
         start(group, f'{declared.name} workers', self._start_workers(group, declared, ctx, triggers))
 
     async def _start_workers(
@@ -159,6 +172,7 @@ class Runner:
             start_essential(group, f'{declared.name} worker {number}', self._work(declared, ctx, triggers))
 
     async def _work(self, declared: Controller, ctx: Ctx, triggers: Triggers) -> NoReturn:
+        pacer = Pacer()
         while True:
             key = await ctx.queue.get()
             began = self._env.clock.monotonic()
@@ -179,6 +193,8 @@ class Runner:
             finally:
                 _release(ctx, key)
             self.metrics.reconciled(declared.name, outcome, self._env.clock.monotonic() - began)
+            if len(ctx.queue) > BACKLOG:
+                await pacer.spend(RECONCILE_ROWS * declared.workers)
 
 
 def _slim(obj: Obj) -> None:
@@ -323,11 +339,11 @@ def _upstream_delay_s(controller: str, resource: Resource, old: Obj | None, new:
     return 0.0
 
 
-def _feed(ctx: Ctx, declared: Controller, triggers: Triggers) -> None:
+def _feed(ctx: Ctx, declared: Controller, triggers: Triggers) -> Steps[None]:
     """Register the informer handlers that turn changes of the watched resources into keys in the controller's queue."""
     is_paced = ctx.config.pace == KUBERNETES
 
-    def follow(resource: Resource, keys: Keys) -> None:
+    def follow(resource: Resource, keys: Keys) -> Steps[None]:
         primary = resource == declared.primary
 
         def changed(old: Obj | None, new: Obj | None) -> None:
@@ -339,18 +355,18 @@ def _feed(ctx: Ctx, declared: Controller, triggers: Triggers) -> None:
                     ctx.queue.add_after(key, delay_s)
 
         if keys is not no_keys:
-            ctx.informer(resource).on_change(changed)
+            yield from ctx.informer(resource).subscribing(changed)
 
     def forget_deleted(old: Obj | None, new: Obj | None) -> None:
         if old is not None and new is None:  # its key may never be reconciled again
             ctx.recorder.forget_deleted(old, new)
             ctx.expectations.forget_write(key_of(old))
 
-    follow(declared.primary, declared.concerns)
-    ctx.informer(declared.primary).on_change(forget_deleted)
+    yield from follow(declared.primary, declared.concerns)
+    yield from ctx.informer(declared.primary).subscribing(forget_deleted)
     for resource in declared.owns:
-        follow(resource, controller_keys(declared.primary))
+        yield from follow(resource, controller_keys(declared.primary))
     for watching in declared.watches:
         for name, index in watching.indexers.items():
             ctx.informer(watching.resource).store.add_indexer(name, index)
-        follow(watching.resource, watching.keys)
+        yield from follow(watching.resource, watching.keys)

@@ -13,6 +13,7 @@ import structlog
 
 from kclient.discovery import Discovery, discover
 from kclient.errors import ClientError, Conflict, Invalid, NotFound
+from kclient.informer import Informer
 from kclient.progress import Wakeup
 from kclient.queue import WorkQueue
 from kcontrol.controller import Ctx, loop
@@ -21,7 +22,9 @@ from kcontrol.figures import GC_SYNC_ERRORS
 from kcore import routine
 from kcore.contracts.pace import KUBERNETES, NEW_KIND
 from kcore.meta.gvk import CRDS, Resource
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, uid_of
+from kcore.pacing import Pacer, paced
+from kcore.steps import Steps
 from kcore.tasks import start_essential, start_restarting
 
 log = structlog.get_logger('kcontrol.gc')
@@ -34,6 +37,13 @@ ABSENT_MAX = 500
 """The most cached uids of owners that are known to be gone; a uid never comes back. A full cache is emptied."""
 SYNC_PATIENCE_S = 30.0
 """How long the start waits for all kinds to be listed; owners are verified with the server in any case."""
+INFORMER_ROWS = 512
+"""The cost of starting an informer with its connection, in the unit of `kcore.steps`."""
+OBJECT_ROWS = 32
+"""The cost of examining an object whose owners exist."""
+PACED_KINDS = 100
+REST_PER_KIND_S = 0.002
+"""With more than PACED_KINDS, a pause follows each look at discovery, so that a burst of new CRDs shares one."""
 VERBS = ('delete', 'list', 'watch')
 # Events never own and are never owned, and there are many of them.
 IGNORED = frozenset({'events', 'events.events.k8s.io'})
@@ -52,7 +62,7 @@ class Collector:
         self.graph = g.Graph()
         self.queue: WorkQueue[str] = c.queue
         self._found = Discovery((), {})
-        self._watched: set[Resource] = set()
+        self._watched: dict[Resource, Informer] = {}
         self._absent: set[tuple[str, str]] = set()
         self._look_again = Wakeup()
         if c.config.pace != KUBERNETES:  # `caught_up` waits for no timer
@@ -76,22 +86,24 @@ class Collector:
             self._c.figures.count(GC_SYNC_ERRORS)
             raise
         served = {r for r in self._found.with_verbs(*VERBS) if r.qualified not in IGNORED}
-        for resource in sorted(served - self._watched, key=str):
-            self._watch(resource)
+        await paced(self._watch_all(sorted(served - self._watched.keys(), key=str)))
         if self._found.failed:
             self._c.figures.count(GC_SYNC_ERRORS)
         silent = {version.rpartition('/')[0] for version in self._found.failed}
-        for resource in sorted(self._watched - served, key=str):
+        for resource in sorted(self._watched.keys() - served, key=str):
             if resource.group in silent:  # a group that does not answer just now must not lose its objects
                 continue
-            self._watched.discard(resource)
+            informer = self._watched.pop(resource)
             await self._c.informers.drop(resource)
-            for uid in [n.uid for n in self.graph.nodes.values() if n.resource == resource]:
-                self._enqueue(self.graph.remove(uid))
+            for obj in informer.store.list():
+                self._enqueue(self.graph.remove(uid_of(obj)))
 
-    def _watch(self, resource: Resource) -> None:
-        self._watched.add(resource)
+    def _watch_all(self, resources: list[Resource]) -> Steps[None]:
+        for resource in resources:
+            yield from self._watch(resource)
+            yield INFORMER_ROWS
 
+    def _watch(self, resource: Resource) -> Steps[None]:
         def changed(old: Obj | None, new: Obj | None) -> None:
             if new is not None:
                 self._enqueue(self.graph.put(g.node_of(resource, new)))
@@ -101,7 +113,8 @@ class Collector:
                 self._look_again.set()
 
         # Only owners and finalizers matter here. Kinds that no other controller watches are cached as metadata.
-        self._c.informers.get(resource, metadata_only=True).on_change(changed)
+        informer = self._watched[resource] = self._c.informers.get(resource, metadata_only=True)
+        return informer.subscribing(changed)
 
     async def _listed(self) -> None:
         try:
@@ -121,13 +134,18 @@ class Collector:
                 await asyncio.sleep(NEW_KIND.until_tick(self._c.env.clock.monotonic()))
             self._look_again.clear()
             await self.sync()
+            if len(self._watched) > PACED_KINDS:
+                await asyncio.sleep(len(self._watched) * REST_PER_KIND_S)
 
     def _enqueue(self, uids: set[str]) -> None:
         for uid in sorted(uids):
             self.queue.add(uid)
 
     async def _work(self) -> NoReturn:
+        pacer = Pacer()
         while True:
+            if len(self.queue) > WORKERS:
+                await pacer.spend(OBJECT_ROWS * WORKERS)
             uid = await self.queue.get()
             try:
                 await self.process(uid)
