@@ -105,6 +105,10 @@ class Informer:
         for obj in self.store.list():
             _notify((handler,), None, obj)
 
+    def on_later_change(self, handler: Handler) -> None:
+        """Like `on_change`, but known objects are not delivered."""
+        self._handlers.append(handler)
+
     def subscribing(self, handler: Handler) -> Steps[None]:
         """Like `on_change`, but in steps. An object that changes before its turn is delivered as it is then."""
         waiting = set(self.store)

@@ -363,7 +363,7 @@ def _feed(ctx: Ctx, declared: Controller, triggers: Triggers) -> Steps[None]:
             ctx.expectations.forget_write(key_of(old))
 
     yield from follow(declared.primary, declared.concerns)
-    yield from ctx.informer(declared.primary).subscribing(forget_deleted)
+    ctx.informer(declared.primary).on_later_change(forget_deleted)
     for resource in declared.owns:
         yield from follow(resource, controller_keys(declared.primary))
     for watching in declared.watches:

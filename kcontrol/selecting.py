@@ -19,7 +19,8 @@ def selected(c: Ctx, r: Resource, namespace: str, selector: LabelSelector) -> li
     """The cached objects that a selector matches. `namespace` is empty for a cluster-scoped resource."""
     terms = _terms(namespace, selector.needs)
     if terms:
-        store = c.informers.get(r, indexers={LABEL_INDEX: _by_label}).store
+        store = c.informer(r).store
+        store.add_indexer(LABEL_INDEX, _by_label)
         candidates = store.by_index(LABEL_INDEX, min(terms, key=partial(store.count, LABEL_INDEX)))
     else:
         candidates = [] if selector.nothing else c.in_namespace(r, namespace)

@@ -4,26 +4,44 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+import orjson
+
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.kinds import CLUSTERROLES
+from kcontrol.selecting import selected
 from kcore.meta.objects import Obj, labels_of, name_of
-from kcore.meta.selectors import from_label_selector
+from kcore.meta.selectors import LabelSelector, from_label_selector
 
 
-def aggregates(c: Ctx, _old: Obj | None, _new: Obj | None) -> Iterable[str]:
-    """The names of all aggregated roles, since any changed role may be a part of one."""
-    return [name_of(r) for r in c.list(CLUSTERROLES) if r.get('aggregationRule')]
+def _aggregating(role: Obj) -> Iterable[str]:
+    """Index function: the empty string for an aggregated role."""
+    return ('',) if role.get('aggregationRule') else ()
+
+
+def _selectors(role: Obj) -> list[LabelSelector]:
+    return [from_label_selector(s) for s in role['aggregationRule'].get('clusterRoleSelectors') or ()]
+
+
+def aggregates(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
+    """The names of the aggregated roles of which a changed role is or was a part."""
+    labels = [labels_of(part) for part in (old, new) if part is not None]
+    return [
+        name_of(role)
+        for role in c.indexed(CLUSTERROLES, _aggregating, '')
+        if any(selector.matches(one) for selector in _selectors(role) for one in labels)
+    ]
 
 
 def rules_of(role: Obj, roles: Iterable[Obj]) -> list[Obj]:
     """The union of the rules of the roles that `role` aggregates, in the order of the roles' names. Pure."""
-    selectors = [from_label_selector(s) for s in role['aggregationRule'].get('clusterRoleSelectors') or ()]
-    found: list[Obj] = []
-    for selector in selectors:
-        for other in sorted(roles, key=name_of):
-            if name_of(other) != name_of(role) and selector.matches(labels_of(other)):
-                found += [r for r in other.get('rules') or () if r not in found]
-    return found
+    others = sorted((other for other in roles if name_of(other) != name_of(role)), key=name_of)
+    found: dict[bytes, Obj] = {}
+    for selector in _selectors(role):
+        for other in others:
+            if selector.matches(labels_of(other)):
+                for rule in other.get('rules') or ():
+                    found.setdefault(orjson.dumps(rule, option=orjson.OPT_SORT_KEYS), rule)
+    return [*found.values()]
 
 
 @controller('clusterrole-aggregation', primary=CLUSTERROLES, watches=[Watching(CLUSTERROLES, aggregates)])
@@ -31,7 +49,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     role = c.get(CLUSTERROLES, key)
     if role is None or not role.get('aggregationRule'):
         return None
-    wanted = rules_of(role, c.list(CLUSTERROLES))
+    parts = {name_of(part): part for one in _selectors(role) for part in selected(c, CLUSTERROLES, '', one)}
+    wanted = rules_of(role, parts.values())
     if wanted != (role.get('rules') or []):
         await c.patch(CLUSTERROLES, role, {'rules': wanted})
     return None

@@ -95,8 +95,9 @@ class Collector:
                 continue
             informer = self._watched.pop(resource)
             await self._c.informers.drop(resource)
-            for obj in informer.store.list():
-                self._enqueue(self.graph.remove(uid_of(obj)))
+            for node in map(self.graph.nodes.get, map(uid_of, informer.store.list())):
+                if node is not None and node.resource == resource:  # else it is watched in another version by now
+                    self._enqueue(self.graph.remove(node.uid))
 
     def _watch_all(self, resources: list[Resource]) -> Steps[None]:
         for resource in resources:

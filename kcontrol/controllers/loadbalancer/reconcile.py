@@ -62,8 +62,13 @@ def _reserved(node: Obj) -> list[str]:
     return annotations_of(node).get(RESERVED_ANNOTATION, '').split(',')
 
 
+def _concerned(service: Obj) -> Iterable[str]:
+    """Index function: KEY for a Service that this controller serves, or whose status it has to clear."""
+    return (KEY,) if _is_ours(service) or get_condition(service, CONDITION) else ()
+
+
 def _on_service(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    return (KEY,) if any(s and (_is_ours(s) or get_condition(s, CONDITION)) for s in (old, new)) else ()
+    return (KEY,) if any(s and _concerned(s) for s in (old, new)) else ()
 
 
 def _on_node(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
@@ -88,7 +93,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     written = c.state['written'] = [k for k in c.state.get('written', ()) if not c.sees_itself(k)]
     if written:  # an address that the cache does not show yet would be assigned twice
         return Result(CACHE_S)
-    services = c.list(SERVICES)
+    services = c.indexed(SERVICES, _concerned, KEY)
     ours = [s for s in services if _is_ours(s)]
     try:
         assigned = assign(ours, _settings(c))

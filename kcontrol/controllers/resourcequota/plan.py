@@ -5,11 +5,11 @@ The arithmetic is shared with admission: `kcore/meta/quota.py`. Source: pkg/cont
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from decimal import Decimal
+from collections.abc import Callable, Container
+from decimal import Context, Decimal
 
 from kcore.meta import quantity
-from kcore.meta.objects import Obj, name_of, spec_of
+from kcore.meta.objects import Obj, spec_of
 from kcore.meta.quota import (
     DEVICE_CLAIMS,
     DEVICE_CLASS,
@@ -22,8 +22,10 @@ from kcore.meta.quota import (
     usage_of,
 )
 
-Counted = Mapping[str, Iterable[Obj]]
-"""A namespace's objects by resource name, such as `pods`, `services` or `deployments.apps`."""
+Part = tuple[str, Decimal, quantity.Format]
+"""What an object adds to one entry of a quota: the entry's name, the amount, and the amount's notation."""
+_EXACT = Context(prec=100)
+"""The default precision would round a small amount beside a huge one, and the error would outlast the huge one."""
 
 
 def resource_of(name: str) -> str:
@@ -39,32 +41,64 @@ def resource_of(name: str) -> str:
     return DEVICE_CLAIMS if name.endswith(DEVICE_CLASS) else 'pods'
 
 
-def _is_counted(name: str, counted: Counted) -> bool:
+def _is_counted(name: str, resources: Container[str]) -> bool:
     """Whether an entry has a usage. A kind that is not served has none, nor an extended resource without `requests.`"""
     resource = resource_of(name)
     is_unknown = resource == 'pods' and '/' in name and not name.startswith(('count/', 'requests.'))
-    return resource in counted and not is_unknown
+    return resource in resources and not is_unknown
 
 
-def used(quota: Obj, counted: Counted, extended: ExtendedDevices | None = None) -> dict[str, str]:
-    """Compute a quota's `status.used`: the current usage of each resource that it limits."""
-    hard = spec_of(quota).get('hard') or {}
-    total: Amounts = {name: Decimal(0) for name in hard if _is_counted(name, counted)}
-    formats: dict[str, quantity.Format] = {}
-    for resource, objects in counted.items():
-        for obj in objects:
-            if not in_scope(quota, resource, obj):
-                continue
-            for name, amount in usage_of(resource, obj, extended).items():
-                if name in total:
-                    total[name] += amount
-                    if amount and name not in formats:
-                        formats[name] = _format_in(obj, name)
-    return {name: quantity.format(amount, formats.get(name, 'DecimalSI')) for name, amount in total.items()}
+class Usage:
+    """The sums of one quota, which are updated object by object."""
+
+    def __init__(self, quota: Obj, resources: Container[str]) -> None:
+        """resources: the names of the resources that are counted, such as `pods` or `deployments.apps`."""
+        self._quota = quota
+        hard = spec_of(quota).get('hard') or {}
+        self._total: Amounts = {name: Decimal(0) for name in hard if _is_counted(name, resources)}
+        self._formats: dict[str, dict[quantity.Format, int]] = {name: {} for name in self._total}
+        """How many parts of each sum have each notation, the oldest notation first."""
+        self._parts: dict[tuple[str, str], list[Part]] = {}
+        """What each object adds, by its resource and key."""
+
+    def __len__(self) -> int:
+        """The number of objects that add something."""
+        return len(self._parts)
+
+    def put(self, resource: str, key: str, obj: Obj | None, extended: ExtendedDevices | None = None) -> None:
+        """Count an object in place of its previous version. `obj` is None for one that is gone."""
+        parts = self._parts_of(resource, obj, extended) if obj is not None else []
+        for part in parts:
+            self._add(part, 1)
+        for part in self._parts.pop((resource, key), ()):
+            self._add(part, -1)
+        if parts:
+            self._parts[resource, key] = parts
+
+    def used(self) -> dict[str, str]:
+        """The quota's `status.used`. A sum is written like its first part."""
+        return {
+            name: quantity.format(amount, next(iter(self._formats[name]), 'DecimalSI'))
+            for name, amount in self._total.items()
+        }
+
+    def _parts_of(self, resource: str, obj: Obj, extended: ExtendedDevices | None) -> list[Part]:
+        if not in_scope(self._quota, resource, obj):
+            return []
+        amounts = usage_of(resource, obj, extended).items()
+        return [(name, amount, _format_in(obj, name)) for name, amount in amounts if amount and name in self._total]
+
+    def _add(self, part: Part, sign: int) -> None:
+        name, amount, form = part
+        self._total[name] = _EXACT.fma(amount, sign, self._total[name])
+        formats = self._formats[name]
+        formats[form] = formats.get(form, 0) + sign
+        if not formats[form]:
+            del formats[form]
 
 
 def _format_in(obj: Obj, name: str) -> quantity.Format:
-    """The notation in which an object states an amount, `1Gi` or `1G`. A sum is written like its first part."""
+    """The notation in which an object states an amount, `1Gi` or `1G`."""
     side, _, asked = name.rpartition(STORAGE_CLASS)[2].partition('.')
     if side not in ('requests', 'limits'):
         side = 'requests'
@@ -75,11 +109,14 @@ def _format_in(obj: Obj, name: str) -> quantity.Format:
     return quantity.format_of(next(filter(None, written), '0'))
 
 
-def all_stored(quota: Obj, counted: Counted) -> bool:
-    """Whether every quota reservation that admission made has become one of the `counted` objects."""
-    versions = {
-        (resource.partition('.')[0], name_of(obj)): int(obj['metadata']['resourceVersion'])
-        for resource, objects in counted.items()
-        for obj in objects
-    }
-    return all(versions.get(tuple(key.split('/')[-3::2]), 0) > revision for key, revision, *_ in pending_of(quota))
+def all_stored(quota: Obj, find: Callable[[str, str], Obj | None]) -> bool:
+    """Whether every quota reservation that admission made has become a counted object.
+
+    find: returns a counted object by its resource's plural and its name.
+    """
+    for key, revision, *_ in pending_of(quota):
+        segments = key.split('/')
+        obj = find(segments[-3], segments[-1]) if len(segments) >= 3 else None
+        if obj is None or int(obj['metadata']['resourceVersion']) <= revision:
+            return False
+    return True

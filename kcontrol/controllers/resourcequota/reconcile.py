@@ -1,4 +1,4 @@
-"""The ResourceQuota controller: recounts what a namespace uses; admission keeps the count from growing too far."""
+"""The ResourceQuota controller: counts what a namespace uses; admission keeps the count from growing too far."""
 
 from __future__ import annotations
 
@@ -6,29 +6,50 @@ from collections.abc import Iterable
 from functools import partial
 
 from kclient.discovery import discover
-from kcontrol.controller import Ctx, Result, Watching, controller
-from kcontrol.controllers.resourcequota.plan import all_stored, resource_of, used
+from kclient.informer import Informer, by_namespace
+from kcontrol.controller import NAMESPACE_INDEX, PACED_FROM, Ctx, Result, Watching, controller
+from kcontrol.controllers.resourcequota.counts import Count
+from kcontrol.controllers.resourcequota.plan import all_stored, resource_of
 from kcontrol.kinds import RESOURCEQUOTAS
 from kcore.meta.devices import DEVICECLASSES
-from kcore.meta.gvk import PODS, Resource
+from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, annotations_of, is_pod_finished, key_of, namespace_of, spec_of, status_of
 from kcore.meta.podresources import long_running
 from kcore.meta.quota import DEVICE_CLAIMS, PENDING, ExtendedDevices, limits_extended
+from kcore.pacing import paced
 
 RECOUNT_S = 300.0
-"""Usage is fully recounted after this, regardless of events."""
+"""A quota is reconciled again after this, regardless of events."""
+WEIGHED = frozenset({'services', 'persistentvolumeclaims', DEVICE_CLAIMS, DEVICECLASSES.qualified})
+"""The resources besides pods whose usage depends on their content. All others are cached as metadata."""
 
 
-def quotas_of(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """Quotas of the namespace of an object that came, went or ended."""
+def _counts(c: Ctx) -> dict[str, Count]:
+    """The count of each quota that has been reconciled, by its key."""
+    counts: dict[str, Count] = c.state.setdefault('counts', {})
+    return counts
+
+
+def _note_change(c: Ctx, resource: str, old: Obj | None, new: Obj | None) -> Iterable[str]:
+    """Tell the counts of an object's namespace of its change. Returns the keys of the quotas to reconcile now."""
     obj = new if new is not None else old
     if obj is None:
         return ()
-    is_class = obj.get('kind') == DEVICECLASSES.kind
+    is_class = resource == DEVICECLASSES.qualified
     quotas = c.list(RESOURCEQUOTAS) if is_class else c.in_namespace(RESOURCEQUOTAS, namespace_of(obj))
-    if not quotas or (old is not None and new is not None and _weight(old) == _weight(new)):
+    if not quotas:
         return ()
-    return map(key_of, quotas)
+    keys = [*map(key_of, quotas)]
+    counts = _counts(c)
+    for key in keys:
+        if key in counts:
+            counts[key].note(resource, key_of(obj))
+    is_same_weight = old is not None and new is not None and _weight(old) == _weight(new)
+    return () if is_same_weight else keys
+
+
+def _on_pod(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
+    return _note_change(c, PODS.qualified, old, new)
 
 
 def _weight(obj: Obj) -> object:
@@ -41,50 +62,61 @@ def _weight(obj: Obj) -> object:
     return None
 
 
-@controller('resourcequota', primary=RESOURCEQUOTAS, watches=[Watching(PODS, quotas_of)], workers=2)
+@controller('resourcequota', primary=RESOURCEQUOTAS, watches=[Watching(PODS, _on_pod)], workers=2)
 async def reconcile(c: Ctx, key: str) -> Result | None:
+    counts = _counts(c)
     quota = c.get(RESOURCEQUOTAS, key)
     if quota is None:
+        counts.pop(key, None)
         return None
     hard = spec_of(quota).get('hard') or {}
-    counted: dict[str, list[Obj]] = {}
     by_claims = c.gates.is_open('DRAExtendedResource') and limits_extended(hard)
+    informers: dict[str, Informer] = {}
     for name in sorted({*map(resource_of, hard), *([DEVICE_CLAIMS] if by_claims else ())}):
-        resource = await _resource(c, name)
-        if resource is not None:
-            counted[name] = c.in_namespace(resource, namespace_of(quota))
-    c.pace(key, sum(map(len, counted.values())), weight=2)
-    extended = None
-    if by_claims and counted.get(DEVICE_CLAIMS) and await _resource(c, DEVICECLASSES.qualified):
-        namespace = namespace_of(quota)
-        extended = ExtendedDevices(
-            c.list(DEVICECLASSES), counted[DEVICE_CLAIMS], lambda pod: c.get(PODS, f'{namespace}/{pod}')
-        )
-    status = {'hard': dict(hard), 'used': used(quota, counted, extended)}
-    if PENDING in annotations_of(quota) and all_stored(quota, counted):
+        informer = await _informer(c, name)
+        if informer is not None:
+            informers[name] = informer
+    count = counts.get(key)
+    if count is None or not count.is_for(quota, informers):
+        count = counts[key] = Count(quota, informers)
+    extended = await _extended(c, count, namespace_of(quota)) if by_claims and DEVICE_CLAIMS in informers else None
+    await paced(count.update(extended))
+    # The pass costs the same for any number of objects. The shortest interval merges the writes of a busy namespace.
+    c.pace(key, min(len(count.usage), PACED_FROM))
+    status = {'hard': dict(hard), 'used': count.usage.used()}
+    if PENDING in annotations_of(quota) and all_stored(quota, count.find):
         quota = await c.patch(RESOURCEQUOTAS, quota, {'metadata': {'annotations': {PENDING: None}}})
     await c.patch_status(RESOURCEQUOTAS, quota, status)
     return Result(RECOUNT_S)
 
 
-def _enqueue(c: Ctx, old: Obj | None, new: Obj | None) -> None:
-    for key in quotas_of(c, old, new):
+async def _extended(c: Ctx, count: Count, namespace: str) -> ExtendedDevices | None:
+    """Prepare the count of claims as extended resources. It depends on other objects, so all are counted again."""
+    if not count.objects(DEVICE_CLAIMS) or await _informer(c, DEVICECLASSES.qualified) is None:
+        return None
+    count.note_all(DEVICE_CLAIMS)
+    claims = count.objects(DEVICE_CLAIMS)
+    return ExtendedDevices(c.list(DEVICECLASSES), claims, lambda pod: c.get(PODS, f'{namespace}/{pod}'))
+
+
+def _enqueue(c: Ctx, resource: str, old: Obj | None, new: Obj | None) -> None:
+    for key in _note_change(c, resource, old, new):
         c.queue.add(key)
 
 
-async def _resource(c: Ctx, name: str) -> Resource | None:
-    """The resource to count, with its cache in step; None when the server has no such kind."""
-    watched: dict[str, Resource] = c.state.setdefault('watched', {'pods': PODS})
-    found = watched.get(name)
-    if found is not None:
-        return found
+async def _informer(c: Ctx, name: str) -> Informer | None:
+    """The synced cache of a resource to count; None when the server has no such kind."""
+    watched: dict[str, Informer] = c.state.setdefault('watched', {'pods': c.informer(PODS)})
+    informer = watched.get(name)
+    if informer is not None and not informer.is_dropped:
+        return informer
     served = (await discover(c.client)).with_verbs('list', 'watch')
     found = next((r for r in served if r.qualified == name), None)
     if found is None:
         return None
-    informer = c.informer(found)
+    informer = c.informers.get(found, indexers={NAMESPACE_INDEX: by_namespace}, metadata_only=name not in WEIGHED)
     await informer.synced()
-    if name not in watched:  # another worker may have been here meanwhile
-        watched[name] = found
-        informer.on_change(partial(_enqueue, c))
-    return found
+    if watched.get(name) is not informer:  # another worker may have been here meanwhile
+        watched[name] = informer
+        informer.on_later_change(partial(_enqueue, c, name))
+    return informer

@@ -10,9 +10,11 @@ import pytest
 from kclient.api import Client
 from kclient.informer import Informer, InformerSet, Store, by_namespace, strip_managed_fields
 from kclient.kubeconfig import ClientConfig
-from kclient.reflector import Begin, Commit, Put
+from kclient.reflector import Begin, Commit, Delete, Put
 from kclient.shared_events import share_events
+from kcore import steps, tasks
 from kcore.meta.gvk import CONFIGMAPS, PODS
+from kcore.steps import Job
 from kcore.tasks import stop
 from scripts.lab.waiting import until
 
@@ -191,3 +193,38 @@ async def test_informers_get_one_object_for_an_event_only_if_their_clients_share
             assert first is not other
             versions.append(first)
     assert [version['data']['v'] for version in versions] == ['old', 'new']
+
+
+def numbered(name, revision):
+    return {'metadata': {'name': name, 'resourceVersion': str(revision)}}
+
+
+def test_a_handler_that_subscribes_in_steps_gets_a_consistent_history(client):
+    informer = Informer(client, CONFIGMAPS)
+    informer.apply([Put(numbered(name, 1)) for name in 'abc'])
+    heard = []
+    job = Job(informer.subscribing(lambda old, new: heard.append((old, new))))
+    assert not job.advance(1)
+    informer.apply([Put(numbered('a', 2)), Put(numbered('b', 3)), Delete(numbered('c', 4)), Put(numbered('d', 5))])
+    assert job.advance()
+    informer.apply([Delete(numbered('b', 6))])
+    assert heard == [
+        (None, numbered('a', 1)),
+        (numbered('a', 1), numbered('a', 2)),
+        (None, numbered('d', 5)),
+        (None, numbered('b', 3)),
+        (numbered('b', 3), None),
+    ]
+
+
+async def test_other_tasks_run_while_a_long_list_is_delivered(api, client, monkeypatch):
+    monkeypatch.setattr(steps, 'TURN_ROWS', 1)
+    for name in 'abc':
+        api.put('configmaps', config(name))
+    informer = Informer(client, CONFIGMAPS)
+    sizes = []
+    informer.on_change(lambda old, new: asyncio.get_running_loop().call_soon(lambda: sizes.append(len(informer.store))))
+    task = tasks.start_detached('informer', informer.run())
+    await informer.synced()
+    await tasks.stop(task)
+    assert sizes == [1, 2, 3]

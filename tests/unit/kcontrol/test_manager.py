@@ -14,7 +14,7 @@ from kclient.kubeconfig import ClientConfig
 from kcontrol import aliases
 from kcontrol.config import ControlConfig
 from kcontrol.controllers import CONTROLLERS
-from kcontrol.manager import UnknownController, choose, run
+from kcontrol.manager import BLIND_S_MAX, MANAGER_LEASE, SCHEDULER_LEASE, Manager, UnknownController, choose, run
 from kcontrol.runner import Runner, served_only
 from kcore.meta.gvk import NODES, PODS
 
@@ -95,3 +95,15 @@ def test_controllers_may_have_the_names_of_kube_controller_manager():
     }
     assert names('*') - names('*', '-tokencleaner', '-node-ipam-controller') == {'token-cleaner', 'nodeipam'}
     assert names(*aliases._EARLIER, *(f'{name}-controller' for name in aliases._CANONICAL)) < names('*')
+
+
+async def test_a_leader_that_is_about_to_step_down_does_not_compete_for_the_other_lease(env, settings):
+    manager = Manager(settings(), env)
+    client = Client(ClientConfig(('http://127.0.0.1:1',)), env, user_agent='x')
+    held = manager._elector(client, MANAGER_LEASE)
+    other = manager._elector(client, SCHEDULER_LEASE)
+    held._adopt({'spec': {}}, env.clock.monotonic())
+    client.failing_since[PODS] = env.clock.monotonic() - 1
+    assert other.may_compete()
+    client.failing_since[PODS] = env.clock.monotonic() - (BLIND_S_MAX - 1)
+    assert not other.may_compete()

@@ -12,13 +12,13 @@ from hypothesis import strategies as st
 from kcontrol.controllers.daemonset import plan as daemons
 from kcontrol.controllers.daemonset.placement import fits, pod_for, tolerations
 from kcontrol.controllers.disruption import plan as budgets
-from kcontrol.controllers.resourcequota import plan as quotas
 from kcontrol.controllers.statefulset import identity
 from kcontrol.controllers.statefulset import plan as stateful
 from kcontrol.kinds import DAEMONSETS
 from kcontrol.revisions import equal_to, hash_of, new_revision, obsolete, restored
 from kcore.features.gates import gates_of
 from kcore.meta.objects import deleting, is_pod_ready, name_of
+from tests.support.kcontrol import quotas
 
 NOW = datetime(2026, 1, 2, 12, 0, 0, tzinfo=UTC)
 STAMP = '2026-01-02T11:00:00Z'

@@ -24,11 +24,11 @@ from kcontrol.controllers.job import plan as jobs
 from kcontrol.controllers.nodeipam.plan import allocate
 from kcontrol.controllers.nodettl.reconcile import STEPS, step_for
 from kcontrol.controllers.replicaset import plan as replicas
-from kcontrol.controllers.resourcequota import plan as quotas
 from kcontrol.controllers.tainteviction.plan import evict_in_s
 from kcontrol.controllers.volumeprotection.reconcile import in_use
 from kcore.meta.gvk import PODS, REPLICASETS
 from kcore.meta.times import format_micro, format_time
+from tests.support.kcontrol import quotas
 from tests.support.kcontrol.fixtures import NOW
 
 CONTAINERS = [{'name': 'c', 'image': 'x'}]
