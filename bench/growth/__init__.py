@@ -32,9 +32,9 @@ class Case:
 
 
 def run(settings: Settings) -> None:
-    from bench.growth import api, api_beside_kubernetes, node, store, store_beside_etcd, workloads  # noqa: PLC0415 — they need `Case`
+    from bench.growth import api, api_beside_kubernetes, managers, node, store, store_beside_etcd, workloads  # noqa: PLC0415 — they need `Case`
 
-    cases = (*api.CASES, *node.CASES, *workloads.CASES, *store.CASES)
+    cases = (*api.CASES, *managers.CASES, *node.CASES, *workloads.CASES, *store.CASES)
     wanted = [case for case in cases if settings.wants('growth', case.name)]
     with holds.recording():
         for case in progress.steps(wanted, 30, '{0.name}'):

@@ -24,7 +24,7 @@ import os
 import sys
 import tempfile
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
 
 from bench.figures import Figures
@@ -51,13 +51,17 @@ def recording() -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def longest(figures: Figures, *pids: int, name: str = 'held_ms') -> Iterator[None]:
-    """Add the longest hold within the block, of these processes or else of all."""
+def longest(figures: Figures, *pids: int, name: str = 'held_ms', components: Sequence[str] = ()) -> Iterator[None]:
+    """Add the longest hold within the block, of these processes or else of all.
+
+    components: count only the processes that log under these names, for those whose pids are not known yet.
+    """
     with Path(os.environ[FILE_VARIABLE]).open('rb') as file:
         file.seek(0, os.SEEK_END)
         yield
         time.sleep(LAST_TURN_S)
         holds = [hold for hold in map(json.loads, file) if not pids or hold['pid'] in pids]
+    holds = [hold for hold in holds if not components or hold.get('component') in components]
     worst = max(holds, key=lambda hold: hold['cpu_ms'], default={'cpu_ms': 0})
     figures.add(**{name: worst['cpu_ms']})
     if worst['cpu_ms'] > LIMIT_MS:

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from bench.figures import Figures
-from bench.growth import Case
+from bench.growth import Case, holds
 from kubeling.testing import LocalCluster
 from scripts.lab.localcluster import cluster
 from scripts.lab.usage import cpu_s
@@ -23,7 +23,7 @@ MB = 1_000_000
 def _ready_pod(figures: Figures, **spec: Any) -> Iterator[LocalCluster]:
     """Yield a new cluster whose pod `p` is ready.
 
-    Adds the agent's CPU time from the pod's creation to the end of the block.
+    Adds the agent's CPU time and longest hold from the pod's creation to the end of the block.
     """
     with cluster('--stores=1', '--nodes=1') as data:
         made = LocalCluster(data)
@@ -31,9 +31,10 @@ def _ready_pod(figures: Figures, **spec: Any) -> Iterator[LocalCluster]:
         made.kctl('apply', '-f', '-', stdin=SIMULATED)
         before = cpu_s(agent)
         pod = {'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': 'p'}, 'spec': spec}
-        made.kctl('create', '-f', '-', stdin=json.dumps(pod))
-        made.kctl('wait', 'pod/p', '--for=condition=Ready', '--timeout=100s')
-        yield made
+        with holds.longest(figures, agent):
+            made.kctl('create', '-f', '-', stdin=json.dumps(pod))
+            made.kctl('wait', 'pod/p', '--for=condition=Ready', '--timeout=100s')
+            yield made
         figures.add(cpu_s=cpu_s(agent) - before)
 
 

@@ -1,21 +1,22 @@
 """Growth of what controllers and the scheduler do. A case's size is its number of pods, ten for each simulated node.
 
 The figures are the CPU of the whole cluster: until all pods run and the cluster is idle, and then until their
-namespaces are deleted.
+namespaces are deleted. The small operation is a new Deployment of one pod beside them.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
 
 import uvloop
 
 from bench.figures import Figures
-from bench.growth import Case
+from bench.growth import Case, holds
 from kclient.api import Client
+from kclient.catchup import caught_up
 from kclient.kubeconfig import load
 from kcontrol.kinds import JOBS, PODDISRUPTIONBUDGETS, STATEFULSETS
 from kcore.env import Env
@@ -31,6 +32,7 @@ PODS_PER_NODE = 10
 IDLE_S, IDLE_CPU_S = 1.0, 0.15
 """The sampling period, and the CPU time per period below which a cluster counts as idle."""
 TIMEOUT_S = 900.0
+SMALL_REPEATS = 5
 
 
 def _application(pods: int, name: str = 'app', namespace: str = NAMESPACE) -> Objects:
@@ -86,17 +88,30 @@ def _measure(objects: Callable[[int], Objects], pods: int) -> Figures:
 
 async def _create_and_delete(data: Path, objects: Objects, pods: int) -> Figures:
     env = Env.real()
+    pids = [process.pid for process in components(data, env).values()]
+    figures = Figures()
     async with Client(load(data / 'kubeconfig', env), env, user_agent='bench') as client:
         await client.create(NAMESPACES, {'metadata': {'name': NAMESPACE}})
-        empty = await _cpu_s_when_idle(data, env)
-        for resource, obj in objects:
-            await client.create(resource, obj)
-        await seen(client, PODS, None, lambda found: len(found) >= pods and all(map(_runs, reversed(found))))
-        full = await _cpu_s_when_idle(data, env)
-        for name in _ours((await client.list(NAMESPACES)).items):
-            await client.delete(NAMESPACES, name)
-        await seen(client, NAMESPACES, None, lambda found: not _ours(found))
-        return Figures({'create_cpu_s': [full - empty], 'delete_cpu_s': [await _cpu_s_when_idle(data, env) - full]})
+        empty = await cpu_s_when_idle(pids)
+        with holds.longest(figures):
+            for resource, obj in objects:
+                await client.create(resource, obj)
+            await seen(client, PODS, None, lambda found: len(found) >= pods and all(map(_runs, reversed(found))))
+            full = await cpu_s_when_idle(pids)
+        await holds.small_operation(figures, partial(_add_pod, client), *pids, repeats=SMALL_REPEATS)
+        with holds.longest(figures, name='delete_held_ms'):
+            before = await cpu_s_when_idle(pids)
+            for name in _ours((await client.list(NAMESPACES)).items):
+                await client.delete(NAMESPACES, name)
+            await seen(client, NAMESPACES, None, lambda found: not _ours(found))
+            figures.add(create_cpu_s=full - empty, delete_cpu_s=await cpu_s_when_idle(pids) - before)
+    return figures
+
+
+async def _add_pod(client: Client, number: int) -> None:
+    """Create a Deployment of one pod, and wait until the cluster has acted on it."""
+    await client.create(DEPLOYMENTS, workload(f'small-{number}', NAMESPACE))
+    await caught_up(client)
 
 
 def _runs(pod: Obj) -> bool:
@@ -107,8 +122,8 @@ def _ours(namespaces: Iterable[Obj]) -> list[str]:
     return [name for name in map(name_of, namespaces) if name.startswith(NAMESPACE)]
 
 
-async def _cpu_s_when_idle(data: Path, env: Env) -> float:
-    pids = [process.pid for process in components(data, env).values()]
+async def cpu_s_when_idle(pids: Sequence[int]) -> float:
+    """Wait until these processes are idle, and return the CPU time that they have used."""
     before = -IDLE_CPU_S
     while (used := sum(map(cpu_s, pids))) - before >= IDLE_CPU_S:
         before = used
