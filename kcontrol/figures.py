@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from prometheus_client import Counter, Gauge, Histogram
 
+from kcore.loop_delay import BOUNDS_S
 from kcore.metrics import CollectorRegistry
 
 
@@ -135,6 +136,12 @@ POD_SCHEDULING_S = Figure(
 )
 PREEMPTION_ATTEMPTS = Figure('scheduler_preemption_attempts', 'Decisions to make room.')
 PREEMPTION_VICTIMS = Figure('scheduler_preemption_victims', 'Pods chosen to make room.', buckets=_doubling(1.0, 7))
+INGRESS_PING_S = Figure(
+    'kubeling_ingress_ping_seconds',
+    "From a ping until the ingress proxy's event loop has answered it.",
+    ('process',),
+    BOUNDS_S,
+)
 
 FIGURES = tuple(value for value in list(globals().values()) if isinstance(value, Figure))
 

@@ -19,6 +19,7 @@ from kclient.api import Client
 from kclient.catchup import answer_questions
 from kclient.informer import InformerSet, strip_managed_fields
 from kcontrol.config import ControlConfig
+from kcontrol.figures import INGRESS_PING_S, Figures
 from kcore.backoff import Backoff
 from kcore.contracts import catchup
 from kcore.contracts.ingress import GATEWAYS, INGRESSES
@@ -48,8 +49,9 @@ PACKAGES = Path(__file__).resolve().parent.parent
 
 
 class Proxies:
-    def __init__(self, client: Client, env: Env, config: ControlConfig) -> None:
+    def __init__(self, client: Client, env: Env, config: ControlConfig, figures: Figures) -> None:
         self._env = env
+        self._figures = figures
         self._config = config
         self._client = client.of_component(catchup.component(catchup.MANAGER, config.identity))
         self._client.progress.dependencies = self._wanted
@@ -126,7 +128,7 @@ class Proxies:
             spawn = self._env.processes.spawn
             child = await spawn(command, cwd=PACKAGES, stdin=theirs.fileno(), stderr=DESCRIPTOR.get())
             try:
-                await first(child.wait(), _kill_when_silent(child, ours))
+                await first(child.wait(), self._kill_when_silent(child, ours, number))
                 return await child.wait()
             except asyncio.CancelledError:
                 child.signal(signal.SIGTERM)
@@ -137,15 +139,18 @@ class Proxies:
                     await child.wait()
                 raise
 
-
-async def _kill_when_silent(child: Process, line: socket.socket) -> None:
-    loop = asyncio.get_running_loop()
-    line.setblocking(False)
-    try:
-        while True:
-            await asyncio.sleep(PING_S)
-            line.send(b'?')
-            await asyncio.wait_for(loop.sock_recv(line, 1), SILENT_S)
-    except TimeoutError:
-        log.warning('ingress proxy hangs')
-        child.signal(signal.SIGKILL)
+    async def _kill_when_silent(self, child: Process, line: socket.socket, number: int) -> None:
+        """Ping a proxy. It has no port for metrics, so the time of its answers is exported here."""
+        loop = asyncio.get_running_loop()
+        clock = self._env.clock
+        line.setblocking(False)
+        try:
+            while True:
+                await asyncio.sleep(PING_S)
+                began = clock.monotonic()
+                line.send(b'?')
+                await asyncio.wait_for(loop.sock_recv(line, 1), SILENT_S)
+                self._figures.observe(INGRESS_PING_S, clock.monotonic() - began, str(number))
+        except TimeoutError:
+            log.warning('ingress proxy hangs')
+            child.signal(signal.SIGKILL)

@@ -80,7 +80,7 @@ async def run(config: ControlConfig, env: Env, ready: Ready) -> None:
         if config.scheduler:
             start_essential(group, 'scheduler', manager.lead_scheduler(scheduler_client))
         if config.ingress_kubeconfig and config.ingress_processes:
-            start_essential(group, 'ingress proxies', Proxies(client, env, config).run())
+            start_essential(group, 'ingress proxies', Proxies(client, env, config, manager.metrics.figures).run())
         ready()
 
 

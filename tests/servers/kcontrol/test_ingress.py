@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import signal
+import socket
 from dataclasses import replace
 from pathlib import Path
 
 from kcontrol.config import ControlConfig
+from kcontrol.figures import Figures
 from kcontrol.ingress import Proxies
 from kcore.contracts.ingress import INGRESSES
+from kcore.metrics import CollectorRegistry
 
 
 class Child:
@@ -42,7 +45,7 @@ async def test_proxies_start_with_the_first_ingress_are_restarted_and_end_after_
     children = Children()
     spec = {'rules': [{'host': 'x.test'}]}
     async with asyncio.TaskGroup() as group:
-        running = group.create_task(Proxies(admin, replace(admin.env, processes=children), config).run())
+        running = group.create_task(Proxies(admin, replace(admin.env, processes=children), config, Figures()).run())
         for _ in range(2):
             await admin.create(INGRESSES, {'metadata': {'name': 'i', 'namespace': 'default'}, 'spec': spec})
             await until(lambda: children.alive() == [True, True])
@@ -54,3 +57,14 @@ async def test_proxies_start_with_the_first_ingress_are_restarted_and_end_after_
         await admin.create(INGRESSES, {'metadata': {'name': 'i', 'namespace': 'default'}, 'spec': spec})
         await until(lambda: children.alive()[:3] == [False] * 3, within_s=600)  # they answer no ping
         running.cancel()
+
+
+async def test_the_time_of_an_answered_ping_is_exported(admin, monkeypatch):
+    monkeypatch.setattr('kcontrol.ingress.PING_S', 0.0)
+    registry = CollectorRegistry()
+    config = ControlConfig(kubeconfig=Path(), identity='m')
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        theirs.send(b'?')  # the answer to the first ping; the second gets none
+        await Proxies(admin, admin.env, config, Figures(registry))._kill_when_silent(Child(), ours, 1)
+    assert registry.get_sample_value('kubeling_ingress_ping_seconds_count', {'process': '1'}) == 1
