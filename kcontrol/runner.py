@@ -107,8 +107,7 @@ class Runner:
             self._recorders.append(recorder)
             self._running.append((declared, ctx))
             if isinstance(declared, Controller):
-                for resource in declared.resources:
-                    ctx.informer(resource)
+                _declare_caches(ctx, declared)
 
     @property
     def idle(self) -> bool:
@@ -195,6 +194,15 @@ class Runner:
             self.metrics.reconciled(declared.name, outcome, self._env.clock.monotonic() - began)
             if len(ctx.queue) > BACKLOG:
                 await pacer.spend(RECONCILE_ROWS * declared.workers)
+
+
+def _declare_caches(ctx: Ctx, declared: Controller) -> None:
+    """Create a controller's informers with their indexes, which then grow with the first list."""
+    for resource in declared.resources:
+        ctx.informer(resource)
+    for watching in declared.watches:
+        for name, index in watching.indexers.items():
+            ctx.informer(watching.resource).store.add_indexer(name, index)
 
 
 def _slim(obj: Obj) -> None:
@@ -367,6 +375,4 @@ def _feed(ctx: Ctx, declared: Controller, triggers: Triggers) -> Steps[None]:
     for resource in declared.owns:
         yield from follow(resource, controller_keys(declared.primary))
     for watching in declared.watches:
-        for name, index in watching.indexers.items():
-            ctx.informer(watching.resource).store.add_indexer(name, index)
         yield from follow(watching.resource, watching.keys)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 
-from kcontrol.controller import Ctx
+from kcontrol.controller import Ctx, Watching
 from kcontrol.scheduler.terms import IN_NAMESPACE, SelectorIndex
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, key_of, labels_of, namespace_of, split_key
@@ -20,7 +20,7 @@ def selected(c: Ctx, r: Resource, namespace: str, selector: LabelSelector) -> li
     terms = _terms(namespace, selector.needs)
     if terms:
         store = c.informer(r).store
-        store.add_indexer(LABEL_INDEX, _by_label)
+        store.add_indexer(LABEL_INDEX, by_label)
         candidates = store.by_index(LABEL_INDEX, min(terms, key=partial(store.count, LABEL_INDEX)))
     else:
         candidates = [] if selector.nothing else c.in_namespace(r, namespace)
@@ -29,7 +29,8 @@ def selected(c: Ctx, r: Resource, namespace: str, selector: LabelSelector) -> li
     return [obj for obj in candidates if selector.matches(labels_of(obj))]
 
 
-def _by_label(obj: Obj) -> list[str]:
+def by_label(obj: Obj) -> list[str]:
+    """The index function of LABEL_INDEX. `selected` builds that index at its first use, unless it is declared."""
     return _terms(namespace_of(obj), labels_of(obj).items())
 
 
@@ -70,3 +71,19 @@ def selecting(c: Ctx, r: Resource, selector_of: SelectorOf, *objects: Obj | None
         made = index = indexes[r] = Selectors()
         c.informer(r).on_change(lambda old, new: made.put(key_of(new or old or {}), selector_of(new) if new else None))
     return index.selecting(objects) if index else ()
+
+
+def indexing(r: Resource, selector_of: SelectorOf) -> Watching:
+    """A watch that builds the index of `selecting` at the controller's start, in steps, instead of at its first use.
+
+    It must precede the watches that use the index.
+    """
+
+    def put(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
+        indexes: dict[Resource, Selectors] = c.state.setdefault('selectors', {})
+        if r not in indexes:
+            indexes[r] = Selectors()
+        indexes[r].put(key_of(new or old or {}), selector_of(new) if new else None)
+        return ()
+
+    return Watching(r, put)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kcontrol.controller import Ctx
-from kcontrol.selecting import selected, selecting
+from kcontrol.selecting import indexing, selected, selecting
 from kcore.meta.gvk import PODS, SERVICES
 from kcore.meta.objects import Obj, namespace_of, spec_of, status_of
 from kcore.meta.selectors import LabelSelector, from_labels
@@ -13,6 +13,10 @@ from kcore.meta.selectors import LabelSelector, from_labels
 
 def _selector_of(service: Obj) -> LabelSelector:
     return from_labels(spec_of(service).get('selector'))
+
+
+SELECTORS = indexing(SERVICES, _selector_of)
+"""The watch that prepares `services_of_pod`."""
 
 
 def pods_of(c: Ctx, service: Obj) -> list[Obj]:

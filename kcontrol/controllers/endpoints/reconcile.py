@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from kclient.errors import AlreadyExists, ApiError, Conflict, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller
-from kcontrol.controllers.endpoints.matching import pods_of, services_of_pod
+from kcontrol.controllers.endpoints.matching import SELECTORS, pods_of, services_of_pod
 from kcontrol.controllers.endpoints.plan import OVER_CAPACITY, ours, plan
 from kcontrol.controllers.endpoints.trigger import TRIGGER_TIME, forget_triggers, trigger_time
 from kcore.meta.gvk import ENDPOINTS, PODS, SERVICES
@@ -39,7 +39,7 @@ def _gone(c: Ctx) -> set[str]:
     'endpoints',
     primary=SERVICES,
     concerns=of_service,
-    watches=[Watching(PODS, services_of_pod), Watching(ENDPOINTS, of_endpoints)],
+    watches=[SELECTORS, Watching(PODS, services_of_pod), Watching(ENDPOINTS, of_endpoints)],
     workers=5,
 )
 async def reconcile(c: Ctx, key: str) -> Result | None:

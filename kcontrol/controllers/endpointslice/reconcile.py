@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from kclient.errors import ApiError, Conflict, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
-from kcontrol.controllers.endpoints.matching import pods_of, services_of_pod
+from kcontrol.controllers.endpoints.matching import SELECTORS, pods_of, services_of_pod
 from kcontrol.controllers.endpoints.trigger import TRIGGER_TIME, forget_triggers, trigger_time
 from kcontrol.controllers.endpointslice.plan import MANAGED_LABEL, MANAGER, SERVICE_LABEL, SLICE_MAX, SlicePlan, plan
 from kcontrol.figures import (
@@ -37,6 +37,7 @@ def service_of_slice(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     'endpointslice',
     primary=SERVICES,
     watches=[
+        SELECTORS,
         Watching(PODS, services_of_pod),
         Watching(ENDPOINTSLICES, service_of_slice),
         Watching(NODES, no_keys),

@@ -11,7 +11,7 @@ from kcontrol.controllers.endpointslice.plan import MANAGED_LABEL, SERVICE_LABEL
 from kcontrol.controllers.endpointslice.reconcile import CATCH_UP_S
 from kcontrol.controllers.endpointslicemirroring.plan import MANAGER, SUBSET_MAX, mirrored, plan, skipped
 from kcontrol.figures import MIRROR_CHANGES
-from kcontrol.selecting import selected
+from kcontrol.selecting import LABEL_INDEX, by_label, selected
 from kcore.meta.gvk import ENDPOINTS, ENDPOINTSLICES, SERVICES
 from kcore.meta.objects import Obj, labels_of, namespace_of, split_key
 from kcore.meta.selectors import from_labels
@@ -27,7 +27,7 @@ def of_slice(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 @controller(
     'endpointslicemirroring',
     primary=ENDPOINTS,
-    watches=[Watching(SERVICES, own_key), Watching(ENDPOINTSLICES, of_slice)],
+    watches=[Watching(SERVICES, own_key), Watching(ENDPOINTSLICES, of_slice, {LABEL_INDEX: by_label})],
     workers=2,
 )
 async def reconcile(c: Ctx, key: str) -> Result | None:
