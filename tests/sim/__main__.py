@@ -66,45 +66,34 @@ from __future__ import annotations
 
 import argparse
 import gc
+import importlib
 import logging
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 from itertools import islice
-from typing import Any
 
 import structlog
 
-from tests.support.sim.cluster import world as cluster_world
-from tests.support.sim.kstore import (
-    amnesia_world,
-    etcdapi_world,
-    liveness_world,
-    locks_world,
-    members_world,
-    node_world,
-    raft_world,
-    restore_world,
-    snapshot_world,
-    stall_world,
-    store_world,
+_OF_THE_STORE = (
+    'raft',
+    'node',
+    'store',
+    'etcdapi',
+    'members',
+    'liveness',
+    'stall',
+    'snapshot',
+    'restore',
+    'amnesia',
+    'locks',
 )
-
-WORLDS: dict[str, Callable[[int], Any]] = {
-    'raft': raft_world.simulate,
-    'node': node_world.simulate,
-    'store': store_world.simulate,
-    'etcdapi': etcdapi_world.simulate,
-    'members': members_world.simulate,
-    'liveness': liveness_world.simulate,
-    'stall': stall_world.simulate,
-    'snapshot': snapshot_world.simulate,
-    'restore': restore_world.simulate,
-    'amnesia': amnesia_world.simulate,
-    'locks': locks_world.simulate,
-    'cluster': cluster_world.simulate,
+WORLDS = {
+    **{name: f'tests.support.sim.kstore.{name}_world' for name in _OF_THE_STORE},
+    'cluster': 'tests.support.sim.cluster.world',
 }
+"""The module of each world. Only those that run are imported, because importing all takes longer than most seeds."""
 SHARES = ('raft', 'store', 'raft', 'node', 'members', 'raft', 'store', 'members', 'etcdapi', 'raft')
 """Which world gets seed n, by n modulo ten."""
 REPORT_S = 10.0
@@ -115,8 +104,9 @@ def one(case: tuple[str, int]) -> tuple[str, int, str]:
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
     gc.set_threshold(50_000)  # with the default, collections take a seventh of the time of a cluster
     world, seed = case
+    simulate = importlib.import_module(WORLDS[world]).simulate
     try:
-        WORLDS[world](seed)
+        simulate(seed)
     except Exception as e:
         return world, seed, f'{type(e).__name__}: {e}'
     return world, seed, ''

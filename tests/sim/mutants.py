@@ -1,6 +1,6 @@
 """Planted bugs: does a checker find each? `python -m tests.sim.mutants [--jobs 2] [--only WORD]` prints the table.
 
-Every bug is planted in a copy of the packages outside the tree, where the simulation then runs seed after seed until
+Every bug is planted in a copy of its package outside the tree, where the simulation then runs seed after seed until
 one fails. A bug that is not found means that a checker is missing, not that the bug is harmless.
 """
 
@@ -22,10 +22,8 @@ from tests.sim.lease_mutants import LEASE_MUTANTS
 from tests.sim.mutant import Mutant
 from tests.support.paths import ROOT
 
-PACKAGES = (
-    *('kapi', 'kclient', 'kcontrol', 'kcore', 'knode', 'kstore', 'kubeling'),
-    *('tests/sim', 'tests/support', 'tests/unit/kstore', 'tests/servers'),
-)
+TEST_FOLDERS = ('tests/support', 'tests/unit/kstore', 'tests/servers')
+"""What a direct test needs beside the planted package. In the checkout, pytest would import the package from there."""
 
 
 MUTANTS = (
@@ -60,7 +58,7 @@ MUTANTS = (
     Mutant('one majority is enough in a joint membership', 'raft', 81, 'kstore/raft/quorum.py',
            'return min(reached, _agreed_by_half(conf.outgoing, value)) if conf.outgoing else reached',
            'return reached'),
-    Mutant('an old snapshot replaces a longer log', 'raft', 454, 'kstore/raft/roles.py',
+    Mutant('an old snapshot replaces a longer log', 'raft', 1022, 'kstore/raft/roles.py',
            'if m.snapshot is not None and m.snapshot.index > log.committed:', 'if m.snapshot is not None:'),
     Mutant('a snapshot that the log proves replaces it', 'raft', 1250, 'kstore/raft/roles.py',
            'if log.matches(m.snapshot.index, m.snapshot.term):', 'if False:'),
@@ -90,7 +88,7 @@ MUTANTS = (
     Mutant('a waiter of an old term gets the result of another command', 'store', 45, 'kstore/replication/node.py',
            '        if leader != self.config.id or term != self._applier.term:\n            self._fail_proposals()',
            '        pass'),
-    Mutant('a read accepts the answer to an older question', 'node', 23, 'kstore/replication/reads.py',
+    Mutant('a read accepts the answer to an older question', 'node', 29, 'kstore/replication/reads.py',
            'if self._round and token == self._token:', 'if self._round:'),
     Mutant('a read does not wait for the state machine', 'store', 4, 'kstore/replication/reads.py',
            'while self._confirmed and self._confirmed[0][0] <= index:', 'while self._confirmed:'),
@@ -161,9 +159,12 @@ MUTANTS = (
 
 
 def plant(mutant: Mutant, into: Path) -> bool:
-    """Copy the packages and plant the bug; False when the place to change is gone."""
-    for package in PACKAGES:
-        shutil.copytree(ROOT / package, into / package)  # with the bytecode, which takes long to compile
+    """Copy the bug's package and plant it; False when the place to change is gone.
+
+    The other packages are imported from the checkout, which `.venv` has on its path.
+    """
+    package = mutant.path.partition('/')[0]
+    shutil.copytree(ROOT / package, into / package)  # with the bytecode, which takes long to compile
     path = into / mutant.path
     text = path.read_text()
     if not mutant.old or text.count(mutant.old) != 1:
@@ -179,7 +180,10 @@ def hunt(seeds: int, mutant: Mutant) -> tuple[Mutant, str, str]:
             return mutant, '?', 'the code has changed: plant it anew'
         kind, _, tests = mutant.world.partition(' ')
         if kind == 'unit':
+            for folder in TEST_FOLDERS:
+                shutil.copytree(ROOT / folder, Path(scratch, folder))
             argv = [sys.executable, '-m', 'pytest', '-q', '-p', 'no:cacheprovider', '--asyncio-mode=auto', tests]
+            argv += ['-m', 'not hypothesis']  # without the tests' settings, they also fail for a busy machine
             done = subprocess.run(argv, cwd=scratch, capture_output=True, text=True, check=False)
             red = [line.rpartition('::')[2] for line in done.stdout.splitlines() if line.startswith('FAILED')]
             return mutant, str(len(red)) if red else 'none', 'test ' + (red[0] if red else '')
