@@ -22,7 +22,7 @@ from kstore.raft.messages import (
     MessageType,
     SnapshotMeta,
 )
-from kstore.raft.roles import Role, slack
+from kstore.raft.roles import ATTEMPTS_OPEN, Role, campaign, slack
 
 CONF = ConfState((1, 2, 3))
 
@@ -187,6 +187,19 @@ def test_a_voter_supports_no_further_election_until_its_timeout() -> None:
     c.step(of_a_rival)
     [answer] = c.ready().send_now
     assert (answer.type, answer.reject) == (MessageType.PRE_VOTE_RESP, False)
+
+
+@pytest.mark.parametrize(
+    ('later_attempts', 'role'), [(ATTEMPTS_OPEN - 1, Role.CANDIDATE), (ATTEMPTS_OPEN, Role.PRE_CANDIDATE)]
+)
+def test_a_granted_pre_vote_counts_after_a_long_link_but_not_after_a_partition(later_attempts, role) -> None:
+    c = core()
+    campaign(c)
+    request = c.ready().send_now[0]
+    for _ in range(later_attempts):
+        campaign(c)
+    c.step(Message(MessageType.PRE_VOTE_RESP, 1, request.to, request.term, hint=request.hint))
+    assert c.role is role
 
 
 @pytest.mark.parametrize(('sync_ticks', 'longer'), [(0, 1), (10, 21), (10_000, 72)])
