@@ -33,6 +33,8 @@ class Heartbeats:
         """A measure of recent load, which rises by `entry_ticks` with each entry and falls by one with each tick."""
         self.now = 1
         """The leader's clock, in ticks. It stands still during quiescence, when silence means nothing."""
+        self.ticks = 1
+        """The clock for round trips. It never stands still, or a long link would seem short during quiescence."""
         self._sent_at = 0
         """When the last regular heartbeat was sent."""
         self._checked_at = 0
@@ -44,6 +46,7 @@ class Heartbeats:
         return self.now >= self._checked_at and not self.quiescent
 
     def tick(self) -> None:
+        self.ticks += 1
         self.ticks_left -= 1
         self._busy = max(0, self._busy - 1)
         if not self.quiescent or self.ticks_left <= 0:

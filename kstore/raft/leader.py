@@ -230,7 +230,7 @@ class Leading:
         commit = min(pr.match, self._core.log.committed)  # beyond `match`, its log may differ from ours
         heartbeat = Heartbeat(
             commit=commit,
-            sent_at=self.heartbeats.now,
+            sent_at=self.heartbeats.ticks,
             read_round=self._round,
             round_trip=pr.round_trip,
             is_one_way=not self._counts(follower),
@@ -318,7 +318,7 @@ class Leading:
         if response.is_receiving and not pr.standby:
             self._head_start.extend(self.heartbeats.now)
         if response.sent_at:
-            pr.measured(max(0, self.heartbeats.now - response.sent_at))
+            pr.measured(max(0, self.heartbeats.ticks - response.sent_at))
         self._maybe_hand_over(follower)  # it may have been lost, or have come before the target could campaign
         if response.read_round > pr.acked_round:
             pr.acked_round = response.read_round
