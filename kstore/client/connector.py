@@ -281,6 +281,8 @@ class Connector:
             log.info('connection given up', endpoint=str(self.endpoint), err='no answer')
             self.leave(avoid=True)
         elif silent_s > PING_S or not link.answered:
+            if not link.answered and link.round_trip_s < PING_S / 2:
+                self._leader_check_due.set()  # the link may have become long, and that check measures it
             link.answered = False
             self._hooks.ping()
             # The others may be quiescent, and would then miss a silent leader for seconds.

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from kstore.client import StoreClient
-from kstore.client.connector import SILENCE_S
+from kstore.client.connector import LEADER_CHECK_S, SILENCE_S
 from kstore.client.dialer import HEAD_START_S
 from tests.support.sim.kstore.store_world import PORT, StoreWorld
 
@@ -52,5 +52,41 @@ def test_a_client_does_not_take_its_own_stall_for_the_silence_of_its_member():
         await asyncio.sleep(4 * SILENCE_S)
         host.resume()
         await writing
+
+    world.world.run(main())
+
+
+def test_a_client_soon_allows_for_a_link_that_has_become_long():
+    world = StoreWorld(2, members=3, faults=())
+    host = world.world.host('far client')
+
+    async def main():
+        for machine in world.machines:
+            world.start(machine)
+        await asyncio.sleep(1)
+        async with StoreClient([(machine.host.name, PORT) for machine in world.machines], host.env) as client:
+            await client.put(b'/a', b'')
+            link = client._connector.link
+            world.world.net.lag_s[host.name] = 0.15
+            await asyncio.sleep(LEADER_CHECK_S)
+            world.world.net.lag_s[host.name] = 1.5 * SILENCE_S  # as if packets were lost
+            await client.put(b'/a', b'')
+            assert client._connector.link is link
+
+    world.world.run(main())
+
+
+def test_a_leader_measures_a_long_link_also_while_it_pauses_its_heartbeats():
+    world = StoreWorld(2, members=3, faults=(), local=True)
+    world.options = {}
+    world.world.net.delay_s = (0.1, 0.1)
+
+    async def main():
+        for machine in world.machines:
+            world.start(machine)
+        await asyncio.sleep(20)
+        leading = world.leader().member.node._core.leading
+        assert leading.heartbeats.quiescent
+        assert [progress.round_trip for progress in leading.progress.values()] == pytest.approx([8, 8], abs=1)
 
     world.world.run(main())
