@@ -16,6 +16,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any
+from weakref import WeakValueDictionary
 
 import orjson
 
@@ -68,7 +69,7 @@ class Ledger:
         self._gates = gates
         self._env = env
         self._tallies = Tallies(cache)
-        self._locks: dict[str, asyncio.Lock] = {}
+        self._locks = WeakValueDictionary[str, asyncio.Lock]()
         """One lock for each quota, so that only the writes of different API servers can conflict.
 
         A lock is dropped when no request waits for it.
@@ -96,13 +97,9 @@ class Ledger:
     async def reserve(self, key: str, change: QuotaCharge, *, dry_run: bool) -> None:
         """Reserve the change's amounts in the quota under `key`. Raises Exceeded. A deleted quota limits nothing."""
         lock = self._locks.setdefault(key, asyncio.Lock())
-        try:
-            async with lock:
-                await self._cache.fresh()
-                await self._swap(key, change, dry_run=dry_run)
-        finally:
-            if not lock.locked():
-                self._locks.pop(key, None)
+        async with lock:
+            await self._cache.fresh()
+            await self._swap(key, change, dry_run=dry_run)
 
     async def _swap(self, key: str, change: QuotaCharge, *, dry_run: bool) -> None:
         async def put(current: Versioned) -> bytes:

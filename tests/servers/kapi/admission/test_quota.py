@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from kapi.admission.quota.ledger import Ledger
 from kapi.storage.urls import open_storage
 
 CORE = '/api/v1/namespaces/default'
@@ -36,6 +37,28 @@ async def test_a_quota_of_ten_admits_ten_of_fifty_concurrent_creates_on_two_serv
         assert len((await apis[1].get(f'{CORE}/configmaps')).json['items']) == 10
         status = (await apis[0].get(f'{CORE}/resourcequotas/q')).json['status']
         assert status == {'hard': {'configmaps': '10'}, 'used': {'configmaps': '10'}}
+
+
+async def test_the_reservations_of_steady_writers_never_overlap_in_one_server(api, monkeypatch):
+    swap = Ledger._swap
+    under_way = []
+    counts = set()
+
+    async def counted_swap(*arguments, **options):
+        under_way.append(arguments)
+        await asyncio.sleep(0.005)
+        counts.add(len(under_way))
+        await swap(*arguments, **options)
+        under_way.pop()
+
+    async def write(writer):
+        return [(await api.post(f'{CORE}/configmaps', configmap(f'{writer}-{n}'))).status for n in range(4)]
+
+    await api.post(f'{CORE}/resourcequotas', quota(configmaps='100'))
+    await api.get(f'{CORE}/resourcequotas')
+    monkeypatch.setattr(Ledger, '_swap', counted_swap)
+    assert await asyncio.gather(*map(write, range(4))) == [[201] * 4] * 4
+    assert counts == {1}
 
 
 async def test_a_quota_refusal_states_the_requested_used_and_limited_amounts(api: Any) -> None:
