@@ -36,6 +36,7 @@ Make = Callable[[str], tuple[Resource, Obj]]
 """Makes an object with the given name."""
 MANAGERS = 'manager-1', 'manager-2'
 SECRET_BYTES = 300_000
+WRITERS = 8
 SMALL_REPEATS = 10
 SMALL_PAUSE_S = 0.25
 """The pause after a small operation. It is longer than the interval in which controllers merge changes."""
@@ -102,6 +103,10 @@ async def _fill_and_restart(data: Path, make: Make, count: int, first: tuple[Res
     figures = Figures()
     async with Client(load(data / 'kubeconfig', env), env, user_agent='bench') as client:
 
+        async def write(share: int) -> None:
+            for number in range(share, count, WRITERS):
+                await client.create(*make(f'many-{number}'))
+
         async def add_one(number: int) -> None:
             await client.create(*make(f'small-{number}'))
             await asyncio.sleep(SMALL_PAUSE_S)
@@ -113,8 +118,7 @@ async def _fill_and_restart(data: Path, make: Make, count: int, first: tuple[Res
         empty_s = await cpu_s_when_idle(pids)
         empty_mb = sum(map(rss_mb, pids))
         with holds.longest(figures, *pids):
-            for number in range(count):
-                await client.create(*make(f'many-{number}'))
+            await asyncio.gather(*map(write, range(WRITERS)))
             figures.add(fill_cpu_s=await cpu_s_when_idle(pids) - empty_s)
         await holds.small_operation(figures, add_one, *pids, repeats=SMALL_REPEATS)
         with holds.longest(figures, name='restart_held_ms', components=MANAGERS):
