@@ -21,7 +21,7 @@ from kcore import tasks
 from kcore.env import Env
 from kcore.ip import is_loopback, join_address, split_address
 from kcore.network.tls import ClientTls
-from kstore.client.dialer import HEAD_START_S, STEP_TIMEOUT_S, Dialer, Endpoint, Reached
+from kstore.client.dialer import STEP_TIMEOUT_S, Dialer, Endpoint, Reached
 from kstore.client.link import ClientLink
 from kstore.errors import StoreError, Unreachable
 from kstore.wire import Op
@@ -38,6 +38,8 @@ SILENCE_MAX_S = 12.0
 ROUND_TRIPS = 5
 """The round trips that a long link adds to a wait. That is enough to connect, or for TCP to repeat a lost packet."""
 PING_S = 0.25
+DETOUR_S = 0.5
+"""How long a client that has reached a follower tries to reach the leader, before it uses the follower."""
 LEADER_CHECK_S = 3.0
 """The interval at which a client checks which member leads, to return to it. Also the longest idle pause."""
 
@@ -123,7 +125,7 @@ class Connector:
             while True:
                 if self._next is None:
                     first = self._next = await self._dialer.first(self._in_turn())
-                    await self._reach_leader(first, HEAD_START_S + ROUND_TRIPS * first.link.round_trip_s)
+                    await self._reach_leader(first, DETOUR_S + ROUND_TRIPS * first.link.round_trip_s)
                 reached, self._next = self._next, None
                 await self._use(reached)
         finally:

@@ -23,8 +23,8 @@ from kstore.wire import Op, cluster_id
 
 log = structlog.get_logger('kstore.client')
 
-HEAD_START_S = 0.5
-"""How long an attempt to connect runs alone, before the next member is tried too."""
+HEAD_START_S = 0.25
+"""How long an attempt to connect runs alone, before the next member is tried too. RFC 8305 recommends this."""
 STEP_TIMEOUT_S = 4.0
 """The longest wait for a member's hello, and for each answer after it."""
 

@@ -15,7 +15,7 @@ from tests.support.sim.kstore.store_world import PORT, StoreWorld
 @pytest.mark.parametrize('members', [1, 3])
 def test_a_client_connects_although_each_attempt_takes_longer_than_its_head_start(members):
     world = StoreWorld(2, members=members, faults=())
-    world.world.net.lag_s['slow client'] = 1.2 * HEAD_START_S
+    world.world.net.lag_s['slow client'] = 2.4 * HEAD_START_S
     endpoints = [(machine.host.name, PORT) for machine in world.machines]
 
     async def main():
