@@ -290,9 +290,10 @@ class Leading:
 
     def _append_accepted(self, m: Message, pr: Progress) -> None:
         log = self._core.log
+        is_past_probe_start = m.index >= pr.next  # after a slow fsync, that can be for an append before the probe
         advanced = pr.acknowledged(min(m.index, log.last))
         if pr.state is State.PROBE and (advanced or pr.match == m.index):
-            pr.become_replicate()
+            pr.end_probe(is_on_its_way=is_past_probe_start)
         elif pr.state is State.SNAPSHOT and advanced and pr.match + 1 >= log.first:
             pr.become_probe()
             pr.become_replicate()

@@ -45,6 +45,11 @@ class Inflights:
         """Whether a further append must wait. One append may exceed the byte limit."""
         return len(self._sent) >= self.count_max or self.bytes >= self.bytes_max
 
+    @property
+    def last(self) -> int:
+        """The index at which the newest append ends; 0 without one."""
+        return self._sent[-1][0] if self._sent else 0
+
     def add(self, last: int, size: int) -> None:
         """Record that an append ending at index `last` with `size` bytes of payload was sent."""
         self._sent.append((last, size))
@@ -138,6 +143,17 @@ class Progress:
         self.next = self.match + 1
         self._reset(State.REPLICATE)
 
+    def end_probe(self, *, is_on_its_way: bool) -> None:
+        """Begin to replicate, because an acknowledgement has shown where the logs agree.
+
+        is_on_its_way: the probe is not known to be lost, so its entries must not be sent twice.
+        """
+        last = self.inflights.last
+        size = self.inflights.bytes
+        self.become_replicate()
+        if is_on_its_way:
+            self.sent(last, size)
+
     def become_snapshot(self, index: int) -> None:
         self._reset(State.SNAPSHOT)
         self.snapshot = index
@@ -152,15 +168,15 @@ class Progress:
     def sent(self, last: int, size: int) -> None:
         """Record an append with `size` bytes of payload and the last entry `last` (`next - 1` if it was empty)."""
         if self.state is State.PROBE:
-            self.await_probe(size)
+            self.await_probe(last, size)
         elif last >= self.next:
             self.next = last + 1
             self.inflights.add(last, size)
 
-    def await_probe(self, size: int = 0) -> None:
-        """Send no entries until the follower has answered a probe."""
+    def await_probe(self, last: int = 0, size: int = 0) -> None:
+        """Send no entries until the follower has answered a probe, whose entries end at `last`."""
         if not self.inflights:
-            self.inflights.add(self.next - 1, size)
+            self.inflights.add(last, size)
 
     def acknowledged(self, index: int) -> bool:
         """Record that the follower's log agrees up to `index`. Returns whether `match` advanced."""

@@ -49,7 +49,7 @@ class Ballot:
     attempt: int = 0
     """The number of its latest pre-vote."""
     yielded: dict[int, int] = field(default_factory=dict)
-    """For each rival, the last term that this member will not leave to it again."""
+    """For each rival, the last term that this member will not leave to it again, until it hears a leader."""
     rival_ticks: int = 0
     """For how long this member puts off its next pre-vote, because it has granted a rival's."""
 
@@ -231,6 +231,7 @@ def _heard_leader(core: RaftCore, m: Message) -> None:
     core.leader = m.frm
     core.ballot.decided_term = m.term
     core.ballot.rival_ticks = 0
+    core.ballot.yielded.clear()
     if m.type != MessageType.HEARTBEAT and core.contact.heard():
         core.answer_heartbeat(None)
 

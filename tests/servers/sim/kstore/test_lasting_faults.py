@@ -4,8 +4,11 @@ import pytest
 
 from tests.support.sim.kstore import amnesia_world, liveness_world, restore_world, snapshot_world, stall_world
 
+SPLIT_VOTES = (3419, 3724, 8410707)
+SECOND_FROZEN_ENDPOINT = 8410265
 
-@pytest.mark.parametrize('seed', [*range(8), 3419, 3724])  # the last two once split their votes
+
+@pytest.mark.parametrize('seed', [*range(8), *SPLIT_VOTES, SECOND_FROZEN_ENDPOINT])
 def test_the_store_makes_progress_while_faults_last(seed):
     assert liveness_world.simulate(seed).ledger.revision > 20
 

@@ -175,6 +175,31 @@ def test_the_timeout_of_a_voter_begins_when_its_vote_is_on_disk() -> None:
     assert c.role is Role.PRE_CANDIDATE
 
 
+def test_a_member_yields_to_a_rival_again_after_it_has_heard_a_leader() -> None:
+    c = core()
+    of_a_rival = Message(MessageType.PRE_VOTE, 1, 3, 2, index=11, log_term=1)
+    c.step(of_a_rival)
+    c.step(Message(MessageType.HEARTBEAT, 1, 2, 1))
+    campaign(c)
+    c.step(of_a_rival)
+    c.step(Message(MessageType.PRE_VOTE_RESP, 1, 3, 2, hint=c.ballot.attempt))
+    assert c.term == 1
+
+
+def test_a_late_acknowledgement_does_not_make_the_leader_repeat_its_probe() -> None:
+    c = core()
+    c.become_candidate()
+    c.become_leader()
+    settle(c)
+    c.step(Message(MessageType.APPEND_RESP, 1, 2, 2, index=10, reject=True, hint=4))
+    [probe] = c.ready().send_now
+    assert (probe.index, len(probe.entries)) == (4, 7)
+    c.step(Message(MessageType.APPEND_RESP, 1, 2, 2, index=5))
+    c.propose(b'next')
+    c.flush_deferred(to_all=True)
+    assert [entry.index for m in c.ready().send_now if m.to == 2 for entry in m.entries] == [12]
+
+
 def test_a_voter_supports_no_further_election_until_its_timeout() -> None:
     c = core()
     c.step(Message(MessageType.VOTE, 1, 2, 2, index=10, log_term=1))
