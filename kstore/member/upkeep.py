@@ -33,7 +33,7 @@ FEW_BYTES = 256 * 1024
 """The size of changes that are not worth a flush of their own."""
 CALM_INTERVALS = 20
 """The number of flush intervals without a large flush after which a member counts as calm."""
-LINGER_INTERVALS = 240
+LINGER_INTERVALS = 80
 """The number of flush intervals for which a calm member lets a few changes wait."""
 
 
