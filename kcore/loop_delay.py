@@ -7,7 +7,8 @@ figures:
 - the delay, which is the wall time until it ran. It includes a busy machine, a blocking call and SIGSTOP.
 - the hold, which is the CPU time that the loop's thread used meanwhile. Only our own code can make it long.
 
-A hold is timed from its first signal, so it comes out up to PERIOD_S too short.
+A hold is timed from its first signal, so it comes out up to PERIOD_S too short. The kernel counts that time by
+sampling, so on a busy machine the signal can be later still.
 
 Source: setitimer(2).
 """

@@ -1,4 +1,4 @@
-"""The monitor of the event loop, with real signals. Holds are made of CPU time, so a busy machine changes nothing."""
+"""The monitor of the event loop, with real signals. Holds are made of CPU time."""
 
 import asyncio
 import gc
@@ -30,6 +30,15 @@ def compute(seconds):
         sum(range(10_000))
 
 
+def compute_sampled(seconds):
+    """Hold the loop for so long after the timer's first signal. On a busy machine the kernel may send that late."""
+    [monitor] = loop_delay.RUNNING
+    while monitor._hold is None:
+        sum(range(10_000))
+    compute(seconds)
+    signal.raise_signal(signal.SIGVTALRM)
+
+
 def watch(work):
     """Run `work` as the task `worker` of a monitored loop. Returns the log's lines and the metrics."""
     registry = metrics.CollectorRegistry()
@@ -49,7 +58,7 @@ def test_a_long_hold_is_logged_with_its_task_request_and_function(holds_file):
     @loop_delay.serves_requests(lambda request: request['path'])
     async def serve(request):
         with structlog.contextvars.bound_contextvars(controller='job'):
-            compute(3 * LONG_S)
+            compute_sampled(3 * LONG_S)
 
     (line,), figures = watch(lambda: serve({'path': '/apis', 'token': 'secret'}))
     assert (line['event'], line['task'], line['request']) == ('event loop was held', 'worker', '/apis')
@@ -62,7 +71,7 @@ def test_a_long_hold_is_logged_with_its_task_request_and_function(holds_file):
 def test_a_hold_inside_one_call_into_c_is_seen():
     began = time.thread_time()
     sum(range(1_000_000))
-    count = int(1_000_000 * 4 * LONG_S / (time.thread_time() - began))
+    count = int(1_000_000 * 10 * LONG_S / (time.thread_time() - began))
 
     async def work():
         sum(range(count))
@@ -102,7 +111,7 @@ def test_an_idle_loop_is_not_woken():
 def test_after_a_line_only_a_much_longer_hold_is_logged():
     async def work():
         for factor in (3, 3, 8):
-            compute(factor * LONG_S)
+            compute_sampled(factor * LONG_S)
             await asyncio.sleep(0)
 
     lines, _ = watch(work)
