@@ -16,8 +16,8 @@ CLUSTER_MUTANTS = (
     Mutant('a candidate compares the time in the Lease with its own clock', 'cluster', 18, 'kclient/election.py',
            'not self._observer.may_take(lease, self._env.clock.monotonic())',
            "(self._env.clock.wall() - datetime.fromisoformat(lease['spec']['renewTime'])).total_seconds() < 15"),
-    Mutant('a leader dies of a write that is refused after a freeze', 'cluster', 1065, 'kclient/election.py',
-           'isinstance(cause, Deposed)', 'False'),
+    Mutant('a leader dies of a write that is refused after a freeze', 'unit tests/unit/kclient/test_election.py', 0,
+           'kclient/election.py', 'isinstance(cause, Deposed)', 'False'),
     # --- informers ------------------------------------------------------------------------------------------------
     Mutant('a new list does not remove what has vanished', 'cluster', 1, 'kclient/informer.py',
            'sorted(self.store.keys() - staged.keys())', '()'),

@@ -10,7 +10,7 @@ class Mutant(NamedTuple):
 
     what: str
     world: str
-    """A world of `tests.sim`; or `unit FILE` for a bug whose window is too short for random faults."""
+    """A world of `tests.sim`; or `unit FILE` for a bug that random faults find too seldom."""
     seed: int
     """The seed that found it last. The search starts there."""
     path: str
