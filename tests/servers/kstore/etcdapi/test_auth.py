@@ -117,18 +117,8 @@ async def test_a_member_that_has_missed_the_enabling_of_auth_lets_nobody_past_it
     await reader.close()
 
 
-@pytest.fixture
-def no_threads(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Hash passwords in the event loop, because virtual time does not wait for a thread."""
-
-    async def run(_: object, function: Callable[..., Any], *arguments: Any) -> Any:
-        return function(*arguments)
-
-    monkeypatch.setattr(passwords.Passwords, '_run', run)
-
-
 @simulated(bcrypt_cost=4)
-async def test_a_token_cannot_be_altered(store, no_threads):
+async def test_a_token_cannot_be_altered(store):
     etcd = await store.etcd()
     await enable(etcd)
     token = (await login(etcd))[b'token']
@@ -152,7 +142,7 @@ async def restart(store, pause_s: float = 0.0) -> None:
 
 
 @simulated(3, bcrypt_cost=4, auth_token_ttl_s=8)
-async def test_a_token_in_use_is_valid_at_other_members_and_after_a_long_stop_and_an_idle_one_ends(store, no_threads):
+async def test_a_token_in_use_is_valid_at_other_members_and_after_a_long_stop_and_an_idle_one_ends(store):
     here, there, _ = store.machines
     etcd = await store.etcd(here)
     await enable(etcd)
@@ -179,7 +169,7 @@ async def test_a_token_in_use_is_valid_at_other_members_and_after_a_long_stop_an
 
 @pytest.mark.parametrize('pauses_s', [[0.4], [2.4], [3.0, 0.4], [0.4, 9.9]])
 @simulated(3, bcrypt_cost=4, auth_token_ttl_s=10)
-async def test_a_token_lasts_its_whole_time_at_another_member_and_at_most_a_tenth_longer(store, no_threads, pauses_s):
+async def test_a_token_lasts_its_whole_time_at_another_member_and_at_most_a_tenth_longer(store, pauses_s):
     here, there, elsewhere = store.machines
     etcd = await store.etcd(here)
     await enable(etcd)
@@ -195,7 +185,7 @@ async def test_a_token_lasts_its_whole_time_at_another_member_and_at_most_a_tent
 
 
 @simulated(bcrypt_cost=4, auth_token_ttl_s=5)
-async def test_a_lease_is_renewed_less_often_than_its_token_lives_until_the_password_changes(store, no_threads):
+async def test_a_lease_is_renewed_less_often_than_its_token_lives_until_the_password_changes(store):
     etcd = await store.etcd()
     await enable(etcd)
     token = await login(etcd)

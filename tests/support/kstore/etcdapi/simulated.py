@@ -7,9 +7,11 @@ import functools
 import inspect
 from collections.abc import Awaitable, Callable
 from typing import Any
+from unittest import mock
 
 from kcore.etcd.client import Client
 from kstore.client import StoreClient
+from kstore.etcdapi.passwords import Passwords
 from kstore.member.member import Member
 from tests.support.sim.kstore.store_world import PORT, Machine, StoreWorld
 
@@ -48,6 +50,11 @@ class Simulated(StoreWorld):
                 self.world.net.cut(machine.host.name, other.host.name)
 
 
+async def _without_a_thread(_: Passwords, function: Callable[..., Any], *arguments: Any) -> Any:
+    """Hash a password in the event loop, because virtual time does not wait for a thread."""
+    return function(*arguments)
+
+
 def simulated(members: int = 1, **options: Any) -> Callable[[Callable[..., Awaitable[None]]], Callable[..., None]]:
     """Turn a coroutine into a test. Its first argument is a running store whose members have these options."""
 
@@ -63,7 +70,8 @@ def simulated(members: int = 1, **options: Any) -> Callable[[Callable[..., Await
                 async with asyncio.timeout(120.0):
                     await test(store, **fixtures)
 
-            store.world.run(main())
+            with mock.patch.object(Passwords, '_run', _without_a_thread):
+                store.world.run(main())
 
         run.__signature__ = inspect.Signature(list(inspect.signature(test).parameters.values())[1:])
         return run
