@@ -128,7 +128,7 @@ class Channel:
 
 
 async def receive(watcher: Watcher) -> dict[int, Message]:
-    """Wait for messages, and return them by the revisions of their writes. Raises Overflow."""
+    """Wait for messages, and return them by the revisions of their writes. Raises Ended."""
     messages = {}
     for delivery in await watcher.take():
         if delivery.type == 'DELETED':

@@ -14,7 +14,7 @@ from kapi.catchup.relay import Relay
 from kapi.history.records import UNRECORDED
 from kapi.storage.base import StorageError
 from kapi.storage.cache import MASTER_LEASES, REGISTRY, Cache
-from kapi.storage.watchers import Overflow, Watcher
+from kapi.storage.watchers import Ended, Watcher
 from kcore.contracts import catchup, simulation
 from kcore.env import Clock
 from kcore.meta.objects import Obj, condition_is, name_of
@@ -56,7 +56,7 @@ class Wait:
                     while is_wanted():
                         if await self._round(watcher):
                             return True
-            except (StorageError, Overflow) as e:
+            except (StorageError, Ended) as e:
                 self._store_error = str(e) or type(e).__name__
                 await asyncio.sleep(catchup.REPEAT_S)
         return False

@@ -33,7 +33,7 @@ log = structlog.get_logger('kapi.crd')
 
 PREFIX = '/registry/apiextensions.k8s.io/customresourcedefinitions/'
 WATCH_GRACE_S = 1.0
-"""How long the watches of a changed or removed kind may still deliver events before they are closed."""
+"""How long the watches of a changed or removed kind may still deliver events before they end."""
 
 
 @dataclass(slots=True)
@@ -149,4 +149,4 @@ class Registrar:
             hub = self._cache.resource(prefix).hub
             loop = asyncio.get_running_loop()
             for watcher in hub.everyone():
-                loop.call_later(WATCH_GRACE_S, watcher.cut)
+                loop.call_later(WATCH_GRACE_S, watcher.end)

@@ -6,7 +6,7 @@ first and wait until the cache has seen it; concurrent readers share one questio
 store otherwise. The cache is itself a `Storage`, so the conformance suite runs on it too.
 
 Losing the watch with its place (`Compacted`) is the one case that cannot be bridged: the cache reads everything
-again and cuts all watchers, who then find their revision too old and list. Differs from upstream: one cache, not one
+again and ends all watchers, who then find their revision too old and list. Differs from upstream: one cache, not one
 per resource with its own progress; see docs/reference/divergences.md.
 """
 
@@ -166,7 +166,7 @@ class Cache:
             page = await self.storage.list(REGISTRY, rv=rv, limit=LOAD_PAGE_KEYS, after=page.items[-1].key)
         for resource in map(self.resource, [*(self._resources | fresh)]):
             for watcher in resource.hub.everyone():
-                watcher.cut()
+                watcher.end()
             resource.replace(fresh.get(resource.prefix, {}))  # in place: other parts hold references to it
             resource.history.restart(rv)
         self._base = rv

@@ -9,7 +9,8 @@ once, unless more writes of the resource are on their way to the store. Then it 
 about as long as a round takes.
 
 A publisher never waits. A watcher whose buffer is full is cut: it gets `Overflow`, its connection is closed, and its
-client lists again or resumes from the last version it saw.
+client lists again or resumes from the last version it saw. Any other watcher that the server no longer serves is ended:
+it gets its buffer and then `Ended`, and its client sees a complete response.
 """
 
 from __future__ import annotations
@@ -68,7 +69,11 @@ class Delivery:
 Deliveries = tuple[Delivery, ...]
 
 
-class Overflow(Exception):
+class Ended(Exception):
+    """The watcher gets no further changes."""
+
+
+class Overflow(Ended):
     """The watcher was too slow and has been cut."""
 
 
@@ -93,7 +98,7 @@ class Watcher:
         self._buffer: list[Delivery] = []
         self._size = 0
         self._waiter: asyncio.Future[None] | None = None
-        self._closed: type[Exception] | None = None
+        self._closed: type[Ended] | None = None
         self.on_cut: Callable[[], None] | None = None
         """Called when the watcher is cut, to break off a write that is stuck."""
         self.progress = 0
@@ -110,8 +115,14 @@ class Watcher:
         else:
             self.wake()
 
+    def end(self) -> None:
+        """Accept no further changes. `take` raises Ended once it has returned the earlier ones."""
+        self._catch_up()
+        self._closed = self._closed or Ended
+        self.wake()
+
     def cut(self) -> None:
-        """End the watch: what is buffered is dropped, the next `take` raises Overflow."""
+        """Abort the watch: what is buffered is dropped, the next `take` raises Overflow."""
         self._closed = Overflow
         self._size = 0
         self._buffer.clear()
@@ -122,8 +133,10 @@ class Watcher:
 
     @property
     def pending(self) -> bool:
-        """Whether the watcher has deliveries to get, from its buffer or from its groups."""
-        return bool(self._buffer or self._missed) or any(group.members[self] < group.end for group in self.groups)
+        """Whether the watcher may lag behind the cache: it has deliveries to get, or it accepts no more."""
+        if self._buffer or self._missed or self._closed:
+            return True
+        return any(group.members[self] < group.end for group in self.groups)
 
     def wake(self) -> None:
         waiter = self._waiter
@@ -132,7 +145,7 @@ class Watcher:
             waiter.set_result(None)
 
     async def take(self) -> list[Delivery]:
-        """Take all buffered deliveries, waiting while there are none. Returns none after a `wake`. Raises Overflow."""
+        """Take all buffered deliveries, waiting while there are none. Returns none after a `wake`. Raises Ended."""
         if self._missed:
             await self._replay_missed()
             if not self._buffer and self._closed is None:
@@ -146,7 +159,7 @@ class Watcher:
             finally:
                 self._waiter = None
             self._catch_up()
-        if self._closed is not None:
+        if self._closed is not None and not self._buffer:
             raise self._closed
         taken = self._buffer
         self._buffer = []

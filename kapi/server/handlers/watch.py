@@ -39,7 +39,7 @@ from kapi.server.websockets import Lines, Messages, Sink
 from kapi.storage.base import Compacted
 from kapi.storage.entries import Entry
 from kapi.storage.scans import selected
-from kapi.storage.watchers import Deliveries, Delivery, Matches, Overflow, Watcher, replay
+from kapi.storage.watchers import Deliveries, Delivery, Ended, Matches, Overflow, Watcher, replay
 from kcore import routine
 from kcore.contracts.catchup import QUESTION
 from kcore.features.gates import HEADER as RELEASE_HEADER
@@ -182,7 +182,7 @@ class _Stream:
         self._webhook = None if kind.conversion is None or kind.conversion.simple else kind.conversion
 
     async def run(self, initial: list[Entry]) -> None:
-        """Send events until the watch times out.
+        """Send events until the watch times out, or its watcher is ended.
 
         Raises ConnectionResetError if the client leaves, and Overflow if it is too slow.
         """
@@ -204,6 +204,10 @@ class _Stream:
                 self.ctx.server.relay.serving(self, catchup.component_of(self.ctx)),
             ):
                 await self._follow()
+        except Overflow:
+            raise
+        except Ended:
+            pass  # the response is completed, and the client watches again
         finally:
             self.watcher.push = None
             ending.cancel()

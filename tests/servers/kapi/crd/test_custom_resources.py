@@ -7,6 +7,7 @@ from typing import Any
 import orjson
 import pytest
 
+from kapi.crd import registrar
 from kapi.storage.urls import open_storage
 
 CRDS = '/apis/apiextensions.k8s.io/v1/customresourcedefinitions'
@@ -159,6 +160,19 @@ async def test_custom_resource_definition_watch_on_custom_resource_definition_ob
         seen = [await event() for _ in range(3)]
     assert [e['type'] for e in seen] == ['ADDED', 'MODIFIED', 'DELETED']
     assert [e['object']['spec']['a'] for e in seen] == [1, 2, 2]
+
+
+@pytest.mark.parametrize('change', ['edit', 'deletion'])
+async def test_a_change_of_a_definition_ends_its_watches_cleanly(custom, define, monkeypatch, change):
+    monkeypatch.setattr(registrar, 'WATCH_GRACE_S', 0)
+    path = f'{CRDS}/{(await custom.declare(define()))["metadata"]["name"]}'
+    async with custom.api.watch(f'{custom.path}?watch=true') as event:
+        if change == 'edit':
+            await custom.api.patch(path, {'spec': {'names': {'shortNames': ['other']}}})
+        else:
+            await custom.api.delete(path)
+        with pytest.raises(EOFError):
+            await event()
 
 
 @conformance(

@@ -278,6 +278,13 @@ async def test_watches_end_cleanly_when_the_server_stops(world: Any, api: Any) -
             await event()
 
 
+async def test_watches_end_cleanly_when_the_cache_is_loaded_again(world: Any, api: Any) -> None:
+    async with api.watch(f'{CM}?watch=1') as event:
+        await world.server.cache.load()
+        with pytest.raises(EOFError):
+            await event()
+
+
 async def test_a_compressed_streaming_list_is_one_gzip_member_that_can_be_read_event_by_event(
     world: Any, api: Any
 ) -> None:

@@ -12,7 +12,7 @@ import pytest
 from kapi.storage.base import Batch, Event
 from kapi.storage.cache import Cache
 from kapi.storage.entries import CacheEvent, Entry
-from kapi.storage.watchers import Delivery, Overflow, Watcher
+from kapi.storage.watchers import SMALL_GROUP, Delivery, Ended, Overflow, Watcher
 from kcore.env import Env
 
 PODS = '/registry/pods/'
@@ -118,4 +118,16 @@ async def test_a_watcher_is_cut_off_when_its_buffered_events_are_too_large(monke
     for rv in range(1, 12):
         deliver(rv)
     with pytest.raises(Overflow):
+        await watcher.take()
+
+
+@pytest.mark.parametrize('group', [1, SMALL_GROUP + 1])
+async def test_an_ended_watcher_gets_the_earlier_changes_and_no_later_one(cache: Cache, group) -> None:
+    watcher, *_ = [cache.subscribe(PODS, PODS, 0, None) for _ in range(group)]
+    put(cache, f'{PODS}a/one', 1)
+    watcher.end()
+    put(cache, f'{PODS}a/one', 2)
+    assert [delivery.event.rv for delivery in await watcher.take()] == [1]
+    assert watcher.pending, 'or a bookmark would name the revision that it has missed'
+    with pytest.raises(Ended):
         await watcher.take()
