@@ -8,7 +8,8 @@ A turn has more places in two cases. If it notified many watchers, a few more re
 changes go out in one batch. If one flow has been alone for a while, no other flow can be delayed.
 
 Priority levels queue for places, and so do refusals, new connections and chunks of long responses. A refusal costs as
-much as most requests, a handshake costs more, and a list costs in proportion to its length.
+much as most requests, a handshake costs more, and a list costs in proportion to its length. So does a write of a large
+object. Its body arrives after the request has started, so it queues again, for as many places as its size needs.
 
 Parsing a request to find its flow costs a third of serving it. So a connection keeps the flow of its last request, and
 only a few requests of each flow are parsed in a turn. The bytes of the others wait, and flows take turns.
@@ -28,6 +29,8 @@ PLACES = 1
 """How many units of work may start in a normal turn. Each takes some tenths of a millisecond."""
 PLACES_BESIDE_WATCHERS = 4
 """How many units of work may start in a turn that has notified many watchers."""
+PLACE_BYTES = 16 * 1024
+"""The size of an object whose write takes about as long as a unit of work."""
 READS_OF_FLOW = 2
 """How many requests of one flow are parsed on arrival in a turn. This is more than usually start in a turn."""
 READS_HELD = 2
@@ -119,6 +122,8 @@ class LoopBudget:
         """The queue of connections to accept."""
         self.pieces = Line(self)
         """The queue of the chunks of long responses."""
+        self.large_writes = Line(self)
+        """The queue of the writes of objects over PLACE_BYTES."""
         self.reads = Reads(self)
         self._notified = notified
         self._notified_before = notified()
@@ -139,7 +144,7 @@ class LoopBudget:
 
     def take(self, *, newcomer: bool = False) -> bool:
         """Claim the right to start one unit of work in this event-loop turn. Returns whether the budget allowed it."""
-        if self._places and not self._line:
+        if self._places > 0 and not self._line:
             self._places -= 1
         elif newcomer and self._newcomers:
             self._newcomers -= 1
@@ -147,6 +152,10 @@ class LoopBudget:
             return False
         self.soon()
         return True
+
+    def spend(self, size: int) -> None:
+        """Count the further places that started work needs for so many bytes. It may need more than the turn has."""
+        self._places -= size // PLACE_BYTES
 
     def backlog(self) -> bool:
         """Whether work waits for a later turn."""
@@ -177,7 +186,7 @@ class LoopBudget:
         self._places = places
         self._newcomers = NEWCOMERS
         line = self._line
-        while self._places and line:
+        while self._places > 0 and line:
             standing = line.first()
             if not standing.ready():
                 line.drop(standing)
@@ -204,22 +213,24 @@ class Line:
 
     def __init__(self, turns: LoopBudget) -> None:
         self._turns = turns
-        self._waiting: deque[asyncio.Future[None]] = deque()
+        self._waiting: deque[tuple[asyncio.Future[None], int]] = deque()
 
-    async def turn(self) -> None:
-        """Wait until the event loop's budget lets this work start."""
+    async def turn(self, size: int = 0) -> None:
+        """Wait until the event loop's budget lets this work start. `size` is that of the object which it writes."""
         self._turns.note_request('')
         if not self._waiting and self._turns.take():
+            self._turns.spend(size)
             return
         turn: asyncio.Future[None] = self._turns.loop.create_future()
-        self._waiting.append(turn)
+        self._waiting.append((turn, size))
         self._turns.join(self)
         await turn
 
     def begin(self) -> bool:
         while self._waiting:
-            turn = self._waiting.popleft()
+            turn, size = self._waiting.popleft()
             if not turn.done():  # else it was given up
+                self._turns.spend(size)
                 turn.set_result(None)
                 return True
         return False

@@ -8,6 +8,7 @@ import orjson
 from aiohttp import web
 
 from kapi.errors import BadRequest, TooLarge
+from kapi.flow.turns import PLACE_BYTES
 from kapi.schemas import decode
 from kapi.schemas.schema import Pairs
 from kapi.server import yamlbody
@@ -23,8 +24,10 @@ YAML_BYTES_MAX = 64 * 1024
 
 
 async def read_body(ctx: Context) -> bytes:
-    """Read the request's body. Raises TooLarge as soon as the limit is passed."""
+    """Read the request's body. A large one then waits for its turn. Raises TooLarge as soon as the limit is passed."""
     data = await _read(ctx.raw)
+    if len(data) > PLACE_BYTES:
+        await ctx.server.fairness.turns.large_writes.turn(len(data))
     if ctx.audit.request_body:
         ctx.audit_body = data
     return data

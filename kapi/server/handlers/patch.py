@@ -14,6 +14,7 @@ from typing import Any
 import orjson
 
 from kapi.errors import BadRequest, InvalidObject, TooLarge, UnsupportedMediaType
+from kapi.flow.turns import PLACE_BYTES
 from kapi.registry.alias import stored_kind, to_served, to_stored
 from kapi.registry.broken import invalid
 from kapi.registry.kind import Kind
@@ -42,6 +43,9 @@ _UNDECODED = 'error decoding patch: '
 
 
 async def patch(ctx: Context, kind: Kind) -> Reply:
+    cached = ctx.server.cache.peek(ctx.server.registry.key(kind, ctx.info.namespace, ctx.info.name))
+    if cached is not None and cached.size > PLACE_BYTES:  # even a small patch validates and encodes the whole object
+        await ctx.server.fairness.turns.large_writes.turn(cached.size)
     if media_of(ctx) == APPLY:
         return await apply(ctx, kind)
     options = write_options(ctx.info.query, 'PatchOptions', ctx.user_agent)

@@ -9,10 +9,12 @@ from kapi.authn.user import User
 from kapi.authz.graph import NodeGraph
 from kapi.authz.rbac import Rbac
 from kapi.authz.union import AccessRequest
+from kapi.flow.turns import PLACE_BYTES, PLACES_ALONE
+from kapi.kinds.core import configmap
 from kapi.registry.earlier import EarlierObjects
 from kapi.storage import entries
 from kapi.storage.codec import encode
-from kcore.meta.gvk import PODS
+from kcore.meta.gvk import CONFIGMAPS, PODS
 from kcore.steps import at_once
 from tests.support.kapi.iterations import calls_by_iteration
 
@@ -72,6 +74,26 @@ async def test_a_request_reads_few_large_objects_at_once(api, start, monkeypatch
         while sum(map(len, read)) < LARGE_PODS:
             await asyncio.sleep(0)
     assert await most_at_once(read) <= 6
+
+
+@pytest.mark.parametrize('verb', ['create', 'patch'])
+async def test_concurrent_writes_of_large_objects_take_turns(api, monkeypatch, verb):
+    path = CONFIGMAPS.path('default')
+    names = [f'c{number}' for number in range(PLACES_ALONE)]
+
+    def create(name):
+        return api.post(path, {'metadata': {'name': name}, 'data': {'a': 'x' * PLACES_ALONE * PLACE_BYTES}})
+
+    def patch(name):
+        return api.patch(f'{path}/{name}', {'data': {'b': ''}})
+
+    await asyncio.gather(*(api.get(path) for _ in names))  # each write finds an open connection
+    if verb == 'patch':
+        await asyncio.gather(*map(create, names))
+    checked = calls_by_iteration(monkeypatch, configmap, 'decoded_size')
+    replies = await asyncio.gather(*map(create if verb == 'create' else patch, names))
+    assert {reply.status for reply in replies} <= {200, 201}
+    assert max(map(len, checked)) <= 3
 
 
 @pytest.mark.usefixtures('start')
