@@ -17,9 +17,10 @@ import structlog
 
 from kclient.api import Client
 from kclient.informer import IndexFn, Informer
-from kclient.reflector import Begin, Commit, Delete, Put
+from kclient.reflector import Begin, Commit, Delete, Put, StoreOp
 from kcore.meta.addresses import pod_ips
 from kcore.meta.objects import Obj, is_pod_ready, spec_of, status_of
+from kcore.pacing import Pacer, paced
 from kcore.statefile import Damaged, read_state, seal
 from kcore.tasks import start
 
@@ -33,6 +34,8 @@ PAUSE_S = 1.0
 """The shortest pause between two writes of the file."""
 BYTES_PER_S = 256 * 1024
 """The highest average rate of writing. A large file is therefore written less often."""
+SAVED_ROWS = 8
+"""The cost of encoding one object for the file, in the unit of `kcore.steps`."""
 
 
 def _pick(obj: Obj, *keys: str) -> Obj:
@@ -64,24 +67,35 @@ def _pod(pod: Obj) -> Obj:
 _SAVED: dict[str, Callable[[Obj], Obj]] = {'nodes': _node, 'pods': _pod}
 
 
+def _replacing(objects: Iterable[Obj]) -> list[StoreOp]:
+    """The operations that make these objects the whole content of an informer."""
+    return [Begin(), *map(Put, objects), Commit('')]
+
+
 class _Mirror(Informer):
     """An informer that is never run itself: it is filled from the saved file or from its source informer."""
 
     def __init__(self, client: Client, source: Informer, indexers: Mapping[str, IndexFn] | None) -> None:
         super().__init__(client, source.resource, indexers=indexers)
-        self._source = source
+        self.source = source
         self.live = asyncio.Event()
         self.saved = _SAVED.get(source.resource.plural, _whole)
         """The function that reduces an object to what is saved."""
 
+    @property
+    def lacks_objects(self) -> bool:
+        """Whether it is neither filled nor being filled from its source."""
+        return not (self.has_synced or self.source.has_synced)
+
     def fill(self, objects: Iterable[Obj]) -> None:
-        self.apply([Begin(), *map(Put, objects), Commit('')])
+        self.apply(_replacing(objects))
 
     async def follow(self) -> None:
-        await self._source.synced()
+        await self.source.synced()
         if not self.live.is_set():
-            self.fill(self._source.store.list())
-            self._source.on_change(lambda old, new: self.apply([Delete(old or {}) if new is None else Put(new)]))
+            await paced(self._applying(_replacing(self.source.store.list())))
+            self.fill(self.source.store.list())  # the handlers get only what has changed during the pauses
+            self.source.on_later_change(lambda old, new: self.apply([Delete(old or {}) if new is None else Put(new)]))
             self.live.set()
 
     def _condensed(self, key: str, obj: Obj) -> Obj:
@@ -120,7 +134,7 @@ class Known:
                 async with asyncio.timeout(PATIENCE_S):
                     for mirror in self._mirrors.values():
                         await mirror.live.wait()
-            if self._restores and not all(mirror.has_synced for mirror in self._mirrors.values()):
+            if self._restores and any(mirror.lacks_objects for mirror in self._mirrors.values()):
                 self._restore()
         while True:
             self._changed.clear()
@@ -138,12 +152,18 @@ class Known:
         if state.get('version') == VERSION:
             log.warning('the API server does not answer; services are served as they were last saved')
             for name, mirror in self._mirrors.items():
-                if not mirror.has_synced:
+                if mirror.lacks_objects:
                     mirror.fill(state.get(name, ()))
 
     async def _save(self) -> int:
         """Write the file, and return its size."""
-        objects = {name: [*map(mirror.saved, mirror.store.list())] for name, mirror in self._mirrors.items()}
+        listed = {name: mirror.store.list() for name, mirror in self._mirrors.items()}
+        objects: dict[str, list[orjson.Fragment]] = {name: [] for name in listed}
+        pacer = Pacer()
+        for name, mirror in self._mirrors.items():
+            for obj in listed[name]:
+                objects[name].append(orjson.Fragment(orjson.dumps(mirror.saved(obj))))
+                await pacer.spend(SAVED_ROWS)
         data = seal(orjson.dumps({'version': VERSION, **objects}))
         try:
             await self._disk.offload(self._disk.replace, self._path, data)

@@ -6,17 +6,19 @@ import asyncio
 from types import SimpleNamespace
 from typing import Any
 
+import orjson
 import pytest
 from structlog.testing import capture_logs
 
 from kclient.informer import Informer
-from kclient.reflector import Begin, Commit, Put
+from kclient.reflector import Begin, Commit, Delete, Put
 from kcore.meta.gvk import PODS
 from kcore.tasks import start_detached, stop
 from knode.network import known
 from knode.network.policy import saved
 from knode.node.linux.permits import Permit
 from scripts.lab.waiting import until
+from tests.support.kapi.iterations import calls_by_iteration
 
 
 def pod(name: str, version: int = 1, phase: str = 'Running') -> dict[str, Any]:
@@ -55,6 +57,19 @@ async def test_saved_objects_serve_until_the_api_answers_and_replaces_them(agent
     assert not source.has_synced
     source.apply([Begin(), Put(pod('a', phase='Failed')), Commit('1')])
     await until(lambda: mirror.store.list() == [pod('a', phase='Failed')])
+
+
+async def test_a_long_list_is_mirrored_and_saved_in_steps_and_no_change_meanwhile_is_lost(agent, tmp_path, monkeypatch):
+    mirrored = calls_by_iteration(monkeypatch, known._Mirror, '_condensed')
+    encoded = calls_by_iteration(monkeypatch, orjson, 'Fragment')
+    source, mirror = await agent()
+    source.apply([Begin(), *(Put(pod(f'p{n}')) for n in range(1_000)), Commit('1')])
+    await until(lambda: mirrored, every_s=0)
+    assert not mirror.has_synced
+    source.apply([Delete(pod('p0')), Put(pod('p1', 2, 'Failed')), Put(pod('new'))])
+    await until(lambda: b'"new"' in (tmp_path / known.FILE).read_bytes())
+    assert mirror.store.list() == source.store.list()
+    assert len(encoded) > 1
 
 
 async def test_a_damaged_file_is_not_served_and_is_written_anew(agent, tmp_path):
