@@ -13,6 +13,10 @@ from collections.abc import Sequence
 import structlog
 from pydantic_core import ValidationError
 
+# etcd's API is loaded now, because the first client may fail over to this member after its files were replaced.
+import kstore.etcdapi.dispatch
+import kstore.etcdapi.frontend
+import kstore.etcdapi.services  # noqa: F401
 from kcore import gitignore, process
 from kcore.env import Env
 from kcore.etcd import VERSION

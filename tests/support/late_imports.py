@@ -1,7 +1,8 @@
 """A script that loads modules of an earlier release, replaces its files, and runs the imports in their functions.
 
 Arguments: a symbolic link on the module path that leads to that release, the link's new target, and the modules.
-It prints a JSON object with the error of each import statement, or null.
+It prints a JSON object with the error of each import statement, or null. That includes the statements in the modules
+which these imports load.
 """
 
 import ast
@@ -17,21 +18,32 @@ def late_imports(source):
     return {ast.unparse(n) for n in imports if n.module.startswith('k')}
 
 
+def new_statements(link, seen):
+    """The late imports of the loaded modules whose files are not in `seen` yet. This adds the files."""
+    loaded = {getattr(module, '__file__', None) or '' for module in list(sys.modules.values())}
+    sources = [Path(file).read_text() for file in loaded - seen if file.startswith(link)]
+    seen |= loaded
+    # The linter demands this mark on each import in a function, so other files need no parsing.
+    return sorted({one for source in sources if 'PLC0415' in source for one in late_imports(source)})
+
+
 def main(link, target, *modules):
     for name in modules:
         importlib.import_module(name)
-    files = [getattr(module, '__file__', None) or '' for module in list(sys.modules.values())]
-    sources = [Path(file).read_text() for file in files if file.startswith(link)]
-    # The linter demands this mark on each import in a function, so other files need no parsing.
-    errors = dict.fromkeys(sorted({one for source in sources if 'PLC0415' in source for one in late_imports(source)}))
+    seen = set()
+    statements = new_statements(link, seen)
     Path(link).unlink()
     Path(link).symlink_to(target)
     importlib.invalidate_caches()
-    for statement in errors:
-        try:
-            exec(statement, {})
-        except ImportError as e:
-            errors[statement] = str(e)
+    errors = {}
+    while statements:
+        for statement in statements:
+            try:
+                exec(statement, {})
+                errors[statement] = None
+            except Exception as e:
+                errors[statement] = f'{type(e).__name__}: {e}'
+        statements = new_statements(link, seen)
     json.dump(errors, sys.stdout)
 
 

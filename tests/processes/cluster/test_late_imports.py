@@ -1,6 +1,7 @@
 """A running component of the last release can load today's modules, after `pip install -U` has replaced its files.
 
-So a module that is imported late may need a new name only from another late module, or from a new one.
+So a module that is imported late may need a new name only from another late module, or from a new one. Only etcd's
+services are too close to the store for that, and refuse to load.
 """
 
 import json
@@ -24,13 +25,36 @@ def released(tmp_path_factory):
     return folder
 
 
+@pytest.fixture
+def failures(released, tmp_path):
+    """Gives the errors of the late imports of a process that has loaded these modules, by statement."""
+
+    def run(*modules):
+        link = tmp_path / 'site-packages'
+        link.symlink_to(released)
+        command = [sys.executable, '-P', late_imports.__file__, link, ROOT, *modules]
+        errors = json.loads(subprocess.check_output(command, env=os.environ | {'PYTHONPATH': str(link)}))
+        assert errors
+        return {statement: error for statement, error in errors.items() if error}
+
+    return run
+
+
 @pytest.mark.parametrize(
-    'modules', ['knode.agent.main knode.agent.network', 'kapi.app', 'kcontrol.manager', 'kstore.server', 'kingress.app']
+    'modules',
+    [
+        'knode.agent.main knode.agent.network',
+        'kapi.app',
+        'kcontrol.manager',
+        'kstore.server kstore.etcdapi.frontend kstore.etcdapi.dispatch kstore.etcdapi.services',
+        'kingress.app',
+    ],
 )
-def test_each_import_in_a_function_still_works(released, tmp_path, modules):
-    link = tmp_path / 'site-packages'
-    link.symlink_to(released)
-    command = [sys.executable, '-P', late_imports.__file__, link, ROOT, *modules.split()]
-    errors = json.loads(subprocess.check_output(command, env=os.environ | {'PYTHONPATH': str(link)}))
-    assert errors
-    assert {statement: error for statement, error in errors.items() if error} == {}
+def test_each_import_in_a_function_still_works(failures, modules):
+    assert failures(*modules.split()) == {}
+
+
+def test_a_member_that_has_not_loaded_etcds_services_asks_for_its_restart(failures):
+    ((statement, error),) = failures('kstore.server').items()
+    assert statement == 'from kstore.etcdapi import core, dispatch, services'
+    assert 'restart this member' in error

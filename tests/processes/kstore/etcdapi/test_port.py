@@ -12,3 +12,8 @@ assert not {'hpack', 'httptools', 'kstore.etcdapi.frontend'} & sys.modules.keys(
 import kstore.etcdapi.frontend
 assert not {'google.protobuf', 'prometheus_client', 'aiohttp'} & sys.modules.keys()"""
     subprocess.run([sys.executable, '-c', program], check=True)
+
+
+def test_a_member_with_etcds_flags_loads_the_services_at_its_start():
+    program = "import sys, kstore.standalone.launch; assert 'kstore.etcdapi.services' in sys.modules"
+    subprocess.run([sys.executable, '-c', program], check=True)
