@@ -39,6 +39,8 @@ HEALTHY_S = 1.0
 """How long a watch without events must last to count as successful."""
 OBJECT_ROWS = 32
 """The cost of caching or delivering one object, in the unit of `kcore.steps`."""
+UNSHARED_OBJECTS = 100
+"""The first objects of a list share no parts with each other. For so few, comparing them costs more than it saves."""
 
 Handler = Callable[[Obj | None, Obj | None], None]
 """A callback for a change, as (old, new). `old` is None for a new object, and `new` is None for a deleted one."""
@@ -111,6 +113,9 @@ class Informer:
 
     def subscribing(self, handler: Handler) -> Steps[None]:
         """Like `on_change`, but in steps. An object that changes before its turn is delivered as it is then."""
+        if not self.store:
+            self._handlers.append(handler)
+            return
         waiting = set(self.store)
 
         def unless_waiting(old: Obj | None, new: Obj | None) -> None:
@@ -259,7 +264,10 @@ class Informer:
         if self._transform is not None:
             self._transform(obj)
         known = self.store.get(key)
-        self._latest = share(obj, known if known is not None else self._latest)
+        if known is None and self._staged is not None and len(self._staged) < UNSHARED_OBJECTS:
+            self._latest = obj
+        else:
+            self._latest = share(obj, known if known is not None else self._latest)
         return self._latest
 
     def _commit(self, resource_version: str) -> Steps[None]:

@@ -9,8 +9,12 @@ import orjson
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.kinds import CLUSTERROLES
 from kcontrol.selecting import selected
+from kcore.caches import sized_cache
 from kcore.meta.objects import Obj, labels_of, name_of
 from kcore.meta.selectors import LabelSelector, from_label_selector
+
+AGGREGATED_MAX = 256
+"""The most aggregated roles whose parsed selectors are cached. Each change of any role needs them all."""
 
 
 def _aggregating(role: Obj) -> Iterable[str]:
@@ -19,7 +23,17 @@ def _aggregating(role: Obj) -> Iterable[str]:
 
 
 def _selectors(role: Obj) -> list[LabelSelector]:
-    return [from_label_selector(s) for s in role['aggregationRule'].get('clusterRoleSelectors') or ()]
+    return _parsed(orjson.dumps(role['aggregationRule'].get('clusterRoleSelectors')))
+
+
+@sized_cache(AGGREGATED_MAX)
+def _parsed(selectors: bytes) -> list[LabelSelector]:
+    return [from_label_selector(selector) for selector in orjson.loads(selectors) or ()]
+
+
+def if_aggregated(_c: Ctx, _old: Obj | None, new: Obj | None) -> Iterable[str]:
+    """The name of a changed role, if it is an aggregated one."""
+    return (name_of(new),) if new and new.get('aggregationRule') else ()
 
 
 def aggregates(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
@@ -44,7 +58,12 @@ def rules_of(role: Obj, roles: Iterable[Obj]) -> list[Obj]:
     return [*found.values()]
 
 
-@controller('clusterrole-aggregation', primary=CLUSTERROLES, watches=[Watching(CLUSTERROLES, aggregates)])
+@controller(
+    'clusterrole-aggregation',
+    primary=CLUSTERROLES,
+    concerns=if_aggregated,
+    watches=[Watching(CLUSTERROLES, aggregates)],
+)
 async def reconcile(c: Ctx, key: str) -> Result | None:
     role = c.get(CLUSTERROLES, key)
     if role is None or not role.get('aggregationRule'):

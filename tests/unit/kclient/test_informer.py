@@ -8,7 +8,7 @@ import contextlib
 import pytest
 
 from kclient.api import Client
-from kclient.informer import Informer, InformerSet, Store, by_namespace, strip_managed_fields
+from kclient.informer import UNSHARED_OBJECTS, Informer, InformerSet, Store, by_namespace, strip_managed_fields
 from kclient.kubeconfig import ClientConfig
 from kclient.reflector import Begin, Commit, Delete, Put
 from kclient.shared_events import share_events
@@ -173,6 +173,14 @@ def test_equal_parts_of_versions_and_of_similar_objects_are_shared_in_memory(cli
     assert a['metadata'] == {'name': 'a', 'namespace': 'default', 'resourceVersion': '3', 'labels': {'app': 'x'}}
     assert [(old and old['metadata']['resourceVersion']) for old, _ in seen] == [None, None, '1']
     assert seen[2][0]['metadata']['resourceVersion'] == '1'
+
+
+def test_only_the_objects_of_a_long_list_share_their_parts(client):
+    informer = Informer(client, CONFIGMAPS)
+    informer.apply([Begin(), *(Put(config(f'c{n}', 'long')) for n in range(UNSHARED_OBJECTS + 2)), Commit('1')])
+    first, second, *_, previous, last = (obj['data'] for obj in informer.store.list())
+    assert first is not second
+    assert previous is last
 
 
 async def test_informers_get_one_object_for_an_event_only_if_their_clients_share_events(api, env):
