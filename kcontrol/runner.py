@@ -206,10 +206,9 @@ def _declare_caches(ctx: Ctx, declared: Controller) -> None:
 
 
 def _slim(obj: Obj) -> None:
-    """Remove what no controller reads.
+    """The informers' transform, which drops the fields that no controller reads.
 
-    Nobody reads the annotations of an object that is cached as metadata. One of them is `kubectl apply`'s copy of the
-    whole object, with a Secret's data.
+    Metadata-only objects also lose their annotations, because `last-applied-configuration` includes a Secret's data.
     """
     strip_managed_fields(obj)
     if obj.get('kind') == 'PartialObjectMetadata':

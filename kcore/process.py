@@ -48,7 +48,7 @@ def main(component: str, run: Run[C], config: C, *, ready: Ready = lambda: None)
     @functools.cache  # a component that starts again inside its process reports again
     def serving() -> None:
         gc.freeze()  # modules, schemas and the objects read first stay; the collector need not look at them again
-        while_serving.enter_context(loop_delay.monitored())  # before now, a hold keeps nobody waiting
+        while_serving.enter_context(loop_delay.monitored())  # a blocked loop delays no request during startup
         ready()
 
     async def body() -> None:
