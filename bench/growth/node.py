@@ -10,7 +10,8 @@ from collections.abc import Iterator
 from typing import Any
 
 from bench.figures import Figures
-from bench.growth import Case, holds
+from bench.growth import TIMES, Case, holds
+from kapi.kinds.podspec.sizes import CONTAINERS_MAX
 from kubeling.testing import LocalCluster
 from scripts.lab.localcluster import cluster
 from scripts.lab.usage import cpu_s
@@ -63,4 +64,7 @@ def _followed_log(megabytes: int) -> Figures:
     return figures
 
 
-CASES = (Case('containers-of-a-pod', 100, _containers), Case('followed-log-mb', 100, _followed_log))
+CASES = (
+    Case('containers-of-a-pod', CONTAINERS_MAX // TIMES, _containers),
+    Case('followed-log-mb', 100, _followed_log),
+)
