@@ -7,12 +7,16 @@ of TLS connections, which move about in its heap until they have touched all of 
 A collection holds the event loop for about 0.7 µs per object, and CPython cannot divide it. So many old objects are
 frozen, which hides them from the collector. Those without a cycle are still freed when they lose their last reference.
 The others wait for a collection of the whole heap, which runs only when the process has doubled in size.
+
+The size is measured in resident bytes and in allocated objects. Bytes alone would let the process double again and
+again: a collection leaves holes between the live objects, which stay resident while new garbage fills them.
 """
 
 from __future__ import annotations
 
 import asyncio
 import gc
+import sys
 from dataclasses import dataclass
 
 from kcore import linux
@@ -21,7 +25,7 @@ PERIOD_S = 120.0
 OBJECTS_MAX = 50_000
 """The most objects that a periodic collection examines. More are frozen instead."""
 GROWTH_MAX = 2
-"""Frozen objects are examined again when the process's memory has grown by this factor."""
+"""Frozen objects are examined again when the process's memory or its objects have grown by this factor."""
 FROZEN_PERIODS_MIN = 30
 """The least number of periods between two collections of the whole heap."""
 
@@ -36,6 +40,8 @@ class _Keeper:
     loop: asyncio.AbstractEventLoop
     baseline_bytes: int = 0
     """The memory in use at the first freeze, or after the last collection of the whole heap. It is 0 before both."""
+    baseline_objects: int = 0
+    """The allocated objects at the same moment."""
     frozen_periods: int = 0
     """The periods since `baseline_bytes` was measured."""
 
@@ -49,7 +55,7 @@ class _Keeper:
     def _collect_old(self) -> None:
         if self.baseline_bytes:
             self.frozen_periods += 1
-        if self.frozen_periods >= FROZEN_PERIODS_MIN and _resident_bytes() > GROWTH_MAX * self.baseline_bytes:
+        if self.frozen_periods >= FROZEN_PERIODS_MIN and self._has_grown():
             gc.unfreeze()
             gc.collect()
             self.baseline_bytes = self.frozen_periods = 0
@@ -61,7 +67,12 @@ class _Keeper:
         linux.trim_heap()
         if is_large and not self.baseline_bytes:
             self.baseline_bytes = _resident_bytes()
+            self.baseline_objects = sys.getallocatedblocks()
         self.wait()
+
+    def _has_grown(self) -> bool:
+        has_more_objects = sys.getallocatedblocks() > GROWTH_MAX * self.baseline_objects
+        return has_more_objects or _resident_bytes() > GROWTH_MAX * self.baseline_bytes
 
 
 def _resident_bytes() -> int:

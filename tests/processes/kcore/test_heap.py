@@ -5,6 +5,8 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import pytest
+
 PROGRAM = """
 import asyncio, gc, psutil, weakref
 from kcore import heap, process
@@ -30,7 +32,7 @@ heap.PERIOD_S = 0.01
 process.main('test', serve, Config())
 """
 LARGE_PROGRAM = """
-import asyncio, gc, weakref
+import asyncio, gc, sys, weakref
 from kcore import heap, process
 from kcore.config import Config
 
@@ -49,7 +51,11 @@ async def serve(config, env, ready):
         await asyncio.sleep(heap.PERIOD_S)
     del connection
     print(max(examined) <= heap.OBJECTS_MAX)
-    grown = b'x' * 2 * heap._resident_bytes()
+    if sys.argv[1] == 'bytes':
+        grown = b'x' * 2 * heap._resident_bytes()
+    else:
+        heap._resident_bytes = lambda: 1  # as if the new objects filled the holes of an earlier collection
+        grown = list(range(2 * sys.getallocatedblocks()))
     await collected.wait()
 
 heap.PERIOD_S = 0.001
@@ -57,8 +63,9 @@ process.main('test', serve, Config())
 """
 
 
-def test_a_large_heap_is_examined_whole_only_after_the_process_has_doubled():
-    assert subprocess.check_output([sys.executable, '-c', LARGE_PROGRAM], text=True, timeout=60) == 'True\n'
+@pytest.mark.parametrize('measure', ['bytes', 'objects'])
+def test_a_large_heap_is_examined_whole_only_after_the_process_has_doubled(measure):
+    assert subprocess.check_output([sys.executable, '-c', LARGE_PROGRAM, measure], text=True, timeout=60) == 'True\n'
 
 
 def test_the_memory_of_closed_connections_goes_back_to_the_system_again_and_again():
