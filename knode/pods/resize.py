@@ -22,7 +22,7 @@ from knode.pods.admission import PREFIX, judge
 from knode.pods.gaps import gaps_of
 from knode.pods.host import Host
 from knode.pods.model import Pending, Resize, View, containers_of
-from knode.pods.resources import COMPUTE, amount, limits_of, priority, qos_class, requests
+from knode.pods.resources import COMPUTE, amount, limits_of, pod_limits, priority, qos_class, requests
 from knode.pods.state import PodState
 from knode.pods.static.manifest import is_mirror, is_static
 from knode.runtime.driver import Handle, Record
@@ -113,9 +113,10 @@ class Resizer:
                 self._fail(problem)
                 self.retry_at = self._host.env.clock.wall().timestamp() + RETRY_S
                 return
+        totals = pod_limits(pod, self._host.pod_pids)
         for action in actions:
             c = action.container
-            limits = limits_of(pod, c, self._host.pod_pids)
+            limits = limits_of(pod, c, totals)
             for gap in gaps_of(action.record.facts, limits, state.driver.capabilities):
                 self._host.record_gap(gap, pod)
             try:

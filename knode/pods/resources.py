@@ -6,6 +6,7 @@ Source: component-helpers/resource/helpers.go, pkg/apis/core/v1/helper/qos, pkg/
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 
 from kcore.meta import quantity
 from kcore.meta.objects import Obj
@@ -50,13 +51,17 @@ def limit(c: Obj, name: str) -> int:
     return amount(name, value) if value is not None else 0
 
 
-def memory_limit(spec: Obj) -> int:
-    """A pod's memory limit; 0 unless the pod or each of its containers has one."""
-    if not limit(spec, 'memory') and not all(
-        limit(c, 'memory') for c in (*spec['containers'], *(spec.get('initContainers') or ()))
+def _total_limit(spec: Obj, name: str) -> int:
+    """A pod's limit of one resource; 0 unless the pod or each of its containers has one."""
+    if not limit(spec, name) and not all(
+        limit(c, name) for c in (*spec['containers'], *(spec.get('initContainers') or ()))
     ):
         return 0
-    return pod_total(spec, 'limits', in_integers, lambda c: {'memory': limit(c, 'memory')})['memory']
+    return pod_total(spec, 'limits', in_integers, lambda c: {name: limit(c, name)})[name]
+
+
+def memory_limit(spec: Obj) -> int:
+    return _total_limit(spec, 'memory')
 
 
 def qos_class(spec: Obj) -> str:
@@ -117,15 +122,24 @@ def _unclaimed_share(spec: Obj) -> int:
     return (whole - claimed) // sum(map(len, containers.values()))
 
 
-def limits_of(pod: Obj, c: Obj, pod_pids: int) -> Limits:
-    """The container's limits, for the kernel to enforce where it can. pod_pids: the pod's process limit, or 0."""
+def pod_limits(pod: Obj, pod_pids: int) -> Limits:
+    """The limits of the pod's own control group. pod_pids: its process limit, or 0. Source: cm ResourceConfigForPod."""
     return Limits(
-        cpu_milli=limit(c, 'cpu') or limit(pod['spec'], 'cpu'),
-        cpu_request_milli=_asked(c).get('cpu', 0),
-        memory_bytes=limit(c, 'memory') or limit(pod['spec'], 'memory'),
         pod_pids=pod_pids,
-        pod_cpu_milli=limit(pod['spec'], 'cpu'),
-        pod_memory_bytes=limit(pod['spec'], 'memory'),
+        pod_cpu_milli=_total_limit(pod['spec'], 'cpu'),
+        pod_memory_bytes=memory_limit(pod['spec']),
+        pod_cpu_request_milli=requests(pod).get('cpu', 0),
+    )
+
+
+def limits_of(pod: Obj, c: Obj, totals: Limits) -> Limits:
+    """The container's limits, for the kernel to enforce where it can. totals: see `pod_limits`."""
+    cpu_milli = limit(c, 'cpu') or limit(pod['spec'], 'cpu')
+    return replace(
+        totals,
+        cpu_milli=cpu_milli,
+        cpu_request_milli=_asked(c).get('cpu', cpu_milli),
+        memory_bytes=limit(c, 'memory') or limit(pod['spec'], 'memory'),
     )
 
 

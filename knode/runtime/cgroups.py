@@ -125,20 +125,26 @@ def quota_us(milli_cpu: int) -> int:
     return max(milli_cpu * CPU_PERIOD_US // 1000, CPU_QUOTA_US_MIN) if milli_cpu else -1
 
 
+def _weight(milli_cpu: int, *, unified: bool) -> tuple[str, str]:
+    """The name and the text of the file that gives a group the weight of this CPU request."""
+    if not unified:
+        return 'cpu.shares', str(shares(milli_cpu))
+    return 'cpu.weight', str(1 + (shares(milli_cpu) - CPU_SHARES_MIN) * 9999 // (CPU_SHARES_MAX - CPU_SHARES_MIN))
+
+
 def files(limits: Limits, *, unified: bool) -> dict[str, dict[str, str]]:
     """The values to write for these limits, by controller and file name."""
-    cpu_shares = shares(limits.cpu_request_milli)
+    weight_file, weight = _weight(limits.cpu_request_milli, unified=unified)
     quota = quota_us(limits.cpu_milli)
     if unified:
-        weight = 1 + (cpu_shares - CPU_SHARES_MIN) * 9999 // (CPU_SHARES_MAX - CPU_SHARES_MIN)
         found = {
-            'cpu': {'cpu.weight': str(weight), 'cpu.max': f'{"max" if quota < 0 else quota} {CPU_PERIOD_US}'},
+            'cpu': {weight_file: weight, 'cpu.max': f'{"max" if quota < 0 else quota} {CPU_PERIOD_US}'},
             'memory': {'memory.max': str(limits.memory_bytes or 'max'), 'memory.oom.group': '1'},
         }
     else:
         found = {
             'cpu': {
-                'cpu.shares': str(cpu_shares),
+                weight_file: weight,
                 'cpu.cfs_period_us': str(CPU_PERIOD_US),
                 'cpu.cfs_quota_us': str(quota),
             },
@@ -214,12 +220,19 @@ class Cgroups:
                     _hand_down(pod, here)
                 if limits.pod_pids and 'pids' in here:
                     _write(pod / 'pids.max', str(limits.pod_pids))
-                self.limit([str(group / PROCS)], limits)
+                self._limit_at_start(group, limits)
             except OSError as e:
                 log.warning('control group not made', path=str(group), err=e.strerror, file=e.filename)
                 continue
             entries.append(str(group / PROCS))
         return entries
+
+    def _limit_at_start(self, group: Path, limits: Limits) -> None:
+        try:
+            self._limit_pod([str(group.parent / PROCS)], limits)
+        except OSError as e:  # version 1 refuses a limit below the usage, and the container must still get its own
+            log.warning('limits of the pod not set', path=str(group.parent), err=e.strerror)
+        self._limit_container([str(group / PROCS)], limits)
 
     def enforced(self, entries: Sequence[str]) -> list[str]:
         """The controllers of the groups that `make` has returned."""
@@ -228,6 +241,9 @@ class Cgroups:
     def limit(self, entries: Sequence[str], limits: Limits) -> None:
         """Set the limits for which a container's groups have a controller. Raises OSError."""
         self._limit_pod([f'{Path(entry).parent.parent}/{PROCS}' for entry in entries], limits)
+        self._limit_container(entries, limits)
+
+    def _limit_container(self, entries: Sequence[str], limits: Limits) -> None:
         wanted = files(limits, unified=self._unified)
         for values in (*wanted.values(), {NO_SWAP[self._unified]: '0'}):
             for name, value in values.items():
@@ -236,6 +252,12 @@ class Cgroups:
                     _write(path, value)
 
     def _limit_pod(self, entries: Sequence[str], limits: Limits) -> None:
+        """Set the totals in a pod's groups. No limit is lifted, since no resize removes one. Raises OSError."""
+        if limits.pod_cpu_request_milli is not None:
+            weight_file, weight = _weight(limits.pod_cpu_request_milli, unified=self._unified)
+            path = _find(entries, weight_file)
+            if path:
+                _write(path, weight)
         path = _find(entries, MEMORY_LIMIT[self._unified]) if limits.pod_memory_bytes else None
         if path:
             _write(path, str(limits.pod_memory_bytes))

@@ -166,6 +166,8 @@ class Limits:
     pod_cpu_milli: int = 0
     pod_memory_bytes: int = 0
     """The memory limit of all the pod's containers together. `pod_pids` and `pod_cpu_milli` are such totals too."""
+    pod_cpu_request_milli: int | None = 0
+    """The pod's CPU request, which sets its weight among the node's pods. None leaves the weight as it is."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,7 +36,7 @@ class Limiter:
             spec.facts,
             cgroups=tuple(entries),
             limit_files=bool(view.get('files')),
-            limits=astuple(spec.limits) if entries or view else (),
+            limits=_stored(spec.limits) if entries or view else (),
         )
         return facts, {'cgroups': entries, 'cgroup_view': view}
 
@@ -45,13 +45,23 @@ class Limiter:
         self.groups.limit(record.facts.cgroups, limits)
         if record.facts.limit_files:
             limit_files.resize(_directory(handle, record.name), limits)
-        return {'limits': astuple(limits)} if record.facts.limits else {}
+        return {'limits': _stored(limits)} if record.facts.limits else {}
 
     def restore(self, handle: Handle, records: Iterable[Record]) -> None:
         """Set the limits of running containers again. A unit that restarts turns its controllers off."""
-        for record in records:
-            if record.running and record.facts.limits and self.groups.enforced(record.facts.cgroups):
-                self.groups.make(handle.uid, record.id, Limits(*record.facts.limits))
+        stored = {
+            r.id: Limits(*r.facts.limits)
+            for r in records
+            if r.running and r.facts.limits and self.groups.enforced(r.facts.cgroups)
+        }
+        # A record has its pod's totals as of its own last resize. Only the largest are sure to fit all containers.
+        cpu_milli = max((limits.pod_cpu_milli for limits in stored.values()), default=0)
+        memory_bytes = max((limits.pod_memory_bytes for limits in stored.values()), default=0)
+        for container_id, limits in stored.items():
+            current = replace(
+                limits, pod_cpu_milli=cpu_milli, pod_memory_bytes=memory_bytes, pod_cpu_request_milli=None
+            )
+            self.groups.make(handle.uid, container_id, current)
 
     def measure(self, handle: Handle, running: Mapping[str, Record]) -> dict[str, Stats]:
         """The usage of these containers by id, which is also written to their plain files. Blocks."""
@@ -63,6 +73,11 @@ class Limiter:
             if record.facts.limit_files:
                 limit_files.count(_directory(handle, record.name), Limits(*record.facts.limits), found[i])
         return found
+
+
+def _stored(limits: Limits) -> tuple[int, ...]:
+    """The value of `Facts.limits`. It lacks the pod's CPU request, which earlier releases could not read."""
+    return astuple(limits)[:-1]
 
 
 def _directory(handle: Handle, container: str) -> str:

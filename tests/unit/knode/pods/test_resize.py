@@ -220,6 +220,28 @@ def test_a_pods_own_resize_waits_for_room_and_restarts_only_containers_that_inhe
     assert [s['restartCount'] for s in status['containerStatuses']] == [1, 0]
 
 
+def test_a_restart_does_not_lower_the_pods_memory_limit_below_what_another_container_still_has(node, monkeypatch):
+    policy = {'resizePolicy': [{'resourceName': 'memory', 'restartPolicy': 'RestartContainer'}]}
+    totals = []
+
+    async def script():
+        driver = node.drivers['process']
+        start = driver.start
+
+        async def recording(handle, spec):
+            totals.append((spec.name, spec.limits.pod_memory_bytes >> 20))
+            return await start(handle, spec)
+
+        monkeypatch.setattr(driver, 'start', recording)
+        node.create('p', {'memory.busy': '48Mi'}, containers=[limited('64Mi', 'busy'), limited('64Mi', **policy)])
+        await asyncio.sleep(5)
+        change(node, 'p', containers=[limited('8Mi', 'busy'), limited('16Mi', **policy)])
+        await asyncio.sleep(10)
+
+    node.run(script)
+    assert totals == [('busy', 128), ('c', 128), ('c', 64 + 16)]
+
+
 def test_a_running_init_container_is_resized(node):
     async def script():
         node.create('p', {'run-for.i': '60'}, initContainers=[limited('64Mi', 'i')])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from knode.pods.resources import limits_of, oom_score, qos_class, requests, rlimits
+from knode.pods.resources import limits_of, oom_score, pod_limits, qos_class, requests, rlimits
 from knode.pods.sizes import suspects
 
 MI = 1 << 20
@@ -63,9 +63,36 @@ def test_pod_level_resources_replace_the_sum_of_the_containers():
     assert requests({'spec': spec}) == {'cpu': 3000, 'memory': 1 << 30}
 
 
+SIZED = container(requests={'cpu': '100m'}, limits={'cpu': '300m', 'memory': '64Mi'})
+
+
+@pytest.mark.parametrize(
+    ('spec', 'expected'),
+    [
+        ({'containers': [SIZED, SIZED]}, (200, 600, 128 * MI)),
+        ({'containers': [SIZED], 'overhead': {'cpu': '10m', 'memory': '1Mi'}}, (110, 310, 65 * MI)),
+        ({'containers': [SIZED], 'initContainers': [container(limits={'cpu': '1'})]}, (1000, 1000, 0)),
+        ({'containers': [SIZED, container()]}, (100, 0, 0)),
+        (
+            {'containers': [SIZED], 'resources': {'requests': {'cpu': '1'}, 'limits': {'cpu': '2'}}},
+            (1000, 2000, 64 * MI),
+        ),
+    ],
+)
+def test_a_pod_has_a_weight_and_is_limited_in_what_all_of_it_limits(spec, expected):
+    totals = pod_limits({'spec': spec}, 0)
+    assert (totals.pod_cpu_request_milli, totals.pod_cpu_milli, totals.pod_memory_bytes) == expected
+
+
+def test_a_container_without_a_cpu_request_has_the_weight_of_its_pods_limit():
+    pod = {'spec': {'containers': [container()], 'resources': {'limits': {'cpu': '2'}}}}
+    assert limits_of(pod, container(), pod_limits(pod, 0)).cpu_request_milli == 2000
+
+
 def test_limits_go_to_the_cgroup_and_a_generous_rlimit_to_each_process():
     c = container(requests={'cpu': '250m'}, limits={'cpu': '500m', 'memory': '64Mi'})
-    limits = limits_of({'spec': {'containers': [c]}}, c, 100)
+    pod = {'spec': {'containers': [c]}}
+    limits = limits_of(pod, c, pod_limits(pod, 100))
     assert (limits.cpu_milli, limits.cpu_request_milli, limits.memory_bytes, limits.pod_pids) == (
         500,
         250,

@@ -9,7 +9,9 @@ import pytest
 
 from knode.runtime import capabilities, cgroups
 from knode.runtime.cgroups import Cgroups, Hierarchies, delegated, files, mounted
-from knode.runtime.driver import Limits
+from knode.runtime.driver import Handle, Limits, Record
+from knode.runtime.facts import Facts
+from knode.runtime.limiter import Limiter
 
 HALF = Limits(cpu_milli=500, cpu_request_milli=250, memory_bytes=1 << 26, pod_pids=20)
 
@@ -65,6 +67,45 @@ def test_a_container_gets_a_cgroup_below_that_of_its_pod(unified, tmp_path):
     assert (tmp_path / 'k/podu1/cgroup.subtree_control').read_text() == '+cpu +memory +pids'
     unified.limit([f'{tmp_path}/k/podu1/c1/cgroup.procs'], dataclasses.replace(HALF, cpu_milli=250))
     assert (tmp_path / 'k/podu1/c1/cpu.max').read_text() == '25000 100000', 'the same group, resized'
+
+
+@pytest.mark.parametrize(
+    ('is_unified', 'expected'),
+    [
+        (True, {'cpu.weight': '20', 'cpu.max': '70000 100000', 'memory.max': '8192'}),
+        (False, {'cpu.shares': '512', 'cpu.cfs_quota_us': '70000', 'memory.limit_in_bytes': '8192'}),
+    ],
+)
+def test_a_pods_cgroup_gets_its_totals_and_keeps_them_when_the_agent_restarts(
+    env, tmp_path, monkeypatch, is_unified, expected
+):
+    monkeypatch.setattr(cgroups, '_write', lambda path, text: path.write_text(text))
+    pod = tmp_path / 'podu1'
+    for group in (pod, pod / 'resized', pod / 'other'):
+        group.mkdir()
+        for name in expected:
+            (group / name).write_text('-1')
+    groups = Cgroups(env, Hierarchies(is_unified, dict.fromkeys(('cpu', 'memory'), tmp_path)))
+    limiter = Limiter(groups)
+    handle = Handle('process', 'u1', str(tmp_path), 1, 1)
+    records = []
+    for name, limits in (
+        ('other', Limits(pod_cpu_milli=600, pod_memory_bytes=4096, pod_cpu_request_milli=250)),
+        ('resized', Limits(pod_cpu_milli=700, pod_memory_bytes=8192, pod_cpu_request_milli=500)),
+    ):
+        facts = Facts(cgroups=groups.make('u1', name, Limits()), limits=(0,))
+        record = Record(name, name, 0, started_ns=1, facts=facts)
+        changes = limiter.resize(handle, record, limits)
+        records.insert(0, dataclasses.replace(record, facts=dataclasses.replace(facts, **changes)))
+    assert {name: (pod / name).read_text() for name in expected} == expected
+    limiter.restore(handle, records)
+    assert {name: (pod / name).read_text() for name in expected} == expected
+
+
+def test_a_container_gets_its_cgroup_although_its_pods_limit_is_refused(unified, tmp_path):
+    (tmp_path / 'k/podu1/memory.max').mkdir()
+    assert unified.make('u1', 'c1', dataclasses.replace(HALF, pod_memory_bytes=4096))
+    assert (tmp_path / 'k/podu1/c1/cpu.max').read_text() == '50000 100000'
 
 
 def test_cgroup_counters_and_oom_kills_are_read(unified, tmp_path):
