@@ -29,6 +29,7 @@ log = structlog.get_logger('knode.access')
 API_SERVER_CLIENT = 'kube-apiserver-kubelet-client'
 ADMINISTRATORS = 'system:masters'
 OPEN_PATHS = frozenset({'/healthz'})
+"""The paths that need no credentials, because `kctl cluster status` sends none. A token is still authorized."""
 TOKEN_REVIEWS = Resource('authentication.k8s.io', 'v1', 'tokenreviews', 'TokenReview', namespaced=False)
 ACCESS_REVIEWS = Resource('authorization.k8s.io', 'v1', 'subjectaccessreviews', 'SubjectAccessReview', namespaced=False)
 VERBS = {'GET': 'get', 'HEAD': 'get', 'POST': 'create', 'PUT': 'update', 'PATCH': 'patch', 'DELETE': 'delete'}
@@ -76,7 +77,8 @@ class Access:
 
     async def refusal(self, request: web.Request) -> web.Response | None:
         """The error response for a request that is not allowed; None if it is allowed."""
-        if self._config.client_ca is None or request.path in OPEN_PATHS:
+        is_open = request.path in OPEN_PATHS and 'Authorization' not in request.headers
+        if self._config.client_ca is None or is_open:
             return None
         try:
             user = subject(request.transport) or await self._bearer(request)

@@ -74,6 +74,11 @@ async def test_a_token_lets_its_owner_do_what_the_api_server_allows(ask):
     assert refused.text == 'Forbidden (user=prom, verb=get, resource=nodes, subresource(s)=[proxy])\n'
 
 
+async def test_a_token_needs_a_permission_for_healthz_too(ask):
+    refused = await ask('/healthz', token='good')
+    assert refused.text == 'Forbidden (user=prom, verb=get, resource=nodes, subresource(s)=[healthz proxy])\n'
+
+
 async def test_a_websocket_needs_the_verb_create(ask):
     assert 'verb=create' in (await ask('/exec/default/p/c', token='good', headers={'Upgrade': 'websocket'})).text
 
