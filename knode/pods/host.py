@@ -45,6 +45,9 @@ STARTS_AT_ONCE = 8
 START_PATIENCE_S = 0.5
 """How long a starting pod may hold one of the `STARTS_AT_ONCE` turns, which let a burst's first pods start soon."""
 
+USUAL_HANDLER = 'runc'
+"""The name of containerd's default runtime. A RuntimeClass names it to add only overhead or scheduling rules."""
+
 
 class Objects(Protocol):
     """Reads of the API that a pod's start needs."""
@@ -159,7 +162,7 @@ class Host:
         found = await self.objects.read(RUNTIMECLASSES, name, '')
         if found is None:
             raise ShimError(f'runtimeclass.node.k8s.io "{name}" not found')
-        driver = self.drivers.get(found['handler'])
+        driver = self.default_driver if found['handler'] == USUAL_HANDLER else self.drivers.get(found['handler'])
         if driver is None:
             raise ShimError(f'failed to get sandbox runtime: no runtime for "{found["handler"]}" is configured')
         return driver

@@ -97,11 +97,11 @@ class PodManager:
             self.static.follow()
             await self._informer.synced()
             self._reclaim(self._informer.store.list())
-            self._informer.on_change(self._changed)
             known = {o['metadata']['uid'] for o in self._informer.store.list()}
             for uid, worker in self._workers.items():
                 if uid not in known and not is_static(worker.state.pod):
                     worker.remove()
+            self._informer.on_change(self._changed)
             await self._salvage.remove_unclaimed()
             await asyncio.Event().wait()
         raise AssertionError('workers never end the manager')
@@ -178,6 +178,7 @@ class PodManager:
             if old['metadata'].get('deletionTimestamp'):
                 worker.update(old)
             worker.remove()
+            self._resize_others()
         if new is None:
             return
         known = self._workers.get(new_uid)
@@ -202,7 +203,7 @@ class PodManager:
         if not found.shortages:
             self._take(pod, found.verdict)
             return
-        holders = {uid: w for uid, w in self._workers.items() if w.state.holds_resources}
+        holders = {uid: w for uid, w in self._workers.items() if _counts(w.state)}
         chosen = victims(pod, [w.state.pod for w in holders.values()], found.shortages)
         if chosen is None:
             self._take(pod, cannot_preempt(found.shortages))
@@ -223,7 +224,7 @@ class PodManager:
 
     def _holders(self, but: PodState | None = None) -> list[Obj]:
         """The pods that hold resources of the node."""
-        return [s.pod for s in self._workers.states() if s is not but and s.holds_resources]
+        return [s.pod for s in self._workers.states() if s is not but and _counts(s)]
 
     def _resize(self, worker: PodWorker) -> None:
         """Grant the pod's requested resize, or record why it is not granted."""
@@ -293,3 +294,11 @@ class PodManager:
             self._gone += 1
             if self._gone % COLLECT_AFTER == 0:
                 gc.collect()
+
+
+def _counts(state: PodState) -> bool:
+    """Whether admission counts a pod's requests and ports.
+
+    A pod that was deleted by force may still run, but the scheduler has already given its room to other pods.
+    """
+    return state.holds_resources and not state.removed

@@ -177,6 +177,29 @@ def test_a_runtime_class_names_the_driver_by_its_handler(node):
     }
 
 
+def test_the_handler_runc_is_the_nodes_default_driver(node):
+    node.objects = {'runtimeclasses//usual': {'handler': 'runc'}}
+
+    async def script():
+        node.create('p', runtimeClassName='usual')
+        await asyncio.sleep(5)
+
+    node.run(script)
+    assert node.status('p')['phase'] == 'Running'
+
+
+def test_a_pod_that_is_deleted_by_force_leaves_its_room_at_once(node):
+    async def script():
+        old = node.create('old', containers=asks('3'))
+        await asyncio.sleep(5)
+        node._forget(old)
+        asyncio.get_running_loop().call_soon(lambda: node.create('new', containers=asks('3')))
+        await asyncio.sleep(5)
+
+    node.run(script)
+    assert node.status('new')['phase'] == 'Running'
+
+
 def claim(name, volume='pv', phase='Bound', uid='c1', **meta):
     return {'metadata': {'name': name, 'uid': uid, **meta}, 'spec': {'volumeName': volume}, 'status': {'phase': phase}}
 
