@@ -28,6 +28,11 @@
   key: 'status: at the end'
   there: main terminated [^;]* restarts=1 \(last [^)]*\)$
   here: main terminated [^;]* restarts=1$
+- row: A container whose start fails shows `CrashLoopBackOff` after a second
+  scenario: a start that fails again and again
+  key: 'status: at the end'
+  there: main terminated StartError 128 restarts=2( \(last [^)]*\))?$
+  here: main terminated StartError 128 restarts=1$
 - row: '`PodReadyToStartContainers` is false as soon as the phase is terminal'
   key: ^conditions
   there: ^PodReadyToStartContainers=True, .* Ready=False Pod(Completed|Failed)
