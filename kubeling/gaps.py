@@ -54,7 +54,7 @@ EXPLANATIONS: Mapping[Gap, Explanation] = {
         "pods shared the machine's network, processes or paths", 'Use a machine that allows namespaces or tracing.'
     ),
     Gap.DEVICES: Explanation(
-        "a part of a device's CDI file was ignored", "The pod's Events name it; test it on Kubernetes."
+        "a part of a device's CDI file or its readOnly was ignored", "The pod's Events name it; test it on Kubernetes."
     ),
     Gap.REMOVED_VERSIONS: Explanation(
         'custom resources were served from a version that their definition no longer has',

@@ -19,6 +19,7 @@ GAP_OF_EVENT: Mapping[str, Gap] = {
     'SharedProcesses': Gap.ISOLATION,
     'MountPathUnavailable': Gap.ISOLATION,
     'DeviceEditsIgnored': Gap.DEVICES,
+    'ReadOnlyNotEnforced': Gap.DEVICES,
 }
 """The reasons of a pod's Events that stand for a gap."""
 

@@ -61,6 +61,9 @@ class Objects(Protocol):
     async def create(self, resource: Resource, obj: Obj) -> Obj:
         """Create an object in the API. Raises kclient errors."""
 
+    async def patch_status(self, resource: Resource, obj: Obj, change: Obj) -> Obj:
+        """Merge a change into an object's status, unless the object has changed. Raises kclient errors."""
+
     def follow(self, refs: frozenset[Ref], on_change: OnChange) -> None:
         """Call `on_change` when one of these objects changes. This replaces the objects that it followed before."""
 

@@ -60,6 +60,11 @@ class ApiObjects:
     async def create(self, resource: Resource, obj: Obj) -> Obj:
         return await self._client.create(resource, obj)
 
+    async def patch_status(self, resource: Resource, obj: Obj, change: Obj) -> Obj:
+        meta = obj['metadata']
+        patch = {'metadata': {'resourceVersion': meta['resourceVersion']}, 'status': change}
+        return await self._client.patch(resource, meta['name'], patch, meta['namespace'], subresource='status')
+
     def follow(self, refs: frozenset[Ref], on_change: OnChange) -> None:
         self.watches.follow(refs, on_change)
 

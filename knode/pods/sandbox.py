@@ -122,6 +122,8 @@ class Sandboxes:
         if can.is_traced and sysctls:
             self._emit('Warning', 'SysctlNotSet', f"A traced pod keeps the machine's {', '.join(sysctls)}")
             sysctls = {}
+        # A disk is mounted later in the namespace that the pod gets for its shared directories.
+        shared = sorted({*sharing.shared(self._host, state), *map(str, self._volumes.disks)})
         return Sandbox(
             state.uid,
             meta['namespace'],
@@ -135,6 +137,6 @@ class Sandboxes:
             address=state.address,
             own_network=own_network and can.isolates_network,
             sysctls=sysctls,
-            shared=sharing.shared(self._host, state),
+            shared=shared,
             node_root=sharing.node_namespace(self._host, state),
         )

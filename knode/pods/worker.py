@@ -295,7 +295,7 @@ class PodWorker:
                     await self._sandboxes.close()
                     self.wake()
                 case Start():
-                    if action.kind == 'ephemeral' and action.container.get('volumeMounts'):
+                    if action.kind == 'ephemeral' and action.container.keys() & {'volumeMounts', 'volumeDevices'}:
                         await self._volumes.refresh(self.state.pod)  # they lack its mount points
                     await self._volumes.sync()
                     record = await self._starter.start(action)

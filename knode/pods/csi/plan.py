@@ -1,4 +1,4 @@
-"""Computes the requests to a CSI driver for a pod's volume. Source: pkg/volume/csi/{csi_mounter,csi_attacher}.go."""
+"""Computes the requests to a CSI driver for a pod's volume. Source: pkg/volume/csi/csi_{mounter,attacher,block}.go."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from knode.pods.csi.protocol import SINGLE_NODE_MULTI_WRITER, VOLUME_MOUNT_GROUP
 from knode.runtime.node_root import KUBELET
 
 PREFIX = 'csi.storage.k8s.io'
+DEVICES = f'{KUBELET}/plugins/kubernetes.io/csi/volumeDevices'
 ACCESS_MODES = {'ReadWriteOnce': 1, 'ReadWriteOncePod': 1, 'ReadOnlyMany': 3, 'ReadWriteMany': 5}
 FINER_ACCESS_MODES = ACCESS_MODES | {'ReadWriteOncePod': 6, 'ReadWriteOnce': 7}
 """The CSI access modes for a driver that has the capability SINGLE_NODE_MULTI_WRITER."""
@@ -49,6 +50,10 @@ class CsiVolume:
     @property
     def read_only(self) -> bool:
         return bool(self.source.get('readOnly') or get_path(self.volume, 'persistentVolumeClaim.readOnly'))
+
+    @property
+    def is_block(self) -> bool:
+        return bool(get_path(self.persistent or {}, 'spec.volumeMode') == 'Block')
 
     @property
     def needs_attachment(self) -> bool:
@@ -98,12 +103,13 @@ class CsiVolume:
         group = str(self.group) if self.group is not None and VOLUME_MOUNT_GROUP in of_driver else ''
         mount = encode((1, self.source.get('fsType', '')), *((2, flag) for flag in flags), (3, group))
         modes = FINER_ACCESS_MODES if SINGLE_NODE_MULTI_WRITER in of_driver else ACCESS_MODES
-        return encode((2, mount), (3, encode((1, modes[self._access_modes()[0]]))))
+        access_type = (1, b'') if self.is_block else (2, mount)
+        return encode(access_type, (3, encode((1, modes[self._access_modes()[0]]))))
 
     def gets_group(self, of_driver: Collection[int]) -> bool:
         """Whether the node has to give the files to the pod's `fsGroup`."""
         policy = self.setting('fsGroupPolicy')
-        if self.group is None or self.read_only or policy == 'None' or VOLUME_MOUNT_GROUP in of_driver:
+        if self.group is None or self.read_only or self.is_block or policy == 'None' or VOLUME_MOUNT_GROUP in of_driver:
             return False
         single = not {'ReadWriteOnce', 'ReadWriteOncePod'}.isdisjoint(self._access_modes())
         return policy == 'File' or (single and bool(self.source.get('fsType')))

@@ -130,9 +130,7 @@ class Plugins:
                 period_s = get_path(await self._client.get(CSIDRIVERS, name), 'spec.nodeAllocatableUpdatePeriodSeconds')
                 now = self._client.env.clock.monotonic()
                 if period_s and now >= self._counted[name] + period_s:
-                    self._counted[name] = now
-                    node = protocol.node_info(await self._call(driver.endpoint, f'{NODE}NodeGetInfo'))
-                    await self._list(lambda _: True, entry_of(name, node))
+                    await self.update_limit(driver)
             except NotFound:
                 continue
             except (NodeError, ClientError) as e:
@@ -140,6 +138,12 @@ class Plugins:
                 continue
             pause_s = min(pause_s, self._counted[name] + period_s - now) if period_s else pause_s
         return pause_s
+
+    async def update_limit(self, driver: Driver) -> None:
+        """Ask a driver how many volumes the node can have, and update the CSINode. Raises NodeError, kclient errors."""
+        self._counted[driver.name] = self._client.env.clock.monotonic()
+        node = protocol.node_info(await self._call(driver.endpoint, f'{NODE}NodeGetInfo'))
+        await self._list(lambda _: True, entry_of(driver.name, node))
 
     async def _meet(self, socket: Socket) -> None:
         """Register a plugin, and tell it the outcome. node-driver-registrar exits if it is refused."""

@@ -1,7 +1,6 @@
 """Calls to a plugin's Unix socket, and the messages of the two gRPC services behind it.
 
-Source: container-storage-interface/spec csi.proto; k8s.io/kubelet pkg/apis/pluginregistration/v1/api.proto;
-pkg/volume/csi/csi_client.go for the errors that leave a call's outcome open.
+Source: container-storage-interface/spec csi.proto; k8s.io/kubelet pkg/apis/pluginregistration/v1/api.proto.
 """
 
 from __future__ import annotations
@@ -13,30 +12,17 @@ from dataclasses import dataclass
 from typing import Any
 
 from kcore import protobuf
-from knode.node.errors import VolumeError, os_text
+from knode.node.errors import os_text
+from knode.pods.csi.errors import CsiError
 from knode.runtime.node_root import NodeRoot
 
 REGISTRATION = '/pluginregistration.Registration/'
 NODE = '/csi.v1.Node/'
 STAGE_UNSTAGE = 1
+EXPAND_VOLUME = 3
 SINGLE_NODE_MULTI_WRITER = 5
 VOLUME_MOUNT_GROUP = 6
 REPLY_BYTES_MAX = 1 << 20
-SHOWN_CHARS_MAX = 1 << 10
-UNCERTAIN = frozenset(('Canceled', 'DeadlineExceeded', 'Unavailable', 'ResourceExhausted', 'Aborted'))
-
-
-class CsiError(VolumeError):
-    """A call has failed. The text has the form of Go's gRPC errors."""
-
-    def __init__(self, code: str, text: str) -> None:
-        super().__init__(f'rpc error: code = {code} desc = {text[:SHOWN_CHARS_MAX]}')
-        self.code = code
-
-    @property
-    def is_final(self) -> bool:
-        """Whether the plugin has refused the call. Otherwise it may have done the work, or may still be doing it."""
-        return self.code not in UNCERTAIN
 
 
 @dataclass(frozen=True, slots=True)

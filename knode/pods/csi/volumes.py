@@ -1,4 +1,4 @@
-"""Asks CSI drivers to stage and publish the volumes of pods, and later to unpublish and unstage them.
+"""Asks CSI drivers to stage, publish and expand the volumes of pods, and later to unpublish and unstage them.
 
 Each step is recorded on disk before the driver is asked, so that an agent that is killed leaves no volume behind.
 Source: pkg/kubelet/volumemanager, pkg/volume/csi, the CSI specification's volume lifecycle.
@@ -30,18 +30,21 @@ from knode.node.config import NodeConfig
 from knode.node.errors import NodeError, VolumeError
 from knode.node.machine import short_hash
 from knode.pods.csi import plan, protocol
+from knode.pods.csi.errors import AttachLimitError, CsiError, NotExpandable
 from knode.pods.csi.plan import PREFIX, CsiVolume
 from knode.pods.csi.plugins import Driver, Plugins
-from knode.pods.csi.protocol import NODE, STAGE_UNSTAGE, CsiError, encode
+from knode.pods.csi.protocol import EXPAND_VOLUME, NODE, STAGE_UNSTAGE, encode
 from knode.runtime.node_root import NodeRoot
 
 log = structlog.get_logger('knode.csi')
 
-VERSION = 1
+VERSION = 2
 CALL_TIMEOUT_S = 120.0
 ATTACH_PATIENCE_S = 15.0
 ATTACH_POLL_S = 0.25
 SWEEP_S = 2.0
+RESOURCE_EXHAUSTED = 8
+"""The gRPC code in a VolumeAttachment whose node can have no more volumes."""
 
 
 @dataclass(slots=True)
@@ -57,6 +60,7 @@ class VolumeUse:
     staged: bool = False
     published: bool = False
     """Whether the driver may have published the volume. Like `staged`, it is set before the driver is asked."""
+    block: bool = False
 
     @property
     def volume(self) -> str:
@@ -64,11 +68,17 @@ class VolumeUse:
 
     @property
     def target(self) -> str:
-        return plan.target_path(self.uid, self.name)
+        return f'{plan.DEVICES}/publish/{self.name}/{self.uid}' if self.block else plan.target_path(self.uid, self.name)
 
     @property
     def staging(self) -> str:
-        return plan.staging_path(self.driver, self.handle)
+        return f'{plan.DEVICES}/staging/{self.name}' if self.block else plan.staging_path(self.driver, self.handle)
+
+
+def _use_of(csi: CsiVolume) -> VolumeUse:
+    republish = bool(csi.setting('requiresRepublish')) and not csi.is_block
+    uid = uid_of(csi.pod)
+    return VolumeUse(uid, csi.name, csi.driver, csi.handle, csi.needs_attachment, republish, block=csi.is_block)
 
 
 class CsiVolumes:
@@ -102,11 +112,10 @@ class CsiVolumes:
             csi = replace(csi, settings=(await self._client.get(CSIDRIVERS, csi.driver))['spec'])
         csi.check()
         driver = await self.plugins.driver(csi.driver)
-        republish = bool(csi.setting('requiresRepublish'))
-        use = VolumeUse(uid_of(pod), csi.name, csi.driver, csi.handle, csi.needs_attachment, republish)
+        use = _use_of(csi)
         use = self._uses.setdefault(use.target, use)
         await self._report()  # from here on the controller does not detach it
-        attachment = await self._attachment(use) if use.attached else {}
+        attachment = await self._attachment(use, csi) if use.attached else {}
         stages = persistent is not None and STAGE_UNSTAGE in driver.capabilities
         capability = csi.capability(driver.capabilities)
         async with self._locks.setdefault(use.volume, asyncio.Lock()):
@@ -129,6 +138,24 @@ class CsiVolumes:
                 await self._root.make_directory(str(PurePosixPath(use.target).parent))
                 await self._call(driver, 'NodePublishVolume', request)
         return use.target, csi.gets_group(driver.capabilities)
+
+    async def expand(self, pod: Obj, volume: Obj, persistent: Obj, size_bytes: int) -> None:
+        """Let a published volume grow. Raises NodeError, OSError and kclient errors."""
+        csi = CsiVolume(pod, volume, persistent)
+        use = _use_of(csi)
+        driver = await self.plugins.driver(csi.driver)
+        if EXPAND_VOLUME not in driver.capabilities:
+            raise NotExpandable(f'NodeExpand is not supported by the CSI driver {csi.driver}')
+        request = encode(
+            (1, use.handle),
+            (2, use.target),
+            (3, encode((1, size_bytes))),
+            (4, use.staging if STAGE_UNSTAGE in driver.capabilities else ''),
+            (5, csi.capability(driver.capabilities - {protocol.VOLUME_MOUNT_GROUP})),
+            (6, await self._secret(csi, 'nodeExpandSecretRef')),
+        )
+        async with self._locks.setdefault(use.volume, asyncio.Lock()):
+            await self._call(driver, 'NodeExpandVolume', request)
 
     async def _stage(self, driver: Driver, use: VolumeUse, csi: CsiVolume, attachment: Obj) -> None:
         async with self._step(use, 'staged'):
@@ -179,12 +206,12 @@ class CsiVolumes:
             await self._release(use, 'NodeUnpublishVolume', use.target)
             use.published = False
             await self._save(use)
-        await self._remove(use.target, levels=5)
+        await self._remove(use.target, levels=2 if use.block else 5)
         if not any(other.staged and other.volume == use.volume and other is not use for other in self._uses.values()):
             self._staged.discard(use.volume)
             if use.staged:
                 await self._release(use, 'NodeUnstageVolume', use.staging)
-            await self._remove(use.staging, levels=2)
+            await self._remove(use.staging, levels=1 if use.block else 2)
         self._file(use).unlink(missing_ok=True)
         self._uses.pop(use.target, None)
 
@@ -228,18 +255,22 @@ class CsiVolumes:
                 await self._client.patch(NODES, self._node, change, subresource='status')
                 self._reported = names
 
-    async def _attachment(self, use: VolumeUse) -> Obj:
+    async def _attachment(self, use: VolumeUse, csi: CsiVolume) -> Obj:
         """Wait for the volume's VolumeAttachment, and return what the attacher has written for the node."""
         name = attachment_name(use.driver, use.handle, self._node)
-        why = ''
+        error: Obj = {}
         for _ in range(int(ATTACH_PATIENCE_S / ATTACH_POLL_S)):
             with contextlib.suppress(NotFound, Forbidden):  # a node may read it only once it exists
                 found = await self._client.get(VOLUMEATTACHMENTS, name)
                 if get_path(found, 'status.attached') and not deleting(found):
                     return get_path(found, 'status.attachmentMetadata') or {}
-                why = get_path(found, 'status.attachError.message') or ''
+                error = get_path(found, 'status.attachError') or {}
             await asyncio.sleep(ATTACH_POLL_S)
-        raise VolumeError(f'timed out waiting for VolumeAttachment {name}: {why or "no attacher has attached it"}')
+        text = f'timed out waiting for VolumeAttachment {name}: {error.get("message") or "no attacher has attached it"}'
+        if error.get('errorCode') == RESOURCE_EXHAUSTED and csi.setting('nodeAllocatableUpdatePeriodSeconds'):
+            await self.plugins.update_limit(await self.plugins.driver(use.driver))
+            raise AttachLimitError(text)
+        raise VolumeError(text)
 
     async def _secret(self, csi: CsiVolume, field: str) -> dict[str, str]:
         ref = csi.secret(field)
@@ -250,6 +281,8 @@ class CsiVolumes:
 
     async def _tokens(self, csi: CsiVolume) -> dict[str, str]:
         """The attribute with the tokens of the pod's service account that the CSIDriver asks for."""
+        if csi.is_block:  # a kubelet sends none either
+            return {}
         pod = csi.pod
         tokens = {}
         bound = {'apiVersion': 'v1', 'kind': 'Pod', 'name': name_of(pod), 'uid': uid_of(pod)}
@@ -275,7 +308,11 @@ class CsiVolumes:
 
     async def _save(self, use: VolumeUse) -> None:
         self._env.disk.mkdir(self._records, 0o700)
-        await self._env.disk.offload(write_state, self._env.disk, self._file(use), {'version': VERSION, **asdict(use)})
+        record = {'version': VERSION, **asdict(use)}
+        if not use.block:  # version 1, which earlier releases can read, lacks only this key
+            record['version'] = 1
+            del record['block']
+        await self._env.disk.offload(write_state, self._env.disk, self._file(use), record)
 
     def _load(self) -> list[VolumeUse]:
         found = []

@@ -19,6 +19,7 @@ from kcore import goyaml
 from kcore.mistakes import describe
 from knode.node.errors import DeviceError, NodeError, VolumeError
 from knode.pods.csi import protocol
+from knode.pods.csi.errors import SHOWN_CHARS_MAX
 from knode.pods.csi.plugins import Driver, Plugins
 from knode.pods.csi.protocol import all_of, encode, text_of, texts_of
 from knode.pods.prepared_claims import Claim, Given, Path
@@ -105,7 +106,7 @@ async def _call(root: NodeRoot, driver: Driver, method: str, namespace: str, cla
     if not answers:
         raise DeviceError(f'{method} skipped 1 ResourceClaims')
     if error:
-        raise DeviceError(f'{method} failed for ResourceClaim {claim["name"]}: {error[: protocol.SHOWN_CHARS_MAX]}')
+        raise DeviceError(f'{method} failed for ResourceClaim {claim["name"]}: {error[:SHOWN_CHARS_MAX]}')
     return answers[-1]
 
 
@@ -164,7 +165,7 @@ def parse_cdi(files: Mapping[str, bytes]) -> Cdi:
             content: Any = goyaml.load(text) if len(text) <= CDI_BYTES_MAX else 'the file is too large'
             spec = _Spec.model_validate(content)
         except (ValidationError, *goyaml.ERRORS) as e:
-            log.warning('CDI file is invalid', file=path, err=describe(e)[: protocol.SHOWN_CHARS_MAX])
+            log.warning('CDI file is invalid', file=path, err=describe(e)[:SHOWN_CHARS_MAX])
             continue
         found |= {f'{spec.kind}={one.name}': (spec.container_edits, one.container_edits) for one in spec.devices}
     return found

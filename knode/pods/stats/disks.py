@@ -19,6 +19,7 @@ from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.pods.volumes import claims, held
 from knode.pods.volumes.types.empty_dir import in_memory
+from knode.pods.volumes.types.volume import named_in
 from knode.runtime.disk import usage
 
 KEPT_S = 60.0
@@ -113,7 +114,8 @@ def _target(state: PodState) -> _Target:
     shim = state.handle.pid if state.handle is not None and state.sandbox else 0
     pod = state.pod
     spec = state.pod['spec']
-    wanted = {v['name']: claims.name_of(pod, v) for v in spec.get('volumes') or ()}
+    raw = named_in(pod, 'volumeDevices')  # they have no file system to measure
+    wanted = {v['name']: claims.name_of(pod, v) for v in spec.get('volumes') or () if v['name'] not in raw}
     return _Target(state.uid, state.paths.root, spec, shim, memory, {v: c for v, c in wanted.items() if c})
 
 
@@ -130,6 +132,13 @@ def _device(number: str) -> str:
     return next((row[row.index('-') + 2] for row in lines if row[2] == number), '')
 
 
+def _as_mounted(t: _Target, path: Path) -> Path | str:
+    """The path by which the agent sees a claim's volume, which may be mounted only in the shim's namespace."""
+    if not t.shim:
+        return path
+    return f'/proc/{t.shim}/root{os.readlink(path) if path.is_symlink() else path}'
+
+
 def _pod(node: Space, t: _Target) -> PodSpace:
     names = [c['name'] for c, _ in containers_of(t.spec)]
     volumes = {}
@@ -140,9 +149,8 @@ def _pod(node: Space, t: _Target) -> PodSpace:
         path = t.root / 'volumes' / volume['name']
         if name in t.claims:
             with contextlib.suppress(OSError):  # it is not mounted, or gone from the host
-                seen = f'/proc/{t.shim}/root{os.readlink(path)}' if t.shim and path.is_symlink() else path
-                claimed[name] = t.claims[name], space(seen)
-        elif 'hostPath' in volume or 'csi' in volume:
+                claimed[name] = t.claims[name], space(_as_mounted(t, path))
+        elif volume.keys() & {'hostPath', 'csi', 'persistentVolumeClaim', 'ephemeral'}:
             continue
         elif name in t.memory:
             with contextlib.suppress(OSError):  # it has just ended, or this agent may not look into it

@@ -8,6 +8,7 @@ from __future__ import annotations
 from functools import partial
 
 from knode.pods.host import Host
+from knode.pods.steps.block_devices import BlockDevices
 from knode.pods.steps.command import Command
 from knode.pods.steps.devices import Devices
 from knode.pods.steps.image import FromImage
@@ -37,6 +38,7 @@ def steps(host: Host) -> tuple[Step, ...]:
         ResourceLimits(host),
         Mounts(host),
         var_run,
+        BlockDevices(host),
         Devices(host),
         Pages(host),
         SharedMemory(host),

@@ -6,11 +6,23 @@ Source: pkg/kubelet/volumemanager/populator/desired_state_of_world_populator.go.
 from __future__ import annotations
 
 from collections import Counter
+from typing import NamedTuple
 
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
 from kcore.meta.objects import Obj, controller_of, deleting, status_of
 from knode.node.errors import ClaimError
 from knode.pods.host import Objects
+
+
+class Bound(NamedTuple):
+    """A claim and its PersistentVolume."""
+
+    claim: Obj
+    persistent: Obj
+
+
+def is_block(persistent: Obj) -> bool:
+    return bool(persistent['spec'].get('volumeMode') == 'Block')
 
 
 def name_of(pod: Obj, volume: Obj) -> str | None:
@@ -29,8 +41,8 @@ def mounted_twice(pod: Obj) -> list[str]:
     return [name for name, count in uses.items() if name and count > 1]
 
 
-async def bound_volume(objects: Objects, pod: Obj, volume: Obj) -> Obj:
-    """The PersistentVolume of the claim. Raises VolumeError in Kubernetes' words, and kclient errors."""
+async def bound_volume(objects: Objects, pod: Obj, volume: Obj) -> Bound:
+    """Read a claim and its PersistentVolume. Raises VolumeError in Kubernetes' words, and kclient errors."""
     namespace = pod['metadata']['namespace']
     name = name_of(pod, volume) or ''
     where = f'error processing PVC {namespace}/{name}'
@@ -51,4 +63,4 @@ async def bound_volume(objects: Objects, pod: Obj, volume: Obj) -> Obj:
         raise ClaimError(f'{where}: failed to fetch PV {volume_name} from API server: not found')
     if (found['spec'].get('claimRef') or {}).get('uid') != claim['metadata']['uid']:
         raise ClaimError(f'{where}: PV {volume_name} is bound to another claim')
-    return found
+    return Bound(claim, found)

@@ -1,7 +1,7 @@
 """A pod's volumes: made before its sandbox opens, refreshed while it runs, removed after its last process.
 
 Every volume is a directory (or a file of the host) at `volumes/<name>` in the pod's directory, or leads from there to a
-directory in memory. Where the driver can give containers a mount namespace, `mountPath`s are real;
+directory in memory or a block device. Where the driver can give containers a mount namespace, `mountPath`s are real;
 elsewhere `KUBELING_MOUNT_<NAME>` says where a volume is.
 """
 
@@ -21,16 +21,19 @@ from kcore.contracts.pace import MISSING_VOLUME, MOUNT_RETRY_MAX_S, first_sync_a
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kcore.meta.restarts import restart_policy
+from knode.localvolumes.disks import Disk
 from knode.node.errors import ClaimError, NodeError, ShimError, VolumeAffinityError, VolumeError, os_text
+from knode.pods.csi.errors import AttachLimitError
 from knode.pods.host import Host
-from knode.pods.model import containers_of
+from knode.pods.model import Verdict
 from knode.pods.state import PodState
-from knode.pods.volumes import held, nesting, sharing
+from knode.pods.volumes import claims, held, local, nesting, sharing
 from knode.pods.volumes.certificates import PodCertificates
+from knode.pods.volumes.expansion import ExpansionError, Expansions
 from knode.pods.volumes.mountable import CONTENT_KINDS
 from knode.pods.volumes.tokens import Tokens
 from knode.pods.volumes.types.table import TYPES
-from knode.pods.volumes.types.volume import Volume
+from knode.pods.volumes.types.volume import Volume, named_in
 from knode.pods.watches import Ref
 
 log = structlog.get_logger('knode.volumes')
@@ -39,6 +42,8 @@ WATCHED_PERIODS = 10
 """While all mounted objects are watched, they are read again only once in this many sync periods."""
 CHECK_S = 60.0
 """The longest pause between two checks of the tokens' age, and between two attempts at a refresh that fails."""
+ATTACH_LIMIT_S = 123.0
+"""How long a pod waits for its volumes before it fails on a node that can attach no more, as in the kubelet."""
 
 
 class Volumes:
@@ -59,6 +64,10 @@ class Volumes:
         self._tokens = Tokens(host)
         self._certificates = PodCertificates(host, self._on_certificate)
         self._unwritten: dict[Path, Callable[[Path], object]] = {}
+        self.disks: dict[Path, Disk] = {}
+        """The block devices that a new sandbox has to mount, by the volume's path."""
+        self._expansions = Expansions(host, state)
+        self._began_at = host.env.clock.monotonic()
         self._sizes: dict[str, int] = {}
         self._nested: dict[str, set[str]] = {}
         self._synced_at = host.env.clock.monotonic()
@@ -72,23 +81,34 @@ class Volumes:
 
     async def set_up(self, pod: Obj) -> None:
         """Set up the pod's volumes; idempotent. Raises VolumeError with the FailedMount event's text."""
-        mounted, devices = (_used(pod, field) for field in ('volumeMounts', 'volumeDevices'))
+        used = _used(pod)
+        devices = named_in(pod, 'volumeDevices')
         async with self._writing:
             self._nested = nesting.mount_points(pod['spec'])
             for volume in pod['spec'].get('volumes') or ():
                 name = volume['name']
                 try:
-                    await self._set_up(pod, volume)
-                    if name in devices and not self._state.driver.capabilities.simulated:
+                    await self._set_up(pod, volume, used)
+                    if name in devices and not claims.name_of(pod, volume):
                         raise ClaimError(f'volume {name} has volumeMode Filesystem, but is specified in volumeDevices')
                 except (NodeError, ClientError, OSError) as e:
-                    if name in mounted or name in devices:
+                    if isinstance(e, AttachLimitError):
+                        self._reject_if_overdue(name)
+                    if name in used:
                         if self._host.is_paced and any(kind in volume for kind in CONTENT_KINDS):
                             self._back_off()
                         raise VolumeError(_failure(name, e)) from e
                     log.info('unused volume not set up', volume=name, err=str(e))  # a kubelet does not even try
             self._made = True
             self._follow()
+
+    def _reject_if_overdue(self, name: str) -> None:
+        """Fail a pod that waits for an attachment beyond the node's limit, so that its controller replaces it."""
+        if self._host.env.clock.monotonic() >= self._began_at + ATTACH_LIMIT_S:
+            reason = 'VolumeAttachmentLimitExceeded'
+            text = f'Node has reached its volume attachment limit, rejecting pod. unattached volumes=[{name}]'
+            self._host.emit(self._state.pod, 'Warning', reason, text)
+            self._state.end(Verdict(reason, f'Pod was rejected: {text}'))
 
     def _back_off(self) -> None:
         if not self.back_off_s():  # an early attempt, as after a change of the pod, does not prolong the pause
@@ -100,8 +120,14 @@ class Volumes:
         return 0.0 if self._made else max(0.0, self._retry_at - self._host.env.clock.monotonic())
 
     async def fill(self) -> None:
-        """Write the volumes that a new sandbox holds. Raises VolumeError."""
+        """Mount and write the volumes that a new sandbox holds. Raises VolumeError."""
         async with self._writing:
+            while self.disks:
+                path, disk = self.disks.popitem()
+                try:
+                    await local.mount_in_sandbox(self._state, disk, path)
+                except (VolumeError, OSError) as e:
+                    raise VolumeError(_failure(path.name, e)) from e
             while self._unwritten:
                 path, write = self._unwritten.popitem()
                 try:
@@ -171,7 +197,7 @@ class Volumes:
         self._read[resource, namespace, name] = kept
         return found
 
-    async def _set_up(self, pod: Obj, spec: Obj) -> None:
+    async def _set_up(self, pod: Obj, spec: Obj, used: set[str]) -> None:
         volume = Volume(
             self._host,
             self._state,
@@ -184,13 +210,19 @@ class Volumes:
             self._unwritten,
             self._sizes,
             self._nested,
+            self.disks,
+            self._expansions,
+            spec['name'] in used,
         )
         if volume.type not in TYPES:
             raise VolumeError(f'volume type {volume.type} is not supported by this node')
         await TYPES[volume.type](volume)
 
     async def keep_fresh(self) -> NoReturn:
-        """Refresh the volumes when a mounted object or the pod's metadata changes, and when a token is due."""
+        """Refresh the volumes when a mounted object or the pod's metadata changes, and when a token is due.
+
+        Each turn also expands the volumes whose PersistentVolume has grown.
+        """
         clock = self._host.env.clock
         period_s = self._host.sync_frequency_s
         refreshed_at = clock.monotonic()
@@ -209,6 +241,15 @@ class Volumes:
                 complete = await self.refresh(self._state.pod)
             if lost and complete:
                 await self._after_loss()
+            await self._expand()
+
+    async def _expand(self) -> None:
+        pod = self._state.pod
+        claimed = [volume for volume in pod['spec'].get('volumes') or () if claims.name_of(pod, volume)]
+        async with self._writing:  # a driver must not be asked to expand what it has unpublished
+            if claimed and self._made:
+                used = _used(pod)
+                await self._expansions.sync([volume for volume in claimed if volume['name'] in used])
 
     def _republished(self) -> set[str]:
         """The names of the volumes whose CSI driver wants to publish them again and again."""
@@ -247,12 +288,14 @@ class Volumes:
         complete = True
         async with self._writing:
             self._nested = nesting.mount_points(pod['spec'])
-            republished = self._republished()
+            used = _used(pod)
+            # An ephemeral container may be the first to use a volume.
+            others = self._republished() | (used & sharing.left_out(self._state))
             for volume in pod['spec'].get('volumes') or ():
-                if not any(k in volume for k in CONTENT_KINDS) and volume['name'] not in republished:
+                if not any(k in volume for k in CONTENT_KINDS) and volume['name'] not in others:
                     continue
                 try:
-                    await self._set_up(pod, volume)
+                    await self._set_up(pod, volume, used)
                 except (NodeError, ClientError, OSError) as e:
                     log.info('volume not refreshed', volume=volume['name'], err=str(e))
                     complete = False
@@ -286,13 +329,15 @@ class Volumes:
         self._host.memory.remove(self._paths.uid)
 
 
-def _used(pod: Obj, field: str) -> set[str]:
-    return {entry['name'] for c, _ in containers_of(pod['spec']) for entry in c.get(field) or ()}
+def _used(pod: Obj) -> set[str]:
+    return named_in(pod, 'volumeMounts', 'volumeDevices')
 
 
 def _failure(name: str, error: Exception) -> str:
     if isinstance(error, VolumeAffinityError):
         return f'MountVolume.NodeAffinity check failed for volume "{error}" : no matching NodeSelectorTerms'
+    if isinstance(error, ExpansionError):
+        return f'MountVolume.Setup failed while expanding volume for volume "{name}" : {error}'
     if isinstance(error, ClaimError):
         which = f'unmounted volumes=[{name}], unattached volumes=[], failed to process volumes=[{name}]'
         return f'Unable to attach or mount volumes: {which}: {error}'

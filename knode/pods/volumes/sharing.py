@@ -2,9 +2,20 @@
 
 from __future__ import annotations
 
+import os
+
 from knode.pods.host import Host
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
+
+ON_DEMAND = frozenset(('csi', 'ephemeral', 'persistentVolumeClaim'))
+"""The volume types that may be set up only once a container uses them."""
+
+
+def left_out(state: PodState) -> set[str]:
+    """The names of the pod's claims and CSI volumes that are not set up."""
+    names = (volume['name'] for volume in state.pod['spec'].get('volumes') or () if ON_DEMAND & volume.keys())
+    return {name for name in names if not os.path.lexists(state.paths.volumes / name)}
 
 
 def in_node(host: Host, state: PodState, name: str) -> str:
@@ -15,6 +26,7 @@ def in_node(host: Host, state: PodState, name: str) -> str:
 def node_namespace(host: Host, state: PodState) -> int:
     """The mount namespace of the node's root directory if a volume or a device of the pod lies in it; else -1."""
     used = any(in_node(host, state, volume['name']) for volume in state.pod['spec'].get('volumes') or ())
+    used |= bool(left_out(state))  # an ephemeral container may need them
     used |= any(claim['plugins'] for claim in state.checkpoint.claims)
     return host.node_root.namespace if host.node_root is not None and used else -1
 

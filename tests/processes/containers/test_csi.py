@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -20,10 +21,12 @@ from kcore.meta.gvk import (
 )
 from scripts.lab.waiting import until
 from tests.support.containers.csi_driver import KUBELET, ZONE, Driver, as_map
+from tests.support.containers.loop_devices import CLAIMED, RAW, claim, device
 from tests.support.containers.nodes import NODE, soon
 from tests.support.containers.volumes import host_paths, mounted
 from tests.support.hush import hushed
 
+__all__ = ['device']
 pytestmark = pytest.mark.needs('mount')
 
 
@@ -133,6 +136,46 @@ async def test_a_claim_is_attached_staged_once_and_released_although_agent_and_d
     assert pods.sh('plugin', f'grep -c {name} /proc/mounts; ls {KUBELET}/plugins/kubernetes.io/csi/{name}') == '0'
     assert 'crashed' not in (pods.machine.data / 'logs' / f'{NODE}.log').read_text()
     await pods.client.delete(PERSISTENTVOLUMES, name)
+
+
+@pytest.mark.needs('root', 'loop-devices')
+async def test_a_raw_device_is_published_and_expanded_before_its_pod_starts(private_pods, driver, device):
+    pods = private_pods
+    name = driver.name
+    driver.device = device
+    await pods.client.delete(CSIDRIVERS, name)
+    await pods.client.create(CSIDRIVERS, {'metadata': {'name': name}, 'spec': {'attachRequired': False}})
+    await claim(pods, 'Block', csi={'driver': name, 'volumeHandle': 'h'})
+
+    async def capacity():
+        return (await pods.client.get(PERSISTENTVOLUMECLAIMS, 'c', name))['status'].get('capacity')
+
+    await soon(capacity)
+    await pods.client.patch(PERSISTENTVOLUMES, name, {'spec': {'capacity': {'storage': '2Mi'}}})
+    assert await pods.script('printf hello > /dev/raw', container=RAW, **CLAIMED) == []
+    assert Path(device).read_bytes()[:5] == b'hello'
+    assert await capacity() == {'storage': '2Mi'}
+    publish = driver.requests('NodePublishVolume')[-1]  # a controller's write to the claim can cause a retry
+    expand = driver.requests('NodeExpandVolume')[-1]
+    devices = f'{KUBELET}/plugins/kubernetes.io/csi/volumeDevices'
+    assert publish[3] == expand[4] == [f'{devices}/staging/{name}'.encode()]
+    assert publish[4] == expand[2]
+    assert publish[5] == expand[5] == [bytes.fromhex('0a00 1a020801')]
+    await soon(lambda: driver.requests('NodeUnstageVolume'))
+    await soon(lambda: pods.sh('plugin', f'echo {devices}/*/*'), lambda found: found.endswith('*'))
+
+
+async def test_a_volume_is_not_published_until_an_ephemeral_container_uses_it(private_pods, driver):
+    pods = private_pods
+    pod = await pods.idle(nodeName=NODE, volumes=[{'name': 'v', 'csi': {'driver': driver.name}}])
+    assert not driver.requests('NodePublishVolume')
+    command = ['grep', '-q', '^inline /v tmpfs', '/proc/mounts']
+    debug = mounted(('v', '/v'), name='debug', image=pod['spec']['containers'][0]['image'], command=command)
+    change = {'spec': {'ephemeralContainers': [debug]}}
+    await pods.client.patch(PODS, 'p', change, pods.namespace, subresource='ephemeralcontainers')
+    pod = await pods.until('p', lambda p: 'terminated' in str(p['status'].get('ephemeralContainerStatuses')))
+    assert pod['status']['ephemeralContainerStatuses'][0]['state']['terminated']['exitCode'] == 0
+    await pods.delete('p')
 
 
 async def test_a_volume_is_published_again_with_each_refresh_if_its_driver_asks(private_pods, driver):

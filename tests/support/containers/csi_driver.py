@@ -14,6 +14,8 @@ from kcore.protobuf import message
 
 KUBELET = '/var/lib/kubelet'
 ZONE = 'example.com/zone'
+STAGE = 1
+EXPAND = 3
 
 
 class Driver:
@@ -23,6 +25,8 @@ class Driver:
         self._shell = shell
         self._registry = root / KUBELET[1:] / 'plugins_registry'
         self._server = None
+        self.device = ''
+        """The block device that it publishes in place of a tmpfs."""
         self.calls = []
         """The method and the fields of each call."""
 
@@ -72,13 +76,20 @@ class Driver:
             'NodePublishVolume': 'grep -q {0} /proc/mounts || (mkdir {0}; mount {1} {0})'.format(paths.get(4), source),
             **dict.fromkeys(('NodeUnpublishVolume', 'NodeUnstageVolume'), f'umount {paths.get(2)}'),
         }
+        if self.device:
+            scripts = {
+                'NodePublishVolume': 'test -b {0} || (touch {0}; mount --bind {1} {0})'.format(
+                    paths.get(4), self.device
+                ),
+                'NodeUnpublishVolume': 'umount {0}; rm {0}'.format(paths.get(2)),
+            }
         if method in scripts:
             await asyncio.to_thread(self._shell, scripts[method])
         self.calls.append((method, fields))
         return {
             'GetInfo': message((1, b'CSIPlugin'), (2, self.name.encode()), (4, b'1.0.0')),
             'NodeGetInfo': message((1, b'id-1'), (2, 8), (3, message((1, message((1, ZONE.encode()), (2, b'a')))))),
-            'NodeGetCapabilities': message((1, message((1, message((1, 1)))))),
+            'NodeGetCapabilities': message(*((1, message((1, message((1, n))))) for n in (STAGE, EXPAND))),
         }.get(method, b'')
 
 

@@ -1,63 +1,66 @@
-"""`persistentVolumeClaim` and `ephemeral`: the directory of this machine that backs the claim's volume."""
+"""`persistentVolumeClaim` and `ephemeral`: the directory or the block device that backs the claim's volume."""
 
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from kcore.contracts.localvolumes import SIMULATED, store_of
-from kcore.meta.objects import get_path, labels_of, name_of
+from kcore.meta.objects import Obj, get_path, labels_of, name_of
 from kcore.meta.selectors import selects_node
-from knode.node.errors import VolumeAffinityError, VolumeError
+from knode.node.errors import ClaimError, VolumeAffinityError, VolumeError
 from knode.pods.volumes import claims
 from knode.pods.volumes.types.csi import csi
 from knode.pods.volumes.types.empty_dir import empty_dir
 from knode.pods.volumes.types.groups import apply_group
-from knode.pods.volumes.types.host_path import MISSING, mount, of_machine
-from knode.pods.volumes.types.volume import Volume
-
-if TYPE_CHECKING:
-    from knode.runtime.node_root import NodeRoot
+from knode.pods.volumes.types.host_path import mount, of_machine
+from knode.pods.volumes.types.local import local
+from knode.pods.volumes.types.volume import Volume, named_in
 
 
 async def claim(volume: Volume) -> None:
-    found = await claims.bound_volume(volume.host.objects, volume.pod, volume.spec)
-    name = name_of(found)
-    spec = found['spec']
-    store = volume.host.store
+    _, persistent = await claims.bound_volume(volume.host.objects, volume.pod, volume.spec)
     node = volume.host.node()
-    required = get_path(spec, 'nodeAffinity.required')
+    required = get_path(persistent, 'spec.nodeAffinity.required')
     if node and required and not selects_node(required, name_of(node), labels_of(node)):
-        raise VolumeAffinityError(name)  # the pod has bypassed the scheduler
-    if spec.get('volumeMode') == 'Block':
-        raise VolumeError(f'volumeMode Block of persistent volume "{name}" is not supported')
+        raise VolumeAffinityError(name_of(persistent))  # the pod has bypassed the scheduler
+    _check_mode(volume, persistent)
+    await _set_up(volume, persistent)
+    if volume.is_used:
+        await volume.expansions.after_mount(volume.pod, volume.spec, persistent)
+
+
+def _check_mode(volume: Volume, persistent: Obj) -> None:
+    name = volume.spec['name']
+    mode, field = ('Block', 'volumeMounts') if claims.is_block(persistent) else ('Filesystem', 'volumeDevices')
+    if name in named_in(volume.pod, field):
+        raise ClaimError(f'volume {name} has volumeMode {mode}, but is specified in {field}')
+    if claims.is_block(persistent) and 'hostPath' in persistent['spec']:
+        raise VolumeError(f'persistent volume "{name_of(persistent)}": a hostPath cannot have volumeMode Block')
+
+
+async def _set_up(volume: Volume, persistent: Obj) -> None:
+    name = name_of(persistent)
+    spec = persistent['spec']
     if volume.host.root is not None and 'hostPath' not in spec:  # a simulated machine mounts every kind
         await mount(volume, {'path': f'/.volumes/{name}'})
-    elif store_of(found) == SIMULATED:
+    elif store_of(persistent) == SIMULATED:
         await empty_dir(volume)
     elif 'csi' in spec:
-        await csi(volume, found)
+        await csi(volume, persistent)
     elif 'hostPath' in spec:
         await mount(volume, spec['hostPath'])
-    elif 'local' in spec and volume.host.node_root is not None and not store_of(found):
-        await _local_of_node(volume, volume.host.node_root, name, spec['local']['path'])
+    elif 'local' in spec and store_of(persistent):
+        await _of_store(volume, name, spec['local']['path'])
     elif 'local' in spec:
-        # The path in the spec is immutable, and out of date once the store was moved.
-        path = store.data(name) if store is not None and store_of(found) else spec['local']['path']
-        if not volume.host.env.disk.exists(Path(path)):
-            raise VolumeError(f'path "{path}" of persistent volume "{name}" does not exist on this node')
-        await apply_group(volume, path)
-        volume.lead_to(of_machine(Path(path), 'Directory'))
+        await local(volume, persistent)
     else:
         raise VolumeError(f'persistent volume "{name}": only hostPath, local and csi are supported by this node')
 
 
-async def _local_of_node(volume: Volume, root: NodeRoot, name: str, path: str) -> None:
-    try:
-        async with root.open(path) as found:
-            await apply_group(volume, str(root.outside(found.path)), found)
-    except FileNotFoundError:
-        raise VolumeError(
-            f'path "{path}" of persistent volume "{name}" does not exist on this node. {MISSING}'
-        ) from None
-    volume.lead_to(root.outside(found.path))
+async def _of_store(volume: Volume, name: str, first_path: str) -> None:
+    """Set up a volume of the built-in provisioner. The path in its spec is out of date once the store was moved."""
+    path = volume.host.store.data(name) if volume.host.store is not None else first_path
+    if not volume.host.env.disk.exists(Path(path)):
+        raise VolumeError(f'path "{path}" of persistent volume "{name}" does not exist on this node')
+    await apply_group(volume, path)
+    volume.lead_to(of_machine(Path(path), 'Directory'))

@@ -16,6 +16,7 @@ from kcore.meta.objects import Obj
 from knode.logs.directory import OWN, VAR_LOG
 from knode.node.errors import VolumeError, os_text
 from knode.pods.model import containers_of
+from knode.pods.volumes.local import MISSING
 from knode.pods.volumes.types.volume import Volume
 from knode.runtime.tracer.filesystem import stored
 
@@ -35,7 +36,6 @@ REFUSED = (
     "A hostPath is a path of the machine, used with the agent's permissions. Prepare it there, "
     'use a PersistentVolumeClaim, or give each node a root directory of its own with --pod-network private'
 )
-MISSING = "It is a path of the node's own root directory; --mount MACHINE_PATH:NODE_PATH adds one of the machine"
 
 
 async def host_path(volume: Volume) -> None:

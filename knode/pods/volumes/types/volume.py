@@ -9,11 +9,20 @@ from pathlib import Path
 
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
+from knode.localvolumes.disks import Disk
 from knode.node.linux.userns import Ids
 from knode.pods.host import Host
+from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.pods.volumes.certificates import PodCertificates
+from knode.pods.volumes.expansion import Expansions
 from knode.pods.volumes.tokens import Tokens
+
+
+def named_in(pod: Obj, *fields: str) -> set[str]:
+    """The volumes that the pod's containers name in these lists: `volumeMounts` or `volumeDevices`."""
+    lists = (c.get(field) or () for c, _ in containers_of(pod['spec']) for field in fields)
+    return {entry['name'] for entries in lists for entry in entries}
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +46,11 @@ class Volume:
     """Bytes of the pod's volumes that are made of API objects, by name."""
     nested: Mapping[str, set[str]]
     """The mount points inside the pod's volumes, by name."""
+    disks: dict[Path, Disk]
+    """The block devices that wait for a sandbox to be mounted in, by the volume's path."""
+    expansions: Expansions
+    is_used: bool
+    """Whether a container has the volume among its mounts or devices."""
 
     @property
     def type(self) -> str:

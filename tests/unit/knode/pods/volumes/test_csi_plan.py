@@ -9,8 +9,9 @@ import pytest
 
 from knode.node.errors import VolumeError
 from knode.pods.csi import protocol
+from knode.pods.csi.errors import CsiError
 from knode.pods.csi.plan import CsiVolume
-from knode.pods.csi.protocol import SINGLE_NODE_MULTI_WRITER, VOLUME_MOUNT_GROUP, CsiError, encode
+from knode.pods.csi.protocol import SINGLE_NODE_MULTI_WRITER, VOLUME_MOUNT_GROUP, encode
 
 POD = {'metadata': {'name': 'p', 'namespace': 'n', 'uid': 'u'}, 'spec': {'securityContext': {'fsGroup': 7}}}
 

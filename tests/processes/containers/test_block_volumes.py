@@ -1,0 +1,67 @@
+"""`local` volumes whose path is a block device."""
+
+from __future__ import annotations
+
+import errno
+import os
+from pathlib import Path
+
+import pytest
+
+from tests.support.containers.loop_devices import CLAIMED, RAW, as_administrator, claim, device
+from tests.support.containers.nodes import soon
+from tests.support.containers.volumes import mounted
+
+__all__ = ['device']
+pytestmark = pytest.mark.needs('root', 'loop-devices', 'mount', 'e2fsprogs')
+
+
+def is_free(path):
+    try:
+        os.close(os.open(path, os.O_RDONLY | os.O_EXCL))
+    except OSError as e:
+        if e.errno != errno.EBUSY:
+            raise
+        return False
+    return True
+
+
+async def test_a_container_writes_to_a_raw_device_which_no_pod_can_mount(pods, device):
+    await claim(pods, 'Block', local={'path': device})
+    script = 'test -b /dev/raw && printf hello > /dev/raw && echo written'
+    assert await pods.script(script, container=RAW, **CLAIMED) == ['written']
+    assert Path(device).read_bytes()[:6] == b'hello\0'
+
+    await pods.create('q', 'true', container=mounted(('v', '/v')), **CLAIMED)
+    await pods.event('FailedMount', 'volume v has volumeMode Block, but is specified in volumeMounts')
+
+
+async def test_only_root_formats_and_mounts_a_disk_which_keeps_its_files(pods, user, device):
+    await claim(pods, 'Filesystem', local={'path': device}, mountOptions=['noatime'])
+    assert await pods.script('echo unused', 'unused', **CLAIMED) == ['unused']
+    assert not any(Path(device).read_bytes())
+
+    more = {'container': mounted(('v', '/v'), ('v', '/sub', {'subPath': 'sub'})), **CLAIMED}
+    if user != 'root':
+        await pods.create('p', 'true', **more)
+        await pods.event('FailedMount', f'{device} is a block device, which only an agent that runs as root')
+        return
+    await pods.idle(securityContext={'fsGroup': 2000, 'runAsUser': 1000}, **more)
+    assert pods.sh('p', 'echo one > /sub/file; grep " /v " /proc/mounts').startswith(
+        f'{device} /v ext4 rw,nodev,noatime'
+    )
+    assert await pods.script('cat /v/sub/file; echo two > /sub/file', 'beside', **more) == ['one']
+    assert device not in Path('/proc/mounts').read_text().split()
+    await pods.delete('p')
+    await soon(lambda: is_free(device))
+    assert await pods.script('cat /sub/file', 'later', **more) == ['two']
+
+
+@pytest.mark.parametrize('user', ['root'], indirect=True)
+async def test_a_device_with_other_data_is_not_formatted(pods, device):
+    as_administrator('mkswap', device)
+    before = Path(device).read_bytes()
+    await claim(pods, 'Filesystem', local={'path': device})
+    await pods.create('p', 'true', container=mounted(('v', '/v')), **CLAIMED)
+    await pods.event('FailedMount', 'mount failed with exit code 32')
+    assert Path(device).read_bytes() == before
