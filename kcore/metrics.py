@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import copy
 import re
 from collections.abc import Callable, Iterable, Iterator
@@ -15,12 +14,15 @@ from prometheus_client.registry import Collector
 from kcore.features.gates import DEFAULT, Gates
 from kcore.features.table import GATES
 from kcore.loop_metrics import LoopCollector
+from kcore.pacing import Pacer
 
 __all__ = ['CONTENT_TYPE', 'CollectorRegistry', 'describe_process', 'render', 'scrape']
 
 CONTENT_TYPE = CONTENT_TYPE_LATEST
 SLICE_SAMPLES = 25
-"""How many samples a scrape formats in one iteration of the event loop: less than a millisecond of work."""
+"""How many samples a scrape formats in one step."""
+SLICE_ROWS = 512
+"""The cost of that step in the unit of `kcore.steps`: about a millisecond."""
 _HEADING = re.compile(rb'^(# HELP .*\n# TYPE .*\n)', re.MULTILINE)
 _Section = tuple[bytes, bytes]
 """The heading of a metric, and the lines of some of its samples."""
@@ -37,9 +39,10 @@ async def scrape(registry: Collector) -> bytes:
     So a collector must not yield from a loop over something that can change. It may yield a large metric in parts.
     """
     sections = []
+    pacer = Pacer()
     for section in _sections(registry):
         sections.append(section)
-        await asyncio.sleep(0)
+        await pacer.spend(SLICE_ROWS)
     return _joined(sections)
 
 

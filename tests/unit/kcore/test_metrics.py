@@ -20,14 +20,14 @@ async def test_a_scrape_has_the_text_that_the_library_gives_at_once():
     assert await scrape(registry) == render(registry) == generate_latest(registry)
 
 
-async def test_other_tasks_run_while_one_large_metric_is_formatted():
+async def test_a_large_metric_lets_other_tasks_run_but_does_not_wait_for_them_after_each_slice():
     registry = CollectorRegistry()
     gauge = Gauge('size', 'Size.', ['name'], registry=registry)
-    for name in range(20 * SLICE_SAMPLES):
+    for name in range(80 * SLICE_SAMPLES):
         gauge.labels(name).set(1)
     scraping = asyncio.create_task(scrape(registry))
     turns = 0
     while not scraping.done():
         await asyncio.sleep(0)
         turns += 1
-    assert turns >= 20
+    assert 10 <= turns <= 20, 'on a busy server, each pause costs the scrape a long iteration of the loop'

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 from typing import Any
 
 from prometheus_client.parser import text_string_to_metric_families
@@ -74,5 +75,6 @@ async def test_requests_go_on_and_add_series_while_a_scrape_collects(world, api,
     form = Buckets.form
     monkeypatch.setattr(Buckets, 'form', form_beside_a_request)
     counts = await series(api, 'apiserver_request_sli_duration_seconds_count', 'resource')
-    assert events[:200] == ['histogram', 'turn'] * 100
+    assert events.count('histogram') >= 100
+    assert max(len(list(run)) for _, run in itertools.groupby(events)) <= 8
     assert counts.keys() == {('late',), *((f'r{number}',) for number in range(50))}
