@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from prometheus_client import Counter, Gauge
+from prometheus_client import Counter, Gauge, ProcessCollector
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
@@ -29,6 +29,7 @@ EXPIRY_BUCKETS_S = (
     *(days * 86_400 for days in (1, 2, 4, 7, 30, 90, 180, 360)),
 )
 DURATION_BUCKETS_S = (0.005, 0.025, *SLI_BUCKETS_S)
+START_TIME = 'process_start_time_seconds'
 LABELS = ('verb', 'group', 'version', 'resource', 'subresource', 'scope', 'component')
 Labels = tuple[str, ...]
 """The values of LABELS for a request."""
@@ -43,11 +44,19 @@ class Series:
     count: int = 0
 
 
+class _ProcessStart(Collector):
+    """The process's start time, which tells a scraper when the counters were reset."""
+
+    def collect(self) -> list[Metric]:
+        return [metric for metric in ProcessCollector(registry=None).collect() if metric.name == START_TIME]
+
+
 class HealthMetrics:
     """The results of the health checks, which `/metrics/slis` serves."""
 
     def __init__(self) -> None:
         self.registry = registry = CollectorRegistry()
+        registry.register(_ProcessStart())
         labels = ('name', 'type')
         self._last = Gauge('kubernetes_healthcheck', 'Whether a check passed last time.', labels, registry=registry)
         self._all = Counter('kubernetes_healthchecks', 'Results of checks.', (*labels, 'status'), registry=registry)

@@ -70,6 +70,9 @@ async def test_health_endpoints_answer_anonymous_users(world: Any, api: Any) -> 
     assert (await api.get('/readyz/nonsense')).status == 404
     results = (await api.get('/metrics/slis')).text
     assert 'kubernetes_healthchecks_total{name="storage",status="success",type="readyz"} 3' in results
+    assert [line.split()[0] for line in results.splitlines() if line.startswith('process_')] == [
+        'process_start_time_seconds'
+    ]
 
 
 async def test_metrics_carry_upstreams_names(api: Any) -> None:
