@@ -222,13 +222,17 @@ class InternalError(ApiError):
         super().__init__(f'Internal error occurred: {why}', details={'causes': [{'message': why}]})
 
 
-class ConversionFailed(InternalError):
-    """500 for a failed conversion webhook. As upstream, it has no reason, no details and no prefix."""
+class PlainError(InternalError):
+    """500 with no reason, no details and no prefix. Upstream responds so to an error that has no Status."""
 
     reason = ''
 
     def __init__(self, message: str) -> None:
         ApiError.__init__(self, message)
+
+
+class ConversionFailed(PlainError):
+    """500 for a failed conversion webhook."""
 
 
 class Unavailable(ApiError):
@@ -307,7 +311,7 @@ def to_status(exc: BaseException) -> Obj:
     override = getattr(e, 'code', None)
     text = str(e) or reason
     body = status.status(reason, text, details=getattr(e, 'details', None), code=override or code)
-    if isinstance(e, Denied | ConversionFailed):
+    if isinstance(e, Denied | PlainError):
         body['reason'] = e.reason
         if not e.reason:
             del body['reason']

@@ -11,7 +11,7 @@ from datetime import datetime
 
 import orjson
 
-from kapi.errors import MODIFIED, BadRequest, Conflict, InvalidObject
+from kapi.errors import MODIFIED, BadRequest, Conflict, InvalidObject, PlainError
 from kapi.registry.broken import complaints, forbidden, invalid, required, too_long
 from kapi.registry.kind import Kind
 from kapi.registry.options import FIELD_MANAGER_CHARS_MAX
@@ -72,11 +72,15 @@ def check_name(obj: Obj, name: str) -> None:
         raise BadRequest(f'the name of the object ({given}) does not match the name on the URL ({name})')
 
 
-def wipe(metadata: Obj, *, dry_run: bool) -> None:
-    """Remove the system fields from the body of a create. Raises BadRequest if it names a version."""
+def check_no_version(metadata: Obj) -> None:
+    """Raises PlainError if a new object has a resourceVersion. Upstream's storage checks that, after admission."""
     version = metadata.get('resourceVersion') or ''
-    if version.isdecimal() and version.strip('0') and not dry_run:
-        raise BadRequest('resourceVersion should not be set on objects to be created')
+    if version.isdecimal() and version.strip('0'):
+        raise PlainError('resourceVersion should not be set on objects to be created')
+
+
+def wipe(metadata: Obj) -> None:
+    """Remove the system fields from the body of a create."""
     for field in ('uid', 'creationTimestamp', 'deletionTimestamp', 'deletionGracePeriodSeconds', 'selfLink'):
         metadata.pop(field, None)
 

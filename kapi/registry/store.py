@@ -26,7 +26,7 @@ from typing import Protocol
 import orjson
 
 from kapi.admission.chain import Attributes, Chain, Operation
-from kapi.errors import AlreadyExists, Conflict, Forbidden, InternalError, InvalidObject, NotFound
+from kapi.errors import AlreadyExists, Conflict, Forbidden, InvalidObject, NotFound
 from kapi.registry import builtins, deletion, metadata
 from kapi.registry.catalog import Catalog, key_prefix
 from kapi.registry.encoding import encoded, rehearsed, unless_same
@@ -142,7 +142,7 @@ class Registry:
         Raises AlreadyExists, InvalidObject, and what admission raises.
         """
         kind = kind.under(self.gates)
-        metadata.wipe(metadata.place(kind, obj, namespace), dry_run=write.options.dry_run)
+        metadata.wipe(metadata.place(kind, obj, namespace))
         kind.strategy.default(obj)
         self.ownership.record(kind, obj, None, write)
         attributes = _attributes('CREATE', kind, namespace, write, obj=obj, old=None)
@@ -196,12 +196,11 @@ class Registry:
             strategy.default_stored(obj)
             if attributes.is_patched:
                 obj = self._pruned(kind, obj)
-                if obj['metadata'].get('resourceVersion', '').strip('0') and not write.options.dry_run:
-                    raise InternalError('resourceVersion should not be set on objects to be created')
             if write.options.dry_run:
                 if self.cache.peek(key) is not None:
                     raise KeyExists(key)
                 return await _converted(kind, Entry(key, await rehearsed(kind, obj, 'resourceVersion'), 0))
+            metadata.check_no_version(obj['metadata'])
             value = await encoded(kind, obj, write)
             stored = await self.cache.create(key, value, ttl_s=self.ttl_s.get(kind.resource.qualified, 0))
         except BaseException as e:

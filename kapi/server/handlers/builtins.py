@@ -12,7 +12,7 @@ from kapi.errors import AlreadyExists, Conflict
 from kapi.registry.builtins import ReplacementRules
 from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
-from kapi.registry.metadata import place, wipe
+from kapi.registry.metadata import check_no_version, place, wipe
 from kapi.registry.options import DeleteOptions, WriteOptions
 from kapi.registry.store import served
 from kapi.registry.write import Write
@@ -35,7 +35,9 @@ async def yields(ctx: Context, kind: Kind, namespace: str, name: str) -> bool:
 
 async def displace(ctx: Context, kind: Kind, namespace: str, obj: Obj, write: Write) -> Entry:
     """Overwrite a built-in object with a new one. Raises AlreadyExists if a user has changed it meanwhile."""
-    wipe(place(kind, obj, namespace), dry_run=write.options.dry_run)
+    wipe(place(kind, obj, namespace))
+    if not write.options.dry_run:
+        check_no_version(obj['metadata'])
     _record(ctx, kind, obj, write)
     obj['metadata']['annotations'] = {**annotations_of(obj), addons.REPLACES: 'true'}
 

@@ -59,7 +59,7 @@ async def evict(ctx: Context, kind: Kind) -> Reply:
     eviction = await read_object(ctx, kind, options, what=EVICTIONS, alike='policy/v1beta1')
     name = ctx.info.name
     namespace = ctx.info.namespace
-    wipe(eviction['metadata'], dry_run=True)
+    wipe(eviction['metadata'])
     attributes = await mutate_new(ctx, kind, EVICTIONS, eviction, options)
     if eviction['metadata'].get('name') != name:
         raise BadRequest('name in URL does not match name in Eviction object')

@@ -58,7 +58,7 @@ async def review(ctx: Context, kind: Kind) -> Reply:
         raise NotAcceptable(f'only the following media types are accepted: {ACCEPTED}')
     options = write_options(ctx.info.query, 'CreateOptions', ctx.user_agent)
     body = await read_object(ctx, kind, options)
-    metadata.wipe(metadata.place(kind, body, ctx.info.namespace), dry_run=True)
+    metadata.wipe(metadata.place(kind, body, ctx.info.namespace))
     metadata.drop_repeated_owners(body, ctx.warnings)
     errors = list(kind.strategy.validate(body, None))
     if errors:

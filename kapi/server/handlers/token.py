@@ -38,7 +38,7 @@ async def token(ctx: Context, kind: Kind) -> Reply:
     name = ctx.info.name
     checks_uid = ctx.server.gates.is_open('TokenRequestServiceAccountUIDValidation')
     if not checks_uid:
-        wipe(request['metadata'], dry_run=True)
+        wipe(request['metadata'])
     put_defaults(request['spec'], expirationSeconds=LIFETIME_S)
     ctx.server.registry.ownership.record(TOKEN_REQUESTS, request, None, ctx.write(options))
     attributes = await mutate_new(ctx, kind, TOKEN_REQUESTS, request, options)

@@ -75,6 +75,19 @@ async def test_a_patch_cannot_change_the_identity_of_an_object(api, hook, watch)
     assert (await api.post(DEPLOYMENTS, DEPLOYMENT)).json['apiVersion'] == 'apps/v1'
 
 
+async def test_a_create_with_a_resource_version_fails_only_after_validation_and_admission(api, hook, watch):
+    await watch('validating', 'configmaps')
+    copy = {'metadata': {'name': 'a', 'resourceVersion': '7'}}
+    assert (await api.post(f'{CORE}/configmaps', copy | {'data': {'no key': ''}})).status == 422
+    assert (await api.post(f'{CORE}/configmaps?dryRun=All', copy)).status == 201
+    hook.seen.clear()
+    refused = (await api.post(f'{CORE}/configmaps', copy)).json
+    assert len(hook.seen) == 1
+    assert (refused['code'], refused.get('reason')) == (500, None)
+    assert refused['message'] == 'resourceVersion should not be set on objects to be created'
+    assert (await api.get(f'{CORE}/configmaps/a')).status == 404
+
+
 async def test_a_patch_writes_only_what_the_request_may_write(api, hook, watch):
     stored = (await api.post(f'{CORE}/pods', POD)).json
     await watch('mutating', 'pods/*', 'deployments')
