@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 
 import orjson
@@ -22,6 +22,8 @@ from kapi.storage.watchers import Deliveries, Delivery
 from kcore.meta.objects import Obj
 
 CHUNKS_KEPT = 8
+COLUMNS = b'"columnDefinitions":'
+WITHOUT_COLUMNS = {'columnDefinitions': None}
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,9 +34,15 @@ class View:
     name: str = ''
     """The view's cache key. Views of one resource that have the same name give the same bytes."""
     frame: Callable[[str, bytes], bytes] = frame
+    columns: list[Obj] | None = None
+    """The column definitions of a view of Tables. Only the first event of a watch has them."""
 
     def event(self, kind: str, entry: Entry) -> bytes:
         return self.frame(kind, entry.raw if self.render is None else self.render(entry))
+
+    def with_columns(self, frames: bytes) -> bytes:
+        """These frames of Tables, with the column definitions in the first."""
+        return frames.replace(COLUMNS + b'null', COLUMNS + orjson.dumps(self.columns), 1)
 
     def chunk(self, deliveries: Deliveries, size: int) -> bytes:
         """The frames of these deliveries, whose objects have `size` stored bytes."""
@@ -86,9 +94,11 @@ def view_of(ctx: Context, kind: Kind) -> View:
         def rows(entry: Entry) -> bytes:
             meta = {'resourceVersion': str(entry.rv)}
             obj = served_entry(kind, entry).glance()
-            return orjson.dumps(table.table(kind, [obj], now(), include=include, meta=meta, version=form.version))
+            whole = table.table(kind, [obj], now(), include=include, meta=meta, version=form.version)
+            return orjson.dumps(whole | WITHOUT_COLUMNS)
 
-        return _once(f'table/{kind.resource.api_version}/{kind.edition}/{form.version}/{include}', rows)
+        name = f'table/{kind.resource.api_version}/{kind.edition}/{form.version}/{include}'
+        return replace(_once(name, rows), columns=table.definitions(kind))
     if form.transform == PARTIAL:
         return _once(f'partial/{form.version}', lambda entry: orjson.dumps(shown(kind, entry.glance(), form)))
     if kind.alias is not None or kind.conversion is not None:

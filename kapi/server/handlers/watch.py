@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 
 from aiohttp import web
@@ -34,7 +34,7 @@ from kapi.server.lists import CHUNK_BYTES, Slices
 from kapi.server.negotiation import JSON, PROTOBUF
 from kapi.server.respond import in_form, takes_gzip, warning_headers
 from kapi.server.streamed import Streamed
-from kapi.server.watchviews import View, notice, view_of
+from kapi.server.watchviews import WITHOUT_COLUMNS, View, notice, view_of
 from kapi.server.websockets import Lines, Messages, Sink
 from kapi.storage.base import Compacted
 from kapi.storage.entries import Entry
@@ -178,6 +178,7 @@ class _Stream:
         self.due = min(self.end, self.bookmark_at)
         self._timer: routine.Timer | None = None
         self._question: Question | None = None
+        self._owes_columns = view.columns is not None
         self._labels = kind.resource.group, kind.resource.version, kind.resource.kind
         self._webhook = None if kind.conversion is None or kind.conversion.simple else kind.conversion
 
@@ -227,7 +228,7 @@ class _Stream:
         while self._question is not None and self._sent_revision() >= self._question.revision:
             annotations = {QUESTION: f'{self._question.serial}/{self._question.revision}'}
             self._question = None
-            await self.response.write(self._bookmark(self._sent_revision(), annotations))
+            await self._write(self._bookmark(self._sent_revision(), annotations))
 
     def _sent_revision(self) -> int:
         """The revision up to which all events have been sent. With an empty buffer, it is that of the cache."""
@@ -249,6 +250,12 @@ class _Stream:
             bound.cancel()
             self.ctx.seat.leave()
 
+    def _write(self, frames: bytes) -> Awaitable[None]:
+        if self._owes_columns:
+            self._owes_columns = False
+            frames = self.view.with_columns(frames)
+        return self.response.write(frames)
+
     async def _write_initial(self, initial: list[Entry]) -> None:
         pieces = self.ctx.server.fairness.turns.pieces
         chunk: list[bytes] = []
@@ -260,17 +267,17 @@ class _Stream:
             chunk.append(self.view.event('ADDED', entry))
             size += len(chunk[-1])
             if size > CHUNK_BYTES:
-                await self.response.write(b''.join(chunk))
+                await self._write(b''.join(chunk))
                 await pieces.turn()
                 chunk = []
                 size = 0
         if self.options.initial_events and self.options.bookmarks:
             chunk.append(self._bookmark(self.watcher.progress, {INITIAL_END: 'true'}))
         if chunk:
-            await self.response.write(b''.join(chunk))
+            await self._write(b''.join(chunk))
 
     async def _follow(self) -> None:
-        write = self.response.write
+        write = self._write
         take = self.watcher.take
         time = self.loop.time
         transport = self.ctx.raw.transport
@@ -310,7 +317,7 @@ class _Stream:
         Returns whether they were sent.
         Not waking each watcher's task, and sharing its chunk, halve the server's time for an event with 500 watchers.
         """
-        if size > CHUNK_BYTES or self.ctx.server.faults.active:
+        if size > CHUNK_BYTES or self._owes_columns or self.ctx.server.faults.active:
             return False
         try:
             chunk = self.view.chunk(deliveries, size)
@@ -330,7 +337,7 @@ class _Stream:
         now = self.loop.time()
         ending = now >= self.end
         if self.options.bookmarks and (ending or now >= self.bookmark_at):
-            await self.response.write(self._bookmark(self._sent_revision(), None))
+            await self._write(self._bookmark(self._sent_revision(), None))
         if now >= self.bookmark_at:
             self.bookmark_at = now + BOOKMARK_INTERVAL_S
         if not ending:
@@ -356,4 +363,5 @@ class _Stream:
         if annotations:
             meta['annotations'] = annotations
         obj = {'kind': r.kind, 'apiVersion': r.api_version, 'metadata': meta}
-        return notice(self.ctx, 'BOOKMARK', in_form(self.ctx, self.kind, obj))
+        shown = in_form(self.ctx, self.kind, obj)
+        return notice(self.ctx, 'BOOKMARK', shown if self.view.columns is None else shown | WITHOUT_COLUMNS)

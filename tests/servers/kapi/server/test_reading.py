@@ -232,6 +232,18 @@ async def test_a_watch_from_a_lists_version_sends_the_changes_since(api: Any) ->
     assert versions == sorted(set(versions))
 
 
+@pytest.mark.parametrize('existing', ['ab', ''])
+async def test_only_the_first_table_of_a_watch_has_the_column_definitions(api: Any, existing: str) -> None:
+    await fill(api, *existing)
+    async with api.watch(f'{CM}?watch=1&allowWatchBookmarks=true&timeoutSeconds=1', headers=TABLE) as event:
+        await fill(api, *'cd')
+        events = [await event() for _ in range(len(existing) + 3)]
+    first, *later = (e['object']['columnDefinitions'] for e in events)
+    assert [column['name'] for column in first] == ['Name', 'Data', 'Age']
+    assert later == [None] * len(later)
+    assert events[-1]['type'] == 'BOOKMARK'
+
+
 async def test_a_watch_without_a_version_begins_with_the_existing_objects(api: Any) -> None:
     await fill(api, 'a', 'b')
     async with api.watch(f'{CM}?watch=1') as event:
