@@ -16,7 +16,7 @@ from kapi.server.context import Context, Reply
 from kapi.server.discovery import asked_version, unknown_path
 from kapi.server.health import health
 from kapi.server.lists import CHUNK_BYTES, in_chunks
-from kapi.server.negotiation import JSON, PLAIN, negotiate
+from kapi.server.negotiation import JSON
 from kapi.server.zpages import zpage
 from kcore.features import zpages
 from kcore.features.gates import HEADER, Gates
@@ -134,13 +134,11 @@ def _aggregated(ctx: Context, path: str, version: str) -> Reply:
 
 
 async def _openapi_v2(ctx: Context) -> Reply:
-    """The OpenAPI v2 document, as protobuf if the client accepts that and else as JSON. Raises NotAcceptable."""
-    accept = ctx.raw.headers.get('Accept', '')
-    protobuf = openapiv2.MEDIA_TYPE in accept
-    if not protobuf and negotiate(accept) != PLAIN:
+    """The OpenAPI v2 document, as JSON or protobuf, whichever the client prefers. Raises NotAcceptable."""
+    media = openapiv2.content_type_for(ctx.raw.headers.get('Accept', ''))
+    if media is None:
         raise NotAcceptable(f'only the following media types are accepted: {JSON}, {openapiv2.MEDIA_TYPE}')
-    body, digest = await ctx.server.openapi.v2(protobuf=protobuf)
-    media = openapiv2.SENT_TYPE if protobuf else JSON
+    body, digest = await ctx.server.openapi.v2(protobuf=media != JSON)
     etag = f'"{digest}"'
     headers = {'ETag': etag, 'Vary': 'Accept'}
     if ctx.raw.headers.get('If-None-Match') == etag:

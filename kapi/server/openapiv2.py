@@ -15,6 +15,7 @@ from typing import Any
 import orjson
 
 from kapi.schemas.structural import child
+from kapi.server.negotiation import JSON, clauses
 from kcore.meta.objects import Obj
 from kcore.protobuf import varint
 from kcore.steps import ROW_BYTES, Steps, at_once
@@ -37,6 +38,12 @@ _ONLY_V3 = frozenset(('allOf', 'anyOf', 'oneOf', 'not', 'nullable', 'default'))
 SECURITY = {'BearerToken': {'type': 'apiKey', 'name': 'authorization', 'in': 'header'}}
 _PRESERVE = 'x-kubernetes-preserve-unknown-fields'
 _SHAPE = frozenset(('type', 'properties', 'items', 'additionalProperties', 'required'))
+
+
+def content_type_for(accept: str) -> str | None:
+    """The Content-Type of the document for an Accept header; None if the client accepts neither form."""
+    sent = {JSON: JSON, 'application/*': JSON, '*/*': JSON, MEDIA_TYPE: SENT_TYPE, SENT_TYPE: SENT_TYPE}
+    return next((sent[clause.media] for clause in clauses(accept or JSON) if clause.media in sent), None)
 
 
 def _message(number: int, body: bytes) -> bytes:

@@ -5,7 +5,7 @@ import re
 import pytest
 from kubernetes import client
 
-from kapi.server.openapiv2 import v2_schema
+from kapi.server.openapiv2 import MEDIA_TYPE, SENT_TYPE, content_type_for, v2_schema
 
 KINDS = 'x-kubernetes-group-version-kind'
 PRESERVE = 'x-kubernetes-preserve-unknown-fields'
@@ -27,6 +27,17 @@ async def test_every_operation_has_a_definition_and_the_id_that_the_official_cli
         ours = {name for name in ours if not name.startswith('watch')}  # the client leaves them out
         assert ours
         assert ours - {name.replace('_', '') for name in dir(getattr(client, f'{group}Api'))} == set()
+
+
+def test_the_first_accepted_type_that_the_document_has_is_sent():
+    sent = {
+        'application/vnd.kubernetes.protobuf, */*': 'application/json',  # a typed client of client-go
+        f'application/json, {MEDIA_TYPE}': 'application/json',
+        f'application/yaml, {MEDIA_TYPE}': SENT_TYPE,
+        SENT_TYPE: SENT_TYPE,
+        'application/yaml': None,
+    }
+    assert {accept: content_type_for(accept) for accept in sent} == sent
 
 
 @pytest.mark.parametrize(('schema', 'published'), [
