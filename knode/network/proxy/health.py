@@ -6,6 +6,7 @@ Source: pkg/proxy/healthcheck/service_health.go. One short answer to whatever is
 from __future__ import annotations
 
 import asyncio
+from typing import cast
 
 import orjson
 
@@ -60,9 +61,8 @@ class _Answer(asyncio.Protocol):
         self._head = b''
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        assert isinstance(transport, asyncio.Transport)
-        self._transport = transport
-        self._timer = asyncio.get_running_loop().call_later(PATIENCE_S, transport.abort)
+        self._transport = cast(asyncio.Transport, transport)  # uvloop's transports are no subclasses of it
+        self._timer = asyncio.get_running_loop().call_later(PATIENCE_S, self._transport.abort)
 
     def data_received(self, data: bytes) -> None:
         self._head += data

@@ -70,6 +70,8 @@ class Target:
 
     `backends` is the choice for this agent's node, but any agent of a machine may accept a pod on its network.
     """
+    for_pods: tuple[Backend, ...] = ()
+    """The backends for this node's pods, if `backends` has only the local ones (externalTrafficPolicy Local)."""
 
     @property
     def depends_on_client(self) -> bool:
@@ -89,7 +91,7 @@ class Health:
 
     service: str
     local: int
-    """The number of serving endpoints on this node."""
+    """The number of ready endpoints on this node."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -190,7 +190,7 @@ class _Planner:
             if self._is_free(frontend):
                 if allocated:
                     self._allocated.add(frontend)
-                if target.backends:
+                if target.backends or target.for_pods:
                     self._targets.setdefault(frontend, target)
         if not any(slices.exist for slices in self._slices.values()):
             relayed = islice(self._of_ingress(), FRONTENDS_MAX)
@@ -277,8 +277,10 @@ class _Planner:
             if preferred:
                 inside = replace(shared, preferred=preferred)
         if spec.get('externalTrafficPolicy') == 'Local':
-            outside = replace(shared, backends=on_each_node([pair for pair in offered if pair[0].node == facts.node]))
-            self._local.update(b.ip for b in outside.backends if family is self._of_machine)
+            local = [pair for pair in offered if pair[0].node == facts.node]
+            outside = replace(shared, backends=on_each_node(local), for_pods=backends)
+            # Terminating endpoints serve, but do not count: a load balancer shall turn away before they have ended.
+            self._local.update(e.ip for e, _ in local if e.ready and family is self._of_machine)
         if key == API_SERVICE:
             inside = replace(inside, backends=tuple(map(self._to_api, inside.backends)))
         return inside, outside, shared

@@ -101,11 +101,11 @@ class PodSide:
                     rules = opened.enter_context(await self.networks.netfilter())
                     dnats[family_of(pods)] = await self._dnat(rules, pods)
                     outlet = await self.networks.outlet(pods)
-                    gates.append(Gate(outlet, self.networks.between, ports.route, work, self._egress))
+                    gates.append(Gate(outlet, self.networks.between, ports.route_of_pods, work, self._egress))
                     opened.callback(gates[-1].close)
                 kernel = start_detached('kernel rules of services', self._translate(dnats, ports))
                 try:
-                    ports.on_change = partial(self._follow, gates)
+                    ports.on_change = partial(self._follow, gates, ports)
                     self.networks.rerouted = ports.announce
                     ports.announce()
                     self._open.set()
@@ -122,7 +122,8 @@ class PodSide:
             log.warning('the kernel translates no addresses: the agent relays all traffic to services', err=why)
             return None
 
-    def _follow(self, gates: Iterable[Gate], frontend: Frontend, route: Route | None) -> None:
+    def _follow(self, gates: Iterable[Gate], ports: Ports, frontend: Frontend, _of_others: Route | None) -> None:
+        route = ports.route_of_pods(frontend)
         for gate in gates:
             gate.follow(frontend, route)
         in_router = frontend.ip not in LOCALHOSTS if frontend.on_node else not self.networks.routes(frontend.ip)
@@ -139,7 +140,8 @@ class PodSide:
             while self._changed and size < BATCH:
                 frontend = self._changed.take()
                 family = family_of(frontend.ip)
-                route = routes[family][frontend.ip, frontend.port] = self._for_kernel(ports.route(frontend), family)
+                route = self._for_kernel(ports.route_of_pods(frontend), family)
+                routes[family][frontend.ip, frontend.port] = route
                 size += 1 + len(route.backends)
             for family, dnat in dnats.items():
                 try:

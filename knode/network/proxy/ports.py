@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
@@ -91,9 +92,18 @@ class Ports:
     def route(self, frontend: Frontend) -> Route | None:
         """The route of a frontend, even if listening there failed; None if it has none."""
         claim = self._owner(frontend)
-        if claim is None or claim.target is None:
+        return self._route_to(claim.target if claim else None)
+
+    def route_of_pods(self, frontend: Frontend) -> Route | None:
+        """The route of a frontend for this node's pods. As in kube-proxy, an external traffic policy spares them."""
+        claim = self._owner(frontend)
+        target = claim.target if claim else None
+        return self._route_to(replace(target, backends=target.for_pods) if target and target.for_pods else target)
+
+    def _route_to(self, target: Target | None) -> Route | None:
+        if target is None or not target.backends:
             return None
-        return Route(claim.target, self._choices.setdefault(claim.target.port_name, Choice()))
+        return Route(target, self._choices.setdefault(target.port_name, Choice()))
 
     def to_retry(self) -> list[Frontend]:
         """The frontends that `settle` must look at from time to time, because the machine has refused their ports."""

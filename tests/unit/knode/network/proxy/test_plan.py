@@ -124,10 +124,10 @@ def test_external_addresses_and_those_of_load_balancers_are_served():
     assert [balanced.allows(c) for c in ('127.64.9.9', '127.0.0.1')] == [True, False]
 
 
-def test_a_health_check_port_counts_the_nodes_own_endpoints():
+def test_a_health_check_port_counts_the_nodes_own_ready_endpoints():
     local = {'type': 'LoadBalancer', 'externalTrafficPolicy': 'Local', 'healthCheckNodePort': 31000}
     ends = endpoint(4, ready=False, serving=True, ending=True)
-    for endpoints, count in (((endpoint(2), endpoint(3), endpoint(4, node='n2')), 2), ((ends,), 1), ((), 0)):
+    for endpoints, count in (((endpoint(2), endpoint(3), endpoint(4, node='n2')), 2), ((ends,), 0), ((), 0)):
         health = plan(service(**local), [piece(*endpoints)], FACTS).health
         assert health[31000].local == count
     assert not plan(service(**local | {'externalTrafficPolicy': 'Cluster'}), [piece(endpoint(2))], FACTS).health

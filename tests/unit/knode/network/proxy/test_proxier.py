@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import socket
 from types import SimpleNamespace
@@ -10,6 +11,7 @@ from typing import Any
 
 import orjson
 import pytest
+import uvloop
 from prometheus_client import CollectorRegistry
 
 from kclient.informer import Informer
@@ -18,6 +20,8 @@ from kcore.env import Env
 from kcore.meta.gvk import ENDPOINTSLICES, PODS, SERVICES
 from kcore.tasks import start_detached, stop
 from knode.network.proxy import backlog, work
+from knode.network.proxy.health import HealthPort
+from knode.network.proxy.model import Frontend, Health
 from knode.network.proxy.plan import Facts
 from knode.network.proxy.proxier import SERVICE_INDEX, Proxier, service_of
 from knode.network.proxy.remote import Nowhere
@@ -188,6 +192,31 @@ async def test_the_health_check_port_tells_load_balancers_whether_this_node_has_
     assert (status, body['localEndpoints']) == ('200', 1)
     world.service(**local | {'externalTrafficPolicy': 'Cluster'})
     await until(lambda: not listens(NODE, 31000))
+
+
+def test_the_health_check_port_answers_on_the_event_loop_of_an_agent():
+    async def ask():
+        with contextlib.closing(HealthPort((NODE, 31000), Health('d/s', 1))) as port:
+            await port.start()
+            reader, writer = await asyncio.open_connection(NODE, 31000)
+            with contextlib.closing(writer):
+                writer.write(b'GET /healthz HTTP/1.1\r\n\r\n')
+                return await reader.readline()
+
+    assert uvloop.run(asyncio.wait_for(ask(), 30)) == b'HTTP/1.1 200 OK\r\n'
+
+
+async def test_a_local_external_policy_refuses_outsiders_but_leads_pods_to_other_nodes(world):
+    external = f'{NET}.104'
+    elsewhere = piece(POD)
+    elsewhere['endpoints'][0]['nodeName'] = 'n2'
+    world.put(world.slices, elsewhere)
+    world.service(externalTrafficPolicy='Local', externalIPs=[external])
+    await until(lambda: listens(VIP, 18080) and not world.proxier.has_work())
+    ports, _ = world.proxier._running
+    for address in ((external, 18080), (NODE, 30080)):
+        assert not listens(*address)
+        assert [backend.ip for backend in ports.route_of_pods(Frontend('TCP', *address)).target.backends] == [POD]
 
 
 async def test_host_ports_lead_to_the_pod_while_it_is_ready(world):
