@@ -236,12 +236,19 @@ class AgentParts:
     def _open_devices(
         self, client: Client, platform: Platform
     ) -> tuple[Claims, dict[str, Callable[[], Awaitable[object]]]]:
-        """The pods' claims, and the tasks of a node that has devices or may have slices left. Raises BadSetting."""
+        """The pods' claims, and the tasks for the devices of plugins and for declared ones. Raises BadSetting."""
         config = self._config
         disk = self._env.disk
         claims = Claims(self._workers.states, self._csi.plugins if self._csi else None)
+        tasks: dict[str, Callable[[], Awaitable[object]]] = {}
+        if self._csi is not None:
+            from knode.pods.devices.monitor import PluginMonitor  # noqa: PLC0415 — only the private mode needs it
+
+            monitor = PluginMonitor(config.name, client, self._csi.plugins, self._workers.wake_those_with_claims)
+            claims.reported = monitor.health
+            tasks['device plugins'] = monitor.run
         if not (config.devices or disk.exists(config.data_dir / HAD_DEVICES)):
-            return claims, {}
+            return claims, tasks
         from knode.agent.devices import DeclaredDevices  # noqa: PLC0415 — few agents have them
 
         devices = DeclaredDevices(
@@ -254,7 +261,7 @@ class AgentParts:
             has_files=platform.root is None,
         )
         disk.replace(config.data_dir / HAD_DEVICES, b'')
-        return claims, devices.tasks()
+        return claims, tasks | devices.tasks()
 
     def _images_in_use(self) -> set[str] | None:
         return self._manager.images_in_use()

@@ -15,10 +15,10 @@ from kcore.meta.objects import annotations_of
 from knode.node.config import NodeConfig
 from knode.node.devices.declared import Device, devices_of, load
 from knode.node.devices.publisher import Publisher
-from knode.pods.devices.claims import Claims, id_of
+from knode.pods.devices.claims import Claims
+from knode.pods.prepared_claims import DECLARED_LABEL, id_of
 from knode.pods.workers import Workers
 
-LABEL = ('kubeling.dev/declared', 'true')
 UNHEALTHY = 'kubeling.dev/unhealthy-devices'
 """The annotation in which users name the devices of a node that are to count as broken, with commas."""
 CHECK_S = 10.0
@@ -50,7 +50,7 @@ class DeclaredDevices:
             client,
             groups,
             node,
-            label=LABEL,
+            label=DECLARED_LABEL,
             field_selector=f'spec.nodeName={config.name}',
             warn=lambda text: warn('DevicesNotPublished', text),
         )
@@ -69,8 +69,7 @@ class DeclaredDevices:
             faults = {which: fault for which, device in declared for fault in self._faults(device, names)}
             if faults != self._claims.faults:
                 self._claims.faults = faults
-                for worker in (one for one in self._workers.values() if one.state.checkpoint.claims):
-                    worker.wake()
+                self._workers.wake_those_with_claims()
             with contextlib.suppress(TimeoutError):
                 async with routine.timeout(CHECK_S) if self._has_files else contextlib.nullcontext():
                     await self._changed.wait()

@@ -32,3 +32,9 @@ class Workers(dict[str, PodWorker]):
         """Ids of the images that all containers run or mount, also those that have ended."""
         facts = (r.facts for s in self.states() for attempts in s.records().values() for r in attempts)
         return {image for f in facts for image in (f.image_id, *f.volume_images)}
+
+    def wake_those_with_claims(self) -> None:
+        """Let the pods that have devices report their health again."""
+        for worker in self.values():
+            if worker.state.checkpoint.claims:
+                worker.wake()

@@ -66,18 +66,27 @@ class Plugins:
         self._counted: dict[str, float] = {}
         """When each driver last told how many volumes the node can have, in monotonic seconds."""
         self._scanned = asyncio.Event()
+        self.connected: set[Driver] = set()
+        """The DRA drivers whose plugins are known to run. `PluginMonitor` keeps it."""
+        self.changed = asyncio.Event()
+        """Set when the registered or the connected drivers may have changed."""
         self._listed = False
         """Whether the API is known to list no driver that has gone."""
 
     async def driver(self, name: str, *, of_devices: bool = False) -> Driver:
-        """A registered driver; the newest if it has several sockets. Raises VolumeError."""
+        """A registered driver; the newest if it has several sockets, but a connected one first. Raises VolumeError."""
         if self.root.used.is_set():  # a new agent first meets the plugins that are running
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._scanned.wait(), CALL_TIMEOUT_S)
-        for found in reversed(self._sockets.values()):
-            if found is not None and found.name == name and bool(found.device_service) == of_devices:
-                return found
-        raise VolumeError(f'driver name {name} not found in the list of registered CSI drivers')
+        named = (one for one in reversed(self._sockets.values()) if one is not None and one.name == name)
+        found = [one for one in named if bool(one.device_service) == of_devices]
+        if not found:
+            raise VolumeError(f'driver name {name} not found in the list of registered CSI drivers')
+        return next((one for one in found if one in self.connected), found[0])
+
+    def device_drivers(self) -> list[Driver]:
+        """The registered DRA drivers, oldest first."""
+        return [driver for driver in self._sockets.values() if driver and driver.device_service]
 
     async def run(self) -> NoReturn:
         """Follow the directory of sockets, once a pod has used the node's root."""
@@ -107,6 +116,7 @@ class Plugins:
             log.info('plugin has gone', socket=gone[0])
             del self._sockets[gone]
             self._listed = False
+            self.changed.set()
         complete = True
         for socket in (s for s in sockets if s not in self._sockets):
             try:
@@ -125,7 +135,9 @@ class Plugins:
         """Follow `nodeAllocatableUpdatePeriodSeconds` of the drivers. Returns the seconds until the next is due."""
         wanted = self._client.release.gates.is_open('MutableCSINodeAllocatableCount')
         pause_s = RETRY_CAP_S
-        for name, driver in {d.name: d for d in self._sockets.values() if d and wanted}.items():
+        for name, driver in {
+            d.name: d for d in self._sockets.values() if d and wanted and not d.device_service
+        }.items():
             try:
                 period_s = get_path(await self._client.get(CSIDRIVERS, name), 'spec.nodeAllocatableUpdatePeriodSeconds')
                 now = self._client.env.clock.monotonic()
@@ -157,6 +169,7 @@ class Plugins:
             refusal = f'RegisterPlugin error -- plugin registration failed with err: {e}'
             log.warning('plugin refused', socket=socket[0], err=str(e))
         self._sockets[socket] = driver
+        self.changed.set()
         status = protocol.encode((1, int(not refusal)), (2, refusal))
         await self._call(path, f'{REGISTRATION}NotifyRegistrationStatus', status)
 

@@ -7,14 +7,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kcore import protobuf
 from knode.node.errors import os_text
 from knode.pods.csi.errors import CsiError
 from knode.runtime.node_root import NodeRoot
+
+if TYPE_CHECKING:
+    from kcore.network.grpc.client import Channel
 
 REGISTRATION = '/pluginregistration.Registration/'
 NODE = '/csi.v1.Node/'
@@ -45,28 +48,38 @@ class NodeInfo:
     topology: Mapping[str, str]
 
 
-async def call(root: NodeRoot, endpoint: str, method: str, request: bytes, timeout_s: float) -> bytes:
-    """Make a unary call to the socket at a path of the node. Raises CsiError, ShimError."""
+@contextlib.asynccontextmanager
+async def connect(root: NodeRoot, endpoint: str, timeout_s: float) -> AsyncIterator[Channel]:
+    """A connection to the socket at a path of the node. Raises CsiError, also for failed calls, and ShimError."""
     from kcore.network.grpc.client import Channel  # noqa: PLC0415 — most nodes have no plugin
     from kcore.network.grpc.status import GrpcError  # noqa: PLC0415
 
     channel = Channel('localhost', secure=False)
     try:
-        async with asyncio.timeout(timeout_s):
-            async with root.open(endpoint) as socket:
-                await asyncio.get_running_loop().create_unix_connection(lambda: channel, socket.pinned)
-            try:
+        with contextlib.ExitStack() as opened:
+            async with asyncio.timeout(timeout_s):
+                async with root.open(endpoint) as socket:
+                    await asyncio.get_running_loop().create_unix_connection(lambda: channel, socket.pinned)
+                    opened.callback(channel.close, 'the calls have ended')
                 await channel.ready()
-                async with channel.call(method.encode(), request, (), unary=True) as answer:
-                    return await answer.read(REPLY_BYTES_MAX)
-            finally:
-                channel.close('the call has ended')
+            yield channel
     except GrpcError as e:
         raise CsiError(e.code.text, str(e)) from e
     except TimeoutError as e:
         raise CsiError('DeadlineExceeded', 'context deadline exceeded') from e
     except OSError as e:
         raise CsiError('Unavailable', f'dial unix {endpoint}: {os_text(OSError(*e.args))}') from e
+
+
+async def call(root: NodeRoot, endpoint: str, method: str, request: bytes, timeout_s: float) -> bytes:
+    """Make a unary call to the socket at a path of the node. Raises CsiError, ShimError."""
+    deadline = asyncio.get_running_loop().time() + timeout_s
+    async with (
+        connect(root, endpoint, timeout_s) as channel,
+        asyncio.timeout_at(deadline),
+        channel.call(method.encode(), request, (), unary=True) as answer,
+    ):
+        return await answer.read(REPLY_BYTES_MAX)
 
 
 def encode(*fields: tuple[int, int | str | bytes | Mapping[str, str]]) -> bytes:
@@ -90,13 +103,12 @@ def plugin_info(reply: bytes) -> PluginInfo:
 def node_info(reply: bytes) -> NodeInfo:
     """Decode the reply to NodeGetInfo. Raises CsiError."""
     segments = (segment for topology in all_of(reply, 3) for segment in all_of(topology, 1))
-    most = _number(reply, 2)
-    return NodeInfo(text_of(reply, 1), most if most < 1 << 63 else 0, {text_of(s, 1): text_of(s, 2) for s in segments})
+    return NodeInfo(text_of(reply, 1), number_of(reply, 2), {text_of(s, 1): text_of(s, 2) for s in segments})
 
 
 def capabilities(reply: bytes) -> frozenset[int]:
     """Decode the reply to NodeGetCapabilities into the capabilities' numbers. Raises CsiError."""
-    return frozenset(_number(rpc, 1) for capability in all_of(reply, 1) for rpc in all_of(capability, 1))
+    return frozenset(number_of(rpc, 1) for capability in all_of(reply, 1) for rpc in all_of(capability, 1))
 
 
 def all_of(message: bytes, number: int, wire: int = protobuf.BYTES) -> list[Any]:
@@ -115,8 +127,10 @@ def texts_of(message: bytes, number: int) -> list[str]:
     return [*map(_decoded, all_of(message, number))]
 
 
-def _number(message: bytes, number: int) -> int:
-    return int([0, *all_of(message, number, protobuf.VARINT)][-1])
+def number_of(message: bytes, number: int) -> int:
+    """The value of an integer field; 0 for a negative one."""
+    value = int([0, *all_of(message, number, protobuf.VARINT)][-1])
+    return value if value < 1 << 63 else 0
 
 
 def _decoded(text: bytes) -> str:

@@ -16,7 +16,7 @@ from kcore.meta.devices import RESOURCECLAIMS, claim_name, extended_claim_name, 
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, name_of, namespace_of, uid_of
 from knode.node.errors import DeviceError
-from knode.pods.prepared_claims import Claim, Given, Path, by_reference
+from knode.pods.prepared_claims import UNKNOWN, Claim, Given, Health, Path, by_reference, id_of
 
 if TYPE_CHECKING:
     from knode.node.devices.declared import Device
@@ -26,10 +26,6 @@ if TYPE_CHECKING:
 Read = Callable[[Resource, str, str], Awaitable[Obj | None]]
 """Fetches an object by name and namespace."""
 NO_PLUGINS = 'it is no declared device of this node, and the plugins of drivers need a node with --pod-network private'
-
-
-def id_of(driver: str, pool: str, device: str) -> str:
-    return f'{driver}/{pool}/{device}'
 
 
 class Claims:
@@ -43,6 +39,8 @@ class Claims:
         """The node's own devices, by their ids."""
         self.faults: Mapping[str, str] = {}
         """What is wrong with declared devices, by their ids."""
+        self.reported: Callable[[str], Health] = lambda _: UNKNOWN
+        """Returns the health that a plugin reports for the device with this id."""
         self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
 
     async def prepare(self, state: PodState, read: Read) -> None:
@@ -56,6 +54,7 @@ class Claims:
         ]
         for claim in claims:
             if claim['plugins']:
+                self._refuse_namesake(state, claim)
                 await self._ask_plugins(state, claim)
             claim['ready'] = True
             _record(state, claim)
@@ -77,6 +76,14 @@ class Claims:
             elif driver not in found['plugins']:
                 found['plugins'].append(driver)
         return found
+
+    def _refuse_namesake(self, state: PodState, claim: Claim) -> None:
+        """Raise DeviceError while a deleted claim of the same name is still prepared, as after a forced deletion."""
+        neighbours = (other for other in self._states() if namespace_of(other.pod) == namespace_of(state.pod))
+        for old in (one for other in neighbours if other is not state for one in other.checkpoint.claims):
+            if old['plugins'] and old['name'] == claim['name'] and old['uid'] != claim['uid']:
+                which = f'old ResourceClaim with same name {old["name"]} and different UID {old["uid"]}'
+                raise DeviceError(f'{which} still exists (previous pod force-deleted?!)')
 
     async def _ask_plugins(self, state: PodState, claim: Claim) -> None:
         from knode.pods.devices import plugins  # noqa: PLC0415 — most nodes have no plugin
@@ -117,11 +124,13 @@ class Claims:
                 shown['allocatedResourcesStatus'] = listed
 
     def _health(self, device: Given, messages: bool) -> Obj:
-        fault = self.faults.get(device['id'])
-        health = 'Unknown'
-        if device['id'] in self.declared:
-            health = 'Unhealthy' if fault else 'Healthy'
-        return {'resourceID': device['id'], 'health': health} | ({'message': fault} if fault and messages else {})
+        which = device.get('device', device['id'])
+        if which in self.faults:
+            health = Health('Unhealthy', self.faults[which])
+        else:
+            health = Health('Healthy') if which in self.declared else self.reported(which)
+        shown = {'resourceID': device['id'], 'health': health.state}
+        return shown | ({'message': health.message} if health.message and messages else {})
 
 
 async def _reserved(pod: Obj, entry: Obj, name: str | None, read: Read) -> Obj:

@@ -22,7 +22,7 @@ from knode.pods.csi import protocol
 from knode.pods.csi.errors import SHOWN_CHARS_MAX
 from knode.pods.csi.plugins import Driver, Plugins
 from knode.pods.csi.protocol import all_of, encode, text_of, texts_of
-from knode.pods.prepared_claims import Claim, Given, Path
+from knode.pods.prepared_claims import Claim, Given, Path, id_of
 from knode.runtime.node_root import NodeRoot
 
 log = structlog.get_logger('knode.devices')
@@ -116,8 +116,9 @@ def given(driver: str, device: bytes, cdi: Cdi) -> Given:
     unknown = [one for one in ids if one not in cdi]
     if unknown:
         raise DeviceError(f'unresolvable CDI devices {", ".join(unknown)}')
-    which = ids[0] if ids else f'{driver}/{text_of(device, 2)}/{text_of(device, 3)}'
-    found = Given(id=which, requests=texts_of(device, 1), declared=False, env={}, paths=[], ignored=[])
+    which = id_of(driver, text_of(device, 2), text_of(device, 3))
+    shown = ids[0] if ids else which
+    found = Given(id=shown, device=which, requests=texts_of(device, 1), declared=False, env={}, paths=[], ignored=[])
     for edits in (edits for one in ids for edits in cdi[one]):
         found['env'].update(entry.partition('=')[::2] for entry in edits.env or ())
         found['paths'] += _paths(edits)

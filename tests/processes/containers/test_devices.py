@@ -44,7 +44,7 @@ class DevicePlugin(Driver):
         self.calls.append((method, protobuf.by_number(request)))
         if method == 'GetInfo':
             return message((1, b'DRAPlugin'), (2, self.name.encode()), (4, b'v1.DRAPlugin'))
-        if not method.startswith('Node'):
+        if not method.endswith('repareResources'):
             return b''
         uid = protobuf.by_number(protobuf.by_number(request)[1])[2]
         devices = message((1, message((1, b'r'), (2, NODE.encode()), (3, b'gpu-0'), (4, b'a.io/gpu=0'))))
