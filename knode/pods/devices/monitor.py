@@ -22,8 +22,9 @@ from kcore.meta.objects import spec_of
 from kcore.tasks import start
 from knode.node.errors import NodeError
 from knode.pods.csi import protocol
+from knode.pods.csi.errors import CsiError
 from knode.pods.csi.plugins import CALL_TIMEOUT_S, Driver, Plugins
-from knode.pods.csi.protocol import CsiError, all_of, number_of, text_of
+from knode.pods.csi.protocol import all_of, number_of, text_of
 from knode.pods.prepared_claims import DECLARED_LABEL, UNKNOWN, Health, id_of
 
 if TYPE_CHECKING:

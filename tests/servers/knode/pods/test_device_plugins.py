@@ -14,8 +14,9 @@ from kcore.tasks import start_detached, stop
 from knode.node.errors import DeviceError
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.csi import protocol
+from knode.pods.csi.errors import CsiError
 from knode.pods.csi.plugins import Plugins
-from knode.pods.csi.protocol import CsiError, encode
+from knode.pods.csi.protocol import encode
 from knode.pods.devices.claims import Claims
 from knode.pods.devices.monitor import PluginMonitor
 from knode.pods.prepared_claims import DECLARED_LABEL
