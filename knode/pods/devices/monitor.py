@@ -2,7 +2,8 @@
 
 Source: pkg/kubelet/cm/dra/plugin/dra_plugin_manager.go, pkg/kubelet/cm/dra/healthinfo.go;
 k8s.io/kubelet pkg/apis/dra-health/v1alpha1/api.proto.
-Differs: a starting agent gives the plugins time to register before it deletes their ResourceSlices.
+Differs: a starting agent gives the plugins time to register before it deletes their ResourceSlices, and keeps
+hand-written ones.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from kclient.api import Client
 from kclient.errors import ClientError, NotFound
 from kcore.backoff import Backoff
 from kcore.meta.devices import RESOURCESLICES
-from kcore.meta.objects import spec_of
+from kcore.meta.objects import controller_of, spec_of
 from kcore.tasks import start
 from knode.node.errors import NodeError
 from knode.pods.csi import protocol
@@ -99,7 +100,10 @@ class PluginMonitor:
         raise AssertionError('it runs until it is cancelled')
 
     async def _find_publishers(self) -> None:
-        """Note the drivers that have ResourceSlices of this node from the time before this agent."""
+        """Note the drivers whose plugins have published ResourceSlices of this node before this agent started.
+
+        A plugin makes the Node the owner of its slices. Those without an owner are a user's, and stay.
+        """
         for pause_s in self._pauses():
             try:
                 found = await self._client.list(
@@ -111,7 +115,7 @@ class PluginMonitor:
                 log.warning('slices not listed', err=str(e))
                 await asyncio.sleep(pause_s)
             else:
-                self._publishers.update(spec_of(part)['driver'] for part in found.items)
+                self._publishers.update(spec_of(part)['driver'] for part in found.items if controller_of(part))
                 self._plugins.changed.set()
                 return
 

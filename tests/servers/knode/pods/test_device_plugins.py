@@ -82,7 +82,12 @@ async def node(monkeypatch):
         await cluster.apply({'apiVersion': 'v1', 'kind': 'Node', 'metadata': {'name': 'n'}})
         declared = device_slice([], name='declared')
         declared['metadata']['labels'] = dict([DECLARED_LABEL])
-        for part in (declared, device_slice([], 'elsewhere'), device_slice([], name='published')):
+        published = device_slice([], name='published')
+        owner = {'apiVersion': 'v1', 'kind': 'Node', 'name': 'n', 'uid': 'u', 'controller': True}
+        published['metadata']['ownerReferences'] = [owner]
+        by_hand = device_slice([], name='by-hand')
+        by_hand['spec']['driver'] = 'other.example.com'
+        for part in (declared, device_slice([], 'elsewhere'), published, by_hand):
             await cluster.client.create(RESOURCESLICES, part)
         root = SimpleNamespace(used=asyncio.Event())
         root.used.set()
@@ -106,7 +111,7 @@ async def test_the_slices_of_a_driver_are_deleted_half_a_minute_after_its_plugin
     if end == 'uninstalled':
         await node.plugins._sync([])
     assert 'published' in await node.slices_after('29s')
-    assert await node.slices_after('10s') == ['declared', 'elsewhere']
+    assert await node.slices_after('10s') == ['by-hand', 'declared', 'elsewhere']
 
 
 async def test_an_update_of_a_driver_keeps_its_slices_and_a_failed_one_falls_back_to_the_old_plugin(node):
