@@ -171,7 +171,13 @@ class Plugins:
         self._sockets[socket] = driver
         self.changed.set()
         status = protocol.encode((1, int(not refusal)), (2, refusal))
-        await self._call(path, f'{REGISTRATION}NotifyRegistrationStatus', status)
+        try:
+            await self._call(path, f'{REGISTRATION}NotifyRegistrationStatus', status)
+        except NodeError:
+            if driver is not None:  # it would wait for ever, so the next scan registers it again
+                del self._sockets[socket]
+                self.changed.set()
+            raise
 
     async def _register(self, info: protocol.PluginInfo, endpoint: str) -> Driver:
         if info.kind == 'DRAPlugin':

@@ -142,6 +142,24 @@ async def test_a_reported_health_holds_until_its_timeout_or_the_end_of_its_plugi
     assert node.shown[3:] == [('Healthy', ''), ('Unknown', '')]
 
 
+async def test_a_registration_is_repeated_until_the_plugin_has_been_told(node, monkeypatch):
+    answer = protocol.call
+    notified = []
+
+    async def call(root, endpoint, method, request, timeout_s):
+        if method.endswith('NotifyRegistrationStatus'):
+            notified.append(endpoint)
+            if len(notified) == 1:
+                raise CsiError('DeadlineExceeded', 'context deadline exceeded')
+        return await answer(root, endpoint, method, request, timeout_s)
+
+    monkeypatch.setattr(protocol, 'call', call)
+    await node.install('a')
+    for _ in range(2):
+        await node.plugins._sync([('a', 1, 1)])
+    assert len(notified) == 2
+
+
 async def test_a_claim_waits_while_a_deleted_one_of_its_name_is_still_prepared(node):
     def state(uid, *claims):
         pod = {'metadata': {'namespace': 'default', 'name': 'p', 'uid': uid}, 'spec': using('c')}
