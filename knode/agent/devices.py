@@ -16,7 +16,7 @@ from knode.node.config import NodeConfig
 from knode.node.devices.declared import Device, devices_of, load
 from knode.node.devices.publisher import Publisher
 from knode.pods.devices.claims import Claims
-from knode.pods.prepared_claims import DECLARED_LABEL, id_of
+from knode.pods.devices.naming import DECLARED_LABEL, id_of
 from knode.pods.workers import Workers
 
 UNHEALTHY = 'kubeling.dev/unhealthy-devices'

@@ -10,9 +10,6 @@ from typing import NamedTuple, NotRequired, TypedDict
 
 from kcore.meta.objects import Obj, get_path
 
-DECLARED_LABEL = ('kubeling.dev/declared', 'true')
-"""The label of the ResourceSlices that an agent writes for the devices in its node's settings."""
-
 
 class Health(NamedTuple):
     """The health of a device, as a container's status shows it."""
@@ -37,9 +34,9 @@ class Given(TypedDict):
     """A prepared device, with the variables, files and mounts that its container gets."""
 
     id: str
-    """The name in a container's status: the first CDI device, or else that of `id_of`."""
+    """The name in a container's status: the first CDI device, or else that of `naming.id_of`."""
     device: NotRequired[str]
-    """The result of `id_of` for a plugin's device. The checkpoints of release 0.5.0 lack it."""
+    """The result of `naming.id_of` for a plugin's device. The checkpoints of release 0.5.0 lack it."""
     requests: list[str]
     """The requests of the claim that this device serves; empty for all."""
     declared: bool
@@ -64,10 +61,6 @@ class Claim(TypedDict):
     """The drivers whose plugins may have prepared the claim."""
     devices: list[Given]
     ready: bool
-
-
-def id_of(driver: str, pool: str, device: str) -> str:
-    return f'{driver}/{pool}/{device}'
 
 
 def by_reference(claims: Iterable[Claim], container: Obj) -> Iterator[tuple[str, list[Given]]]:

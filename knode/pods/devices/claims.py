@@ -16,7 +16,8 @@ from kcore.meta.devices import RESOURCECLAIMS, claim_name, extended_claim_name, 
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, name_of, namespace_of, uid_of
 from knode.node.errors import DeviceError
-from knode.pods.prepared_claims import UNKNOWN, Claim, Given, Health, Path, by_reference, id_of
+from knode.pods.devices.naming import id_of
+from knode.pods.prepared_claims import UNKNOWN, Claim, Given, Health, Path, by_reference
 
 if TYPE_CHECKING:
     from knode.node.devices.declared import Device

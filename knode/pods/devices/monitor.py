@@ -26,7 +26,8 @@ from knode.pods.csi import protocol
 from knode.pods.csi.errors import CsiError
 from knode.pods.csi.plugins import CALL_TIMEOUT_S, Driver, Plugins
 from knode.pods.csi.protocol import all_of, number_of, text_of
-from knode.pods.prepared_claims import DECLARED_LABEL, UNKNOWN, Health, id_of
+from knode.pods.devices.naming import DECLARED_LABEL, id_of
+from knode.pods.prepared_claims import UNKNOWN, Health
 
 if TYPE_CHECKING:
     from kcore.network.grpc.client import Channel

@@ -22,7 +22,8 @@ from knode.pods.csi import protocol
 from knode.pods.csi.errors import SHOWN_CHARS_MAX
 from knode.pods.csi.plugins import Driver, Plugins
 from knode.pods.csi.protocol import all_of, encode, text_of, texts_of
-from knode.pods.prepared_claims import Claim, Given, Path, id_of
+from knode.pods.devices.naming import id_of
+from knode.pods.prepared_claims import Claim, Given, Path
 from knode.runtime.node_root import NodeRoot
 
 log = structlog.get_logger('knode.devices')

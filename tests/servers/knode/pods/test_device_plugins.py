@@ -19,7 +19,7 @@ from knode.pods.csi.plugins import Plugins
 from knode.pods.csi.protocol import encode
 from knode.pods.devices.claims import Claims
 from knode.pods.devices.monitor import PluginMonitor
-from knode.pods.prepared_claims import DECLARED_LABEL
+from knode.pods.devices.naming import DECLARED_LABEL
 from kubeling.testing import Cluster
 from tests.support.devices import DRIVER, claim, device_slice, using
 
