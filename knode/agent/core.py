@@ -202,6 +202,7 @@ class AgentParts:
             node_root=platform.node_root,
             csi=self._csi,
             claims=claims,
+            states=self._workers.states,
             release=client.release,
             max_restart_period_s=config.max_container_restart_period_s,
             record_gap=self._gaps.record,

@@ -39,6 +39,7 @@ from knode.runtime.driver import DEFAULT, RuntimeDriver
 
 if TYPE_CHECKING:
     from knode.pods.csi.volumes import CsiVolumes
+    from knode.pods.state import PodState
     from knode.runtime.node_root import NodeRoot
 
 STARTS_AT_ONCE = 8
@@ -133,6 +134,8 @@ class Host:
     slow_keys: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Held while an RSA key is made, so that pod certificates take one thread at most."""
     claims: Claims = field(default_factory=Claims)
+    states: Callable[[], Iterable[PodState]] = tuple
+    """The states of all the node's pods."""
     turns: Turns = field(default_factory=lambda: Turns(STARTS_AT_ONCE, START_PATIENCE_S))
     release: Release = field(default_factory=Release)
     max_restart_period_s: float = BACKOFF_CAP_S

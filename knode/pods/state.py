@@ -39,6 +39,8 @@ class PodState:
     """Why containers have not been started, by name."""
     volume_files: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """The relative paths of the files in each volume of API objects, by the volume's name."""
+    exclusive_claims: set[str] = field(default_factory=set)
+    """The names of the ReadWriteOncePod claims that the pod has taken for its start."""
     reported: Mapping[str, Any] | None = None
     """The latest status; None: no status has been computed yet."""
     outlived: frozenset[str] = frozenset()

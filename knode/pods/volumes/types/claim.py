@@ -5,9 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 
 from kcore.contracts.localvolumes import SIMULATED, store_of
-from kcore.meta.objects import Obj, get_path, labels_of, name_of
+from kcore.meta.objects import Obj, get_path, labels_of, name_of, namespace_of
 from kcore.meta.selectors import selects_node
 from knode.node.errors import ClaimError, VolumeAffinityError, VolumeError
+from knode.pods.state import PodState
 from knode.pods.volumes import claims
 from knode.pods.volumes.types.csi import csi
 from knode.pods.volumes.types.empty_dir import empty_dir
@@ -18,12 +19,14 @@ from knode.pods.volumes.types.volume import Volume, named_in
 
 
 async def claim(volume: Volume) -> None:
-    _, persistent = await claims.bound_volume(volume.host.objects, volume.pod, volume.spec)
+    found, persistent = await claims.bound_volume(volume.host.objects, volume.pod, volume.spec)
     node = volume.host.node()
     required = get_path(persistent, 'spec.nodeAffinity.required')
     if node and required and not selects_node(required, name_of(node), labels_of(node)):
         raise VolumeAffinityError(name_of(persistent))  # the pod has bypassed the scheduler
     _check_mode(volume, persistent)
+    if volume.is_used and persistent['spec'].get('accessModes') == ['ReadWriteOncePod']:
+        _take_exclusively(volume, name_of(found))
     await _set_up(volume, persistent)
     if volume.is_used:
         await volume.expansions.after_mount(volume.pod, volume.spec, persistent)
@@ -36,6 +39,27 @@ def _check_mode(volume: Volume, persistent: Obj) -> None:
         raise ClaimError(f'volume {name} has volumeMode {mode}, but is specified in {field}')
     if claims.is_block(persistent) and 'hostPath' in persistent['spec']:
         raise VolumeError(f'persistent volume "{name_of(persistent)}": a hostPath cannot have volumeMode Block')
+
+
+def _take_exclusively(volume: Volume, name: str) -> None:
+    """Raise VolumeError while another pod of the node uses the claim. Such pods have bypassed the scheduler."""
+    state = volume.state
+    if not state.sandbox and any(
+        _uses(other, namespace_of(state.pod), name) for other in volume.host.states() if other is not state
+    ):
+        raise VolumeError('volume uses the ReadWriteOncePod access mode and is already in use by another pod')
+    state.exclusive_claims.add(name)
+
+
+def _uses(state: PodState, namespace: str, name: str) -> bool:
+    pod = state.pod
+    if namespace_of(pod) != namespace or not state.holds_resources:
+        return False
+    if not state.sandbox:
+        return name in state.exclusive_claims
+    # An earlier agent may have started this pod, so only its spec tells what it has mounted.
+    used = named_in(pod, 'volumeMounts', 'volumeDevices')
+    return any(claims.name_of(pod, one) == name for one in pod['spec'].get('volumes') or () if one['name'] in used)
 
 
 async def _set_up(volume: Volume, persistent: Obj) -> None:
