@@ -44,8 +44,7 @@ class Hierarchies:
     unified: bool
     roots: Mapping[str, Path] = field(default_factory=dict)
     automatic: bool = False
-    """Whether the agent found the groups itself.
-    They are then used only for images in pods with requests or limits, and removed when empty."""
+    """Whether the agent found the groups itself. They are then used only for images, and removed when empty."""
 
 
 def mounted(mountinfo: str, root: str) -> Hierarchies:

@@ -59,17 +59,16 @@ def this_kernel() -> Kernel:
     return Kernel.parse(*(host.read_file(path).decode() if os.path.exists(path) else '' for path in paths))
 
 
-def view(directory: str, limits: Limits, enforced: Collection[str], *, is_limited: bool) -> dict[str, Any]:
+def view(directory: str, limits: Limits, enforced: Collection[str]) -> dict[str, Any]:
     """Write the files if the container needs any, and return the `cgroup_view` of its start request.
 
     enforced: the controllers of the container's own control groups.
-    is_limited: whether it has limits, or may get some later.
     """
     kernel = this_kernel()
     if not kernel.has_groups:
         return {}
     files = ''
-    if is_limited and (kernel.lists_too_few or not {'cpu', 'memory'} <= {*enforced}):
+    if kernel.lists_too_few or not {'cpu', 'memory'} <= {*enforced}:
         try:
             os.makedirs(directory, 0o755, exist_ok=True)
             _write(directory, contents(kernel, limits), os.O_CREAT)

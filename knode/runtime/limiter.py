@@ -24,14 +24,13 @@ class Limiter:
         """Make a container's groups and files. Returns its facts, and the fields that its start request gets."""
         groups = self.groups
         entries = list[str]()
-        # A container gets its groups and files only at its start, so it also needs them if a resize may add limits.
-        is_limited = spec.resizable or spec.limits != Limits()
-        if (not groups.automatic or (spec.root and is_limited)) and groups.admits(handle.pid):
+        if (spec.root or not groups.automatic) and groups.admits(handle.pid):
             entries = groups.make(handle.uid, spec.id, spec.limits)
         view = {}
-        if own_mounts and (spec.root or is_limited):
+        # A host process keeps the machine's /sys/fs/cgroup, unless it has limits or a resize may give it some.
+        if own_mounts and (spec.root or spec.resizable or spec.limits != Limits()):
             shown = groups.enforced(entries) if self._shows_groups else ()
-            view = limit_files.view(_directory(handle, spec.name), spec.limits, shown, is_limited=is_limited)
+            view = limit_files.view(_directory(handle, spec.name), spec.limits, shown)
         facts = replace(
             spec.facts,
             cgroups=tuple(entries),

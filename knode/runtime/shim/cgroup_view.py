@@ -1,4 +1,4 @@
-"""What a container with limits sees at /sys/fs/cgroup.
+"""What a container sees at /sys/fs/cgroup.
 
 Runtimes find their control group through /proc/self/mountinfo, so plain files alone do not convince them. The
 kernel's hierarchies are therefore always mounted, with the container's group as their root. Where no controller
@@ -85,11 +85,11 @@ def _unmount_machines_groups() -> bool:
 
 
 def sysfs_without_groups() -> Trees:
-    """The machine's /sys without /sys/fs. A copy of the whole would list the machine's hierarchies first."""
-    names = os.listdir('/sys')
-    yield _directories((*names, 'fs/cgroup')), '/sys'
+    """The machine's /sys with an empty /sys/fs/cgroup. A copy of the whole would list the machine's groups first."""
+    names = [*os.listdir('/sys'), *(f'fs/{name}' for name in os.listdir('/sys/fs'))]
+    yield _directories(names), '/sys'
     for name in names:
-        if name != 'fs':
+        if name not in {'fs', 'fs/cgroup'}:
             yield _bound(f'/sys/{name}'), f'/sys/{name}'
 
 

@@ -2,15 +2,34 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from kcore.meta.gvk import PODS
-from tests.support.conformance.pods import first
+from knode.runtime.limit_files import UNLIMITED
+from scripts.lab.waiting import until
+from tests.support.conformance.pods import PATIENTLY, first
 from tests.support.containers.limits import HEAP, READ, RESIZED, check_limits_usage_and_resize, limited
 
 
 async def test_a_container_reads_its_limits_its_usage_and_a_resize(pods):
     await check_limits_usage_and_resize(pods)
+
+
+async def test_a_best_effort_container_reads_its_usage_no_limits_and_the_lowest_weight(pods):
+    await pods.idle()
+    assert pods.sh('p', f'{READ} limits; show cpu cpu.weight cpu.shares').split() in (
+        ['max', 'max', '1'],
+        [str(UNLIMITED), '-1', '2'],
+    )
+    used = await until(lambda: int(pods.sh('p', f'{READ} used')), **PATIENTLY)
+    assert used < 32 << 20
+
+
+async def test_a_container_on_the_machines_network_has_the_other_directories_of_sys_fs(pods):
+    found = await pods.script('ls /sys/fs', hostNetwork=True, container=limited('64Mi', '1'))
+    assert sorted(found) == sorted(path.name for path in Path('/sys/fs').iterdir())
 
 
 async def test_a_container_reads_the_first_limits_that_a_resize_gives_it(pods):

@@ -36,14 +36,14 @@ def test_the_version_follows_the_hierarchy_of_memory(own, listed, expected):
         (LIMITS, [], True),
         (LIMITS, ['memory', 'pids'], True),
         (LIMITS, ['cpu', 'memory'], False),
-        (Limits(), [], False),
+        (Limits(), [], True),
     ],
 )
 def test_files_are_written_only_for_limits_that_no_group_shows(tmp_path, monkeypatch, limits, enforced, written):
     monkeypatch.setattr(limit_files, 'this_kernel', Kernel)
-    view = limit_files.view(str(tmp_path / 'c'), limits, enforced, is_limited=limits == LIMITS)
+    view = limit_files.view(str(tmp_path / 'c'), limits, enforced)
     assert bool(view.get('files')) == (tmp_path / 'c').exists() == written
-    assert bool(view) == bool(written or enforced)
+    assert view['enforced'] == enforced
 
 
 @pytest.mark.parametrize(
@@ -63,7 +63,7 @@ def test_files_are_written_only_for_limits_that_no_group_shows(tmp_path, monkeyp
 )
 def test_a_program_that_keeps_the_files_open_sees_resizes_and_usage(tmp_path, monkeypatch, kernel, before, after):
     monkeypatch.setattr(limit_files, 'this_kernel', lambda: kernel)
-    limit_files.view(str(tmp_path / 'c'), LIMITS, (), is_limited=True)
+    limit_files.view(str(tmp_path / 'c'), LIMITS, ())
     for name, text in before.items():
         (tmp_path / name).hardlink_to(tmp_path / 'c' / name)
         assert (tmp_path / name).read_text() == f'{text}\n'
@@ -74,4 +74,4 @@ def test_a_program_that_keeps_the_files_open_sees_resizes_and_usage(tmp_path, mo
 
 def test_a_container_starts_without_the_files_if_they_cannot_be_written(tmp_path):
     (tmp_path / 'file').touch()
-    assert limit_files.view(str(tmp_path / 'file' / 'c'), LIMITS, (), is_limited=True) == {}
+    assert limit_files.view(str(tmp_path / 'file' / 'c'), LIMITS, ()) == {}
