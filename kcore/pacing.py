@@ -7,6 +7,9 @@ import contextlib
 
 from kcore.steps import TURN_ROWS, Job, Steps, T
 
+SHARED_ROWS_MIN = 128
+"""A `SharedPacer` ignores a lower cost, because counting needs a callback in the next iteration."""
+
 
 class Pacer:
     """Paces a loop that awaits other things too, and so cannot be written as `Steps`. Costs have the same unit."""
@@ -20,6 +23,33 @@ class Pacer:
         if self._cost >= TURN_ROWS:
             self._cost = 0
             await asyncio.sleep(0)
+
+
+class SharedPacer:
+    """Keeps the large steps of several tasks out of one event-loop iteration, where their costs would add up.
+
+    Each task awaits `turn`, and then calls `spend` as soon as it knows the cost of its step.
+    """
+
+    def __init__(self) -> None:
+        self._cost = 0
+        self._queue = asyncio.Lock()
+        """Serves the waiting tasks in order. Only the first of them wakes in each iteration."""
+
+    async def turn(self) -> None:
+        if self._cost >= TURN_ROWS or self._queue.locked():
+            async with self._queue:
+                while self._cost >= TURN_ROWS:  # noqa: ASYNC110 — the next iteration resets the cost
+                    await asyncio.sleep(0)
+
+    def spend(self, cost: int) -> None:
+        if cost >= SHARED_ROWS_MIN:
+            if not self._cost:
+                asyncio.get_running_loop().call_soon(self._reset)
+            self._cost += cost
+
+    def _reset(self) -> None:
+        self._cost = 0
 
 
 async def finish(job: Job[T]) -> T:

@@ -22,7 +22,7 @@ from kapi.storage.base import Compacted, FutureRevision
 from kapi.storage.cache import Cache
 from kapi.storage.entries import Entry
 from kapi.storage.resource import ResourceCache
-from kapi.storage.scans import cost_of, selected
+from kapi.storage.scans import ENTRY_ROWS, cost_of, selected
 from kcore.pacing import Pacer
 
 PAGE_READ_FACTOR = 4
@@ -89,6 +89,7 @@ async def _listed(cache: Cache, asked: _Range, options: ListOptions) -> Listed:
         # Without a match rule, a limited list at a given version is exact too, so that its pages agree.
         return await _exact(cache, asked, options.version, after='', limit=options.limit)
     await settle(cache, options)
+    await asked.resource.lists.turn()
     # resourceVersion=0 asks for whatever is at hand, and gets all of it (client-go's first list relies on it).
     return await _cached(asked, cache.revision, after='', limit=options.limit if options.resource_version != '0' else 0)
 
@@ -108,6 +109,7 @@ async def _exact(cache: Cache, asked: _Range, rv: int, *, after: str, limit: int
     try:
         # An empty range: the store alone decides when a version expires, so that all API servers agree.
         await cache.storage.list(f'{asked.scope}/', rv=rv, limit=1)
+        await asked.resource.lists.turn()
         if asked.resource.history.floor <= rv <= cache.revision:
             return await _cached(asked, rv, after=after, limit=limit)
         return await _stored(cache, asked.scope, asked.selection, rv, after=after, limit=limit)
@@ -133,6 +135,7 @@ async def _cached(asked: _Range, rv: int, *, after: str, limit: int) -> Listed:
     if earlier:
         keys = sorted([key for key in keys if key not in earlier] + [key for key, old in earlier.items() if old])
     taken = [earlier.get(key) or entries[key] for key in (keys[:limit] if limit and matches is None else keys)]
+    resource.lists.spend(len(taken) * (1 if matches is None else ENTRY_ROWS))
     if matches is None:
         more = len(keys) - len(taken)
         return Listed(taken, rv, _token(rv, taken[-1].key, scope), more) if more else Listed(taken, rv)

@@ -11,6 +11,7 @@ from kapi.storage.entries import CacheEvent, Entry
 from kapi.storage.history import WatchHistory
 from kapi.storage.scans import mapped
 from kapi.storage.watchers import Filter, Hub
+from kcore.pacing import SharedPacer
 
 NODE_NAME = 'spec.nodeName'
 """The only field that the cache indexes, because every node lists its own pods."""
@@ -32,6 +33,8 @@ class ResourceCache:
         """A counter of the resource's changes. Data derived from the entries stay valid until it grows."""
         self.loads = 0
         """How often all entries were replaced. The history has no events for that."""
+        self.lists = SharedPacer()
+        """Spreads long lists over iterations. Those that have waited for the same read of the store wake together."""
         self._by_node: dict[str, set[str]] | None = None
         """The keys of the objects on each node; built at the first use."""
 

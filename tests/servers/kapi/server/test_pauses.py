@@ -11,9 +11,14 @@ from kapi.authz.rbac import Rbac
 from kapi.authz.union import AccessRequest
 from kapi.flow.turns import PLACE_BYTES, PLACES_ALONE
 from kapi.kinds.core import configmap
+from kapi.kinds.core.pod import KIND
 from kapi.registry.earlier import EarlierObjects
+from kapi.registry.listing import list_objects
+from kapi.registry.options import ListOptions
 from kapi.storage import entries
 from kapi.storage.codec import encode
+from kapi.storage.resource import ResourceCache
+from kcore import pacing
 from kcore.meta.gvk import CONFIGMAPS, PODS
 from kcore.steps import at_once
 from tests.support.kapi.iterations import calls_by_iteration
@@ -94,6 +99,19 @@ async def test_concurrent_writes_of_large_objects_take_turns(api, monkeypatch, v
     replies = await asyncio.gather(*map(create if verb == 'create' else patch, names))
     assert {reply.status for reply in replies} <= {200, 201}
     assert max(map(len, checked)) <= 3
+
+
+@pytest.mark.usefixtures('start')
+@pytest.mark.parametrize('match', ['', 'Exact'])
+async def test_long_lists_that_are_ready_together_take_turns(world, monkeypatch, match):
+    monkeypatch.setattr(pacing, 'TURN_ROWS', LARGE_PODS)
+    monkeypatch.setattr(pacing, 'SHARED_ROWS_MIN', 1)
+    cache = world.server.cache
+    options = ListOptions(resource_version=str(cache.revision), match=match)
+    begun = calls_by_iteration(monkeypatch, ResourceCache, 'candidates')
+    lists = await asyncio.gather(*(list_objects(cache, KIND, '', options) for _ in range(LARGE_PODS)))
+    assert {len(listed.entries) for listed in lists} == {LARGE_PODS}
+    assert await most_at_once(begun) <= 2
 
 
 @pytest.mark.usefixtures('start')
