@@ -28,6 +28,7 @@ from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, controller_of, deleting, key_of, namespace_of, status_of
 from kcore.meta.patch import two_way_merge_patch
+from kcore.pacing import SharedPacer
 
 CONTROLLER_INDEX = 'controller'
 NAMESPACE_INDEX = 'namespace'
@@ -36,6 +37,8 @@ DISCOVERY_S = 30.0
 PACED_FROM = 50
 PACE_MIN_S = 0.2
 PACE_PER_OBJECT_S = 0.0001
+OBJECT_ROWS = 4
+"""The cost of one pod in a ReplicaSet's pass, in the unit of `kcore.steps`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,6 +175,8 @@ class Ctx:
     gates: Gates = DEFAULT
     """The cluster's gates. The controllers restart when they change."""
     only: FieldSelectors = field(default_factory=dict)
+    pacer: SharedPacer = field(default_factory=SharedPacer)
+    """All controllers of a manager share it, because one change of a pod can start a large pass in several."""
     _indexed: dict[Resource, Informer] = field(default_factory=dict, init=False)
     """The results of `informer`, which the handlers ask for at every event."""
 
@@ -186,9 +191,11 @@ class Ctx:
         """Declare that this pass handles so many objects, each `weight` times as costly as a ReplicaSet's pod.
 
         A pass over n objects after each of their n changes would be quadratic. So the passes of a large key keep an
-        interval that grows with n, and the changes meanwhile are merged.
+        interval that grows with n, and the changes meanwhile are merged. After a large pass, the next one of any
+        controller waits for another event-loop iteration.
         """
         if objects >= PACED_FROM:
+            self.pacer.spend(int(objects * weight * OBJECT_ROWS))
             self.not_before[key] = self.env.clock.monotonic() + max(PACE_MIN_S, objects * weight * PACE_PER_OBJECT_S)
 
     def now(self) -> datetime:

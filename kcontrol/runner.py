@@ -35,7 +35,7 @@ from kcore.contracts.pace import AUTOSCALER, JOB, KUBERNETES
 from kcore.env import Env
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, Resource
 from kcore.meta.objects import Obj, key_of, status_of
-from kcore.pacing import Pacer, paced
+from kcore.pacing import Pacer, SharedPacer, paced
 from kcore.steps import Steps
 from kcore.tasks import start, start_essential, start_restarting
 
@@ -83,6 +83,7 @@ class Runner:
         self._running: list[tuple[Controller | Loop, Ctx]] = []
         self._triggers: dict[str, Triggers] = defaultdict(Triggers)
         templates = Templates()
+        pacer = SharedPacer()
         for declared in controllers:
             recorder = EventRecorder(client, env, component_of(declared.name))
             queue: WorkQueue[str] = WorkQueue(env)
@@ -99,6 +100,7 @@ class Runner:
                 figures=self.metrics.figures,
                 gates=client.release.gates,
                 only=declared.only,
+                pacer=pacer,
             )
             ctx.templates = templates
             if declared.name == FEDERATION:
@@ -174,6 +176,7 @@ class Runner:
         pacer = Pacer()
         while True:
             key = await ctx.queue.get()
+            await ctx.pacer.turn()
             began = self._env.clock.monotonic()
             trigger = triggers.take(key)
             cause = Cause(

@@ -25,7 +25,10 @@ from kcore.meta.objects import (
     spec_of,
     uid_of,
 )
+from kcore.steps import Steps
 
+ENDPOINT_ROWS = 12
+"""The cost of describing one pod as an endpoint, in the unit of `kcore.steps`."""
 SLICE_MAX = 100
 """The most endpoints in one slice."""
 SERVICE_LABEL = 'kubernetes.io/service-name'
@@ -70,7 +73,7 @@ def _hints(service: Obj, zone: str, node: str | None) -> Obj:
     return {key: [{'name': name}] for key, name in places.items() if name}
 
 
-def plan(service: Obj, pods: Iterable[Obj], slices: Iterable[Obj], zones: dict[str, str]) -> SlicePlan:
+def plan(service: Obj, pods: Iterable[Obj], slices: Iterable[Obj], zones: dict[str, str]) -> Steps[SlicePlan]:
     """Plan a Service's slices.
 
     `slices` are those that this controller manages for it, and `zones` maps node names to zones.
@@ -81,9 +84,10 @@ def plan(service: Obj, pods: Iterable[Obj], slices: Iterable[Obj], zones: dict[s
     by_type: dict[str, list[Obj]] = {}
     for piece in sorted(slices, key=name_of):
         by_type.setdefault(piece.get('addressType', IPV4.name), []).append(piece)
-    parts = [
-        _plan(service, family, running, by_type.pop(family.name, []), zones) for family in service_families(service)
-    ]
+    parts = []
+    for family in service_families(service):
+        part = yield from _plan(service, family, running, by_type.pop(family.name, []), zones)
+        parts.append(part)
     released = [piece for pieces in by_type.values() for piece in pieces]
     return SlicePlan(
         tuple(piece for part in parts for piece in part.create),
@@ -92,16 +96,16 @@ def plan(service: Obj, pods: Iterable[Obj], slices: Iterable[Obj], zones: dict[s
     )
 
 
-def _plan(service: Obj, family: Family, pods: list[Obj], slices: list[Obj], zones: dict[str, str]) -> SlicePlan:
+def _plan(service: Obj, family: Family, pods: list[Obj], slices: list[Obj], zones: dict[str, str]) -> Steps[SlicePlan]:
     """Plan the slices of one IP family."""
     addressed = (pod for pod in pods if pod_ip(pod, family))
-    wanted = {
-        ports: {
-            uid_of(pod): endpoint(pod, service, zones.get(spec_of(pod).get('nodeName') or '', ''), family)
-            for pod in members
-        }
-        for ports, members in by_ports(service, addressed).items()
-    }
+    wanted: dict[tuple[Port, ...], dict[str, Obj]] = {}
+    for ports, members in by_ports(service, addressed).items():
+        endpoints = wanted[ports] = {}
+        for pod in members:
+            zone = zones.get(spec_of(pod).get('nodeName') or '', '')
+            endpoints[uid_of(pod)] = endpoint(pod, service, zone, family)
+            yield ENDPOINT_ROWS
     if not wanted:
         wanted = {(): {}}  # a service without pods still has one, empty, slice
     present: dict[tuple[Port, ...], list[Obj]] = {}

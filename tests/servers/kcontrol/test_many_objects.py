@@ -3,6 +3,8 @@
 import asyncio
 from collections import Counter
 
+import pytest
+
 from kcontrol import runner as running
 from kcontrol.controllers.resourcequota import plan
 from kcontrol.kinds import RESOURCEQUOTAS
@@ -73,8 +75,10 @@ async def test_a_quota_with_new_limits_is_counted_anew(admin, controllers, until
     await until(quota_uses(admin, pods='1', cpu='100m'))
 
 
-async def test_a_new_leader_pauses_between_reconciles_that_write_nothing(admin, plane, until, monkeypatch):
-    count = 4 * running.BACKLOG
+@pytest.mark.parametrize(('count', 'objects'), [(4 * running.BACKLOG, 0), (4, 2_000)], ids=['many', 'large'])
+async def test_a_manager_pauses_between_reconciles_that_write_nothing(
+    admin, plane, until, monkeypatch, *, count, objects
+):
     for number in range(count):
         await admin.create(RESOURCEQUOTAS, {'metadata': meta(f'q{number}')})
     turn = 0
@@ -87,6 +91,7 @@ async def test_a_new_leader_pauses_between_reconciles_that_write_nothing(admin, 
     async def reconcile(declared, ctx, key):
         asyncio.get_running_loop().call_soon(next_turn)
         reconciles[turn] += 1
+        ctx.pace(key, objects)
 
     monkeypatch.setattr(running, '_reconcile', reconcile)
     await plane.controllers('resourcequota')

@@ -16,6 +16,7 @@ from kcontrol.controllers.statefulset import plan as sets
 from kcontrol.scheduler.framework import Happening
 from kcontrol.scheduler.plugins import ports
 from kcontrol.scheduler.podinfo import HostPort
+from kcore.steps import Job, at_once
 from tests.support.cost import steps
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -47,7 +48,7 @@ def test_a_parallel_stateful_set_creates_its_pods_in_batches():
     assert len(sets.plan(sets.view_of(owner, 'a', 'a', [], NOW)).create) == 500
 
 
-@pytest.mark.parametrize('plan', [endpoints.plan, lambda service, pods: slices.plan(service, pods, [], {})])
+@pytest.mark.parametrize('plan', [endpoints.plan, lambda service, pods: at_once(slices.plan(service, pods, [], {}))])
 @pytest.mark.parametrize('named', [False, True])
 def test_endpoints_cost_the_sum_of_ports_and_pods_not_their_product(plan, named):
     def cost(count):
@@ -60,6 +61,13 @@ def test_endpoints_cost_the_sum_of_ports_and_pods_not_their_product(plan, named)
         return steps(partial(plan, {'metadata': META, 'spec': {'ports': declared}}, pods))
 
     assert cost(200) < 5 * cost(50)
+
+
+def test_the_slices_of_a_large_service_are_planned_with_a_pause():
+    pods = [{'metadata': META | {'uid': str(n)}, 'spec': {}, 'status': {'podIP': '127.64.0.1'}} for n in range(500)]
+    job = Job(slices.plan({'metadata': META, 'spec': {}}, pods, [], {}))
+    assert [job.advance(), job.advance()] == [False, True]
+    assert [len(piece['endpoints']) for piece in job.result.create] == [100] * 5
 
 
 def test_host_ports_of_two_pods_are_compared_in_linear_time():

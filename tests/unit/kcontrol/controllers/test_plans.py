@@ -25,6 +25,7 @@ from kcontrol.controllers.tainteviction.plan import Seen, dated, evict_in_s, fir
 from kcontrol.expectations import Expectations
 from kcontrol.numbers import resolve, rollout_bounds
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, NODES, PODS, REPLICASETS
+from kcore.steps import at_once
 
 
 @pytest.fixture
@@ -314,7 +315,7 @@ def test_endpoints_and_slices_of_a_service_match_the_golden_files(pod, golden):
         pod('e', ip=''),
     ]
     golden('endpoints', endpoints.plan(SERVICE, pods))
-    golden('endpointslices', dataclasses.asdict(slices.plan(SERVICE, pods, [], {'n1': 'zone-1'})))
+    golden('endpointslices', dataclasses.asdict(at_once(slices.plan(SERVICE, pods, [], {'n1': 'zone-1'}))))
 
 
 @pytest.mark.parametrize(
@@ -339,15 +340,15 @@ def test_slices_are_changed_no_more_than_necessary(pod):
     pods = [pod(f'p{i:03}', ip=f'127.64.1.{i}') for i in range(150)]
     made = [
         dict(s, metadata={**s['metadata'], 'name': f's{i}', 'uid': f's{i}'})
-        for i, s in enumerate(slices.plan(SERVICE, pods, [], {}).create)
+        for i, s in enumerate(at_once(slices.plan(SERVICE, pods, [], {})).create)
     ]
     assert [len(s['endpoints']) for s in made] == [100, 50]
-    assert slices.plan(SERVICE, pods, made, {}) == slices.SlicePlan((), (), ())
-    more = slices.plan(SERVICE, [*pods, pod('new', ip='127.64.2.1')], made, {})
+    assert at_once(slices.plan(SERVICE, pods, made, {})) == slices.SlicePlan((), (), ())
+    more = at_once(slices.plan(SERVICE, [*pods, pod('new', ip='127.64.2.1')], made, {}))
     assert [s['metadata']['name'] for s, _ in more.update] == ['s1']
-    fewer = slices.plan(SERVICE, pods[1:], made, {})
+    fewer = at_once(slices.plan(SERVICE, pods[1:], made, {}))
     assert [s['metadata']['name'] for s, _ in fewer.update] == ['s0']
-    none = slices.plan(SERVICE, [], made, {})
+    none = at_once(slices.plan(SERVICE, [], made, {}))
     ((_, emptied),) = none.update
     assert (none.create, len(none.delete), emptied['endpoints'], emptied['ports']) == ((), 1, None, None)
 

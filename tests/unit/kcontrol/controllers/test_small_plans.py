@@ -28,6 +28,7 @@ from kcontrol.controllers.tainteviction.plan import evict_in_s
 from kcontrol.controllers.volumeprotection.reconcile import in_use
 from kcore.meta.gvk import PODS, REPLICASETS
 from kcore.meta.times import format_micro, format_time
+from kcore.steps import at_once
 from tests.support.kcontrol import quotas
 from tests.support.kcontrol.fixtures import NOW
 
@@ -345,14 +346,14 @@ def test_slices_show_every_pod_once_none_is_too_long_and_the_next_pass_writes_no
     pods = [pod(f'p{n}-{seed}', ready=r) for n, r in enumerate(ready)]
     for n, one in enumerate(pods):
         one['status']['podIP'] = f'127.64.{n // 250}.{n % 250 + 1}'
-    first = slices.plan(service, pods, [], {})
+    first = at_once(slices.plan(service, pods, [], {}))
     assert not first.update
     assert not first.delete
     made = [{**p, 'metadata': {**p['metadata'], 'name': f's-{n}'}} for n, p in enumerate(first.create)]
     shown = [e['targetRef']['name'] for piece in made for e in piece.get('endpoints') or ()]
     assert sorted(shown) == sorted(p['metadata']['name'] for p in pods)
     assert all(len(piece.get('endpoints') or ()) <= slices.SLICE_MAX for piece in made)
-    again = slices.plan(service, pods, made, {})
+    again = at_once(slices.plan(service, pods, made, {}))
     assert (again.create, again.update, again.delete) == ((), (), ())
 
 
