@@ -18,6 +18,8 @@ from kapi.storage.entries import Entry
 from kapi.storage.scans import cost_of, mapped
 from kcore.meta.objects import Obj
 
+WEIGHT = 4
+"""The cost of a conversion, relative to decoding the object. It also applies defaults, prunes and encodes."""
 REVIEW_ROWS_MAX = 4_096
 """The highest cost of the objects of a ConversionReview, in the unit of `kcore.steps`: about 500 kB or 400 objects.
 
@@ -93,16 +95,16 @@ class VersionView:
         found = {entry: entry.served_as(self._key) for entry in entries}
         missing = [entry for entry, served in found.items() if served is None]
         if missing:
-            found.update(zip(missing, await mapped(self.seen, missing), strict=True))
+            found.update(zip(missing, await mapped(self.seen, missing, weight=WEIGHT), strict=True))
             missing = [entry for entry in missing if found[entry] is None]
         for batch in _batches(missing):
             found.update(zip(batch, await self._by_webhook(batch), strict=True))
         return [served for served in map(found.get, entries) if served is not None]
 
     async def _by_webhook(self, entries: Sequence[Entry]) -> list[Entry]:
-        objects = await mapped(lambda entry: self._settled(entry.decoded), entries)
+        objects = await mapped(lambda entry: self._settled(entry.decoded), entries, weight=WEIGHT)
         converted = dict(zip(entries, await self._converter.convert(objects, self._api_version), strict=True))
-        return await mapped(lambda entry: self._keep(entry, self._pruned(converted[entry])), entries)
+        return await mapped(lambda entry: self._keep(entry, self._pruned(converted[entry])), entries, weight=WEIGHT)
 
     async def stored(self, obj: Obj) -> Obj:
         """Convert an object of this version to the storage version."""

@@ -18,7 +18,7 @@ T = TypeVar('T')
 ENTRY_ROWS = 8
 """The cost of visiting an entry, in the unit of `kcore.steps`."""
 ROW_BYTES = 128
-"""The bytes of an entry that add one to its cost. Decoding is cheaper than that, and a conversion is dearer."""
+"""The bytes of an entry that add one to its cost."""
 
 
 def cost_of(entry: Entry) -> int:
@@ -26,14 +26,17 @@ def cost_of(entry: Entry) -> int:
     return ENTRY_ROWS + entry.size // ROW_BYTES
 
 
-async def mapped(function: Callable[[Entry], T], entries: Sequence[Entry]) -> list[T]:
-    """The result of the function for each entry. The function is called in the order of the entries."""
+async def mapped(function: Callable[[Entry], T], entries: Sequence[Entry], *, weight: int = 1) -> list[T]:
+    """The result of the function for each entry. The function is called in the order of the entries.
+
+    weight: what one call costs, as a multiple of `cost_of` its entry.
+    """
 
     def steps() -> Steps[list[T]]:
         results = []
         for entry in entries:
             results.append(function(entry))
-            yield cost_of(entry)
+            yield weight * cost_of(entry)
         return results
 
     return await paced(steps())

@@ -89,6 +89,6 @@ async def test_the_first_list_after_an_edit_pauses_and_frees_the_earlier_forms(c
         with monkeypatch.context() as patch:
             converted = calls_by_iteration(patch, VersionView, '_settled')
             assert [item['spec']['n'] for item in (await custom.api.get(custom.path)).json['items']] == [value] * 12
-        assert max(map(len, converted)) <= 3
+        assert max(map(len, converted)) == 1
         copies.append(sum(type(one) is Entry and one.key.endswith('/x5') for one in gc.get_objects()))
     assert copies[-1] <= copies[1]
