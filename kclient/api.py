@@ -242,6 +242,7 @@ class Client:
         propagation: Propagation | None = None,
         limit: int = 0,
         continue_: str = '',
+        metadata_only: bool = False,
     ) -> Obj:
         """Delete the objects that `list` finds with these arguments. Returns their list, with its `continue`.
 
@@ -252,7 +253,8 @@ class Client:
         params = _params(labelSelector=label_selector, fieldSelector=field_selector, limit=str(limit) if limit else '')
         params.update({'continue': continue_} if continue_ else {})
         options = _delete_options(None, propagation, None, None)
-        return await self._json('DELETE', _collection(r, namespace), params=params, body=options)
+        headers = {'Accept': _PARTIAL_LIST} if metadata_only else None
+        return await self._json('DELETE', _collection(r, namespace), params=params, body=options, headers=headers)
 
     async def watch(
         self,

@@ -11,6 +11,7 @@ from kcontrol.controller import Ctx, Result, controller
 from kcontrol.controllers.certificates import plan as p
 from kcontrol.controllers.certificates.signing import Authority, authority
 from kcontrol.kinds import CERTIFICATESIGNINGREQUESTS
+from kcontrol.paging import pages
 from kcore.contracts.users import NODE_USER
 from kcore.meta.gvk import ENDPOINTS, NODES, SERVICES, Resource
 from kcore.meta.objects import Obj, status_of
@@ -84,13 +85,15 @@ async def _allowed(c: Ctx, csr: Obj, attributes: Obj) -> bool:
 async def _of_others(c: Ctx, request: x509.CertificateSigningRequest) -> set[str]:
     """The addresses of other nodes, the API servers and Services, which a node's certificate must not name."""
     name = p.names(request)[0].removeprefix(NODE_USER)
-    nodes = [n for n in (await c.client.list(NODES)).items if n['metadata']['name'] != name]
-    taken = {a['address'] for n in nodes for a in status_of(n).get('addresses') or ()}
-    taken.add('127.0.0.1')  # clients of a machine's balancer expect the API server there
+    taken = {'127.0.0.1'}  # clients of a machine's balancer expect the API server there
+    async for page in pages(c.client, NODES):
+        others = (node for node in page.items if node['metadata']['name'] != name)
+        taken |= {a['address'] for node in others for a in status_of(node).get('addresses') or ()}
     api = await c.client.get(ENDPOINTS, 'kubernetes', 'default')
     taken |= {a['ip'] for s in api.get('subsets') or () for a in s.get('addresses') or ()}
-    for service in (await c.client.list(SERVICES)).items:
-        taken |= set(service['spec'].get('clusterIPs') or ()) | set(service['spec'].get('externalIPs') or ())
+    async for page in pages(c.client, SERVICES):
+        for service in page.items:
+            taken |= set(service['spec'].get('clusterIPs') or ()) | set(service['spec'].get('externalIPs') or ())
     return taken
 
 

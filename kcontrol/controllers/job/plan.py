@@ -346,12 +346,20 @@ def _carry_on(
 
 def _surplus(job: Obj, active: Sequence[Obj], wanted: int) -> list[Obj]:
     """Pods to delete: those with an index that is out of range or taken, then the least advanced ones."""
+    if len(active) <= wanted and (not indexed(job) or _have_own_indexes(job, active)):
+        return []  # ranking the pods would be most of a pass's cost
     kept = _least_advanced_first(active)
     if indexed(job):
         best = {i: p for p in kept if (i := index_of(p)) is not None and i < _goal(job)}
         kept = _least_advanced_first(best[i] for i in sorted(best))
     uids = {uid_of(p) for p in kept[max(0, len(kept) - wanted) :]}
     return [p for p in active if uid_of(p) not in uids]
+
+
+def _have_own_indexes(job: Obj, pods: Sequence[Obj]) -> bool:
+    """Whether each pod has a different index below the Job's completions."""
+    indexes = {index for index in map(index_of, pods) if index is not None}
+    return len(_in_range(job, indexes)) == len(pods)
 
 
 def _least_advanced_first(pods: Iterable[Obj]) -> list[Obj]:

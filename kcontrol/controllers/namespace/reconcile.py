@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable
+from functools import partial
 
 from kclient.discovery import discover
 from kclient.errors import ApiError, Conflict, MethodNotAllowed, NotFound
+from kcontrol import paging
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.namespace.plan import DELETABLE, plan_conditions, problems, stages
 from kcore.meta.gvk import NAMESPACES, PODS, Resource
-from kcore.meta.objects import Obj, deleting, name_of, namespace_of, spec_of, status_of, uid_of
+from kcore.meta.objects import Obj, deleting, finalizers_of, name_of, namespace_of, spec_of, status_of, uid_of
 
 FINALIZER = 'kubernetes'
-PAGE = 500
-"""The most objects that one request deletes."""
 METRICS_GROUPS = ('metrics.k8s.io', 'custom.metrics.k8s.io', 'external.metrics.k8s.io')
 """The aggregated groups that store nothing. Unlike upstream, a namespace does not wait for their dead server."""
 RECHECK_S = 2.0
@@ -88,21 +88,31 @@ async def _empty(c: Ctx, resource: Resource, namespace: str) -> list[Obj]:
         if not (await c.client.list(resource, namespace, limit=1, metadata_only=True)).items:
             return []
         await _delete_all(c, resource, namespace)
-        return (await c.client.list(resource, namespace)).items
+        return await _present(c, resource, namespace)
     except (NotFound, MethodNotAllowed):
         return []  # a kind that vanished since discovery, or that cannot be listed after all
 
 
+async def _present(c: Ctx, resource: Resource, namespace: str) -> list[Obj]:
+    """The objects of one resource in a namespace, with only the metadata that their deletion needs."""
+    return [
+        {'metadata': {'name': name_of(obj), 'uid': uid_of(obj), 'finalizers': finalizers_of(obj)}}
+        async for page in paging.pages(c.client, resource, namespace, metadata_only=True)
+        for obj in page.items
+    ]
+
+
 async def _delete_all(c: Ctx, resource: Resource, namespace: str) -> None:
     """Delete a resource's objects in pages, so that no request is long; one by one if it has no deletecollection."""
+    delete_page = partial(
+        c.client.delete_collection, resource, namespace, propagation='Background', limit=paging.PAGE, metadata_only=True
+    )
     try:
-        page = await c.client.delete_collection(resource, namespace, propagation='Background', limit=PAGE)
+        page = await delete_page()
         while more := (page.get('metadata') or {}).get('continue'):
-            page = await c.client.delete_collection(
-                resource, namespace, propagation='Background', limit=PAGE, continue_=more
-            )
+            page = await delete_page(continue_=more)
     except MethodNotAllowed:
-        for obj in (await c.client.list(resource, namespace)).items:
+        for obj in await _present(c, resource, namespace):
             with contextlib.suppress(NotFound, Conflict):
                 await c.client.delete(resource, name_of(obj), namespace, uid=uid_of(obj), propagation='Background')
 

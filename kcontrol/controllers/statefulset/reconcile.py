@@ -25,6 +25,7 @@ from kcontrol.controllers.statefulset.identity import (
     wanted,
 )
 from kcontrol.controllers.statefulset.plan import (
+    Create,
     StatefulSetView,
     live_revisions,
     plan,
@@ -38,7 +39,12 @@ from kcontrol.kinds import CONTROLLERREVISIONS, STATEFULSETS
 from kcontrol.pods import Failed, Words, create_pods, delete_pods
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PODS
 from kcore.meta.objects import Obj, deleting, key_of, labels_of, name_of, namespace_of, status_of
+from kcore.pacing import Pacer
 
+NEW_POD_ROWS = 96
+"""The cost of making a pod from a revision, in the unit of `kcore.steps`."""
+TENDED_POD_ROWS = 24
+"""The cost of checking the label and the claims of a pod, in the same unit."""
 CATCH_UP_S = 5.0
 """A fallback delay until the next pass. The event that shows our own write usually starts it much earlier."""
 
@@ -85,11 +91,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     try:
         await _tend(c, view)
         await delete_pods(c, owner, step.delete, _words(c, owner))
-        made = [
-            pod_for(owner, by_name[current] if one.current else newest, one.ordinal)
-            for one in step.create
-            if await _create_claims(c, owner, one.ordinal)
-        ]
+        made = await _prepare(c, owner, step.create, by_name.get(current, newest), newest)
         await create_pods(c, owner, made, _words(c, owner))
     except Failed as e:
         failed = e
@@ -120,6 +122,17 @@ def _words(c: Ctx, owner: Obj) -> Words:
         f'{delete} Pod {{name}} {wrong}',
         expects_namesakes=True,
     )
+
+
+async def _prepare(c: Ctx, owner: Obj, creates: Iterable[Create], current: Obj, newest: Obj) -> list[Obj]:
+    """Create the claims of new pods, and return the pods that have theirs. `current` and `newest` are revisions."""
+    pods = []
+    pacer = Pacer()
+    for one in creates:
+        await pacer.spend(NEW_POD_ROWS)
+        if await _create_claims(c, owner, one.ordinal):
+            pods.append(pod_for(owner, current if one.current else newest, one.ordinal))
+    return pods
 
 
 async def _create_claims(c: Ctx, owner: Obj, ordinal: int) -> bool:
@@ -161,7 +174,9 @@ async def _tend(c: Ctx, view: StatefulSetView) -> None:
         return
     keep = wanted(owner)
     ordinals = reached(view)
+    pacer = Pacer()
     for ordinal, pod in view.pods.items():
+        await pacer.spend(TENDED_POD_ROWS)
         changed = await _keep_claims(c, owner, ordinal, pod, is_reached=ordinal in ordinals)
         if ordinal not in keep or deleting(pod):
             continue

@@ -24,6 +24,7 @@ from kcontrol.controllers.storagemigration.plan import (
     whose_turn,
     with_condition,
 )
+from kcontrol.paging import pages
 from kcore.meta.gvk import CRDS, STORAGEVERSIONMIGRATIONS, Resource
 from kcore.meta.objects import Obj, condition_is, name_of, namespace_of, status_of, uid_of
 from kcore.meta.times import parse_time
@@ -120,10 +121,12 @@ async def _list(c: Ctx, migration: Obj) -> Result:
         if (c.now() - parse_time(migration['metadata']['creationTimestamp'])).total_seconds() < PATIENCE_S:
             return Result(LOOK_S)
         raise Impossible('resource does not exist in discovery')
-    found = await c.client.list(resource, metadata_only=True)
-    status = {'resourceVersion': found.resource_version, **status_of(migration)}
+    names = []
+    async for page in pages(c.client, resource, metadata_only=True):
+        names += [(name_of(obj), namespace_of(obj)) for obj in page.items]
+    status = {'resourceVersion': page.resource_version, **status_of(migration)}
     await c.patch_status(STORAGEVERSIONMIGRATIONS, migration, status)
-    _works(c)[name_of(migration)] = uid_of(migration), resource, [(name_of(o), namespace_of(o)) for o in found.items]
+    _works(c)[name_of(migration)] = uid_of(migration), resource, names
     return Result(0)
 
 

@@ -11,8 +11,8 @@ from copy import deepcopy
 
 from kclient.errors import NotFound
 from kclient.retry import change
-from kclient.store import Store
 from kcontrol.controller import Ctx, Result, Watching, controller
+from kcontrol.paging import pages
 from kcontrol.volumes import by_used_claim, claims_of
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, VOLUMEATTRIBUTESCLASSES, Resource
 from kcore.meta.objects import (
@@ -108,11 +108,13 @@ async def _in_use_now(c: Ctx, claim: Obj) -> bool:
     """
     unused = _unused(c)
     if unused.get(key_of(claim)) != uid_of(claim):
-        deleted = c.indexed(PERSISTENTVOLUMECLAIMS, _by_release, namespace_of(claim))
-        pods = Store({'claim': by_used_claim})
-        for pod in (await c.client.list(PODS, namespace_of(claim))).items:
-            pods.put(pod)
-        unused |= {key_of(x): uid_of(x) for x in deleted if not in_use(x, pods.by_index('claim', key_of(x)))}
+        free = {key_of(x): x for x in c.indexed(PERSISTENTVOLUMECLAIMS, _by_release, namespace_of(claim))}
+        async for page in pages(c.client, PODS, namespace_of(claim)):
+            for pod in page.items:
+                for key in by_used_claim(pod):
+                    if key in free and in_use(free[key], [pod]):
+                        del free[key]
+        unused |= {key: uid_of(x) for key, x in free.items()}
     return unused.get(key_of(claim)) != uid_of(claim)
 
 

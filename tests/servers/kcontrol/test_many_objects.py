@@ -5,12 +5,18 @@ from collections import Counter
 
 import pytest
 
+from kclient.api import Client
+from kcontrol import paging
 from kcontrol import runner as running
 from kcontrol.controllers.resourcequota import plan
-from kcontrol.kinds import RESOURCEQUOTAS
-from kcore.meta.gvk import CONFIGMAPS, PODS, SECRETS, SERVICEACCOUNTS
+from kcontrol.controllers.statefulset import reconcile as stateful_sets
+from kcontrol.kinds import RESOURCEQUOTAS, STATEFULSETS
+from kcore import pacing
+from kcore.meta.gvk import CONFIGMAPS, NAMESPACES, PODS, SECRETS, SERVICEACCOUNTS
 from kcore.meta.lastapplied import LAST_APPLIED
 from kcore.meta.objects import status_of
+from tests.support.kapi.iterations import calls_by_iteration
+from tests.support.kcontrol.workloads import workload
 
 
 def meta(name, **more):
@@ -97,3 +103,42 @@ async def test_a_manager_pauses_between_reconciles_that_write_nothing(
     await plane.controllers('resourcequota')
     await until(lambda: reconciles.total() == count)
     assert max(reconciles.values()) <= count // 2
+
+
+async def test_the_deletion_of_a_namespace_reads_only_metadata_in_pages(admin, controllers, until, monkeypatch):
+    monkeypatch.setattr(paging, 'PAGE', 2)
+    await admin.create(NAMESPACES, {'metadata': {'name': 'full'}})
+    for name in 'abcde':
+        held = meta(name, namespace='full', finalizers=['example.com/hold'])
+        await admin.create(SECRETS, {'metadata': held, 'data': {'key': 'dW5yZWFk'}})
+    responses = []
+    send = Client._json
+
+    async def noting(client, method, path, **options):
+        response = await send(client, method, path, **options)
+        if path.endswith('/secrets'):
+            responses.append(response['items'])
+        return response
+
+    async def reports_all():
+        return 'example.com/hold in 5 resource instances' in str(await admin.get(NAMESPACES, 'full'))
+
+    monkeypatch.setattr(Client, '_json', noting)
+    await controllers('namespace')
+    await admin.delete(NAMESPACES, 'full')
+    await until(reports_all)
+    assert max(map(len, responses)) == 2
+    assert 'dW5yZWFk' not in str(responses)
+
+
+async def test_a_stateful_set_pauses_while_it_makes_and_checks_its_pods(admin, controllers, until, monkeypatch):
+    monkeypatch.setattr(pacing, 'TURN_ROWS', 1)
+    made = calls_by_iteration(monkeypatch, stateful_sets, 'pod_for')
+    checked = calls_by_iteration(monkeypatch, stateful_sets, 'claim_templates')
+    await admin.create(SERVICEACCOUNTS, {'metadata': meta('default')})
+    spec = workload('db', replicas=4, podManagementPolicy='Parallel')
+    await admin.create(STATEFULSETS, {'metadata': meta('db'), 'spec': spec})
+    await controllers('statefulset')
+    await until(lambda: sum(map(len, checked)) >= 4)
+    assert max(map(len, made)) <= 2
+    assert max(map(len, checked)) <= 2

@@ -12,6 +12,7 @@ import pytest
 from kcontrol.controllers.endpoints import plan as endpoints
 from kcontrol.controllers.endpointslice import plan as slices
 from kcontrol.controllers.job import plan as jobs
+from kcontrol.controllers.job.indexes import INDEX
 from kcontrol.controllers.statefulset import plan as sets
 from kcontrol.scheduler.framework import Happening
 from kcontrol.scheduler.plugins import ports
@@ -76,3 +77,12 @@ def test_host_ports_of_two_pods_are_compared_in_linear_time():
         return steps(partial(ports.PLUGIN.hints[Happening.POD_DELETE], *pods, None))
 
     assert cost(200) < 5 * cost(50)
+
+
+@pytest.mark.parametrize('mode', ['Indexed', 'NonIndexed'])
+def test_a_job_without_surplus_pods_does_not_rank_them(monkeypatch, mode):
+    monkeypatch.delattr(jobs, '_least_advanced_first')
+    spec = {'completionMode': mode, 'completions': 9, 'parallelism': 3, 'template': {}}
+    pods = [{'metadata': META | {'uid': index, 'annotations': {INDEX: index}}} for index in '01']
+    step = jobs.plan({'metadata': META, 'spec': spec}, pods, NOW)
+    assert (len(step.create), step.delete) == (1, ())

@@ -18,6 +18,7 @@ from kclient.model import Propagation
 from kcontrol.controllers.gc import graph as g
 from kcontrol.controllers.namespace import plan as ending
 from kcontrol.controllers.namespace import reconcile as namespaces
+from kcontrol.paging import PAGE
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, NODES, PODS, REPLICASETS, SECRETS
 from tests.support.kcontrol.fixtures import NOW
@@ -170,14 +171,15 @@ class Server:
     async def list(self, resource, _namespace: str, **_) -> SimpleNamespace:
         if resource.qualified in self.failing:
             raise ApiError({'code': 500, 'message': 'no'})
-        return SimpleNamespace(items=[self.shown(name) for name in self.content.get(resource.qualified, ())])
+        items = [self.shown(name) for name in self.content.get(resource.qualified, ())]
+        return SimpleNamespace(items=items, continue_='')
 
     def shown(self, name: str) -> dict:
         going = {'deletionTimestamp': '2026-01-01T00:00:00Z'} if name in self.deleted else {}
         return {'metadata': {'name': name, 'uid': name, 'finalizers': ['example.com/f'], **going}}
 
-    async def delete_collection(self, resource, namespace: str, *, propagation: str, limit: int) -> dict:
-        assert (propagation, limit) == ('Background', namespaces.PAGE)
+    async def delete_collection(self, resource, namespace: str, *, propagation: str, limit: int, **_) -> dict:
+        assert (propagation, limit) == ('Background', PAGE)
         for name in [*self.content[resource.qualified]]:
             await self.delete(resource, name, namespace)
         return {}

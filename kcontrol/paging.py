@@ -1,0 +1,24 @@
+"""Reads a collection from the API server in pages, because decoding a long list at once would hold the event loop."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+from kclient.api import Client, ObjectList
+from kcore.meta.gvk import Resource
+
+PAGE = 250
+"""The most objects of one response."""
+
+
+async def pages(
+    client: Client, resource: Resource, namespace: str | None = None, *, metadata_only: bool = False
+) -> AsyncIterator[ObjectList]:
+    """The pages of one consistent list, at least one. Raises ApiError, also if the list's version expires meanwhile."""
+    token = ''
+    while True:
+        page = await client.list(resource, namespace, limit=PAGE, continue_=token, metadata_only=metadata_only)
+        yield page
+        token = page.continue_
+        if not token:
+            return
