@@ -23,7 +23,10 @@ from kcore.meta.objects import (
     uid_of,
 )
 from kcore.meta.podresources import long_running
+from kcore.steps import Steps
 
+ENDPOINT_ROWS = 12
+"""The cost of describing one pod as an endpoint, in the unit of `kcore.steps`."""
 CAPACITY = 1_000
 """The most addresses of one Endpoints object. Further ones are cut off, and the object says so."""
 OVER_CAPACITY = 'endpoints.kubernetes.io/over-capacity'
@@ -95,14 +98,18 @@ def hostname_of(pod: Obj, service: Obj) -> str:
     return ''
 
 
-def subsets(service: Obj, pods: Iterable[Obj]) -> tuple[list[Obj], bool]:
+def subsets(service: Obj, pods: Iterable[Obj]) -> Steps[tuple[list[Obj], bool]]:
     """The Service's subsets in canonical order, and whether addresses were cut off.
 
     Source: pkg/api/v1/endpoints/util.go.
     """
     family = service_families(service)[0]
     fit = [pod for pod in pods if pod_ip(pod, family) and eligible(pod, service)]
-    found = [_subset(service, family, ports, members) for ports, members in _groups(service, fit) if members]
+    found = []
+    for ports, members in _groups(service, fit):
+        if members:
+            subset = yield from _subset(service, family, ports, members)
+            found.append(subset)
     truncated = _cut(found)
     return [s for s in found if s.keys() & {*_FIELDS}], truncated
 
@@ -125,12 +132,13 @@ def _groups(service: Obj, pods: list[Obj]) -> list[tuple[list[Port], list[Obj]]]
     return [(ports, [pod for n in numbers for pod in groups[n][1]]) for numbers, ports in shared.items()]
 
 
-def _subset(service: Obj, family: Family, ports: list[Port], pods: list[Obj]) -> Obj:
+def _subset(service: Obj, family: Family, ports: list[Port], pods: list[Obj]) -> Steps[Obj]:
     subset: Obj = {}
     # Pods of a node's own network share its address: only the uid tells their order.
     for pod in sorted(pods, key=lambda p: (pod_ip(p, family), uid_of(p))):
         field = 'addresses' if is_pod_ready(pod) or publishes_unready(service) else 'notReadyAddresses'
         subset.setdefault(field, []).append(address_of(pod, service, family))
+        yield ENDPOINT_ROWS
     return subset | ({'ports': [_port(p) for p in ports]} if ports else {})
 
 
@@ -164,9 +172,9 @@ def ours(endpoints: Obj) -> bool:
     return labels_of(endpoints).get(MANAGED_LABEL) == MANAGER
 
 
-def plan(service: Obj, pods: Iterable[Obj]) -> Obj:
+def plan(service: Obj, pods: Iterable[Obj]) -> Steps[Obj]:
     """The Endpoints object as it should be."""
-    found, truncated = subsets(service, pods)
+    found, truncated = yield from subsets(service, pods)
     annotations = {OVER_CAPACITY: 'truncated'} if truncated else {}
     labels = {**labels_of(service), MANAGED_LABEL: MANAGER}
     if spec_of(service).get('clusterIP') == 'None':

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from kcontrol.controllers.endpoints.plan import Port, by_ports, hostname_of, publishes_unready
+from kcontrol.controllers.endpoints.plan import ENDPOINT_ROWS, Port, by_ports, hostname_of, publishes_unready
 from kcore.ip import IPV4, Family
 from kcore.meta.addresses import pod_ip, service_families
 from kcore.meta.gvk import SERVICES
@@ -27,8 +27,6 @@ from kcore.meta.objects import (
 )
 from kcore.steps import Steps
 
-ENDPOINT_ROWS = 12
-"""The cost of describing one pod as an endpoint, in the unit of `kcore.steps`."""
 SLICE_MAX = 100
 """The most endpoints in one slice."""
 SERVICE_LABEL = 'kubernetes.io/service-name'

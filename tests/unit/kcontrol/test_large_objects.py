@@ -23,6 +23,7 @@ from tests.support.cost import steps
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 META = {'name': 'x', 'namespace': 'default', 'uid': 'u'}
 HUGE = 300_000
+ENDPOINT_PLANS = [endpoints.plan, lambda service, pods: slices.plan(service, pods, [], {})]
 
 
 def peak_bytes(call) -> int:
@@ -49,7 +50,7 @@ def test_a_parallel_stateful_set_creates_its_pods_in_batches():
     assert len(sets.plan(sets.view_of(owner, 'a', 'a', [], NOW)).create) == 500
 
 
-@pytest.mark.parametrize('plan', [endpoints.plan, lambda service, pods: at_once(slices.plan(service, pods, [], {}))])
+@pytest.mark.parametrize('plan', ENDPOINT_PLANS)
 @pytest.mark.parametrize('named', [False, True])
 def test_endpoints_cost_the_sum_of_ports_and_pods_not_their_product(plan, named):
     def cost(count):
@@ -59,16 +60,17 @@ def test_endpoints_cost_the_sum_of_ports_and_pods_not_their_product(plan, named)
             {'metadata': META | {'uid': str(n)}, 'spec': spec, 'status': {'podIP': f'127.64.0.{n}'}}
             for n in range(1 if named else count)
         ]
-        return steps(partial(plan, {'metadata': META, 'spec': {'ports': declared}}, pods))
+        return steps(lambda: at_once(plan({'metadata': META, 'spec': {'ports': declared}}, pods)))
 
     assert cost(200) < 5 * cost(50)
 
 
-def test_the_slices_of_a_large_service_are_planned_with_a_pause():
+@pytest.mark.parametrize('plan', ENDPOINT_PLANS)
+def test_the_endpoints_of_a_large_service_are_planned_with_a_pause(plan):
     pods = [{'metadata': META | {'uid': str(n)}, 'spec': {}, 'status': {'podIP': '127.64.0.1'}} for n in range(500)]
-    job = Job(slices.plan({'metadata': META, 'spec': {}}, pods, [], {}))
+    job = Job(plan({'metadata': META, 'spec': {}}, pods))
     assert [job.advance(), job.advance()] == [False, True]
-    assert [len(piece['endpoints']) for piece in job.result.create] == [100] * 5
+    assert str(job.result).count('127.64.0.1') == 500
 
 
 def test_host_ports_of_two_pods_are_compared_in_linear_time():

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from kcontrol.controllers.endpoints import plan as endpoints
 from kcontrol.controllers.endpointslice.plan import endpoint
+from kcore.steps import at_once
 
 # Two pods of a node's own network share its address, hence so few of them.
 PODS = st.lists(
@@ -75,7 +76,7 @@ def test_every_pod_with_an_address_is_shown_once_for_each_port_that_it_has(made,
         numbers = {**one['ports'], 8080: 8080}
         ports = [(f's{n}', numbers[target]) for n, target in enumerate(targets) if target in numbers]
         expected += [(f'u{number}', one['ip'], *port, ready) for port in (ports if targets else [('', 0)])]
-    made_by = endpoints.plan(service(*targets, unready=unready), [pod(n, **one) for n, one in enumerate(made)])
+    made_by = at_once(endpoints.plan(service(*targets, unready=unready), [pod(n, **one) for n, one in enumerate(made)]))
     assert sorted(shown(made_by)) == sorted(expected)
     assert all(subset.keys() & {'addresses', 'notReadyAddresses'} for subset in made_by['subsets'])
 
@@ -84,7 +85,7 @@ def test_every_pod_with_an_address_is_shown_once_for_each_port_that_it_has(made,
 def test_the_same_pods_in_another_order_cause_no_write(made, chance):
     pods = [pod(n, **one) for n, one in enumerate(made)]
     asked = service('web', 'admin')
-    assert endpoints.plan(asked, chance.sample(pods, len(pods))) == endpoints.plan(asked, pods)
+    assert at_once(endpoints.plan(asked, chance.sample(pods, len(pods)))) == at_once(endpoints.plan(asked, pods))
 
 
 def counted(obj: dict, *fields: str) -> int:
@@ -95,10 +96,10 @@ def counted(obj: dict, *fields: str) -> int:
 def test_endpoints_over_capacity_are_truncated_and_annotated_and_ready_pods_stay(made, most):
     pods = [pod(n, **one) for n, one in enumerate(made)]
     asked = service('web', 'admin')
-    whole = endpoints.plan(asked, pods)
+    whole = at_once(endpoints.plan(asked, pods))
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr(endpoints, 'CAPACITY', most)
-        cut = endpoints.plan(asked, pods)
+        cut = at_once(endpoints.plan(asked, pods))
     ready = counted(whole, 'addresses')
     every = counted(whole, 'addresses', 'notReadyAddresses')
     assert counted(cut, 'addresses') == min(ready, most)
@@ -121,7 +122,7 @@ def test_ports_that_the_same_pods_offer_share_a_subset():
             [a['ip'] for a in s.get('notReadyAddresses', ())],
             [p['port'] for p in s['ports']],
         )
-        for s in endpoints.plan(service('web', 'admin', 8080), pods)['subsets']
+        for s in at_once(endpoints.plan(service('web', 'admin', 8080), pods))['subsets']
     ]
     assert said == [(['127.64.0.1'], ['127.64.0.2'], [80, 8080]), (['127.64.0.1'], [], [81])]
 

@@ -314,7 +314,7 @@ def test_endpoints_and_slices_of_a_service_match_the_golden_files(pod, golden):
         pod('d', ip='127.64.0.5', phase='Succeeded'),
         pod('e', ip=''),
     ]
-    golden('endpoints', endpoints.plan(SERVICE, pods))
+    golden('endpoints', at_once(endpoints.plan(SERVICE, pods)))
     golden('endpointslices', dataclasses.asdict(at_once(slices.plan(SERVICE, pods, [], {'n1': 'zone-1'}))))
 
 
@@ -355,7 +355,7 @@ def test_slices_are_changed_no_more_than_necessary(pod):
 
 def test_addresses_over_the_capacity_are_truncated_and_annotated(pod):
     pods = [pod(f'p{i}', ip=f'127.65.{i // 250}.{i % 250}') for i in range(endpoints.CAPACITY + 5)]
-    made = endpoints.plan(SERVICE, pods)
+    made = at_once(endpoints.plan(SERVICE, pods))
     assert sum(len(s['addresses']) for s in made['subsets']) == endpoints.CAPACITY
     assert made['metadata']['annotations'] == {endpoints.OVER_CAPACITY: 'truncated'}
 
