@@ -48,7 +48,7 @@ async def read_log(
     if options.tail_lines is not None:
         file.seek_tail(options.tail_lines)
     formatter = Formatter(options)
-    blocks = _follow(path, file, ended, changed) if options.follow else _once(file)
+    blocks = _follow(path, file, ended, changed) if options.follow else _once(file, options.tail_lines)
     try:
         async for block in blocks:
             text = formatter.notice(GAP) if block is None else formatter.text(block)
@@ -62,9 +62,16 @@ async def read_log(
         drop_backlog(str(path))
 
 
-async def _once(file: OpenFile) -> AsyncGenerator[bytes | None]:
+async def _once(file: OpenFile, left: int | None) -> AsyncGenerator[bytes | None]:
+    """Yield blocks with at most `left` records in all. The container may have written more since the tail was found."""
     with contextlib.closing(file):
         for block in file.read():
+            if left is not None:
+                count = block.count(b'\n')
+                if count >= left:
+                    yield block.removesuffix(block.split(b'\n', left)[-1])
+                    return
+                left -= count
             yield block
 
 

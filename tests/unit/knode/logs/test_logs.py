@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 import pytest
 
 from knode.logs.live.container import GAP, read_log
+from knode.logs.live.files import OpenFile
 from knode.logs.live.records import LogOptions
 from knode.runtime.disk import of_pod
 from knode.runtime.shim import logs
@@ -209,3 +210,18 @@ async def test_a_slow_follower_does_not_get_the_pod_evicted(slow, tmp_path):
     before = of_pod(tmp_path, ['c'], [])
     write(20)
     assert of_pod(tmp_path, ['c'], []) == before
+
+
+@pytest.mark.parametrize('lines', [0, 1, 2])
+async def test_a_tail_has_no_more_lines_although_the_container_writes_meanwhile(tmp_path, monkeypatch, lines):
+    path = tmp_path / '0.log'
+    path.write_bytes((stamp(0) + b' stdout F old\n') * 3)
+    seek_tail = OpenFile.seek_tail
+
+    def seek_and_write(file, count):
+        seek_tail(file, count)
+        with path.open('ab') as output:
+            output.write(stamp(1) + b' stdout F new\n')
+
+    monkeypatch.setattr(OpenFile, 'seek_tail', seek_and_write)
+    assert await text_of(path, tail_lines=lines) == b'old\n' * lines
