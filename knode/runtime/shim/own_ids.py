@@ -46,7 +46,8 @@ def make(users: Users, *, reserve: bool = True) -> OwnIds:
         raise OSError(0, 'it has one user id for each container; the package uidmap gives it a range')
     first = 0
     if userns.has_all_ids():
-        first = _reserve() if reserve else FIRST
+        # The file stays open for as long as the shim lives.
+        first = reserve_range(os.open(LOCKS, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)) if reserve else FIRST
     proc = f'/proc/self/fd/{users.proc()}'
     pid = kernel.fork_into(kernel.CLONE_NEWUSER)
     if pid == 0:
@@ -68,13 +69,19 @@ def _extents(name: str) -> list[tuple[int, int]]:
     return list(zip(numbers[::3], numbers[2::3], strict=True))
 
 
-def _reserve() -> int:
-    locks = os.open(LOCKS, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)  # open for as long as the shim lives
-    for slot in range(PODS_MAX):
+def reserve_range(locks: int) -> int:
+    """Lock a free range in the open file LOCKS, and return its first id. Raises OSError, and then closes the file.
+
+    The file's size is the slot at which the search begins. So a pod does not get the ids of one that has just ended.
+    """
+    start = os.fstat(locks).st_size
+    for step in range(PODS_MAX):
+        slot = (start + step) % PODS_MAX
         try:
             fcntl.lockf(locks, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, slot)
         except BlockingIOError:
             continue
+        os.ftruncate(locks, slot + 1)
         return FIRST + slot * COUNT
     os.close(locks)
     raise OSError(errno.ENOSPC, f'all {PODS_MAX} ranges of user ids are in use')
