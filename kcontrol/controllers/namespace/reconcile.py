@@ -49,7 +49,7 @@ def namespace_of_gone(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]
     return (namespace_of(old),) if new is None and old is not None else ()
 
 
-@controller('namespace', primary=NAMESPACES, watches=[Watching(PODS, namespace_of_gone)], workers=5)
+@controller('namespace', primary=NAMESPACES, watches=[Watching(PODS, namespace_of_gone)], workers=10)
 async def reconcile(c: Ctx, key: str) -> Result | None:
     delays: _Delays = c.state.setdefault('delays', _Delays(c.config.namespace_deletion_delay_s))
     ns = c.get(NAMESPACES, key)

@@ -8,6 +8,7 @@ import pytest
 from kclient.api import Client
 from kcontrol import paging
 from kcontrol import runner as running
+from kcontrol.controllers.namespace import reconcile as namespaces
 from kcontrol.controllers.resourcequota import plan
 from kcontrol.controllers.statefulset import reconcile as stateful_sets
 from kcontrol.kinds import RESOURCEQUOTAS, STATEFULSETS
@@ -142,3 +143,19 @@ async def test_a_stateful_set_pauses_while_it_makes_and_checks_its_pods(admin, c
     await until(lambda: sum(map(len, checked)) >= 4)
     assert max(map(len, made)) <= 2
     assert max(map(len, checked)) <= 2
+
+
+async def test_ten_namespaces_are_emptied_at_once(admin, controllers, until, monkeypatch):
+    begun = set()
+
+    async def empty_slowly(ctx, resource, namespace):
+        begun.add(namespace)
+        await asyncio.Future()
+
+    monkeypatch.setattr(namespaces, '_empty', empty_slowly)
+    await controllers('namespace')
+    names = {f'n{number}' for number in range(10)}
+    for name in sorted(names):
+        await admin.create(NAMESPACES, {'metadata': {'name': name}})
+        await admin.delete(NAMESPACES, name)
+    await until(lambda: begun == names)
