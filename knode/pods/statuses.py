@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import AsyncIterator, Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, NoReturn
 
@@ -22,7 +22,7 @@ from kclient.events import EventRecorder
 from kclient.queue import WorkQueue
 from kcore.env import Env
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, status_of
+from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, status_of, uid_of
 from kcore.tasks import start_restarting
 from knode.pods.metrics import KubeletMetrics
 from knode.pods.status import TERMINAL, before_the_end, obsolete
@@ -161,7 +161,8 @@ class Statuses:
                 await self._deliver(uid, item)
         if item.finished:  # also after a refused status: the pod must not stay Terminating
             with _unless_refused(item.pod):
-                await self._client.delete(PODS, meta['name'], meta['namespace'], grace_period_s=0, uid=uid)
+                async with self._noticing_replacement(item.pod):
+                    await self._client.delete(PODS, meta['name'], meta['namespace'], grace_period_s=0, uid=uid)
         if self._pending.get(uid) is item:
             del self._pending[uid]
             self._progress.set()
@@ -205,9 +206,29 @@ class Statuses:
     async def _patch_if(self, pod: Obj, status: Mapping[str, Any], preconditions: Mapping[str, str]) -> Obj:
         meta = pod['metadata']
         patch = {'metadata': preconditions, 'status': _as_patch(status, obsolete(pod, status))}
-        return await self._client.patch(
-            PODS, meta['name'], patch, meta['namespace'], kind='strategic', subresource='status'
-        )
+        async with self._noticing_replacement(pod):
+            return await self._client.patch(
+                PODS, meta['name'], patch, meta['namespace'], kind='strategic', subresource='status'
+            )
+
+    @contextlib.asynccontextmanager
+    async def _noticing_replacement(self, pod: Obj) -> AsyncIterator[None]:
+        """Raises NotFound in place of a refusal if the pod is gone, because another pod may have its name.
+
+        NodeRestriction then refuses the request before its precondition is checked. A node may not get the pod of
+        another node, so this lists its own.
+        """
+        try:
+            yield
+        except ApiError as e:
+            if not _is_refusal(e):
+                raise
+            meta = pod['metadata']
+            selector = f'metadata.name={meta["name"]},spec.nodeName={pod["spec"]["nodeName"]}'
+            found = await self._client.list(PODS, meta['namespace'], field_selector=selector, metadata_only=True)
+            if meta['uid'] in map(uid_of, found.items):
+                raise
+            raise NotFound({'code': 404, 'message': 'another pod has its name'}) from e
 
     async def sent(self, uids: Collection[str]) -> None:
         """Return once the API has the latest status of each of these pods."""

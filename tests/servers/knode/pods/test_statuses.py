@@ -7,8 +7,10 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
+from structlog.testing import capture_logs
 
 from kclient.errors import ApiError, Conflict
+from kcore.meta.gvk import PODS
 from kcore.tasks import start_detached, stop
 from knode.pods.statuses import Statuses
 from kubeling.testing import Cluster
@@ -82,3 +84,24 @@ async def test_a_refused_status_is_an_event_takes_the_pod_out_of_service_and_is_
     assert 'status.qosClass' in message
     await reporting.cluster.clock.advance(60)
     assert reporting.event.call_count > 1
+
+
+@pytest.mark.kubeling
+async def test_nothing_is_reported_of_a_pod_whose_name_is_used_again_on_another_node():
+    async with Cluster(nodes=1, controllers=(), time='real') as cluster:
+        cluster.nodes['node-1'].crash()
+        await cluster.apply(objects.obj('ServiceAccount', 'default'))
+        [old] = await cluster.apply(objects.pod('p', objects.pod_spec(nodeName='node-1')))
+        await cluster.client.delete(PODS, 'p', 'default', grace_period_s=0)
+        await cluster.apply(objects.pod('p', objects.pod_spec(nodeName='elsewhere')))
+        events = SimpleNamespace(event=Mock())
+        async with cluster._connect(cluster._world.site.token('system:node:node-1'), 'agent') as client:
+            statuses = Statuses(client, client.env, events=events)
+            running = start_detached('statuses', statuses.run())
+            with capture_logs() as logs:
+                statuses.push(old, {'phase': 'Failed'}, finished=True)
+                await statuses.sent({old['metadata']['uid']})
+            await stop(running)
+        assert not events.event.called
+        assert [line['event'] for line in logs if line['log_level'] == 'error'] == []
+        assert (await cluster.get('pod/p'))['status']['phase'] == 'Pending'

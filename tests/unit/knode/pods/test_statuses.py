@@ -27,7 +27,7 @@ STATUS = {
 
 def pod(revision: int, **status: Any) -> dict[str, Any]:
     meta = {'name': 'p', 'namespace': 'default', 'uid': 'u', 'resourceVersion': str(revision)}
-    return {'metadata': meta, 'status': status}
+    return {'metadata': meta, 'spec': {'nodeName': 'n'}, 'status': status}
 
 
 def shown(**other: Any) -> dict[str, Any]:
@@ -129,6 +129,7 @@ async def test_a_watch_event_that_arrives_while_a_status_is_in_flight_is_not_los
 
 async def test_a_finished_pod_is_deleted_although_its_last_status_is_refused():
     api = SimpleNamespace(patch=AsyncMock(side_effect=ApiError({'code': 422})), delete=AsyncMock())
+    api.list = AsyncMock(return_value=SimpleNamespace(items=[pod(1)]))
     statuses = Statuses(api, Env.real(seed=1), KubeletMetrics())
     running = start_detached('statuses', statuses.run())
     statuses.push(pod(1), STATUS, finished=True)
