@@ -1,7 +1,6 @@
 """Formats, mounts and expands the file system on the block device of a `local` volume, with the machine's programs.
 
-Each function is for a child process of root, which mounts the device in a mount namespace of its own. So the machine
-never sees a mount. All mounts of one device share one file system, and the kernel unmounts it with the last of them.
+Each function is for a child process of root; see `mounting`. All mounts of one device share one file system.
 Source: k8s.io/mount-utils, mount_linux.go and resizefs_linux.go.
 """
 
@@ -11,20 +10,17 @@ import contextlib
 import errno
 import fcntl
 import os
-import shutil
-import subprocess
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from knode.localvolumes import trees
+from knode.localvolumes.mounting import find, mount_privately, move_to_pod, output_of, run
 from knode.node.errors import VolumeError
-from knode.node.linux import kernel
 
 FORMAT_FLAGS = {'ext3': ('-F', '-m0'), 'ext4': ('-F', '-m0'), 'xfs': ('-f',)}
 BLKID_FOUND_NOTHING = 2
 FSCK_UNCORRECTED = 4
 ANY_CODE = range(256)
-OUTPUT_CHARS_MAX = 1 << 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,9 +55,7 @@ def mount(disk: Disk, directory: str, namespace: int) -> None:
     """Mount a prepared device on `directory` in the mount namespace of a pod. Raises VolumeError, OSError."""
     with _locked(disk):
         _mount_privately(disk, directory)
-    tree = kernel.copy_tree(directory)
-    kernel.join(namespace, kernel.CLONE_NEWNS)
-    kernel.attach_tree(tree, directory)
+    move_to_pod(directory, namespace)
 
 
 def expand(disk: Disk, directory: str) -> None:
@@ -75,7 +69,7 @@ def expand(disk: Disk, directory: str) -> None:
         raise VolumeError(f'resize of format {disk.fs_type} is not supported for device {disk.device}')
     with _locked(disk):
         _mount_privately(disk, directory)
-        _run(*commands[disk.fs_type])
+        run(*commands[disk.fs_type])
 
 
 @contextlib.contextmanager
@@ -102,45 +96,23 @@ def _is_empty(disk: Disk) -> bool:
     with trees.opened(disk.device) as fd:
         if not os.read(fd, 1):  # blkid also finds nothing on a device that it cannot read
             raise VolumeError(f'device {disk.device} has the size 0')
-    return _run('blkid', '-p', disk.device, accepted=(0, BLKID_FOUND_NOTHING)).returncode == BLKID_FOUND_NOTHING
+    return run('blkid', '-p', disk.device, accepted=(0, BLKID_FOUND_NOTHING)).returncode == BLKID_FOUND_NOTHING
 
 
 def _format(disk: Disk) -> None:
     if disk.read_only or 'ro' in disk.options:
         raise VolumeError(f'cannot mount unformatted disk {disk.device} as we are manipulating it in read-only mode')
-    _run(f'mkfs.{disk.fs_type}', *FORMAT_FLAGS.get(disk.fs_type, ()), disk.device)
+    run(f'mkfs.{disk.fs_type}', *FORMAT_FLAGS.get(disk.fs_type, ()), disk.device)
 
 
 def _repair(disk: Disk) -> None:
     """Run fsck if the machine has it. As in the kubelet, only errors that it has found and left stop the mount."""
-    if _find('fsck'):
-        done = _run('fsck', '-a', disk.device, accepted=ANY_CODE)
+    if find('fsck'):
+        done = run('fsck', '-a', disk.device, accepted=ANY_CODE)
         if done.returncode == FSCK_UNCORRECTED:
-            raise VolumeError(f"'fsck' found errors on device {disk.device} but could not correct them: {_text(done)}")
+            problem = f"'fsck' found errors on device {disk.device} but could not correct them"
+            raise VolumeError(f'{problem}: {output_of(done)}')
 
 
 def _mount_privately(disk: Disk, directory: str) -> None:
-    kernel.unshare(kernel.CLONE_NEWNS)
-    kernel.mount('none', '/', flags=kernel.MS_REC | kernel.MS_PRIVATE)
-    options = ','.join(('defaults', *disk.options))
-    _run('mount', '-n', *('-t', disk.fs_type), *('-o', options), disk.device, directory)
-
-
-def _find(program: str) -> str | None:
-    """The path of a program. The agent's PATH may lack the administrator's directories."""
-    return shutil.which(program, path=f'{os.environ.get("PATH", os.defpath)}:/usr/sbin:/sbin')
-
-
-def _run(program: str, *arguments: str, accepted: Collection[int] = (0,)) -> subprocess.CompletedProcess[bytes]:
-    path = _find(program)
-    if path is None:
-        raise VolumeError(f"the program {program} is not installed on the node's machine")
-    command = [path, *arguments]
-    done = subprocess.run(command, input=b'', stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)  # noqa: S603
-    if done.returncode not in accepted:
-        raise VolumeError(f'{program} failed with exit code {done.returncode}: {_text(done)}')
-    return done
-
-
-def _text(done: subprocess.CompletedProcess[bytes]) -> str:
-    return ' '.join(done.stdout.decode(errors='replace').split())[-OUTPUT_CHARS_MAX:]
+    mount_privately(disk.device, directory, disk.fs_type, ('defaults', *disk.options))

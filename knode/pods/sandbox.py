@@ -122,8 +122,8 @@ class Sandboxes:
         if can.is_traced and sysctls:
             self._emit('Warning', 'SysctlNotSet', f"A traced pod keeps the machine's {', '.join(sysctls)}")
             sysctls = {}
-        # A disk is mounted later in the namespace that the pod gets for its shared directories.
-        shared = sorted({*sharing.shared(self._host, state), *map(str, self._volumes.disks)})
+        # A file system is mounted later in the namespace that the pod gets for its shared directories.
+        shared = sorted({*sharing.shared(self._host, state), *map(str, self._volumes.file_systems)})
         return Sandbox(
             state.uid,
             meta['namespace'],

@@ -1,1 +1,1 @@
-"""Checks that need cgroup v2 and systemd, which `python -m tests.guest` runs in User-mode Linux."""
+"""Checks that need cgroup v2, systemd or NFS, which `python -m tests.guest` runs in User-mode Linux."""

@@ -1,4 +1,4 @@
-"""Boot this machine's files in User-mode Linux with systemd and cgroup v2, and run `checks.py` there.
+"""Boot this machine's files in User-mode Linux with systemd and cgroup v2, and run its checks there.
 
 The guest writes only to a temporary disk, and has no network. Arguments go to pytest.
 """
@@ -16,8 +16,9 @@ from pathlib import Path
 from tests.support import needs, uml
 from tests.support.paths import ROOT
 
-CHECKS = Path(__file__).with_name('checks.py')
+CHECKS = [str(Path(__file__).with_name(name)) for name in ('checks.py', 'nfs.py')]
 SESSIONS = needs.debian('libpam-systemd dbus-user-session', '/usr/lib/systemd/user/dbus.socket')
+NFS = needs.debian('nfs-kernel-server kmod', '/usr/sbin/exportfs', '/usr/sbin/modprobe')
 MASKED = (
     'systemd-tmpfiles-setup.service systemd-tmpfiles-clean.timer systemd-remount-fs.service ldconfig.service '
     'systemd-modules-load.service systemd-firstboot.service systemd-random-seed.service systemd-binfmt.service'
@@ -62,10 +63,10 @@ exec /lib/systemd/systemd --unit=checks.service --show-status=no
 def main(arguments: list[str]) -> int:
     if os.geteuid() != 0:
         sys.exit("run this as root: the guest's root reads this machine's files as this process")
-    for need in (needs.NEEDS['uml'], needs.NEEDS['busybox'], SESSIONS):
+    for need in (needs.NEEDS['uml'], needs.NEEDS['busybox'], SESSIONS, NFS):
         if not need.probe():
             sys.exit(f'needs packages: {need.remedy}')
-    files = [] if any(Path(word).is_file() for word in arguments) else [str(CHECKS)]
+    files = [] if any(Path(word).is_file() for word in arguments) else CHECKS
     command = [
         sys.executable,
         *('-m', 'pytest'),

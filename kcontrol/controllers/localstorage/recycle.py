@@ -1,7 +1,7 @@
-"""The reclaim policy Recycle: empty a released `hostPath` or `local` volume, and make it available again.
+"""The reclaim policy Recycle: empty a released volume, and make it available again.
 
-Upstream runs `rm -rf` in a pod on any node (pkg/volume/plugins.go). Here agents do it, on each machine where a pod has
-used the claim.
+Upstream runs `rm -rf` in a pod on any node (pkg/volume/plugins.go). Here only an `nfs` volume gets such a pod. Agents
+empty a `hostPath` or `local` volume, on each machine where a pod has used the claim.
 
 If no pod is known to have used the volume, it must fit exactly one machine. Otherwise it stays Released, with an Event.
 An agent refuses a directory that contains its home, its data directory or its volume store.
@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
+from kcontrol.controllers.localstorage import recycler_pod
 from kcontrol.controllers.localstorage.stores import RETRY, VolumeRefusal, is_ready, nodes_of, order
 from kcontrol.volumes import BY_CONTROLLER, admits, by_used_claim
 from kcore.contracts.localvolumes import LOCALVOLUMES, OWN_ROOT, STORE, claim_key, directory_of, store_of, store_of_node
@@ -31,6 +32,8 @@ USED_IN = 'storage.kubeling.dev/used-in'
 
 
 def _volumes_of_pod(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
+    if recycled := recycler_pod.volume_of(new or old or {}):
+        return recycled
     if new is None or get_path(old or {}, 'spec.nodeName'):
         return ()
     claims = (c.get(PERSISTENTVOLUMECLAIMS, key) for key in by_used_claim(new))
@@ -52,6 +55,9 @@ def _recycled(local: Obj) -> Iterable[str]:
 )
 async def reconcile(c: Ctx, name: str) -> Result | None:
     volume = c.get(PERSISTENTVOLUMES, name) or {}
+    if get_path(volume, 'spec.nfs'):
+        await _reconcile_export(c, volume)
+        return None
     uid = get_path(volume, 'spec.claimRef.uid')
     applies = uid and get_path(volume, 'spec.persistentVolumeReclaimPolicy') == 'Recycle' and directory_of(volume)
     prefix = f'recycle-{uid_of(volume)}-{uid}-'
@@ -72,6 +78,19 @@ async def reconcile(c: Ctx, name: str) -> Result | None:
             c.event(volume, 'Warning', 'VolumeFailedRecycle', f'Recycle failed: {e}')
             return RETRY
     return None
+
+
+async def _reconcile_export(c: Ctx, volume: Obj) -> None:
+    spec = volume['spec']
+    is_released = status_of(volume).get('phase') == 'Released' and get_path(spec, 'claimRef.uid')
+    if not is_released or spec.get('persistentVolumeReclaimPolicy') != 'Recycle':
+        await recycler_pod.remove(c, volume)
+    elif c.caught_up(name_of(volume), PODS):
+        try:
+            if await recycler_pod.has_emptied(c, volume):
+                await _make_available(c, volume)
+        except VolumeRefusal as e:
+            c.event(volume, 'Warning', 'VolumeFailedRecycle', f'Recycle failed: {e}')
 
 
 async def _note_use(c: Ctx, volume: Obj, known: set[str]) -> None:
@@ -116,8 +135,12 @@ async def _recycle(c: Ctx, volume: Obj, prefix: str, stores: list[str]) -> None:
             if error:
                 raise VolumeRefusal(error)
     if all(local and is_ready(local) for local in orders.values()):
-        # A reservation that a user made stays, for the next claim of that name.
-        ref = None if annotations_of(volume).get(BY_CONTROLLER) else {'uid': None, 'resourceVersion': None}
-        change = {'spec': {'claimRef': ref}, 'metadata': {'annotations': {BY_CONTROLLER: None, USED_IN: None}}}
-        await c.patch(PERSISTENTVOLUMES, volume, change)
-        c.event(volume, 'Normal', 'VolumeRecycled', 'Volume recycled')
+        await _make_available(c, volume)
+
+
+async def _make_available(c: Ctx, volume: Obj) -> None:
+    # A reservation that a user made stays, for the next claim of that name.
+    ref = None if annotations_of(volume).get(BY_CONTROLLER) else {'uid': None, 'resourceVersion': None}
+    change = {'spec': {'claimRef': ref}, 'metadata': {'annotations': {BY_CONTROLLER: None, USED_IN: None}}}
+    await c.patch(PERSISTENTVOLUMES, volume, change)
+    c.event(volume, 'Normal', 'VolumeRecycled', 'Volume recycled')

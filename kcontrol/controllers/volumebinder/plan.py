@@ -198,7 +198,7 @@ def _released(volume: Obj) -> VolumePlan:
     """Plan a volume that has lost its claim. Its provisioner deletes it if the reclaim policy is Delete."""
     if get_path(volume, 'status.phase') == 'Failed':  # final, so no upgrade or edit empties a volume that was given up
         return VolumePlan('Failed')
-    if _policy(volume) == 'Recycle' and not directory_of(volume):
+    if _policy(volume) == 'Recycle' and not (directory_of(volume) or get_path(volume, 'spec.nfs')):
         return VolumePlan('Failed', note=('Warning', 'VolumeFailedRecycle', 'No recycler plugin found for the volume!'))
     has_deleter = annotations_of(volume).get(PROVISIONED_BY) or get_path(volume, 'spec.csi')
     if _policy(volume) == 'Delete' and not has_deleter:

@@ -18,15 +18,15 @@ import structlog
 from yarl import URL
 
 from kcore.env import Env
-from kcore.ip import ip_address, unmapped
 from kcore.network.http import TooLarge, read_all, read_prefix
 from knode.images.registry import certificates
-from knode.images.registry.hosts import Endpoint, Hosts, host_of, is_local
+from knode.images.registry.hosts import Endpoint, Hosts, host_of
 from knode.images.registry.keyring import BEARER_USER, TOKEN_USER, Keyring, Login
 from knode.images.registry.manifests import ACCEPTED, MANIFEST_BYTES_MAX
 from knode.images.registry.proxies import SOCKS, proxy_of
 from knode.images.registry.tokens import Challenge, basic, challenges, grant, scopes
 from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
+from knode.node.localhost import is_inner
 
 log = structlog.get_logger('knode.images')
 
@@ -297,8 +297,9 @@ class Repository:
 
     async def _check_target(self, url: URL) -> None:
         """Check the URL of a redirect or token service: a tenant's registry must not lead to the node's own ports."""
-        trusted = _is_inner(self.endpoint.url) or self._hosts.is_listed(url)  # 0.0.0.0/0 opens none of these ports
-        if _is_inner(url) and not trusted:
+        # 0.0.0.0/0 opens none of these ports.
+        trusted = is_inner(self.endpoint.url.host or '') or self._hosts.is_listed(url)
+        if is_inner(url.host or '') and not trusted:
             raise RegistryRefused(f'{self.endpoint.url} leads to {url.origin()}, which is an address of the node')
         self._hosts = await self._hosts.resolved(url)
         if url.scheme != 'https' and not (url.scheme == 'http' and self._plain(url)):
@@ -341,16 +342,6 @@ def _failure(error: BaseException) -> str:
 
 def _was_cut(error: BaseException | None) -> bool:
     return isinstance(error, aiohttp.ServerDisconnectedError) or getattr(error, 'errno', 0) == errno.ECONNRESET
-
-
-def _is_inner(url: URL) -> bool:
-    """Whether a URL has a loopback, unspecified or link-local address, which only this machine can reach."""
-    try:
-        address = ip_address(url.host or '')
-    except ValueError:
-        return is_local(url.host or '')
-    address = unmapped(address)
-    return address.is_loopback or address.is_unspecified or address.is_link_local
 
 
 async def _refusal(answer: aiohttp.ClientResponse, url: URL, doing: str = '') -> RegistryRefused:

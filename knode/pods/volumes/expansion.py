@@ -25,6 +25,7 @@ from knode.pods.host import Host
 from knode.pods.state import PodState
 from knode.pods.volumes import claims, local
 from knode.pods.volumes.claims import Bound
+from knode.pods.volumes.filesystems import as_root
 
 log = structlog.get_logger('knode.volumes')
 
@@ -167,7 +168,7 @@ class Expansions:
         _, found = await local.find(self._host, persistent)
         if stat.S_ISBLK(found.st_mode) and not claims.is_block(persistent):
             disk = local.disk_of(self._state, persistent, found, read_only=False)
-            await local.as_root(partial(disks.expand, disk, str(self._state.paths.volumes / volume['name'])))
+            await as_root(partial(disks.expand, disk, str(self._state.paths.volumes / volume['name'])))
 
     async def _fail(self, name: str, claim: Obj, size: str, error: Exception) -> None:
         """Record a failure in the claim. Raises ExpansionError, unless the volume only has to stay as it is."""

@@ -8,18 +8,14 @@ from __future__ import annotations
 import os
 import re
 import stat
-from collections.abc import Callable, Sequence
-from functools import partial
 from pathlib import Path
 
 from kcore.meta.objects import Obj, name_of
-from knode.localvolumes import disks
 from knode.localvolumes.disks import Disk
 from knode.node.errors import VolumeError
-from knode.node.linux.asroot import ChildFailed, RootCall
-from knode.node.linux.userns import Ids
 from knode.pods.host import Host
 from knode.pods.state import PodState
+from knode.pods.volumes.filesystems import WHO_CAN, can_mount
 
 MISSING = "It is a path of the node's own root directory; --mount MACHINE_PATH:NODE_PATH adds one of the machine"
 
@@ -41,12 +37,9 @@ async def find(host: Host, persistent: Obj) -> tuple[Path, os.stat_result]:
 def disk_of(state: PodState, persistent: Obj, device: os.stat_result, *, read_only: bool) -> Disk:
     """The disk of a volume whose path is this block device. Raises VolumeError if the node cannot mount it."""
     source = persistent['spec']['local']
-    can = state.driver.capabilities
-    if can.ids is not Ids.ROOT or not can.isolates_fs:
-        raise VolumeError(
-            f'{source["path"]} is a block device, which only an agent that runs as root with mount namespaces can '
-            "mount. Mount it yourself, and use that directory as the volume's path"
-        )
+    if not can_mount(state):
+        remedy = "Mount it yourself, and use that directory as the volume's path"
+        raise VolumeError(f'{source["path"]} is a block device, which {WHO_CAN}. {remedy}')
     fs_type = source.get('fsType') or 'ext4'
     if not re.fullmatch(r'\w+', fs_type):  # it becomes a part of a program's name
         raise VolumeError(f'fsType "{fs_type}" is not the name of a file system')
@@ -62,21 +55,3 @@ def _machine_path(device: os.stat_result) -> str:
     if not stat.S_ISBLK(found.st_mode) or found.st_rdev != device.st_rdev:
         raise VolumeError(f"the machine's {path} is not the block device {number}")
     return path
-
-
-async def mount_in_sandbox(state: PodState, disk: Disk, directory: Path) -> None:
-    """Mount a prepared disk in the mount namespace of the pod's shim. Raises VolumeError, OSError."""
-    assert state.handle is not None
-    namespace = os.open(f'/proc/{state.handle.pid}/ns/mnt', os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        await as_root(partial(disks.mount, disk, str(directory), namespace), [namespace])
-    finally:
-        os.close(namespace)
-
-
-async def as_root(work: Callable[[], None], fds: Sequence[int] = ()) -> None:
-    """Call a function of `knode.localvolumes.disks` in a child process. Raises VolumeError, OSError."""
-    try:
-        await RootCall(Ids.ROOT, work, raises=[VolumeError], fds=fds).run()
-    except ChildFailed as e:
-        raise VolumeError(str(e)) from e

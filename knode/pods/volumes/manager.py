@@ -21,15 +21,15 @@ from kcore.contracts.pace import MISSING_VOLUME, MOUNT_RETRY_MAX_S, first_sync_a
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kcore.meta.restarts import restart_policy
-from knode.localvolumes.disks import Disk
 from knode.node.errors import ClaimError, NodeError, ShimError, VolumeAffinityError, VolumeError, os_text
 from knode.pods.csi.errors import AttachLimitError
 from knode.pods.host import Host
 from knode.pods.model import Verdict
 from knode.pods.state import PodState
-from knode.pods.volumes import claims, held, local, nesting, sharing
+from knode.pods.volumes import claims, held, nesting, sharing
 from knode.pods.volumes.certificates import PodCertificates
 from knode.pods.volumes.expansion import ExpansionError, Expansions
+from knode.pods.volumes.filesystems import FileSystem
 from knode.pods.volumes.mountable import CONTENT_KINDS
 from knode.pods.volumes.tokens import Tokens
 from knode.pods.volumes.types.table import TYPES
@@ -64,8 +64,8 @@ class Volumes:
         self._tokens = Tokens(host)
         self._certificates = PodCertificates(host, self._on_certificate)
         self._unwritten: dict[Path, Callable[[Path], object]] = {}
-        self.disks: dict[Path, Disk] = {}
-        """The block devices that a new sandbox has to mount, by the volume's path."""
+        self.file_systems: dict[Path, FileSystem] = {}
+        """The disks and NFS exports that a new sandbox has to mount, by the volume's path."""
         self._expansions = Expansions(host, state)
         self._began_at = host.env.clock.monotonic()
         self._sizes: dict[str, int] = {}
@@ -122,10 +122,10 @@ class Volumes:
     async def fill(self) -> None:
         """Mount and write the volumes that a new sandbox holds. Raises VolumeError."""
         async with self._writing:
-            while self.disks:
-                path, disk = self.disks.popitem()
+            while self.file_systems:
+                path, file_system = self.file_systems.popitem()
                 try:
-                    await local.mount_in_sandbox(self._state, disk, path)
+                    await file_system.mount_in_sandbox(self._state)
                 except (VolumeError, OSError) as e:
                     raise VolumeError(_failure(path.name, e)) from e
             while self._unwritten:
@@ -210,7 +210,7 @@ class Volumes:
             self._unwritten,
             self._sizes,
             self._nested,
-            self.disks,
+            self.file_systems,
             self._expansions,
             spec['name'] in used,
         )

@@ -271,7 +271,8 @@ def _make_like(root: int, parent: int, name: str) -> None:
     except OSError as e:
         raise MountError(f'subPath "{name}": {(e.strerror or "").lower()}') from e
     if os.geteuid() == 0:
-        os.chown(name, like.st_uid, like.st_gid, dir_fd=parent, follow_symlinks=False)
+        with contextlib.suppress(PermissionError):  # an NFS server with root_squash; a kubelet sets only the mode
+            os.chown(name, like.st_uid, like.st_gid, dir_fd=parent, follow_symlinks=False)
     fd = os.open(name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
     try:
         os.fchmod(fd, like.st_mode & 0o7777)

@@ -190,6 +190,44 @@ def test_recycling_empties_a_volume_once_on_the_machine_that_used_it(play, tmp_p
         assert not (await site.api.list(LOCALVOLUMES)).items
 
 
+def test_a_pod_recycles_an_nfs_volume_which_is_available_only_once_that_pod_has_succeeded(play):
+    @play
+    async def _(site):
+        async def end_recycler(phase):
+            await site.api.patch(
+                PODS, 'recycler-for-old', {'status': {'phase': phase}}, 'default', subresource='status'
+            )
+            await asyncio.sleep(20)
+
+        export = {'server': 'nas', 'path': '/old'}
+        spec = {'capacity': {'storage': '1Gi'}, 'accessModes': ['ReadWriteOnce'], 'nfs': export}
+        await site.make(VOLUMES, 'old', spec=spec | {'persistentVolumeReclaimPolicy': 'Recycle'})
+        await site.claim('c', storageClassName='')
+        assert not (await site.api.list(PODS)).items
+        await site.delete(CLAIMS, 'c')
+        await site.claim('next', storageClassName='')
+        assert (await site.get(PODS, 'recycler-for-old'))['spec']['volumes'][0]['nfs'] == export
+
+        await end_recycler('Failed')
+        assert 'default/recycler-for-old failed' in await site.events('VolumeFailedRecycle')
+        assert await site.volume('next') is None
+        await site.delete(PODS, 'recycler-for-old')
+        await end_recycler('Succeeded')
+        assert await site.volume('next') == 'old'
+        assert not (await site.api.list(PODS)).items
+
+
+def test_a_recycler_pod_is_deleted_when_its_volume_is_to_be_retained(play):
+    @play
+    async def _(site):
+        spec = {'capacity': {'storage': '1Gi'}, 'accessModes': ['ReadWriteOnce'], 'nfs': {'server': 'nas', 'path': '/'}}
+        await site.make(VOLUMES, 'old', spec=spec | {'persistentVolumeReclaimPolicy': 'Recycle'})
+        await site.claim('c', storageClassName='')
+        await site.delete(CLAIMS, 'c')
+        await site.patch(VOLUMES, 'old', persistentVolumeReclaimPolicy='Retain')
+        assert 'deletionTimestamp' in (await site.get(PODS, 'recycler-for-old'))['metadata']
+
+
 def test_claims_and_expansions_never_add_up_to_more_than_a_store_holds(play):
     @play
     async def _(site):

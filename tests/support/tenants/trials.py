@@ -25,6 +25,9 @@ FAULTRULES = Resource('testing.kubeling.dev', 'v1', 'faultrules', 'FaultRule', n
 NO_NAMESPACES = 'a node without namespaces'
 """The name of the row that is tried on a cluster of its own."""
 ELSEWHERE = {
+    "an `nfs` volume on the machine's localhost": (
+        'tests/unit/knode/pods/volumes/test_nfs.py::test_a_tenant_mounts_no_export_of_the_machines_localhost'
+    ),
     "`externalIPs`, a node port or a load balancer at a component's port": (
         'tests/unit/knode/network/proxy/test_plan.py::test_no_service_takes_the_port_of_a_component'
     ),

@@ -15,6 +15,7 @@ from knode.pods.volumes.types.empty_dir import empty_dir
 from knode.pods.volumes.types.groups import apply_group
 from knode.pods.volumes.types.host_path import mount, of_machine
 from knode.pods.volumes.types.local import local
+from knode.pods.volumes.types.nfs import nfs
 from knode.pods.volumes.types.volume import Volume, named_in
 
 
@@ -77,8 +78,10 @@ async def _set_up(volume: Volume, persistent: Obj) -> None:
         await _of_store(volume, name, spec['local']['path'])
     elif 'local' in spec:
         await local(volume, persistent)
+    elif 'nfs' in spec:
+        await nfs(volume, persistent)
     else:
-        raise VolumeError(f'persistent volume "{name}": only hostPath, local and csi are supported by this node')
+        raise VolumeError(f'persistent volume "{name}": only hostPath, local, nfs and csi are supported by this node')
 
 
 async def _of_store(volume: Volume, name: str, first_path: str) -> None:

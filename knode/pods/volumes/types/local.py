@@ -11,7 +11,8 @@ from kcore.meta.objects import Obj, get_path
 from knode.localvolumes import disks
 from knode.node.errors import VolumeError
 from knode.pods.volumes import claims
-from knode.pods.volumes.local import as_root, disk_of, find
+from knode.pods.volumes.filesystems import FileSystem, as_root
+from knode.pods.volumes.local import disk_of, find
 from knode.pods.volumes.types.groups import apply_group
 from knode.pods.volumes.types.volume import Volume
 
@@ -55,4 +56,4 @@ async def _disk(volume: Volume, persistent: Obj, device: os.stat_result) -> None
     volume.host.env.disk.mkdir(volume.path)
     always = get_path(volume.pod, 'spec.securityContext.fsGroupChangePolicy') != 'OnRootMismatch'
     await as_root(partial(disks.prepare, disk, str(volume.path), volume.fs_group, always=always))
-    volume.disks[volume.path] = disk
+    volume.file_systems[volume.path] = FileSystem(partial(disks.mount, disk, str(volume.path)))

@@ -11,6 +11,7 @@ from knode.pods.volumes.types.csi import csi
 from knode.pods.volumes.types.empty_dir import empty_dir
 from knode.pods.volumes.types.host_path import host_path
 from knode.pods.volumes.types.image import image
+from knode.pods.volumes.types.nfs import nfs
 from knode.pods.volumes.types.volume import Volume
 
 TYPES: dict[str, Callable[[Volume], Awaitable[None]]] = {
@@ -21,5 +22,6 @@ TYPES: dict[str, Callable[[Volume], Awaitable[None]]] = {
     'ephemeral': claim,
     'csi': csi,
     'image': image,
+    'nfs': nfs,
 }
 """The set-up function of each type. Each is idempotent, and raises VolumeError or OSError with the FailedMount text."""

@@ -9,13 +9,13 @@ from pathlib import Path
 
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
-from knode.localvolumes.disks import Disk
 from knode.node.linux.userns import Ids
 from knode.pods.host import Host
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.pods.volumes.certificates import PodCertificates
 from knode.pods.volumes.expansion import Expansions
+from knode.pods.volumes.filesystems import FileSystem
 from knode.pods.volumes.tokens import Tokens
 
 
@@ -46,8 +46,8 @@ class Volume:
     """Bytes of the pod's volumes that are made of API objects, by name."""
     nested: Mapping[str, set[str]]
     """The mount points inside the pod's volumes, by name."""
-    disks: dict[Path, Disk]
-    """The block devices that wait for a sandbox to be mounted in, by the volume's path."""
+    file_systems: dict[Path, FileSystem]
+    """The file systems that wait for a sandbox to be mounted in, by the volume's path."""
     expansions: Expansions
     is_used: bool
     """Whether a container has the volume among its mounts or devices."""

@@ -149,6 +149,8 @@ class Inspector:
             yield from self._of_pod(obj if plural == 'pods' else template_of(obj))
         elif plural == 'persistentvolumes' and directory_of(obj) and not (store_of(obj) and 'hostPath' not in spec):
             yield f'is the host path {directory_of(obj)}'
+        elif plural == 'persistentvolumes' and 'nfs' in spec:
+            yield f'is an export of the NFS server {get_path(spec, "nfs.server")}'
         elif plural == 'services' and spec.get('externalIPs'):
             yield f'listens at {", ".join(spec["externalIPs"])}'
         elif plural == 'configmaps' and key_of(obj) == POOL and (addresses := get_path(obj, 'data.addresses')):
@@ -168,6 +170,8 @@ class Inspector:
         reasons = [violation.reason for violation in broken if violation.reason not in ignored]
         if reasons:
             yield f'goes beyond the Pod Security level baseline ({", ".join(reasons)})'
+        elif any('nfs' in volume for volume in spec.get('volumes') or ()):
+            yield 'mounts an NFS export as this machine'
         elif not self.allows_programs:
             images = [container.get('image') or '' for container in containers(spec)]
             program = next(filter(needs_machine, images), '')

@@ -126,7 +126,7 @@ ROWS = [
            {'hostPath': {'path': '/tmp', 'type': 'File'}}),
     mounts('host socket that is none', 'hostPath type check failed: /etc/passwd is not a socket file',
            {'hostPath': {'path': '/etc/passwd', 'type': 'Socket'}}),
-    mounts('volume type that is not here', 'volume type nfs is not supported', {'nfs': {'server': 'x', 'path': '/'}}),
+    mounts('volume type that is not here', 'volume type fc is not supported', {'fc': {'wwids': ['x']}}),
     Row('unknown image', 'ImagePullBackOff', 'Back-off pulling image "nosuch:1": ErrImagePull: image "nosuch:1" not found', ('Pulling', 'Failed', 'BackOff'),
         {'image': 'nosuch:1'}),
     Row('unknown image that must be there', 'ErrImageNeverPull', 'is not present with pull policy of Never',

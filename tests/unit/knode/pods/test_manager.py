@@ -245,7 +245,7 @@ def test_a_claim_is_mounted_as_the_directory_of_its_persistent_volume(node, tmp_
         ({'c': claim('mine', deletionTimestamp='2026-01-01T00:00:00Z')}, 'PVC is being deleted'),
         ({'c': claim('mine')}, 'failed to fetch PV pv from API server'),
         ({'c': claim('mine'), 'v': pv('other', hostPath={'path': '/tmp'})}, 'PV pv is bound to another claim'),
-        ({'c': claim('mine'), 'v': pv(nfs={})}, 'only hostPath, local and csi are supported by this node'),
+        ({'c': claim('mine'), 'v': pv(fc={})}, 'only hostPath, local, nfs and csi are supported by this node'),
         (
             {'c': claim('mine'), 'v': pv(local={'path': '/no/such'})},
             'path "/no/such" of persistent volume "pv" does not exist',

@@ -37,7 +37,7 @@ async def test_an_empty_directory_is_sticky_if_it_is_in_memory(volumes, make_pod
 @pytest.mark.parametrize(
     ('source', 'words'),
     [
-        ({'nfs': {'server': 'x', 'path': '/'}}, 'volume type nfs is not supported'),
+        ({'fc': {'wwids': ['x']}}, 'volume type fc is not supported'),
         ({'configMap': {'name': 'missing'}}, 'not found'),
         ({'emptyDir': {'medium': 'memory'}}, 'unknown storage medium "memory"'),
     ],

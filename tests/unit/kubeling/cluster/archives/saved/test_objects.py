@@ -160,6 +160,16 @@ def test_the_new_authority_signs_serving_certificates_again_but_none_of_clients(
     assert base64.b64decode(only(objects, 'admissionregistration')['webhooks'][0]['clientConfig']['caBundle']) == new
 
 
+EXPORT = {'server': 'nas', 'path': '/'}
+PLAIN = {'name': 'c', 'image': 'nginx:1', 'imagePullPolicy': 'Never', 'terminationMessagePolicy': 'File'}
+
+
+def add_export(craft):
+    spec = craft.one('persistentvolumes')['spec']
+    del spec['local']
+    spec['nfs'] = EXPORT
+
+
 def pod_spec(**fields):
     return lambda craft: craft.one('pods')['spec'].update(fields)
 
@@ -178,6 +188,8 @@ def container(**fields):
         (lambda c: c.one('services', 'default/web')['spec'].update(externalIPs=['10.0.0.1']), 'listens at', None),
         (lambda c: c.one('persistentvolumes')['metadata'].pop('annotations'), 'is the host path /', None),
         (lambda c: c.add('configmaps', 'ConfigMap', POOL, data={'addresses': '10.0.0.1'}), 'listen at 10.0.0.1', None),
+        (pod_spec(volumes=[{'name': 'v', 'nfs': EXPORT}], containers=[PLAIN]), 'mounts an NFS export', None),
+        (add_export, 'is an export of the NFS server nas', {'has_processes': False}),
         (lambda c: c.one(VOLUMES)['spec'].update(recycle='/srv'), 'empties /srv', None),
         (lambda c: c.add('configmaps', 'ConfigMap', 'default/x', data={'../x': ''}), r'is invalid \(data', None),
         (lambda c: c.one('pods')['spec']['volumes'][0].update(name='../x'), r'is invalid \(spec.volumes', None),

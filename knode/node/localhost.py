@@ -1,0 +1,14 @@
+"""Recognises the addresses that lead to the node's own machine, which users' objects must not make the node dial."""
+
+from __future__ import annotations
+
+from kcore.ip import ip_address, unmapped
+
+
+def is_inner(host: str) -> bool:
+    """Whether a host is a loopback, unspecified or link-local address, which only this machine can reach."""
+    try:
+        address = unmapped(ip_address(host))
+    except ValueError:
+        return host == 'localhost'
+    return address.is_loopback or address.is_unspecified or address.is_link_local
