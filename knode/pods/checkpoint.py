@@ -39,6 +39,8 @@ class Checkpoint:
     """The Pod Security level that the pod's namespace enforced when it was last read; empty: not known."""
     claims: tuple[Claim, ...] = ()
     """The ResourceClaims that are prepared for the pod."""
+    volume_groups: tuple[int, ...] = ()
+    """The supplemental groups that the pod's PersistentVolumes give to its containers."""
 
     @property
     def uid(self) -> str:
@@ -55,6 +57,7 @@ class Checkpoint:
                 'verdict': astuple(self.verdict) if self.verdict else None,
                 'level': self.level,
                 'claims': self.claims,
+                'volume_groups': self.volume_groups,
             }
         )
         return seal(text)
@@ -71,6 +74,7 @@ class Checkpoint:
             Verdict(*raw['verdict']) if raw['verdict'] else None,
             raw.get('level', ''),
             claims=tuple(raw.get('claims', ())),
+            volume_groups=tuple(raw.get('volume_groups', ())),
         )
 
 

@@ -120,6 +120,12 @@ def _verify_non_root(pod: Obj, c: Obj, security: Obj, of_image: str) -> None:
     raise ContainerConfigError(f'{what} ({where})')
 
 
+def with_groups(security: Obj, more: Sequence[int]) -> Obj:
+    """A securityContext with further `supplementalGroups`."""
+    own = security.get('supplementalGroups') or ()
+    return security | {'supplementalGroups': [*dict.fromkeys((*own, *more))]} if more else security
+
+
 def groups(security: Obj) -> list[int]:
     return [*(security.get('supplementalGroups') or ()), *([security['fsGroup']] if 'fsGroup' in security else [])]
 

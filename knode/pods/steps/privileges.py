@@ -28,7 +28,7 @@ LASTING_VOLUMES = frozenset(('persistentVolumeClaim', 'ephemeral', 'hostPath'))
 
 
 async def privileges(state: PodState, container: Container, spec: ContainerSpec) -> Described:
-    context = security.merged(state.pod, container.spec)
+    context = security.with_groups(security.merged(state.pod, container.spec), state.checkpoint.volume_groups)
     why = impossible.config_error(state.pod, container.spec)
     if why:
         raise ContainerConfigError(why)

@@ -5,13 +5,17 @@ Source: pkg/kubelet/volumemanager/populator/desired_state_of_world_populator.go.
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from typing import NamedTuple
 
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
-from kcore.meta.objects import Obj, controller_of, deleting, status_of
+from kcore.meta.objects import Obj, annotations_of, controller_of, deleting, status_of
 from knode.node.errors import ClaimError
 from knode.pods.host import Objects
+
+GROUP = 'pv.beta.kubernetes.io/gid'
+GROUP_MAX = (1 << 31) - 1
 
 
 class Bound(NamedTuple):
@@ -23,6 +27,12 @@ class Bound(NamedTuple):
 
 def is_block(persistent: Obj) -> bool:
     return bool(persistent['spec'].get('volumeMode') == 'Block')
+
+
+def group_of(persistent: Obj) -> int | None:
+    """The group that a PersistentVolume gives to its pods. As in the kubelet, a malformed annotation gives none."""
+    text = annotations_of(persistent).get(GROUP, '')
+    return int(text) if re.fullmatch(r'\+?[0-9]{1,10}', text) and int(text) <= GROUP_MAX else None
 
 
 def name_of(pod: Obj, volume: Obj) -> str | None:

@@ -11,6 +11,8 @@ from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from scripts.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, ended, first, says
 from tests.support.containers.isolation import built
+from tests.support.containers.loop_devices import CLAIMED, claim
+from tests.support.containers.nodes import NODE
 from tests.support.containers.volumes import host_paths, mounted
 from tests.support.hush import hushed
 from tests.support.registry.content import link
@@ -124,3 +126,22 @@ async def test_a_sidecars_mount_in_an_empty_dir_reaches_the_containers_that_ask_
         ['/v/a/of-a', '/v/b/of-b'],
         [],
     ]
+
+
+async def test_a_container_has_the_group_of_its_persistent_volume_also_after_a_restart_of_the_agent(pods):
+    await claim(pods, 'Filesystem', annotations={'pv.beta.kubernetes.io/gid': '777'}, local={'path': pods.host_path()})
+    if pods.single_user:
+        await pods.create('p', 'true', container=mounted(('v', '/v')), **CLAIMED)
+        await pods.event('SingleUser', 'supplementalGroups have no effect')
+        return
+    script = 'id -G; until rm /v/stop 2>&-; do sleep 0.1; done'
+    more = {'securityContext': {'supplementalGroups': [5]}, 'restartPolicy': 'Always'}
+    await pods.create('p', 'sh', '-c', script, container=mounted(('v', '/v')), **more, **CLAIMED)
+    assert {'5', '777'} <= set((await says(pods, 'p', '\n')).split())
+    pods.machine.kill(NODE)
+    await until(
+        lambda: pods.machine.kubectl('-n', pods.namespace, 'logs', 'p', check=False).returncode == 0, **PATIENTLY
+    )
+    pods.sh('p', 'touch /v/stop')
+    await pods.until('p', lambda pod: first(pod)['restartCount'] and 'running' in first(pod)['state'])
+    assert '777' in (await says(pods, 'p', '\n')).split()

@@ -29,11 +29,12 @@ def device(tmp_path):
     as_administrator('losetup', '--detach', path)
 
 
-async def claim(pods, mode, **volume):
+async def claim(pods, mode, *, annotations=None, **volume):
     """Make the claim `c` with this volumeMode, and for it a PersistentVolume with these fields."""
     name = pods.namespace
     common = {'accessModes': ['ReadWriteOnce'], 'storageClassName': name, 'volumeMode': mode}
     on_node = {'matchExpressions': [{'key': 'kubernetes.io/hostname', 'operator': 'In', 'values': [NODE]}]}
     volume |= {'capacity': {'storage': '1Mi'}, 'nodeAffinity': {'required': {'nodeSelectorTerms': [on_node]}}}
-    await pods.client.create(PERSISTENTVOLUMES, {'metadata': {'name': name}, 'spec': common | volume})
+    metadata = {'name': name, 'annotations': annotations}
+    await pods.client.create(PERSISTENTVOLUMES, {'metadata': metadata, 'spec': common | volume})
     await pods.make(PERSISTENTVOLUMECLAIMS, 'c', spec=common | {'resources': {'requests': {'storage': '1Mi'}}})

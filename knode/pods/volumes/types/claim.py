@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 from kcore.contracts.localvolumes import SIMULATED, store_of
@@ -30,7 +31,16 @@ async def claim(volume: Volume) -> None:
         _take_exclusively(volume, name_of(found))
     await _set_up(volume, persistent)
     if volume.is_used:
+        _note_group(volume.state, claims.group_of(persistent))
         await volume.expansions.after_mount(volume.pod, volume.spec, persistent)
+
+
+def _note_group(state: PodState, group: int | None) -> None:
+    """Keep a volume's group in the checkpoint, so that a container can restart with it while the API is down."""
+    known = state.checkpoint.volume_groups
+    if group is not None and group not in known:
+        state.checkpoint = replace(state.checkpoint, volume_groups=(*known, group))
+        state.unsaved |= state.handle is not None
 
 
 def _check_mode(volume: Volume, persistent: Obj) -> None:
