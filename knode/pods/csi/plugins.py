@@ -22,6 +22,7 @@ from kclient.errors import ClientError, Forbidden, Invalid, NotFound
 from kcore.backoff import Backoff
 from kcore.meta.gvk import CSIDRIVERS, CSINODES, NODES
 from kcore.meta.objects import Obj, annotations_of, get_path, labels_of, uid_of
+from kcore.tasks import start_detached, stop
 from knode.node.errors import NodeError, VolumeError
 from knode.node.linux.inotify import DirectoryWatch
 from knode.pods.csi import protocol
@@ -33,6 +34,8 @@ log = structlog.get_logger('knode.csi')
 REGISTRY = f'{KUBELET}/plugins_registry'
 NODE_IDS = 'csi.volume.kubernetes.io/nodeid'
 CALL_TIMEOUT_S = 10.0
+PATIENCE_S = 0.5
+"""How long a scan waits for the registrations that it has begun. They go on afterwards."""
 RETRY_BASE_S = 0.1
 RETRY_CAP_S = 30.0
 POLL_S = 1.0
@@ -63,6 +66,10 @@ class Plugins:
         self.root = root
         self._sockets: dict[Socket, Driver | None] = {}
         """The driver behind each socket that has answered, oldest first; None for a refused plugin."""
+        self._attempts: dict[Socket, asyncio.Task[bool]] = {}
+        """The registrations that a scan has begun, until a scan has seen their outcome."""
+        self._listing = asyncio.Lock()
+        """Held while the CSINode and the Node's annotation are changed."""
         self._counted: dict[str, float] = {}
         """When each driver last told how many volumes the node can have, in monotonic seconds."""
         self._scanned = asyncio.Event()
@@ -95,7 +102,8 @@ class Plugins:
         backoff = Backoff(RETRY_BASE_S, RETRY_CAP_S, self._client.env.rng)
         if not self._client.env.disk.exists(directory):
             await self.root.make_directory(REGISTRY)
-        with contextlib.ExitStack() as stack:
+        async with contextlib.AsyncExitStack() as stack:
+            stack.push_async_callback(lambda: stop(*self._attempts.values()))
             try:
                 changed = stack.enter_context(DirectoryWatch(directory)).changed
                 idle_s = RETRY_CAP_S
@@ -111,25 +119,44 @@ class Plugins:
                     backoff.reset()
 
     async def _sync(self, sockets: list[Socket]) -> bool:
-        """Register the new sockets, and drop the drivers of those that have gone. False if something has failed."""
-        for gone in self._sockets.keys() - sockets:
+        """Register the new sockets, and drop the drivers of those that have gone. False if something is left to do."""
+        for gone in {*self._sockets, *self._attempts}.difference(sockets):
             log.info('plugin has gone', socket=gone[0])
-            del self._sockets[gone]
+            if gone in self._attempts:
+                await stop(self._attempts.pop(gone))
+            self._sockets.pop(gone, None)
             self._listed = False
             self.changed.set()
-        complete = True
-        for socket in (s for s in sockets if s not in self._sockets):
-            try:
-                await self._meet(socket)
-            except (NodeError, ClientError) as e:
-                log.warning('plugin not registered', socket=socket[0], err=str(e))
-                complete = False
+        complete = await self._meet_new(sockets)
         self._scanned.set()
         if not self._listed:
-            names = {driver.name for driver in self._sockets.values() if driver and not driver.device_service}
-            await self._list(lambda entry: entry['name'] in names)
+            await self._list(lambda entry: self._is_registered(entry['name']))
             self._listed = True
         return complete
+
+    def _is_registered(self, csi_driver: str) -> bool:
+        return any(one and one.name == csi_driver and not one.device_service for one in self._sockets.values())
+
+    async def _meet_new(self, sockets: list[Socket]) -> bool:
+        """Register the new sockets side by side, so that a silent plugin delays no other. False unless all are done."""
+        new = [socket for socket in sockets if socket not in self._sockets and socket not in self._attempts]
+        for socket in new:
+            self._attempts[socket] = start_detached(f'register {socket[0]}', self._attempt(socket))
+        if new:
+            # The first scan waits for all, or the running plugins of an earlier agent would leave the CSINode.
+            patience_s = PATIENCE_S if self._scanned.is_set() else None
+            await asyncio.wait([self._attempts[socket] for socket in new], timeout=patience_s)
+        ended = [socket for socket, attempt in self._attempts.items() if attempt.done()]
+        outcomes = [self._attempts.pop(socket).result() for socket in ended]
+        return all(outcomes) and not self._attempts
+
+    async def _attempt(self, socket: Socket) -> bool:
+        try:
+            await self._meet(socket)
+        except (NodeError, ClientError) as e:
+            log.warning('plugin not registered', socket=socket[0], err=str(e))
+            return False
+        return True
 
     async def _recount(self) -> float:
         """Follow `nodeAllocatableUpdatePeriodSeconds` of the drivers. Returns the seconds until the next is due."""
@@ -169,6 +196,7 @@ class Plugins:
             refusal = f'RegisterPlugin error -- plugin registration failed with err: {e}'
             log.warning('plugin refused', socket=socket[0], err=str(e))
         self._sockets[socket] = driver
+        self._sockets = dict(sorted(self._sockets.items(), key=lambda item: _age_order(item[0])))
         self.changed.set()
         status = protocol.encode((1, int(not refusal)), (2, refusal))
         try:
@@ -216,6 +244,10 @@ class Plugins:
 
     async def _list(self, keep: Callable[[Obj], bool], entry: Obj | None = None) -> None:
         """Reduce the drivers of the CSINode to those that `keep` accepts, and put `entry` among them."""
+        async with self._listing:
+            await self._write_list(keep, entry)
+
+    async def _write_list(self, keep: Callable[[Obj], bool], entry: Obj | None) -> None:
         node = await self._client.get(NODES, self._node)
         try:
             known = await self._client.get(CSINODES, self._node)
@@ -255,4 +287,8 @@ def _sockets_in(directory: Path) -> list[Socket]:
             file = (directory / name).lstat()
             if stat.S_ISSOCK(file.st_mode) and not name.startswith('.'):
                 found.append((name, file.st_ino, file.st_mtime_ns))
-    return sorted(found, key=lambda socket: socket[2])
+    return sorted(found, key=_age_order)
+
+
+def _age_order(socket: Socket) -> int:
+    return socket[2]

@@ -96,7 +96,12 @@ async def node(monkeypatch):
         monitor = PluginMonitor('n', cluster.client, plugins, lambda: shown.append(monitor.health(GPU)))
         task = start_detached('monitor', monitor.run())
         yield SimpleNamespace(
-            plugins=plugins, install=install, slices_after=slices_after, shown=shown, advance=cluster.clock.advance
+            plugins=plugins,
+            running=running,
+            install=install,
+            slices_after=slices_after,
+            shown=shown,
+            advance=cluster.clock.advance,
         )
         await stop(task)
 
@@ -158,6 +163,35 @@ async def test_a_registration_is_repeated_until_the_plugin_has_been_told(node, m
     for _ in range(2):
         await node.plugins._sync([('a', 1, 1)])
     assert len(notified) == 2
+
+
+async def test_a_slow_plugin_delays_no_other_and_keeps_its_place_by_age(node, monkeypatch):
+    await node.plugins._sync([])
+    answer = protocol.call
+    resumed = asyncio.Event()
+
+    async def call(root, endpoint, method, request, timeout_s):
+        if endpoint.endswith('slow'):
+            await resumed.wait()
+        return await answer(root, endpoint, method, request, timeout_s)
+
+    def registered():
+        return [driver.endpoint for driver in node.plugins.device_drivers()]
+
+    monkeypatch.setattr(protocol, 'call', call)
+    for name in ('slow', 'quick'):
+        node.running[name] = Plugin()
+    sockets = [('slow', 1, 1), ('gone and slow', 2, 2), ('quick', 3, 3)]
+    async with asyncio.timeout(5):
+        assert not await node.plugins._sync(sockets)
+    assert registered() == ['quick']
+
+    del sockets[1]
+    assert not await node.plugins._sync(sockets)
+    resumed.set()
+    await node.advance('1s')
+    assert registered() == ['slow', 'quick']
+    assert await node.plugins._sync(sockets)
 
 
 async def test_a_claim_waits_while_a_deleted_one_of_its_name_is_still_prepared(node):
