@@ -13,7 +13,7 @@ from knode.node.errors import NetworkError
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.model import MINIMUM_GRACE_S, Verdict, Wait, deletion_grace_s
 from knode.pods.paths import Paths
-from knode.pods.status import TERMINAL
+from knode.pods.status import TERMINAL, conditions_of_others
 from knode.pods.witnessed import with_witnessed, witnessed
 from knode.runtime.driver import Handle, Record, RuntimeDriver
 
@@ -127,8 +127,10 @@ class PodState:
 
     @property
     def status(self) -> Mapping[str, Any]:
-        """The last reported status, or the API's before the first report."""
-        return self.reported or status_of(self.pod)
+        """The last reported status with the conditions of other writers, or the API's before the first report."""
+        own = self.reported or status_of(self.pod)
+        others = conditions_of_others(self.pod, own)
+        return {**own, 'conditions': [*others, *(own.get('conditions') or ())]} if others else own
 
     def records(self) -> dict[str, list[Record]]:
         """The attempts of each container by name, oldest first."""

@@ -355,7 +355,7 @@ def _sandbox_ready(view: View, gates: Gates) -> tuple[bool, str, str]:
 def _conditions(
     view: View, place: Place, now_phase: str, lists: Mapping[str, list[dict[str, Any]]]
 ) -> list[dict[str, Any]]:
-    """The pod's conditions: those of other writers, such as readiness gates, and then the node's own."""
+    """The node's conditions of a pod. A copy of another writer's, such as a readiness gate, could undo its change."""
     previous = {c['type']: c for c in status_of(view.pod).get('conditions') or ()}
     previous |= {c['type']: c for c in (place.reported or {}).get('conditions') or () if c['type'] in OWN_CONDITIONS}
     stamp = format_time(datetime.fromtimestamp(view.now, UTC))
@@ -378,7 +378,7 @@ def _conditions(
     generation = _generation(view, place)
     for kind, (good, reason, message) in found.items():
         value = 'True' if good else 'False'
-        before = previous.pop(kind, {})
+        before = previous.get(kind, {})
         is_transition = before.get('status') != value  # a new reason or message alone is none
         condition: dict[str, Any] = {'type': kind, 'status': value, 'lastProbeTime': None}
         condition['lastTransitionTime'] = stamp if is_transition else before['lastTransitionTime']
@@ -388,8 +388,7 @@ def _conditions(
             condition['observedGeneration'] = granted or generation
         # None takes what the API has: a condition that holds again must not keep the reason for which it did not.
         result.append(condition | {'reason': reason or None, 'message': message or None})
-    of_others = [c for kind, c in previous.items() if kind not in RESIZES]  # a resize that is over leaves none
-    return of_others + result
+    return result
 
 
 def _resizes(view: View) -> dict[str, tuple[bool, str, str]]:
@@ -415,6 +414,12 @@ def obsolete(pod: Obj, now: Mapping[str, Any]) -> list[str]:
     passing = RESIZES if 'conditions' in now else {'PodScheduled'}  # a refused pod loses even that
     present = {c['type'] for c in status_of(pod).get('conditions') or () if c['type'] in passing}
     return sorted(present - {c['type'] for c in now.get('conditions') or ()}) if present else []
+
+
+def conditions_of_others(pod: Obj, now: Mapping[str, Any]) -> list[Obj]:
+    """The conditions that the API's pod keeps beside the node's status `now`. A kubelet lists them first."""
+    of_node = {*(c['type'] for c in now.get('conditions') or ()), *obsolete(pod, now)}
+    return [c for c in status_of(pod).get('conditions') or () if c['type'] not in of_node]
 
 
 def _initialized(view: View, now_phase: str, inits: list[dict[str, Any]]) -> tuple[bool, str, str]:

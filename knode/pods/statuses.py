@@ -25,7 +25,7 @@ from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, status_of, uid_of
 from kcore.tasks import start_restarting
 from knode.pods.metrics import KubeletMetrics
-from knode.pods.status import TERMINAL, before_the_end, obsolete
+from knode.pods.status import TERMINAL, before_the_end, conditions_of_others, obsolete
 
 log = structlog.get_logger('knode.statuses')
 
@@ -205,7 +205,7 @@ class Statuses:
 
     async def _patch_if(self, pod: Obj, status: Mapping[str, Any], preconditions: Mapping[str, str]) -> Obj:
         meta = pod['metadata']
-        patch = {'metadata': preconditions, 'status': _as_patch(status, obsolete(pod, status))}
+        patch = {'metadata': preconditions, 'status': _as_patch(pod, status)}
         async with self._noticing_replacement(pod):
             return await self._client.patch(
                 PODS, meta['name'], patch, meta['namespace'], kind='strategic', subresource='status'
@@ -266,11 +266,16 @@ def _is_refusal(error: ApiError) -> bool:
     return 400 <= error.code < 500 and error.code != 429 and not isinstance(error, NotFound | Conflict)
 
 
-def _as_patch(status: Mapping[str, Any], kinds: Collection[str]) -> Mapping[str, Any]:
-    """The status as a strategic merge patch that replaces the addresses and deletes conditions of these types."""
+def _as_patch(pod: Obj, status: Mapping[str, Any]) -> Mapping[str, Any]:
+    """The status as a strategic merge patch that replaces the addresses and deletes the obsolete conditions."""
     patch = {**status, **{key: [*status[key], {'$patch': 'replace'}] for key in ADDRESSES if key in status}}
-    if kinds:
-        patch['conditions'] = [*status.get('conditions', ()), *({'$patch': 'delete', 'type': k} for k in kinds)]
+    ended = obsolete(pod, status)
+    if ended:
+        patch['conditions'] = [*status.get('conditions', ()), *({'$patch': 'delete', 'type': k} for k in ended)]
+    own = status.get('conditions')
+    others = conditions_of_others(pod, status)
+    if own and others:
+        patch['$setElementOrder/conditions'] = [{'type': c['type']} for c in (*others, *own)]
     return patch
 
 

@@ -137,6 +137,7 @@ async def test_a_container_has_the_group_of_its_persistent_volume_also_after_a_r
     script = 'id -G; until rm /v/stop 2>&-; do sleep 0.1; done'
     more = {'securityContext': {'supplementalGroups': [5]}, 'restartPolicy': 'Always'}
     await pods.create('p', 'sh', '-c', script, container=mounted(('v', '/v')), **more, **CLAIMED)
+    await pods.ready('p')
     assert {'5', '777'} <= set((await says(pods, 'p', '\n')).split())
     pods.machine.kill(NODE)
     await until(

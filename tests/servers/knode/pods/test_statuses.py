@@ -105,3 +105,24 @@ async def test_nothing_is_reported_of_a_pod_whose_name_is_used_again_on_another_
         assert not events.event.called
         assert [line['event'] for line in logs if line['log_level'] == 'error'] == []
         assert (await cluster.get('pod/p'))['status']['phase'] == 'Pending'
+
+
+@pytest.mark.parametrize('kind', ['example.com/gate', 'DisruptionTarget'])
+async def test_a_node_never_writes_back_the_condition_of_another_writer(kind):
+    async with Cluster(nodes=1) as cluster:
+
+        async def set_condition(value):
+            change = {'status': {'conditions': [{'type': kind, 'status': value}]}}
+            await cluster.client.patch(PODS, 'p', change, 'default', kind='strategic', subresource='status')
+
+        await cluster.apply(objects.pod('p', objects.pod_spec(readinessGates=[{'conditionType': kind}])))
+        await cluster.eventually('pod/p', 'ContainersReady')
+        cluster.faults.add(delay='2s', verb='patch', resource='pods/status', user='system:node:node-1')
+        await set_condition('True')
+        await cluster.clock.advance('1s')
+        await set_condition('False')  # while the node's report of the first change is under way
+        await cluster.clock.advance('30s')
+        conditions = (await cluster.get('pod/p'))['status']['conditions']
+        found = {condition['type']: condition['status'] for condition in conditions}
+        assert (found[kind], found['Ready']) == ('False', 'False')
+        assert conditions[0]['type'] == kind

@@ -167,10 +167,12 @@ def test_a_condition_that_becomes_true_again_loses_its_old_reason(make_pod, make
     assert not {'reason', 'message'} & merged['Ready'].keys()
 
 
-def test_conditions_of_other_writers_are_kept(make_pod, make_view, make_record):
+def test_conditions_of_other_writers_are_shown_but_not_reported(make_pod, make_view, make_record, make_state):
     pod = make_pod() | {'status': {'conditions': [{'type': 'example.com/gate', 'status': 'True'}]}}
-    got = status(make_view(pod, make_record()), PLACE)
-    assert condition(got, 'example.com/gate')['status'] == 'True'
+    state = make_state(pod)
+    state.reported = status(make_view(pod, make_record()), PLACE)
+    assert 'example.com/gate' not in [c['type'] for c in state.reported['conditions']]
+    assert state.status['conditions'] == [*pod['status']['conditions'], *state.reported['conditions']]
 
 
 def test_an_unmet_readiness_gate_holds_the_pod_back(make_pod, make_view, make_record):

@@ -94,7 +94,10 @@ async def written(*observed: dict[str, Any]) -> list[dict[str, Any]]:
     ids=['as it was told', 'unready', 'phase', 'no containers', 'container', 'older than what was told', 'ended'],
 )
 async def test_a_status_that_another_writer_has_changed_is_corrected(found, again):
-    assert await written(found) == ([STATUS] if again else [])
+    order = [{'type': 'x.io/mine'}, {'type': 'Ready'}]
+    has_others = len(found['status']['conditions']) > 1
+    patch = STATUS | {'$setElementOrder/conditions': order} if has_others else STATUS
+    assert await written(found) == ([patch] if again else [])
 
 
 async def test_an_empty_field_that_the_api_leaves_out_is_no_change():
