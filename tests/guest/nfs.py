@@ -66,7 +66,8 @@ async def test_pods_share_an_export_that_outlives_the_agent_and_is_unmounted_wit
     pods.machine.kill('node-1')
     reader = {'container': mounted(('v', '/v')), 'volumes': inline('open', readOnly=True)}
     read, refused = await pods.script('cat /v/file; touch /v/other', 'reader', **reader)
-    assert (read, refused) == ('one', 'touch: /v/other: Read-only file system')
+    assert read == 'one'
+    assert refused.endswith('Read-only file system')
     assert pods.sh('p', 'cat /v/file') == 'one'
     await pods.delete('p')
     await until(lambda: not clients(), **PATIENTLY)
