@@ -50,6 +50,12 @@ class LocalCluster:
         self.prefix: tuple[str, ...] = ()
         """The command by which `kctl` is started."""
         self.kubectl_path = KUBECTL
+        self.working_directory = ROOT
+
+    def use_default_kubeconfig(self) -> None:
+        """Let the commands find `~/.kube/config`. They leave the checkout, whose `.kubeling` would come first."""
+        self.settings['KUBECONFIG'] = ''
+        self.working_directory = self.data.parent
 
     @property
     def environment(self) -> dict[str, str]:
@@ -77,7 +83,7 @@ class LocalCluster:
     def run(self, *argv: str, check: bool = True, stdin: str | None = None) -> subprocess.CompletedProcess[str]:
         done = subprocess.run(
             argv,
-            cwd=ROOT,
+            cwd=self.working_directory,
             env=self.environment,
             input=stdin,
             capture_output=True,

@@ -50,7 +50,8 @@ docker exec $NODE ctr -n k8s.io images ls -q > ctr.txt
 @pytest.mark.repetition('sandbox')
 def test_the_machine_and_a_pod_push_to_a_registry_from_which_the_node_pulls(new_cluster, tmp_path, sandbox):
     shell = new_cluster()
-    shell.settings |= {'KUBECONFIG': '', 'PORT': str(free_port()), 'SANDBOX': sandbox, 'NODE': 'kind-control-plane'}
+    shell.use_default_kubeconfig()
+    shell.settings |= {'PORT': str(free_port()), 'SANDBOX': sandbox, 'NODE': 'kind-control-plane'}
     layers, config = recipes.small_python()
     (tmp_path / 'base.tar').write_bytes(tar(docker_save(['base:1'], layers, **config)))
     (tmp_path / 'src').mkdir()

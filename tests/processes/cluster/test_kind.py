@@ -21,7 +21,7 @@ ENGINES = {'docker': 'exit 1', 'podman': 'case "$*" in "save -o"*) cp own.tar "$
 def test_the_page_prints_what_it_shows(new_cluster, tmp_path):
     shell = new_cluster()
     page = (DOCS / 'test/from-kind.md').read_text().replace('8080', str(free_port()))
-    shell.settings['KUBECONFIG'] = ''
+    shell.use_default_kubeconfig()
     [config] = blocks(page, 'yaml')
     (tmp_path / 'kind.yaml').write_text(f'{config}networking: {{apiServerPort: {shell.port_base + 3}}}')
     for folder in ('app', 'bin'):

@@ -45,7 +45,8 @@ open('/mnt/info', 'wb').write(urllib.request.urlopen(url, context=trust).read())
 def kind(tmp_path_factory, port_bases) -> Iterator[LocalCluster]:
     folder = tmp_path_factory.mktemp('kind')
     shell = LocalCluster(folder / 'shell', next(port_bases))
-    shell.settings |= {'KUBECONFIG': '', 'XDG_DATA_HOME': str(folder), 'KUBELING_IMAGE_SOURCES': 'catalogue,registry'}
+    shell.use_default_kubeconfig()
+    shell.settings |= {'XDG_DATA_HOME': str(folder), 'KUBELING_IMAGE_SOURCES': 'catalogue,registry'}
     with RegistryServer() as mirror:
         mirror.content.image('app', '1', [[Entry('a')]])
         mirror.manners.auth = 'basic'
