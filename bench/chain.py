@@ -72,19 +72,18 @@ class Body:
         return self._data
 
 
-class TimedChain:
-    """A wrapper of the admission chain that records how long each call takes."""
+class TimedChain(Chain):
+    """A copy of an admission chain that records how long each phase takes."""
 
-    def __init__(self, inner: Chain, samples: Samples) -> None:
-        self._inner = inner
+    def __init__(self, original: Chain, samples: Samples) -> None:
+        super().__init__(original._plugins)
         self._samples = samples
-        self.mutates = inner.mutates
 
     async def mutate(self, a: Attributes) -> None:
-        await self._timed('admission mutate', self._inner.mutate(a))
+        await self._timed('admission mutate', super().mutate(a))
 
     async def validate(self, a: Attributes) -> None:
-        await self._timed('admission validate', self._inner.validate(a))
+        await self._timed('admission validate', super().validate(a))
 
     async def _timed(self, name: str, call: Awaitable[None]) -> None:
         begun = now()
@@ -127,6 +126,7 @@ class Tls:
 
     def __init__(self, der: bytes) -> None:
         self._der = der
+        self._sslobj = SimpleNamespace(get_verified_chain=list)  # the server asks it for intermediate CAs
 
     def getpeercert(self, binary: bool) -> bytes:
         return self._der
@@ -185,7 +185,7 @@ async def measure(settings: Settings, case: str, make: Make, wanted: int) -> Non
     samples: Samples = {}
     with tempfile.TemporaryDirectory(prefix='bench-chain-') as directory:
         async with serving(Path(directory)) as (server, der):
-            server.registry.admission = cast(Chain, TimedChain(server.registry.admission, samples))
+            server.registry.admission = TimedChain(server.registry.admission, samples)
             seed = incoming(der, 'POST', PODS, pod('seed'), 'application/json')
             await once(server, seed, samples, 201)
             for i in range(-WARM_CALLS, count):
