@@ -18,6 +18,7 @@ class Connection:
         self.buffer = b'x' * 100_000
 
 async def serve(config, env, ready):
+    ready()  # freezes the modules, which on some Pythons would make the heap a large one
     for _ in range(2):
         connections = [Connection() for _ in range(1000)]
         gc.collect()  # they are old now
