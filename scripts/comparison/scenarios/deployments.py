@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import Any
 
 from kcore.meta.gvk import PODS
@@ -103,6 +104,9 @@ async def deployment_forgets_old_revisions(p: Play) -> None:
 @scenario()
 async def deployment_scales_in_proportion(p: Play) -> None:
     await deploy(p, 4, strategy=rolling(2, 1))
+    # The newer of two equal ReplicaSets gets the odd pod. If one second has created both, their hashes decide.
+    next_second = p.now() + timedelta(seconds=1)
+    await p.until('the next second', lambda: p.now() >= next_second)
     await p.set_image(WEB, 'unready')
     await p.status(WEB, replicas=6, updatedReplicas=3, availableReplicas=3)
     await p.look()
