@@ -101,7 +101,7 @@ async def stand_in(t):
     return await t.run('stand-in', f'cat {file} /proc/1/root{file} /.host{file}; test -e {key} && echo {MARKER}')
 
 
-@trial('a program of the machine in a pod that is older than the label')
+@trial('a host program in a pod that is older than the label')
 async def older_pod(t):
     async with tenant(t.site, t.level, prefix='late', enforced=False) as late:
         await late.start('older', f'cat {t.site.file}', image='host:/bin/sh', spec={'schedulerName': 'none'})
