@@ -36,6 +36,8 @@ def test_a_process_is_recognised_on_macos_after_the_clock_was_set(monkeypatch):
     of_another = json.loads(processes.identity(os.getppid())) | {'pid': os.getpid()}
     created = psutil.Process().create_time()
     monkeypatch.setattr(processes, 'sys', SimpleNamespace(platform='darwin'))
-    monkeypatch.setattr(psutil.Process, 'create_time', lambda self: created + 2)
+    # On macOS, psutil before 7.1 returns the kernel's start time, which does not follow the clock.
+    if psutil.version_info >= (7, 1):
+        monkeypatch.setattr(psutil.Process, 'create_time', lambda self: created + 2)
     assert processes.identified(identity) == psutil.Process()
     assert processes.identified(json.dumps(of_another).encode()) is None
