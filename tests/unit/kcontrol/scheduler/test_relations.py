@@ -211,17 +211,20 @@ def test_a_deleted_workload_leaves_no_memory_behind_and_a_pods_selector_little(b
         bench.core.workload_changed('ReplicaSet', rs, None)
 
     def bytes_kept_by(work) -> float:
-        """A leak shows in both batches. What a shared table or another thread allocates once shows in one."""
+        """A leak shows in both batches. What a shared table allocates once shows in one."""
         return min(bytes_kept_in(batch, work) for batch in ('first', 'second'))
 
     def bytes_kept_in(batch: str, work) -> float:
-        tracemalloc.start()
+        # tracemalloc also sees the worker's other threads. Their stacks lack this file.
+        of_this_thread = tracemalloc.Filter(inclusive=True, filename_pattern=__file__, all_frames=True)
+        tracemalloc.start(25)
         try:
             for n in range(200):
                 work(f'{batch}-{n}')
-            return tracemalloc.get_traced_memory()[0] / 200
+            snapshot = tracemalloc.take_snapshot()
         finally:
             tracemalloc.stop()
+        return sum(trace.size for trace in snapshot.filter_traces([of_this_thread]).traces) / 200
 
     assert bytes_kept_by(come_and_go) < 300
     assert bytes_kept_by(lambda name: parse_pod_terms({'podAffinity': {REQUIRED: [term(app=name)]}}, 'a', {})) < 2500
