@@ -15,6 +15,8 @@ from pathlib import Path
 
 import re2
 
+from tests.support.live_files import content_of
+
 MARK = 'k3epm3hush'
 """Part of every secret value of a test. Fits a bootstrap token's secret, which has 16 lower-case letters and digits."""
 HOMES = re.compile(
@@ -70,11 +72,11 @@ def _leaks_in(root: Path, folder: Path, names: list[str]) -> list[str]:
     for name in sorted(names):
         path = folder / name
         inner = f'/{path.relative_to(root)}'
-        if HOMES.search(inner) or path.is_symlink() or not path.is_file():
+        if HOMES.search(inner) or path.is_symlink():
             continue
         if not os.access(path, os.R_OK):  # it belongs to a user of a container
             continue
-        hit = WANTED.search(path.read_bytes())
+        hit = WANTED.search(content_of(path))
         if hit is not None:
             found.append(f'{inner[1:]}: {hit[0][:24]!r}…')
     return found

@@ -51,6 +51,23 @@ def test_a_secret_that_a_pod_printed_is_no_leak_while_the_pod_remains(tmp_path: 
     assert found == []
 
 
+def test_a_secret_is_found_in_a_file_that_is_replaced_during_the_search(tmp_path: Path, monkeypatch) -> None:
+    temporary, path = tmp_path / '.pod.json.tmp', tmp_path / 'pod.json'
+    path.touch()
+    temporary.write_text(hushed('x'))
+    read_bytes = Path.read_bytes
+
+    def read_after_the_rename(file):
+        if file == temporary:
+            temporary.replace(path)
+        return read_bytes(file)
+
+    monkeypatch.setattr(Path, 'read_bytes', read_after_the_rename)
+    found = leaks(tmp_path)
+    path.unlink()
+    assert [f.partition(':')[0] for f in found] == ['pod.json']
+
+
 def test_a_test_that_makes_a_secret_marks_its_value() -> None:
     makers = [p for p in TESTS.rglob('test_*.py') if p != Path(__file__) and MAKES.search(p.read_text())]
     unmarked = [str(p) for p in makers if 'from tests.support.hush import' not in p.read_text()]

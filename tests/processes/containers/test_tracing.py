@@ -15,6 +15,7 @@ from tests.support.conformance.pods import PATIENTLY, first
 from tests.support.containers.isolation import secured
 from tests.support.containers.volumes import host_paths, mounted
 from tests.support.hush import hushed
+from tests.support.live_files import content_of, paths_below
 
 
 def directory_of(pods, pod):
@@ -62,8 +63,9 @@ async def test_a_secret_stays_in_memory_and_its_sub_path_keeps_the_first_value(p
     pod = await pods.idle(volumes=[{'name': 'v', 'secret': {'secretName': 's'}}], container=container)
     directory = directory_of(pods, pod)
     memory = (directory / 'volumes/v').readlink().parent
-    on_disk = [path for path in directory.rglob('*') if path.is_file() and path.resolve().is_relative_to(directory)]
-    assert [path for path in on_disk if hushed('first').encode() in path.read_bytes()] == []
+    on_disk = [path for path in paths_below(directory) if path.resolve().is_relative_to(directory)]
+    assert directory / 'pod.json' in on_disk
+    assert [path for path in on_disk if hushed('first').encode() in content_of(path)] == []
     await pods.client.patch(SECRETS, 's', {'stringData': {'key': hushed('second\n')}}, pods.namespace)
     await until(lambda: pods.sh('p', 'cat /v/key'), lambda text: 'second' in text, **PATIENTLY)
     assert pods.sh('p', 'cat /key') == hushed('first')

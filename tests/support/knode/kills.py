@@ -41,6 +41,7 @@ from knode.runtime.shim.contract import MARK
 from knode.runtime.shim.state import latest
 from scripts.lab.waiting import until
 from tests.support.knode.agent_world import World, connected, pod
+from tests.support.live_files import paths_below
 from tests.support.registry.fixture import LocalRegistry
 from tests.support.registry.recipes import PYTHON
 
@@ -309,7 +310,7 @@ class Storm:
         if strangers:
             return f'volumes of {sorted(strangers)} in memory'
         for uid in uids:
-            files = list((root / 'pods' / uid).rglob('*'))
+            files = paths_below(root / 'pods' / uid)
             if len(files) > FILES_MAX:
                 return f'{len(files)} files in {uid}: {Counter(f.parent.name for f in files).most_common(3)}'
         networks = {_network(shims[uid]) for uid in self.on_node & shims.keys()}
@@ -481,7 +482,8 @@ def bury(root: Path) -> None:
 
 
 def control_groups(root: Path) -> list[Path]:
-    return [*Path('/sys/fs/cgroup').rglob(f'kubeling-{short_hash(str(root / "n1"))}')]
+    name = f'kubeling-{short_hash(str(root / "n1"))}'
+    return [path for path in paths_below(Path('/sys/fs/cgroup')) if path.name == name]
 
 
 async def until_stopped(work: Coroutine[Any, Any, None]) -> bool:

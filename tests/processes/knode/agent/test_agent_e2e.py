@@ -22,6 +22,7 @@ from tests.support.hush import hushed
 from tests.support.knode import kills
 from tests.support.knode.agent.fixtures import client, running, wait_for, world
 from tests.support.knode.agent_world import CIDR, NODE, START_S, pod, writing_to
+from tests.support.live_files import content_of
 
 __all__ = ['client', 'world']
 
@@ -219,7 +220,7 @@ async def test_mounted_objects_follow_the_api_within_one_sync_period(world, clie
     directory = Path(f'/proc/{shim["pid"]}/cwd/volumes/v')  # as the pod sees it
 
     def files() -> dict[str, str]:
-        return {p.name: p.read_text() for p in directory.iterdir() if not p.name.startswith('..')}
+        return {p.name: content_of(p).decode() for p in directory.iterdir() if not p.name.startswith('..')}
 
     await client.patch(CONFIGMAPS, 'conf', {'data': {'k': '2'}}, 'default')
     await eventually(lambda: files() == {'k': '2'}, within_s=30)

@@ -19,6 +19,7 @@ from tests.support.damage import YEAR_S, flip_bit
 from tests.support.hush import hushed
 from tests.support.knode.agent.fixtures import client, running, wait_for, world  # noqa: F401 — fixtures
 from tests.support.knode.agent_world import World, pod, writing_to
+from tests.support.live_files import content_of, paths_below
 
 # ruff: noqa: F811
 
@@ -122,8 +123,8 @@ async def test_a_running_pod_keeps_its_secrets_when_a_logout_empties_dev_shm(wor
     await until(lambda: seen.exists() and seen.read_text().startswith(digest('one')))
 
     shm = (world.root / 'n1' / LINK).resolve()
-    outside = [*shm.rglob('*'), *directory(world, made).rglob('*')]
-    assert not [path for path in outside if path.is_file() and hushed('one').encode() in path.read_bytes()]
+    outside = [*paths_below(shm), *paths_below(directory(world, made))]
+    assert not [path for path in outside if hushed('one').encode() in content_of(path)]
     shutil.rmtree(shm, ignore_errors=True)
     await client.patch(SECRETS, 's', {'stringData': {'k': hushed('two')}}, 'default')
     await until(seen.read_text, lambda text: text.startswith(digest('two')))
