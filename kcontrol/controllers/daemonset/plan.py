@@ -65,11 +65,13 @@ def group(pods: Iterable[Obj]) -> dict[str, list[Obj]]:
 
 
 def bounds(ds: Obj, desired: int) -> tuple[int, int]:
-    """The DaemonSet's maxSurge and maxUnavailable as counts. If both would be 0, maxUnavailable is 1."""
+    """The DaemonSet's maxSurge and maxUnavailable as counts. Both are 0 only if no node is desired."""
     rolling = (ds['spec'].get('updateStrategy') or {}).get('rollingUpdate') or {}
     surge = resolve(rolling.get('maxSurge', 0), desired, up=True)
     unavailable = resolve(rolling.get('maxUnavailable', 1), desired, up=True)
-    return surge, unavailable if surge or unavailable else 1
+    if desired and not surge and not unavailable:
+        return 0, 1
+    return surge, unavailable
 
 
 def plan(ds: Obj, nodes: Sequence[Obj], pods: Sequence[Obj], revision_hash: str, now: datetime) -> DaemonSetPlan:
@@ -79,11 +81,11 @@ def plan(ds: Obj, nodes: Sequence[Obj], pods: Sequence[Obj], revision_hash: str,
     wanted = {name_of(n): fits(ds, n) for n in nodes}
     desired = {name for name, (should, _) in wanted.items() if should}
     is_rolling = (ds['spec'].get('updateStrategy') or {}).get('type') != 'OnDelete'
-    surge, unavailable = bounds(ds, max(1, len(desired))) if is_rolling else (0, 0)
+    # A percentage of no nodes is 0, but a surge that has begun must still end as one.
+    may_surge = is_rolling and bounds(ds, 1)[0] > 0
+    surging = revision_hash if may_surge else ''
     for name, (should, may_stay) in wanted.items():
-        _tend(
-            work, name, placed.get(name, []), should=should, may_stay=may_stay, surging=revision_hash if surge else ''
-        )
+        _tend(work, name, placed.get(name, []), should=should, may_stay=may_stay, surging=surging)
     for name, lost in placed.items():
         if name not in wanted:  # bound pods of a vanished node are the pod collector's
             work.delete += [p for p in lost if not deleting(p) and not spec_of(p).get('nodeName')]
@@ -91,7 +93,8 @@ def plan(ds: Obj, nodes: Sequence[Obj], pods: Sequence[Obj], revision_hash: str,
         # A node that should have no pod takes part while it has one, so that a stuck rollout stays stuck.
         homes = {name: placed.get(name, []) for name in wanted if name in desired or name in placed}
         rollout = _Rollout(ds, revision_hash, now, homes, work)
-        rollout.surge(surge, desired) if surge else rollout.replace(unavailable)
+        surge, unavailable = bounds(ds, len(desired))
+        rollout.surge(surge, desired) if may_surge else rollout.replace(unavailable)
     return DaemonSetPlan(
         tuple(work.create)[:BURST_MAX],
         tuple(work.delete)[:BURST_MAX],
@@ -194,6 +197,8 @@ class _Rollout:
                 candidates.append(name)
             else:
                 self._work.create[name] = None
+        if most == 0:  # no node is desired, and upstream then keeps the available pods
+            return
         self._work.delete += misplaced[: max(0, serving - len(desired))]
         self._work.create.update(dict.fromkeys(candidates[: max(0, most - surging)]))
 

@@ -8,6 +8,7 @@ from scripts.comparison.generated.steps import ADVANCE, Case, Step, create, edit
 
 _CLAIM = 'PersistentVolumeClaim/a'
 _RECREATE = {'type': 'Recreate', 'rollingUpdate': None}
+_TAINT_ALL_NODES = [s.taint(index, 'NoSchedule') for index in range(3)]
 
 
 def _retention(**policy: str) -> Obj:
@@ -18,6 +19,11 @@ def _image(target: str, image: str, **more: object) -> Step:
     return edit(target, template=s.with_image(image), **more)
 
 
+def _daemon_set(surge: int | str, unavailable: int | str) -> Step:
+    bounds = {'maxSurge': surge, 'maxUnavailable': unavailable}
+    return s.workload(s.DAEMON_SET, updateStrategy={'rollingUpdate': bounds})
+
+
 _STEPS: dict[str, list[Step]] = {
     'budget without a bound': [
         s.workload(s.DEPLOYMENT, replicas=2), ADVANCE, create(s.BUDGET, selector=s.SELECTOR), ('pod', 0, 'evict'),
@@ -26,8 +32,17 @@ _STEPS: dict[str, list[Step]] = {
         s.workload(s.DAEMON_SET), ADVANCE, create(s.BUDGET, selector=s.SELECTOR, maxUnavailable=1),
     ],
     'daemon_set surges beside an unready pod': [
-        s.workload(s.DAEMON_SET, updateStrategy={'rollingUpdate': {'maxSurge': 1, 'maxUnavailable': 0}}), ADVANCE,
-        ('pod', 0, 'unready'), _image(s.DAEMON_SET, 'v2'),
+        _daemon_set(1, 0), ADVANCE, ('pod', 0, 'unready'), _image(s.DAEMON_SET, 'v2'),
+    ],
+    **{
+        f'daemon_set desires no node, with maxSurge {surge} and maxUnavailable {unavailable}': [
+            _daemon_set(surge, unavailable), ADVANCE, *_TAINT_ALL_NODES, _image(s.DAEMON_SET, 'v2'),
+            ('pod', 0, 'unready'), ADVANCE,
+        ]
+        for surge, unavailable in [('50%', 0), (0, '50%'), (1, 0), (0, 1)]
+    },
+    'daemon_set desires no node in the middle of a surge': [
+        _daemon_set('100%', 0), ADVANCE, _image(s.DAEMON_SET, 'v2'), *_TAINT_ALL_NODES, ADVANCE,
     ],
     'daemon_set is stuck on a node that gets a taint': [
         s.workload(s.DAEMON_SET), ADVANCE, _image(s.DAEMON_SET, 'bad'), ADVANCE, ADVANCE, s.taint(0, 'NoSchedule'),
