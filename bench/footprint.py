@@ -19,6 +19,7 @@ from bench.figures import Figures, emit, reporting
 from kcore.env import Env
 from kubeling.cluster.directory import supervisors
 from kubeling.cluster.settings.layout import Layout
+from scripts.lab.live_files import open_files
 from scripts.lab.localcluster import down, kctl, up
 from scripts.lab.usage import cpu_s
 
@@ -43,7 +44,7 @@ def processes(data: Path) -> Iterator[tuple[str, psutil.Process]]:
     for child in supervisor.children():
         yield child.name().partition('-')[0], child
         yield from (('helper', helper) for helper in child.children(recursive=True))
-        opened |= {os.path.basename(os.path.realpath(fd)) for fd in Path(f'/proc/{child.pid}/fd').iterdir()}
+        opened |= set(open_files(child.pid))
     opened.discard(os.readlink('/proc/self/ns/net'))
     for other in psutil.process_iter():
         with suppress(OSError):

@@ -8,6 +8,7 @@ from typing import Any
 
 from bench.common import VALUE, Settings, Target, compare, go, latencies, load, now, reusing, split
 from bench.figures import Figures
+from scripts.lab.live_files import paths_below, stats_of
 from scripts.lab.usage import rss_mb
 
 CONNECTIONS_MAX = 100
@@ -70,7 +71,8 @@ def size(target: Target, keys: int) -> Figures:
     load(filler, target, [{'keys': k, 'share': i} for i, k in enumerate(split(keys, PROCESSES))])
     took = now() - started
     asyncio.run(asyncio.sleep(1.0))
-    disk = [sum(f.stat().st_blocks * 512 for f in p.rglob('*')) for p in target.data.iterdir() if p.is_dir()]
+    members = [stats_of(paths_below(path)) for path in target.data.iterdir() if path.is_dir()]
+    disk = [sum(stat.st_blocks * 512 for stat in stats.values()) for stats in members]
     figures.add(rss_mb=max(map(rss_mb, target.pids)), disk_mb=max(disk) / 1e6, fill_s=took)
     return figures
 

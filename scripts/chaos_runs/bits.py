@@ -6,20 +6,23 @@ import mmap
 import os
 import random
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
+from stat import S_ISREG
+
+from scripts.lab.live_files import paths_below, stats_of
 
 TRIES = 200
 
 
-def by_kind(files: Iterable[Path], kinds: Mapping[str, str]) -> dict[str, list[Path]]:
-    """The regular files that are not empty, by the first of `kinds` whose pattern is found in their path.
+def by_kind(directory: Path, kinds: Mapping[str, str]) -> dict[str, list[Path]]:
+    """A directory's regular files that are not empty, by the first of `kinds` whose pattern is found in their path.
 
     Every other file is of the kind `other`, so that a new kind of file is not spared.
     """
     found: dict[str, list[Path]] = {}
-    for file in sorted(files):
-        if not file.is_symlink() and file.is_file() and file.stat().st_size:
+    for file, stat in stats_of(paths_below(directory)).items():
+        if S_ISREG(stat.st_mode) and stat.st_size:
             kind = next((name for name, pattern in kinds.items() if re.search(pattern, str(file))), 'other')
             found.setdefault(kind, []).append(file)
     return found

@@ -210,7 +210,7 @@ class Trials:
         with meanwhile(self.contents.write):
             time.sleep(rng.uniform(0.5, 1.5))
         site.reboot()
-        files = bits.by_kind(site.data.rglob('*'), FILES).get(kind)
+        files = bits.by_kind(site.data, FILES).get(kind)
         if not files:
             raise LabError(f'the cluster has no file of the kind {kind}')
         file = rng.choice(files)

@@ -23,6 +23,7 @@ from scripts.chaos_runs import bits
 from scripts.chaos_runs.member import POWER_FAILS
 from scripts.chaos_runs.record import Record
 from scripts.chaos_runs.store import HEAL_S, POLL_S, Cluster, Member
+from scripts.lab.live_files import paths_matching
 
 FILES = {'log': r'/wal/', 'tables': r'/data\.mdb$', 'snapshot': r'\.(chunk|meta)$'}
 YEAR_S = 365 * 86400.0
@@ -218,7 +219,7 @@ class Torment:
             await self._stop_in_a_snapshot(member)
         else:
             member.signal(signal.SIGSTOP)
-        files = bits.by_kind(member.data.rglob('*'), FILES).get(kind)
+        files = bits.by_kind(member.data, FILES).get(kind)
         if files:
             file = rng.choice(files)
             member.damaged = True
@@ -242,7 +243,7 @@ class Torment:
     async def _stop_in_a_snapshot(self, member: Member) -> None:
         """Stop a new member once it has stored part of a snapshot. A young cluster sends it the log instead."""
         caught_up = asyncio.ensure_future(self._cluster.serves(member))
-        while not caught_up.done() and not any(member.data.glob('*/*.chunk')):
+        while not caught_up.done() and not paths_matching(member.data, '*/*.chunk'):
             await asyncio.wait([caught_up], timeout=0.002)
         member.signal(signal.SIGSTOP)
         caught_up.cancel()

@@ -13,6 +13,7 @@ import psutil
 
 from kcore.env import Env
 from scripts.lab import localcluster
+from scripts.lab.live_files import open_files, paths_below, stats_of
 
 MEMORY = 'memory MB'
 DESCRIPTORS = 'descriptors'
@@ -76,16 +77,12 @@ def _add_process(sample: Sample, owner: str, process: psutil.Process, sockets_in
         # The shared pages are those of files, such as the store's. They are the kernel's cache, and do not count.
         sample.add(MEMORY, owner, (memory.rss - memory.shared) / 2**20)
         sample.add(THREADS, owner, process.num_threads())
-        for descriptor in Path(f'/proc/{process.pid}/fd').iterdir():
-            with contextlib.suppress(FileNotFoundError):  # it was closed meanwhile
-                link = os.readlink(descriptor)
-                is_spare = link.startswith('socket:') and link not in sockets_in_use
-                sample.add(SPARE if is_spare else DESCRIPTORS, owner, 1)
+        for link in open_files(process.pid):
+            is_spare = link.startswith('socket:') and link not in sockets_in_use
+            sample.add(SPARE if is_spare else DESCRIPTORS, owner, 1)
 
 
 def _add_folder(sample: Sample, folder: Path) -> None:
-    for parent, directories, files in os.walk(folder):
-        for name in directories + files:
-            with contextlib.suppress(FileNotFoundError):  # it was removed meanwhile
-                sample.add(DISK, folder.name, Path(parent, name).lstat().st_blocks * BLOCK_BYTES / 2**20)
-                sample.add(FILES, folder.name, 1)
+    for stat in stats_of(paths_below(folder)).values():
+        sample.add(DISK, folder.name, stat.st_blocks * BLOCK_BYTES / 2**20)
+        sample.add(FILES, folder.name, 1)

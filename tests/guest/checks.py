@@ -18,6 +18,7 @@ from knode.runtime import delegation
 from knode.runtime.cgroups import Cgroups
 from knode.runtime.delegation import MOUNT
 from knode.runtime.process import ProcessDriver
+from scripts.lab.live_files import paths_below
 from scripts.lab.localcluster import OFFLINE
 from scripts.lab.waiting import until
 from tests.support.clusters import LocalCluster, command_line
@@ -71,8 +72,8 @@ async def machine():
 
 
 def groups(pattern):
-    """The groups whose paths match. `rglob` would fail on one that is removed meanwhile."""
-    return [Path(path) for path, _, _ in os.walk(MOUNT) if Path(path).match(pattern)]
+    """The groups whose paths match."""
+    return [path for path in paths_below(MOUNT) if path.match(pattern) and path.is_dir()]
 
 
 def scopes():

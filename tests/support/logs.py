@@ -6,6 +6,8 @@ from collections.abc import Generator
 
 import pytest
 
+from scripts.lab.live_files import content_of, paths_matching, stats_of
+
 FILES_MAX = 4
 LINES_MAX = 12
 LINE_MAX = 300
@@ -18,8 +20,8 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     report = yield
     folder = getattr(item, 'funcargs', {}).get('tmp_path')
     if report.failed and folder is not None:
-        files = {file for place in PLACES for file in folder.glob(place) if file.is_file()}
-        for file in sorted(files, key=lambda file: file.stat().st_mtime)[-FILES_MAX:]:
-            lines = file.read_text(errors='replace').splitlines()[-LINES_MAX:]
+        stats = stats_of(file for place in PLACES for file in paths_matching(folder, place) if file.is_file())
+        for file in sorted(stats, key=lambda file: stats[file].st_mtime)[-FILES_MAX:]:
+            lines = content_of(file).decode(errors='replace').splitlines()[-LINES_MAX:]
             report.sections.append((f'end of {file.relative_to(folder)}', '\n'.join(line[:LINE_MAX] for line in lines)))
     return report

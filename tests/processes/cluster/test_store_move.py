@@ -16,6 +16,7 @@ from kclient.kubeconfig import load
 from kcore.env import Env
 from scripts.chaos_runs.machines import meanwhile
 from scripts.lab.cluster import until
+from scripts.lab.live_files import content_of
 from tests.support.clusters import command_line
 from tests.support.etcd import PASSWORD, running
 from tests.support.hush import hushed
@@ -86,4 +87,4 @@ def test_moving_the_store_loses_no_write_and_restarts_no_pod(urls, new_cluster):
     assert not list(cluster.data.glob('run/store-*.pid'))
     cluster.kctl('scale', 'deployment/hello', '--replicas=0')
     until('controllers and the node follow the new store', lambda: not cluster.get('pods')['items'])
-    assert not any(PASSWORD in log.read_text() for log in cluster.data.glob('logs/*'))
+    assert not any(PASSWORD.encode() in content_of(log) for log in cluster.data.glob('logs/*'))

@@ -33,6 +33,7 @@ from kcore.meta.gvk import SECRETS
 from kcore.meta.objects import condition_is, is_pod_ready, name_of
 from kubeling.cluster.directory.processes import STOPPING, running, survivors
 from kubeling.cluster.settings.layout import Layout
+from scripts.lab.live_files import paths_matching
 from scripts.lab.waiting import WITHIN_S, until_sync
 from tests.support.clusters import LocalCluster
 from tests.support.hush import hushed, leaks
@@ -258,7 +259,7 @@ def test_a_machine_under_nohup_outlives_a_hangup_and_leaves_nothing_after_sigkil
         [command] = window.processes()
         command.send_signal(signal.SIGHUP)
         window.shows('waiting for a second terminal')
-        until_sync(lambda: list(cluster.data.glob('node-1/pods/*/*.sock')), every_s=0.1)
+        until_sync(lambda: paths_matching(cluster.data, 'node-1/pods/*/*.sock'), every_s=0.1)
         running(layout, 'store-1', Env.real()).suspend()
         started = all_processes(cluster)
         command.kill()

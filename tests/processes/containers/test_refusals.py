@@ -9,6 +9,7 @@ import sys
 import pytest
 
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS
+from scripts.lab.live_files import paths_matching
 from tests.support.clusters import LocalCluster
 from tests.support.conformance.pods import first, open_world
 from tests.support.containers.fixtures import ORDINARY, Pods
@@ -100,7 +101,7 @@ async def test_a_claim_keeps_its_data_while_the_machine_gains_and_loses_namespac
                 assert found == ['0', '1', '2'][: number + 1]
                 await pods.until('stays', lambda p, n=number: first(p)['restartCount'] >= n and first(p)['ready'])
                 assert pods.sh('stays', 'head -c3 /var/run/secrets/*/*/token') == 'eyJ'
-                tokens = machine.data.glob('node-1/pods/*/volumes/*/token')
+                tokens = paths_matching(machine.data, 'node-1/pods/*/volumes/*/token')
                 assert [token for token in tokens if token.resolve().is_relative_to(machine.data)] == []
         finally:
             machine.down()

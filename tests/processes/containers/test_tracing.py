@@ -10,12 +10,12 @@ import pytest
 from kcore.contracts.programs import ENFORCE
 from kcore.meta.gvk import EVENTS, NAMESPACES, PERSISTENTVOLUMECLAIMS, SECRETS
 from knode.runtime.shim.state import STATE_FILE, latest
+from scripts.lab.live_files import content_of, paths_below
 from scripts.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, first
 from tests.support.containers.isolation import secured
 from tests.support.containers.volumes import host_paths, mounted
 from tests.support.hush import hushed
-from tests.support.live_files import content_of, paths_below
 
 
 def directory_of(pods, pod):

@@ -10,6 +10,7 @@ import psutil
 import pytest
 
 from knode.runtime import delegation
+from scripts.lab.live_files import paths_matching
 from scripts.lab.waiting import until_sync
 from tests.support.commands import started
 
@@ -173,8 +174,8 @@ with localcluster.cluster('--stores=1', '--nodes=1', '--example=hello'):
 def test_a_detached_cluster_ends_after_sigkill_with_its_pods_and_what_they_keep_elsewhere(tmp_path):
     with started(['-c', WITH_A_CLUSTER], tmp_path) as command:
         command.wait_for('the pods run')
-        [node] = command.temporary.glob('*/*/cluster/node-1')
-        assert list(node.glob('pods/*/*.sock'))
+        [node] = paths_matching(command.temporary, '*/*/cluster/node-1')
+        assert paths_matching(node, 'pods/*/*.sock')
         name = delegation.name_of(node)
         command.signal_group(signal.SIGKILL)
         command.assert_nothing_is_left()

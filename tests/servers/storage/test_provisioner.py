@@ -24,6 +24,7 @@ from kcore.meta.gvk import VOLUMEATTRIBUTESCLASSES as CLASSES
 from kcore.meta.objects import condition_is, name_of
 from knode.localvolumes import keeper, operations, trees
 from knode.node.config import NodeConfig
+from scripts.lab.live_files import paths_matching
 from tests.support.kcontrol.fixtures import pki  # noqa: F401 — fixture
 from tests.support.plane import run_virtually
 
@@ -107,7 +108,7 @@ class Site:
 
     async def is_empty(self):
         objects = [(await self.api.list(r)).items for r in (VOLUMES, LOCALVOLUMES, SNAPSHOTCONTENTS)]
-        return not any(objects) and not [*self.root.glob('*/[!.]*')]
+        return not any(objects) and not paths_matching(self.root, '*/[!.]*')
 
 
 @pytest.fixture

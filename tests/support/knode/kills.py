@@ -39,9 +39,9 @@ from knode.runtime import cgroups
 from knode.runtime.remains import end_all
 from knode.runtime.shim.contract import MARK
 from knode.runtime.shim.state import latest
+from scripts.lab.live_files import paths_below, paths_matching
 from scripts.lab.waiting import until
 from tests.support.knode.agent_world import World, connected, pod
-from tests.support.live_files import paths_below
 from tests.support.registry.fixture import LocalRegistry
 from tests.support.registry.recipes import PYTHON
 
@@ -391,7 +391,7 @@ class Storm:
                 'networks': [link for link in self.links() if link != NODE_LINK],
                 'mounts': [m for m in Path('/proc/mounts').read_text().splitlines() if str(self.world.root) in m],
                 'control groups': [group for root in control_groups(self.world.root) for group in root.glob('pod*')],
-                'layers': [*(self.world.root / 'n1' / 'layers').glob('drafts/*/*')],
+                'layers': paths_matching(self.world.root / 'n1' / 'layers', 'drafts/*/*'),
             }
             return ', '.join(f'{k}: {v}' for k, v in found.items() if v)
 

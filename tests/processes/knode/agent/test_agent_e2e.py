@@ -16,13 +16,13 @@ from kclient.api import Client
 from kclient.errors import ClientError
 from kcore.meta.gvk import CONFIGMAPS, EVENTS, NODES, PODS, SECRETS
 from knode.runtime.shim.state import latest
+from scripts.lab.live_files import content_of
 from scripts.lab.waiting import until
 from tests.support.clusters import MODE
 from tests.support.hush import hushed
 from tests.support.knode import kills
 from tests.support.knode.agent.fixtures import client, running, wait_for, world
 from tests.support.knode.agent_world import CIDR, NODE, START_S, pod, writing_to
-from tests.support.live_files import content_of
 
 __all__ = ['client', 'world']
 

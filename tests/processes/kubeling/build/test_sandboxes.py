@@ -13,6 +13,7 @@ import pytest
 
 from knode.images.layers.removal import remove_tree
 from kubeling.build import shared_memory
+from scripts.lab.live_files import open_files
 from tests.support.builds import BOTH_SANDBOXES, ONE_ID
 from tests.support.containers.refusals import AS_GVISOR, AS_PODMAN, AS_UBUNTU, WITH_MASKED_PROC, WITHOUT_PTRACE
 from tests.support.hush import hushed
@@ -94,7 +95,7 @@ def test_the_build_after_a_killed_one_removes_its_secret_and_can_write_to_its_ca
     with project.start(*project.words(KILLED, '--secret', 'id=TOKEN')) as build:
         assert '  | waiting\n' in iter(build.stdout.readline, '')
         [step] = psutil.Process(build.pid).children()
-        opened = [fd.readlink() for fd in Path(f'/proc/{step.pid}/fd').iterdir()]
+        opened = map(Path, open_files(step.pid))
         [directory] = [path for path in opened if path.parent == shared_memory.PARENT]
         assert (directory / 'fs').read_text() == secret
         lock = os.open(directory, os.O_RDONLY)
