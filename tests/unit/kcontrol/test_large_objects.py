@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import tracemalloc
 from datetime import UTC, datetime
 from functools import partial
 from types import SimpleNamespace
@@ -19,6 +18,7 @@ from kcontrol.scheduler.plugins import ports
 from kcontrol.scheduler.podinfo import HostPort
 from kcore.steps import Job, at_once
 from tests.support.cost import steps
+from tests.support.memory import allocations
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 META = {'name': 'x', 'namespace': 'default', 'uid': 'u'}
@@ -27,12 +27,9 @@ ENDPOINT_PLANS = [endpoints.plan, lambda service, pods: slices.plan(service, pod
 
 
 def peak_bytes(call) -> int:
-    tracemalloc.start()
-    try:
+    with allocations() as allocated:
         call()
-        return tracemalloc.get_traced_memory()[1]
-    finally:
-        tracemalloc.stop()
+    return allocated.peak
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import tracemalloc
 from dataclasses import dataclass
 
 import pytest
@@ -10,6 +9,7 @@ import pytest
 from kapi.flow.levels import dealt
 from kapi.server.negotiation import error_form
 from kcore.caches import TEXT_BYTES_MAX, sized_cache
+from tests.support.memory import allocations
 
 
 @dataclass(frozen=True)
@@ -28,14 +28,10 @@ def count_parts(*, bundle: Bundle) -> int:
     ids=['the name of a user', 'an Accept header', 'a text inside an argument'],
 )
 def test_long_arguments_do_not_pile_up(call):
-    tracemalloc.start()
-    try:
+    with allocations() as allocated:
         for n in range(200):
             call(str(n) + 'x' * 60_000)
-        _, peak = tracemalloc.get_traced_memory()
-    finally:
-        tracemalloc.stop()
-    assert peak < 3 * TEXT_BYTES_MAX
+    assert allocated.peak < 3 * TEXT_BYTES_MAX
 
 
 def test_repeated_calls_take_nothing_of_the_budget():

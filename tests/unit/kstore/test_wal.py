@@ -6,7 +6,6 @@ import contextlib
 import errno
 import random
 import tempfile
-import tracemalloc
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -21,6 +20,7 @@ from kcore.sim import SimDisk
 from kstore.raft.messages import ConfState, Entry, HardState, SnapshotMeta
 from kstore.replication import wal as wal_module
 from kstore.replication.wal import DiskFull, Recovered, Wal, WalCorrupt
+from tests.support.memory import allocations
 
 CONF = ConfState((1, 2, 3))
 STATE = HardState(1, 1, 0)
@@ -378,12 +378,9 @@ def test_a_record_that_claims_to_be_huge_allocates_no_memory() -> None:
         sound = path.read_bytes()
         for tail in (head, bomb):
             path.write_bytes(sound + tail)
-            tracemalloc.start()
-            with contextlib.suppress(WalCorrupt):
+            with allocations() as allocated, contextlib.suppress(WalCorrupt):
                 reopen(Path(name))
-            peak = tracemalloc.get_traced_memory()[1]
-            tracemalloc.stop()
-            assert peak < 2 << 20
+            assert allocated.peak < 2 << 20
 
 
 def small(capacity: int, segment_bytes: int = 2_000) -> tuple[Wal, SimDisk]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import struct
-import tracemalloc
 
 import pytest
 from hypothesis import given
@@ -11,6 +10,7 @@ from hypothesis import strategies as st
 
 from kstore import wire
 from kstore.errors import BY_CODE, Compacted, ProtocolError, from_wire, to_wire
+from tests.support.memory import allocations
 
 
 @given(st.lists(st.binary(max_size=300), max_size=8), st.integers(min_value=1, max_value=17))
@@ -56,15 +56,12 @@ def test_a_huge_claimed_array_is_refused():
 @pytest.mark.parametrize('what', [b'\xdd', b'\xdf', b'\xdb', b'\xc6', b'\xc9', b'\xdc\xff\xff' * 300 + b'\xdd'])
 def test_a_claimed_size_allocates_no_memory(what: bytes):
     """The cases are an array, a map, a text, bytes and an extension of 4 GiB, and nested arrays."""
-    tracemalloc.start()
-    try:
+    with allocations() as allocated:
         with pytest.raises(ProtocolError):
             wire.unpack(what + b'\xff\xff\xff\xff')
         reader = wire.FrameReader()
         assert reader.feed(struct.pack('>I', wire.FRAME_BYTES_MAX) + b'x') == []
-        assert tracemalloc.get_traced_memory()[1] < 1 << 20
-    finally:
-        tracemalloc.stop()
+    assert allocated.peak < 1 << 20
 
 
 def test_deep_nesting_is_refused():

@@ -6,7 +6,6 @@ import gzip
 import io
 import random
 import tarfile
-import tracemalloc
 from collections import Counter
 
 import pytest
@@ -16,6 +15,7 @@ from knode.images.layers.errors import LayerError
 from knode.images.layers.stream import LayerStream
 from knode.images.layers.tar import TarReader
 from knode.node.errors import ImageError
+from tests.support.memory import allocations
 from tests.support.registry.archives import docker_save, document, oci_layout
 from tests.support.registry.content import INDEX, PACKERS, Content, Entry, directory, header, link, tar, zstd
 
@@ -107,13 +107,9 @@ BAD_ARCHIVES = {
 def test_a_bad_archive_is_refused_in_little_memory(tmp_path, why, monkeypatch):
     monkeypatch.setattr('knode.images.archive.ENTRIES_MAX', 100)
     (tmp_path / 'x').write_bytes(BAD_ARCHIVES[why]())
-    tracemalloc.start()
-    try:
-        with pytest.raises(ImageError, match=why):
-            read(tmp_path / 'x')
-        assert tracemalloc.get_traced_memory()[1] < 8 << 20
-    finally:
-        tracemalloc.stop()
+    with allocations() as allocated, pytest.raises(ImageError, match=why):
+        read(tmp_path / 'x')
+    assert allocated.peak < 8 << 20
 
 
 @pytest.mark.parametrize('form', ['', 'directory'])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gc
-import tracemalloc
 import weakref
 from typing import Any
 
@@ -14,6 +13,7 @@ from kapi.storage.cache import Cache
 from kapi.storage.entries import CacheEvent, Entry
 from kapi.storage.watchers import SMALL_GROUP, Delivery, Ended, Overflow, Watcher
 from kcore.env import Env
+from tests.support.memory import allocations
 
 PODS = '/registry/pods/'
 MAPS = '/registry/configmaps/'
@@ -51,17 +51,13 @@ def test_a_full_history_takes_the_same_memory_whatever_its_changes_are(cache: Ca
     """Under churn, small objects slowly displace the changes of pods. The server must not grow by that."""
     limit = 200 * KIB
     cache = Cache(cache.storage, Env.real(), history_bytes=limit)
-    tracemalloc.start()
-    try:
+    with allocations() as allocated:
         for first in range(1000, 1600, versions + 1):
             deleted = first + versions
             for rv in range(first, deleted):
                 put(cache, f'{MAPS}a/{first}', rv, size)
             cache._absorb(Batch(deleted, [Event(f'{MAPS}a/{first}', deleted, value('a', size), None, deleted=True)]))
-        held, _ = tracemalloc.get_traced_memory()
-    finally:
-        tracemalloc.stop()
-    assert held == pytest.approx(limit, rel=0.2)
+    assert allocated.kept == pytest.approx(limit, rel=0.2)
 
 
 def test_forgotten_events_are_subtracted_from_the_history_size(cache: Cache) -> None:

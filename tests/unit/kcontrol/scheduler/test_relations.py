@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import tracemalloc
-
 import pytest
 
 from kcontrol.scheduler.tally import Question
 from kcontrol.scheduler.terms import parse_pod_terms, pod_selector
+from tests.support.memory import allocations
 
 ZONE = 'topology.kubernetes.io/zone'
 HOST = 'kubernetes.io/hostname'
@@ -215,16 +214,10 @@ def test_a_deleted_workload_leaves_no_memory_behind_and_a_pods_selector_little(b
         return min(bytes_kept_in(batch, work) for batch in ('first', 'second'))
 
     def bytes_kept_in(batch: str, work) -> float:
-        # tracemalloc also sees the worker's other threads. Their stacks lack this file.
-        of_this_thread = tracemalloc.Filter(inclusive=True, filename_pattern=__file__, all_frames=True)
-        tracemalloc.start(25)
-        try:
+        with allocations() as allocated:
             for n in range(200):
                 work(f'{batch}-{n}')
-            snapshot = tracemalloc.take_snapshot()
-        finally:
-            tracemalloc.stop()
-        return sum(trace.size for trace in snapshot.filter_traces([of_this_thread]).traces) / 200
+        return allocated.kept / 200
 
     assert bytes_kept_by(come_and_go) < 300
     assert bytes_kept_by(lambda name: parse_pod_terms({'podAffinity': {REQUIRED: [term(app=name)]}}, 'a', {})) < 2500
