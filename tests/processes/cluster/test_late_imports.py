@@ -1,4 +1,4 @@
-"""A running component of the last release can load today's modules, after `pip install -U` has replaced its files.
+"""A running component of 0.5.0 or later can load today's modules, after `pip install -U` has replaced its files.
 
 So a module that is imported late may need a new name only from another late module, or from a new one. Only etcd's
 services are too close to the store for that, and refuse to load.
@@ -13,15 +13,15 @@ import pytest
 
 from scripts.imports import ROOT
 from tests.support import late_imports
-from tests.support.releases import LAST, check_out
+from tests.support.releases import check_out, since
 
 pytestmark = pytest.mark.needs('history')
 
 
-@pytest.fixture(scope='module')
-def released(tmp_path_factory):
+@pytest.fixture(scope='module', params=since('0.5.0'))
+def released(request, tmp_path_factory):
     folder = tmp_path_factory.mktemp('released')
-    check_out(LAST, folder)
+    check_out(request.param, folder)
     return folder
 
 
