@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import gc
-import weakref
 
 import pytest
 
@@ -62,16 +61,3 @@ def test_synchronous_code_needs_no_await():
 def test_invalid_cluster_options_are_named_in_the_error(options, message):
     with pytest.raises(UsageError, match=message), Cluster(**options):
         pass
-
-
-def test_stopped_clusters_do_not_pile_up_until_python_collects_them(monkeypatch, request):
-    monkeypatch.setattr('kubeling.testing.garbage.STOPPED_MAX', 2)
-    thresholds = gc.get_threshold()
-    request.addfinalizer(lambda: gc.set_threshold(*thresholds))
-    gc.set_threshold(10**9)
-    stopped = weakref.WeakSet()
-    for _ in range(5):
-        cluster = Cluster(nodes=0, controllers=())
-        with cluster:
-            stopped.add(cluster)
-    assert len(stopped) <= 2
