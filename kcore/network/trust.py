@@ -6,8 +6,9 @@ Source: Go crypto/x509 (verify.go); python/cpython#107361.
 from __future__ import annotations
 
 import ssl
-import tempfile
 from datetime import datetime
+
+from kcore.network.pem_files import as_file
 
 _DEPTH_ZERO_SELF_SIGNED = 18
 """OpenSSL's verification result for a self-signed server certificate."""
@@ -43,10 +44,8 @@ def foreign_client(
     else:
         context.load_default_certs()
     if pair is not None:
-        with tempfile.NamedTemporaryFile(prefix='kubeling-', suffix='.pem') as file:  # mode 0600; ssl needs a file
-            file.write(b'\n'.join(pair))
-            file.flush()
-            context.load_cert_chain(file.name)
+        with as_file(pair) as path:
+            context.load_cert_chain(path)
     return context
 
 

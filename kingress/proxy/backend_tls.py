@@ -7,7 +7,7 @@ import ssl
 from collections.abc import Iterable
 
 from kcore.caches import FILE_BYTES_MAX, sized_cache
-from kingress.routing.certificates import as_file
+from kcore.network.pem_files import as_file
 from kingress.routing.table import AltName, Wire, patterns
 
 

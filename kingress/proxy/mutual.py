@@ -16,7 +16,8 @@ from cryptography import x509
 from OpenSSL import SSL, crypto
 
 from kcore.caches import FILE_BYTES_MAX, sized_cache
-from kingress.routing.certificates import HTTP_PROTOCOLS, Pair, as_file
+from kcore.network.pem_files import as_file
+from kingress.routing.certificates import HTTP_PROTOCOLS, Pair
 from kingress.routing.clients import described
 from kingress.routing.messages import ClientCertificate, Verifier
 

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import os
 import ssl
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from functools import cache
 from weakref import WeakValueDictionary
@@ -14,8 +12,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
 from kclient.certificates import alternative_names, key_pem, new_key, subject
-from kcore import linux
 from kcore.caches import FILE_BYTES_MAX, sized_cache
+from kcore.network.pem_files import as_file
 
 Pair = tuple[bytes, bytes]
 """A certificate chain and its key, as PEM."""
@@ -39,17 +37,6 @@ def server_context(*, http: bool = True) -> ServerContext:
     if http:
         context.set_alpn_protocols(HTTP_PROTOCOLS)
     return context
-
-
-@contextmanager
-def as_file(parts: Iterable[bytes]) -> Iterator[str]:
-    """The path of a file in memory that holds these PEM texts."""
-    descriptor = linux.memory_file('certificate')
-    try:
-        os.write(descriptor, b'\n'.join(parts))
-        yield f'/proc/self/fd/{descriptor}'
-    finally:
-        os.close(descriptor)
 
 
 def load(pair: Pair, *, http: bool = True) -> ServerContext:

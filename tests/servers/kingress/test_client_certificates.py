@@ -12,7 +12,7 @@ import pytest
 from cryptography import x509
 
 from kcore.meta.gvk import CONFIGMAPS
-from kingress.routing.certificates import as_file
+from kcore.network.pem_files import as_file
 from tests.support.kingress.authorities import ANN, CA, CA_REF, OTHER_CA, START, STRANGER, Certificate
 from tests.support.kingress.gateways import WEB, address_of, gateway, https, listeners, route, rule
 from tests.support.kingress.lab import HTTPS, INGRESS, PATIENCE_S, Lab, ask, connect, fetch, to

@@ -35,6 +35,7 @@ from kcore.contracts.ingress import INGRESSES
 from kcore.env import Env
 from kcore.meta.gvk import ENDPOINTSLICES, EVENTS, NAMESPACES, NODES, SECRETS, SERVICES
 from kcore.meta.objects import get_condition, key_of, uid_of
+from kcore.network.pem_files import as_file
 from kcore.network.serving import serving
 from kingress.controller import Controller
 from kingress.dial import from_host
@@ -76,7 +77,7 @@ def connect(address=INGRESS, port=0, *, tls: str = '', trust: bytes = b'', sourc
         return sock
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if client:
-        with certificates.as_file(client) as path:
+        with as_file(client) as path:
             context.load_cert_chain(path)
     if trust:
         context.load_verify_locations(cadata=trust.decode())

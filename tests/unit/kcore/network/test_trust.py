@@ -83,3 +83,18 @@ async def test_a_common_name_is_no_host_name(tmp_path):
     leaf = {'subject': 'CN=hook.test', 'issuer': 'CN=ca', 'extensions': []}
     with pytest.raises(aiohttp.ClientConnectorCertificateError, match='has no subjectAltName'):
         await call(tmp_path, {'subject': 'CN=ca', 'issuer': 'CN=ca'}, leaf)
+
+
+@pytest.mark.needs('linux')
+def test_a_process_that_is_killed_while_it_loads_its_key_leaves_no_file(tmp_path, monkeypatch):
+    load = ssl.SSLContext.load_cert_chain
+    files_during_the_load = []
+
+    def list_and_load(context, path):
+        files_during_the_load.append(list(tmp_path.iterdir()))
+        load(context, path)
+
+    monkeypatch.setattr('tempfile.tempdir', str(tmp_path))
+    monkeypatch.setattr(ssl.SSLContext, 'load_cert_chain', list_and_load)
+    foreign_client(pair=(bare(KEY, extensions=[HOST]), pem(KEY)), insecure=True)
+    assert files_during_the_load == [[]]

@@ -1,0 +1,32 @@
+"""Files for PEM texts, because Python's `ssl` loads private keys and revocation lists only from a path."""
+
+from __future__ import annotations
+
+import os
+import sys
+import tempfile
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+
+from kcore import linux
+
+
+@contextmanager
+def as_file(parts: Iterable[bytes]) -> Iterator[str]:
+    """The path of a file that holds these PEM texts.
+
+    On Linux the file is in memory, so a killed process leaves no key behind. Elsewhere it has the mode 0600.
+    """
+    text = b'\n'.join(parts)
+    if sys.platform == 'linux' and os.path.isdir('/proc/self/fd'):
+        descriptor = linux.memory_file('certificate')
+        try:
+            os.write(descriptor, text)
+            yield f'/proc/self/fd/{descriptor}'
+        finally:
+            os.close(descriptor)
+    else:
+        with tempfile.NamedTemporaryFile(prefix='kubeling-', suffix='.pem') as file:
+            file.write(text)
+            file.flush()
+            yield file.name
