@@ -1,6 +1,6 @@
 """Make `.venv` from the lock file when it is missing or stale, then run a command of ours in it.
 
-    bootstrap.py [--dev | --mutation | --site] ARGUMENTS-OF-PYTHON…
+    bootstrap.py [--quick | --dev | --mutation | --site] ARGUMENTS-OF-PYTHON…
 
 KUBELING_VENV names another directory than `.venv`, absolute or relative to the checkout.
 
@@ -33,7 +33,8 @@ SELDOM_IMPORTED = (
 )
 # Only development needs these, and they are most of the source code that it installs.
 LOCKS = {
-    '': ('requirements-dev', 'requirements'),
+    '': ('requirements-dev', 'requirements-quick', 'requirements'),
+    '--quick': ('requirements-dev', 'requirements-quick'),
     '--dev': ('requirements-dev',),
     '--mutation': ('requirements-mutation',),
     '--site': ('requirements-site',),
@@ -140,20 +141,22 @@ def install(lock, stamp):
             [sys.executable, '-m', 'venv', VENV],
             'making %s (on Debian, is the package python3-venv installed?)' % folder,
         )
-    run(
-        # The lock is complete. Without --no-deps pip also resolves requirements with extras (`httpx2[http2]`) on its
-        # own, picks a newer release than the locked one and refuses it, since the lock has no hash of it.
-        [PYTHON, '-m', 'pip', 'install', '--quiet', '--disable-pip-version-check', '--no-deps', '--require-hashes']
-        + ([] if other else ['--only-binary', ':all:'])
-        + ['--no-compile', '-r', lock],
-        'installing ' + name,
-    )
+    # With PYTHONDONTWRITEBYTECODE set, every start would compile what is left out here.
+    compile_all = [PYTHON, '-m', 'compileall', '-qq', '-x', SELDOM_IMPORTED]
+    packages = [os.path.dirname(found) for found in glob.glob(os.path.join(glob.escape(ROOT), 'k*', '__init__.py'))]
+    with subprocess.Popen(compile_all + [os.path.join(ROOT, 'scripts')] + packages):  # pip leaves the other cores idle
+        run(
+            # The lock is complete. Without --no-deps pip also resolves requirements with extras (`httpx2[http2]`) on
+            # its own, picks a newer release than the locked one and refuses it, since the lock has no hash of it.
+            [PYTHON, '-m', 'pip', 'install', '--quiet', '--disable-pip-version-check', '--no-deps', '--require-hashes']
+            + ([] if other else ['--only-binary', ':all:'])
+            + ['--no-compile', '-r', lock],
+            'installing ' + name,
+        )
     site = subprocess.check_output([PYTHON, '-c', 'import sysconfig; print(sysconfig.get_path("purelib"))'])
     site = os.fsdecode(site).strip()
     link(site, BIN)
-    # pip would compile on one core. With PYTHONDONTWRITEBYTECODE set, every start would compile what is left out here.
-    packages = [os.path.dirname(found) for found in glob.glob(os.path.join(glob.escape(ROOT), 'k*', '__init__.py'))]
-    subprocess.call([PYTHON, '-m', 'compileall', '-qq', '-j0', '-x', SELDOM_IMPORTED, site] + packages)
+    subprocess.call(compile_all + ['-j0', site])  # pip would compile on one core
     with open(stamp, 'w') as f:
         f.write(digest(lock))
     sys.stderr.write('%.1f s\n' % (time.time() - began))

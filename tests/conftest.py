@@ -9,8 +9,6 @@ from pathlib import Path
 import pytest
 import structlog
 from hypothesis import HealthCheck, settings
-from xdist.remote import Producer
-from xdist.scheduler import LoadScopeScheduling
 
 from tests.support.aiohttp_ways import aiohttp_way
 from tests.support.hush import leaks
@@ -19,11 +17,9 @@ from tests.support.registry.fixture import registry
 
 __all__ = ['aiohttp_way', 'registry']
 pytest_plugins = [
-    f'tests.support.{name}' for name in ('garbage', 'isolation', 'logs', 'tiers', 'repetitions', 'skipping')
+    f'tests.support.{name}'
+    for name in ('garbage', 'isolation', 'logs', 'tiers', 'repetitions', 'scheduling', 'skipping')
 ]
-
-ONE_WORKER = ('tests/processes/cluster/shared/', 'tests/processes/containers/', 'tests/processes/conformance/node/')
-"""The tests of each of these folders share one fixture."""
 
 settings.register_profile(
     'random',
@@ -52,19 +48,6 @@ def _same_logging():
     structlog.configure(**before)
     structlog.contextvars.clear_contextvars()
     assert not final, 'The test made its logging final: the loggers that it used would keep it in all later tests.'
-
-
-class _ByFixtures(LoadScopeScheduling):
-    """Sends tests that share expensive fixtures to one worker. With pytest 9.2, xdist's own groups have no effect."""
-
-    def _split_scope(self, nodeid: str) -> str:
-        if nodeid.startswith('tests/servers/sim/'):
-            return nodeid
-        return next(filter(nodeid.startswith, ONE_WORKER), nodeid.partition('::')[0])
-
-
-def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> LoadScopeScheduling:
-    return _ByFixtures(config, log)
 
 
 @pytest.hookimpl(trylast=True)

@@ -1,28 +1,33 @@
-# The steps of .ci/run, as jobs that run side by side.
+# The presubmit and all area jobs, side by side. The daily run finds what new packages break.
 name: ci
-on: [push, pull_request]
+on:
+  push:
+  pull_request:
+  schedule:
+    - cron: '17 3 * * *'
 permissions:
   contents: read
 jobs:
   quick:
     runs-on: ubuntu-24.04
-    timeout-minutes: 40
+    timeout-minutes: 15
     strategy:
       fail-fast: false
       matrix:
-        script: [./scripts/check, ./scripts/site, ./scripts/test]
+        script: [./scripts/test, ./scripts/check]
     steps:
       - uses: actions/checkout@v4
         with: {persist-credentials: false}
       # Containers need user namespaces, which Ubuntu restricts.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: CI= ${{ matrix.script }}  # a test that needs kubectl may be skipped here
-      - if: matrix.script == './scripts/site'
-        uses: actions/upload-artifact@v4
-        with: {name: site, path: build/site}
-  rest:
+  job:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        name: [servers, smoke, containers, node, cluster, machines, control-plane, testing, tools]
     container:
       image: debian:12
       options: --privileged --init
@@ -35,4 +40,7 @@ jobs:
       - run: git config --system --add safe.directory "$PWD"
       - uses: mamba-org/setup-micromamba@v2
         with: {init-shell: none}
-      - run: .ci/rest
+      - run: .ci/jobs ${{ matrix.name }}
+      - if: matrix.name == 'tools'
+        uses: actions/upload-artifact@v4
+        with: {name: site, path: build/site}

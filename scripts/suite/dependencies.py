@@ -21,7 +21,7 @@ PLATFORMS = (f'x86_64-{MANYLINUX}', f'aarch64-{MANYLINUX}', 'x86_64-apple-darwin
 """The platforms for which docs/start/install.md promises wheels, as uv names them."""
 OLDEST_MACOS = '13.0'
 LOCKS = ('requirements.lock', 'requirements-dev.lock')
-"""The locks that the README's commands install."""
+"""The locks that the scripts install. `requirements-quick.lock` is a part of the second."""
 RANGES = ('pyproject.toml', '--extra=test')
 """The arguments of uv for what `pip install "kubeling[test]"` asks for."""
 

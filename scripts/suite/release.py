@@ -1,6 +1,6 @@
 """Check the current commit, and build its release into dist/: wheel, source archive, site and checksums.
 
-Nothing is tagged or published.
+Nothing is tagged or published. A further run on the same tree skips the tests that have passed.
 """
 
 from __future__ import annotations
@@ -16,12 +16,15 @@ import sys
 import tempfile
 import tomllib
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 from kcore import __version__
 from scripts.imports import ROOT
 from scripts.lab.localcluster import OFFLINE
+from scripts.suite.passed import PassedSteps, TreeChanged
 from tests.support import releases
+from tests.support.jobs import Jobs
 
 BUILD = 'import sys; from setuptools import build_meta; getattr(build_meta, sys.argv[1])(sys.argv[2])'
 REASONS = 'bench/regressions.toml'
@@ -45,6 +48,18 @@ def run(*argv: str | Path, cwd: Path = ROOT) -> str:
     if done.returncode != 0:
         raise StepFailed(f'{" ".join(map(str, argv))} failed:\n{done.stdout}{done.stderr}')
     return done.stdout
+
+
+def run_visibly(command: list[str]) -> None:
+    """Run a check as CI does, with its output on the terminal. Raises StepFailed."""
+    if subprocess.run(command, cwd=ROOT, env={**os.environ, 'CI': 'true'}, check=False).returncode != 0:
+        raise StepFailed(f'{" ".join(command)} failed')
+
+
+def commands_of_tests(checkout: Path) -> list[list[str]]:
+    """The checks, the quick tests and each job in all its setups. Together they have all tests of `--full`."""
+    jobs = [['scripts/test', '--job', name, '--full'] for name in Jobs(checkout).by_name]
+    return [['scripts/check'], ['scripts/test'], *jobs]
 
 
 def obstacles(checkout: Path, version: str) -> Iterator[str]:
@@ -116,22 +131,16 @@ def write_checksums(folder: Path) -> None:
 
 
 def release(into: Path, *, with_tests: bool) -> None:
-    """Run all steps. The folder `into` gets its files only if every step has passed. Raises StepFailed."""
-    print(f'· counting instructions beside {releases.LAST}', flush=True)
-    check_instructions()
+    """Run all steps. The folder `into` gets its files only if every step has passed. Raises StepFailed, TreeChanged."""
+    passed = PassedSteps(ROOT)
+    passed.run(f'the count of instructions beside {releases.LAST}', check_instructions)
+    # These run each time, because other projects may have made releases since the last run.
     print('· resolving the dependencies to wheels for each platform', flush=True)
     run('scripts/dependencies', 'wheels')
-    # These run also for a commit that has passed all tests, because other projects may have made releases since then.
-    commands = [['scripts/dependencies', 'lowest'], ['scripts/dependencies', 'newest']]
-    commands.append(ON_ANY_AIOHTTP)
-    if with_tests:
-        npm = ['npm', '--prefix', 'scripts/ui']
-        if not shutil.which('npm'):
-            raise StepFailed("the dashboard's checks need npm")
-        commands += [['scripts/check'], [*npm, 'ci'], [*npm, 'run', 'check'], ['scripts/test', '--full']]
-    for command in commands:
-        if subprocess.run(command, cwd=ROOT, env={**os.environ, 'CI': 'true'}, check=False).returncode != 0:
-            raise StepFailed(f'{" ".join(command)} failed')
+    for end in ('lowest', 'newest'):
+        run_visibly(['scripts/dependencies', end])
+    for command in [ON_ANY_AIOHTTP, *(commands_of_tests(ROOT) if with_tests else ())]:
+        passed.run(' '.join(command), partial(run_visibly, command))
     with tempfile.TemporaryDirectory(prefix='kubeling-release-') as name:
         scratch = Path(name)
         files = scratch / 'dist'
@@ -153,7 +162,7 @@ def main() -> int:
     parser.add_argument(
         '--without-tests',
         action='store_true',
-        help='for a commit that has passed both .ci/run and ./scripts/test --full',
+        help='for a commit that has passed .ci/run, every job and ./scripts/test --full',
     )
     args = parser.parse_args()
     into = ROOT / 'dist' / __version__
@@ -162,7 +171,7 @@ def main() -> int:
         if found:
             raise StepFailed('\n✗ '.join(found))
         release(into, with_tests=not args.without_tests)
-    except StepFailed as error:
+    except (StepFailed, TreeChanged) as error:
         print(f'✗ {error}', file=sys.stderr)
         return 1
     print(f'✓ {into} has {", ".join(sorted(file.name for file in into.iterdir()))}')

@@ -8,20 +8,14 @@ import sys
 from pathlib import Path
 
 from scripts.lab import guard
+from scripts.suite.changes import changed_files
 from scripts.suite.run import CORES, PYTEST, ROOT, guarded, run_tests
-
-TEST_FILES = ':(glob)tests/**/test_*.py'
 
 
 def changed_tests(checkout: Path, since: str) -> list[str]:
     """The test files that are new or differ from a commit. Raises CalledProcessError, or OSError without Git."""
-
-    def listed(*words: str) -> list[str]:
-        return subprocess.check_output(['git', *words, '--', TEST_FILES], cwd=checkout, text=True).splitlines()
-
-    changed = listed('diff', '--name-only', '--diff-filter=d', '--merge-base', since)
-    untracked = listed('ls-files', '--others', '--exclude-standard')
-    return sorted(changed + untracked)
+    files = [file for file in changed_files(checkout, since) if file.startswith('tests/')]
+    return [file for file in files if Path(file).match('test_*.py') and (checkout / file).exists()]
 
 
 def repeat(tests: list[str], times: int) -> int:

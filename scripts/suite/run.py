@@ -1,9 +1,10 @@
-"""`./scripts/test`: one pytest run. `--full` also repeats some tests on the oldest and the newest Python."""
+"""`./scripts/test`: one pytest run. A job can add commands, and tests on the oldest and the newest Python."""
 
 from __future__ import annotations
 
 import argparse
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -11,6 +12,7 @@ from pathlib import Path
 
 from scripts.lab import guard
 from scripts.lab.systems import require_linux
+from tests.support.jobs import Job, Jobs
 from tests.support.needs import SUPPORTED_PYTHONS, complaint, is_fatal, is_met
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -35,7 +37,7 @@ PYTHON_DEPENDENT = (
 )
 """The tests of what differs between Pythons: asyncio's internals, TLS, imports, annotations, forks and `os`."""
 PYTHON_DEPENDENT_IN_CI = ('tests/processes/mission', 'tests/unit/kcore')
-"""The part of those that `--rest` repeats."""
+"""The part of those that is repeated without `--full`."""
 
 
 def guarded(name: str) -> dict[str, str]:
@@ -44,7 +46,7 @@ def guarded(name: str) -> dict[str, str]:
 
 
 def run_tests(argv: list[str], environment: dict[str, str]) -> int:
-    """Run pytest, and return its exit code. After a signal it prints its result so far."""
+    """Run pytest or another check, and return its exit code. After a signal it prints its result so far."""
     with (
         subprocess.Popen(argv, cwd=ROOT, env=environment) as process,
         guard.winding_down(lambda: process.send_signal(signal.SIGINT)),
@@ -72,23 +74,57 @@ def on_other_pythons(folders: tuple[str, ...], environment: dict[str, str]) -> l
     return failed
 
 
-def main() -> int:
+def run_commands(job: Job, environment: dict[str, str]) -> bool:
+    """Run a job's commands until one fails. Returns whether all have passed."""
+    for command in job.commands:
+        print(f'· {command}', flush=True)
+        argv = shlex.split(command)
+        try:
+            code = run_tests(argv, environment)
+        except FileNotFoundError:
+            print(f'✗ the job {job.name} needs {argv[0]}, which is not on the PATH')
+            return False
+        if code != 0:
+            print(f'✗ {command} failed')
+            return False
+    return True
+
+
+def parse(jobs: Jobs) -> tuple[argparse.Namespace, list[str]]:
+    """Our own options, and the arguments that are only pytest's."""
+    listed = '\n'.join(f'  {job.name:15} {job.about}' for job in jobs.by_name.values())
     parser = argparse.ArgumentParser(
         prog='./scripts/test',
         description="Runs Kubeling's own tests. Without options it needs only Python.",
-        epilog='Other arguments go to pytest, for example: ./scripts/test -k rollout -x',
+        epilog=f'jobs:\n{listed}\n\nOther arguments go to pytest, for example: ./scripts/test -k rollout -x',
+        formatter_class=argparse.RawDescriptionHelpFormatter,
         allow_abbrev=False,
     )
-    scope = parser.add_mutually_exclusive_group()
-    scope.add_argument('--full', action='store_true', help='add whole servers, containers and outside programs')
-    scope.add_argument('--rest', action='store_true', help='run what --full adds, each test in one setup')
-    args, for_pytest = parser.parse_known_args()
-    if args.full or args.rest:
-        require_linux('test --full', 'for real pods and containers')
-    argv = [*PYTEST, *(argument for argument in sys.argv[1:] if argument != '--')]
+    parser.add_argument('--job', choices=jobs.by_name, metavar='NAME', help='run one job, each test in one setup')
+    parser.add_argument('--rest', action='store_true', help='run the tests of all jobs, each in one setup')
+    parser.add_argument('--full', action='store_true', help='run all tests, or those of --job, in all their setups')
+    args, for_pytest = parser.parse_known_args([argument for argument in sys.argv[1:] if argument != '--'])
+    if args.rest and (args.full or args.job):
+        parser.error('--rest cannot be combined with --full or --job')
+    return args, for_pytest
+
+
+def main() -> int:
+    jobs = Jobs(ROOT)
+    args, for_pytest = parse(jobs)
+    job = jobs.by_name.get(args.job)
+    if job or args.full or args.rest:
+        require_linux('test --job' if job else 'test --full', 'for real pods and containers')
     environment = guarded('test')
-    code = run_tests(argv, environment)
-    if code != 0 or for_pytest or not (args.full or args.rest):
+    is_whole = not for_pytest
+    if job and is_whole and not run_commands(job, environment):
+        return 1
+    options = [f'--{name}' for name in ('full', 'rest') if getattr(args, name)]
+    if job:
+        options.append(f'--job={job.name}')  # pytest takes a separate word for a path until it has loaded our plugins
+    code = run_tests([*PYTEST, *options, *for_pytest], environment)
+    has_other_pythons = job.other_pythons if job else args.full or args.rest
+    if code != 0 or not (is_whole and has_other_pythons):
         return code
     failed = on_other_pythons(PYTHON_DEPENDENT if args.full else PYTHON_DEPENDENT_IN_CI, environment)
     if failed:

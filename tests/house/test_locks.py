@@ -53,7 +53,7 @@ def missing(wanted: list[Requirement], lock: dict[str, str]) -> list[str]:
     return problems
 
 
-@pytest.mark.parametrize('name', ['requirements.lock', 'requirements-dev.lock'])
+@pytest.mark.parametrize('name', ['requirements.lock', 'requirements-quick.lock', 'requirements-dev.lock'])
 def test_a_lock_file_names_all_that_its_packages_need(name: str) -> None:
     lock = locked((ROOT / name).read_text())
     assert lock
@@ -82,6 +82,12 @@ def test_the_change_log_begins_with_the_version_of_the_package() -> None:
 def test_users_get_the_versions_that_were_tested_and_documented(name: str) -> None:
     users = locked((ROOT / 'requirements.lock').read_text())
     assert users.items() - locked((ROOT / name).read_text()).items() == set()
+
+
+def test_the_quick_lock_has_the_users_packages_and_the_versions_of_the_other_tests() -> None:
+    users, quick, dev = (locked((ROOT / f'requirements{name}.lock').read_text()) for name in ('', '-quick', '-dev'))
+    assert users.items() - quick.items() == set()
+    assert quick.items() - dev.items() == set()
 
 
 @pytest.mark.parametrize('name', ['mutation', 'site'])

@@ -1,4 +1,4 @@
-"""The suite's plugins for tiers and for the isolation of workers, on a small suite with the same folders."""
+"""The suite's plugins for tiers, jobs and workers, on a small suite with the same folders."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ import sys
 
 import pytest
 
+from tests.support import cpu_times, jobs
+from tests.support.cpu_times import Cost
 from tests.support.paths import ROOT
 
 FOLDERS = ('unit', 'servers', 'processes', 'processes/mission')
@@ -30,6 +32,19 @@ import pytest
 @pytest.mark.parametrize('case', ['a', 'b', pytest.param('c', marks=pytest.mark.repetition)])
 def test_repeated(case, user): pass
 """
+JOBS = """
+[jobs]
+smoke = { about = "", tests = ["tests/servers", "tests/processes/test_it.py::test_of_smoke"] }
+area = { about = "", tests = ["tests/processes/test_it.py"] }
+[sources]
+"""
+BUSY_DAEMON = """
+import subprocess, sys
+
+def test_it():
+    program = 'import os, time\\nif not os.fork():\\n    while time.process_time() < 1: pass'
+    subprocess.run([sys.executable, '-c', program], stdout=subprocess.PIPE)  # the pipe closes when the orphan ends
+"""
 
 
 @pytest.fixture
@@ -39,6 +54,7 @@ def run(tmp_path):
     for folder in (tmp_path / 'tests' / name for name in FOLDERS):
         folder.mkdir(parents=True)
         (folder / 'test_it.py').write_text(f'print("imported {folder.name}")\ndef test_of_{folder.name}(): pass')
+    (tmp_path / jobs.FILE).write_text(JOBS)
 
     def output(*words):
         env = {'PATH': os.defpath, 'HOME': str(tmp_path), 'PYTHONPATH': str(ROOT)}
@@ -55,6 +71,10 @@ def run(tmp_path):
         ([], ['mission', 'unit']),
         (['--full'], ['mission', 'processes', 'servers', 'unit']),
         (['--rest'], ['processes', 'servers']),
+        (['--job=area'], ['processes']),
+        (['--rest', '--ignore', 'tests/servers'], ['processes']),
+        (['--full', '--ignore=tests/processes', '--ignore-glob=*/unit'], ['servers']),
+        (['--job=smoke', '--ignore=tests/processes/test_it.py'], ['servers']),
         (['tests/servers'], ['servers']),
         (['tests/processes/test_it.py::test_of_processes'], ['processes']),
     ],
@@ -64,6 +84,37 @@ def test_a_run_collects_only_its_own_tests(run, words, expected):
     assert sorted(re.findall(r'imported (\w+)', text)) == expected, text
     assert sorted(re.findall(r'test_of_(\w+) PASSED', text)) == expected, text
     assert ('Left for ./scripts/test --full' in text) == (not words), text
+
+
+def test_each_test_of_a_file_runs_in_one_job(run, tmp_path):
+    (tmp_path / 'tests/processes/test_it.py').write_text('def test_of_smoke(): pass\ndef test_of_smoke_too(): pass')
+    assert re.findall(r'test_of_(\w+) PASSED', run('--job=smoke')) == ['smoke', 'servers']
+    assert re.findall(r'test_of_(\w+) PASSED', run('--job=area')) == ['smoke_too']
+    assert "there is no job 'other'; choose from smoke, area" in run('--job=other')
+
+
+def test_the_file_with_the_longest_recorded_time_begins_first(run, tmp_path):
+    (tmp_path / 'tests/servers/test_new.py').write_text('def test_of_new(): pass')
+    (tmp_path / 'tests/processes/test_it.py').write_text('def test_of_smoke(): pass')
+    costs = {
+        ('smoke', 'tests/processes/test_it.py'): Cost(1, 9, 2),
+        ('smoke', 'tests/servers/test_it.py'): Cost(1, 1, 3),
+    }
+    cpu_times.write(tmp_path, costs)
+    text = run('-p', 'xdist', '-p', 'tests.support.scheduling', '-n1', '--job=smoke')
+    assert re.findall(r'PASSED \S+::test_of_(\w+)', text) == ['servers', 'smoke', 'new'], text
+
+
+@pytest.mark.needs('root', 'cgroups-v2')
+def test_the_recorded_cpu_time_of_a_file_includes_its_daemons_and_replaces_the_rows_of_its_job(run, tmp_path):
+    (tmp_path / 'tests/processes/test_it.py').write_text(BUSY_DAEMON)
+    cpu_times.write(tmp_path, {('area', 'deleted.py'): Cost(1, 1, 1), ('smoke', 'other.py'): Cost(2, 3, 4)})
+    text = run('-p', 'xdist', '-p', 'tests.support.record_cpu', '-n1', '--job=area')
+    costs = cpu_times.read(tmp_path)
+    assert list(costs) == [('area', 'tests/processes/test_it.py'), ('smoke', 'other.py')], text
+    assert costs['area', 'tests/processes/test_it.py'].cpu_s >= 1
+    assert costs['smoke', 'other.py'] == Cost(2, 3, 4)
+    assert 'for one whole job' in run('-p', 'xdist', '-p', 'tests.support.record_cpu', '-n1', '--job=area', '-k', 'it')
 
 
 def test_a_keyword_finds_a_test_in_any_tier(run):
@@ -92,9 +143,11 @@ def test_two_workers_use_the_same_port_and_the_same_file_of_their_home(run, tmp_
 
 
 def test_only_the_run_of_ci_leaves_out_repetitions_and_it_keeps_each_case_in_one_setup(run, tmp_path):
-    def passed(scope):
-        return re.findall(r'test_repeated\[(.*)\] PASSED', run('-p', 'tests.support.repetitions', scope))
+    def passed(*scope):
+        return re.findall(r'test_repeated\[(.*)\] PASSED', run('-p', 'tests.support.repetitions', *scope))
 
     (tmp_path / 'tests/servers/test_it.py').write_text(REPEATED)
     assert len(passed('--full')) == len(passed('tests/servers')) == 6
     assert sorted(passed('--rest')) in (['a-ann', 'b-bob'], ['a-bob', 'b-ann'])
+    assert passed('--job=smoke') == passed('--rest')
+    assert passed('--job=smoke', '--full') == passed('--full')

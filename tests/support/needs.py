@@ -104,6 +104,10 @@ def _control_groups() -> bool:
     return any(os.access(f'/sys/fs/cgroup/{file}', os.W_OK) for file in ('memory/tasks', 'cgroup.subtree_control'))
 
 
+def _cgroups_v2() -> bool:
+    return any(os.access(f'/sys/fs/cgroup/{folder}/cgroup.subtree_control', os.W_OK) for folder in ('.', 'unified'))
+
+
 def _history() -> bool:
     return _succeeds('git', '-C', str(Path(__file__).parent), 'cat-file', '-e', '7cb9d41')
 
@@ -121,6 +125,7 @@ NEEDS: dict[str, Need] = {
     ),
     'cgroups': Need(_control_groups, 'run as root where /sys/fs/cgroup is writable'),
     'cgroups-v1': Need(lambda: os.access('/sys/fs/cgroup/pids', os.W_OK), 'boot with control groups of version 1'),
+    'cgroups-v2': Need(_cgroups_v2, 'run as root where cgroup v2 is mounted and writable'),
     'linux-headers': debian('linux-libc-dev', '/usr/include/x86_64-linux-gnu/asm/unistd_64.h'),
     'mount': debian('mount', 'mount'),
     'tested-aiohttp': Need(_tested_aiohttp, 'install the aiohttp of requirements.lock'),

@@ -1,4 +1,4 @@
-"""A pytest plugin for the mark `repetition`, which keeps a test's further setups out of `--rest`, and so out of CI.
+"""A pytest plugin for the mark `repetition`, which keeps a test's further setups out of the jobs and out of `--rest`.
 
 Without arguments, the mark says that a test or one of its parameters repeats what CI checks in another setup.
 `repetition('user')` says that the values of the parameter `user` are setups, of which CI needs only one.
@@ -19,7 +19,7 @@ def in_ci(kept: Collection[object], of: Collection[object]) -> list[object]:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line('markers', 'repetition(*parameters): setups of a test that --rest leaves to --full')
+    config.addinivalue_line('markers', 'repetition(*parameters): setups of a test that only --full runs')
 
 
 def _repetitions(items: list[pytest.Item]) -> set[pytest.Item]:
@@ -46,7 +46,7 @@ def _repetitions(items: list[pytest.Item]) -> set[pytest.Item]:
 
 @pytest.hookimpl(trylast=True)  # a folder's conftest.py first removes the setups that cannot run a test
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if config.getoption('rest'):
+    if (config.getoption('rest') or config.getoption('job')) and not config.getoption('full'):
         left_out = _repetitions(items)
         config.hook.pytest_deselected(items=[item for item in items if item in left_out])
         items[:] = [item for item in items if item not in left_out]

@@ -1,22 +1,25 @@
 """A pytest plugin for the tiers of tests, each of which is a folder of `tests/`.
 
-It chooses the folders that a run collects, keeps processes out of the lower tiers, and names the slow tests.
+It chooses the folders or the job that a run collects, keeps processes out of the lower tiers, and names slow tests.
 """
 
 from __future__ import annotations
 
 import os
 import subprocess
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Sequence
 from pathlib import Path
 
 import pytest
+
+from tests.support import jobs
 
 UNIT = 'tests/unit/'
 SERVERS = 'tests/servers/'
 PROCESSES = 'tests/processes/'
 MISSION = 'tests/processes/mission/'
 """The few tests with real processes that the quick run has too."""
+QUICK = (MISSION, UNIT)
 BUDGETS_S = {UNIT: 2, SERVERS: 20, PROCESSES: 120}
 """The summary names a test that takes longer than this. The test does not fail, because machines differ."""
 MOST_NAMED = 10
@@ -25,32 +28,60 @@ LEFT_OUT = (
     f'and most tests of real processes, containers and outside programs ({PROCESSES}).',
 )
 _STARTED = pytest.StashKey[list[str]]()
+_JOBS = pytest.StashKey[jobs.Jobs]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption('--full', action='store_true', help='run all three tiers')
+    parser.addoption('--full', action='store_true', help='run all three tiers; with --job, all setups of that job')
     parser.addoption('--rest', action='store_true', help='run what --full adds, each test in one setup')
+    parser.addoption('--job', metavar='NAME', help=f'run one job of {jobs.FILE}')
 
 
-def _folders(config: pytest.Config) -> tuple[str, ...]:
-    """The folders to collect, slowest first. There are none if the command line names its own paths."""
+def _chosen_paths(config: pytest.Config) -> Sequence[str]:
+    """The folders, files and tests to collect. There are none if the command line names its own paths."""
     if config.args_source != pytest.Config.ArgsSource.TESTPATHS:
         return ()
+    if config.getoption('job'):
+        return config.stash[_JOBS].by_name[config.getoption('job')].tests
     if config.getoption('rest'):
         return PROCESSES, SERVERS
     if any(config.getoption(name, None) for name in ('full', 'keyword', 'markexpr', 'lf')):
         return PROCESSES, SERVERS, UNIT
-    return MISSION, UNIT
+    return QUICK
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.args = list(_folders(config)) or config.args
+    job = config.getoption('job')
+    if job is not None:
+        config.stash[_JOBS] = jobs.Jobs(config.rootpath)
+        names = config.stash[_JOBS].by_name
+        if job not in names:
+            raise pytest.UsageError(f'there is no job {job!r}; choose from {", ".join(names)}')
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Leave out what the run has not chosen.
+
+    The chosen paths are not passed as arguments, because pytest applies no `--ignore` to those.
+    """
     if config.getoption('rest') and collection_path == config.rootpath / MISSION:
         return True
+    chosen = [str(config.rootpath / path) for path in _chosen_paths(config)]
+    if chosen and not any(jobs.overlap(path, str(collection_path)) for path in chosen):
+        return True
     return None
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None, object, object]:
+    """Leave out the tests of other jobs. This comes last, so that a test has the same setup as in `--rest`."""
+    result = yield
+    job = config.getoption('job')
+    if job is not None:
+        owners = {item: config.stash[_JOBS].owner(item.nodeid) for item in items}
+        config.hook.pytest_deselected(items=[item for item in items if owners[item] != job])
+        items[:] = [item for item in items if owners[item] == job]
+    return result
 
 
 @pytest.hookimpl(wrapper=True)
@@ -91,6 +122,6 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
             terminalreporter.line(f'{report.duration:7.1f} s  {report.nodeid}')
         if len(slow) > MOST_NAMED:
             terminalreporter.line(f'    and {len(slow) - MOST_NAMED} more; --durations=N lists them')
-    if MISSION in _folders(config):
+    if _chosen_paths(config) == QUICK:
         for line in LEFT_OUT:
             terminalreporter.line(line)

@@ -133,6 +133,7 @@ def test_a_script_that_needs_linux_says_so_in_one_line(mac):
         'scripts.everyday_run',
         'scripts.soak_run',
         'scripts.suite.run --full',
+        'scripts.suite.run --job smoke',
         'scripts.suite.check',
     )
     lines = mac.python('-c', EACH_MODULE, *commands).splitlines()

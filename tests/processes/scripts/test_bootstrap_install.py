@@ -21,7 +21,8 @@ def script(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ModuleType:
     """The script in an empty checkout on a supported system. It notes its commands in `ran` instead of running them."""
     (tmp_path / 'scripts').mkdir()
     (tmp_path / 'requirements.lock').write_text('a==1')
-    (tmp_path / 'requirements-dev.lock').write_text('a==1\nb==1')
+    (tmp_path / 'requirements-quick.lock').write_text('a==1\nb==1')
+    (tmp_path / 'requirements-dev.lock').write_text('a==1\nb==1\nc==1')
     venv.create(tmp_path / 'envs' / 'other', with_pip=False, symlinks=True)
     monkeypatch.setenv('KUBELING_VENV', 'envs/other/')
     spec = spec_from_file_location('bootstrap', shutil.copy(ROOT / 'scripts' / 'bootstrap.py', tmp_path / 'scripts'))
@@ -43,6 +44,7 @@ def test_wheels_are_installed_once_into_the_directory_that_kubeling_venv_names(
     script: ModuleType, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     script.ensure('--dev')
+    script.ensure('--quick')
     script.ensure('')
     [pip] = script.ran
     assert pip[0] == str(tmp_path / 'envs' / 'other' / 'bin' / 'python')
@@ -50,6 +52,12 @@ def test_wheels_are_installed_once_into_the_directory_that_kubeling_venv_names(
     assert '!' not in capsys.readouterr().err
     assert (tmp_path / 'envs' / 'other.lock').exists()
     assert not list(tmp_path.glob('.venv*'))
+
+
+def test_the_quick_tests_install_less_and_the_other_tests_add_the_rest(script: ModuleType) -> None:
+    for option in ('--quick', '', '--quick', '--dev'):
+        script.ensure(option)
+    assert [Path(pip[-1]).name for pip in script.ran] == ['requirements-quick.lock', 'requirements-dev.lock']
 
 
 @pytest.mark.parametrize(

@@ -1,14 +1,16 @@
-"""What `./scripts/release` asks of a commit before it builds anything."""
+"""What `./scripts/release` asks of a commit before it builds anything, and how it resumes."""
 
 from __future__ import annotations
 
 import json
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from bench.figures import Figures, Result
-from scripts.suite.release import REASONS, obstacles, regressions, run
+from scripts.suite.passed import PassedSteps, TreeChanged
+from scripts.suite.release import REASONS, StepFailed, obstacles, regressions, run
 from tests.support.releases import LAST
 
 pytestmark = pytest.mark.needs('git')
@@ -27,6 +29,7 @@ def checkout(tmp_path: Path) -> Path:
     """A repository whose only commit is ready to be released as 1.0.0."""
     run('git', 'init', cwd=tmp_path)
     commit(tmp_path, {'CHANGELOG.md': '# Changes\n\n## 1.0.0\n\nNotes.\n', 'tests/released/1.0.0.txt': 'a:b\n'})
+    (tmp_path / '.git/info/exclude').write_text('/build/')
     return tmp_path
 
 
@@ -61,3 +64,30 @@ def test_three_percent_more_instructions_need_a_reason_that_names_the_last_relea
     found = list(regressions(checkout, counted))
     assert [line.split()[0] for line in found] == ['higher', 'lapsed', 'blank']
     assert f'takes 1,031 instructions, and took 1,000 in {LAST}' in found[0]
+
+
+def steps_that_run(checkout: Path, *names: str) -> list[str]:
+    ran = []
+    passed = PassedSteps(checkout)
+    for name in names:
+        passed.run(name, partial(ran.append, name))
+    return ran
+
+
+def test_a_release_resumes_after_the_steps_that_have_passed_on_the_same_tree(checkout: Path) -> None:
+    assert steps_that_run(checkout, 'first') == ['first']
+    with pytest.raises(StepFailed):
+        PassedSteps(checkout).run('second', partial(run, 'false'))
+    assert steps_that_run(checkout, 'first', 'second') == ['second']
+    commit(checkout, {'later': ''})
+    assert steps_that_run(checkout, 'first', 'second') == ['first', 'second']
+
+
+@pytest.mark.parametrize('is_committed', [False, True])
+def test_a_step_has_not_passed_if_the_checkout_changed_while_it_ran(checkout: Path, is_committed: bool) -> None:
+    before = run('git', 'rev-parse', 'HEAD', cwd=checkout).strip()
+    edit = partial(commit, checkout, {'CHANGELOG.md': ''}) if is_committed else (checkout / 'CHANGELOG.md').unlink
+    with pytest.raises(TreeChanged):
+        PassedSteps(checkout).run('step', edit)
+    run('git', 'reset', '--hard', before, cwd=checkout)
+    assert steps_that_run(checkout, 'step') == ['step']

@@ -1,14 +1,18 @@
-"""The scripts that run the tests, and that repeat them beside busy loops."""
+"""The scripts that run the tests, that name a change's jobs, and that repeat tests beside busy loops."""
 
 from __future__ import annotations
 
+import os
 import signal
 import subprocess
 
 import pytest
 
+from scripts.suite import jobs
 from scripts.suite.repeat import changed_tests
+from scripts.suite.run import run_commands
 from tests.support.commands import started
+from tests.support.jobs import Job
 
 FEW_PLUGINS = {'PYTEST_ADDOPTS': '--disable-plugin-autoload -p xdist'}
 LEAVES_A_DAEMON = """
@@ -19,6 +23,10 @@ def test_first(): pass
 def test_second():
     subprocess.run(['setsid', '--fork', 'sleep', '1002'])
     time.sleep(1000)
+"""
+THREE_JOBS = """
+jobs = { a = { about = "", tests = [] }, b = { about = "", tests = [] }, c = { about = "", tests = [] } }
+sources = { old = ["a"], "née" = ["c"] }
 """
 PASSES_ONCE = """
 import pathlib
@@ -40,6 +48,42 @@ def test_edited_and_new_test_files_count_as_changed(tmp_path):
     for name in ('test_edited.py', 'test_new.py', 'helper.py'):
         (folder / name).write_text('changed')
     assert changed_tests(tmp_path, 'HEAD') == ['tests/unit/test_edited.py', 'tests/unit/test_new.py']
+
+
+@pytest.mark.needs('git')
+def test_the_jobs_of_a_change_include_those_of_a_moved_files_old_path(tmp_path, monkeypatch, capsys):
+    def printed(*arguments):
+        monkeypatch.setattr('sys.argv', ['jobs', *arguments])
+        jobs.main()
+        return capsys.readouterr().out
+
+    def git(*words):
+        subprocess.run(
+            ['git', '-c', 'user.name=a', '-c', 'user.email=a@example.test', *words], cwd=tmp_path, check=True
+        )
+
+    monkeypatch.setattr(jobs, 'ROOT', tmp_path)
+    (tmp_path / 'tests').mkdir()
+    (tmp_path / 'tests/jobs.toml').write_text(THREE_JOBS)
+    (tmp_path / 'old').write_text('content')
+    git('init')
+    git('add', '.')
+    git('commit', '--message=Begin')
+    git('mv', 'old', 'née')
+    git('commit', '--message=Move')
+    assert printed('--since=HEAD~') == 'a\nc\n'
+    assert printed('--since=HEAD~', '--why') == 'a\n    old\nc\n    née\n'
+    for arguments, complaint in (((), 'no file has changed since HEAD'), (['--since=nothing'], 'Git cannot list')):
+        with pytest.raises(SystemExit, match='2'):
+            printed(*arguments)
+        assert complaint in capsys.readouterr().err
+
+
+@pytest.mark.parametrize('second', ['false', 'no-such-program'])
+def test_the_first_failed_command_ends_a_job(tmp_path, second):
+    job = Job('a', '', [], commands=(f'touch {tmp_path}/first', second, f'touch {tmp_path}/third'))
+    assert not run_commands(job, dict(os.environ))
+    assert [path.name for path in tmp_path.iterdir()] == ['first']
 
 
 def test_the_first_failed_run_ends_the_script_and_its_busy_loops(tmp_path):

@@ -1,15 +1,11 @@
-"""The sources of the site, and the workflow that builds it. `./scripts/site` itself is a step of `.ci/run`."""
+"""The sources of the site. `./scripts/site` itself is a command of the job `tools`."""
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
-
-import yaml
 
 from scripts.website import sources
 from scripts.website.__main__ import remote_files
-from tests.support.paths import ROOT
 
 
 def test_the_sources_have_the_reference_the_pictures_and_a_sidebar_in_the_order_of_the_index(tmp_path: Path) -> None:
@@ -35,10 +31,3 @@ def test_a_file_from_another_host_is_found_and_a_link_to_one_is_not(tmp_path: Pa
     (tmp_path / 'theme.css').write_text('@import "https://e.test"; a { background: url(http://f.test/g) }')
     found = [line.partition(' loads ')[2] for line in remote_files(tmp_path)]
     assert found == ['//b.test/x.js', 'https://c.test', 'https://e.test', 'http://f.test/g']
-
-
-def test_the_workflow_runs_the_scripts_of_continuous_integration() -> None:
-    jobs = yaml.safe_load((ROOT / '.github/workflows/ci.yaml').read_text())['jobs']
-    in_workflow = [*jobs['quick']['strategy']['matrix']['script'], jobs['rest']['steps'][-1]['run']]
-    in_script = re.findall(r'^(?:nice |CI= )?(\.\S*/\S*)', (ROOT / '.ci/run').read_text(), re.MULTILINE)
-    assert sorted(in_workflow) == sorted(in_script)
