@@ -27,7 +27,8 @@ def main() -> int:
     if not files:  # silence would pass for "no job is due"
         parser.error(f'no file has changed since {args.since}; name the commit before your change with --since')
     jobs = Jobs(ROOT)
-    causes = {name: [file for file in files if name in jobs.concerned_by(file)] for name in jobs.areas}
+    concerned = {file: jobs.concerned_by(file) for file in files}
+    causes = {name: [file for file in files if name in concerned[file]] for name in jobs.areas}
     for name in jobs.areas:
         if causes[name]:
             print(name, *(causes[name] if args.why else ()), sep='\n    ')

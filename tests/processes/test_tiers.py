@@ -38,6 +38,14 @@ smoke = { about = "", tests = ["tests/servers", "tests/processes/test_it.py::tes
 area = { about = "", tests = ["tests/processes/test_it.py"] }
 [sources]
 """
+PROPERTY = """
+import pytest
+
+def test_of_unit(): pass
+
+@pytest.mark.hypothesis
+def test_of_property(): pass
+"""
 BUSY_DAEMON = """
 import subprocess, sys
 
@@ -70,9 +78,9 @@ def run(tmp_path):
     [
         ([], ['mission', 'unit']),
         (['--full'], ['mission', 'processes', 'servers', 'unit']),
-        (['--rest'], ['processes', 'servers']),
+        (['--rest', '--ignore=tests/unit'], ['processes', 'servers']),
         (['--job=area'], ['processes']),
-        (['--rest', '--ignore', 'tests/servers'], ['processes']),
+        (['--rest', '--ignore', 'tests/servers', '--ignore', 'tests/unit'], ['processes']),
         (['--full', '--ignore=tests/processes', '--ignore-glob=*/unit'], ['servers']),
         (['--job=smoke', '--ignore=tests/processes/test_it.py'], ['servers']),
         (['tests/servers'], ['servers']),
@@ -91,6 +99,17 @@ def test_each_test_of_a_file_runs_in_one_job(run, tmp_path):
     assert re.findall(r'test_of_(\w+) PASSED', run('--job=smoke')) == ['smoke', 'servers']
     assert re.findall(r'test_of_(\w+) PASSED', run('--job=area')) == ['smoke_too']
     assert "there is no job 'other'; choose from smoke, area" in run('--job=other')
+
+
+def test_a_property_test_of_the_first_tier_runs_with_its_job_and_not_with_the_quick_tests(run, tmp_path):
+    def passed(*words):
+        return re.findall(r'tests/unit/\S+::test_of_(\w+) PASSED', run(*words))
+
+    (tmp_path / 'tests/unit/test_it.py').write_text(PROPERTY)
+    (tmp_path / jobs.FILE).write_text(JOBS.replace('"tests/servers"', '"tests/unit"'))
+    assert passed() == ['unit']
+    assert passed('--job=smoke') == passed('--job=smoke', '--full') == passed('--rest') == ['property']
+    assert passed('--full') == passed('tests/unit') == ['unit', 'property']
 
 
 def test_the_file_with_the_longest_recorded_time_begins_first(run, tmp_path):

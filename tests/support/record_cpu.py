@@ -18,7 +18,7 @@ import pytest
 from tests.support import cpu_times
 from tests.support.cpu_times import Cost
 
-OTHER_SELECTIONS = ('full', 'rest', 'keyword', 'markexpr', 'lf', 'ignore', 'ignore_glob', 'deselect')
+OTHER_SELECTIONS = ('full', 'rest', 'keyword', 'markexpr', 'lf', 'ignore', 'ignore_glob', 'deselect', 'collectonly')
 """The options with which a run has other tests than its job."""
 
 

@@ -24,7 +24,7 @@ BUDGETS_S = {UNIT: 2, SERVERS: 20, PROCESSES: 120}
 """The summary names a test that takes longer than this. The test does not fail, because machines differ."""
 MOST_NAMED = 10
 LEFT_OUT = (
-    f'Left for ./scripts/test --full: whole servers and simulations ({SERVERS}),',
+    f'Left for ./scripts/test --full: property tests, whole servers and simulations ({SERVERS}),',
     f'and most tests of real processes, containers and outside programs ({PROCESSES}).',
 )
 _STARTED = pytest.StashKey[list[str]]()
@@ -43,9 +43,7 @@ def _chosen_paths(config: pytest.Config) -> Sequence[str]:
         return ()
     if config.getoption('job'):
         return config.stash[_JOBS].by_name[config.getoption('job')].tests
-    if config.getoption('rest'):
-        return PROCESSES, SERVERS
-    if any(config.getoption(name, None) for name in ('full', 'keyword', 'markexpr', 'lf')):
+    if any(config.getoption(name, None) for name in ('full', 'rest', 'keyword', 'markexpr', 'lf')):
         return PROCESSES, SERVERS, UNIT
     return QUICK
 
@@ -74,14 +72,30 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None, object, object]:
-    """Leave out the tests of other jobs. This comes last, so that a test has the same setup as in `--rest`."""
+    """Leave out the tests of other runs. This comes last, so that a job's test has the same setup as in `--rest`."""
     result = yield
-    job = config.getoption('job')
-    if job is not None:
-        owners = {item: config.stash[_JOBS].owner(item.nodeid) for item in items}
-        config.hook.pytest_deselected(items=[item for item in items if owners[item] != job])
-        items[:] = [item for item in items if owners[item] == job]
+    chosen = {item: _is_chosen(config, item) for item in items}
+    config.hook.pytest_deselected(items=[item for item in items if not chosen[item]])
+    items[:] = [item for item in items if chosen[item]]
     return result
+
+
+def _is_chosen(config: pytest.Config, item: pytest.Item) -> bool:
+    """Whether a collected test belongs to this run.
+
+    The property tests of the first tier run with a job, and its other tests with the quick run. In a new checkout,
+    Hypothesis parses all of the product before its first example, which would make the quick run a fifth longer.
+    """
+    job = config.getoption('job')
+    if job is not None and config.stash[_JOBS].owner(item.nodeid) != job:
+        return False
+    if not item.nodeid.startswith(UNIT):
+        return True
+    is_property_test = item.get_closest_marker('hypothesis') is not None
+    paths = _chosen_paths(config)
+    if job is not None or (paths and config.getoption('rest')):
+        return is_property_test
+    return paths != QUICK or not is_property_test
 
 
 @pytest.hookimpl(wrapper=True)
