@@ -98,6 +98,8 @@ class Informer:
         """Revision of the latest complete list."""
         self.is_dropped = False
         """Whether its `InformerSet` has stopped and forgotten it."""
+        self.is_unserved = False
+        """Whether the server does not serve its optional resource. The cache is then empty, but nothing was deleted."""
         self.seen_revision = 0
         """The revision up to which the cache has every change of this resource."""
 
@@ -273,6 +275,7 @@ class Informer:
     def _commit(self, resource_version: str) -> Steps[None]:
         staged = self._staged or {}
         self._staged = None
+        self.is_unserved = not resource_version
         for key in sorted(self.store.keys() - staged.keys()):
             self._remove(key)
             yield OBJECT_ROWS

@@ -16,6 +16,7 @@ from kclient.api import Client
 from kclient.discovery import Discovery, discover
 from kclient.events import EventRecorder
 from kclient.informer import IndexFn, Informer, InformerSet, Objects, by_namespace
+from kclient.model import Propagation
 from kclient.queue import WorkQueue
 from kcontrol.claim import selects
 from kcontrol.config import ControlConfig
@@ -256,10 +257,25 @@ class Ctx:
             self.expectations.created(owner, made, self.env.clock.monotonic())
         return made
 
-    async def delete(self, r: Resource, obj: Obj, *, owner: str | None = None) -> None:
-        """Delete exactly this object (by uid). Raises NotFound when it is gone, Conflict when it was replaced."""
+    async def delete(
+        self,
+        r: Resource,
+        obj: Obj,
+        *,
+        conditional: bool = True,
+        propagation: Propagation | None = None,
+        owner: str | None = None,
+    ) -> None:
+        """Delete an object; `conditional` on the version that the caller saw, and always on its uid.
+
+        Raises NotFound when it is gone, and Conflict when it has changed. `owner` is as for `create`.
+        If facts about other objects justify the deletion, confirm them first with `kclient.confirm`.
+        """
         meta = obj['metadata']
-        await self.client.delete(r, meta['name'], meta.get('namespace'), uid=meta['uid'])
+        version = meta['resourceVersion'] if conditional else None
+        await self.client.delete(
+            r, meta['name'], meta.get('namespace'), propagation=propagation, uid=meta['uid'], resource_version=version
+        )
         if owner is not None:
             self.expectations.deleted(owner, obj, self.env.clock.monotonic())
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from kclient.confirm import confirm_spec
 from kclient.errors import AlreadyExists, NotFound
 from kcontrol.adoption import carry_out
 from kcontrol.claim import plan_claim
@@ -51,9 +52,10 @@ async def _create(c: Ctx, owner: Obj, resource: Resource, number: int) -> Obj | 
     return None
 
 
-async def forget_old(c: Ctx, owner: Obj, revisions: Collection[Obj], live: Collection[str]) -> None:
+async def forget_old(c: Ctx, owner: Obj, resource: Resource, revisions: Collection[Obj], live: Collection[str]) -> None:
     """Delete the revisions beyond the history limit."""
     for revision in obsolete(owner, revisions, live):
+        await confirm_spec(c.client, resource, owner)
         try:
             await c.delete(CONTROLLERREVISIONS, revision)
         except NotFound:

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 
 from kclient.api import Client, ObjectList
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 
 PAGE = 250
 """The most objects of one response."""
@@ -22,3 +23,12 @@ async def pages(
         token = page.continue_
         if not token:
             return
+
+
+async def objects(
+    client: Client, resource: Resource, namespace: str | None = None, *, metadata_only: bool = False
+) -> AsyncIterator[Obj]:
+    """The objects of one consistent list. Raises ApiError, so a loop that ends has seen them all."""
+    async for page in pages(client, resource, namespace, metadata_only=metadata_only):
+        for obj in page.items:
+            yield obj

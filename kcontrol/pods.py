@@ -10,10 +10,12 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 
+from kclient.confirm import confirm_spec
 from kclient.errors import AlreadyExists, ApiError, Conflict, Forbidden, NotFound
 from kcontrol.controller import Ctx
-from kcore.meta.gvk import PODS
+from kcore.meta.gvk import PODS, Resource
 from kcore.meta.objects import Obj, key_of, name_of, status_of
 from kcore.meta.times import format_time
 
@@ -84,21 +86,29 @@ async def _create(c: Ctx, owner: Obj, pod: Obj, words: Words) -> Obj:
     return made
 
 
-async def delete_pods(c: Ctx, owner: Obj, pods: Sequence[Obj], words: Words = PLAIN) -> None:
-    """Delete the pods. Raises Failed when a deletion failed; a pod that is gone already is a success."""
+async def delete_pods(
+    c: Ctx, resource: Resource, owner: Obj, pods: Sequence[Obj], words: Words = PLAIN, *, is_final: bool = False
+) -> None:
+    """Delete pods of an owner of the kind `resource`, unless the pod or the owner's spec has changed meanwhile.
+
+    is_final: the caller has already confirmed the deletions and acted on them, so they are made in any case.
+    Raises Conflict if the owner has changed, and Failed when a deletion failed.
+    """
+    if pods and not is_final:
+        await confirm_spec(c.client, resource, owner)
     errors: list[ApiError] = []
     for at in range(0, len(pods), PARALLEL_MAX):
         batch = pods[at : at + PARALLEL_MAX]
-        errors += await _all([lambda p=p: _delete(c, owner, p, words) for p in batch])  # type: ignore[misc]
+        errors += await _all([partial(_delete, c, owner, pod, words, conditional=not is_final) for pod in batch])
     if errors:
         raise Failed('FailedDelete', errors[0])
 
 
-async def _delete(c: Ctx, owner: Obj, pod: Obj, words: Words) -> None:
+async def _delete(c: Ctx, owner: Obj, pod: Obj, words: Words, *, conditional: bool) -> None:
     try:
-        await c.delete(PODS, pod, owner=key_of(owner))
+        await c.delete(PODS, pod, conditional=conditional, owner=key_of(owner))
     except (NotFound, Conflict):
-        return
+        return  # the pod's event brings the next pass
     except ApiError as e:
         c.event(owner, 'Warning', 'FailedDelete', words.not_deleted.format(name=name_of(pod), error=e))
         raise

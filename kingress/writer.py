@@ -97,7 +97,10 @@ class Writer:
             if verb == 'create':
                 await self._client.create(resource, obj)
             elif verb == 'delete':
-                await self._client.delete(resource, name_of(obj), namespace_of(obj), uid=uid_of(obj))
+                version = obj['metadata']['resourceVersion']
+                await self._client.delete(
+                    resource, name_of(obj), namespace_of(obj), uid=uid_of(obj), resource_version=version
+                )
             else:
                 await self._client.update(resource, obj, subresource='status' if verb == 'status' else None)
                 self._sent[key] = write

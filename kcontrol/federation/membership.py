@@ -11,6 +11,8 @@ from typing import NoReturn
 from kclient.api import Client
 from kclient.errors import ClientError, ConfigError, Forbidden, NotFound, Unauthorized
 from kclient.kubeconfig import ClientConfig
+from kclient.retry import change
+from kcontrol.adoption import finalizers_without
 from kcontrol.federation import imports
 from kcontrol.federation.hub import Hub, kinds_in
 from kcontrol.federation.member import Member
@@ -31,7 +33,7 @@ from kcore.contracts.federation import (
     TOKEN_REQUEST,
 )
 from kcore.meta.gvk import NAMESPACES, NODES, SECRETS, SERVICEACCOUNTS
-from kcore.meta.objects import Obj, annotations_of, condition_is, deleting, finalizers_of, name_of, status_of, uid_of
+from kcore.meta.objects import Obj, annotations_of, condition_is, deleting, name_of, status_of, uid_of
 from kcore.meta.times import format_time, parse_time
 from kcore.network.tls import trouble
 from kcore.tasks import start_detached, start_restarting, stop
@@ -210,5 +212,7 @@ class Membership:
         await self._let_go(record)
 
     async def _let_go(self, record: Obj) -> None:
-        others = [name for name in finalizers_of(record) if name != FINALIZER]
-        await self._c.patch(MEMBERS, record, {'metadata': {'finalizers': others}}, conditional=False)
+        def released(present: Obj) -> Obj:
+            return {'metadata': {'finalizers': finalizers_without(present, FINALIZER)}}
+
+        await change(self._c.client, MEMBERS, record, released)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from functools import partial
 
+from kclient.confirm import read
 from kclient.errors import NotFound
 from kclient.informer import InformerSet
 from kclient.queue import WorkQueue
@@ -257,10 +258,9 @@ class Propagation:
         The cache is also empty while the hub does not serve the kind, and that must not delete copies.
         """
         try:
-            await self._c.client.get(ref.resource, ref.name, ref.namespace or None)
-        except NotFound as e:
-            return bool(e.status.get('details', {}).get('name'))
-        return False
+            return await read(self._c.client, ref.resource, ref.name, ref.namespace or None) is None
+        except NotFound:
+            return False
 
     async def _gather(self, ref: Ref, template: Obj, binding: Obj, scheduled: Verdict, errors: dict[str, str]) -> None:
         c = self._c

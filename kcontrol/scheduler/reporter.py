@@ -8,6 +8,7 @@ import structlog
 
 from kclient.api import Client
 from kclient.causes import caused_by
+from kclient.confirm import read
 from kclient.errors import ApiError, NotFound
 from kclient.events import EventRecorder
 from kcontrol.scheduler.core import Core
@@ -17,7 +18,7 @@ from kcontrol.scheduler.reserver import Refused, Reserver
 from kcore.contracts.causes import Cause, reference
 from kcore.env import Env
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import Obj, get_condition, key_of, status_of
+from kcore.meta.objects import Obj, deleting, get_condition, key_of, status_of, uid_of
 from kcore.meta.times import format_time
 
 log = structlog.get_logger('kcontrol.scheduler')
@@ -125,6 +126,9 @@ class Reporter:
         order = {'$setElementOrder/conditions': [{'type': kind} for kind in dict.fromkeys(kinds)]}  # the new one last
         status = {'status': {'conditions': [condition], **order}, 'metadata': {'uid': victim.uid}}
         try:
+            preemptor = await read(self._client, PODS, pod.name, pod.namespace)
+            if preemptor is None or uid_of(preemptor) != pod.uid or deleting(preemptor):
+                return  # it needs no room any more
             await self._client.patch(
                 PODS, victim.name, status, victim.namespace, kind='strategic', subresource='status'
             )

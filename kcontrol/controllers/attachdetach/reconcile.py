@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterable
 
+from kclient.confirm import confirm, confirm_absent, read
 from kclient.errors import AlreadyExists, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.attachdetach.plan import (
@@ -43,6 +44,8 @@ def nodes_of_attachment(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[st
     one = new if new is not None else old
     if one is None:
         return ()
+    if new is None and _requested(c).get(volume_of(one)) == name_of(one):
+        del _requested(c)[volume_of(one)]
     own = str(get_path(one, 'spec.nodeName'))
     held = c.get(PERSISTENTVOLUMES, volume_of(one))
     if new is not None or held is None:
@@ -103,6 +106,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     for one in step.wait:
         _tell_multi_attach(c, volume(volume_of(one)), pods)
     unsure = [one for one in step.attach if not await attach(c, one, volume(volume_of(one)))]
+    if detach:  # the node's `volumesInUse` justifies it
+        await (confirm(c.client, NODES, node) if node is not None else confirm_absent(c.client, NODES, key))
     if node is not None:  # before anything is detached: the node must not mount it any more
         status = status_of(node)
         shown = attached(key, [one for one in there if one not in detach], volume)
@@ -132,14 +137,22 @@ def _given_up(c: Ctx, node: Obj | None, still: Iterable[Obj]) -> list[Obj]:
 async def attach(c: Ctx, one: Obj, held: Obj | None) -> bool:
     """Create an attachment.
 
-    Returns False instead if the volume is for one node only, and the cache does not show its last attachment yet.
+    Returns False instead if the volume is for one node only, and has an attachment that the cache does not show yet.
     """
-    owner = f'volume/{volume_of(one)}' if held is not None and exclusive(held) else None
-    if owner is not None and not c.caught_up(owner, VOLUMEATTACHMENTS):
-        return False
+    if held is not None and exclusive(held):
+        last = _requested(c).get(volume_of(one), name_of(one))
+        if last != name_of(one) and await read(c.client, VOLUMEATTACHMENTS, last) is not None:
+            return False
+        _requested(c)[volume_of(one)] = name_of(one)  # before the request, whose response may be lost
     with contextlib.suppress(AlreadyExists):
-        await c.create(VOLUMEATTACHMENTS, one, owner=owner)
+        await c.create(VOLUMEATTACHMENTS, one)
     return True
+
+
+def _requested(c: Ctx) -> dict[str, str]:
+    """The name of the last requested attachment of each volume that is for one node only."""
+    requested: dict[str, str] = c.state.setdefault('requested', {})
+    return requested
 
 
 def _volumes(attachments: Iterable[Obj], volume: Lookup) -> list[Obj]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kclient.confirm import confirm
 from kclient.errors import AlreadyExists, ApiError, Conflict, Forbidden, NotFound
 from kcontrol.controller import Ctx, Result, controller
 from kcontrol.controllers.cronjob.plan import SCHEDULED_AT, plan, with_active
@@ -22,6 +23,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     if not c.caught_up(key, JOBS):
         return Result(CATCH_UP_S)
     step = plan(cron, c.owned(JOBS, cron), c.now())
+    if step.create is not None or step.delete or step.stop:
+        await confirm(c.client, CRONJOBS, cron)
     for kind, reason, message in step.notes:
         c.event(cron, 'Normal' if kind == 'Normal' else 'Warning', reason, message)
     if step.create is None:  # before the deletions, which leave the status as the only record of a run
@@ -60,11 +63,12 @@ async def _create(c: Ctx, cron: Obj, job: Obj, key: str) -> Obj | None:
 
 
 async def _delete(c: Ctx, cron: Obj, job: Obj) -> None:
-    meta = job['metadata']
     try:
-        await c.client.delete(JOBS, meta['name'], meta['namespace'], uid=meta['uid'], propagation='Background')
-    except (NotFound, Conflict):
+        await c.delete(JOBS, job, propagation='Background')
+    except NotFound:
         return
+    except Conflict:
+        raise  # the Job may still run, so its replacement must wait for the next pass
     except ApiError as e:
         c.event(cron, 'Warning', 'FailedDelete', f'Deleted job: {e}')
         raise

@@ -69,7 +69,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         c.event(ds, 'Normal', 'SucceededDaemonPod', text)
     failed: Failed | None = None
     try:
-        await delete_pods(c, ds, [*step.delete, *due])
+        await delete_pods(c, DAEMONSETS, ds, [*step.delete, *due])
         await create_pods(c, ds, [pod_for(ds, node, mark) for node in step.create])
     except Failed as e:
         failed = e
@@ -77,7 +77,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     if failed is not None:
         raise failed.cause
     live = {labels_of(p).get(HASH_LABEL) for p in pods} | {mark}
-    await forget_old(c, ds, revisions, {name_of(r) for r in revisions if hash_of(r) in live})
+    await forget_old(c, ds, DAEMONSETS, revisions, {name_of(r) for r in revisions if hash_of(r) in live})
     waits = [w for w in (wait, step.recheck_s) if w is not None]
     return Result(min(waits)) if waits else None
 

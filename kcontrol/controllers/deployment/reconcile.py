@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
+from kclient.confirm import confirm_spec
 from kclient.errors import AlreadyExists, ApiError, NotFound
 from kcontrol.adoption import carry_out
 from kcontrol.claim import plan_claim, selector_of
@@ -60,6 +61,8 @@ def _old_pods_left(c: Ctx, old: Iterable[Obj]) -> bool:
 async def _write(c: Ctx, view: DeploymentView, step: DeploymentPlan) -> Obj | None:
     """Make the writes of a plan. Returns the updated Deployment, or None if the pass must start over."""
     d = view.deployment
+    if step.delete or any(scale.replicas < rollout.size(scale.rs) for scale in step.scale):
+        await confirm_spec(c.client, DEPLOYMENTS, d)
     new = view.new
     updated = await c.patch(REPLICASETS, new, step.update_new) if new is not None and step.update_new else None
     if step.create is not None and not await _create(c, view, step.create):

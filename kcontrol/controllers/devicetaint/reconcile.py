@@ -7,13 +7,14 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from copy import deepcopy
 
+from kclient.confirm import confirm_spec
 from kclient.errors import NotFound
 from kclient.retry import change
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.devicetaint import plan
 from kcontrol.controllers.resourceclaim.reconcile import by_claim
 from kcore.meta.devices import DEVICETAINTRULES, RESOURCECLAIMS, RESOURCESLICES, results_of, rule_selects, uses_claims
-from kcore.meta.gvk import PODS
+from kcore.meta.gvk import PODS, Resource
 from kcore.meta.objects import (
     Obj,
     deleting,
@@ -32,6 +33,8 @@ EVENT = 'DeviceTaintManagerEviction'
 BEHIND = Result(5.0)
 Doomed = dict[str, tuple[Obj, float]]
 """The pods to evict by uid, each with the seconds until its eviction."""
+Reason = tuple[Resource, Obj]
+"""A ResourceSlice or a DeviceTaintRule whose taints cause an eviction."""
 
 
 def slice_by_pool(part: Obj) -> Iterable[str]:
@@ -66,15 +69,23 @@ def claims_of_pod(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     workers=2,
 )
 async def follow_slices(c: Ctx, key: str) -> Result | None:
+    reasons: list[Reason] = []
+
     def taints(result: Obj) -> list[Obj]:
         pool = c.indexed(RESOURCESLICES, slice_by_pool, f'{result["driver"]}/{result["pool"]}')
+        reasons.extend((RESOURCESLICES, part) for part in pool if _lists(part, result['device']))
         device = next((one for one in plan.current_devices(pool) if one['name'] == result['device']), {})
         return plan.evicting(device.get('taints'))
 
     if not c.caught_up(key, PODS):
         return BEHIND
     claim = c.get(RESOURCECLAIMS, key)
-    return _next_pass(await _evict(c, key, _doomed(c, [claim] if claim else [], taints)))
+    doomed = _doomed(c, [claim] if claim else [], taints)
+    return _next_pass(await _evict(c, key, doomed, reasons))
+
+
+def _lists(part: Obj, device: str) -> bool:
+    return any(one['name'] == device for one in spec_of(part).get('devices') or ())
 
 
 def all_rules(c: Ctx, _old: Obj | None, _new: Obj | None) -> Iterable[str]:
@@ -95,7 +106,7 @@ async def follow_rules(c: Ctx, key: str) -> Result | None:
     rule = c.get(DEVICETAINTRULES, key)
     if rule is None:
         del evicted[key]
-        return _next_pass(await _evict(c, key, {}))
+        return _next_pass(await _evict(c, key, {}, []))
     if not c.caught_up(key, PODS):
         return BEHIND
     taint = spec_of(rule)['taint']
@@ -107,7 +118,7 @@ async def follow_rules(c: Ctx, key: str) -> Result | None:
     c.pace(key, len(claims))
     strict = [{**taint, 'effect': 'NoExecute'}]
     doomed = _doomed(c, claims, lambda result: strict if _selects(rule, result) else [])
-    waiting = await _evict(c, key, doomed if taint['effect'] == 'NoExecute' else {})
+    waiting = await _evict(c, key, doomed if taint['effect'] == 'NoExecute' else {}, [(DEVICETAINTRULES, rule)])
     if taint['effect'] == 'NoExecute':
         evicted[key] += len(doomed) - len(waiting)
         state, reason, message = plan.progress([pod for pod, _ in waiting.values()], evicted[key])
@@ -156,7 +167,7 @@ def _left_s(c: Ctx, taint: Obj, tolerated_s: int) -> float:
     return c.deadlines.left_s(f'{taint["key"]} {added}', parse_time(added), plan.left_s(taint, tolerated_s, c.now()))
 
 
-async def _evict(c: Ctx, key: str, doomed: Doomed) -> Doomed:
+async def _evict(c: Ctx, key: str, doomed: Doomed, reasons: list[Reason]) -> Doomed:
     """Delete the pods whose time is up, and return the others. A pod whose eviction is cancelled gets an Event."""
     planned: dict[str, Doomed] = c.state.setdefault('planned', {})
     for uid, (before, _) in planned.pop(key, {}).items():
@@ -167,10 +178,12 @@ async def _evict(c: Ctx, key: str, doomed: Doomed) -> Doomed:
     if waiting:
         planned[key] = waiting
     for pod in (pod for pod, wait_s in doomed.values() if wait_s <= 0):
+        for resource, reason in reasons:
+            await confirm_spec(c.client, resource, reason)
         c.event(pod, 'Normal', EVENT, 'Marking for deletion')
         with contextlib.suppress(NotFound):
             await change(c.client, PODS, pod, lambda present: _disrupted(c, present), subresource='status')
-            await c.delete(PODS, pod, owner=key)
+            await c.delete(PODS, pod, conditional=False, owner=key)  # no change of the pod can cancel its eviction
     return waiting
 
 

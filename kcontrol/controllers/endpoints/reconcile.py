@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from kclient.confirm import confirm_absent
 from kclient.errors import AlreadyExists, ApiError, Conflict, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.endpoints.matching import SELECTORS, pods_of, services_of_pod
 from kcontrol.controllers.endpoints.plan import OVER_CAPACITY, ours, plan
 from kcontrol.controllers.endpoints.trigger import TRIGGER_TIME, forget_triggers, trigger_time
 from kcore.meta.gvk import ENDPOINTS, PODS, SERVICES
-from kcore.meta.objects import Obj, annotations_of, key_of, labels_of, spec_of
+from kcore.meta.objects import Obj, annotations_of, key_of, labels_of, name_of, namespace_of, spec_of
 from kcore.pacing import paced
 
 
@@ -96,6 +97,8 @@ async def _create(c: Ctx, service: Obj, wanted: Obj) -> None:
 
 
 async def _drop(c: Ctx, held: Obj) -> None:
+    # A new Service without a selector may rely on these Endpoints, and nothing would create them again.
+    await confirm_absent(c.client, SERVICES, name_of(held), namespace_of(held))
     try:
         await c.delete(ENDPOINTS, held)
     except NotFound:

@@ -60,11 +60,20 @@ def node_of(resource: Resource, obj: Obj) -> Node:
     )
 
 
+def object_of(node: Node) -> Obj:
+    """An object with the identity, the version and the owners of a node."""
+    meta: Obj = {'name': node.name, 'uid': node.uid, 'resourceVersion': node.resource_version}
+    meta |= {'ownerReferences': [*node.owners]} | ({'namespace': node.namespace} if node.namespace else {})
+    return {'apiVersion': node.resource.api_version, 'kind': node.resource.kind, 'metadata': meta}
+
+
 @dataclass(slots=True)
 class Graph:
     """All objects that were seen, and who depends on whom."""
 
     nodes: dict[str, Node] = field(default_factory=dict)
+    deleted: set[str] = field(default_factory=set)
+    """The uids of the owners whose deletion was seen, for as long as they have dependents."""
     _dependents: dict[str, dict[str, None]] = field(default_factory=dict)
 
     def put(self, node: Node) -> set[str]:
@@ -95,6 +104,10 @@ class Graph:
             look |= {owner for owner in owner_uids(old) if owner in self.nodes and self.nodes[owner].foreground}
         return look
 
+    def note_deletion(self, uid: str) -> None:
+        if uid in self._dependents:
+            self.deleted.add(uid)
+
     def dependents(self, uid: str) -> list[Node]:
         return [self.nodes[d] for d in self._dependents.get(uid, ()) if d in self.nodes]
 
@@ -109,6 +122,7 @@ class Graph:
                 held.pop(node.uid, None)
                 if not held:
                     del self._dependents[uid]
+                    self.deleted.discard(uid)
 
 
 def owner_uids(node: Node) -> Iterable[str]:

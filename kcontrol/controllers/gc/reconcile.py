@@ -11,6 +11,7 @@ from typing import NoReturn
 
 import structlog
 
+from kclient.confirm import read
 from kclient.discovery import Discovery, discover
 from kclient.errors import ClientError, Conflict, Invalid, NotFound
 from kclient.informer import Informer
@@ -18,6 +19,7 @@ from kclient.progress import Wakeup
 from kclient.queue import WorkQueue
 from kcontrol.controller import Ctx, loop
 from kcontrol.controllers.gc import graph as g
+from kcontrol.controllers.gc.orphans import Orphans
 from kcontrol.figures import GC_SYNC_ERRORS
 from kcore import routine
 from kcore.contracts.pace import KUBERNETES, NEW_KIND
@@ -64,6 +66,7 @@ class Collector:
         self._found = Discovery((), {})
         self._watched: dict[Resource, Informer] = {}
         self._absent: set[tuple[str, str]] = set()
+        self._orphans = Orphans(c, self.graph)
         self._look_again = Wakeup()
         if c.config.pace != KUBERNETES:  # `caught_up` waits for no timer
             c.client.progress.track('gc discovery', self._look_again.has_work)
@@ -109,6 +112,8 @@ class Collector:
             if new is not None:
                 self._enqueue(self.graph.put(g.node_of(resource, new)))
             elif old is not None:
+                if not informer.is_unserved:
+                    self.graph.note_deletion(uid_of(old))
                 self._enqueue(self.graph.remove(str(old['metadata']['uid'])))
             if resource == CRDS:
                 self._look_again.set()
@@ -180,14 +185,20 @@ class Collector:
             return 'absent'
         resource = self._found.find(str(ref.get('apiVersion')), str(ref.get('kind')))
         if resource is None:
+            if uid in self.graph.deleted:
+                return 'absent'
             self._look_again.set()
             raise UnknownOwnerKind(f'{ref.get("apiVersion")} {ref.get("kind")} is not served')
         if resource.namespaced and not node.namespace:
             self._warn(node, ref)
             return 'solid'  # never resolvable: such an object is left alone
         try:
-            held = await self._c.client.get(resource, str(ref['name']), node.namespace if resource.namespaced else None)
-        except NotFound:
+            held = await read(
+                self._c.client, resource, str(ref['name']), node.namespace if resource.namespaced else None
+            )
+        except NotFound:  # the kind is not served, as after its CustomResourceDefinition was deleted
+            if uid not in self.graph.deleted:
+                raise
             held = None
         if held is not None and held['metadata']['uid'] == uid:
             return 'waiting' if g.node_of(resource, held).foreground else 'solid'
@@ -201,10 +212,8 @@ class Collector:
 
     def _warn(self, node: g.Node, ref: Obj) -> None:
         text = f'ownerRef [{ref.get("apiVersion")}/{ref.get("kind")}, namespace: {node.namespace}, name: {ref["name"]}'
-        meta = {'name': node.name, 'uid': node.uid} | ({'namespace': node.namespace} if node.namespace else {})
-        obj = {'apiVersion': node.resource.api_version, 'kind': node.resource.kind, 'metadata': meta}
         text += f', uid: {ref["uid"]}] does not exist in namespace "{node.namespace}"'
-        self._c.event(obj, 'Warning', 'OwnerRefInvalidNamespace', text)
+        self._c.event(g.object_of(node), 'Warning', 'OwnerRefInvalidNamespace', text)
 
     async def _act(self, node: g.Node, action: g.Action) -> g.Node:
         """Carry out an action on exactly the version that was examined. Returns the object as it is afterwards."""
@@ -225,12 +234,7 @@ class Collector:
             case g.DropFinalizer(name=name):
                 return await self._patch(node, {'finalizers': sorted(node.finalizers - {name}) or None})
             case g.Orphan(dependents=dependents):
-                for dependent in dependents:
-                    left = [r for r in dependent.owners if r.get('uid') != node.uid]
-                    try:
-                        await self._patch(dependent, {'ownerReferences': left or None})
-                    except NotFound:
-                        continue
+                await self._orphans.release(node, dependents, [*self._watched])
                 return await self._patch(node, {'finalizers': sorted(node.finalizers - {g.ORPHAN}) or None})
 
     async def _patch(self, node: g.Node, meta: Obj) -> g.Node:

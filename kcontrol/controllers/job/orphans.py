@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from kclient.confirm import read
 from kclient.errors import NotFound
 from kclient.retry import change
 from kcontrol.controller import Ctx, Result, Watching, controller
@@ -67,8 +68,5 @@ async def _has_owner(c: Ctx, pod: Obj) -> bool:
         return False
     if (owner.get('apiVersion'), owner.get('kind')) != (JOBS.api_version, JOBS.kind):
         return True
-    try:
-        job = await c.client.get(JOBS, str(owner['name']), namespace_of(pod))
-    except NotFound:
-        return False
-    return uid_of(job) == str(owner['uid'])
+    job = await read(c.client, JOBS, str(owner['name']), namespace_of(pod))
+    return job is not None and uid_of(job) == str(owner['uid'])

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from types import MappingProxyType
 
+from kclient.confirm import confirm
 from kcontrol.adoption import carry_out
 from kcontrol.claim import plan_claim
 from kcontrol.controller import Ctx, Result, controller
@@ -66,7 +67,9 @@ async def _sync(c: Ctx, key: str, job: Obj) -> Result | None:
     if finished(job) is not None and recheck_s is not None and recheck_s <= 0:
         return await _expire(c, job)
     # The uids of ended pods must be in the status before their finalizers go.
-    await c.patch_status(JOBS, job, step.status)
+    is_confirmed = await c.patch_status(JOBS, job, step.status)
+    if not is_confirmed and (step.create or step.delete):
+        await confirm(c.client, JOBS, job)
     _count(c, job, step.status)
     if step.note is not None:
         kind, reason, message = step.note
@@ -74,7 +77,7 @@ async def _sync(c: Ctx, key: str, job: Obj) -> Result | None:
     for pod in [*step.release, *(p for p in step.delete if tracked(p))]:
         await release(c, pod)
     try:
-        await delete_pods(c, job, step.delete)
+        await delete_pods(c, JOBS, job, step.delete, is_final=True)  # without the finalizer, they count no more
         if step.create:
             await _create(c, job, step)
     except Failed as e:
@@ -110,8 +113,7 @@ async def _expire(c: Ctx, job: Obj) -> Result | None:
         return None
     if left_s > 0:
         return Result(left_s)
-    meta = job['metadata']
-    await c.client.delete(JOBS, meta['name'], meta['namespace'], uid=meta['uid'], propagation='Foreground')
+    await c.delete(JOBS, job, propagation='Foreground')
     c.figures.observe(TTL_DELETION_S, -left_s)
     return None
 

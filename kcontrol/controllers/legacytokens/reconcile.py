@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 from datetime import timedelta
 from typing import NoReturn
 
 import structlog
 
+from kclient.confirm import confirm
 from kclient.errors import ApiError, Conflict, NotFound
 from kcontrol.controller import Ctx, loop
 from kcontrol.controllers.legacytokens.plan import plan, tracked_long_enough
+from kcontrol.paging import objects
 from kcore.contracts.tokensecrets import ACCOUNT, INVALID_SINCE, TRACKING, TYPE, day
 from kcore.meta.gvk import CONFIGMAPS, PODS, SECRETS, SERVICEACCOUNTS
 from kcore.meta.objects import Obj, annotations_of, key_of, name_of, namespace_of, spec_of
@@ -44,15 +47,15 @@ async def sweep(c: Ctx) -> None:
         return
     for secret in c.list(SECRETS):
         account = c.get(SERVICEACCOUNTS, f'{namespace_of(secret)}/{annotations_of(secret).get(ACCOUNT)}')
-        match plan(secret, account, _mounted(c, namespace_of(secret)), now, period):
+        match plan(secret, account, _mounted(c.in_namespace(PODS, namespace_of(secret))), now, period):
             case 'mark':
                 await _mark(c, secret, day(now))
             case 'delete':
-                await _delete(c, secret)
+                await _delete(c, secret, account or {})
 
 
-def _mounted(c: Ctx, namespace: str) -> set[str]:
-    found = (ref for pod in c.in_namespace(PODS, namespace) for ref in named_in(spec_of(pod), name_of(pod)))
+def _mounted(pods: Iterable[Obj]) -> set[str]:
+    found = (ref for pod in pods for ref in named_in(spec_of(pod), name_of(pod)))
     return {name for resource, name in found if resource == 'secrets'}
 
 
@@ -64,11 +67,12 @@ async def _mark(c: Ctx, secret: Obj, today: str) -> None:
         log.warning('token was not marked', object=key_of(secret), err=str(e))
 
 
-async def _delete(c: Ctx, secret: Obj) -> None:
-    log.info('token is deleted: nobody has used it', object=key_of(secret))
-    version = secret['metadata']['resourceVersion']
+async def _delete(c: Ctx, secret: Obj, account: Obj) -> None:
     try:
-        await c.client.delete(SECRETS, name_of(secret), namespace_of(secret), resource_version=version)
+        await confirm(c.client, SERVICEACCOUNTS, account)
+        if name_of(secret) not in _mounted([pod async for pod in objects(c.client, PODS, namespace_of(secret))]):
+            await c.delete(SECRETS, secret)
+            log.info('token is deleted: nobody has used it', object=key_of(secret))
     except (NotFound, Conflict):
         return  # gone, or used a moment ago
     except ApiError as e:

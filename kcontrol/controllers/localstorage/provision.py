@@ -11,9 +11,11 @@ import contextlib
 import math
 from collections.abc import Iterable
 
-from kclient.errors import AlreadyExists, NotFound
+from kclient.confirm import confirm_absent, read
+from kclient.errors import AlreadyExists
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys, own_key
 from kcontrol.controllers.localstorage import attributes, placement
+from kcontrol.controllers.localstorage.released import confirm_released, is_claim_of
 from kcontrol.controllers.localstorage.snapshots import SNAPSHOTS, TORN
 from kcontrol.controllers.localstorage.stores import (
     RETRY,
@@ -114,10 +116,8 @@ async def reconcile(c: Ctx, name: str) -> Result | None:
     if claims and not deleting(claims[0]) and not claims[0]['spec'].get('volumeName'):
         return await _provision(c, name, claims[0], local)
     if local is not None and local['spec'].get('new') and not local['spec'].get('snapshot'):
-        try:  # its claim no longer waits for it
-            await c.client.get(PERSISTENTVOLUMES, name)
-        except NotFound:
-            await discard(c, local)
+        await confirm_absent(c.client, PERSISTENTVOLUMES, name)
+        await discard(c, local)  # its claim no longer waits for it
     return None
 
 
@@ -210,12 +210,14 @@ async def _keep(c: Ctx, volume: Obj, local: Obj | None) -> Result | None:
     phase = status_of(volume).get('phase')
     claim = c.get(PERSISTENTVOLUMECLAIMS, claim_key(volume))
     uid = get_path(volume, 'spec.claimRef.uid')
-    if claim is not None and (uid_of(claim) != uid or claim['spec'].get('volumeName') not in (None, '', name)):
+    if claim is not None and not is_claim_of(volume, claim):
         claim = None
     local = local and await hand_over(c, local)
     doomed = volume['spec'].get('persistentVolumeReclaimPolicy') == 'Delete'
     if deleting(volume) and claim is None and phase != 'Bound':
-        if doomed and local and not await discard(c, local):
+        await confirm_released(c, volume)
+        local = await read(c.client, LOCALVOLUMES, name) if doomed else None
+        if local and not await discard(c, local):
             error = status_of(local).get('error')
             if error:
                 c.event(volume, 'Warning', 'VolumeFailedDelete', error)
@@ -231,6 +233,7 @@ async def _keep(c: Ctx, volume: Obj, local: Obj | None) -> Result | None:
         _report_condition(c, claim, local)
         return await _expand(c, claim, volume, local) if needs_growth(claim) else None
     elif doomed and uid and phase == 'Released':
+        await confirm_released(c, volume)
         await c.delete(PERSISTENTVOLUMES, volume)
     return None
 

@@ -1,7 +1,7 @@
 """The reclaim policy Recycle: empty a released volume, and make it available again.
 
 Upstream runs `rm -rf` in a pod on any node (pkg/volume/plugins.go). Here only an `nfs` volume gets such a pod. Agents
-empty a `hostPath` or `local` volume, on each machine where a pod has used the claim.
+empty a `hostPath` volume or one of our provisioner, on each machine where a pod has used the claim.
 
 If no pod is known to have used the volume, it must fit exactly one machine. Otherwise it stays Released, with an Event.
 An agent refuses a directory that contains its home, its data directory or its volume store.
@@ -13,9 +13,11 @@ from collections.abc import Iterable
 
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.localstorage import recycler_pod
+from kcontrol.controllers.localstorage.released import VolumeInUse, confirm_unused
 from kcontrol.controllers.localstorage.stores import RETRY, VolumeRefusal, is_ready, nodes_of, order
+from kcontrol.controllers.volumebinder.plan import recycled_directory
 from kcontrol.volumes import BY_CONTROLLER, admits, by_used_claim
-from kcore.contracts.localvolumes import LOCALVOLUMES, OWN_ROOT, STORE, claim_key, directory_of, store_of, store_of_node
+from kcore.contracts.localvolumes import LOCALVOLUMES, OWN_ROOT, STORE, claim_key, store_of, store_of_node
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from kcore.meta.objects import (
     Obj,
@@ -56,10 +58,9 @@ def _recycled(local: Obj) -> Iterable[str]:
 async def reconcile(c: Ctx, name: str) -> Result | None:
     volume = c.get(PERSISTENTVOLUMES, name) or {}
     if get_path(volume, 'spec.nfs'):
-        await _reconcile_export(c, volume)
-        return None
+        return await _reconcile_export(c, volume)
     uid = get_path(volume, 'spec.claimRef.uid')
-    applies = uid and get_path(volume, 'spec.persistentVolumeReclaimPolicy') == 'Recycle' and directory_of(volume)
+    applies = uid and get_path(volume, 'spec.persistentVolumeReclaimPolicy') == 'Recycle' and recycled_directory(volume)
     prefix = f'recycle-{uid_of(volume)}-{uid}-'
     for local in c.indexed(LOCALVOLUMES, _recycled, name):
         if not applies or not name_of(local).startswith(prefix):
@@ -75,12 +76,11 @@ async def reconcile(c: Ctx, name: str) -> Result | None:
                 c, volume, prefix, [s for s in stores if nodes_of(c, s)] if stores else _only_store(c, volume)
             )
         except VolumeRefusal as e:
-            c.event(volume, 'Warning', 'VolumeFailedRecycle', f'Recycle failed: {e}')
-            return RETRY
+            return _refused(c, volume, e)
     return None
 
 
-async def _reconcile_export(c: Ctx, volume: Obj) -> None:
+async def _reconcile_export(c: Ctx, volume: Obj) -> Result | None:
     spec = volume['spec']
     is_released = status_of(volume).get('phase') == 'Released' and get_path(spec, 'claimRef.uid')
     if not is_released or spec.get('persistentVolumeReclaimPolicy') != 'Recycle':
@@ -90,7 +90,16 @@ async def _reconcile_export(c: Ctx, volume: Obj) -> None:
             if await recycler_pod.has_emptied(c, volume):
                 await _make_available(c, volume)
         except VolumeRefusal as e:
-            c.event(volume, 'Warning', 'VolumeFailedRecycle', f'Recycle failed: {e}')
+            return _refused(c, volume, e)
+    return None
+
+
+def _refused(c: Ctx, volume: Obj, refusal: VolumeRefusal) -> Result:
+    if isinstance(refusal, VolumeInUse):
+        c.event(volume, 'Normal', 'VolumeFailedRecycle', str(refusal))
+    else:
+        c.event(volume, 'Warning', 'VolumeFailedRecycle', f'Recycle failed: {refusal}')
+    return RETRY
 
 
 async def _note_use(c: Ctx, volume: Obj, known: set[str]) -> None:
@@ -124,11 +133,12 @@ def _places(c: Ctx, volume: Obj, store: str) -> dict[str, str]:
 async def _recycle(c: Ctx, volume: Obj, prefix: str, stores: list[str]) -> None:
     if not stores:
         raise VolumeRefusal('no node has its directory')
-    path = status_of(c.get(LOCALVOLUMES, name_of(volume)) or {}).get('path') or directory_of(volume)
+    path = status_of(c.get(LOCALVOLUMES, name_of(volume)) or {}).get('path') or recycled_directory(volume)
     places = {prefix + name: (store, node) for store in stores for name, node in _places(c, volume, store).items()}
     orders = {name: c.get(LOCALVOLUMES, name) for name in places}
     for name, local in orders.items():
         if local is None:
+            await confirm_unused(c, volume)
             await order(c, name, *places[name], recycle=path, owner=name_of(volume))
         else:
             error = status_of(local).get('error')

@@ -7,6 +7,7 @@ Source: pkg/volume/plugins.go, pkg/volume/util/recyclerclient.
 from __future__ import annotations
 
 from kcontrol.controller import Ctx
+from kcontrol.controllers.localstorage.released import confirm_unused
 from kcontrol.controllers.localstorage.stores import VolumeRefusal
 from kcore.meta import quantity
 from kcore.meta.gvk import PERSISTENTVOLUMES, PODS
@@ -32,6 +33,7 @@ async def has_emptied(c: Ctx, volume: Obj) -> bool:
     """Start the volume's recycler pod, and tell whether it has succeeded. Raises VolumeRefusal if it has failed."""
     pod = _pod_of(c, volume)
     if pod is None:
+        await confirm_unused(c, volume)
         await c.create(PODS, _described(volume), owner=name_of(volume))
         return False
     if annotations_of(pod).get(FOR_CLAIM) != get_path(volume, 'spec.claimRef.uid'):  # it ran for an earlier claim

@@ -10,7 +10,8 @@ import contextlib
 from collections.abc import Iterable
 from datetime import UTC, datetime
 
-from kclient.errors import AlreadyExists, NotFound
+from kclient.confirm import confirm, read
+from kclient.errors import AlreadyExists
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.localstorage.stores import (
     RETRY,
@@ -21,6 +22,7 @@ from kcontrol.controllers.localstorage.stores import (
     order,
     set_finalizer,
 )
+from kcontrol.paging import objects
 from kcore.contracts.localvolumes import DRIVER, LOCALVOLUMES
 from kcore.contracts.localvolumes import SNAPSHOTCONTENTS as CONTENTS
 from kcore.meta import quantity
@@ -188,16 +190,15 @@ async def _follow(c: Ctx, snapshot: Obj, content: Obj) -> None:
 
 async def _release(c: Ctx, snapshot: Obj) -> Result | None:
     wanted = {'apiGroup': GROUP, 'kind': SNAPSHOTS.kind, 'name': name_of(snapshot)}
-    for claim in c.in_namespace(PERSISTENTVOLUMECLAIMS, namespace_of(snapshot)):
+    async for claim in objects(c.client, PERSISTENTVOLUMECLAIMS, namespace_of(snapshot)):
         if claim['spec'].get('dataSource') == wanted and not claim['spec'].get('volumeName'):
             c.event(
                 snapshot, 'Warning', 'SnapshotDeletePending', f'claim {name_of(claim)} has yet to be restored from it'
             )
             return RETRY
-    with contextlib.suppress(NotFound):
-        content = await c.client.get(CONTENTS, _content_name(snapshot))  # the cache may lack a change of its policy
-        if _is_for(content, snapshot) and content['spec']['deletionPolicy'] == 'Delete':
-            await c.delete(CONTENTS, content)
+    content = await read(c.client, CONTENTS, _content_name(snapshot))  # the cache may lack a change of its policy
+    if content is not None and _is_for(content, snapshot) and content['spec']['deletionPolicy'] == 'Delete':
+        await c.delete(CONTENTS, content)
     await set_finalizer(c, SNAPSHOTS, snapshot, FINALIZER, present=False)
     return None
 
@@ -265,11 +266,13 @@ async def _take(c: Ctx, content: Obj) -> None:
 
 
 async def _delete_content(c: Ctx, content: Obj) -> Result | None:
-    snapshot = c.get(SNAPSHOTS, _snapshot_key(content))
+    ref = content['spec']['volumeSnapshotRef']
+    snapshot = await read(c.client, SNAPSHOTS, ref.get('name', ''), ref.get('namespace', ''))
     if snapshot is not None and _is_for(content, snapshot):
         return None
-    with contextlib.suppress(NotFound):
-        local = await c.client.get(LOCALVOLUMES, _handle(content))  # it may have been created a moment ago
+    local = await read(c.client, LOCALVOLUMES, _handle(content))  # it may have been created a moment ago
+    if local is not None:
+        await confirm(c.client, CONTENTS, content)
         doomed = content['spec']['deletionPolicy'] == 'Delete' and local['spec'].get('snapshot')
         if doomed and not await discard(c, local):
             return RETRY

@@ -15,7 +15,15 @@ from kcontrol.selecting import selected
 from kcore.contracts.localvolumes import CAPACITY, DRIVER, LOCALVOLUMES, SIMULATED, STORE, store_of_node
 from kcore.meta import quantity
 from kcore.meta.gvk import NODES, Resource
-from kcore.meta.objects import Obj, annotations_of, condition_is, finalizers_of, labels_of, name_of, status_of
+from kcore.meta.objects import (
+    Obj,
+    annotations_of,
+    condition_is,
+    finalizers_of,
+    labels_of,
+    name_of,
+    status_of,
+)
 from kcore.meta.selectors import from_labels
 
 RETRY = Result(5.0, settle_s=5.0)
@@ -91,7 +99,7 @@ async def discard(c: Ctx, local: Obj) -> bool:
     if not local['spec'].get('deleted'):
         if c.indexed(LOCALVOLUMES, _by_awaited_source, name):
             return False
-        await c.patch(LOCALVOLUMES, local, {'spec': {'deleted': True}}, conditional=False)
+        await c.patch(LOCALVOLUMES, local, {'spec': {'deleted': True}})
     return not nodes_of(c, store)
 
 

@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import Iterable
 from functools import partial
 
+from kclient.confirm import confirm_spec
 from kclient.discovery import discover
 from kclient.errors import ApiError, Conflict, MethodNotAllowed, NotFound
 from kcontrol import paging
@@ -60,12 +61,13 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     if delay_s > 0:
         return Result(delay_s)
     found = await discover(c.client)
+    collections = set(found.with_verbs('deletecollection'))
     failed: dict[str, str] = {}
     remaining: dict[Resource, list[Obj]] = {}
     for stage in stages(found.with_verbs(*DELETABLE)):
         for resource in stage:
             try:
-                remaining[resource] = await _empty(c, resource, key)
+                remaining[resource] = await _empty(c, resource, ns, as_collection=resource in collections)
             except ApiError as e:
                 failed[resource.qualified] = str(e)
         if failed or any(remaining.values()):
@@ -82,28 +84,33 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     return None
 
 
-async def _empty(c: Ctx, resource: Resource, namespace: str) -> list[Obj]:
-    """Delete all objects of one resource in a namespace, and return those that remain."""
-    try:
-        if not (await c.client.list(resource, namespace, limit=1, metadata_only=True)).items:
-            return []
-        await _delete_all(c, resource, namespace)
-        return await _present(c, resource, namespace)
-    except (NotFound, MethodNotAllowed):
-        return []  # a kind that vanished since discovery, or that cannot be listed after all
+async def _empty(c: Ctx, resource: Resource, ns: Obj, *, as_collection: bool) -> list[Obj]:
+    """Delete all objects of one resource in a namespace, and return those that remain. Raises ApiError.
+
+    Only a complete list shows what remains. If the kind is no longer served, the next pass's discovery lacks it.
+    """
+    namespace = name_of(ns)
+    first = await c.client.list(resource, namespace, limit=1, metadata_only=True)
+    if not first.items and not first.continue_:
+        return []
+    await confirm_spec(c.client, NAMESPACES, ns)  # the objects may be those of a new namespace of that name
+    if not (as_collection and await _delete_collection(c, resource, namespace)):
+        for obj in await _present(c, resource, namespace):
+            with contextlib.suppress(NotFound, Conflict):
+                await c.client.delete(resource, name_of(obj), namespace, uid=uid_of(obj), propagation='Background')
+    return await _present(c, resource, namespace)
 
 
 async def _present(c: Ctx, resource: Resource, namespace: str) -> list[Obj]:
     """The objects of one resource in a namespace, with only the metadata that their deletion needs."""
     return [
         {'metadata': {'name': name_of(obj), 'uid': uid_of(obj), 'finalizers': finalizers_of(obj)}}
-        async for page in paging.pages(c.client, resource, namespace, metadata_only=True)
-        for obj in page.items
+        async for obj in paging.objects(c.client, resource, namespace, metadata_only=True)
     ]
 
 
-async def _delete_all(c: Ctx, resource: Resource, namespace: str) -> None:
-    """Delete a resource's objects in pages, so that no request is long; one by one if it has no deletecollection."""
+async def _delete_collection(c: Ctx, resource: Resource, namespace: str) -> bool:
+    """Delete a resource's objects in pages, so that no request is long. Returns whether the server has that verb."""
     delete_page = partial(
         c.client.delete_collection, resource, namespace, propagation='Background', limit=paging.PAGE, metadata_only=True
     )
@@ -111,10 +118,9 @@ async def _delete_all(c: Ctx, resource: Resource, namespace: str) -> None:
         page = await delete_page()
         while more := (page.get('metadata') or {}).get('continue'):
             page = await delete_page(continue_=more)
-    except MethodNotAllowed:
-        for obj in await _present(c, resource, namespace):
-            with contextlib.suppress(NotFound, Conflict):
-                await c.client.delete(resource, name_of(obj), namespace, uid=uid_of(obj), propagation='Background')
+    except (NotFound, MethodNotAllowed):
+        return False
+    return True
 
 
 async def _finalize(c: Ctx, name: str, uid: str) -> None:

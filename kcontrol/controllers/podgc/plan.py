@@ -25,6 +25,11 @@ class Doomed:
         return self.why == _ORPHANED
 
     @property
+    def relies_on_node(self) -> bool:
+        """Whether the state of the pod's node is the reason."""
+        return self.why in (_ORPHANED, _OUT_OF_SERVICE)
+
+    @property
     def label(self) -> str:
         """The reason of the deletion, as the label of upstream's metrics."""
         return _LABELS[self.why]

@@ -6,6 +6,7 @@ from typing import NoReturn
 
 import structlog
 
+from kclient.confirm import outdated, read
 from kclient.errors import ApiError, Conflict, NotFound
 from kcontrol.controller import Ctx, loop
 from kcontrol.controllers.podgc.plan import Doomed, is_out_of_service, node_of, plan
@@ -66,20 +67,28 @@ async def sweep(c: Ctx, missing: dict[str, float]) -> int:
 
 async def _gone(c: Ctx, node: str) -> bool:
     """Whether the node is gone. This asks the server, because the cache may be behind."""
-    try:
-        await c.client.get(NODES, node)
-    except NotFound:
-        return True
-    return False
+    return await read(c.client, NODES, node) is None
 
 
 async def _remove(c: Ctx, doomed: Doomed) -> None:
     pod = doomed.pod
     meta = doomed.pod['metadata']
+    if doomed.relies_on_node:
+        await _confirm_node(c, node_of(pod))
     log.info('pod removed', object=f'{namespace_of(pod)}/{name_of(pod)}', why=doomed.why)
     if doomed.fail_first:
         await c.patch_status(PODS, pod, _failed(c, doomed), conditional=False)
     await c.client.delete(PODS, meta['name'], meta.get('namespace'), grace_period_s=0, uid=meta['uid'])
+
+
+async def _confirm_node(c: Ctx, name: str) -> None:
+    """Raise Conflict unless the node is still gone or out of service.
+
+    Otherwise its pod may run, and the forced deletion would let a StatefulSet start it a second time.
+    """
+    node = await read(c.client, NODES, name)
+    if node is not None and not is_out_of_service(node):
+        raise outdated(NODES, node)
 
 
 def _failed(c: Ctx, doomed: Doomed) -> Obj:

@@ -38,7 +38,7 @@ async def reconcile_replicas(c: Ctx, key: str, resource: Resource) -> Result | N
         if plan.create:
             pod = pod_from_template(rs, owner_ref(rs, resource), rs['spec']['template'])
             await create_pods(c, rs, [pod] * plan.create)
-        await delete_pods(c, rs, plan.delete)
+        await delete_pods(c, resource, rs, plan.delete)
     except Failed as e:
         failed = e
     # Counted from what was there before the writes: their events bring the next pass.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterable
 
+from kclient.confirm import read
 from kclient.errors import ApiError, NotFound
 from kclient.retry import change
 from kcontrol.adoption import finalizers_without
@@ -21,7 +22,7 @@ from kcore.meta.devices import (
     reservation,
     uses_claims,
 )
-from kcore.meta.gvk import PODS, BadNameError
+from kcore.meta.gvk import PODS
 from kcore.meta.objects import (
     Obj,
     controller_of,
@@ -148,7 +149,7 @@ async def release(c: Ctx, key: str) -> Result | None:
         claim = await c.patch(RESOURCECLAIMS, claim, {'status': patch}, subresource='status')
     with contextlib.suppress(NotFound):
         if frees:
-            await change(c.client, RESOURCECLAIMS, claim, _unprotected)
+            claim = await change(c.client, RESOURCECLAIMS, claim, _unprotected)
         if not kept and not deleting(claim) and _has_outlived_its_pod(c, claim):
             await c.delete(RESOURCECLAIMS, claim)
     return None
@@ -160,11 +161,8 @@ async def _may_use(c: Ctx, namespace: str, consumer: Obj) -> bool:
         return True
     pod = c.get(PODS, f'{namespace}/{consumer["name"]}')
     if pod is None or uid_of(pod) != consumer['uid']:
-        try:
-            pod = await c.client.get(PODS, consumer['name'], namespace)
-        except (NotFound, BadNameError):
-            return False
-    return uid_of(pod) == consumer['uid'] and not is_done(pod)
+        pod = await read(c.client, PODS, consumer['name'], namespace)
+    return pod is not None and uid_of(pod) == consumer['uid'] and not is_done(pod)
 
 
 def _unprotected(claim: Obj) -> Obj | None:

@@ -13,6 +13,7 @@ from collections.abc import Iterable
 from copy import deepcopy
 
 from kcontrol.controller import Ctx, Result, Watching, controller, own_key
+from kcontrol.paging import objects
 from kcore.contracts.serviceranges import networks_of, why_unusable
 from kcore.ip import ip_address
 from kcore.meta.addresses import cluster_ips
@@ -49,7 +50,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
             await _set_ready(c, found, 'False', 'Reserved', why)
         else:
             await _set_ready(c, found, 'True', '', 'Kubernetes Service CIDR is ready')
-    elif _is_needed(c, found):
+    elif _is_needed(c, found, c.list(SERVICECIDRS), c.list(SERVICES)):
         await _set_ready(c, found, 'False', 'Terminating', IN_USE)
     else:
         deleted_at = parse_time(found['metadata']['deletionTimestamp'])
@@ -57,18 +58,21 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         if left_s > 0:
             return Result(left_s)
         if FINALIZER in held:
+            ranges = [one async for one in objects(c.client, SERVICECIDRS)]
+            if _is_needed(c, found, ranges, [one async for one in objects(c.client, SERVICES)]):
+                return Result(GRACE_S)  # the caches are behind
             await c.patch(
                 SERVICECIDRS, found, {'metadata': {'finalizers': [f for f in held if f != FINALIZER] or None}}
             )
     return None
 
 
-def _is_needed(c: Ctx, deleted: Obj) -> bool:
+def _is_needed(c: Ctx, deleted: Obj, ranges: Iterable[Obj], services: Iterable[Obj]) -> bool:
     """Whether a Service has an address that only this range covers."""
-    staying = (x for x in c.list(SERVICECIDRS) if not deleting(x) and not why_unusable(x, c.config.cluster_cidr))
+    staying = (x for x in ranges if not deleting(x) and not why_unusable(x, c.config.cluster_cidr))
     own = networks_of(deleted)
     others = [network for one in staying for network in networks_of(one)]
-    addresses = (ip_address(text) for service in c.list(SERVICES) for text in cluster_ips(service))
+    addresses = (ip_address(text) for service in services for text in cluster_ips(service))
     return any(any(ip in n for n in own) and not any(ip in n for n in others) for ip in addresses)
 
 

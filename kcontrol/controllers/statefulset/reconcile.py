@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterable
 
+from kclient.confirm import confirm_spec, read
 from kclient.errors import AlreadyExists, ApiError, NotFound
 from kcontrol.adoption import carry_out
 from kcontrol.claim import plan_claim, selector_of
@@ -38,7 +39,7 @@ from kcontrol.history import forget_old, sync_revisions
 from kcontrol.kinds import CONTROLLERREVISIONS, STATEFULSETS
 from kcontrol.pods import Failed, Words, create_pods, delete_pods
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PODS
-from kcore.meta.objects import Obj, deleting, key_of, labels_of, name_of, namespace_of, status_of
+from kcore.meta.objects import Obj, deleting, get_path, key_of, labels_of, name_of, namespace_of, status_of
 from kcore.pacing import Pacer
 
 NEW_POD_ROWS = 96
@@ -49,19 +50,20 @@ CATCH_UP_S = 5.0
 """A fallback delay until the next pass. The event that shows our own write usually starts it much earlier."""
 
 
-def sets_of_deleted_claim(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """The StatefulSets that may be waiting to create a deleted claim anew."""
-    if old is None or new is not None:
+def sets_of_claim(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
+    """The StatefulSets that may have to create a deleted claim anew, or to correct the owners of a claim."""
+    if new is not None and get_path(old or {}, 'metadata.ownerReferences') == new['metadata'].get('ownerReferences'):
         return ()
-    stem = name_of(old).rpartition('-')[0]
-    return [key_of(s) for s in c.in_namespace(STATEFULSETS, namespace_of(old)) if stem.endswith(f'-{name_of(s)}')]
+    claim = new or old or {}
+    stem = name_of(claim).rpartition('-')[0]
+    return [key_of(s) for s in c.in_namespace(STATEFULSETS, namespace_of(claim)) if stem.endswith(f'-{name_of(s)}')]
 
 
 @controller(
     'statefulset',
     primary=STATEFULSETS,
     owns=[PODS, CONTROLLERREVISIONS],
-    watches=[Watching(PERSISTENTVOLUMECLAIMS, sets_of_deleted_claim)],
+    watches=[Watching(PERSISTENTVOLUMECLAIMS, sets_of_claim)],
     workers=5,
 )
 async def reconcile(c: Ctx, key: str) -> Result | None:
@@ -89,8 +91,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         c.pace(key, len(candidates), weight=2)
     failed: Failed | None = None
     try:
-        await _tend(c, view)
-        await delete_pods(c, owner, step.delete, _words(c, owner))
+        await _tend(c, view, {name_of(pod) for pod in step.delete})
+        await delete_pods(c, STATEFULSETS, owner, step.delete, _words(c, owner))
         made = await _prepare(c, owner, step.create, by_name.get(current, newest), newest)
         await create_pods(c, owner, made, _words(c, owner))
     except Failed as e:
@@ -100,7 +102,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         if isinstance(failed.cause, AlreadyExists):
             return Result(1.0)  # the old pod of that name is still there, or the cache is behind
         raise failed.cause
-    await forget_old(c, owner, revisions, live_revisions(view))
+    await forget_old(c, owner, STATEFULSETS, revisions, live_revisions(view))
     wait = recheck_s(view)
     return Result(wait) if wait is not None else None
 
@@ -130,17 +132,27 @@ async def _prepare(c: Ctx, owner: Obj, creates: Iterable[Create], current: Obj, 
     pacer = Pacer()
     for one in creates:
         await pacer.spend(NEW_POD_ROWS)
-        if await _create_claims(c, owner, one.ordinal):
+        if await _create_claims(c, owner, one.ordinal, from_server=True):
             pods.append(pod_for(owner, current if one.current else newest, one.ordinal))
     return pods
 
 
-async def _create_claims(c: Ctx, owner: Obj, ordinal: int) -> bool:
+async def _claim(c: Ctx, owner: Obj, name: str, *, from_server: bool) -> Obj | None:
+    """A claim of the StatefulSet's namespace.
+
+    It is read `from_server` before its pod is created or deleted, since a cache may lack an owner that dooms it.
+    """
+    if from_server:
+        return await read(c.client, PERSISTENTVOLUMECLAIMS, name, namespace_of(owner))
+    return c.get(PERSISTENTVOLUMECLAIMS, f'{namespace_of(owner)}/{name}')
+
+
+async def _create_claims(c: Ctx, owner: Obj, ordinal: int, *, from_server: bool = False) -> bool:
     """Create an ordinal's claims. Returns False while an old claim of it is being deleted. Raises Failed."""
     create = _verb(c, 'create')
     pod = f'Pod {name_of(owner)}-{ordinal} in StatefulSet {name_of(owner)}'
     for claim in claims_for(owner, ordinal):
-        held = c.get(PERSISTENTVOLUMECLAIMS, key_of(claim))
+        held = await _claim(c, owner, name_of(claim), from_server=from_server)
         if held is not None:
             if is_doomed(owner, held):
                 return False
@@ -151,6 +163,7 @@ async def _create_claims(c: Ctx, owner: Obj, ordinal: int) -> bool:
             continue
         owners = claim_owners(owner, claim, None, condemned=False)
         if owners:
+            await confirm_spec(c.client, STATEFULSETS, owner)
             claim['metadata']['ownerReferences'] = owners
         try:
             await c.client.create(PERSISTENTVOLUMECLAIMS, claim)
@@ -167,8 +180,8 @@ async def _create_claims(c: Ctx, owner: Obj, ordinal: int) -> bool:
     return True
 
 
-async def _tend(c: Ctx, view: StatefulSetView) -> None:
-    """Keep each pod's name label and the owners of its claims correct, before a pod is scaled away."""
+async def _tend(c: Ctx, view: StatefulSetView, leaving: set[str]) -> None:
+    """Keep each pod's name label and the owners of its claims correct, before the pods named `leaving` are deleted."""
     owner = view.owner
     if deleting(owner):
         return
@@ -177,7 +190,9 @@ async def _tend(c: Ctx, view: StatefulSetView) -> None:
     pacer = Pacer()
     for ordinal, pod in view.pods.items():
         await pacer.spend(TENDED_POD_ROWS)
-        changed = await _keep_claims(c, owner, ordinal, pod, is_reached=ordinal in ordinals)
+        changed = await _keep_claims(
+            c, owner, ordinal, pod, is_reached=ordinal in ordinals, leaves=name_of(pod) in leaving
+        )
         if ordinal not in keep or deleting(pod):
             continue
         if status_of(pod).get('phase') == 'Pending' and not pod['spec'].get('nodeName'):
@@ -189,7 +204,7 @@ async def _tend(c: Ctx, view: StatefulSetView) -> None:
             c.event(owner, 'Normal', 'SuccessfulUpdate', text)
 
 
-async def _keep_claims(c: Ctx, owner: Obj, ordinal: int, pod: Obj, *, is_reached: bool) -> bool:
+async def _keep_claims(c: Ctx, owner: Obj, ordinal: int, pod: Obj, *, is_reached: bool, leaves: bool) -> bool:
     """Set the owners of an ordinal's claims as the retention policy says. Returns whether any changed.
 
     Upstream leaves a claim alone that its pass has not reached. Here that claim gains no owner either. But it loses one
@@ -197,7 +212,7 @@ async def _keep_claims(c: Ctx, owner: Obj, ordinal: int, pod: Obj, *, is_reached
     """
     changed = False
     for template in claim_templates(owner):
-        claim = c.get(PERSISTENTVOLUMECLAIMS, f'{namespace_of(owner)}/{claim_name(template, owner, ordinal)}')
+        claim = await _claim(c, owner, claim_name(template, owner, ordinal), from_server=leaves)
         if claim is None:
             continue
         if is_reached:
@@ -212,6 +227,7 @@ async def _keep_claims(c: Ctx, owner: Obj, ordinal: int, pod: Obj, *, is_reached
             )
             c.event(owner, 'Warning', 'ConflictingController', text)
         if owners is not None:
+            await confirm_spec(c.client, STATEFULSETS, owner)  # the claim is deleted with its new owner
             with contextlib.suppress(NotFound):
                 await c.patch(PERSISTENTVOLUMECLAIMS, claim, {'metadata': {'ownerReferences': owners or None}})
                 changed = True

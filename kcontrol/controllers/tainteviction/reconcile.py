@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from kclient.confirm import confirm
 from kclient.errors import NotFound
-from kclient.retry import change
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.nodelifecycle.reconcile import by_node
 from kcontrol.controllers.tainteviction.plan import Seen, dated, evict_in_s, first_seen, no_execute
@@ -32,10 +32,7 @@ def pods_of_node(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     return map(key_of, c.indexed(PODS, by_node, name_of(new)))
 
 
-def _wait_s(c: Ctx, pod: Obj) -> float | None:
-    node = c.get(NODES, str(spec_of(pod).get('nodeName') or ''))
-    if node is None:
-        return None
+def _wait_s(c: Ctx, pod: Obj, node: Obj) -> float | None:
     taints = dated(no_execute(node), c.state.get('seen', {}).get(name_of(node), {}))
     for taint in (t for t in taints if t.get('timeAdded')):
         key = f'{name_of(node)} {taint["key"]} {taint["timeAdded"]}'
@@ -74,7 +71,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     if pod is None or deleting(pod) or is_pod_finished(pod):
         planned.discard(key)
         return None
-    wait = _wait_s(c, pod)
+    node = c.get(NODES, str(spec_of(pod).get('nodeName') or '')) or {}
+    wait = _wait_s(c, pod, node) if node else None
     if wait is None and key in planned:
         _report(c, pod, 'Cancelling deletion of')
         planned.discard(key)
@@ -83,15 +81,12 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     if wait > 0:
         planned.add(key)
         return Result(wait)
-    _report(c, pod, 'Marking for deletion')
-
-    def marked(now: Obj) -> Obj:
-        conditions = with_disruption(now, c.now(), 'True', reason='DeletionByTaintManager', message=MESSAGE)
-        return {'status': {'conditions': conditions}}
-
+    await confirm(c.client, NODES, node)
+    conditions = with_disruption(pod, c.now(), 'True', reason='DeletionByTaintManager', message=MESSAGE)
     try:
-        await change(c.client, PODS, pod, marked, subresource='status')
-        await c.delete(PODS, pod)
+        marked = await c.patch(PODS, pod, {'status': {'conditions': conditions}}, subresource='status')
+        _report(c, pod, 'Marking for deletion')
+        await c.delete(PODS, marked)
     except NotFound:
         return None
     c.figures.count(EVICTED_PODS)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Iterable
 
+from kclient.confirm import read
 from kclient.errors import NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcore.contracts.tokensecrets import ACCOUNT, ACCOUNT_UID, TYPE
@@ -45,9 +46,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         return None
     name = annotations_of(secret).get(ACCOUNT, '')
     namespace = namespace_of(secret)
-    try:
-        account = await c.client.get(SERVICEACCOUNTS, name, namespace)
-    except NotFound:
+    account = await read(c.client, SERVICEACCOUNTS, name, namespace)
+    if account is None:
         return await _without_account(c, secret, key)
     c.state.pop(key, None)
     known = annotations_of(secret).get(ACCOUNT_UID)

@@ -27,7 +27,7 @@ from kcontrol.volumes import (
     refers_to,
     reserved_for,
 )
-from kcore.contracts.localvolumes import directory_of
+from kcore.contracts.localvolumes import directory_of, store_of
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, annotations_of, deleting, get_path, labels_of, name_of, status_of, uid_of
 
@@ -194,11 +194,19 @@ def _policy(volume: Obj) -> str:
     return str(get_path(volume, 'spec.persistentVolumeReclaimPolicy') or '')
 
 
+def recycled_directory(volume: Obj) -> str:
+    """The directory that the policy Recycle empties; empty if there is none.
+
+    Upstream has no recycler for `local`. Our provisioner's volumes have that type, but stand for `hostPath` volumes.
+    """
+    return directory_of(volume) if store_of(volume) or get_path(volume, 'spec.hostPath') else ''
+
+
 def _released(volume: Obj) -> VolumePlan:
     """Plan a volume that has lost its claim. Its provisioner deletes it if the reclaim policy is Delete."""
     if get_path(volume, 'status.phase') == 'Failed':  # final, so no upgrade or edit empties a volume that was given up
         return VolumePlan('Failed')
-    if _policy(volume) == 'Recycle' and not (directory_of(volume) or get_path(volume, 'spec.nfs')):
+    if _policy(volume) == 'Recycle' and not (recycled_directory(volume) or get_path(volume, 'spec.nfs')):
         return VolumePlan('Failed', note=('Warning', 'VolumeFailedRecycle', 'No recycler plugin found for the volume!'))
     has_deleter = annotations_of(volume).get(PROVISIONED_BY) or get_path(volume, 'spec.csi')
     if _policy(volume) == 'Delete' and not has_deleter:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kclient.errors import ApiError, NotFound
+from kclient.confirm import read
+from kclient.errors import ApiError
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.volumebinder import plan as p
 from kcontrol.derived import derived
@@ -226,19 +227,19 @@ async def keep_volumes(c: Ctx, key: str) -> Result | None:
 
 
 async def _claim(c: Ctx, volume: Obj, ref: Obj) -> Obj | None:
-    """The claim that a volume's `claimRef` names. An absence is confirmed with the server, since it can delete data."""
+    """The claim that a volume's `claimRef` names.
+
+    A volume without its claim is released, and may lose its data. So the cache only counts if it has that very claim.
+    """
     for claim in c.indexed(PERSISTENTVOLUMECLAIMS, _by_volume, name_of(volume)):
         if uid_of(claim) == ref.get('uid'):  # it outweighs a name that was edited
             return claim
     name = str(ref.get('name'))
     namespace = str(ref.get('namespace'))
     held = c.get(PERSISTENTVOLUMECLAIMS, f'{namespace}/{name}')
-    if held is not None or get_path(volume, 'status.phase') in ('Released', 'Failed'):
+    if not ref.get('uid') or (held is not None and uid_of(held) == ref['uid']):
         return held
-    try:
-        return await c.client.get(PERSISTENTVOLUMECLAIMS, name, namespace)
-    except NotFound:
-        return None
+    return await read(c.client, PERSISTENTVOLUMECLAIMS, name, namespace)
 
 
 @controller('persistentvolumeexpander', primary=PERSISTENTVOLUMECLAIMS)

@@ -11,8 +11,9 @@ from copy import deepcopy
 
 from kclient.errors import NotFound
 from kclient.retry import change
+from kcontrol.adoption import finalizers_without
 from kcontrol.controller import Ctx, Result, Watching, controller
-from kcontrol.paging import pages
+from kcontrol.paging import objects
 from kcontrol.volumes import by_used_claim, claims_of
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, VOLUMEATTRIBUTESCLASSES, Resource
 from kcore.meta.objects import (
@@ -109,11 +110,10 @@ async def _in_use_now(c: Ctx, claim: Obj) -> bool:
     unused = _unused(c)
     if unused.get(key_of(claim)) != uid_of(claim):
         free = {key_of(x): x for x in c.indexed(PERSISTENTVOLUMECLAIMS, _by_release, namespace_of(claim))}
-        async for page in pages(c.client, PODS, namespace_of(claim)):
-            for pod in page.items:
-                for key in by_used_claim(pod):
-                    if key in free and in_use(free[key], [pod]):
-                        del free[key]
+        async for pod in objects(c.client, PODS, namespace_of(claim)):
+            for key in by_used_claim(pod):
+                if key in free and in_use(free[key], [pod]):
+                    del free[key]
         unused |= {key: uid_of(x) for key, x in free.items()}
     return unused.get(key_of(claim)) != uid_of(claim)
 
@@ -147,21 +147,28 @@ def classes_left(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 async def protect_classes(c: Ctx, name: str) -> Result | None:
     found = c.get(VOLUMEATTRIBUTESCLASSES, name)
     if found is not None:
-        used = any(c.indexed(r, attributes_classes, name) for r in (PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES))
+        used = not deleting(found) or await _is_class_used(c, name)
         await _keep(c, VOLUMEATTRIBUTESCLASSES, found, CLASS_FINALIZER, used=used)
     return None
+
+
+async def _is_class_used(c: Ctx, name: str) -> bool:
+    """Whether a claim or a volume names the class. If the caches have none, the server is asked."""
+    users = PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
+    if any(c.indexed(r, attributes_classes, name) for r in users):
+        return True
+    return any([name in attributes_classes(obj) for r in users async for obj in objects(c.client, r)])
 
 
 async def _keep(c: Ctx, resource: Resource, obj: Obj, finalizer: str, *, used: bool) -> None:
     """Add the finalizer to a live object, and remove it from a deleted one that is no longer `used`."""
 
-    def make(now: Obj) -> Obj | None:
+    def added(now: Obj) -> Obj | None:
         held = finalizers_of(now)
-        if deleting(now):
-            wanted = held if used else [f for f in held if f != finalizer]
-        else:
-            wanted = held if finalizer in held else [*held, finalizer]
-        return None if wanted == held else {'metadata': {'finalizers': wanted or None}}
+        return None if deleting(now) or finalizer in held else {'metadata': {'finalizers': [*held, finalizer]}}
 
     with contextlib.suppress(NotFound):
-        await change(c.client, resource, obj, make)
+        if not deleting(obj):
+            await change(c.client, resource, obj, added)
+        elif not used and finalizer in finalizers_of(obj):  # `used` holds for this version alone
+            await c.patch(resource, obj, {'metadata': {'finalizers': finalizers_without(obj, finalizer) or None}})

@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from types import SimpleNamespace
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from kclient.errors import NotFound, Timeout
 from kcontrol.controller import Ctx
 from kcontrol.controllers.attachdetach import plan as attaching
 from kcontrol.controllers.attachdetach.reconcile import attach, nodes_of_attachment, nodes_of_volume
@@ -129,28 +131,38 @@ def test_each_volume_ends_up_attached_where_its_pods_are(steps):
             assert places[0] in users
 
 
-async def test_a_single_node_volume_waits_for_the_cache_before_another_node_gets_it(env):
+async def test_a_single_node_volume_goes_to_another_node_only_when_the_server_has_no_attachment(env):
+    stored = {}
+
     class Server:
         async def create(self, _resource, obj: dict) -> dict:
-            return {**obj, 'metadata': {**obj['metadata'], 'uid': name_of(obj), 'resourceVersion': '7'}}
+            stored[name_of(obj)] = obj
+            if len(stored) == 1 and obj is first:
+                raise Timeout({'code': 504})
+            return obj
 
-    cache = SimpleNamespace(store={}, seen_revision=6, is_dropped=False)
-    c = Ctx(Server(), env, SimpleNamespace(get=lambda *_, **__: cache), None, None, None)
+        async def get(self, _resource, name: str, _namespace) -> dict:
+            if name not in stored:
+                raise NotFound({'code': 404, 'details': {'name': name}})
+            return stored[name]
+
+    c = Ctx(Server(), env, None, None, None, None)
     first, second, shared = (
         attaching.wanted([pod(node, {name}, False)], CLAIMS.get, VOLUMES.get, {}).popitem()[1]
         for node, name in (('n1', 'one'), ('n2', 'one'), ('n1', 'many'))
     )
-    assert await attach(c, first, VOLUMES['one'])
+    with pytest.raises(Timeout):
+        await attach(c, first, VOLUMES['one'])
     assert not await attach(c, second, VOLUMES['one'])
     assert await attach(c, shared, VOLUMES['many'])
     assert await attach(c, shared, VOLUMES['many'])
-    cache.seen_revision = 7
+    del stored[name_of(first)]
     assert await attach(c, second, VOLUMES['one'])
 
 
 def test_the_nodes_that_wait_for_a_volume_are_reconciled_when_it_is_detached():
     pods = [pod('n2', {'one'}, False), pod('n3', {'many'}, False), pod('n3', {'one'}, True)]
-    c = SimpleNamespace(get=lambda _, name: VOLUMES.get(name), indexed=lambda *_: pods)
+    c = SimpleNamespace(get=lambda _, name: VOLUMES.get(name), indexed=lambda *_: pods, state={})
     held = attaching.wanted([pod('n1', {'one'}, False)], CLAIMS.get, VOLUMES.get, {}).popitem()[1]
     assert {*nodes_of_attachment(c, held, held)} == {'n1'}
     assert {*nodes_of_attachment(c, held, None)} == {'n1', 'n2'}

@@ -191,7 +191,7 @@ class Server:
             del held[name]
         self.deleted.add(name)
 
-    async def get(self, _resource, _name: str) -> dict:
+    async def get(self, _resource, _name: str, _namespace=None) -> dict:
         return NAMESPACE
 
     async def update(self, _resource, obj: dict, *, subresource: str) -> None:
