@@ -10,6 +10,7 @@ import re
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
+from typing import Any
 
 _RFC3339 = re.compile(
     r'(\d{4})-(\d\d)-(\d\d)[Tt](\d\d):(\d\d):(\d\d)(?:[.,](\d+))?(?:[Zz]|([+-])(\d\d):(\d\d))', re.ASCII
@@ -46,6 +47,11 @@ def _second(days: int, seconds: int) -> str:
 def format_micro(moment: datetime) -> str:
     """Format an aware datetime as `2026-01-02T03:04:05.000006Z`."""
     return f'{moment.astimezone(UTC).isoformat(timespec="microseconds")[:26]}Z'
+
+
+def time_of(condition: Mapping[str, Any], field: str) -> datetime:
+    """A time of a condition. A client may leave it out, and it then lies in the distant past, as Go's zero time."""
+    return parse_time(condition[field]) if condition.get(field) else _EPOCH
 
 
 def parse_time(text: str) -> datetime:

@@ -10,7 +10,7 @@ from datetime import datetime
 
 from kcontrol.controllers.deployment.rollout import bounds, observed, total, wanted
 from kcore.meta.objects import Obj, get_condition, name_of, spec_of, status_of
-from kcore.meta.times import format_time, parse_time
+from kcore.meta.times import format_time, time_of
 
 NO_DEADLINE = 2**31 - 1
 AVAILABLE = 'Available'
@@ -125,7 +125,7 @@ def timed_out(deployment: Obj, held: Obj | None, now: datetime) -> bool:
         return False
     if held.get('reason') == TIMED_OUT:
         return True
-    return (now - parse_time(held['lastUpdateTime'])).total_seconds() >= limit
+    return (now - time_of(held, 'lastUpdateTime')).total_seconds() >= limit
 
 
 def recheck_s(deployment: Obj, status: Obj, now: datetime) -> float | None:
@@ -138,7 +138,7 @@ def recheck_s(deployment: Obj, status: Obj, now: datetime) -> float | None:
         return None
     if held.get('reason') == DONE:
         return None
-    return max(0.0, limit - (now - parse_time(held['lastUpdateTime'])).total_seconds()) + 1.0
+    return max(0.0, limit - (now - time_of(held, 'lastUpdateTime')).total_seconds()) + 1.0
 
 
 class _Conditions:

@@ -24,7 +24,7 @@ from kcore.meta.objects import (
     status_of,
 )
 from kcore.meta.selectors import go_selector
-from kcore.meta.times import parse_time
+from kcore.meta.times import parse_time, time_of
 
 GRANT_S = 120.0
 """How long a granted eviction counts against the budget while its pod is not seen terminating."""
@@ -91,7 +91,7 @@ def stale_in_s(pod: Obj, now: datetime) -> float | None:
         return None
     if condition.get('reason') == 'TerminationByKubelet':
         return None  # its node may take any time
-    return STALE_S - (now - parse_time(condition['lastTransitionTime'])).total_seconds()
+    return STALE_S - (now - time_of(condition, 'lastTransitionTime')).total_seconds()
 
 
 def plan_status(budget: Obj, pods: Sequence[Obj], counted: Count, now: datetime) -> Obj:

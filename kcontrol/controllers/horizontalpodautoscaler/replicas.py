@@ -16,7 +16,7 @@ from kcore.features.gates import DEFAULT, Gates
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, deleting, get_condition, get_path, is_pod_ready, name_of, spec_of, status_of
 from kcore.meta.podresources import exactly, long_running, pod_total
-from kcore.meta.times import parse_time
+from kcore.meta.times import parse_time, time_of
 
 CPU_INITIALIZATION_S = 300.0
 READINESS_DELAY_S = 30.0
@@ -92,7 +92,7 @@ def _warming_up(pod: Obj, sample: Sample, now: datetime) -> bool:
     if condition is None or not started:
         return True
     start = parse_time(started)
-    changed = parse_time(condition['lastTransitionTime'])
+    changed = time_of(condition, 'lastTransitionTime')
     if start + timedelta(seconds=CPU_INITIALIZATION_S) > now:
         return condition.get('status') == 'False' or sample.at < changed + timedelta(seconds=sample.window_s)
     return condition.get('status') == 'False' and start + timedelta(seconds=READINESS_DELAY_S) > changed

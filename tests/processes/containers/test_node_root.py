@@ -86,7 +86,7 @@ async def test_directories_of_the_machine_appear_where_the_flag_puts_them(privat
 
 
 @pytest.mark.parametrize('kind', ['hostPath', 'local'])
-async def test_a_persistent_volume_lies_in_its_node_and_is_recycled_there(private_pods, tmp_path, kind):
+async def test_a_persistent_volume_lies_in_its_node_and_a_host_path_is_recycled_there(private_pods, tmp_path, kind):
     pods = private_pods
     name = private_pods.namespace
     (tmp_path / 'of-machine').touch()
@@ -108,7 +108,12 @@ async def test_a_persistent_volume_lies_in_its_node_and_is_recycled_there(privat
     assert (in_node / 'of-pod').exists()
     await pods.delete('p')
     await pods.client.delete(PERSISTENTVOLUMECLAIMS, 'c', name)
-    await until(lambda: not (in_node / 'of-pod').exists(), **PATIENTLY)
+
+    async def is_reclaimed():
+        return (await pods.client.get(PERSISTENTVOLUMES, name))['status']['phase'] in ('Available', 'Failed')
+
+    await until(is_reclaimed, **PATIENTLY)
+    assert (in_node / 'of-pod').exists() == (kind == 'local')  # which has no recycler
     assert (tmp_path / 'of-machine').exists()
     await pods.client.delete(PERSISTENTVOLUMES, name)
 

@@ -67,3 +67,17 @@ def test_a_controller_forgets_its_last_write_to_a_deleted_object_that_it_never_r
         assert not c.expectations._written
 
     run_virtually(scenario)
+
+
+def test_a_disruption_without_a_time_is_stale_at_once():
+    async def scenario(plane):
+        await plane.controllers('stalepoddisruption', 'serviceaccount')
+        await asyncio.sleep(1)
+        spec = {'containers': [{'name': 'c', 'image': 'x'}]}
+        await plane.admin.create(PODS, {'metadata': {'name': 'p', 'namespace': 'default'}, 'spec': spec})
+        marked = {'status': {'conditions': [{'type': 'DisruptionTarget', 'status': 'True'}]}}
+        await plane.admin.patch(PODS, 'p', marked, 'default', subresource='status')
+        await asyncio.sleep(1)
+        assert condition_is(await plane.admin.get(PODS, 'p', 'default'), 'DisruptionTarget', 'False')
+
+    run_virtually(scenario)
