@@ -14,7 +14,7 @@ from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
 from kapi.registry.metadata import check_no_version, place, wipe
 from kapi.registry.options import DeleteOptions, WriteOptions
-from kapi.registry.store import served
+from kapi.registry.verbs.steps import served
 from kapi.registry.write import Write
 from kapi.server.context import Context
 from kapi.storage.codec import clone, encode

@@ -1,0 +1,99 @@
+"""The creation of an object. Source: apiserver pkg/registry/rest/create.go."""
+
+from __future__ import annotations
+
+from itertools import chain
+
+from kapi.admission.chain import Attributes
+from kapi.errors import AlreadyExists
+from kapi.registry import metadata
+from kapi.registry.encoding import encoded, rehearsed
+from kapi.registry.kind import Kind
+from kapi.registry.normal import normalise
+from kapi.registry.verbs.steps import Writer, attributes_of, complete, converted, mutate, refuse
+from kapi.registry.write import Write
+from kapi.storage.base import KeyExists
+from kapi.storage.codec import copies
+from kapi.storage.entries import Entry
+from kcore.meta.objects import Obj
+
+GENERATE_ATTEMPTS_MAX = 8
+"""How many names are tried for a `generateName` before the answer is 409."""
+
+
+async def create(writer: Writer, kind: Kind, namespace: str, obj: Obj, write: Write) -> Entry:
+    """Carry out `Registry.create`."""
+    kind = kind.under(writer.gates)
+    metadata.wipe(metadata.place(kind, obj, namespace))
+    kind.strategy.default(obj)
+    writer.ownership.record(kind, obj, None, write)
+    attributes = attributes_of('CREATE', kind, namespace, write, obj=obj, old=None)
+    attributes.named_in_url = write.replaces
+    metadata.drop_repeated_owners(obj, write.warnings)
+    await mutate(writer.admission, attributes, obj, write)
+    if attributes.needs_defaults:
+        kind.strategy.default(obj)
+    if attributes.is_patched:
+        metadata.place(kind, obj, namespace)
+        refuse(kind, obj, metadata.wrong_kind(kind, obj))
+    if kind.has_status and not kind.strategy.status_on_create:
+        obj.pop('status', None)
+    attributes.sent_name = attributes.name
+    base = obj['metadata'].get('generateName')
+    if obj['metadata'].get('name') or not base:
+        return await _create_once(writer, attributes, obj, write)
+    for attempt, named in enumerate(copies(obj), 1):
+        named['metadata']['name'] = metadata.generated_name(base, writer.env.rng)
+        attributes.obj = named
+        try:
+            return await _create_once(writer, attributes, named, write)
+        except AlreadyExists:
+            if attempt == GENERATE_ATTEMPTS_MAX:
+                raise
+    raise AssertionError('unreachable')
+
+
+async def _create_once(writer: Writer, attributes: Attributes, obj: Obj, write: Write) -> Entry:
+    kind = attributes.kind
+    namespace = attributes.namespace
+    strategy = attributes.kind.strategy
+    metadata.stamp_new(obj, writer.env.new_uid(), writer.env.clock.wall())
+    write.warnings += strategy.adapt(obj, None)
+    strategy.prepare(obj, None)
+    is_as_decoded = write.asked is not None and write.asked.alias is None and not attributes.needs_defaults
+    if not (is_as_decoded and strategy.keeps_normal_form):
+        normalise(kind, obj)
+    if strategy.generation:
+        obj['metadata']['generation'] = 1
+    errors = chain(metadata.validate_new(kind, obj), write.in_view(strategy.validate(obj, None), obj, None))
+    broken = await writer.off_loop(errors) if strategy.is_slow_to_validate(obj) else list(errors)
+    hooks = writer.hooks.get(kind.resource.qualified)
+    complete(hooks, kind, obj, None, broken)
+    refuse(kind, obj, metadata.unsafe_names(obj['metadata']))
+    name = attributes.name = obj['metadata']['name']
+    key = writer.key(kind, namespace, name)
+    claimed = await hooks.claim(obj, None, dry_run=write.options.dry_run) if hooks else []
+    try:
+        write.warnings.extend(strategy.warnings(obj, None))
+        await writer.admission.validate(attributes)
+        strategy.default_stored(obj)
+        if attributes.is_patched:
+            obj = writer.pruned(kind, obj)
+        if write.options.dry_run:
+            if writer.cache.peek(key) is not None:
+                raise KeyExists(key)
+            return await converted(kind, Entry(key, await rehearsed(kind, obj, 'resourceVersion'), 0))
+        metadata.check_no_version(obj['metadata'])
+        value = await encoded(kind, obj, write)
+        stored = await writer.cache.create(key, value, ttl_s=writer.ttl_s.get(kind.resource.qualified, 0))
+    except BaseException as e:
+        await attributes.failed()
+        if hooks and claimed:
+            await hooks.release(claimed)
+        if isinstance(e, KeyExists):
+            other = writer.cache.peek(key)
+            deleting = other is not None and bool(other.glance()['metadata'].get('deletionTimestamp'))
+            generated = bool(obj['metadata'].get('generateName'))
+            raise AlreadyExists.of(kind.resource, name, deleting=deleting, generated=generated) from e
+        raise
+    return await converted(kind, writer.cache.entry_of(stored))

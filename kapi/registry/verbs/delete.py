@@ -1,0 +1,132 @@
+"""The deletion of an object in the store. `kapi.registry.deletion` decides what it does to the object."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+
+from kapi.admission.chain import Attributes
+from kapi.errors import Conflict, Forbidden, NotFound
+from kapi.registry import deletion
+from kapi.registry.kind import Kind
+from kapi.registry.options import DeleteOptions
+from kapi.registry.verbs.steps import (
+    Moved,
+    Writer,
+    attributes_of,
+    converted,
+    unmoved,
+)
+from kapi.registry.write import Write
+from kapi.storage.base import KeyMissing, StorageUnavailable, Versioned
+from kapi.storage.codec import decode, encode
+from kapi.storage.entries import Entry
+
+DELETE_ATTEMPTS_MAX = 20
+"""The attempts to delete an object that keeps changing, before the answer is 409."""
+
+
+async def delete(
+    writer: Writer, kind: Kind, place: tuple[str, str], options: DeleteOptions, write: Write
+) -> tuple[Entry, bool]:
+    """Carry out `Registry.delete` for the object at `place` (namespace, name)."""
+    namespace, name = place
+    key = writer.key(kind, namespace, name)
+    kind = kind.under(writer.gates)
+    entry = writer.cache.peek(key)
+    current = entry.versioned if entry is not None else None
+    refusal: Exception | None = None
+    refused_rv = 0
+    for _ in range(DELETE_ATTEMPTS_MAX):
+        cached = current
+        try:
+            if current is None:
+                current = await writer.cache.storage.get(key)
+            if refusal is not None and current.rv == refused_rv:
+                raise refusal
+            entry, gone, final = await _delete_once(writer, kind, current, options, write)
+            break
+        except Moved:
+            current = None
+        except KeyMissing as e:
+            raise NotFound.of(kind.resource, name) from e
+        except StorageUnavailable:
+            raise  # the deletion may have been applied, so another attempt could find nothing, or a successor
+        except Exception as e:
+            if cached is None:
+                raise
+            refusal = e  # it holds unless the cached copy was stale
+            refused_rv = cached.rv
+            current = None
+    else:
+        raise Conflict.of(kind.resource, name, 'the object kept changing; please try again')
+    if final is not None:
+        await _admit(writer, final)
+        await _discard(writer, entry.versioned)
+    return entry, gone
+
+
+async def _delete_once(
+    writer: Writer, kind: Kind, current: Versioned, options: DeleteOptions, write: Write
+) -> tuple[Entry, bool, Attributes | None]:
+    """Delete this version of an object. Returns what `delete` does, and the admission that is still to pass.
+
+    Upstream first marks a pod that has no grace period, then removes it, and runs admission before both steps.
+    """
+    key = current.key
+    stored_obj = decode(current.value, current.rv)
+    old = stored_obj if kind.conversion is None else await writer.decoded(kind, current)
+    deletion.check_preconditions(kind, old, options)
+    meta = old['metadata']
+    why = kind.strategy.deletion_refusal(old)
+    if why:
+        raise Forbidden.on(kind.resource, meta['name'], why)
+    marked = deletion.mark(kind, stored_obj, options, writer.env.clock.wall())
+    reviewed = None
+    if not write.admitted and marked is not stored_obj:
+        attributes = attributes_of('DELETE', kind, meta.get('namespace', ''), write, obj=None, old=old)
+        attributes.request_options = options
+        if write.is_of_collection:
+            attributes.sent_name = ''
+        if writer.admission.is_reviewed(attributes):
+            reviewed = attributes
+            if not write.is_of_collection:
+                attributes.request_options = deletion.completed(kind, old, options)
+        await _admit(writer, attributes)
+    gone = deletion.finished(kind, marked)
+    # The end of a running grace period needs no write of its own, unless a webhook or policy would see it.
+    is_marked = meta.get('deletionTimestamp') and not (reviewed and meta.get('deletionGracePeriodSeconds'))
+    if gone and (not kind.strategy.graceful or is_marked):
+        rv = current.rv
+        if not options.dry_run:
+            rv = (await writer.cache.delete(key, check=unmoved(rv), origin=current)).rv
+            await writer.released(kind, old)
+        last = encode(marked) if meta.get('deletionGracePeriodSeconds') else current.value
+        return await converted(kind, Entry(key, last, rv)), True, None
+    value = encode(marked)
+    if options.dry_run or value == current.value:
+        return await converted(kind, Entry(key, value, current.rv)), gone, None
+
+    async def change(now: Versioned) -> bytes:
+        if now.rv != current.rv:
+            raise Moved
+        return value
+
+    stored = await writer.cache.update(key, change, origin=current)
+    entry = await converted(kind, Entry(key, stored.value, stored.rv))
+    if gone and reviewed is not None:
+        return entry, gone, replace(reviewed, old=entry.obj, reinvocation=None)
+    if gone:
+        await _discard(writer, stored)
+    return entry, gone, None
+
+
+async def _admit(writer: Writer, attributes: Attributes) -> None:
+    await writer.admission.mutate(attributes)
+    await writer.admission.validate(attributes)
+
+
+async def _discard(writer: Writer, marked: Versioned) -> None:
+    """Remove an object that has just been marked, and has nothing to wait for."""
+    with suppress(KeyMissing, Moved):  # an update or a deletion in between has removed it
+        await writer.cache.delete(marked.key, check=unmoved(marked.rv), origin=marked)

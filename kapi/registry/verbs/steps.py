@@ -1,0 +1,165 @@
+"""What the registry's verbs share: the parts of the server that a write needs, and the steps that several take."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from typing import Protocol
+
+import orjson
+
+from kapi.admission.chain import Attributes, Chain, Operation
+from kapi.errors import InvalidObject
+from kapi.registry import metadata
+from kapi.registry.catalog import Catalog, key_prefix
+from kapi.registry.kind import Kind
+from kapi.registry.normal import Conform
+from kapi.registry.ownership import Ownership
+from kapi.registry.strategy import Invalid
+from kapi.registry.wording import worded
+from kapi.registry.write import Write
+from kapi.storage.base import Versioned
+from kapi.storage.cache import Cache
+from kapi.storage.codec import clone, decode
+from kapi.storage.entries import Entry
+from kcore.env import Env
+from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
+from kcore.meta.schema import Node
+
+
+class Hooks(Protocol):
+    """The steps that a kind runs against the store around a write, such as allocating a Service's addresses."""
+
+    def complete(self, new: Obj, old: Obj | None) -> None:
+        """Fill in the fields that depend on the server's settings. Raises InvalidObject."""
+
+    async def claim(self, new: Obj, old: Obj | None, *, dry_run: bool) -> list[str]:
+        """Allocate what the object needs, such as addresses.
+
+        Returns the newly reserved keys, to release if the write fails.
+        """
+
+    async def release(self, keys: list[str]) -> None: ...
+
+    def held(self, obj: Obj) -> list[str]:
+        """The keys of the reservations that a stored object holds."""
+
+
+class Moved(Exception):
+    """Raised when the object changed between the decision to remove it and the removal."""
+
+
+class Writer:
+    """The parts of the API server with which a write is carried out."""
+
+    def __init__(
+        self,
+        cache: Cache,
+        env: Env,
+        admission: Chain,
+        node_of: Callable[[Resource], Node],
+        catalog: Catalog,
+        *,
+        conform: Conform,
+    ) -> None:
+        self.cache = cache
+        self.env = env
+        self.admission = admission
+        self.gates = catalog.gates
+        self.ownership = Ownership(env, node_of, catalog)
+        self._conform = conform
+        self._validating = asyncio.Lock()
+        self.hooks: dict[str, Hooks] = {}
+        """The hooks of each resource that has any, by its qualified name."""
+        self.ttl_s: dict[str, int] = {}
+        """The time to live of objects, by qualified resource name. Events have one."""
+
+    def key(self, kind: Kind, namespace: str, name: str) -> str:
+        prefix = key_prefix(kind.storage or kind.resource)
+        return f'{prefix}{namespace}/{name}' if kind.resource.namespaced else prefix + name
+
+    async def decoded(self, kind: Kind, current: Versioned) -> Obj:
+        """Decode a stored value into a private, mutable object in the version of `kind`."""
+        if kind.conversion is None:
+            return decode(current.value, current.rv)
+        obj: Obj = orjson.loads((await converted(kind, self.cache.entry_of(current))).raw)
+        return obj
+
+    def pruned(self, kind: Kind, obj: Obj) -> Obj:
+        """A patched object without unknown fields. A built-in one has lost them when the patch was decoded."""
+        if kind.conversion is None:
+            return obj
+        pruned = self._conform(kind.resource, clone(obj), 'Ignore')[0]
+        if kind.conversion.storage_version == kind.resource.api_version:
+            return pruned
+        return obj | {'metadata': pruned['metadata']}  # the storage version's schema prunes the rest
+
+    async def released(self, kind: Kind, obj: Obj) -> None:
+        hooks = self.hooks.get(kind.resource.qualified)
+        if hooks:
+            await hooks.release(hooks.held(obj))
+
+    async def off_loop(self, errors: Iterable[Invalid]) -> list[Invalid]:
+        """Run a lazy validation in a thread. Only one runs at a time: each competes with the loop for the GIL."""
+        async with self._validating:
+            return await self.env.disk.offload(list, errors)
+
+
+async def converted(kind: Kind, entry: Entry) -> Entry:
+    """The entry converted to the version of `kind`."""
+    return entry if kind.conversion is None else (await kind.conversion.served([entry]))[0]
+
+
+async def mutate(admission: Chain, attributes: Attributes, obj: Obj, write: Write) -> None:
+    entries = obj['metadata'].get('managedFields')
+    await admission.mutate(attributes)
+    metadata.repair_admitted(obj, entries, write.warnings)
+
+
+def attributes_of(
+    operation: Operation, kind: Kind, namespace: str, write: Write, *, obj: Obj | None, old: Obj | None
+) -> Attributes:
+    name = (obj or old or {}).get('metadata', {}).get('name', '')
+    return Attributes(
+        operation,
+        kind,
+        namespace,
+        name,
+        obj,
+        old,
+        write.user,
+        subresource=write.subresource,
+        dry_run=write.options.dry_run,
+        warnings=write.warnings,
+        annotations=write.annotations,
+        request_options=write.options,
+        requested=write.asked,
+    )
+
+
+def complete(hooks: Hooks | None, kind: Kind, new: Obj, old: Obj | None, broken: list[Invalid]) -> None:
+    """Let the hooks complete a validated object, or raise InvalidObject. As upstream, their errors come first."""
+    if hooks and not (broken and kind.strategy.validate_for_hooks(new, old)):
+        hooks.complete(new, old)
+    refuse(kind, new, broken)
+
+
+def refuse(kind: Kind, obj: Obj, broken: list[Invalid]) -> None:
+    if broken:
+        errors = [worded(error, kind.strategy.gates) for error in broken]
+        raise InvalidObject(kind.resource.kind, kind.resource.group, obj['metadata'].get('name', ''), errors)
+
+
+def served(entry: Entry) -> Obj:
+    """The decoded object of an entry. This also works for the entry of a dry run, which has no version."""
+    obj: Obj = entry.obj if entry.rv else orjson.loads(entry.value)
+    return obj
+
+
+def unmoved(rv: int) -> Callable[[Versioned], None]:
+    def check(now: Versioned) -> None:
+        if now.rv != rv:
+            raise Moved
+
+    return check

@@ -1,0 +1,187 @@
+"""The update of an object, which also removes one whose deletion waited for this update.
+
+All steps run inside the store's optimistic loop, so all are repeatable. Source: apiserver pkg/registry/rest/update.go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from kapi.admission.chain import Attributes
+from kapi.errors import Conflict, NotFound
+from kapi.registry import builtins, deletion, metadata
+from kapi.registry.encoding import encoded, rehearsed, unless_same
+from kapi.registry.kind import Kind
+from kapi.registry.normal import dropped
+from kapi.registry.verbs.steps import (
+    Moved,
+    Writer,
+    attributes_of,
+    complete,
+    converted,
+    mutate,
+    refuse,
+    served,
+    unmoved,
+)
+from kapi.registry.write import Write
+from kapi.storage.base import KeyMissing, RevisionConflict, Versioned
+from kapi.storage.codec import clone, encode
+from kapi.storage.entries import Entry
+from kcore.meta.fields import differ_only_in_time
+from kcore.meta.objects import Obj
+
+Transform = Callable[[Obj], Awaitable[Obj]]
+"""Turns a draft of the stored object (see `Rules.draft`) into the wanted one. It may run several times."""
+
+
+class _Finished(Exception):
+    """Raised when an update has removed the last thing that a deletion waited for."""
+
+    def __init__(self, current: Versioned, result: Obj) -> None:
+        super().__init__('finished')
+        self.current = current
+        self.result = result
+
+
+async def update(writer: Writer, kind: Kind, place: tuple[str, str], transform: Transform, write: Write) -> Entry:
+    """Carry out `Registry.update` for the object at `place` (namespace, name)."""
+    namespace, name = place
+    key = writer.key(kind, namespace, name)
+    kind = kind.under(writer.gates)
+    hooks = writer.hooks.get(kind.resource.qualified) if not write.subresource else None
+    while True:
+        claims: list[str] = []
+        before: list[str] = []
+
+        async def change(current: Versioned) -> bytes:
+            old = await writer.decoded(kind, current)
+            new = await transform(old if write.replaces else write.rules.draft(old))
+            new, attributes = await _updated(writer, kind, place, new, old, write=write)
+            finished = deletion.finished(kind, new)
+            if hooks and not finished:
+                claims.extend(await hooks.claim(new, old, dry_run=write.options.dry_run))  # noqa: B023
+                before[:] = hooks.held(old)  # noqa: B023
+            if not write.admitted:
+                await writer.admission.validate(attributes)
+            elif write.review is not None:
+                await write.review(new, old)
+            if attributes.is_patched:
+                new = writer.pruned(kind, new)
+            if finished:
+                raise _Finished(current, new)
+            if write.options.dry_run:
+                return await rehearsed(kind, new, 'selfLink')
+            return unless_same(await encoded(kind, new, write), current.value, new, old)
+
+        try:
+            entry = await _store_update(writer, key, change, kind, write)
+        except _Finished as done:
+            removed = await _remove(writer, kind, key, done, write)
+            if removed is not None:
+                return removed
+            continue
+        except BaseException as e:
+            if hooks and claims:
+                await hooks.release(claims)
+            if isinstance(e, KeyMissing):
+                raise NotFound.of(kind.resource, name) from e
+            if isinstance(e, RevisionConflict):
+                raise Conflict.of(kind.resource, name, 'the object kept changing; please try again') from e
+            raise
+        if hooks and not write.options.dry_run:
+            # What was given up, and what an attempt that lost its race had reserved.
+            kept = set(hooks.held(served(entry)))
+            await hooks.release([k for k in dict.fromkeys([*before, *claims]) if k not in kept])
+        return entry
+
+
+async def _store_update(
+    writer: Writer, key: str, change: Callable[[Versioned], Awaitable[bytes]], kind: Kind, write: Write
+) -> Entry:
+    if write.options.dry_run:
+        current = await writer.cache.get(key)
+        return await converted(kind, Entry(key, await change(current), current.rv))
+    ttl_s = writer.ttl_s.get(kind.resource.qualified, 0)
+    stored = await writer.cache.update(key, change, ttl_s=ttl_s)
+    return await converted(kind, writer.cache.entry_of(stored))
+
+
+async def _updated(
+    writer: Writer, kind: Kind, place: tuple[str, str], new: Obj, old: Obj, *, write: Write
+) -> tuple[Obj, Attributes]:
+    """Mutate and validate an update at `place` (namespace, name). Returns the object and its attributes."""
+    namespace, name = place
+    metadata.place(kind, new, namespace)
+    metadata.check_name(new, name)
+    attributes = attributes_of('UPDATE', kind, namespace, write, obj=new, old=old)
+    effect = 'none' if write.admitted else writer.admission.effect(attributes)
+    if effect == 'change':
+        new = await _mutated(writer, attributes, new, old, write)
+    elif effect == 'refusal':
+        await writer.admission.mutate(attributes)
+    metadata.check_version(kind, new, old)
+    if attributes.is_patched:
+        metadata.place(kind, new, namespace).setdefault('name', '')
+    metadata.carry_over(new, old)
+    sent = new
+    new = attributes.obj = write.rules.shape(kind, new, old)
+    strategy = kind.strategy
+    write.rules.default(kind, new, old)
+    if attributes.is_patched:
+        refuse(kind, new, metadata.wrong_kind(kind, new))
+    if effect != 'change':
+        writer.ownership.record(kind, new, old, write, sent)
+        metadata.drop_repeated_owners(new, write.warnings, metadata.AFTER_ADMISSION if write.options.patches else '')
+    rules = builtins.rules_for(new, old, write)
+    write.warnings += strategy.adapt(new, old)
+    broken = list(metadata.validate_change(kind, new, old))
+    if write.subresource:
+        strategy.stamp_status(new, old, writer.env.clock.wall)
+    errors = write.in_view(rules.check(kind, new, old), new, old)
+    is_slow = not write.subresource and strategy.is_slow_to_validate(new)
+    broken += await writer.off_loop(errors) if is_slow else errors
+    emptied = dropped(new, write.empties) if write.empties and not attributes.is_patched else None
+    broken += strategy.note_empty(new, old, emptied) if emptied else ()
+    complete(None if write.subresource else writer.hooks.get(kind.resource.qualified), kind, new, old, broken)
+    if differ_only_in_time(new, old):
+        new['metadata']['managedFields'] = old['metadata']['managedFields']
+    warnings = strategy.status_warnings(new) if write.subresource == 'status' else strategy.warnings(new, old)
+    write.warnings[:] = dict.fromkeys([*write.warnings, *warnings])
+    return new, attributes
+
+
+async def _mutated(writer: Writer, attributes: Attributes, sent: Obj, old: Obj, write: Write) -> Obj:
+    """Run mutating admission on the whole object of an update, including the parts that it may not write."""
+    kind = attributes.kind
+    new = attributes.obj = clone(sent)  # it may share parts with `old`
+    kind.strategy.default_update(new, old)
+    kind.strategy.default_status(new)
+    if not write.options.patches:
+        metadata.drop_repeated_owners(new, write.warnings)
+    if not write.recorded:
+        # The client becomes the manager only of what it may write.
+        writable = new | {'metadata': dict(new['metadata'])}
+        metadata.carry_over(writable, old)
+        shaped = write.rules.shape(kind, writable, old)
+        writer.ownership.record(kind, shaped, old, write, writable)
+        new['metadata'].pop('managedFields', None)
+        if 'managedFields' in shaped['metadata']:
+            new['metadata']['managedFields'] = shaped['metadata']['managedFields']
+    await mutate(writer.admission, attributes, new, write)
+    return new
+
+
+async def _remove(writer: Writer, kind: Kind, key: str, done: _Finished, write: Write) -> Entry | None:
+    """Remove an object whose deletion an update has completed; None if it has changed, and needs a new attempt."""
+    value = encode(done.result)
+    if write.options.dry_run:
+        return Entry(key, value, done.current.rv)
+    try:
+        gone = await writer.cache.delete(key, check=unmoved(done.current.rv), origin=done.current)
+    except Moved:
+        return None
+    except KeyMissing as e:
+        raise NotFound.of(kind.resource, key.rpartition('/')[2]) from e
+    await writer.released(kind, done.result)
+    return Entry(key, value, gone.rv)
