@@ -97,6 +97,10 @@ class Disk(Protocol):
     def sync_now(self, call: Callable[..., T], *args: Any) -> T:
         """Run a short write with its sync at once, without a thread. Use it only while the disk is `quick`."""
 
+    @property
+    def last_sync_s(self) -> float:
+        """How long the last `sync_soon` or `sync_now` took in its thread, less that thread's waits for a processor."""
+
 
 DISK_FULL = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
@@ -230,6 +234,7 @@ class RealDisk:
         self._threads: ThreadPoolExecutor | None = None
         self._doubt = QUICK_CALLS + SLOW_CALLS
         """A score that slow syncs raise and quick ones lower. Up to SLOW_CALLS, the disk counts as quick."""
+        self.last_sync_s = 0.0
 
     def read(self, path: Path) -> bytes:
         return path.read_bytes()
@@ -319,6 +324,7 @@ class RealDisk:
             took = time.perf_counter() - began
             if took >= QUICK_S:
                 took -= _waited_s() - waited  # that was the processor's fault
+            self.last_sync_s = took
             if took < QUICK_S:
                 self._doubt = max(0, self._doubt - 1)
             else:

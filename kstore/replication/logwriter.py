@@ -5,7 +5,7 @@ batch at a time. The event loop itself waits for a quick disk (docs/decisions/00
 waits, and the loop keeps accepting work for the next batch.
 
 A full disk stops the log but not the member: the batch is retried until it fits, and reads continue. A leader whose
-disk is full or slow hands over to a member whose disk is ahead. A failed sync ends the member.
+disk is full or stays slow hands over to a member whose disk is ahead. A failed sync ends the member.
 """
 
 from __future__ import annotations
@@ -38,6 +38,12 @@ QUICKER = 4
 """How many times as quick another member's disk must be to be worth an election."""
 HUNG_SYNC_S = 3.0
 """The time after which a sync counts as hanging, and no longer as slow."""
+LASTING_S = HUNG_SYNC_S
+"""For how long a leader's disk must stay slower than another member's to be worth an election.
+
+A single slow sync proves nothing. On a busy machine it includes waits for the interpreter lock and for the kernel's own
+threads, which cannot be told from the disk's time.
+"""
 
 
 class LogWriter:
@@ -61,6 +67,10 @@ class LogWriter:
         self._writing_since: float | None = None
         self.recent_s: deque[float] = deque([0.0] * 3, maxlen=3)
         """The times of the last syncs, the newest last."""
+        self._slow_s = config.election_ticks * config.tick_s
+        """A sync that takes longer than this, the election timeout, is slow."""
+        self._slower_s = 0.0
+        """The total time of this leader's last syncs, as far back as each was slow and a follower was far quicker."""
         self._cut: SnapshotMeta | None = None
         """The new start of the log. Older segments are deleted once its record is durable."""
 
@@ -79,13 +89,12 @@ class LogWriter:
         ordinary = not self.disk_full and self._cut is None and self._received() is None
         if ordinary and self._in_task is None and self._disk.quick:
             batch, count = self._take()
-            began = self._now()
             try:
                 self._disk.sync_now(self.wal.write, batch)
             except DiskFull:
                 self.wal.give_back(batch)
             else:
-                self._count_sync(began)
+                self._count_sync(core)
                 self._confirm(core, batch, count)
                 return True
         if len(self.unsynced) > (self._in_task or 0):
@@ -104,7 +113,7 @@ class LogWriter:
             if received is not None:
                 await self._traffic.install_received(received)
             if batch.payloads:
-                await self._write_until_it_fits(batch)
+                await self._write_until_it_fits(core, batch)
             self._confirm(core, batch, count)
             self._in_task = 0
             self._writing_since = self._now()  # the disk can hang in these steps too, and holds up the next batch
@@ -138,34 +147,50 @@ class LogWriter:
             return None
         return next((rd.snapshot for rd in reversed(self.unsynced) if rd.snapshot is not None), None)
 
-    async def _write_until_it_fits(self, batch: Batch) -> None:
+    async def _write_until_it_fits(self, core: RaftCore, batch: Batch) -> None:
         while True:
-            self._writing_since = began = self._now()
+            self._writing_since = self._now()
             try:
-                await self._disk.sync_soon(self.wal.write, batch)
-                self._count_sync(began)
+                await self._disk.sync_soon(self._write, batch)
+                self._count_sync(core)
                 break
             except DiskFull as e:
                 if not self.disk_full:
                     log.error('log disk full', dir=str(self._config.data_dir), err=str(e))
                     self.disk_full = True
                     self._full_since = self._now()
-            finally:
-                self._writing_since = None
             await asyncio.sleep(FULL_RETRY_S)
         if self.disk_full:
             log.warning('log disk has room again', dir=str(self._config.data_dir))
             self.disk_full = False
 
-    def _count_sync(self, began: float) -> None:
-        took_s = self._now() - began
+    def _write(self, batch: Batch) -> None:
+        """Write a batch, in the disk's thread. The wait ends here, because a busy event loop learns of it late."""
+        try:
+            self.wal.write(batch)
+        finally:
+            self._writing_since = None
+
+    def _count_sync(self, core: RaftCore) -> None:
+        took_s = self._disk.last_sync_s
         self.syncs.add(took_s)
         self.recent_s.append(took_s)
+        if took_s > self._slow_s and self._quicker(core, took_s) != NO_ONE:
+            self._slower_s += took_s
+        else:
+            self._slower_s = 0.0
+
+    def _quicker(self, core: RaftCore, sync_s: float) -> int:
+        """A follower that is ahead of this leader, and whose syncs take far less than `sync_s`; else NO_ONE."""
+        if core.leading is None:
+            return NO_ONE
+        return core.leading.ahead(sync_ticks_max=sync_s / self._config.tick_s / QUICKER)
 
     @property
     def waited_s(self) -> float:
         """For how long the sync under way has lasted; 0 without one."""
-        return 0.0 if self._writing_since is None else self._now() - self._writing_since
+        since = self._writing_since  # read once, because the disk's thread resets it
+        return 0.0 if since is None else self._now() - since
 
     def sync_ticks(self) -> int:
         """How long this member takes to store what it gets: the last sync, or the present wait if that is longer."""
@@ -173,18 +198,18 @@ class LogWriter:
         return int(max(self.recent_s[-1], self.waited_s, full_s, self._traffic.chunk_waited_s) / self._config.tick_s)
 
     def hand_over_if_hindered(self, core: RaftCore) -> None:
-        """Give up leadership if the disk is full, or if a sync outlasts an election timeout and another disk is quick.
+        """Give up leadership if the disk is full, or if it hangs or stays slow while another disk is quick.
 
         Where all disks are slow, some follower is always ahead for a moment, and leadership would go round and round.
         A leader also hands over if its followers' disks hang or are full: see `Leading.successor_if_stalled`.
         """
         if core.leading is None or core.leading.transferee != NO_ONE:
             return
-        waited_ticks = self.waited_s / self._config.tick_s
+        waited_s = self.waited_s
         if self.disk_full:
             target = core.leading.ahead()
-        elif waited_ticks > self._config.election_ticks:
-            target = core.leading.ahead(sync_ticks_max=waited_ticks / QUICKER)
+        elif waited_s > self._slow_s and self._slower_s + waited_s > LASTING_S:
+            target = self._quicker(core, waited_s)
         else:
             target = core.leading.successor_if_stalled(HUNG_SYNC_S / self._config.tick_s)
         if target != NO_ONE:

@@ -28,7 +28,7 @@ LASTING_MUTANTS = (
     Mutant('a long link does not stretch the timeout', 'liveness', 6, 'kstore/raft/config.py',
            'TIMEOUT_ROUND_TRIPS = 4', 'TIMEOUT_ROUND_TRIPS = 0'),
     Mutant('leadership goes round among slow disks', 'liveness', 3, 'kstore/replication/logwriter.py',
-           'ahead(sync_ticks_max=waited_ticks / QUICKER)', 'ahead()'),
+           'ahead(sync_ticks_max=sync_s / self._config.tick_s / QUICKER)', 'ahead()'),
     Mutant('a full leader refuses writes too soon', 'liveness', 2329, 'kstore/replication/logwriter.py',
            'SUCCESSOR_S = 4.0', 'SUCCESSOR_S = 0.0'),
     Mutant('a pre-vote that waited behind a cut still counts', 'unit tests/unit/kstore/raft/test_core.py', 0,

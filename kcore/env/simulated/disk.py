@@ -84,6 +84,9 @@ class SimDisk:
         self.latency_s = LATENCY_S
         self.prompt = False
         """Whether short writes take no virtual time, unless a fault makes the disk slow."""
+        self.processor_wait_s = 0.0
+        """How long the result of a `sync_soon` in a thread waits for a processor, after the disk has done its part."""
+        self.last_sync_s = 0.0
         self.capacity: int | None = None
         """The disk's size in bytes; None for unlimited."""
         self.sync_error: OSError | None = None
@@ -182,9 +185,18 @@ class SimDisk:
         return self.prompt and self.latency_s <= LATENCY_S
 
     async def sync_soon(self, call: Callable[..., T], *args: Any) -> T:
-        return self.sync_now(call, *args) if self.quick else await self.offload(call, *args)
+        if self.quick:
+            return self.sync_now(call, *args)
+        now = asyncio.get_running_loop().time
+        began = now()
+        result = await self.offload(call, *args)
+        self.last_sync_s = now() - began
+        if self.processor_wait_s:
+            await asyncio.sleep(self.processor_wait_s)
+        return result
 
     def sync_now(self, call: Callable[..., T], *args: Any) -> T:
+        self.last_sync_s = 0.0
         return call(*args)
 
     def _find(self, path: Path) -> _File:

@@ -14,6 +14,7 @@ from kcore.tasks import Died
 from kstore.raft.confchange import ConfChange, parse
 from kstore.raft.errors import LeadershipLost, LogCorrupt, LogFull, NotLeader, ProposalDropped, RaftError, ReadDropped
 from kstore.raft.messages import Entry, Message, MessageType
+from kstore.replication.logwriter import LASTING_S
 from kstore.replication.node import Node
 from scripts.lab.waiting import until
 from tests.support.sim.kstore.node_world import DATA, SimCluster
@@ -417,7 +418,7 @@ def test_a_leader_with_a_full_disk_hands_over_and_no_write_is_lost(prompt: bool)
     play(body, prompt=prompt)
 
 
-def test_a_leader_whose_disk_is_slow_hands_over_but_not_when_all_are_slow() -> None:
+def test_a_leader_whose_disk_stays_slow_hands_over_but_not_when_all_are_slow() -> None:
     async def body(c: SimCluster) -> None:
         old = await leader_of(c)
         for i in c.ids:
@@ -426,9 +427,54 @@ def test_a_leader_whose_disk_is_slow_hands_over_but_not_when_all_are_slow() -> N
         assert old.is_leader
         for i in c.ids:
             c.world.host(f'h{i}').disk.latency_s = 0.0002 if i != old.config.id else 2.0
-        old.propose(b'one waits', lambda _: None)
-        await until(lambda: not old.is_leader)
+        async with asyncio.timeout(LASTING_S + 4):  # the followers end their slow syncs first
+            while old.is_leader:
+                old.propose(b'one waits', lambda _: None)
+                await asyncio.sleep(0.1)
         assert c.fsms[old.leader_id or old.config.id % 3 + 1].commands[-1] == b'one waits'
+
+    play(body)
+
+
+@pytest.mark.parametrize('latency_s', [0.7, 1e6], ids=['stays slow', 'hangs'])
+def test_a_leader_hands_over_once_its_disk_has_been_the_slowest_for_three_seconds(latency_s: float) -> None:
+    async def body(c: SimCluster) -> None:
+        old = await leader_of(c)
+        await put(old, b'quick')
+        c.world.host(f'h{old.config.id}').disk.latency_s = latency_s
+        began = c.world.clock.monotonic()
+        while old.is_leader and c.world.clock.monotonic() < began + 10:
+            old.propose(b'slow', lambda _: None)
+            await asyncio.sleep(0.1)
+        assert LASTING_S <= c.world.clock.monotonic() - began <= LASTING_S + 0.6
+
+    play(body)
+
+
+def test_a_leader_stays_if_its_slow_syncs_alternate_with_quick_ones() -> None:
+    async def body(c: SimCluster) -> None:
+        leader = await leader_of(c)
+        term = leader.term
+        for latency_s in 10 * [1.5, LATENCY_S]:
+            c.world.host(f'h{leader.config.id}').disk.latency_s = latency_s
+            await put(leader, b'x')
+        assert leader.term == term
+
+    play(body)
+
+
+@pytest.mark.parametrize('wait_s', [1.0, 5.0])
+def test_a_leader_does_not_blame_its_disk_for_waits_for_the_processor(wait_s: float) -> None:
+    async def body(c: SimCluster) -> None:
+        leader = await leader_of(c)
+        term = leader.term
+        disk = c.world.host(f'h{leader.config.id}').disk
+        disk.latency_s = 0.01
+        disk.processor_wait_s = wait_s
+        for _ in range(10):
+            await put(leader, b'x')
+        assert leader.term == term
+        assert max(leader.writer.recent_s) < 0.02
 
     play(body)
 

@@ -128,6 +128,7 @@ async def test_a_disk_is_not_slow_because_the_processor_was_busy(monkeypatch: py
     for _ in range(10 * files.SLOW_CALLS):
         disk.sync_now(threading.get_ident)
     assert disk.quick
+    assert disk.last_sync_s == pytest.approx(0.001)
     of_it_waited = 9.9
     disk.sync_now(threading.get_ident)
     assert not disk.quick
