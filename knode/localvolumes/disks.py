@@ -19,6 +19,9 @@ from knode.node.errors import VolumeError
 
 FORMAT_FLAGS = {'ext3': ('-F', '-m0'), 'ext4': ('-F', '-m0'), 'xfs': ('-f',)}
 BLKID_FOUND_NOTHING = 2
+PROBED_BYTES = 8 << 20
+"""How much of each end of a device must be readable before it is formatted.
+blkid 2.38 reads within the first 4.1 MiB and the last 1.6 MiB."""
 FSCK_UNCORRECTED = 4
 ANY_CODE = range(256)
 
@@ -92,11 +95,41 @@ def _is_mounted(disk: Disk) -> bool:
 
 
 def _is_empty(disk: Disk) -> bool:
-    """Whether a device has no known signature, such as that of a file system, a partition table or RAID."""
+    """Whether a device is proven to have no signature. Raises VolumeError if it cannot be read where one may lie.
+
+    blkid reports a read error as if it had found nothing. So its word counts only after those parts were read here.
+    It then gets them from the page cache, which the kernel keeps while the device is open.
+    """
     with trees.opened(disk.device) as fd:
-        if not os.read(fd, 1):  # blkid also finds nothing on a device that it cannot read
-            raise VolumeError(f'device {disk.device} has the size 0')
-    return run('blkid', '-p', disk.device, accepted=(0, BLKID_FOUND_NOTHING)).returncode == BLKID_FOUND_NOTHING
+        if _has_signature(disk):
+            return False
+        _read_both_ends(disk, fd)
+        return not _has_signature(disk)
+
+
+def _has_signature(disk: Disk) -> bool:
+    """Whether blkid finds a file system, a partition table, RAID or the like.
+
+    The output decides, because blkid succeeds for every partition, also for an empty one.
+    """
+    tags = *('-s', 'TYPE'), *('-s', 'PTTYPE')
+    return bool(output_of(run('blkid', '-p', *tags, *('-o', 'value'), disk.device, accepted=(0, BLKID_FOUND_NOTHING))))
+
+
+def _read_both_ends(disk: Disk, fd: int) -> None:
+    """Read the parts of a device that blkid probes. Raises VolumeError."""
+    size = os.lseek(fd, 0, os.SEEK_END)
+    if not size:
+        raise VolumeError(f'device {disk.device} has the size 0')
+    count = min(size, PROBED_BYTES)
+    refusal = f'device {disk.device} is not formatted, because it cannot be read and may have data'
+    for offset in (0, size - count):
+        try:
+            data = os.pread(fd, count, offset)
+        except OSError as e:
+            raise VolumeError(f'{refusal}: {e.strerror}') from e
+        if len(data) < count:  # a read ends without an error before a bad block
+            raise VolumeError(f'{refusal}: the read ends at byte {offset + len(data)}')
 
 
 def _format(disk: Disk) -> None:
