@@ -35,7 +35,7 @@ class Disk:
     fs_type: str
     options: tuple[str, ...]
     read_only: bool
-    """Whether the pod only reads the volume, which is then neither formatted nor repaired."""
+    """Whether the pod only reads the volume, which is then mounted `ro`, and neither formatted nor repaired."""
 
 
 def prepare(disk: Disk, directory: str, group: int | None, *, always: bool) -> None:
@@ -148,4 +148,14 @@ def _repair(disk: Disk) -> None:
 
 
 def _mount_privately(disk: Disk, directory: str) -> None:
-    mount_privately(disk.device, directory, disk.fs_type, ('defaults', *disk.options))
+    """Mount a device. The kernel refuses to have one file system both read-only and writable."""
+    options = 'defaults', *disk.options
+    try:
+        mount_privately(disk.device, directory, disk.fs_type, (*options, 'ro') if disk.read_only else options)
+    except VolumeError as e:
+        if not _is_mounted(disk):
+            raise
+        if not disk.read_only:
+            raise VolumeError(f'device {disk.device} is in use, perhaps by a pod that has it read-only: {e}') from e
+        # A writer has the file system. The containers of this pod still get read-only mounts of it.
+        mount_privately(disk.device, directory, disk.fs_type, options)

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 import struct
+import subprocess
 from functools import partial
 from pathlib import Path
 
@@ -29,6 +31,16 @@ def prepare(tmp_path):
     return prepare
 
 
+@contextlib.contextmanager
+def mounted_elsewhere(device, directory, option):
+    """Keep a device mounted in another namespace, as a pod does."""
+    script = f'mount -o {option} {device} {directory} && echo mounted && read _; umount {directory}'
+    command = ['unshare', '--mount', 'sh', '-c', script]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        assert process.stdout.readline() == b'mounted\n'
+        yield
+
+
 def fail(fd, count, offset):
     raise OSError(errno.EIO, os.strerror(errno.EIO))
 
@@ -48,8 +60,12 @@ def test_a_device_that_cannot_be_read_does_not_count_as_empty(device, monkeypatc
 
 def test_a_file_system_that_blkid_has_missed_once_does_not_count_as_empty(device, monkeypatch):
     as_administrator('mkfs.ext4', '-q', device)
-    probes = iter((lambda _: False, disks._has_signature))  # blkid finds nothing after a read error
-    monkeypatch.setattr(disks, '_has_signature', lambda disk: next(probes)(disk))
+    probes = [disks._has_signature, lambda _: False]  # blkid finds nothing after a read error
+
+    def probe(disk):
+        return probes.pop()(disk)
+
+    monkeypatch.setattr(disks, '_has_signature', probe)
     assert not disks._is_empty(Disk(device, 'ext4', (), False))
 
 
@@ -69,3 +85,18 @@ async def test_an_empty_partition_is_formatted_and_the_disk_with_its_table_is_no
         assert 'TYPE="ext4"' in as_administrator('blkid', '-p', f'{device}p1')
     finally:
         as_administrator('delpart', device, '1')
+
+
+async def test_a_reader_changes_no_byte_and_can_join_a_writer_but_no_writer_joins_it(prepare, device, tmp_path):
+    as_administrator('mkfs.ext4', '-q', device)
+    before = Path(device).read_bytes()
+    await prepare(device, read_only=True)
+    assert Path(device).read_bytes() == before
+
+    with mounted_elsewhere(device, tmp_path, 'ro'):
+        await prepare(device, read_only=True)
+        with pytest.raises(VolumeError, match='perhaps by a pod that has it read-only'):
+            await prepare(device)
+    assert Path(device).read_bytes() == before
+    with mounted_elsewhere(device, tmp_path, 'rw'):
+        await prepare(device, read_only=True)

@@ -13,7 +13,7 @@ from knode.pods.state import PodState
 from knode.pods.volumes import claims
 from knode.pods.volumes.types.csi import csi
 from knode.pods.volumes.types.empty_dir import empty_dir
-from knode.pods.volumes.types.groups import apply_group
+from knode.pods.volumes.types.groups import apply_group, first_use
 from knode.pods.volumes.types.host_path import mount, of_machine
 from knode.pods.volumes.types.local import local
 from knode.pods.volumes.types.nfs import nfs
@@ -99,5 +99,7 @@ async def _of_store(volume: Volume, name: str, first_path: str) -> None:
     path = volume.host.store.data(name) if volume.host.store is not None else first_path
     if not volume.host.env.disk.exists(Path(path)):
         raise VolumeError(f'path "{path}" of persistent volume "{name}" does not exist on this node')
-    await apply_group(volume, path)
-    volume.lead_to(of_machine(Path(path), 'Directory'))
+    async with first_use(volume, Path(path)) as is_first:
+        if is_first:
+            await apply_group(volume, path)
+        volume.lead_to(of_machine(Path(path), 'Directory'))

@@ -1,38 +1,76 @@
-"""`fsGroup` for the volumes that outlive their pod."""
+"""`fsGroup` for the volumes that outlive their pod. Source: pkg/volume/local, pkg/volume/volume_linux.go."""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
+import weakref
+from collections.abc import AsyncIterator
+from pathlib import Path
 from typing import TYPE_CHECKING
 
-from kcore.meta.objects import get_path
+from kcore.meta.objects import get_path, namespace_of
 from knode.localvolumes.store import perform
 from knode.node.errors import VolumeError
-from knode.pods.volumes.types.volume import Volume
+from knode.pods.state import PodState
+from knode.pods.volumes import claims
+from knode.pods.volumes.types.volume import Volume, named_in
 
 if TYPE_CHECKING:
     from knode.runtime.node_root import Opened
 
+_locks: weakref.WeakValueDictionary[Path, asyncio.Lock] = weakref.WeakValueDictionary()
+"""The lock of each directory or device that is being set up as a `local` volume."""
+
 
 async def apply_group(volume: Volume, path: str, opened: Opened | None = None) -> None:
-    """Apply `fsGroup` to a directory. opened: that directory's descriptor, if it lies in the node's root.
-
-    Upstream skips a volume that another pod has mounted (pkg/volume/local); we do only if its root matches.
-    """
-    context = get_path(volume.pod, 'spec.securityContext') or {}
-    if 'fsGroup' not in context or volume.source.get('readOnly'):
+    """Apply `fsGroup` to a directory. opened: that directory's descriptor, if it lies in the node's root."""
+    if volume.fs_group is None or volume.source.get('readOnly'):
         return
-    always = context.get('fsGroupChangePolicy') != 'OnRootMismatch' and not _is_mounted(volume, path)
-    call = 'give_to_group', opened.pinned if opened else path, context['fsGroup'], always
+    call = 'give_to_group', opened.pinned if opened else path, volume.fs_group, checks_every_file(volume)
     (result,) = await perform(call, fds=[opened.fd] if opened else [])
     if 'error' in result:
         raise VolumeError(f'applyFSGroup failed: {result["error"]}')
 
 
-def _is_mounted(volume: Volume, path: str) -> bool:
-    for other in volume.state.paths.root.parent.glob('*/volumes/*'):
-        with contextlib.suppress(OSError):  # not a link
-            if os.readlink(other) == path:
-                return True
+def checks_every_file(volume: Volume) -> bool:
+    """Whether `fsGroup` is also applied if the volume's root directory has it. That is done once for a pod."""
+    policy = get_path(volume.pod, 'spec.securityContext.fsGroupChangePolicy')
+    return policy != 'OnRootMismatch' and not os.path.lexists(volume.path)
+
+
+@contextlib.asynccontextmanager
+async def first_use(volume: Volume, target: Path) -> AsyncIterator[bool]:
+    """Yield whether this pod uses a `local` volume, and no other of the node has it. Only then does `fsGroup` apply.
+
+    The block has to create `volume.path` last, because that tells the next pod that this one has the volume.
+    target:  the volume's directory or device. The pods that set it up take turns.
+    """
+    if not volume.is_used:
+        yield False
+        return
+    async with _locks.setdefault(target, asyncio.Lock()):
+        others = [one.pod for one in volume.host.states() if one is not volume.state and _has(one, volume, target)]
+        groups = {get_path(pod, 'spec.securityContext.fsGroup') for pod in others}
+        if others and volume.fs_group is not None and volume.fs_group not in groups:
+            text = f'fsGroup {volume.fs_group} is not applied to volume "{volume.path.name}", which another pod has'
+            volume.host.emit(volume.pod, 'Warning', 'AlreadyMountedVolume', text)
+        yield not others
+
+
+def _has(other: PodState, volume: Volume, target: Path) -> bool:
+    """Whether a pod that has not ended has mounted the volume's claim, or another claim of the same directory."""
+    if not other.holds_resources:
+        return False
+    wanted = namespace_of(volume.pod), claims.name_of(volume.pod, volume.spec)
+    for spec in other.pod['spec'].get('volumes') or ():
+        claim = claims.name_of(other.pod, spec)
+        if not claim or spec['name'] not in named_in(other.pod, 'volumeMounts'):
+            continue
+        path = other.paths.volumes / spec['name']
+        if path.is_symlink() and path.readlink() == target:
+            return True
+        if (namespace_of(other.pod), claim) == wanted and path.exists():  # a disk has a directory and no link
+            return True
     return False

@@ -13,7 +13,7 @@ from knode.node.errors import VolumeError
 from knode.pods.volumes import claims
 from knode.pods.volumes.filesystems import FileSystem, as_root
 from knode.pods.volumes.local import disk_of, find
-from knode.pods.volumes.types.groups import apply_group
+from knode.pods.volumes.types.groups import apply_group, checks_every_file, first_use
 from knode.pods.volumes.types.volume import Volume
 
 
@@ -41,19 +41,30 @@ def check_device(path: str, found: os.stat_result) -> None:
 
 async def _directory(volume: Volume, path: str, target: Path) -> None:
     root = volume.host.node_root
-    if root is None:
-        await apply_group(volume, path)
-    else:
-        async with root.open(path) as opened:
-            await apply_group(volume, str(target), opened)
-    volume.lead_to(target)
+    async with first_use(volume, target) as is_first:
+        if is_first and root is None:
+            await apply_group(volume, path)
+        elif is_first and root is not None:
+            async with root.open(path) as opened:
+                await apply_group(volume, str(target), opened)
+        volume.lead_to(target)
 
 
 async def _disk(volume: Volume, persistent: Obj, device: os.stat_result) -> None:
-    disk = disk_of(volume.state, persistent, device, read_only=bool(volume.source.get('readOnly')))
+    disk = disk_of(volume.state, persistent, device, read_only=_is_only_read(volume))
     if volume.state.sandbox:
         raise VolumeError(f'{disk.device} cannot be mounted in a pod that has started without it')
-    volume.host.env.disk.mkdir(volume.path)
-    always = get_path(volume.pod, 'spec.securityContext.fsGroupChangePolicy') != 'OnRootMismatch'
-    await as_root(partial(disks.prepare, disk, str(volume.path), volume.fs_group, always=always))
+    trial_point = volume.path.parent  # the volume's own directory must not exist before the trial has succeeded
+    volume.host.env.disk.mkdir(trial_point)
+    async with first_use(volume, Path(disk.device)) as is_first:
+        group = volume.fs_group if is_first else None
+        await as_root(partial(disks.prepare, disk, str(trial_point), group, always=checks_every_file(volume)))
+        volume.host.env.disk.mkdir(volume.path)
     volume.file_systems[volume.path] = FileSystem(partial(disks.mount, disk, str(volume.path)))
+
+
+def _is_only_read(volume: Volume) -> bool:
+    """Whether all the pod's volumes of this claim are `readOnly`. They share one file system."""
+    name = claims.name_of(volume.pod, volume.spec)
+    same = (one for one in volume.pod['spec']['volumes'] if claims.name_of(volume.pod, one) == name)
+    return all(get_path(one, 'persistentVolumeClaim.readOnly') for one in same)
