@@ -6,6 +6,7 @@ import hashlib
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
+from kcore.contracts.csi import attachment_name
 from kcore.meta.objects import Obj, get_path, name_of, namespace_of, uid_of
 from knode.node.errors import VolumeError
 from knode.pods.csi.protocol import SINGLE_NODE_MULTI_WRITER, VOLUME_MOUNT_GROUP, encode
@@ -49,11 +50,16 @@ class CsiVolume:
 
     @property
     def read_only(self) -> bool:
-        return bool(self.source.get('readOnly') or get_path(self.volume, 'persistentVolumeClaim.readOnly'))
+        """Whether the pod asks for a read-only volume. A PersistentVolume's `readOnly` is only for the attacher."""
+        return bool(get_path(self.volume, 'persistentVolumeClaim.readOnly' if self.persistent else 'csi.readOnly'))
 
     @property
     def is_block(self) -> bool:
         return bool(get_path(self.persistent or {}, 'spec.volumeMode') == 'Block')
+
+    @property
+    def lifecycle_mode(self) -> str:
+        return 'Persistent' if self.persistent else 'Ephemeral'
 
     @property
     def needs_attachment(self) -> bool:
@@ -69,7 +75,7 @@ class CsiVolume:
 
     def check(self) -> None:
         """Raise VolumeError unless the driver serves volumes of this kind. Inline ones need its explicit consent."""
-        mode = 'Persistent' if self.persistent else 'Ephemeral'
+        mode = self.lifecycle_mode
         modes = (self.settings or {}).get('volumeLifecycleModes') or ['Persistent']
         if mode not in modes:
             why = f'only supports {modes}' if self.settings is not None else 'no CSIDriver object'
@@ -93,6 +99,19 @@ class CsiVolume:
         }
         told = {f'{PREFIX}/{key}': value for key, value in facts.items()} if self.setting('podInfoOnMount') else {}
         return {**self.attributes(), **told}
+
+    def staging_data(self) -> dict[str, str]:
+        """The content of the `vol_data.json` beside the staging path."""
+        return {'driverName': self.driver, 'volumeHandle': self.handle}
+
+    def target_data(self, node: str) -> dict[str, str]:
+        """The content of the `vol_data.json` beside the target path."""
+        return self.staging_data() | {
+            'attachmentID': attachment_name(self.driver, self.handle, node),
+            'nodeName': node,
+            'specVolID': self.name,
+            'volumeLifecycleMode': self.lifecycle_mode,
+        }
 
     def attributes(self) -> Mapping[str, str]:
         return self.source.get('volumeAttributes') or {}

@@ -74,10 +74,11 @@ async def connect(root: NodeRoot, endpoint: str, timeout_s: float) -> AsyncItera
 async def call(root: NodeRoot, endpoint: str, method: str, request: bytes, timeout_s: float) -> bytes:
     """Make a unary call to the socket at a path of the node. Raises CsiError, ShimError."""
     deadline = asyncio.get_running_loop().time() + timeout_s
+    metadata = [(b'grpc-timeout', b'%dm' % (timeout_s * 1000))]  # the unit `m` is milliseconds
     async with (
         connect(root, endpoint, timeout_s) as channel,
         asyncio.timeout_at(deadline),
-        channel.call(method.encode(), request, (), unary=True) as answer,
+        channel.call(method.encode(), request, metadata, unary=True) as answer,
     ):
         return await answer.read(REPLY_BYTES_MAX)
 

@@ -11,8 +11,9 @@ import base64
 import contextlib
 import errno
 import json
+import os
 import weakref
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path, PurePosixPath
 from typing import Literal, NoReturn
@@ -26,6 +27,7 @@ from kcore.contracts.csi import attachment_name, unique_name
 from kcore.meta.gvk import CSIDRIVERS, NODES, SECRETS, SERVICEACCOUNTS, VOLUMEATTACHMENTS
 from kcore.meta.objects import Obj, deleting, get_path, name_of, namespace_of, uid_of
 from kcore.statefile import Damaged, read_state, write_state
+from knode.localvolumes import trees
 from knode.node.config import NodeConfig
 from knode.node.errors import NodeError, VolumeError
 from knode.node.machine import short_hash
@@ -39,6 +41,7 @@ from knode.runtime.node_root import NodeRoot
 log = structlog.get_logger('knode.csi')
 
 VERSION = 2
+DATA_FILE = 'vol_data.json'
 CALL_TIMEOUT_S = 120.0
 ATTACH_PATIENCE_S = 15.0
 ATTACH_POLL_S = 0.25
@@ -136,6 +139,7 @@ class CsiVolumes:
             )
             async with self._step(use, 'published'):
                 await self._root.make_directory(str(PurePosixPath(use.target).parent))
+                await self._write_data(use, use.target, csi.target_data(self._node))
                 await self._call(driver, 'NodePublishVolume', request)
         return use.target, csi.gets_group(driver.capabilities)
 
@@ -169,8 +173,19 @@ class CsiVolumes:
                     (6, csi.attributes()),
                 )
                 await self._root.make_directory(use.staging)
+                await self._write_data(use, use.staging, csi.staging_data())
                 await self._call(driver, 'NodeStageVolume', request)
                 self._staged.add(use.volume)
+
+    async def _write_data(self, use: VolumeUse, path: str, data: Mapping[str, str]) -> None:
+        """Write the kubelet's `vol_data.json` beside a file system's mount point. Some drivers read it."""
+        if use.block:
+            return
+        # Pods can write to the directory. A link would lead out of the node's root, and a pipe would block the agent.
+        flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_NONBLOCK
+        async with self._root.open(str(PurePosixPath(path).parent)) as parent:
+            with trees.opened(f'{parent.pinned}/{DATA_FILE}', flags) as fd:
+                os.write(fd, json.dumps(data).encode())
 
     @contextlib.asynccontextmanager
     async def _step(self, use: VolumeUse, step: Literal['staged', 'published']) -> AsyncIterator[None]:
@@ -207,7 +222,7 @@ class CsiVolumes:
             use.published = False
             await self._save(use)
         await self._remove(use.target, levels=2 if use.block else 5)
-        if not any(other.staged and other.volume == use.volume and other is not use for other in self._uses.values()):
+        if not self._is_staged_for_others(use):
             self._staged.discard(use.volume)
             if use.staged:
                 await self._release(use, 'NodeUnstageVolume', use.staging)
@@ -215,15 +230,22 @@ class CsiVolumes:
         self._file(use).unlink(missing_ok=True)
         self._uses.pop(use.target, None)
 
+    def _is_staged_for_others(self, use: VolumeUse) -> bool:
+        """Whether another pod may have the volume. A record that could not be read counts as such a use."""
+        if any(other.staged and other.volume == use.volume and other is not use for other in self._uses.values()):
+            return True
+        possible = (replace(use, uid=uid) for uid in self._env.disk.listdir(self._pods))
+        return any(one.target not in self._uses and self._env.disk.exists(self._file(one)) for one in possible)
+
     async def _release(self, use: VolumeUse, method: str, path: str) -> None:
-        try:
-            await self._call(await self.plugins.driver(use.driver), method, encode((1, use.handle), (2, path)))
-        except CsiError as e:
-            if e.code != 'NotFound':  # a volume that the driver does not know will never be released otherwise
-                raise
+        """Ask the driver to undo a step. Only a success proves that it is undone, and NotFound does not."""
+        await self._call(await self.plugins.driver(use.driver), method, encode((1, use.handle), (2, path)))
 
     async def _remove(self, path: str, *, levels: int) -> None:
-        """Remove an unmounted directory and its empty parents. Files that a driver has left there stay."""
+        """Remove an unmounted directory, its `vol_data.json` and its empty parents. A driver's files there stay."""
+        with contextlib.suppress(FileNotFoundError):
+            async with self._root.open(str(PurePosixPath(path).parent)) as parent:
+                os.unlink(f'{parent.pinned}/{DATA_FILE}')
         try:
             await self._root.remove_directories([path, *map(str, PurePosixPath(path).parents[: levels - 1])])
         except OSError as e:

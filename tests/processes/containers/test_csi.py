@@ -71,6 +71,7 @@ async def test_a_registered_driver_is_listed_and_serves_an_inline_volume_while_i
     uid = (await pods.client.get(PODS, 'p', pods.namespace))['metadata']['uid']
     context = as_map(publish[8])
     assert publish[4] == [f'{KUBELET}/pods/{uid}/volumes/kubernetes.io~csi/v/mount'.encode()]
+    assert driver.timeouts['NodePublishVolume'] == b'120000m'
     assert as_map(publish[7]) == {'word': hushed('sesame')}
     assert (context['size'], context['csi.storage.k8s.io/pod.uid']) == ('1', uid)
     assert context['csi.storage.k8s.io/ephemeral'] == 'true'
@@ -114,6 +115,7 @@ async def test_a_claim_is_attached_staged_once_and_released_although_agent_and_d
         await pods.ready(pod)
     [stage] = driver.requests('NodeStageVolume')
     assert (as_map(stage[2]), as_map(stage[5])) == ({'device': 'x'}, {'word': hushed('sesame')})
+    assert json.loads(pods.sh('plugin', f'cat {stage[3][0].decode()}/../vol_data.json'))['volumeHandle'] == 'h'
     pods.sh('a', 'echo hello > /v/file')
 
     pods.machine.kill(NODE)

@@ -29,6 +29,8 @@ class Driver:
         """The block device that it publishes in place of a tmpfs."""
         self.calls = []
         """The method and the fields of each call."""
+        self.timeouts = {}
+        """The header `grpc-timeout` of each method's last call."""
 
     async def start(self):
         folder = os.open(self._registry, os.O_PATH)  # the whole path may be too long for a socket
@@ -52,6 +54,7 @@ class Driver:
                 for event in connection.receive_data(data):
                     if isinstance(event, events.RequestReceived):
                         method = dict(event.headers)[b':path'].decode().rpartition('/')[2]
+                        self.timeouts[method] = dict(event.headers).get(b'grpc-timeout')
                     elif isinstance(event, events.DataReceived):
                         body += event.data
                     elif isinstance(event, events.StreamEnded):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import random
+from dataclasses import replace
 
 import pytest
 
@@ -49,7 +50,7 @@ def test_the_capability_names_a_mount_with_the_access_mode_that_the_driver_knows
         (None, 'ReadWriteOnce', {}, (), False),
         (None, 'ReadWriteMany', {'fsType': 'ext4'}, (), False),
         ('File', 'ReadWriteMany', {}, (), True),
-        ('File', 'ReadWriteOnce', {'readOnly': True}, (), False),
+        ('File', None, {'readOnly': True}, (), False),
         ('File', 'ReadWriteOnce', {}, (VOLUME_MOUNT_GROUP,), False),
         ('None', 'ReadWriteOnce', {'fsType': 'ext4'}, (), False),
     ],
@@ -62,6 +63,13 @@ def test_the_node_applies_fs_group_as_the_drivers_policy_says(policy, mode, sour
 def test_a_volume_needs_a_driver_that_lists_its_lifecycle_mode(mode, modes):
     with pytest.raises(VolumeError, match='not supported by driver d'):
         csi(mode, modes and {'volumeLifecycleModes': modes}).check()
+
+
+def test_only_the_pod_makes_a_volume_read_only_and_its_persistent_volume_does_not():
+    persistent = csi(readOnly=True)
+    assert not persistent.read_only
+    assert replace(persistent, volume={'persistentVolumeClaim': {'readOnly': True}}).read_only
+    assert csi(None, readOnly=True).read_only
 
 
 def test_an_inline_volume_can_neither_pose_as_another_pod_nor_name_another_namespaces_secret():
