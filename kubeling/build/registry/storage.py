@@ -113,9 +113,10 @@ class Storage:
 
     def delete_manifest(self, name: str, target: str) -> bool:
         """Delete a tag, or a manifest with its tags. Returns whether it was there."""
-        if not self.files.digest(name, target):
+        is_tag = ':' not in target
+        if not self._disk.exists(self.files.tag(name, target) if is_tag else self.files.entry(name, target)):
             return False
-        if ':' not in target:
+        if is_tag:
             self._note_use(name, target)
             self._disk.remove(self.files.tag(name, target))
             return True

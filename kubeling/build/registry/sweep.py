@@ -3,6 +3,7 @@
 A manifest stays while it has a tag, if it was pushed by digest alone, and while it belongs to one that stays. Pods may
 name an image by digest after its tag has moved on, as ko makes them do, so the latest of those stay too.
 Tilt makes a tag for each edit and deletes none, so its tags count as ones that have moved on.
+A repository with a damaged manifest or tag is left alone, because nobody knows what that file needs.
 """
 
 from __future__ import annotations
@@ -14,7 +15,11 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
+import structlog
+
 from kubeling.build.registry.storage import Storage, Stored
+
+log = structlog.get_logger('kctl.registry')
 
 GRACE_S = 3600.0
 """The time for which a file stays after it was written or asked for, because a push may be under way."""
@@ -48,12 +53,19 @@ def _sweep_repository(storage: Storage, name: str) -> None:
 
     found = {stored.document.digest: stored for stored in storage.manifests(name)}
     ages = {digest: age_s(files.entry(name, digest)) for digest in found}
-    tags = {tag: digest for tag in storage.tags(name) if (digest := files.digest(name, tag)) in found}
+    tags = {tag: files.digest(name, tag) for tag in storage.tags(name)}
+    entries = [file for file in disk.listdir(files.repository(name) / 'manifests') if not file.startswith('.')]
+    if len(found) < len(entries) or not found.keys() >= {*tags.values()}:
+        log.warning('repository not swept', repository=name, repair='push its damaged image again, or delete that')
+        return
     tagged = {digest for tag, digest in tags.items() if not _TILTS_TAG.fullmatch(tag)}
     untagged = sorted((d for d in found.keys() - tagged if found[d].kind == 'tagged'), key=ages.__getitem__)
     others = (digest for digest, stored in found.items() if stored.kind == 'named' or ages[digest] < GRACE_S)
     kept = with_parts((*tagged, *untagged[:UNTAGGED_MAX], *others), found)
-    needed = {files.tag(name, tag) for tag, digest in tags.items() if digest in kept}
+    for tag, digest in tags.items():
+        if digest not in kept:  # whatever its age: a tag without its manifest would count as damaged
+            disk.remove(files.tag(name, tag))
+    needed = {files.tag(name, tag) for tag in tags}
     needed |= {files.entry(name, digest) for digest in kept}
     needed |= {files.link(name, blob.digest) for digest in kept for blob in found[digest].document.blobs}
     folders = [files.repository(name) / kind for kind in ('tags', 'manifests', 'blobs')]

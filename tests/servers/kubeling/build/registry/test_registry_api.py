@@ -236,6 +236,20 @@ async def test_the_sweep_keeps_what_has_a_name_with_its_parts_and_the_latest_unt
     assert [path.name for path in served.storage.files.root.rglob('*') if path.is_file()] == ['version']
 
 
+@pytest.mark.parametrize('damaged', ['tag', 'entry', 'manifest'])
+async def test_the_sweep_takes_nothing_from_an_image_that_it_cannot_read(served, monkeypatch, damaged):
+    monkeypatch.setattr(sweep, 'UNTAGGED_MAX', 0)
+    digest = (await served.image('app', '1', 'one'))['digest']
+    files = served.storage.files
+    file = {'tag': files.tag('app', '1'), 'entry': files.entry('app', digest), 'manifest': files.blob(digest)}[damaged]
+    served.env.disk.replace(file, b'damage')
+    served.env.clock.ahead_s += 2 * sweep.GRACE_S
+    assert await sweep.sweep(served.storage) == 0
+    assert served.storage.delete_manifest('app', '1')
+    assert served.storage.delete_manifest('app', digest)
+    assert await sweep.sweep(served.storage) == 3
+
+
 async def test_the_sweep_keeps_only_the_latest_tags_of_tilt(served, monkeypatch):
     monkeypatch.setattr(sweep, 'UNTAGGED_MAX', 1)
     for tag in ('tilt-mine', 'tilt-build-1', 'tilt-0123456789abcdef', 'tilt-build-2'):
