@@ -19,7 +19,7 @@ from kcore.contracts.localvolumes import CAPACITY, LOCALVOLUMES, OWN_ROOT, STORE
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, name_of, status_of
 from kcore.tasks import start_restarting
-from knode.localvolumes import pause
+from knode.localvolumes import pause, reclaiming
 from knode.localvolumes.cloning import create_from_one_moment
 from knode.localvolumes.handlers import VolumeHandlers
 from knode.localvolumes.operations import SCRATCH
@@ -138,8 +138,10 @@ class VolumeKeeper:
             return ''
         if call[0] == 'create' and volume['spec'].get('source'):
             result = await self._copy(call, volume['spec']['source'])
+        elif call[0] in {'delete', 'recycle'}:
+            result = await self._reclaim(call, volume)
         else:
-            result = await self._perform(call)
+            result = (await perform(call))[0]
         phase = 'Deleted' if volume['spec'].get('deleted') else 'Ready'
         done = {} if 'error' in result else {'phase': phase}
         await self._report(volume, result | done, 'uid')
@@ -149,24 +151,30 @@ class VolumeKeeper:
         """Create a snapshot or a clone. The pods that have its source are paused while that is read."""
         pauser = Pauser(self.store, [source], self._env, limit_s=self._config.volume_pause_max_s)
         if not pauser.in_use:
-            return await self._perform(call)
+            return (await perform(call))[0]
         result = await create_from_one_moment(call, pauser)
         if result.get('torn') and pauser.failure:
             log.warning('a volume changed while it was copied', volume=source, err=pauser.failure)
         return result
 
-    async def _perform(self, call: Call) -> Obj:
-        """Run a volume operation. A path to recycle is looked up in the node's own root, unless it is in the store."""
+    async def _reclaim(self, call: Call, volume: Obj) -> Obj:
+        """Delete or recycle a volume. A path to recycle lies in the node's own root, unless it is in the store."""
         root = self._root
-        path = str(call[1])
-        if call[0] != 'recycle' or root is None or path.startswith(f'{self.store.root}/'):
-            return (await perform(call))[0]
+        path = self.store.data(name_of(volume)) if call[0] == 'delete' else str(call[1])
+        if call[0] == 'delete' or root is None or path.startswith(f'{self.store.root}/'):
+            return await self._objection(path) or (await perform(call))[0]
         keep = [*self._kept(), *map(str, root.mount_points())]
         try:
             async with root.open(path) as found:
-                return (await perform(('recycle', found.pinned, keep), fds=[found.fd]))[0]
+                objection = await self._objection(str(root.outside(found.path)))
+                return objection or (await perform(('recycle', found.pinned, keep), fds=[found.fd]))[0]
         except FileNotFoundError:  # no pod has used it on this node
             return {}
+
+    async def _objection(self, directory: str) -> Obj:
+        """The status that says why a directory's files have to stay; empty if they may be deleted now."""
+        reason = reclaiming.objection_of_pods(directory, [self._config.data_dir, *self.store.agents()], self._env)
+        return {'error': reason} if reason else {}
 
     def _kept(self) -> list[str]:
         return [str(self.store.root), str(self._config.data_dir), os.path.expanduser('~')]

@@ -64,7 +64,7 @@ def create(home: str, size: int, source: str, agent: int | None = None, *, ids: 
     draft = f'{home}/{DRAFT}'
     torn = False
     with _locked(home, fcntl.LOCK_EX) as fd:
-        if not os.path.exists(data):
+        if not _exists(data):
             remove(draft)
             quota.start_project(fd)
             if source:
@@ -245,7 +245,7 @@ def measure(home: str) -> Status:
 
 
 def delete(home: str) -> Status:
-    if os.path.exists(home):
+    if _exists(home):
         with _locked(home, fcntl.LOCK_EX) as fd:
             quota.limit(fd, 0)
             with contextlib.suppress(OSError):  # repeated, or the disk is too full even for this
@@ -256,7 +256,7 @@ def delete(home: str) -> Status:
 
 def recycle(path: str, keep: list[str]) -> Status:
     """Empty a directory, unless it contains one of `keep`."""
-    if not os.path.exists(path):
+    if not _exists(path):
         return {}
     for kept in map(os.path.realpath, keep):
         if any(above.exists() and above.samefile(path) for above in (Path(kept), *Path(kept).parents)):
@@ -292,13 +292,21 @@ def give_to_root(path: str) -> Status:
 
 def mark_unowned(path: str, mark: str = UNOWNED) -> Status:
     """Give a tree the owners of its notes, and mark the rest of it for `knode.runtime.shim.adoption`."""
-    if os.path.exists(path):
+    if _exists(path):
         noted.make_real(os.path.realpath(path), mark)
     return {}
 
 
 def _all_of(path: str) -> Iterator[trees.Entry]:
-    return trees.walk(os.path.realpath(path)) if os.path.exists(path) else iter(())
+    return trees.walk(os.path.realpath(path)) if _exists(path) else iter(())
+
+
+def _exists(path: str) -> bool:
+    """Whether a path exists. Unlike `os.path.exists`, it raises OSError if that is unknown."""
+    with contextlib.suppress(FileNotFoundError):
+        os.stat(path)
+        return True
+    return False
 
 
 def discard(path: str) -> Status:

@@ -14,13 +14,12 @@ from pathlib import Path
 import structlog
 
 from kcore.env import Env
-from knode.localvolumes.store import Call, perform
+from knode.localvolumes.reclaiming import live_pods
+from knode.localvolumes.store import Call, Store, perform
 from knode.node.config import NodeConfig
 from knode.node.linux import userns
 from knode.node.linux.userns import Ids
 from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
-from knode.runtime.shim.liveness import is_running
-from knode.runtime.shim.state import STATE_FILE, latest
 
 log = structlog.get_logger('knode.ownership')
 
@@ -79,7 +78,7 @@ async def _settle_user(config: NodeConfig, env: Env, best: Ids) -> None:
     if config.user_ids not in {'keep', stored}:
         if Ids(config.user_ids) is Ids.RANGE and best is Ids.SINGLE:
             log.warning('user ids not changed: this user has no range')
-        elif _runs_pods(node, env):
+        elif live_pods([node, *Store(store).agents()], env):
             log.warning('user ids not changed: pods are running')
         else:
             wanted = Ids(config.user_ids)
@@ -101,17 +100,6 @@ def recorded(directory: Path) -> Ids | None:
     record = directory / RECORD
     text = os.readlink(record) if record.is_symlink() else ''
     return Ids(text) if text in KINDS else None
-
-
-def _runs_pods(node: Path, env: Env) -> bool:
-    for file in node.glob(f'pods/*/{STATE_FILE}'):
-        try:
-            state = latest(env.disk.read(file))
-        except ValueError:
-            continue
-        if is_running(state['pid'], state['start_ticks'], file.parent):
-            return True
-    return False
 
 
 async def _convert(directory: Path, trees: Sequence[Path], old: Ids, new: Ids) -> bool:

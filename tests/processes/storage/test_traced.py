@@ -8,10 +8,12 @@ import pytest
 
 from kcore.env import Env
 from knode.localvolumes import ownership
+from knode.localvolumes.store import Store
 from knode.node.config import NodeConfig
 from knode.node.linux import userns
 from knode.node.linux.userns import Ids
 from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
+from knode.runtime.shim.state import STATE_FILE
 
 
 @pytest.fixture
@@ -23,11 +25,11 @@ def config(tmp_path):
 def start(config, monkeypatch):
     """Settles the ids as a new agent does, and returns them."""
 
-    async def start(available, *, traced):
+    async def start(available, *, traced, **settings):
         monkeypatch.setattr(userns, '_chosen', [])
         monkeypatch.setattr(userns, '_kept', [])
         monkeypatch.setattr(userns, 'available', lambda: available)
-        await ownership.settle(config, Env.real(), traced=traced)
+        await ownership.settle(config.model_copy(update=settings), Env.real(), traced=traced)
         return userns.in_use()
 
     return start
@@ -53,3 +55,12 @@ async def test_containers_adopt_the_volumes_that_root_has_written_while_tracing(
     assert await start(Ids.ROOT, traced=False) is Ids.ROOT
     assert {UNOWNED, UNOWNED_FOR_ROOT} & {*os.listxattr(data)}
     assert ownership.recorded(config.volume_store) is None
+
+
+async def test_owners_do_not_change_while_another_node_of_the_store_may_run_a_pod(start, config, tmp_path):
+    await start(Ids.SINGLE, traced=False)
+    pod = tmp_path / 'other/pods/uid'
+    pod.mkdir(parents=True)
+    (pod / STATE_FILE).write_text('damage')
+    Store(config.volume_store).add_agent('other', tmp_path / 'other')
+    assert await start(Ids.RANGE, traced=False, user_ids='range') is Ids.SINGLE

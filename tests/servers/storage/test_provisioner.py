@@ -23,7 +23,9 @@ from kcore.meta.gvk import PERSISTENTVOLUMES as VOLUMES
 from kcore.meta.gvk import VOLUMEATTRIBUTESCLASSES as CLASSES
 from kcore.meta.objects import condition_is, name_of
 from knode.localvolumes import keeper, operations, trees
+from knode.localvolumes.store import Store
 from knode.node.config import NodeConfig
+from knode.runtime.shim.state import STATE_FILE
 from scripts.lab.live_files import paths_matching
 from tests.support.kcontrol.fixtures import pki  # noqa: F401 — fixture
 from tests.support.plane import run_virtually
@@ -97,6 +99,22 @@ class Site:
         await self.delete(PODS, 'c')
         file = await self.path('c') / 'file'
         file.write_text('first')
+        return file
+
+    async def hand_made(self):
+        """Like `filled`, with the `hostPath` volume `old`, whose policy is Recycle."""
+        file = self.root / 'old/file'
+        file.parent.mkdir()
+        file.write_text('first')
+        spec = {
+            'capacity': {'storage': '1Gi'},
+            'accessModes': ['ReadWriteOnce'],
+            'hostPath': {'path': str(file.parent)},
+        }
+        await self.make(VOLUMES, 'old', spec=spec | {'persistentVolumeReclaimPolicy': 'Recycle'})
+        await self.claim('c', storageClassName='')
+        await self.use('c', 'a1')
+        await self.delete(PODS, 'c')
         return file
 
     async def snapshot(self, name='s', **source):
@@ -189,6 +207,24 @@ def test_recycling_empties_a_volume_once_on_the_machine_that_used_it(play, tmp_p
         await asyncio.sleep(2)
         assert (await site.volume('next'), os.listdir(tmp_path / 'old')) == ('old', [])
         assert not (await site.api.list(LOCALVOLUMES)).items
+
+
+@pytest.mark.parametrize('policy', ['Delete', 'Recycle'])
+def test_the_files_stay_while_a_pod_that_the_api_has_forgotten_may_still_have_them(play, tmp_path, policy):
+    @play
+    async def _(site):
+        file = await site.hand_made() if policy == 'Recycle' else await site.filled()
+        pod = tmp_path / '.a2/pods/forgotten'
+        (pod / 'volumes').mkdir(parents=True)
+        (pod / 'volumes/v').symlink_to(file.parent)
+        (pod / STATE_FILE).write_text('a state that cannot be read')
+        Store(tmp_path / 'a').add_agent('a2', tmp_path / '.a2')
+        await site.delete(CLAIMS, 'c')
+        assert 'the pod with the uid forgotten has the volume' in await site.events(f'VolumeFailed{policy}')
+        assert file.read_text() == 'first'
+        (pod / STATE_FILE).unlink()
+        await asyncio.sleep(keeper.RETRY_CAP_S)
+        assert not file.exists()
 
 
 def test_a_pod_recycles_an_nfs_volume_which_is_available_only_once_that_pod_has_succeeded(play):

@@ -77,3 +77,11 @@ def test_recycling_refuses_a_directory_that_holds_the_agents_data(data):
         operations.recycle(str(data), [f'{data}/dir'])
     operations.recycle(str(data), [str(data.parent)])
     assert os.listdir(data) == []
+
+
+@pytest.mark.parametrize('call', [('delete',), ('recycle', []), ('give_to_root',), ('mark_unowned',)])
+def test_a_directory_that_cannot_be_read_is_not_reported_as_done(tmp_path, call):
+    (tmp_path / 'loop').symlink_to('loop')
+    name, *more = call
+    [result] = operations.perform_all([(name, f'{tmp_path}/loop/volume', *more)])
+    assert 'Too many levels of symbolic links' in result['error']
