@@ -148,8 +148,8 @@ async def test_a_stateful_set_pauses_while_it_makes_and_checks_its_pods(admin, c
 async def test_ten_namespaces_are_emptied_at_once(admin, controllers, until, monkeypatch):
     begun = set()
 
-    async def empty_slowly(ctx, resource, namespace):
-        begun.add(namespace)
+    async def empty_slowly(ctx, resource, namespace, **_):
+        begun.add(namespace['metadata']['name'])
         await asyncio.Future()
 
     monkeypatch.setattr(namespaces, '_empty', empty_slowly)
