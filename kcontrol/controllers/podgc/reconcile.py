@@ -77,7 +77,7 @@ async def _remove(c: Ctx, doomed: Doomed) -> None:
         await _confirm_node(c, node_of(pod))
     log.info('pod removed', object=f'{namespace_of(pod)}/{name_of(pod)}', why=doomed.why)
     if doomed.fail_first:
-        await c.patch_status(PODS, pod, _failed(c, doomed), conditional=False)
+        await c.patch_status(PODS, pod, _failed(c, doomed))
     await c.client.delete(PODS, meta['name'], meta.get('namespace'), grace_period_s=0, uid=meta['uid'])
 
 
