@@ -205,6 +205,7 @@ class AgentParts:
             states=self._workers.states,
             release=client.release,
             max_restart_period_s=config.max_container_restart_period_s,
+            restart_without_api=config.restart_without_api,
             record_gap=self._gaps.record,
         )
         self._manager = PodManager(

@@ -72,7 +72,7 @@ class SimulatedMachine:
         return Saved(kept, self.driver.save(), self._boots)
 
     def power_off(self) -> None:
-        self.driver.kill_all()
+        self.driver.power_off()
         self._boots += 1
 
     def platform(self) -> Platform:

@@ -119,6 +119,10 @@ class NodeConfig(Config):
     max_container_restart_period_s: float = Field(
         300.0, ge=1, le=300, description='Longest back-off of a container that crashes; from Kubernetes 1.35 on.'
     )
+    restart_without_api: bool = Field(
+        default=False,
+        description='Run the pods of the previous agent before the API has listed them. A deleted pod may run again.',
+    )
     heartbeat_s: float = Field(10.0, gt=0, description='Seconds between renewals of the node lease.')
     lease_duration_s: int = Field(40, ge=1, description='Duration of the node lease.')
     status_period_s: float = Field(300.0, gt=0, description='Interval between reports of an unchanged node status.')

@@ -1,4 +1,4 @@
-"""The agent remembers the cluster's gates, because it runs static and known pods while the API is away."""
+"""The agent remembers the cluster's gates, because it runs static pods while the API is away."""
 
 from __future__ import annotations
 

@@ -139,6 +139,8 @@ class Host:
     turns: Turns = field(default_factory=lambda: Turns(STARTS_AT_ONCE, START_PATIENCE_S))
     release: Release = field(default_factory=Release)
     max_restart_period_s: float = BACKOFF_CAP_S
+    restart_without_api: bool = False
+    """Whether the pods of the previous agent are run from their checkpoints, before the API has listed them."""
     record_gap: Callable[[Gap, Obj], None] = lambda gap, pod: None
     """Records something that the node does not enforce for a pod."""
 

@@ -1,8 +1,8 @@
 """The pods of this node: one worker each, fed by the API's view of what is bound here.
 
 Pods are identified by uid, never by name. At the start the checkpoints come first, so that running pods are adopted
-(and restarted when they crash) even while the API is down. After the first sync, pods that the API does not know are
-terminated.
+and served even while the API is down. But a checkpoint does not prove that its pod still exists, so only static pods
+are acted on before the informer's first list. That list is a consistent read, and pods that it lacks are terminated.
 """
 
 from __future__ import annotations
@@ -16,10 +16,13 @@ from typing import NoReturn
 
 import structlog
 
+from kclient.errors import ClientError
 from kclient.informer import Informer
 from kcore.ages import next_step_s
+from kcore.backoff import Backoff
 from kcore.contracts.components import package_behind
-from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, status_of
+from kcore.meta.gvk import NODES
+from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, status_of, uid_of
 from kcore.tasks import start
 from knode.pods.admission import PREEMPTED, PREFIX, Judgement, cannot_preempt, judge, victims
 from knode.pods.checkpoint import Checkpoint
@@ -81,7 +84,7 @@ class PodManager:
         self._old: list[PodWorker] = []
         self._gone = 0
         self._awaiting: set[str] = set()
-        """The uids of the critical pods that wait for the preemption of other pods."""
+        """The uids of the pods whose admission waits: for confirmed facts, or for the preemption of other pods."""
 
     async def run(self) -> NoReturn:
         """Adopt the previous agent's pods, then follow the API. Cancelling leaves the pods running."""
@@ -91,16 +94,16 @@ class PodManager:
             start(group, 'clock', self._follow_clock())
             for checkpoint in await self._salvage.load():
                 self._host.addresses.adopt(checkpoint.uid, checkpoint.address)
-                self._old.append(self._begin(checkpoint))
+                self._old.append(self._begin(checkpoint, adopted=True))
             self._adopted.set()
             self.static.following = not self._closing
             self.static.follow()
+            unlisted = sum(worker.state.unlisted for worker in self._old)
+            if unlisted:
+                log.info('pods are left alone until the API has listed them', pods=unlisted)
             await self._informer.synced()
+            self._confirm(self._informer.store.list())
             self._reclaim(self._informer.store.list())
-            known = {o['metadata']['uid'] for o in self._informer.store.list()}
-            for uid, worker in self._workers.items():
-                if uid not in known and not is_static(worker.state.pod):
-                    worker.remove()
             self._informer.on_change(self._changed)
             await self._salvage.remove_unclaimed()
             await asyncio.Event().wait()
@@ -117,6 +120,16 @@ class PodManager:
         for worker in self._workers.values():
             worker.wake()
 
+    def _confirm(self, pods: Iterable[Obj]) -> None:
+        """Tell the workers whether the API's first list has their pods."""
+        listed = {uid_of(pod): pod for pod in pods}
+        for uid, worker in self._workers.items():
+            worker.state.unlisted = False
+            if uid in listed:
+                worker.state.witness(listed[uid])
+            elif not is_static(worker.state.pod):
+                worker.remove()
+
     def _reclaim(self, pods: Iterable[Obj]) -> None:
         """Give the pods that were here their directories and addresses back, before any new pod is admitted."""
         for pod in pods:
@@ -129,7 +142,8 @@ class PodManager:
     def _rebuild(self, pod: Obj) -> None:
         checkpoint = self._salvage.rebuild(pod)
         self._host.addresses.adopt(checkpoint.uid, checkpoint.address)
-        worker = self._begin(checkpoint)
+        worker = self._begin(checkpoint, adopted=True)
+        worker.state.unlisted = False
         worker.state.unsaved = True
         worker.state.reported = status_of(pod) or None
         self._old.append(worker)
@@ -143,9 +157,7 @@ class PodManager:
 
     def images_in_use(self) -> set[str] | None:
         """The ids of the images in use; None until the pods of the previous agent are recovered."""
-        if not self._adopted.is_set() or self._salvage.is_waiting:
-            return None
-        if not all(worker.reporter.begun.is_set() for worker in self._old):
+        if not self._adopted.is_set() or self._salvage.is_waiting or self._is_taking_over:
             return None
         return self._workers.images_in_use().union(*(worker.images() for worker in self._workers.values()))
 
@@ -199,7 +211,53 @@ class PodManager:
         if pod['metadata']['uid'] in self._salvage:  # a static pod
             self._rebuild(pod)
             return
-        found = self._judge(pod)
+        found = self._judge(pod, self._host.node())
+        is_unfit = found != Judgement() and not self._closing
+        if is_unfit and (self._is_taking_over or self._depends_on_node(pod)):
+            assert self._group is not None
+            self._awaiting.add(uid_of(pod))
+            start(self._group, f'admission of {key_of(pod)}', self._reconsider(pod))
+        else:
+            self._carry_out(pod, found)
+
+    @property
+    def _is_taking_over(self) -> bool:
+        """Whether a pod of the previous agent may still count against the node, although it has ended or is gone."""
+        return not all(worker.reporter.begun.is_set() for worker in self._old)
+
+    def _depends_on_node(self, pod: Obj) -> bool:
+        return self._judge(pod, self._host.node()) != self._judge(pod, None)
+
+    async def _reconsider(self, pod: Obj) -> None:
+        """Judge a pod again on confirmed facts, because neither a refusal nor a preemption can be undone.
+
+        The watch of the Node can lag behind that of the pods, and so lack the label that the scheduler has seen.
+        """
+        for worker in self._old:
+            await worker.reporter.begun.wait()
+        node = None
+        backoff = Backoff(0.2, 10.0, self._host.env.rng)
+        while self._still_wanted(pod) is not None and self._depends_on_node(pod):
+            try:
+                node = await self._host.objects.read(NODES, self._host.node_name, '')
+                break
+            except ClientError as e:
+                log.warning('node not read for an admission', object=key_of(pod), err=f'{type(e).__name__}: {e}')
+                await asyncio.sleep(backoff.next())
+        self._awaiting.discard(uid_of(pod))
+        now = self._still_wanted(pod)
+        if now is not None:
+            self._carry_out(now, self._judge(now, node or self._host.node()))
+
+    def _still_wanted(self, pod: Obj) -> Obj | None:
+        """The present version of a pod whose admission has waited; None if it is not to run any more."""
+        now = self.static.get(uid_of(pod)) if is_static(pod) else self._informer.store.get(key_of(pod))
+        if now is None or uid_of(now) != uid_of(pod) or deleting(now) or is_pod_finished(now):
+            return None
+        return now
+
+    def _carry_out(self, pod: Obj, found: Judgement) -> None:
+        """Admit the pod, refuse it, or preempt others for it."""
         if not found.shortages:
             self._take(pod, found.verdict)
             return
@@ -216,11 +274,11 @@ class PodManager:
             self._preempt(pod, [holders[v['metadata']['uid']] for v in chosen], found.shortages[0].name),
         )
 
-    def _judge(self, pod: Obj) -> Judgement:
+    def _judge(self, pod: Obj, node: Obj | None) -> Judgement:
         verdict = SHUT if self._closing else self._refusal(pod)
         if verdict is not None:
             return Judgement(verdict)
-        return judge(pod, self._holders(), self._host.allocatable, self._host.node(), self._host.gates)
+        return judge(pod, self._holders(), self._host.allocatable, node, self._host.gates)
 
     def _holders(self, but: PodState | None = None) -> list[Obj]:
         """The pods that hold resources of the node."""
@@ -246,7 +304,7 @@ class PodManager:
             self._resize(worker)
 
     def _take(self, pod: Obj, verdict: Verdict | None) -> None:
-        worker = self._begin(Checkpoint(pod=pod))
+        worker = self._begin(Checkpoint(pod=pod), adopted=False)
         self._host.metrics.pod_seen(len(pod['spec']['containers']))
         if verdict is not None:
             self._host.metrics.pod_rejected(verdict.reason)
@@ -263,13 +321,13 @@ class PodManager:
         for worker in chosen:
             await worker.until_ended()
         self._awaiting.discard(uid)
-        now = self.static.get(uid) if is_static(pod) else self._informer.store.get(key_of(pod))
-        if now is not None and now['metadata']['uid'] == uid and not deleting(now):
+        now = self._still_wanted(pod)
+        if now is not None:
             self._admit(now)
 
-    def _begin(self, checkpoint: Checkpoint) -> PodWorker:
+    def _begin(self, checkpoint: Checkpoint, *, adopted: bool) -> PodWorker:
         assert self._group is not None
-        worker = PodWorker(self._host, checkpoint, self._resize_others)
+        worker = PodWorker(self._host, checkpoint, self._resize_others, adopted=adopted)
         state = worker.state
         self._workers[state.uid] = worker
         if is_static(state.pod):

@@ -67,6 +67,8 @@ class Starter:
             self._emit(action, note.level, note.reason, note.message)
         if action.attempt:  # the shim is about to delete the logs of old attempts
             await finish_logs(self._host, state.paths.log(name, action.attempt).parent)
+        if state.ending:  # the pod was deleted or failed while its image or its configuration was read
+            return None
         collect_log(self._host, state, spec.log)
         try:
             with self._host.metrics.operation('start_container', self._host.env.clock):

@@ -29,6 +29,8 @@ class PodState:
     """The pod's runtime driver. It is the node's default until the sandbox opens and the RuntimeClass is read."""
     wanted: Obj
     """The pod as the API has it. It may ask for more resources than the node has granted."""
+    unlisted: bool = False
+    """Whether only a checkpoint says that the pod exists, because the API has not listed the node's pods yet."""
     removed: bool = False
     """Whether the pod is gone from the API."""
     retired: bool = False
@@ -143,6 +145,10 @@ class PodState:
         for told in self._witnessed:
             found[told.name] = with_witnessed(found.get(told.name, []), told)
         return found
+
+    def witness(self, pod: Obj) -> None:
+        """Add the attempts in the API's status of the pod. A power cut can take them from the node's own files."""
+        self._witnessed = (*witnessed(pod, self.paths), *self._witnessed)
 
     def take(self, pod: Obj) -> None:
         """Make `pod` the version of the pod that this node runs."""

@@ -2,7 +2,7 @@
 
 Level-triggered: every wake-up (API change, shim event, probe verdict, due time) leads to the same loop body. What a
 worker must remember over an agent restart is in the records (`knode.runtime`) or the checkpoint; the rest of a pod's
-state may be lost with the agent.
+state may be lost with the agent. The loop of an adopted pod begins when the API has listed the node's pods.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ from knode.pods.logs import collect_log, finish_logs, remove_logs
 from knode.pods.model import Action, Checks, CloseSandbox, Decision, OpenSandbox, Resize, Start, Stop, Verdict, View
 from knode.pods.noticing import until_relist_s
 from knode.pods.paths import Paths
+from knode.pods.phase import phase
 from knode.pods.plan import decide
 from knode.pods.probes.manager import Prober
 from knode.pods.pulls import Pulls
@@ -40,6 +41,7 @@ from knode.pods.sandbox import Sandboxes
 from knode.pods.start import Starter
 from knode.pods.state import PodState
 from knode.pods.static.manifest import is_static, retired
+from knode.pods.status import TERMINAL
 from knode.pods.volumes.manager import Volumes
 
 log = structlog.get_logger('knode.worker')
@@ -48,8 +50,11 @@ log = structlog.get_logger('knode.worker')
 class PodWorker:
     """Runs one pod, from its admission until nothing of it is left on the node."""
 
-    def __init__(self, host: Host, checkpoint: Checkpoint, freed: Callable[[], None]) -> None:
-        """freed:  called when the pod has ended, so that what it held can be given to another."""
+    def __init__(self, host: Host, checkpoint: Checkpoint, freed: Callable[[], None], *, adopted: bool) -> None:
+        """freed:  called when the pod has ended, so that what it held can be given to another.
+
+        adopted: the pod is from the previous agent.
+        """
         self._host = host
         self._env = host.env
         driver = host.drivers.get(checkpoint.handle.driver) if checkpoint.handle else None
@@ -58,8 +63,10 @@ class PodWorker:
             Paths(host.checkpoints.directory(checkpoint.uid)),
             driver or host.default_driver,
             wanted=checkpoint.pod,
+            unlisted=adopted and not is_static(checkpoint.pod) and not host.restart_without_api,
             retired=is_static(checkpoint.pod) and deleting(checkpoint.pod),
         )
+        self._is_resuming = adopted
         self._wake = asyncio.Event()
         self._backoff = Backoff(0.2, 10.0, self._env.rng)
         self._seen_at = self._env.clock.monotonic()
@@ -96,10 +103,16 @@ class PodWorker:
             self._volumes.stale.set()
             self.state.driver.reannotate(self.state.uid, pod['metadata'].get('annotations') or {})
         self.reporter.observe(pod, self._pulls.seconds)
+        self.resizer.update(pod)
+        if not self._is_resuming:  # until then it is not known whether the pod has ended by itself
+            self._follow_terminal_phase()
+
+    def _follow_terminal_phase(self) -> None:
+        """End a pod that another writer has marked as Failed or Succeeded."""
+        pod = self.state.pod
         if is_pod_finished(pod) and not self.state.ended and not is_static(pod):
             status = pod['status']
             self.end(Verdict(status.get('reason') or '', status.get('message') or ''))
-        self.resizer.update(pod)
 
     def remove(self) -> None:
         """Handle a pod that is gone from the API: it was deleted by force, or while the agent was away."""
@@ -168,7 +181,9 @@ class PodWorker:
             async with asyncio.TaskGroup() as group:
                 self._lifecycle.group = group
                 self._host.metrics.worker_began(self._env.clock.monotonic() - self._seen_at)
-                await self._recover()
+                if self._is_resuming:
+                    await self._recover()
+                    await self._resume()
                 refresher = start(group, 'refresh volumes', self._volumes.keep_fresh())
                 with contextlib.closing(self._prober):
                     while not await self._turn():
@@ -195,6 +210,20 @@ class PodWorker:
             state.outlived = frozenset(record.id for record in records)
         if not state.checkpoint.level:  # release 0.2 saved none
             await self._confinement.read_level()
+
+    async def _resume(self) -> None:
+        """Wait until the API has listed the node's pods, and report what has become of this one.
+
+        Until then nothing of the pod is started, probed, stopped or reported, since it may have been deleted or
+        changed. A verdict needs no API: it is the node's own, as at a shutdown.
+        """
+        state = self.state
+        while state.unlisted and state.checkpoint.verdict is None:
+            await self._wake.wait()
+            self._wake.clear()
+        self._is_resuming = False
+        if phase(self.view()) not in TERMINAL:
+            self._follow_terminal_phase()
         # Reported before anything is started again: the API's last word may be from before a power cut.
         self._prober.adjust(self.view())
         self.reporter.report(self.view(), done=False)

@@ -71,9 +71,15 @@ class SimulatedDriver:
         self._programs = {} if programs is None else programs
         self._pods: dict[str, _Pod] = {}
         self._serial = 0
+        self._is_off = False
 
     async def prepare(self) -> None:
-        return
+        self._is_off = False
+
+    def power_off(self) -> None:
+        """Kill all pods, and open none until `prepare`. Else the agent would restart them while it is cancelled."""
+        self._is_off = True
+        self.kill_all()
 
     async def close(self) -> None:
         self.kill_all()
@@ -103,6 +109,8 @@ class SimulatedDriver:
                 pod.attempts[record.id] = Attempt(moved, self._env.clock, pod.report)
 
     async def open(self, sandbox: Sandbox, changed: Callable[[], None]) -> Handle:
+        if self._is_off:
+            raise ShimGone('the machine is off')
         self._serial += 1
         handle = Handle(self.name, sandbox.uid, sandbox.directory, self._serial, self._now())
         before = self._pods.get(sandbox.uid)
@@ -172,6 +180,7 @@ class SimulatedDriver:
         delay_s = script.get('start-delay')
         if delay_s:
             await asyncio.sleep(delay_s)
+            pod = self._pod(handle)  # the sandbox may be gone by now
         function = self._program(spec).function
         record = launched(record, script, self._now(), self._serial, has_function=function is not None)
         for old in self.observe(handle):

@@ -6,8 +6,9 @@ For tests of runtime drivers, volume types and image stores, which need the agen
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -50,12 +51,14 @@ class VirtualNode:
         pool = AddressPool()
         pool.set_cidr('127.64.9.0/24')
         self.statuses = _fake(push=self._push, finish_unknown=self._forget, sent=self._sent)
-        informer = _fake(
-            synced=_done,
-            on_change=self._handlers.append,
+        self.listed = asyncio.Event()
+        """Whether the API has answered the agent's first list of pods."""
+        self.listed.set()
+        self._informer = _fake(
+            synced=self.listed.wait,
+            on_change=self._subscribe,
             store=_fake(get=self.pods.get, list=lambda: list(self.pods.values())),
         )
-        mirrors = _fake(keep=lambda pod: None, drop=lambda pod: None, settle=lambda: None)
         objects = _fake(
             read=self._read,
             follow=lambda refs, on_change: None,
@@ -78,9 +81,13 @@ class VirtualNode:
             lambda: self.node,
         )
         self.host.release.set(gates)
+        self._build_manager()
+
+    def _build_manager(self) -> None:
+        mirrors = _fake(keep=lambda pod: None, drop=lambda pod: None, settle=lambda: None)
         self.workers = Workers()
         self.manager = PodManager(
-            self.host, informer, self.statuses, mirrors, workers=self.workers, refusal=lambda pod: None
+            self.host, self._informer, self.statuses, mirrors, workers=self.workers, refusal=lambda pod: None
         )
 
     @property
@@ -91,12 +98,25 @@ class VirtualNode:
         """Run the script beside the pod manager, in virtual time."""
 
         async def main() -> None:
-            running = start_detached('manager', self.manager.run())
-            await asyncio.sleep(0.001)  # time passes only when the manager is idle
+            await self._start_manager()
             await script()
-            await stop(running)
+            await stop(self._running)
 
         self.world.run(main())
+
+    async def _start_manager(self) -> None:
+        self._running = start_detached('manager', self.manager.run())
+        await asyncio.sleep(0.001)  # time passes only when the manager is idle
+
+    @contextlib.asynccontextmanager
+    async def agent_away(self) -> AsyncIterator[None]:
+        """Stop the agent for the block, and leave its containers running. The next agent waits for `listed`."""
+        await stop(self._running)
+        self._handlers.clear()
+        self.listed.clear()
+        yield
+        self._build_manager()
+        await self._start_manager()
 
     # --- the API's side
 
@@ -132,6 +152,11 @@ class VirtualNode:
         for handler in self._handlers:
             handler(old, pod)
 
+    def _subscribe(self, handler: Callable[..., None]) -> None:
+        self._handlers.append(handler)
+        for pod in list(self.pods.values()):
+            handler(None, pod)
+
     def _forget(self, pod: dict[str, Any]) -> None:
         old = self.pods.pop(key_of(pod), None)
         for handler in self._handlers if old else ():
@@ -165,10 +190,6 @@ class VirtualNode:
 
 def _fake(**members: Any) -> Any:
     return SimpleNamespace(**members)
-
-
-async def _done() -> None:
-    return None
 
 
 async def _nothing(*args: Any) -> None:

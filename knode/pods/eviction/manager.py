@@ -195,9 +195,8 @@ class EvictionManager:
         """Measure the signals and the living pods. all_files: also walk the files of pods without a limit on them."""
         snapshot = self._collector.snapshot
         assert snapshot is not None
-        living = {
-            w.state.uid: w for w in self._workers() if w.state.holds_resources and w.state.checkpoint.verdict is None
-        }
+        listed = (w for w in self._workers() if not w.state.unlisted)
+        living = {w.state.uid: w for w in listed if w.state.holds_resources and w.state.checkpoint.verdict is None}
         return await self._env.disk.offload(lambda: self._see(snapshot, living, all_files=all_files))
 
     # --- looking; blocking

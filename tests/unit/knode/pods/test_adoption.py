@@ -1,0 +1,217 @@
+"""An agent that starts: what it does with the pods of its predecessor before and after the API has listed them."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+from datetime import UTC, datetime
+
+import orjson
+import pytest
+
+from knode.pods.model import Verdict
+from knode.pods.static.manifest import static_pod
+from tests.support.rig import VirtualNode
+
+MAIN = {'name': 'c', 'image': 'busybox'}
+OTHER = {'name': 'other', 'image': 'busybox'}
+LARGE = {**MAIN, 'resources': {'requests': {'cpu': '3'}}}
+
+
+@pytest.fixture
+def node(tmp_path):
+    return VirtualNode(tmp_path)
+
+
+def static(container=MAIN, **spec):
+    manifest = {
+        'apiVersion': 'v1',
+        'kind': 'Pod',
+        'metadata': {'name': 's'},
+        'spec': {'containers': [container], **spec},
+    }
+    return static_pod(orjson.dumps(manifest), '/m/s', 'n', datetime(2026, 1, 2, tzinfo=UTC))
+
+
+def running(node):
+    """The names of the pods with a running container."""
+    return [
+        s.pod['metadata']['name'] for s in node.workers.states() if any(a[-1].running for a in s.records().values())
+    ]
+
+
+@pytest.mark.parametrize('is_deleted', [False, True])
+@pytest.mark.parametrize(
+    'spec', [{}, {'initContainers': [OTHER]}, {'initContainers': [OTHER | {'restartPolicy': 'Always'}]}]
+)
+def test_after_a_reboot_a_container_starts_only_when_the_api_has_listed_its_pod(node, spec, is_deleted):
+    async def script():
+        node.create('p', **spec)
+        await asyncio.sleep(5)
+        async with node.agent_away():
+            node.drivers['process'].kill_all()
+            node.events.clear()
+            if is_deleted:
+                node.pods.clear()
+        await asyncio.sleep(600)
+        assert node.heard('p', 'Started', 'SandboxChanged') == []
+        node.listed.set()
+        await asyncio.sleep(5)
+        assert running(node) == ([] if is_deleted else ['p'])
+        assert bool(node.heard('p', 'Started')) is not is_deleted
+
+    node.run(script)
+
+
+def test_a_container_that_has_exited_for_the_deletion_of_its_pod_is_not_started_again(node):
+    async def script():
+        node.create('p', {'stop-for': '1'})
+        await asyncio.sleep(5)
+        node.delete('p')
+        await asyncio.sleep(0.5)
+        async with node.agent_away():
+            await asyncio.sleep(2)
+        await asyncio.sleep(1)
+        node.listed.set()
+        await asyncio.sleep(5)
+
+    node.run(script)
+    assert len(node.heard('p', 'Started')) == 1
+    assert node.pods == {}
+
+
+@pytest.mark.parametrize(
+    ('notes', 'spec'),
+    [
+        ({'live': 'false'}, {'containers': [MAIN | {'livenessProbe': {'exec': {}, 'initialDelaySeconds': 20}}]}),
+        ({}, {'activeDeadlineSeconds': 20}),
+    ],
+)
+def test_a_running_container_is_stopped_only_when_the_api_has_listed_its_pod(node, notes, spec):
+    async def script():
+        node.create('p', notes, **spec)
+        await asyncio.sleep(5)
+        async with node.agent_away():
+            pass
+        await asyncio.sleep(600)
+        assert node.heard('p', 'Killing') == []
+        assert running(node) == ['p']
+        node.listed.set()
+        await asyncio.sleep(60)
+        assert node.heard('p', 'Killing') != []
+
+    node.run(script)
+
+
+def test_a_static_pod_starts_again_without_the_api(node):
+    async def script():
+        node.manager.static.set([static()])
+        await asyncio.sleep(5)
+        async with node.agent_away():
+            node.drivers['process'].kill_all()
+        await asyncio.sleep(5)
+        assert running(node) == ['s-n']
+
+    node.run(script)
+
+
+def test_with_its_setting_an_agent_starts_containers_again_without_the_api(node):
+    async def script():
+        node.create('p')
+        await asyncio.sleep(5)
+        async with node.agent_away():
+            node.drivers['process'].kill_all()
+            node.host = dataclasses.replace(node.host, restart_without_api=True)
+        await asyncio.sleep(5)
+        assert running(node) == ['p']
+
+    node.run(script)
+
+
+def test_a_shutdown_ends_pods_that_the_api_has_not_listed(node):
+    async def script():
+        node.create('p')
+        await asyncio.sleep(5)
+        async with node.agent_away():
+            pass
+        await node.manager.terminate(Verdict('Terminated', 'over'), {0: 20.0})
+        assert running(node) == []
+
+    node.run(script)
+
+
+def test_a_new_static_pod_preempts_no_pod_that_the_api_has_not_listed(node):
+    async def script():
+        node.create('p', containers=[LARGE])
+        await asyncio.sleep(5)
+        async with node.agent_away():
+            pass
+        node.manager.static.set([static(LARGE)])
+        await asyncio.sleep(60)
+        assert running(node) == ['p']
+        node.listed.set()
+        await asyncio.sleep(60)
+        assert running(node) == ['s-n']
+
+    node.run(script)
+
+
+def test_a_pod_that_has_finished_while_the_agent_was_away_leaves_its_room_to_a_new_one(node):
+    async def script():
+        node.create('old', {'run-for': '10'}, containers=[LARGE], restartPolicy='Never')
+        await asyncio.sleep(5)
+        async with node.agent_away():
+            await asyncio.sleep(10)
+            node.create('new', containers=[LARGE])
+            node.listed.set()
+        await asyncio.sleep(5)
+
+    node.run(script)
+    assert (node.status('old')['phase'], node.status('new')['phase']) == ('Succeeded', 'Running')
+
+
+def test_a_pod_that_has_succeeded_is_not_failed_by_the_next_agent(node):
+    async def script():
+        pod = node.create('p', {'run-for': '1'}, restartPolicy='Never')
+        await asyncio.sleep(5)
+        async with node.agent_away():
+            node.write({**pod, 'status': node.status('p')})
+            node.listed.set()
+        await asyncio.sleep(5)
+
+    node.run(script)
+    assert node.status('p')['phase'] == 'Succeeded'
+
+
+def test_a_container_that_only_the_api_remembers_does_not_run_twice(node):
+    async def script():
+        pod = node.create('p', restartPolicy='Never')
+        await asyncio.sleep(5)
+        [state] = node.workers.states()
+        async with node.agent_away():
+            node.write({**pod, 'status': node.status('p')})
+            node.drivers['process'].forget(state.handle)
+        await asyncio.sleep(5)
+        node.listed.set()
+        await asyncio.sleep(5)
+
+    node.run(script)
+    assert len(node.heard('p', 'Started')) == 1
+    assert node.status('p')['phase'] == 'Failed'
+
+
+def test_a_pod_that_is_deleted_while_its_configuration_is_read_is_not_started(node):
+    async def read(resource, name, namespace):
+        await asyncio.sleep(10)
+        return {'metadata': {'name': name}}
+
+    async def script():
+        node.host.objects.read = read
+        node.create('p', containers=[MAIN | {'envFrom': [{'configMapRef': {'name': 'slow'}}]}])
+        await asyncio.sleep(5)
+        node.delete('p')
+        await asyncio.sleep(60)
+
+    node.run(script)
+    assert node.heard('p', 'Started') == []
+    assert node.pods == {}
