@@ -211,8 +211,8 @@ def _works(ids: Ids) -> bool:
     return True
 
 
-def main() -> None:
-    """Print the first of `Ids` that works. Each is tried in a process of its own."""
+def _first_that_works() -> str:
+    """The name of the best `Ids` that works. Each is tried in a process of its own."""
     for ids in (Ids.ROOT, Ids.RANGE, Ids.SINGLE):
         if ids is Ids.ROOT and os.geteuid() != 0:
             continue
@@ -222,9 +222,15 @@ def main() -> None:
         if pid == 0:
             os._exit(0 if _works(ids) else 1)
         if os.waitpid(pid, 0)[1] == 0:
-            os.write(1, ids.encode())
-            return
-    os.write(1, _NOTHING.encode())
+            return ids
+    return _NOTHING
+
+
+def main() -> None:
+    """Print the best `Ids` that works."""
+    answer = _first_that_works()
+    with contextlib.suppress(BrokenPipeError):  # the process that has asked was killed, and nobody needs the answer
+        os.write(1, answer.encode())
 
 
 if __name__ == '__main__':

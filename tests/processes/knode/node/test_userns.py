@@ -32,6 +32,15 @@ def run(program: str) -> str:
     return done.stdout.strip()
 
 
+def test_the_probe_ends_quietly_if_its_caller_is_gone() -> None:
+    answer, theirs = os.pipe()
+    os.close(answer)
+    with open(theirs, 'wb') as output:
+        argv = [sys.executable, '-I', '-S', userns.__file__]
+        done = subprocess.run(argv, stdout=output, stderr=subprocess.PIPE, text=True, check=False)
+    assert done.stderr == ''
+
+
 @pytest.mark.needs('root')
 def test_root_keeps_the_ids_of_the_machine() -> None:
     assert userns.available() is Ids.ROOT
