@@ -25,6 +25,7 @@ from knode.pods.model import (
     Resize,
     Start,
     Stop,
+    Verdict,
     View,
     containers_of,
 )
@@ -38,6 +39,7 @@ BACKOFF_RESET_S = 600.0
 """A run that lasts this long resets the container's back-off."""
 EXIT_SHOWN_S = 1.0
 """How long the status shows a container's exit before it shows the back-off. A kubelet needs at least this."""
+SANDBOX_LOST = Verdict('SandboxLost', 'The pod sandbox was lost, and its init containers must not run again')
 
 
 def decide(view: View) -> Decision:
@@ -54,6 +56,21 @@ def decide(view: View) -> Decision:
     stops = _unwell(view)
     wakes += notice_times(view).values()
     return Decision((*stops, *starts), min(wakes, default=None))
+
+
+def would_repeat_init(view: View) -> bool:
+    """Whether a pod that restarts nothing has lost the sandbox in which one of its init containers has run.
+
+    Its other containers may depend on what that one has done to the sandbox, and it must not run twice.
+    """
+    inits = (view.latest(c['name']) for c in view.spec.get('initContainers') or () if _runs_once(view.spec, c))
+    if not any(r is not None and r.facts.sandbox != view.sandbox and not is_outdated(view, r) for r in inits):
+        return False
+    return all(_runs_once(view.spec, c) for c in view.spec['containers']) and _needs_init(view) and not finished(view)
+
+
+def _runs_once(spec: Obj, container: Obj) -> bool:
+    return restart_policy(spec, container) == 'Never' and not container.get('restartPolicyRules')
 
 
 def _end(view: View) -> Decision:

@@ -29,6 +29,8 @@ from knode.runtime.shim_client import ShimConnection
 
 log = structlog.get_logger('knode.checkpoint')
 
+RECORDS_LOST = Verdict('RecordsLost', "The node's record of the pod is damaged, and its containers must not run twice")
+
 
 class Salvage:
     """Rebuilds or removes the pod directories that have no usable checkpoint."""
@@ -52,7 +54,8 @@ class Salvage:
         known = {c.uid for c in usable}
         for directory in checkpoints.without_checkpoint(known):
             shim = self._shims[directory.name] = await self._shim(directory)
-            if not (directory / FILE).exists() and not (shim and shim['containers']):  # it was being made or removed
+            has_run = bool(shim['containers']) if shim else self._is_lost(directory)
+            if not (directory / FILE).exists() and not has_run:  # it was being made or removed
                 await self._remove(directory.name)
         self._host.memory.sweep(known | self._shims.keys())
         if self._host.log_directory is not None:
@@ -65,18 +68,22 @@ class Salvage:
         status = status_of(pod)
         handle = None
         shim = self._shims.pop(uid)
+        directory = self._host.checkpoints.directory(uid)
         address = status.get('podIP', '')
         if self._host.addresses.has(address) and not pod['spec'].get('hostNetwork'):
             address = ''
         if shim is not None:
             # Without its address a shim cannot go on. The driver ends one that does not match its handle.
             ticks = shim['start_ticks'] if address else -1
-            directory = str(self._host.checkpoints.directory(uid))
-            handle = Handle('process', uid, directory, shim['pid'], ticks, address, _has_own_network(shim, address))
+            own_network = _has_own_network(shim, address)
+            handle = Handle('process', uid, str(directory), shim['pid'], ticks, address, own_network)
         self._host.emit(pod, 'Warning', 'CheckpointDamaged', "The node's state of the pod was damaged, and is rebuilt")
-        verdict = Verdict(status.get('reason', ''), status.get('message', ''))
-        failed = verdict if status.get('phase') == 'Failed' else None
-        return Checkpoint(pod, address if handle else '', status.get('startTime', ''), handle, failed)
+        verdict = None
+        if status.get('phase') == 'Failed':
+            verdict = Verdict(status.get('reason', ''), status.get('message', ''))
+        elif shim is None and self._is_lost(directory) and _may_have_run_unreported(pod):
+            verdict = RECORDS_LOST
+        return Checkpoint(pod, address if handle else '', status.get('startTime', ''), handle, verdict)
 
     async def remove_unclaimed(self) -> None:
         """Remove the directories that no pod has claimed."""
@@ -119,6 +126,13 @@ class Salvage:
             ):
                 state = await connection.call('status')
         return state
+
+
+def _may_have_run_unreported(pod: Obj) -> bool:
+    """Whether the pod has a container that must not run twice, and of which its status shows no attempt."""
+    spec = pod['spec']
+    reported = {s['name'] for s in status_of(pod).get('containerStatuses') or () if s.get('containerID')}
+    return any(restart_policy(spec, c) == 'Never' and c['name'] not in reported for c in spec['containers'])
 
 
 def _has_own_network(shim: State, address: str) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from kclient.errors import ClientError
+from kcore.meta.restarts import restart_policy
 from knode.node.errors import ContainerConfigError, NodeError, RunError, SecurityLevelUnknown
 from knode.pods import impossible
 from knode.pods.confinement import Confinement
@@ -93,6 +94,7 @@ class Starter:
             env={},
             cwd='/',
             log=str(state.paths.log(name, action.attempt)),
+            runs_once=action.kind == 'ephemeral' or restart_policy(state.pod['spec'], action.container) == 'Never',
             tty=bool(action.container.get('tty')),
             stdin=bool(action.container.get('stdin')),
             staging=str(state.paths.root / 'staging' / name),

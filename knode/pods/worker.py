@@ -31,7 +31,7 @@ from knode.pods.model import Action, Checks, CloseSandbox, Decision, OpenSandbox
 from knode.pods.noticing import until_relist_s
 from knode.pods.paths import Paths
 from knode.pods.phase import phase
-from knode.pods.plan import decide
+from knode.pods.plan import SANDBOX_LOST, decide, would_repeat_init
 from knode.pods.probes.manager import Prober
 from knode.pods.pulls import Pulls
 from knode.pods.reporter import Reporter
@@ -271,6 +271,9 @@ class PodWorker:
             await self._save()
         await self._look_after_sandbox()
         view = self.view()
+        if not self.state.ending and would_repeat_init(view):
+            self.fail(SANDBOX_LOST)
+            return await self._sync()
         decision = decide(view)
         # At Kubernetes' pace, the report after a start comes too late to show ContainerCreating.
         if decision.restarts or (view.is_paced and self.state.reported is None and OpenSandbox() in decision.actions):
@@ -284,7 +287,10 @@ class PodWorker:
         async with self._host.turns.turn() if starting else contextlib.nullcontext():
             await self._perform(decision.actions)
             if OpenSandbox() in decision.actions:  # its first containers follow at once
-                decision = decide(self.view())
+                view = self.view()
+                if would_repeat_init(view):  # only the new shim has read the record of a start that lost its answer
+                    return decision
+                decision = decide(view)
                 await self._perform(decision.actions)
         return decision
 

@@ -218,6 +218,8 @@ class ContainerSpec:
     """The pod's host name, as in its `Sandbox`."""
     start_error: str = ''
     """Why the container cannot start on Kubernetes. The driver then only records a failed attempt."""
+    runs_once: bool = False
+    """Whether the container must not run twice. The driver then starts it only if its record survives a power cut."""
     tty: bool = False
     stdin: bool = False
     uid: int | None = None
@@ -348,7 +350,7 @@ class RuntimeDriver(Protocol):
         """The sandbox's records, oldest attempt first; the last known ones if the sandbox is gone."""
 
     async def start(self, handle: Handle, spec: ContainerSpec) -> Record:
-        """Start a container. A failure to start is returned as a record with the reason StartError."""
+        """Record an attempt, then start it. A failure to start is returned as a record with the reason StartError."""
 
     async def stop(self, handle: Handle, container_id: str, *, grace_s: float) -> None:
         """Send the stop signal, and kill after `grace_s`.

@@ -193,10 +193,10 @@ class ProcessDriver:
         return handle
 
     def _restore(self, sandbox: Sandbox) -> None:
-        """Rewrite the records of earlier attempts if the pod's directory was removed."""
+        """Rewrite the records of earlier attempts if their file was removed or is damaged."""
         pod = self._pods.get(sandbox.uid)
         path = Path(sandbox.directory) / STATE_FILE
-        if pod is not None and not self._env.disk.exists(path):
+        if pod is not None and self._saved(sandbox.directory) is None:
             last = {'version': 1, 'pid': pod.handle.pid, 'start_ticks': pod.handle.start_ticks}
             state = last | {'containers': [r.to_json() for r in pod.records.values()]}
             self._env.disk.replace(path, orjson.dumps(state), sync=False)
@@ -219,7 +219,9 @@ class ProcessDriver:
         await self._kill_leftovers(handle.directory)
         self._networked.release(handle)
         pod = _Pod(handle, changed, self._cgroups)
-        for data in self._saved(handle.directory):
+        saved = self._saved(handle.directory)
+        # A lost file does not prove that nothing has run, so what this agent has seen stays.
+        for data in saved['containers'] if saved else [record.to_json() for record in self.observe(handle)]:
             if not data['finished_ns']:
                 now = int(self._env.clock.wall().timestamp() * NS_PER_S)
                 data |= {'finished_ns': now, 'exit_code': 137, 'signal': 9, 'reason': 'Error'}
@@ -236,22 +238,18 @@ class ProcessDriver:
         self._pods[handle.uid] = pod
         connection.attend(pod.on_event, pod.on_lost)
 
-    def _saved(self, directory: str) -> list[dict[str, Any]]:
+    def _saved(self, directory: str) -> State | None:
+        """The state that the last shim of this directory has saved; None if the file is missing or damaged."""
         try:
-            return list(latest(self._env.disk.read(Path(directory) / STATE_FILE))['containers'])
-        except (FileNotFoundError, ValueError, KeyError):
-            return []
+            return latest(self._env.disk.read(Path(directory) / STATE_FILE))
+        except (FileNotFoundError, ValueError):
+            return None
 
     async def _kill_leftovers(self, directory: str) -> None:
         """Kill the processes that a dead or unresponsive shim of this directory has left behind."""
-        path = Path(directory) / STATE_FILE
-        if not self._env.disk.exists(path):
-            return
-        try:
-            state = latest(self._env.disk.read(path))
-        except ValueError:
-            return
-        await self._env.disk.offload(remains.end_all, [state], [directory])
+        state = self._saved(directory)
+        if state is not None:
+            await self._env.disk.offload(remains.end_all, [state], [directory])
 
     def alive(self, handle: Handle) -> bool:
         pod = self._pods.get(handle.uid)

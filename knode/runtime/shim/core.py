@@ -3,8 +3,9 @@
 Theory: one thread, one `poll`. Signals arrive through a descriptor; every child is reaped, also orphans of containers:
 nothing that a container starts can get away from the shim or outlive it (`pids`). When a container's first process
 ends, what is left of it is killed. Each change of a record is written to `shim.json` (`state`) before it is published:
-an agent that was away reads exit codes from there. A shim whose directory is removed ends with all it runs, since no
-agent could find it any more.
+an agent that was away reads exit codes from there. An attempt is written before its program can run, so whoever finds
+it unfinished after the shim's death counts it as killed. A shim whose directory is removed ends with all it runs, since
+no agent could find it any more.
 """
 
 from __future__ import annotations
@@ -58,7 +59,7 @@ class Shim:
         """Run the shim. `agent` requested it, and gets its state as the answer to request 0."""
         signals = host.hold_signals()
         self._loop.watch(signals, lambda _: self._on_signal(signals))
-        self._save(sync=False)
+        self._save(sync=bool(self._containers))  # this replaces the file with the records of the previous shim
         agent.send({'id': 0, 'ok': self._state()})
         self._server.serve(agent)
         host.watch_removals('.')
@@ -67,7 +68,7 @@ class Shim:
             self._loop.run_once(self._timeout_ms())
             self._kill_overdue()
             if self._unsaved:
-                self._save(sync=False)
+                self._save(sync=True)
         self._save(sync=True)
         self._server.flush()
         with contextlib.suppress(FileNotFoundError):
@@ -219,11 +220,12 @@ class Shim:
             return self._containers[spec['id']].record
         self._forget_old(spec['name'])
         c = Container.create(spec, host.wall_ns())
-        self._containers[c.record['id']] = c
         stdio, tty = c.open_streams(spec)
+        self._containers[c.record['id']] = c
         try:
             if spec.get('start_error'):
                 raise StartError(spec['start_error'])
+            self._save_attempt(runs_once=bool(spec.get('runs_once')))
             self._children.start(c, spec, stdio, tty=tty)
         except StartError as e:
             now = host.wall_ns()
@@ -237,6 +239,15 @@ class Shim:
         self._save(sync=False)
         self._server.publish(c.record, but=client)  # it gets the record as the answer
         return c.record
+
+    def _save_attempt(self, *, runs_once: bool) -> None:
+        """Save a new attempt before its program can run. Raises StartError.
+
+        Only a container that must not run twice waits for the disk, and does not start if that is full.
+        """
+        self._save(sync=runs_once)
+        if runs_once and self._unsaved:
+            raise StartError("unable to start container process: the attempt cannot be recorded on the node's disk")
 
     def _forget_old(self, name: str) -> None:
         old = [c for c in self._containers.values() if c.record['name'] == name and not c.running]

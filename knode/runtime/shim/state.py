@@ -37,13 +37,19 @@ class StateLog:
     def __init__(self) -> None:
         self._fd = -1
         self._size = 0
+        self._is_name_synced = False
+        """Whether the directory entries that lead to the file are on the disk."""
 
     def write(self, state: State, *, sync: bool) -> None:
         """Write a state atomically. With `sync` it also survives a power cut. Raises OSError."""
         line = (seal(json.dumps(state).encode()) + b'\n\n') * 2
         if self._fd < 0 or self._size + len(line) > STATE_BYTES_MAX:
-            self._begin(line, sync=sync)
-            return
+            # A power cut could empty a new file that is not synced, and the one that it replaces may have been.
+            self._begin(line, sync=sync or self._is_name_synced)
+        else:
+            self._append(line, sync=sync)
+
+    def _append(self, line: bytes, *, sync: bool) -> None:
         try:
             host.write_all(self._fd, line)
         except OSError:
@@ -52,6 +58,8 @@ class StateLog:
         self._size += len(line)
         if sync:
             os.fsync(self._fd)
+            if not self._is_name_synced:
+                self._sync_name()
 
     def _begin(self, line: bytes, *, sync: bool) -> None:
         host.replace_file(STATE_FILE, line, sync=sync)
@@ -59,3 +67,16 @@ class StateLog:
             os.close(self._fd)
         self._fd = os.open(STATE_FILE, os.O_WRONLY | os.O_APPEND | os.O_CLOEXEC)
         self._size = len(line)
+        if sync:
+            self._sync_name()
+
+    def _sync_name(self) -> None:
+        """Sync the file's entry in the pod's directory, and that directory's own. The agent has synced neither."""
+        self._is_name_synced = False
+        for directory in ('.', '..'):
+            fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+            try:
+                os.fsync(fd)
+            finally:
+                os.close(fd)
+        self._is_name_synced = True

@@ -123,6 +123,47 @@ async def test_containers_die_with_their_shim_and_the_records_say_so(rig, eventu
     assert [x.exit_code for x in rig.driver.observe(again)] == [137]
 
 
+async def test_an_attempt_is_on_record_when_its_shim_is_killed_as_the_program_begins(rig, eventually, monkeypatch):
+    handle = await rig.open()
+    gate, ran = (Path(handle.directory, name) for name in ('gate', 'ran'))
+    os.mkfifo(gate)
+    # The forked child writes to its control groups first, so it waits at this pipe until the test opens it.
+    monkeypatch.setattr(rig.driver._limiter, 'prepare', lambda _, spec, **__: (spec.facts, {'cgroups': [str(gate)]}))
+    starting = asyncio.create_task(rig.start(handle, 'sh', '-c', ': > ran; exec sleep 1000'))
+    shim = psutil.Process(handle.pid)
+    await eventually(lambda: len(shim.children()) == (2 if rig.driver.capabilities.isolates_pids else 1))
+    shim.suspend()
+    reader = os.open(gate, os.O_RDONLY | os.O_NONBLOCK)
+    await eventually(ran.exists)
+    os.close(reader)
+    shim.kill()
+    with pytest.raises(ShimError):
+        await starting
+    again = await rig.open()
+    assert [(r.name, r.exit_code) for r in rig.driver.observe(again)] == [('c', 137)]
+
+
+@pytest.mark.parametrize('damage', [Path.unlink, lambda path: path.write_bytes(b'')], ids=['removed', 'emptied'])
+async def test_the_attempts_that_the_agent_has_seen_outlive_their_shim_and_its_file(rig, eventually, damage):
+    handle = await rig.open()
+    r = await rig.start(handle, 'sleep', '1000')
+    os.kill(handle.pid, signal.SIGKILL)
+    await eventually(lambda: not rig.driver.alive(handle))
+    damage(Path(handle.directory, 'shim.json'))
+    assert not await rig.driver.recover(handle, rig.changed)
+    again = await rig.open()
+    assert [(x.id, x.exit_code) for x in rig.driver.observe(again)] == [(r.id, 137)]
+
+
+async def test_a_container_that_runs_once_does_not_start_without_its_record(rig):
+    handle = await rig.open()
+    before = resource.prlimit(handle.pid, resource.RLIMIT_FSIZE)
+    resource.prlimit(handle.pid, resource.RLIMIT_FSIZE, (0, before[1]))  # as a full disk: no file can grow
+    r = await rig.start(handle, 'sleep', '1000', runs_once=True)
+    assert (r.reason, r.pid) == ('StartError', 0)
+    assert 'the attempt cannot be recorded' in r.message
+
+
 async def test_a_shim_whose_directory_is_removed_ends_with_all_it_runs(rig, eventually):
     handle = await rig.open()
     r = await rig.start(handle, 'sh', '-c', 'setsid sleep 1000 & wait')
