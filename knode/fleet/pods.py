@@ -5,49 +5,63 @@ An unreachable node forgets its pods. When it returns, they continue from their 
 
 from __future__ import annotations
 
+from typing import NoReturn
+
+import structlog
+
+from kclient.api import Client
+from kclient.errors import ClientError
 from kclient.informer import Informer
+from kclient.queue import WorkQueue
 from kcore.contracts.simulation import is_simulated
 from kcore.env import Env
 from kcore.features.gates import Gates
 from kcore.ip import FAMILIES
 from kcore.meta.addresses import pod_cidrs
-from kcore.meta.objects import Obj, deleting, is_pod_finished, name_of, status_of, uid_of
+from kcore.meta.gvk import NODES
+from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, name_of, status_of, uid_of
 from knode.fleet.life import Life, Site
 from knode.fleet.objects import UNREACHABLE, host_ips, state_of
 from knode.node.addresses import AddressPool
 from knode.pods.admission import judge
+from knode.pods.model import Verdict
 from knode.pods.statuses import Statuses
+
+log = structlog.get_logger('knode.fleet')
 
 BY_NODE = 'node'
 
 
 class _Node:
-    def __init__(self, obj: Obj, env: Env, statuses: Statuses, gates: Gates) -> None:
+    def __init__(self, obj: Obj, env: Env, statuses: Statuses, gates: Gates, unfit: WorkQueue[str]) -> None:
         self.obj = obj
+        self._unfit = unfit
         self._site = Site(env, statuses, host_ips(obj), AddressPool(families=FAMILIES), gates)
         self._site.addresses.set_cidr(','.join(pod_cidrs(obj)))
         self._lives: dict[str, Life] = {}
 
-    def put(self, pod: Obj) -> None:
+    def put(self, pod: Obj, confirmed: Obj | None = None) -> None:
+        """Take a new version of a pod. confirmed: the Node as just read from the API; without it no pod is refused."""
         life = self._lives.get(uid_of(pod))
         if life:
             life.update(pod)
             self._site.statuses.observe(None, pod)
         elif not is_pod_finished(pod):
-            life = Life(self._site, pod)
-            if not _was_admitted(pod):
-                self._admit(life)
-            self._lives[uid_of(pod)] = life
+            verdict = None if _was_admitted(pod) else self._refusal(pod, confirmed or self.obj)
+            if verdict and confirmed is None:
+                self._unfit.add(key_of(pod))
+                return
+            life = self._lives[uid_of(pod)] = Life(self._site, pod)
+            if verdict:
+                life.refuse(verdict)
         elif deleting(pod):
             self._site.statuses.finish_unknown(pod)
 
-    def _admit(self, life: Life) -> None:
-        """Admit a pod or refuse it. A critical pod that does not fit is refused too: only the scheduler preempts."""
+    def _refusal(self, pod: Obj, node: Obj) -> Verdict | None:
+        """Why a pod is refused. A critical pod that does not fit is refused too: only the scheduler preempts."""
         others = (other.pod for other in self._lives.values() if other.holds_resources)
-        found = judge(life.pod, others, status_of(self.obj).get('allocatable') or {}, self.obj, self._site.gates)
-        verdict = found.verdict or next((shortage.verdict for shortage in found.shortages), None)
-        if verdict:
-            life.refuse(verdict)
+        found = judge(pod, others, status_of(node).get('allocatable') or {}, node, self._site.gates)
+        return found.verdict or next((shortage.verdict for shortage in found.shortages), None)
 
     def remove(self, pod: Obj) -> None:
         life = self._lives.pop(uid_of(pod), None)
@@ -72,6 +86,8 @@ class Pods:
         self._pods = pods.store
         self._gates = gates
         self._nodes: dict[str, _Node] = {}
+        self._unfit: WorkQueue[str] = WorkQueue(env, cap_s=10.0)
+        """The keys of the pods that do not fit their cached Node."""
         pods.store.add_indexer(BY_NODE, lambda pod: (pod['spec']['nodeName'],))
         pods.on_change(self._on_pod)
         nodes.on_change(self._on_node)
@@ -79,6 +95,29 @@ class Pods:
     def close(self) -> None:
         while self._nodes:
             self._nodes.popitem()[1].close()
+
+    async def confirm_refusals(self, client: Client) -> NoReturn:
+        """Judge each unfit pod again by the API's Node. The cache may lack a label that the scheduler has seen."""
+        while True:
+            key = await self._unfit.get()
+            try:
+                await self._judge_again(client, key)
+            except ClientError as e:
+                log.warning('node not read for an admission', object=key, err=f'{type(e).__name__}: {e}')
+                self._unfit.add_rate_limited(key)
+            else:
+                self._unfit.forget(key)
+            finally:
+                self._unfit.done(key)
+
+    async def _judge_again(self, client: Client, key: str) -> None:
+        pod = self._pods.get(key)
+        if pod is None or pod['spec']['nodeName'] not in self._nodes:
+            return
+        confirmed = await client.get(NODES, pod['spec']['nodeName'])
+        node = self._nodes.get(name_of(confirmed))
+        if node and self._pods.get(key) is pod:  # a later version of the pod has been judged by itself
+            node.put(pod, confirmed)
 
     def _on_node(self, old: Obj | None, new: Obj | None) -> None:
         name = name_of(new or old or {})
@@ -88,7 +127,7 @@ class Pods:
         elif name in self._nodes:
             self._nodes[name].obj = new
         else:
-            node = self._nodes[name] = _Node(new, self._env, self._statuses, self._gates)
+            node = self._nodes[name] = _Node(new, self._env, self._statuses, self._gates, self._unfit)
             for pod in sorted(self._pods.by_index(BY_NODE, name), key=_was_admitted, reverse=True):
                 node.put(pod)
 

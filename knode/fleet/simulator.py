@@ -53,7 +53,8 @@ async def simulate(config: FleetConfig, client: Client, ready: Ready) -> None:
         publisher = await _publisher(config, client, nodes)
         if publisher:
             start_essential(group, 'device slices', publisher.run())
-        with contextlib.closing(Pods(client.env, nodes, pods, statuses, client.release.gates)):
+        with contextlib.closing(Pods(client.env, nodes, pods, statuses, client.release.gates)) as running:
+            start_essential(group, 'refusals', running.confirm_refusals(client))
             start_essential(group, 'progress', answer_questions(client))
             await Nodes(config, client, nodes).run(ready)
 

@@ -42,6 +42,15 @@ async def test_caught_up_waits_for_the_simulator(fleet):
 
 
 @with_fleet()
+async def test_a_pod_is_refused_only_for_labels_that_its_node_has_in_the_api(fleet):
+    fleet.plane.cluster.faults.add(watch='hold', resource='nodes', user=simulation.USER)
+    await fleet.api.patch(NODES, 'simulated-1', {'metadata': {'labels': {'zone': 'a'}}})
+    for zone in 'ab':
+        await fleet.run(zone, nodeSelector={'zone': zone})
+    assert await fleet.shown(1) == {'a': '1/1 Running 0', 'b': '0/1 NodeAffinity 0'}
+
+
+@with_fleet()
 async def test_a_simulated_node_costs_two_writes_and_a_pod_one_and_rare_heartbeats_keep_them_ready(fleet):
     assert not [path for agent, _, path in fleet.plane.written if agent == 'manager' and 'serviceaccounts' not in path]
     await fleet.run('p')
