@@ -12,7 +12,15 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from kclient.errors import ClientError
-from kcore.meta.devices import RESOURCECLAIMS, claim_name, extended_claim_name, is_made_for, is_reserved_for, results_of
+from kcore.meta.devices import (
+    RESOURCECLAIMS,
+    claim_name,
+    claim_names,
+    extended_claim_name,
+    is_made_for,
+    is_reserved_for,
+    results_of,
+)
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, name_of, namespace_of, uid_of
 from knode.node.errors import DeviceError
@@ -106,11 +114,21 @@ class Claims:
                 holders = [
                     one for other in self._states() for one in other.checkpoint.claims if one['uid'] == claim['uid']
                 ]
-                if self._plugins is not None and all(one is claim for one in holders):
+                if (
+                    self._plugins is not None
+                    and all(one is claim for one in holders)
+                    and not self._is_used(state, claim)
+                ):
                     for name in claim['plugins']:
                         driver = await plugins.registered(self._plugins, name)
                         await plugins.unprepare(self._plugins.root, driver, namespace_of(state.pod), claim)
                 _keep(state, [one for one in state.checkpoint.claims if one is not claim])
+
+    def _is_used(self, state: PodState, claim: Claim) -> bool:
+        """Whether a pod that has lost its checkpoint, and with it its list of prepared claims, runs with this claim."""
+        others = (o for o in self._states() if o is not state and namespace_of(o.pod) == namespace_of(state.pod))
+        unknown = (o for o in others if o.handle is not None and not o.checkpoint.claims and not o.ended)
+        return any(claim['name'] in claim_names(other.pod) for other in unknown)
 
     def add_health(self, state: PodState, status: Mapping[str, Any], *, messages: bool) -> None:
         """Put `allocatedResourcesStatus` into the statuses of a pod's containers."""

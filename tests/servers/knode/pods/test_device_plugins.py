@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -209,3 +210,19 @@ async def test_a_claim_waits_while_a_deleted_one_of_its_name_is_still_prepared(n
     states = [state('a', {'name': 'c', 'uid': 'old', 'plugins': [DRIVER]}), state('b')]
     with pytest.raises(DeviceError, match='same name c and different UID old still exists'):
         await Claims(lambda: states, node.plugins).prepare(states[1], read)
+
+
+@pytest.mark.parametrize('has_ended', [False, True])
+async def test_a_claim_stays_prepared_for_a_running_pod_that_has_lost_its_checkpoint(node, monkeypatch, has_ended):
+    def state(uid, *claims, ended):
+        pod = {'metadata': {'namespace': 'default', 'name': uid, 'uid': uid}, 'spec': using('c')}
+        return SimpleNamespace(
+            pod=pod, checkpoint=Checkpoint(pod, claims=claims), handle=object(), ended=ended, unsaved=False
+        )
+
+    await node.install('a')
+    unprepare = AsyncMock()
+    monkeypatch.setattr('knode.pods.devices.plugins.unprepare', unprepare)
+    states = [state('a', {'name': 'c', 'uid': 'u', 'plugins': [DRIVER]}, ended=True), state('b', ended=has_ended)]
+    await Claims(lambda: states, node.plugins).unprepare(states[0])
+    assert unprepare.called is has_ended
