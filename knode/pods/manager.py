@@ -22,7 +22,7 @@ from kcore.ages import next_step_s
 from kcore.backoff import Backoff
 from kcore.contracts.components import package_behind
 from kcore.meta.gvk import NODES
-from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, status_of, uid_of
+from kcore.meta.objects import Obj, annotations_of, deleting, is_pod_finished, key_of, status_of, uid_of
 from kcore.tasks import start
 from knode.pods.admission import PREEMPTED, PREFIX, Judgement, cannot_preempt, judge, victims
 from knode.pods.checkpoint import Checkpoint
@@ -32,7 +32,7 @@ from knode.pods.resize import objection
 from knode.pods.resources import priority
 from knode.pods.salvage import Salvage
 from knode.pods.state import PodState
-from knode.pods.static.manifest import is_mirror, is_static
+from knode.pods.static.manifest import MIRROR, is_mirror, is_static
 from knode.pods.static.mirrors import Mirrors
 from knode.pods.static_pods import StaticPods
 from knode.pods.statuses import Statuses
@@ -105,6 +105,10 @@ class PodManager:
             self._confirm(self._informer.store.list())
             self._reclaim(self._informer.store.list())
             self._informer.on_change(self._changed)
+            # A mirror names a static pod, which only its manifest can claim.
+            mirrored = {annotations_of(pod)[MIRROR] for pod in self._informer.store.list() if is_mirror(pod)}
+            await self._salvage.remove_unclaimed(but=mirrored)
+            await self.static.all_read.wait()
             await self._salvage.remove_unclaimed()
             await asyncio.Event().wait()
         raise AssertionError('workers never end the manager')
@@ -170,6 +174,8 @@ class PodManager:
         self._closing = True
         self.static.following = False
         living = [w for w in self._workers.values() if not w.state.removed and not w.state.ended]
+        # An unlisted pod in which nothing runs may have succeeded, which its worker has not reported yet.
+        living = [w for w in living if not w.state.unlisted or w.view().running()]
         limits = sorted(phases)
         for index, least in enumerate(limits):
             part = [w for w in living if max(bisect_right(limits, priority(w.state.pod)) - 1, 0) == index]

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+from collections.abc import Set
 from pathlib import Path
 
 import structlog
@@ -85,10 +86,10 @@ class Salvage:
             verdict = RECORDS_LOST
         return Checkpoint(pod, address if handle else '', status.get('startTime', ''), handle, verdict)
 
-    async def remove_unclaimed(self) -> None:
-        """Remove the directories that no pod has claimed."""
-        while self._shims:
-            await self._remove(next(iter(self._shims)))
+    async def remove_unclaimed(self, but: Set[str] = frozenset()) -> None:
+        """Remove the directories that no pod has claimed, except those of these uids."""
+        while unclaimed := self._shims.keys() - but:
+            await self._remove(min(unclaimed))
 
     async def _remove(self, uid: str) -> None:
         shim = self._shims.pop(uid)

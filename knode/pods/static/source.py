@@ -1,7 +1,8 @@
 """The directory of static pod manifests: read at each change of a file, and every 20 seconds in case one was missed.
 
 Files whose names begin with a dot are left alone, as are directories. A file that cannot be read right now (an editor
-is writing it) keeps the pod it last described. Source: pkg/kubelet/config/file_linux.go.
+is writing it) keeps the pod it last described. If this agent has never read it, the result is incomplete.
+Source: pkg/kubelet/config/file_linux.go.
 """
 
 from __future__ import annotations
@@ -32,12 +33,12 @@ class StaticSource:
         env: Env,
         path: Path,
         node: str,
-        changed: Callable[[Sequence[Obj]], None],
+        changed: Callable[[Sequence[Obj], bool], None],
         warn: Callable[[str, str], None],
         *,
         release: Release | None = None,
     ) -> None:
-        """changed:  gets all pods of the directory, at the start and after each change.
+        """changed:  gets all pods of the directory, at the start and after each change, and whether they are complete.
         warn:     emits an event of the node, given its reason and message.
         """
         self._env = env
@@ -50,22 +51,22 @@ class StaticSource:
         """The pods, by the name of their manifest file."""
         self._errors: dict[str, str] = {}
         """Why files are ignored, by file name."""
-        self._published: list[str] | None = None
+        self._published: tuple[list[str], bool] | None = None
 
     async def run(self) -> NoReturn:
         """Watch the directory until cancelled. Raises OSError if it does not exist."""
         with DirectoryWatch(self._path) as watch:
             while True:
                 watch.changed.clear()
-                self._pods, errors = await self._env.disk.offload(self._scan)
-                self._report(errors | self._publish())
+                self._pods, errors, is_complete = await self._env.disk.offload(self._scan)
+                self._report(errors | self._publish(is_complete))
                 try:
                     async with asyncio.timeout(RESCAN_S):
                         await watch.changed.wait()
                 except TimeoutError:
                     continue
 
-    def _publish(self) -> dict[str, str]:
+    def _publish(self, is_complete: bool) -> dict[str, str]:
         """Pass the pods on if they have changed. Returns the errors of the files whose pods may not run."""
         by_name: dict[tuple[str, str], Obj] = {}
         errors = {}
@@ -80,14 +81,15 @@ class StaticSource:
             if by_name.setdefault(key, pod) is not pod:
                 errors[file] = f'another file describes a pod named {key[1]} in {key[0]} too'
         uids = sorted(p['metadata']['uid'] for p in by_name.values())
-        if uids != self._published:
+        if (uids, is_complete) != self._published:
             log.info('static pods', path=str(self._path), pods=len(uids))
-            self._published = uids
-            self._changed(list(by_name.values()))
+            self._published = uids, is_complete
+            self._changed(list(by_name.values()), is_complete)
         return errors
 
-    def _scan(self) -> tuple[dict[str, Obj], dict[str, str]]:
-        """Pods and errors, by file name."""
+    def _scan(self) -> tuple[dict[str, Obj], dict[str, str], bool]:
+        """Pods and errors by file name, and whether the content of every file is known."""
+        is_complete = True
         found = dict[str, Obj]()
         errors = dict[str, str]()
         for name in self._env.disk.listdir(self._path):
@@ -105,9 +107,11 @@ class StaticSource:
                 errors[name] = str(e)
                 if before is not None:
                     found[name] = before
+                elif isinstance(e, OSError):
+                    is_complete = False
                 continue
             found[name] = before if before is not None and before['metadata']['uid'] == pod['metadata']['uid'] else pod
-        return found, errors
+        return found, errors, is_complete
 
     def _report(self, errors: dict[str, str]) -> None:
         for file, text in sorted(errors.items() - self._errors.items()):

@@ -9,8 +9,9 @@ from datetime import UTC, datetime
 import orjson
 import pytest
 
+from knode.pods.checkpoint import FILE
 from knode.pods.model import Verdict
-from knode.pods.static.manifest import static_pod
+from knode.pods.static.manifest import mirror_of, static_pod
 from tests.support.rig import VirtualNode
 
 MAIN = {'name': 'c', 'image': 'busybox'}
@@ -115,6 +116,45 @@ def test_a_static_pod_starts_again_without_the_api(node):
     node.run(script)
 
 
+def test_a_static_pod_of_the_previous_agent_ends_only_when_every_manifest_has_been_read(node):
+    async def script():
+        node.manager.static.set([static()])
+        await asyncio.sleep(5)
+        async with node.agent_away():
+            node.listed.set()
+        node.manager.static.set([], is_complete=False)
+        await asyncio.sleep(60)
+        assert running(node) == ['s-n']
+        node.manager.static.set([])
+        await asyncio.sleep(60)
+        assert running(node) == []
+
+    node.run(script)
+
+
+@pytest.mark.parametrize('is_wanted', [False, True])
+def test_the_files_of_a_static_pod_with_a_damaged_checkpoint_stay_until_the_manifests_are_read(node, is_wanted):
+    pod = static()
+    directory = node.host.checkpoints.directory(pod['metadata']['uid'])
+
+    async def script():
+        node.manager.static.set([pod])
+        await asyncio.sleep(5)
+        (directory / 'data').touch()
+        async with node.agent_away():
+            (directory / FILE).write_bytes(b'damaged')
+            mirror = mirror_of(pod, {'metadata': {'name': 'n', 'uid': 'n'}})
+            mirror['metadata']['uid'] = 'mirror'
+            node.write(mirror)
+            node.listed.set()
+        await asyncio.sleep(5)
+        node.manager.static.set([pod] if is_wanted else [])
+        await asyncio.sleep(5)
+
+    node.run(script)
+    assert (directory / 'data').exists() is is_wanted
+
+
 def test_with_its_setting_an_agent_starts_containers_again_without_the_api(node):
     async def script():
         node.create('p')
@@ -128,9 +168,10 @@ def test_with_its_setting_an_agent_starts_containers_again_without_the_api(node)
     node.run(script)
 
 
-def test_a_shutdown_ends_pods_that_the_api_has_not_listed(node):
+def test_a_shutdown_before_the_first_list_fails_only_the_pods_that_run(node):
     async def script():
         node.create('p')
+        node.create('done', {'run-for': '1'}, restartPolicy='Never')
         await asyncio.sleep(5)
         async with node.agent_away():
             pass
@@ -138,6 +179,7 @@ def test_a_shutdown_ends_pods_that_the_api_has_not_listed(node):
         assert running(node) == []
 
     node.run(script)
+    assert (node.status('p')['phase'], node.status('done')['phase']) == ('Failed', 'Succeeded')
 
 
 def test_a_new_static_pod_preempts_no_pod_that_the_api_has_not_listed(node):

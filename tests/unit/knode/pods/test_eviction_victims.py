@@ -91,6 +91,16 @@ def test_a_full_disk_evicts_only_the_pod_that_filled_it(node, place, files, size
     node.run(script)
 
 
+def test_no_pod_is_evicted_before_the_api_has_listed_it(node):
+    async def script():
+        write(await node.begin() / 'volumes/v/f', 3 * MI)
+        for state in node.workers.states():
+            state.unlisted = True
+        assert await node.evicted_within(120) == []
+
+    node.run(script)
+
+
 def test_a_pod_that_fills_the_disk_over_its_own_limit_takes_no_other_with_it(node):
     async def script():
         write(await node.begin(sizeLimit='1Mi') / 'volumes/v/f', 3 * MI)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 from datetime import UTC, datetime
 
 import pytest
@@ -93,7 +94,8 @@ class Told:
     def warn(self, reason, message) -> None:
         self.events.append((reason, message))
 
-    def __call__(self, pods) -> None:
+    def __call__(self, pods, is_complete) -> None:
+        self.is_complete = is_complete
         self.names = sorted(p['metadata']['name'] for p in pods)
         self._changed.set()
 
@@ -128,6 +130,22 @@ async def test_a_file_that_is_being_written_keeps_its_pod(env, tmp_path):
         (tmp_path / 'web.yaml').write_bytes(WEB[:40])
         (tmp_path / 'z.yaml').write_bytes(WEB.replace(b'name: web', b'name: z'))
         assert await told.next() == ['web-n', 'z-n']
+        following.cancel()
+
+
+async def test_the_pods_are_incomplete_while_a_file_has_never_been_readable(env, tmp_path, monkeypatch):
+    def failing(self, path):
+        raise OSError(errno.EIO, 'Input/output error')
+
+    told = Told()
+    (tmp_path / 'web.yaml').write_bytes(WEB)
+    async with asyncio.TaskGroup() as group:
+        with monkeypatch.context() as patch:
+            patch.setattr(type(env.disk), 'read', failing)
+            following = group.create_task(StaticSource(env, tmp_path, 'n', told, told.warn).run())
+            assert (await told.next(), told.is_complete) == ([], False)
+        (tmp_path / 'web.yaml').write_bytes(WEB)
+        assert (await told.next(), told.is_complete) == (['web-n'], True)
         following.cancel()
 
 
