@@ -131,7 +131,10 @@ class ImageCollector:
         """
         freed = 0
         errors = []
+        in_use = self._in_use()
         try:
+            if in_use is not None and self._store.registry is not None:
+                self._store.registry.records.drop_damaged(in_use)
             freed += await self._store.sweep() if wanted else 0
         except (OSError, ImageError) as e:
             errors.append(_text(e))

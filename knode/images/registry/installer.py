@@ -77,7 +77,9 @@ class Installer:
                 log.warning('image not converted', image=image.id, err=str(e), repair='repeat `kctl image load`')
 
     async def sweep(self) -> int:
-        """Remove the layers that no node needs. Returns the bytes freed."""
+        """Remove the layers that no node needs, if all records are known. Returns the bytes freed."""
+        if self.records.are_incomplete():
+            return 0
         return await self.store.sweep(self.records.chains_in_use)
 
     def missing(self, chain: Sequence[str]) -> list[int]:

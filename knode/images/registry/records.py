@@ -1,11 +1,12 @@
 """The images of a node: one file each in `<root>/nodes/<node>/`, beside those of the nodes that share its layers.
 
 A pull or load in progress has a lease in the same directory, which keeps other nodes from removing its layers.
+A damaged record is renamed, and keeps all layers of the store until no container can be running on its image.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
@@ -18,13 +19,14 @@ from kcore.env import Env
 from kcore.statefile import seal, unseal
 from knode.images.layers.store import name_of
 from knode.images.reference import Reference
-from knode.images.registry.manifests import ImageConfig, digest_of
+from knode.images.registry.manifests import DIGEST, ImageConfig, digest_of
 from knode.node.errors import ImageError
 
 log = structlog.get_logger('knode.images')
 
 RECORD = '.json'
 LEASE = '.lease'
+DAMAGED = 'damaged'
 MARKS_MAX = 200
 """The most `Login.marks` that an image keeps for one repository. A pod with an older login pulls again."""
 REPAIR = 'The image is pulled again. If it came from an archive, repeat `kctl image load`'
@@ -67,7 +69,7 @@ class Records:
         return self.root / 'nodes' / self.node
 
     def load(self) -> None:
-        """Read the records. Remove damaged ones, and the leases of an earlier agent."""
+        """Read the records. Set damaged ones aside, and remove the leases of an earlier agent."""
         for name in self.env.disk.listdir(self.directory):
             if name.endswith(RECORD):
                 try:
@@ -75,10 +77,23 @@ class Records:
                 except ImageError as e:
                     log.warning('damaged image record removed', err=str(e), repair=REPAIR)
                     self.damage.append(f'{e}. {REPAIR}')
+                    self.env.disk.rename(self.directory / name, self.directory / DAMAGED)
                 else:
                     self._images[image.id] = image
-                    continue
-            self.env.disk.remove(self.directory / name)
+            elif name != DAMAGED:
+                self.env.disk.remove(self.directory / name)
+
+    def are_incomplete(self) -> bool:
+        """Whether a node of this store has lost a record, so that containers may run on layers that none names."""
+        nodes = self.root / 'nodes'
+        return any(self.env.disk.exists(nodes / node / DAMAGED) for node in self.env.disk.listdir(nodes))
+
+    def drop_damaged(self, in_use: Collection[str]) -> None:
+        """Delete the damaged record, unless an OCI image with one of these ids has no record. Raises OSError."""
+        recorded = {name for image in self.all() for name in (image.id, *image.digests)}
+        has_all = all(name in recorded for name in in_use if DIGEST.fullmatch(name.rpartition('@')[2]))
+        if has_all and self.env.disk.exists(self.directory / DAMAGED):
+            self.env.disk.remove(self.directory / DAMAGED)
 
     def stored(self) -> list[StoredImage]:
         """Read the records of an agent that may be running, and change nothing. Raises ImageError for a damaged one."""

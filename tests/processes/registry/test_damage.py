@@ -48,6 +48,17 @@ async def test_an_image_with_a_flipped_bit_in_any_file_is_pulled_again(open_imag
         assert await files_of_a_container(await open_images(), stored) == FILES
 
 
+async def test_the_layers_of_an_image_with_a_damaged_record_stay_while_a_pod_uses_it(open_images, stored, tmp_path):
+    env = Env.real()
+    image = ImageStore(env, tmp_path, registry=await open_images()).find(stored)
+    next((tmp_path / 'layers').glob('nodes/a/*.json')).write_bytes(b'damaged')
+    for in_use, stay in ((None, True), ({image.id}, True), (set(), False)):  # each is the view of a new agent
+        store = ImageStore(env, tmp_path, registry=await open_images())
+        policy = GcPolicy(85, 80, 0.0)
+        await ImageCollector(env, store, policy, in_use=lambda i=in_use: i, metrics=KubeletMetrics(), warn=print).free()
+        assert [Path(layer).exists() for layer in image.layers] == [stay, stay]
+
+
 async def test_an_older_releases_image_is_used_and_guarded_from_then_on(open_images, stored, served, tmp_path):
     for file in (tmp_path / 'layers').rglob('*.json'):
         file.write_text(json.dumps({k: v for k, v in json.loads(file.read_text()).items() if 'checksum' not in k}))
