@@ -129,8 +129,10 @@ async def _ensure_schema(own: OwnWrites, wanted: Obj) -> None:
     """Write a default FlowSchema. One of an earlier release is deleted, unless an administrator has taken it over."""
     if name_of(wanted) not in flow_defaults.retired(own.gates):
         await own.reconcile(flowschema.KIND, wanted, updated)
-    elif annotations_of(own.cached(flowschema.KIND, wanted) or {}).get(flow_defaults.AUTOUPDATE) == 'true':
-        await own.delete(flowschema.KIND, wanted)
+        return
+    stored = own.cached(flowschema.KIND, wanted)
+    if stored is not None and annotations_of(stored).get(flow_defaults.AUTOUPDATE) == 'true':
+        await own.delete(flowschema.KIND, stored)
 
 
 async def _ensure_range(own: OwnWrites, cidrs: list[str]) -> None:
@@ -139,7 +141,7 @@ async def _ensure_range(own: OwnWrites, cidrs: list[str]) -> None:
     if stored is not None and stored['spec']['cidrs'] == cidrs[:-1]:  # the server has gained a second family
         await own.change(servicecidr.KIND, stored, lambda obj: obj['spec'].update(cidrs=cidrs))
     elif stored is not None and not set(cidrs) <= set(stored['spec']['cidrs']):  # the server's setting has changed
-        await own.delete(servicecidr.KIND, stored)
+        await own.delete(servicecidr.KIND, stored, any_version=True)
         await own.change(servicecidr.KIND, stored, lambda obj: obj['metadata'].pop('finalizers', None))
     await own.ensure(servicecidr.KIND, wanted)
     if not status_of(stored or {}).get('conditions'):

@@ -49,6 +49,7 @@ class DefinitionLoop:
         self._done: dict[str, int] = {}
         """For each key, the version of the definition that needs no more work."""
         self._emptying: set[str] = set()
+        """The uids of definitions whose objects are being deleted."""
         self._installing: set[str] = set()
         """The uids of definitions whose pause before `Established` has begun."""
         self._due: set[str] = set()
@@ -121,22 +122,22 @@ class DefinitionLoop:
     # — deletion —
 
     def _empty(self, group: asyncio.TaskGroup, key: str, entry: Entry) -> None:
-        if key in self._emptying or FINALIZER not in finalizers_of(entry.obj):
+        if uid_of(entry.obj) in self._emptying or FINALIZER not in finalizers_of(entry.obj):
             return
-        self._emptying.add(key)
-        tasks.start(group, f'empty {key}', self._empty_until_done(key, entry.obj))
+        self._emptying.add(uid_of(entry.obj))
+        tasks.start(group, f'empty {key}', self._empty_until_done(entry.obj))
 
-    async def _empty_until_done(self, key: str, crd: Obj) -> None:
+    async def _empty_until_done(self, crd: Obj) -> None:
         try:
             await _until_done('delete its objects', crd, partial(self._empty_once, crd))
         finally:
-            self._emptying.discard(key)
+            self._emptying.discard(uid_of(crd))
 
     async def _empty_once(self, crd: Obj) -> None:
         kind = next((v.kind for v in self._registrar.versions(name_of(crd)) if v.storage), None)
         if kind is not None:
             await self._own.change_status(KIND, crd, self._mark_terminating)
-            await self._delete_all(kind)
+            await self._delete_all(kind, crd)
         await self._own.change(KIND, crd, _remove_finalizer)
         log.info('a definition is gone', crd=name_of(crd))
 
@@ -145,24 +146,31 @@ class DefinitionLoop:
         message = 'CustomResource deletion is in progress'
         set_condition(crd, 'Terminating', 'True', self._own.clock.wall(), reason=reason, message=message)
 
-    async def _delete_all(self, kind: Kind) -> None:
-        """Delete all custom resources of a kind, and wait until they are gone.
+    async def _delete_all(self, kind: Kind, crd: Obj) -> None:
+        """Delete all custom resources of a definition, and wait until they are gone.
 
         Those with finalizers wait for their controllers.
         """
         cache = self._own.cache
         prefix = key_prefix(kind.resource)
         await cache.fresh()
+        if not self._awaits_cleanup(crd):
+            return
         remaining = iter([*cache.resource(prefix).entries.values()])
 
         async def delete_some() -> None:
             for entry in remaining:
-                await self._own.delete(kind, entry.glance())
+                await self._own.delete(kind, entry.glance(), any_version=True)
 
         await asyncio.gather(*(delete_some() for _ in range(DELETES_AT_ONCE)))
-        with Changes(cache, prefix) as changes:
-            while cache.resource(prefix).keys:
+        with Changes(cache, prefix, PREFIX) as changes:
+            while cache.resource(prefix).keys and self._awaits_cleanup(crd):
                 await changes.wait()
+
+    def _awaits_cleanup(self, crd: Obj) -> bool:
+        """Whether a deleted definition is still stored. Afterwards, the objects of its kind belong to a successor."""
+        stored = self._own.cached(KIND, crd)
+        return stored is not None and uid_of(stored) == uid_of(crd)
 
 
 async def _until_done(step: str, crd: Obj, work: Callable[[], Awaitable[None]]) -> None:

@@ -41,6 +41,11 @@ def by_right(services: Iterable[Obj], claim: Obj) -> list[Obj]:
     return sorted(services, key=lambda s: (key_of(s) != owner, s['metadata'].get('creationTimestamp') or '', key_of(s)))
 
 
+def _claim_key(key: str) -> str:
+    """The key of a claim, given its own key or that of the IPAddress that shows it."""
+    return key if key.startswith(RANGES) else IPS + key.removeprefix(SHOWN_IPS)
+
+
 class AddressRepair:
     """The repair loop, which every server runs. Conditional writes and fixed event names make several act as one."""
 
@@ -100,7 +105,7 @@ class AddressRepair:
 
     def _claim_changed(self, key: str, _entry: Entry | None) -> None:
         """Note the change of a claim, or of the IPAddress that shows it."""
-        self._suspects[key if key.startswith(RANGES) else IPS + key.removeprefix(SHOWN_IPS)] = None
+        self._suspects[_claim_key(key)] = None
 
     def _range_changed(self, _key: str, _entry: Entry | None) -> None:
         self._suspects.update(dict.fromkeys(self._users))
@@ -139,8 +144,11 @@ class AddressRepair:
     async def _release(self, orphans: list[Entry]) -> None:
         now = self._own.clock.monotonic()
         self._since = {(e.key, e.rv): self._since.get((e.key, e.rv), now) for e in orphans}
-        for orphan in orphans:
-            if now - self._since[orphan.key, orphan.rv] < ORPHAN_S:
+        overdue = [orphan for orphan in orphans if now - self._since[orphan.key, orphan.rv] >= ORPHAN_S]
+        for orphan in overdue:
+            await self._own.cache.fresh()  # a cache that has stopped between a claim and its Service shows an orphan
+            await self._catch_up()
+            if _claim_key(orphan.key) in self._users:
                 continue
 
             def still_the_same(current: Versioned, rv: int = orphan.rv) -> None:

@@ -1,7 +1,7 @@
 """Service addresses: cluster IPs and node ports, one key in the store each, so that no two servers give one away twice.
 
 A claim is a conditional create of `/registry/ranges/<range>/<address>`; the loser of a race picks another. A crash
-between claim and Service leaves an orphan, which `kapi/loops/repair.py` gives back.
+between claim and Service, or a write with an unknown outcome, may leave an orphan. `kapi/loops/repair.py` releases it.
 An IPAddress is written beside the claim of a cluster IP. No Service gets the address of another IPAddress.
 Cluster IPs come from the server's own range, and when that is full or deleted from the other ServiceCIDRs.
 """
@@ -18,7 +18,7 @@ from kapi.errors import InternalError, InvalidObject
 from kapi.registry import families
 from kapi.registry.broken import invalid
 from kapi.registry.catalog import key_prefix
-from kapi.storage.base import KeyExists, KeyMissing
+from kapi.storage.base import KeyExists, KeyMissing, Versioned
 from kapi.storage.cache import Cache
 from kapi.storage.codec import encode
 from kcore.contracts.serviceranges import OWN_RANGE, networks_of, why_unusable
@@ -86,7 +86,7 @@ class ServiceAddresses:
             if local and not spec.get('healthCheckNodePort'):
                 spec['healthCheckNodePort'] = await self._some_port(new, claimed, dry_run=dry_run)
         except BaseException:
-            await self.release(claimed)
+            await self.release(claimed, new)
             raise
         return claimed
 
@@ -158,6 +158,7 @@ class ServiceAddresses:
     async def _pick(
         self, prefix: str, candidates: Iterator[str], new: Obj, claimed: list[str], *, dry_run: bool
     ) -> str:
+        await self._cache.fresh()  # the ranges, the free addresses and users' IPAddresses are read from it
         for candidate in candidates:
             key = prefix + candidate
             if self._cache.peek(key) is None and await self._create(key, new, claimed, dry_run=dry_run):
@@ -166,6 +167,7 @@ class ServiceAddresses:
 
     async def _take(self, key: str, new: Obj, claimed: list[str], *, dry_run: bool) -> None:
         """Claim an address that the client has chosen."""
+        await self._cache.fresh()  # the ranges and users' IPAddresses are read from it
         unchecked = dry_run and key.startswith(PORTS)  # as in upstream's dry run
         in_range = unchecked or self.gives(key, ready=True)
         if in_range and await self._create(key, new, claimed, dry_run=dry_run):
@@ -206,10 +208,9 @@ class ServiceAddresses:
             'labels': labels,
             'creationTimestamp': format_time(self._env.clock.wall()),
         }
-        parent = {'resource': 'services', 'namespace': namespace_of(service), 'name': name_of(service)}
         shown = {'apiVersion': IP_ADDRESSES.api_version, 'kind': IP_ADDRESSES.kind, 'metadata': metadata}
         with suppress(KeyExists):
-            await self._cache.create(shown_key(key), encode(shown | {'spec': {'parentRef': parent}}))
+            await self._cache.create(shown_key(key), encode(shown | {'spec': {'parentRef': _parent_ref(service)}}))
 
     async def reserve(self, key: str, service: Obj) -> bool:
         """Store the claim of an address or node port for a Service. Returns False if it is claimed already."""
@@ -233,11 +234,22 @@ class ServiceAddresses:
             return True
         return any(ip in network for network in self._networks(family_of(ip), ready=ready))
 
-    async def release(self, keys: list[str]) -> None:
+    async def release(self, keys: list[str], owner: Obj) -> None:
+        """Delete these claims and their IPAddresses, except those that name another owner by now."""
+
+        def check_owner(current: Versioned) -> None:
+            stored = orjson.loads(current.value)
+            if stored.get('owner') != key_of(owner) and spec_of(stored).get('parentRef') != _parent_ref(owner):
+                raise KeyMissing(current.key)
+
         for key in keys:
             for doomed in (shown_key(key), key) if key.startswith(IPS) else (key,):
                 with suppress(KeyMissing):
-                    await self._cache.delete(doomed)
+                    await self._cache.delete(doomed, check=check_owner)
+
+
+def _parent_ref(service: Obj) -> Obj:
+    return {'resource': 'services', 'namespace': namespace_of(service), 'name': name_of(service)}
 
 
 def _is_closed(service_cidr: Obj) -> bool:

@@ -11,14 +11,14 @@ from contextlib import suppress
 
 from kapi import addons
 from kapi.authn.user import SYSTEM
-from kapi.errors import AlreadyExists, NotFound
+from kapi.errors import AlreadyExists, Conflict, NotFound
 from kapi.registry.kind import Kind
 from kapi.registry.options import DeleteOptions, WriteOptions
 from kapi.registry.store import Registry
 from kapi.registry.write import STATUS, Write
 from kapi.storage.codec import clone
 from kcore.env import Clock
-from kcore.meta.objects import Obj, name_of, namespace_of
+from kcore.meta.objects import Obj, name_of, namespace_of, uid_of
 
 Edit = Callable[[Obj], object]
 """A function that changes a private copy of the stored object in place. It may run several times."""
@@ -77,7 +77,7 @@ class OwnWrites:
             await self.change(kind, stored, lambda obj: merge(obj, clone(wanted)))
 
     async def change(self, kind: Kind, obj: Obj, edit: Edit) -> None:
-        """Edit the current version of `obj`."""
+        """Edit the current version of `obj`. If `obj` has a uid, a successor of the same name is left alone."""
         await self._update(kind, obj, edit, Write(SYSTEM, self._options))
 
     async def apply_status(self, kind: Kind, obj: Obj, status: Obj, *, manager: str) -> None:
@@ -89,6 +89,7 @@ class OwnWrites:
         config = {'apiVersion': kind.resource.api_version, 'kind': kind.resource.kind, 'status': status}
 
         async def transform(current: Obj) -> Obj:
+            _check_same(kind, obj, current)
             return clone(self._registry.ownership.apply(kind, current, config, write))
 
         with suppress(NotFound):
@@ -100,12 +101,25 @@ class OwnWrites:
 
     async def _update(self, kind: Kind, obj: Obj, edit: Edit, write: Write) -> None:
         async def transform(current: Obj) -> Obj:
+            _check_same(kind, obj, current)
             edit(current)
             return current
 
         with suppress(NotFound):
             await self._registry.update(kind, namespace_of(obj), name_of(obj), transform, write)
 
-    async def delete(self, kind: Kind, obj: Obj) -> None:
-        with suppress(NotFound):
-            await self._registry.delete(kind, namespace_of(obj), name_of(obj), DeleteOptions(), Write(SYSTEM))
+    async def delete(self, kind: Kind, obj: Obj, *, any_version: bool = False) -> None:
+        """Delete `obj` unless it has changed since it was seen.
+
+        any_version:  no edit can remove the reason, so only a successor of the same name is left alone.
+        """
+        version = None if any_version else obj['metadata']['resourceVersion']
+        options = DeleteOptions(uid=uid_of(obj), resource_version=version)
+        with suppress(NotFound, Conflict):
+            await self._registry.delete(kind, namespace_of(obj), name_of(obj), options, Write(SYSTEM))
+
+
+def _check_same(kind: Kind, seen: Obj, current: Obj) -> None:
+    """Raise NotFound if `seen` is gone, and `current` is another object of its name."""
+    if seen['metadata'].get('uid') not in (None, uid_of(current)):
+        raise NotFound.of(kind.resource, name_of(seen))

@@ -19,6 +19,7 @@ from kapi.registry.normal import Path, keep_amounts, normalise
 from kapi.registry.options import WriteOptions
 from kapi.registry.strategy import Invalid
 from kapi.storage.codec import clone
+from kapi.storage.entries import Entry
 from kcore.features.gates import Gates
 from kcore.meta.fields import Endpoint
 from kcore.meta.objects import Obj
@@ -156,8 +157,8 @@ class Write:
     """Where the request has an empty list or map in a field of `Strategy.tells_empty`."""
     review: Callable[[Obj, Obj], Awaitable[None]] | None = None
     """The validating admission of an `admitted` update, if it needs the valid new object and the old one."""
-    is_of_collection: bool = False
-    """Whether the write is part of a deletecollection."""
+    selects: Callable[[Entry], bool] | None = None
+    """Only in a deletecollection: whether the request applies to the stored version of a listed object."""
 
     def in_view(self, errors: Iterable[Invalid], new: Obj, old: Obj | None) -> Iterable[Invalid]:
         """Combine the stored kind's validation errors with those of the requested alias, which may replace them."""

@@ -6,7 +6,7 @@ from kapi.admission.chain import Attributes, Operation, Plugin, look_up
 from kapi.errors import Forbidden, NotFound
 from kapi.storage.cache import Cache
 from kcore.meta.gvk import NAMESPACES
-from kcore.meta.objects import deleting, status_of
+from kcore.meta.objects import Obj, deleting, status_of
 
 IMMORTAL = frozenset({'default', 'kube-system', 'kube-public'})
 
@@ -27,10 +27,15 @@ class NamespaceLifecycle(Plugin):
             return
         if not a.namespace or not a.kind.resource.namespaced:
             return
-        namespace = await look_up(self._cache, f'/registry/namespaces/{a.namespace}')
+        key = f'/registry/namespaces/{a.namespace}'
+        namespace = await look_up(self._cache, key)
+        if namespace is not None and _is_terminating(namespace):
+            # It may have been created again, and controllers do not retry after this refusal.
+            await self._cache.fresh()
+            namespace = await look_up(self._cache, key)
         if namespace is None:
             raise NotFound.of(NAMESPACES, a.namespace)
-        if status_of(namespace).get('phase') == 'Terminating' or deleting(namespace):
+        if _is_terminating(namespace):
             why = f'unable to create new content in namespace {a.namespace} because it is being terminated'
             cause = {
                 'reason': 'NamespaceTerminating',
@@ -38,3 +43,7 @@ class NamespaceLifecycle(Plugin):
                 'field': 'metadata.namespace',
             }
             raise a.forbidden(why, causes=[cause])
+
+
+def _is_terminating(namespace: Obj) -> bool:
+    return status_of(namespace).get('phase') == 'Terminating' or deleting(namespace)

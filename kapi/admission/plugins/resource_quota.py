@@ -54,11 +54,11 @@ class ResourceQuota(Plugin):
                 continue
             key = f'{QUOTAS}{a.namespace}/{quota["metadata"]["name"]}'
             try:
-                await self._ledger.reserve(key, change, dry_run=a.dry_run)
+                reservation = await self._ledger.reserve(key, change, dry_run=a.dry_run)
             except Exceeded as e:
                 raise a.forbidden(str(e)) from None
-            if not a.dry_run:
-                a.undo.append(partial(self._ledger.give_back, key, change.key))
+            if reservation is not None:
+                a.undo.append(partial(self._ledger.give_back, key, reservation))
 
 
 def _may_change_usage(old: Obj | None, pod: Obj, subresource: str) -> bool:

@@ -4,8 +4,8 @@ Theory: what a namespace uses is what is stored plus what is on its way to be st
 list of pending reservations in an annotation of the quota, and every reservation is a compare-and-swap of that
 object, so two servers never both take the last place. A server counts what is stored from its watch cache, which it
 first brings up to the present, and to the quota's own revision: whatever another server has struck off the list as
-stored is then in the cache. A reservation is struck off when its key has changed since, when its write failed, or
-when no request can still be under way. Differs from upstream, which trusts `status.used` and a controller to correct
+stored is then in the cache. A reservation is struck off when its key has changed since, when its write was refused,
+or when no request can still be under way. Differs from upstream, which trusts `status.used` and a controller to correct
 it.
 """
 
@@ -48,6 +48,9 @@ UNDER_WAY_S = 75.0
 """The longest time that a create can be in flight: the longest request plus the longest store write."""
 PENDING_MAX = 1_000
 """The most pending reservations of one quota; more are refused as if the quota were exceeded."""
+
+Reservation = list[Any]
+"""A pending reservation: the key of its object, the revision and the deadline of its write, and its amounts."""
 
 
 class Exceeded(Exception):
@@ -94,35 +97,42 @@ class Ledger:
         prefix = key_prefix(resource)
         return [entry.obj for entry in self._cache.resource(prefix).select(prefix + below)]
 
-    async def reserve(self, key: str, change: QuotaCharge, *, dry_run: bool) -> None:
-        """Reserve the change's amounts in the quota under `key`. Raises Exceeded. A deleted quota limits nothing."""
+    async def reserve(self, key: str, change: QuotaCharge, *, dry_run: bool) -> Reservation | None:
+        """Reserve the change's amounts in the quota under `key`. Raises Exceeded.
+
+        Returns None if nothing was written, as for a dry run or a deleted quota.
+        """
         lock = self._locks.setdefault(key, asyncio.Lock())
         async with lock:
             await self._cache.fresh()
-            await self._swap(key, change, dry_run=dry_run)
+            return await self._swap(key, change, dry_run=dry_run)
 
-    async def _swap(self, key: str, change: QuotaCharge, *, dry_run: bool) -> None:
+    async def _swap(self, key: str, change: QuotaCharge, *, dry_run: bool) -> Reservation | None:
+        entered = None
+
         async def put(current: Versioned) -> bytes:
+            nonlocal entered
             await self._cache.reach(current.rv)
             quota = decode(current.value, current.rv)
             for resource in kinds_of(spec_of(quota).get('hard') or ()):
                 await paced(self._tallies.counting(quota, resource))  # `_enter` cannot pause
-            self._enter(quota, change)
+            entered = self._enter(quota, change)
             return encode(quota)
 
         try:
             if dry_run:
                 await put(await self._cache.get(key))
-            else:
-                await self._cache.update(key, put)
+                return None
+            await self._cache.update(key, put)
         except KeyMissing:
-            return
+            return None
+        return entered
 
-    def _enter(self, quota: Obj, change: QuotaCharge) -> None:
+    def _enter(self, quota: Obj, change: QuotaCharge) -> Reservation | None:
         hard = spec_of(quota).get('hard') or {}
         wanted = {k: v for k, v in change.amounts.items() if k in hard and v > 0}
         if not wanted:
-            return
+            return None
         pending = [p for p in pending_of(quota) if not self._landed(p)]
         used = sum_up([self._stored(quota, hard), *(_amounts(p) for p in pending)])
         over = sorted(k for k, v in wanted.items() if used.get(k, Decimal(0)) + v > parse(hard[k]))
@@ -130,21 +140,22 @@ class Ledger:
             raise Exceeded(_text(quota, over or sorted(wanted), wanted, used, hard))
         texts = {k: str(v) for k, v in wanted.items()}
         deadline = self._env.clock.wall().timestamp() + UNDER_WAY_S
-        pending.append([change.key, self._cache.revision, round(deadline, 3), texts])
+        reservation = [change.key, self._cache.revision, round(deadline, 3), texts]
+        pending.append(reservation)
         quota['metadata'].setdefault('annotations', {})[PENDING] = orjson.dumps(pending).decode()
         after = sum_up([used, wanted])
         status = quota.setdefault('status', {})
         status['hard'] = dict(hard)
         status['used'] = {k: format(after.get(k, Decimal(0)), format_of(hard[k])) for k in hard}
+        return reservation
 
-    async def give_back(self, key: str, changed_key: str) -> None:
+    async def give_back(self, key: str, mine: Reservation) -> None:
         """Release the reservation of a failed write, so that other writes need not wait for it to expire."""
 
         async def put(current: Versioned) -> bytes:
             quota = decode(current.value, current.rv)
             pending = pending_of(quota)
-            mine = next((p for p in reversed(pending) if p[0] == changed_key), None)
-            if mine is None:
+            if mine not in pending:
                 return current.value
             pending.remove(mine)
             quota['metadata']['annotations'][PENDING] = orjson.dumps(pending).decode()
@@ -159,7 +170,7 @@ class Ledger:
         except KeyMissing:
             return
 
-    def _landed(self, entry: list[Any]) -> bool:
+    def _landed(self, entry: Reservation) -> bool:
         """Whether a reserved write is in the cache, even if its object is gone again, or can no longer be in flight."""
         key = str(entry[0])
         since = int(entry[1])
@@ -193,7 +204,7 @@ def _prefix(key: str) -> str:
     return '/'.join(parts[:-2]) + '/'
 
 
-def _amounts(entry: list[Any]) -> Amounts:
+def _amounts(entry: Reservation) -> Amounts:
     return {k: parse(v) for k, v in entry[3].items()}
 
 

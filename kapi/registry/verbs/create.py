@@ -10,6 +10,7 @@ from kapi.registry import metadata
 from kapi.registry.encoding import encoded, rehearsed
 from kapi.registry.kind import Kind
 from kapi.registry.normal import normalise
+from kapi.registry.verbs.reservations import Reservations
 from kapi.registry.verbs.steps import Writer, attributes_of, complete, converted, mutate, refuse
 from kapi.registry.write import Write
 from kapi.storage.base import KeyExists
@@ -72,7 +73,8 @@ async def _create_once(writer: Writer, attributes: Attributes, obj: Obj, write: 
     refuse(kind, obj, metadata.unsafe_names(obj['metadata']))
     name = attributes.name = obj['metadata']['name']
     key = writer.key(kind, namespace, name)
-    claimed = await hooks.claim(obj, None, dry_run=write.options.dry_run) if hooks else []
+    reserved = Reservations(attributes, hooks)
+    await reserved.claim(obj, None)
     try:
         write.warnings.extend(strategy.warnings(obj, None))
         await writer.admission.validate(attributes)
@@ -80,16 +82,16 @@ async def _create_once(writer: Writer, attributes: Attributes, obj: Obj, write: 
         if attributes.is_patched:
             obj = writer.pruned(kind, obj)
         if write.options.dry_run:
+            await writer.cache.fresh()
             if writer.cache.peek(key) is not None:
                 raise KeyExists(key)
             return await converted(kind, Entry(key, await rehearsed(kind, obj, 'resourceVersion'), 0))
         metadata.check_no_version(obj['metadata'])
         value = await encoded(kind, obj, write)
+        reserved.is_sent = True
         stored = await writer.cache.create(key, value, ttl_s=writer.ttl_s.get(kind.resource.qualified, 0))
     except BaseException as e:
-        await attributes.failed()
-        if hooks and claimed:
-            await hooks.release(claimed)
+        await reserved.give_back_after(e)
         if isinstance(e, KeyExists):
             other = writer.cache.peek(key)
             deleting = other is not None and bool(other.glance()['metadata'].get('deletionTimestamp'))

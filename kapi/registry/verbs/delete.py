@@ -33,7 +33,8 @@ async def delete(
     namespace, name = place
     key = writer.key(kind, namespace, name)
     kind = kind.under(writer.gates)
-    entry = writer.cache.peek(key)
+    # The cached version saves a read, because the write is conditional on it. A dry run makes no write.
+    entry = None if options.dry_run else writer.cache.peek(key)
     current = entry.versioned if entry is not None else None
     refusal: Exception | None = None
     refused_rv = 0
@@ -76,8 +77,10 @@ async def _delete_once(
     key = current.key
     stored_obj = decode(current.value, current.rv)
     old = stored_obj if kind.conversion is None else await writer.decoded(kind, current)
-    deletion.check_preconditions(kind, old, options)
     meta = old['metadata']
+    if write.selects is not None and not write.selects(writer.cache.entry_of(current)):
+        raise NotFound.of(kind.resource, meta['name'])
+    deletion.check_preconditions(kind, old, options)
     why = kind.strategy.deletion_refusal(old)
     if why:
         raise Forbidden.on(kind.resource, meta['name'], why)
@@ -86,11 +89,11 @@ async def _delete_once(
     if not write.admitted and marked is not stored_obj:
         attributes = attributes_of('DELETE', kind, meta.get('namespace', ''), write, obj=None, old=old)
         attributes.request_options = options
-        if write.is_of_collection:
+        if write.selects is not None:
             attributes.sent_name = ''
         if writer.admission.is_reviewed(attributes):
             reviewed = attributes
-            if not write.is_of_collection:
+            if write.selects is None:
                 attributes.request_options = deletion.completed(kind, old, options)
         await _admit(writer, attributes)
     gone = deletion.finished(kind, marked)
@@ -104,7 +107,7 @@ async def _delete_once(
         last = encode(marked) if meta.get('deletionGracePeriodSeconds') else current.value
         return await converted(kind, Entry(key, last, rv)), True, None
     value = encode(marked)
-    if options.dry_run or value == current.value:
+    if options.dry_run:
         return await converted(kind, Entry(key, value, current.rv)), gone, None
 
     async def change(now: Versioned) -> bytes:
@@ -112,6 +115,7 @@ async def _delete_once(
             raise Moved
         return value
 
+    # If the value is unchanged, this writes nothing, but confirms with the store that `current` is the latest version.
     stored = await writer.cache.update(key, change, origin=current)
     entry = await converted(kind, Entry(key, stored.value, stored.rv))
     if gone and reviewed is not None:

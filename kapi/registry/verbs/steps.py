@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable
-from typing import Protocol
 
 import orjson
 
@@ -16,6 +15,7 @@ from kapi.registry.kind import Kind
 from kapi.registry.normal import Conform
 from kapi.registry.ownership import Ownership
 from kapi.registry.strategy import Invalid
+from kapi.registry.verbs.reservations import Hooks
 from kapi.registry.wording import worded
 from kapi.registry.write import Write
 from kapi.storage.base import Versioned
@@ -26,24 +26,6 @@ from kcore.env import Env
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kcore.meta.schema import Node
-
-
-class Hooks(Protocol):
-    """The steps that a kind runs against the store around a write, such as allocating a Service's addresses."""
-
-    def complete(self, new: Obj, old: Obj | None) -> None:
-        """Fill in the fields that depend on the server's settings. Raises InvalidObject."""
-
-    async def claim(self, new: Obj, old: Obj | None, *, dry_run: bool) -> list[str]:
-        """Allocate what the object needs, such as addresses.
-
-        Returns the newly reserved keys, to release if the write fails.
-        """
-
-    async def release(self, keys: list[str]) -> None: ...
-
-    def held(self, obj: Obj) -> list[str]:
-        """The keys of the reservations that a stored object holds."""
 
 
 class Moved(Exception):
@@ -96,9 +78,10 @@ class Writer:
         return obj | {'metadata': pruned['metadata']}  # the storage version's schema prunes the rest
 
     async def released(self, kind: Kind, obj: Obj) -> None:
+        """Release the claims of an object that has been removed from the store."""
         hooks = self.hooks.get(kind.resource.qualified)
         if hooks:
-            await hooks.release(hooks.held(obj))
+            await hooks.release(hooks.held(obj), obj)
 
     async def off_loop(self, errors: Iterable[Invalid]) -> list[Invalid]:
         """Run a lazy validation in a thread. Only one runs at a time: each competes with the loop for the GIL."""
@@ -149,12 +132,6 @@ def refuse(kind: Kind, obj: Obj, broken: list[Invalid]) -> None:
     if broken:
         errors = [worded(error, kind.strategy.gates) for error in broken]
         raise InvalidObject(kind.resource.kind, kind.resource.group, obj['metadata'].get('name', ''), errors)
-
-
-def served(entry: Entry) -> Obj:
-    """The decoded object of an entry. This also works for the entry of a dry run, which has no version."""
-    obj: Obj = entry.obj if entry.rv else orjson.loads(entry.value)
-    return obj
 
 
 def unmoved(rv: int) -> Callable[[Versioned], None]:

@@ -13,17 +13,8 @@ from kapi.registry import builtins, deletion, metadata
 from kapi.registry.encoding import encoded, rehearsed, unless_same
 from kapi.registry.kind import Kind
 from kapi.registry.normal import dropped
-from kapi.registry.verbs.steps import (
-    Moved,
-    Writer,
-    attributes_of,
-    complete,
-    converted,
-    mutate,
-    refuse,
-    served,
-    unmoved,
-)
+from kapi.registry.verbs.reservations import Reservations
+from kapi.registry.verbs.steps import Moved, Writer, attributes_of, complete, converted, mutate, refuse, unmoved
 from kapi.registry.write import Write
 from kapi.storage.base import KeyMissing, RevisionConflict, Versioned
 from kapi.storage.codec import clone, encode
@@ -38,9 +29,10 @@ Transform = Callable[[Obj], Awaitable[Obj]]
 class _Finished(Exception):
     """Raised when an update has removed the last thing that a deletion waited for."""
 
-    def __init__(self, current: Versioned, result: Obj) -> None:
+    def __init__(self, current: Versioned, old: Obj, result: Obj) -> None:
         super().__init__('finished')
         self.current = current
+        self.old = old
         self.result = result
 
 
@@ -50,30 +42,36 @@ async def update(writer: Writer, kind: Kind, place: tuple[str, str], transform: 
     key = writer.key(kind, namespace, name)
     kind = kind.under(writer.gates)
     hooks = writer.hooks.get(kind.resource.qualified) if not write.subresource else None
+    reserved: Reservations | None = None
+    held_before: list[str] = []
+
+    async def change(current: Versioned) -> bytes:
+        nonlocal reserved
+        if reserved is not None:  # the attempt before was not stored, and its reservations would obstruct this one
+            await reserved.give_back()
+        old = await writer.decoded(kind, current)
+        new = await transform(old if write.replaces else write.rules.draft(old))
+        new, attributes = await _updated(writer, kind, place, new, old, write=write)
+        finished = deletion.finished(kind, new)
+        reserved = Reservations(attributes, hooks)
+        if hooks and not finished:
+            await reserved.claim(new, old)
+            held_before[:] = hooks.held(old)
+        if not write.admitted:
+            await writer.admission.validate(attributes)
+        elif write.review is not None:
+            await write.review(new, old)
+        if attributes.is_patched:
+            new = writer.pruned(kind, new)
+        if finished:
+            raise _Finished(current, old, new)
+        if write.options.dry_run:
+            return await rehearsed(kind, new, 'selfLink')
+        value = unless_same(await encoded(kind, new, write), current.value, new, old)
+        reserved.is_sent = True
+        return value
+
     while True:
-        claims: list[str] = []
-        before: list[str] = []
-
-        async def change(current: Versioned) -> bytes:
-            old = await writer.decoded(kind, current)
-            new = await transform(old if write.replaces else write.rules.draft(old))
-            new, attributes = await _updated(writer, kind, place, new, old, write=write)
-            finished = deletion.finished(kind, new)
-            if hooks and not finished:
-                claims.extend(await hooks.claim(new, old, dry_run=write.options.dry_run))  # noqa: B023
-                before[:] = hooks.held(old)  # noqa: B023
-            if not write.admitted:
-                await writer.admission.validate(attributes)
-            elif write.review is not None:
-                await write.review(new, old)
-            if attributes.is_patched:
-                new = writer.pruned(kind, new)
-            if finished:
-                raise _Finished(current, new)
-            if write.options.dry_run:
-                return await rehearsed(kind, new, 'selfLink')
-            return unless_same(await encoded(kind, new, write), current.value, new, old)
-
         try:
             entry = await _store_update(writer, key, change, kind, write)
         except _Finished as done:
@@ -82,18 +80,17 @@ async def update(writer: Writer, kind: Kind, place: tuple[str, str], transform: 
                 return removed
             continue
         except BaseException as e:
-            if hooks and claims:
-                await hooks.release(claims)
+            if reserved is not None:
+                await reserved.give_back_after(e)
             if isinstance(e, KeyMissing):
                 raise NotFound.of(kind.resource, name) from e
             if isinstance(e, RevisionConflict):
                 raise Conflict.of(kind.resource, name, 'the object kept changing; please try again') from e
             raise
         if hooks and not write.options.dry_run:
-            # What was given up, and what an attempt that lost its race had reserved.
-            kept = set(hooks.held(served(entry)))
-            await hooks.release([k for k in dict.fromkeys([*before, *claims]) if k not in kept])
-        return entry
+            kept = hooks.held(entry.obj)
+            await hooks.release([claim for claim in held_before if claim not in kept], entry.obj)
+        return await converted(kind, entry)
 
 
 async def _store_update(
@@ -101,10 +98,9 @@ async def _store_update(
 ) -> Entry:
     if write.options.dry_run:
         current = await writer.cache.get(key)
-        return await converted(kind, Entry(key, await change(current), current.rv))
+        return Entry(key, await change(current), current.rv)
     ttl_s = writer.ttl_s.get(kind.resource.qualified, 0)
-    stored = await writer.cache.update(key, change, ttl_s=ttl_s)
-    return await converted(kind, writer.cache.entry_of(stored))
+    return writer.cache.entry_of(await writer.cache.update(key, change, ttl_s=ttl_s))
 
 
 async def _updated(
@@ -183,5 +179,5 @@ async def _remove(writer: Writer, kind: Kind, key: str, done: _Finished, write: 
         return None
     except KeyMissing as e:
         raise NotFound.of(kind.resource, key.rpartition('/')[2]) from e
-    await writer.released(kind, done.result)
+    await writer.released(kind, done.old)
     return Entry(key, value, gone.rv)

@@ -8,13 +8,13 @@ from kapi import addons
 from kapi.authn.user import SYSTEM
 from kapi.authz import policy
 from kapi.authz.union import AccessRequest
-from kapi.errors import AlreadyExists, Conflict
+from kapi.errors import AlreadyExists
 from kapi.registry.builtins import ReplacementRules
 from kapi.registry.catalog import key_prefix
+from kapi.registry.deletion import check_preconditions
 from kapi.registry.kind import Kind
 from kapi.registry.metadata import check_no_version, place, wipe
 from kapi.registry.options import DeleteOptions, WriteOptions
-from kapi.registry.verbs.steps import served
 from kapi.registry.write import Write
 from kapi.server.context import Context
 from kapi.storage.codec import clone, encode
@@ -25,9 +25,8 @@ from kcore.meta.objects import Obj, annotations_of, key_of, name_of, namespace_o
 async def yields(ctx: Context, kind: Kind, namespace: str, name: str) -> bool:
     """Whether an untouched built-in object has this name, and the user may update it."""
     r = kind.resource
-    registry = ctx.server.registry
-    stored = registry.cache.peek(registry.key(kind, namespace, name))
-    if stored is None or not addons.is_untouched(stored.glance()):
+    stored = await _built_in_or_replacement(ctx, kind, namespace, name)
+    if stored is None or not addons.is_untouched(stored):
         return False
     question = AccessRequest(ctx.user, 'update', r.group, r.version, r.plural, '', namespace, name)
     return (await ctx.server.authz.decide(question)).verdict == 'allow'
@@ -47,7 +46,7 @@ async def displace(ctx: Context, kind: Kind, namespace: str, obj: Obj, write: Wr
         return in_place_of(old, obj)
 
     entry = await ctx.server.registry.update(kind, namespace, name_of(obj), transform, write)
-    return Entry(entry.key, encode(served(entry)), 0) if write.options.dry_run else entry
+    return Entry(entry.key, encode(entry.obj), 0) if write.options.dry_run else entry
 
 
 async def delete(
@@ -55,17 +54,34 @@ async def delete(
 ) -> tuple[Entry, bool]:
     """Delete an object, or restore the built-in object that it has replaced. `where` is the namespace and the name."""
     registry = ctx.server.registry
-    stored = registry.cache.peek(registry.key(kind, *where)) if where[0] in addons.NAMESPACES else None
-    wanted = None if stored is None else _replaced_by(ctx, kind, stored.glance())
-    if wanted is None:
+    stored = await _built_in_or_replacement(ctx, kind, *where) if where[0] in addons.NAMESPACES else None
+    wanted = None if stored is None else _replaced_by(ctx, kind, stored)
+    if stored is None or wanted is None:
         return await registry.delete(kind, *where, options, write)
     trial = replace(write, options=WriteOptions(dry_run=True))
     entry, _ = await registry.delete(kind, *where, replace(options, dry_run=True), trial)
     kept = '; its custom resources are kept' if kind.resource.kind == 'CustomResourceDefinition' else ''
     ctx.warnings.append(f'the built-in {kind.resource.kind} {where[1]} takes the place of the deleted one{kept}')
     if not options.dry_run:
-        await _restore(ctx, kind, wanted, uid_of(entry.obj))
+        await _restore(ctx, kind, wanted, replace(options, uid=uid_of(stored)))
     return entry, True
+
+
+async def _built_in_or_replacement(ctx: Context, kind: Kind, namespace: str, name: str) -> Obj | None:
+    """The object that has this name now, if the cache has a built-in object or its replacement there.
+
+    Each turns into the other, so the cache must catch up before it says which. Other objects need no round trip.
+    """
+    cache = ctx.server.cache
+    key = ctx.server.registry.key(kind, namespace, name)
+    cached = cache.peek(key)
+    if cached is None or not (
+        addons.is_built_in(cached.glance()) or addons.REPLACES in annotations_of(cached.glance())
+    ):
+        return None
+    await cache.fresh()
+    stored = cache.peek(key)
+    return stored.obj if stored is not None else None
 
 
 def in_place_of(old: Obj, obj: Obj) -> Obj:
@@ -98,7 +114,8 @@ def _replaced_by(ctx: Context, kind: Kind, stored: Obj) -> Obj | None:
     return addons.marked(found, others, default=mark == 'default') | {'apiVersion': kind.resource.api_version}
 
 
-async def _restore(ctx: Context, kind: Kind, wanted: Obj, uid: str) -> None:
+async def _restore(ctx: Context, kind: Kind, wanted: Obj, options: DeleteOptions) -> None:
+    """Overwrite a replacement with the built-in object. Raises Conflict unless the preconditions still hold."""
     env = ctx.server.env
     wanted = clone(wanted)
     rules = ReplacementRules((env.new_uid(), env.clock.wall()))
@@ -106,8 +123,7 @@ async def _restore(ctx: Context, kind: Kind, wanted: Obj, uid: str) -> None:
     _record(ctx, kind, wanted, write)
 
     async def transform(old: Obj) -> Obj:
-        if uid_of(old) != uid:
-            raise Conflict.of(kind.resource, name_of(old), 'another request has deleted the object')
+        check_preconditions(kind, old, options)
         return in_place_of(old, wanted)
 
     await ctx.server.registry.update(kind, namespace_of(wanted), name_of(wanted), transform, write)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
 import orjson
 
@@ -14,6 +15,7 @@ from kapi.registry.broken import invalid
 from kapi.registry.kind import Kind
 from kapi.registry.listing import list_objects
 from kapi.registry.options import UNSAFE, DeleteOptions, WriteOptions, delete_options, list_options
+from kapi.registry.selection import select
 from kapi.registry.write import Write
 from kapi.server.bodies import parsed, read_body
 from kapi.server.context import Context, Reply
@@ -23,8 +25,10 @@ from kapi.server.lists import list_reply
 from kapi.server.negotiation import PROTOBUF, body_media
 from kapi.server.respond import entry_reply
 from kapi.storage.encryption import EncryptedStorage
+from kapi.storage.entries import Entry
 from kapi.storage.scans import cost_of
-from kcore.meta.objects import Obj
+from kapi.storage.watchers import Matches
+from kcore.meta.objects import Obj, uid_of
 from kcore.pacing import Pacer
 
 DELETE_ROWS = 100
@@ -99,11 +103,19 @@ async def delete_collection(ctx: Context, kind: Kind) -> Reply:
     wanted = replace(list_options(ctx.info.query), watch=False)
     listed = await list_objects(ctx.server.cache, kind, namespace_of(ctx, kind), wanted)
     write = _write(ctx, kind, options)
-    write.is_of_collection = True
+    matches = select(kind, wanted).matches
     pacer = Pacer()
     for entry in listed.entries:
         await pacer.spend(DELETE_ROWS + cost_of(entry))  # a dry run waits for nothing else
         meta = entry.glance()['metadata']
-        with suppress(NotFound):  # another client deleted it first
+        write.selects = partial(_is_still_selected, entry, matches)
+        with suppress(NotFound):  # another client has deleted it, or has changed it so that it is not selected
             await builtins.delete(ctx, stored_kind(kind), (meta.get('namespace', ''), meta['name']), options, write)
     return await list_reply(ctx, kind, listed)
+
+
+def _is_still_selected(listed: Entry, matches: Matches | None, stored: Entry) -> bool:
+    """Whether `stored` is the listed object, and the request's selectors still match it."""
+    if stored.rv == listed.rv:
+        return True
+    return uid_of(stored.glance()) == uid_of(listed.glance()) and (matches is None or matches(stored))

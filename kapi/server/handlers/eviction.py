@@ -34,6 +34,7 @@ from kcore.meta.objects import (
     namespace_of,
     spec_of,
     status_of,
+    uid_of,
 )
 from kcore.meta.selectors import from_label_selector
 from kcore.meta.times import format_time
@@ -70,13 +71,16 @@ async def evict(ctx: Context, kind: Kind) -> Reply:
         pod = (await ctx.server.registry.get(kind, namespace, name)).obj
         budget = None if _is_over(pod) else _budget_of(ctx, pod)
         free = budget is None or _unguarded(budget, pod)
-        pinned = budget is not None and free and not wanted.resource_version
+        # The decision is about this pod. If it rests on the pod's state, it is about this version of the pod.
+        pinned = replace(wanted, uid=wanted.uid or uid_of(pod))
+        if budget is not None and free:
+            pinned = replace(pinned, resource_version=wanted.resource_version or _version(pod))
         if budget is not None and not free:
             await _take_permission(ctx, budget, pod, WriteOptions(dry_run=wanted.dry_run, field_manager=MANAGER))
         try:
-            await _delete(ctx, kind, replace(wanted, resource_version=_version(pod)) if pinned else wanted)
+            await _delete(ctx, kind, pinned)
         except Conflict:
-            if not pinned:
+            if wanted.resource_version or pinned == wanted:
                 raise
             continue  # the pod changed since it was checked, and may be one to protect now
         done = {'kind': 'Status', 'apiVersion': 'v1', 'metadata': {}, 'status': 'Success', 'code': 201}
