@@ -76,7 +76,7 @@ class Attributes:
 
     @property
     def review_name(self) -> str:
-        """The name that webhooks and policies get. A create without one gets the object's, once that has one."""
+        """The name that admission decides by. A create without one gets the object's, once that has one."""
         if self.sent_name is None or (not self.sent_name and self.operation == 'CREATE'):
             return self.name
         return self.sent_name
@@ -124,7 +124,7 @@ class Attributes:
 
     def forbidden(self, why: str, **details: Any) -> Forbidden:
         """The 403 error for this write. An object that has no name yet is called by its `generateName`."""
-        name = self.name or (self.obj or {}).get('metadata', {}).get('generateName') or 'Unknown'
+        name = self.review_name or (self.obj or {}).get('metadata', {}).get('generateName') or 'Unknown'
         return Forbidden.on(self.kind.resource, name, why, **details)
 
     def is_for(self, group: str, plural: str, subresource: str = '') -> bool:

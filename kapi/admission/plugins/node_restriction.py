@@ -14,6 +14,7 @@ from kapi.admission.plugins.pod_certificates import check_node_request
 from kapi.authz import union
 from kapi.authz.graph import MIRROR
 from kapi.authz.node import LEASE_NAMESPACE, node_of
+from kapi.errors import NotFound
 from kapi.storage.cache import Cache
 from kcore.contracts import simulation
 from kcore.contracts.nodelabels import is_reserved_label
@@ -56,7 +57,10 @@ class NodeRestriction(Plugin):
         return NODES_GROUP in a.user.groups or a.user.name == simulation.USER
 
     async def mutate(self, a: Attributes) -> None:
-        """Check a write. As upstream, this phase is used because it sees the object as the node has sent it."""
+        """Check a write. As upstream, this phase is used because it sees the object as the node has sent it.
+
+        A node must name its own object. So the name is the request's, which a deletecollection lacks.
+        """
         node = self._node(a)
         if not node:
             return
@@ -101,6 +105,8 @@ class NodeRestriction(Plugin):
         return str(node)
 
     async def _node_of_pod(self, a: Attributes) -> str:
+        if a.operation == 'DELETE' and not a.review_name:  # a deletecollection, which skips a pod that is not found
+            raise NotFound.of(PODS, '')
         pod = a.old or await existing(self._cache, PODS, a.name, a.namespace)
         return spec_of(pod).get('nodeName') or ''
 
@@ -182,7 +188,7 @@ def _check_without_look_up(a: Attributes, node: str) -> None:
             _check_lease(a, node)
         case ('resource.k8s.io', 'resourceslices'):
             _check_slice(a, node)
-        case ('storage.k8s.io', 'csinodes') if a.name != node:
+        case ('storage.k8s.io', 'csinodes') if a.review_name != node:
             raise a.forbidden('can only access CSINode with the same name as the requesting node')
 
 
@@ -200,8 +206,8 @@ def _check_pod_status(a: Attributes, node: str) -> None:
 
 def _check_node(a: Attributes, node: str) -> None:
     refused = f'node "{node}" is not allowed to'
-    if a.name != node:
-        raise a.forbidden(f'{refused} modify node "{a.name}"')
+    if a.review_name != node:
+        raise a.forbidden(f'{refused} modify node "{a.review_name}"')
     new = a.obj
     if new is None:  # a deletion, which only a role can allow
         return
@@ -255,7 +261,7 @@ def _check_signing_request(a: Attributes, node: str) -> None:
 def _check_lease(a: Attributes, node: str) -> None:
     if a.namespace != LEASE_NAMESPACE:
         raise a.forbidden(f'can only access leases in the "{LEASE_NAMESPACE}" system namespace')
-    if a.name != node:
+    if a.review_name != node:
         raise a.forbidden('can only access node lease with the same name as the requesting node')
 
 

@@ -255,3 +255,21 @@ async def test_without_the_default_bindings_only_components_read_the_version(nod
     await api.get(bindings)
     users = (nodes[0], await world.user('eve'), await world.user())
     assert [(await user.get('/version')).status for user in users] == [200, 403, 403]
+
+
+@pytest.mark.parametrize(
+    ('collection', 'status'),
+    [
+        ('/api/v1/nodes', 403),
+        ('/apis/storage.k8s.io/v1/csinodes', 403),
+        ('/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases', 403),
+        (f'{CORE}/pods', 200),
+    ],
+)
+async def test_a_node_with_further_rights_deletes_its_own_objects_only_by_name(world, api, collection, status):
+    agent = await world.user('system:node:n1', 'system:nodes', 'system:masters')
+    own = pod('n1', 'n1', serviceAccountName='default') if collection.endswith('pods') else {'metadata': {'name': 'n1'}}
+    assert (await api.post(collection, own)).status == 201
+    assert (await agent.delete(collection, params={'fieldSelector': 'metadata.name=n1'})).status == status
+    assert 'deletionTimestamp' not in (await api.get(f'{collection}/n1')).json['metadata']
+    assert (await agent.delete(f'{collection}/n1')).status == 200
