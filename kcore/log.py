@@ -32,6 +32,30 @@ class _StandardError:
     debug = info = warning = error = critical = exception = msg
 
 
+class _LibraryHandler(logging.Handler):
+    """Writes the records of the standard module `logging`, such as asyncio's, as structured lines."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        level = logging.ERROR if record.levelno >= logging.ERROR else logging.WARNING
+        try:
+            structlog.get_logger().log(
+                logging.DEBUG if _is_about_closed_connection(record) else level,
+                'a library reported a problem',
+                logger=record.name,
+                message=record.getMessage(),
+                exc_info=record.exc_info,
+            )
+        except Exception:  # as in every handler, a record that cannot be formatted must not fail its caller
+            self.handleError(record)
+
+
+def _is_about_closed_connection(record: logging.LogRecord) -> bool:
+    """Whether uvloop's TLS layer has used a connection that had closed. Its user is told of that end anyway."""
+    error = record.exc_info[1] if record.exc_info else None
+    is_of_tls = record.name == 'asyncio' and str(record.msg).startswith('Fatal error on SSL protocol')
+    return is_of_tls and isinstance(error, RuntimeError) and 'Transport closed=True' in str(error)
+
+
 def setup(component: str, *, level: Level = 'info', json: bool | None = None, final: bool = True) -> None:
     """Log to standard error: readable lines on a terminal, one JSON object a line elsewhere (`json` overrides).
 
@@ -55,4 +79,4 @@ def setup(component: str, *, level: Level = 'info', json: bool | None = None, fi
     )
     structlog.contextvars.bind_contextvars(component=component)
     # Libraries that log through the standard module: their warnings matter, their chatter does not.
-    logging.basicConfig(level=logging.WARNING, stream=sys.stderr, format='%(levelname)s %(name)s %(message)s')
+    logging.basicConfig(level=logging.WARNING, handlers=[_LibraryHandler()])

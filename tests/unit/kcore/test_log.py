@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import io
 import json
+import logging
 import sys
 
+import pytest
 import structlog
 
 from kcore import log
@@ -30,3 +32,21 @@ def test_a_later_setup_and_a_new_standard_error_reach_a_logger_in_use(monkeypatc
         log.setup(component, level='warning' if component == 'supervisor' else 'info', final=False)
         logger.info('started')
     assert json.loads(stream.getvalue()).items() >= {'event': 'started', 'component': 'its fork'}.items()
+
+
+@pytest.mark.parametrize(
+    ('cause', 'level'),
+    [
+        ('unable to perform operation on <TCPTransport closed=True reading=False 0x1>; the handler is closed', 'debug'),
+        ('anything else', 'error'),
+    ],
+)
+def test_a_record_of_asyncio_is_one_json_line_and_a_closed_connection_is_no_error(monkeypatch, cause, level):
+    monkeypatch.setattr(sys, 'stderr', stream := io.StringIO())
+    monkeypatch.setattr(logging.root, 'handlers', [])
+    log.setup('x', level='debug', final=False)
+    message = 'Fatal error on SSL protocol\nprotocol: <uvloop.loop.SSLProtocol>'
+    logging.getLogger('asyncio').error(message, exc_info=RuntimeError(cause))
+    line = json.loads(stream.getvalue())
+    assert line.items() >= {'level': level, 'logger': 'asyncio', 'message': message, 'component': 'x'}.items()
+    assert cause in line['exception']
