@@ -1,4 +1,4 @@
-"""A configuration file that a flag names. It is read at the start, and reloaded when its content changes."""
+"""The configuration files that flags name: their strict parsing, and their reload when their content changes."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any, Generic, NoReturn, TypeVar
 
 import structlog
 
-from kcore import goyaml, routine
+from kcore import goyaml, routine, yamlplace
 from kcore.env import Env
 from kcore.tasks import BadSetting
 
@@ -18,6 +18,22 @@ POLL_S = 1.0
 """How often a file is compared. kube-apiserver watches it with inotify, and also polls once a minute."""
 RETRY_S = 10.0
 """How long a valid file that could not be applied waits for its next attempt, unless it changes."""
+
+
+def parse_strictly(content: bytes, source: object, parse: Callable[[Any], T]) -> T:
+    """The value that `parse` makes of a file's only document. Raises BadSetting, which names the source and the line.
+
+    `parse` raises ValueError. If its text begins with the path of a field and a colon, the line is that field's.
+    """
+    try:
+        document = goyaml.load_settings(content)
+    except goyaml.ERRORS as e:
+        raise BadSetting(goyaml.complaint(e, source)) from None
+    try:
+        return parse(document)
+    except ValueError as e:
+        field = str(e).partition(': ')[0]
+        raise BadSetting(goyaml.complaint(e, f'{source}{yamlplace.place(content, field)}')) from None
 
 
 class ConfigFile(Generic[T]):
@@ -66,10 +82,4 @@ class ConfigFile(Generic[T]):
     def _parsed(self) -> T:
         if isinstance(self._content, str):
             raise BadSetting(f'{self._source}: {self._content}')
-        try:
-            return self._parse(goyaml.load_settings(self._content, on_second_document=self._warn_of_second_document))
-        except goyaml.ERRORS as e:
-            raise BadSetting(goyaml.complaint(e, self._source)) from None
-
-    def _warn_of_second_document(self) -> None:
-        log.warning('only the first document of a configuration is read, as upstream', file=str(self._path))
+        return parse_strictly(self._content, self._source, self._parse)

@@ -214,8 +214,7 @@ def load_settings(
             return documents[0]
     found = None
     for document in _documents(yamltree.Reader(_text_of if as_text else value_of, merges_override=False), text):
-        for key, first_line, event in document.repetitions:
-            raise yamltree.Refused(f'key "{key[:100]}" is repeated; line {first_line} has it too', event)
+        _refuse_repetitions(document)
         if document.value is None:
             continue
         if found is not None and on_second_document:
@@ -225,6 +224,22 @@ def load_settings(
             raise yamltree.Refused('a second document begins here, but the file may have only one', document.start)
         found = document.value
     return found
+
+
+def load_all_strictly(text: bytes | str) -> list[Any]:
+    """The documents of a stream, in which no key may be repeated. Raises one of ERRORS."""
+    found = _json(text, _JSON_WITHOUT_REPETITIONS)
+    if found is not None:
+        return found
+    documents = list(_documents(yamltree.Reader(value_of), text))
+    for document in documents:
+        _refuse_repetitions(document)
+    return [document.value for document in documents]
+
+
+def _refuse_repetitions(document: yamltree.Document) -> None:
+    for key, first_line, event in document.repetitions:
+        raise yamltree.Refused(f'key "{key[:100]}" is repeated; line {first_line} has it too', event)
 
 
 ERRORS = (yaml.YAMLError, ValueError)

@@ -7,12 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from kapi.admission.manifests import FLAG, KINDS
 from kapi.admission.podsecurity.settings import PodSecuritySettings, read_settings
-from kcore import gostruct, goyaml
+from kapi.configfile import parse_strictly
+from kcore import gostruct
 from kcore.env import Disk
 from kcore.tasks import BadSetting
 
@@ -40,50 +42,61 @@ class _File:
     plugins: tuple[_Plugin, ...] = ()
 
 
+@dataclass(slots=True)
+class _DirectorySettings:
+    """The configuration of a plugin for webhooks or policies."""
+
+    api_version: str = ''
+    kind: str = ''
+    static_manifests_dir: str = ''
+    kube_config_file: str = ''
+
+
 def load_settings(file: Path | None, disk: Disk, locate: Callable[[str], Path] = Path) -> AdmissionSettings:
     """The settings in a file, and in those that it names, which `locate` finds. Raises BadSetting."""
     settings = AdmissionSettings()
     if file is None:
         return settings
     try:
-        found = gostruct.read(_File, _document(file, disk))
-        if found.api_version not in _API_VERSIONS or found.kind != 'AdmissionConfiguration':
-            raise ValueError(f'{file} is not an AdmissionConfiguration of {_API_VERSIONS[0]}')
-        for plugin in reversed(found.plugins):  # the first entry of a plugin holds
-            document = plugin.configuration
-            if document is None and plugin.path:
-                document = _document(file.parent / locate(plugin.path), disk)
-            _configure(settings, plugin.name, document)
-    except (OSError, ValueError) as e:
+        for plugin in parse_strictly(disk.read(file), file, partial(_configure_inline, settings)):
+            own = file.parent / locate(plugin.path)
+            parse_strictly(disk.read(own), own, partial(_configure, settings, plugin.name))
+    except (OSError, BadSetting) as e:
         raise BadSetting(f'{FLAG}: {e}') from None
     settings.directories = {plugin: locate(str(folder)) for plugin, folder in settings.directories.items()}
     return settings
 
 
-def _document(file: Path, disk: Disk) -> Any:
-    try:
-        return goyaml.load_settings(disk.read(file))
-    except goyaml.ERRORS as e:
-        raise ValueError(goyaml.complaint(e, file)) from None
+def _configure_inline(settings: AdmissionSettings, document: Any) -> list[_Plugin]:
+    """Apply an AdmissionConfiguration, and return the plugins that have a file of their own. Raises ValueError."""
+    found = gostruct.read(_File, document, strict=True)
+    if found.api_version not in _API_VERSIONS or found.kind != 'AdmissionConfiguration':
+        raise ValueError(f'is not an AdmissionConfiguration of {_API_VERSIONS[0]}')
+    with_files = []
+    for index, plugin in enumerate(found.plugins):
+        at = f'plugins[{index}]'
+        if plugin.name not in ('PodSecurity', *KINDS):
+            raise ValueError(f'{at}.name: only PodSecurity, {", ".join(KINDS)} can be configured, not "{plugin.name}"')
+        if any(earlier.name == plugin.name for earlier in found.plugins[:index]):
+            raise ValueError(f'{at}.name: {plugin.name} is configured twice')
+        if plugin.configuration is None and plugin.path:
+            with_files.append(plugin)
+            continue
+        try:
+            _configure(settings, plugin.name, plugin.configuration)
+        except ValueError as e:
+            raise ValueError(f'{at}.configuration.{e}') from None
+    return with_files
 
 
 def _configure(settings: AdmissionSettings, plugin: str, document: Any) -> None:
-    try:
-        if plugin == 'PodSecurity':
-            settings.pod_security = PodSecuritySettings() if document is None else read_settings(document)
-        elif plugin in KINDS:
-            settings.directories[plugin] = _directory(document)
-        else:
-            raise ValueError(f'only PodSecurity, {", ".join(KINDS)} can be configured')
-    except ValueError as e:
-        raise ValueError(f'{plugin}: {e}') from None
-
-
-def _directory(document: Any) -> Path:
-    match document:
-        case {'staticManifestsDir': str(directory), **rest} if Path(directory).is_absolute():
-            others = [key for key, value in rest.items() if value and key not in {'apiVersion', 'kind'}]
-            if others:
-                raise ValueError(f'{others[0]} is not supported')
-            return Path(directory)
-    raise ValueError('staticManifestsDir must be an absolute path')
+    """Apply the configuration of one plugin. Raises ValueError, whose text begins with the field."""
+    if plugin == 'PodSecurity':
+        settings.pod_security = PodSecuritySettings() if document is None else read_settings(document)
+        return
+    found = gostruct.read(_DirectorySettings, document, strict=True)
+    if found.kube_config_file:
+        raise ValueError('kubeConfigFile: is not supported')
+    if not Path(found.static_manifests_dir).is_absolute():
+        raise ValueError('staticManifestsDir: must be an absolute path')
+    settings.directories[plugin] = Path(found.static_manifests_dir)

@@ -7,6 +7,7 @@ pkg/admission/plugin/{policy,webhook}/manifest.
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, NoReturn
@@ -15,7 +16,7 @@ import structlog
 
 from kapi.admission.matching import CONFIGURATION_GROUP, STATIC_SUFFIX
 from kapi.errors import ApiError
-from kcore import goyaml
+from kcore import goyaml, yamlplace
 from kcore.env import Env
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj, get_path, name_of, spec_of
@@ -32,6 +33,8 @@ KINDS = {
 """The kinds that each plugin reads from its directory."""
 RELOAD_S = 5.0
 _BAD = (OSError, ApiError, *goyaml.ERRORS)
+_FIELD = re.compile(r'(?:unknown field "|struct field \w*\.)([^" ]+)')
+"""The path of the field in an error of the API's decoder."""
 
 Prepare = Callable[[Obj], Obj]
 """A function that defaults and validates a manifest as the API does. It raises ApiError."""
@@ -78,16 +81,26 @@ class Manifests:
         self._read[plugin] = files  # also if they are invalid, so that the error is logged once
         found: dict[str, dict[str, Obj]] = {kind: {} for kind in KINDS[plugin]}
         for path, text in files.items():
-            try:
-                for manifest in _items(list(goyaml.load_all(text))):
-                    self._add(found, manifest)
-            except _BAD as e:
-                raise ValueError(f'{path}: {e}') from None
+            self._add_file(found, path, text)
         for name, binding in found.get(f'{plugin}Binding', {}).items():
             policy = spec_of(binding)['policyName']
             if policy not in found[plugin]:
                 raise ValueError(f'binding "{name}" names the policy "{policy}", which is not in {directory}')
         self.objects |= {kind: dict(sorted(objects.items())) for kind, objects in found.items()}
+
+    def _add_file(self, found: dict[str, dict[str, Obj]], path: Path, text: bytes) -> None:
+        """Add the objects of a file. Raises ValueError, which names the line of the field, or else of its document."""
+        try:
+            documents = goyaml.load_all_strictly(text)
+        except goyaml.ERRORS as e:
+            raise ValueError(goyaml.complaint(e, path)) from None
+        for index, document in enumerate(documents):
+            try:
+                for manifest in _items([document]):
+                    self._add(found, manifest)
+            except _BAD as e:
+                field = _FIELD.search(str(e))
+                raise ValueError(f'{path}{yamlplace.place(text, field[1] if field else "", index)}: {e}') from None
 
     def _add(self, found: dict[str, dict[str, Obj]], manifest: Obj) -> None:
         if manifest.get('apiVersion') != f'{CONFIGURATION_GROUP}/v1' or str(manifest.get('kind')) not in found:

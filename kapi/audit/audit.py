@@ -16,8 +16,9 @@ import orjson
 import structlog
 
 from kapi.authn.user import User
+from kapi.configfile import parse_strictly
 from kapi.requestinfo import RequestInfo
-from kcore import gostruct, goyaml
+from kcore import gostruct
 from kcore.env import AppendFile, Env
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta import names
@@ -117,14 +118,19 @@ class Policy:
     @staticmethod
     def load(path: Path, env: Env, gates: Gates = DEFAULT) -> Policy:
         """Read and validate a policy file. Raises BadPolicy."""
+
+        def parse(document: Any) -> Policy:
+            policy = gostruct.read(Policy, document, strict=True)
+            for complaint in _complaints(policy, gates):
+                raise ValueError(complaint)
+            return policy
+
         try:
-            policy = gostruct.read(Policy, goyaml.load_settings(env.disk.read(path)), strict=True)
-        except goyaml.ERRORS as e:
-            raise BadPolicy(goyaml.complaint(e, path)) from None
+            policy = parse_strictly(env.disk.read(path), path, parse)
+        except BadSetting as e:
+            raise BadPolicy(str(e)) from None
         except OSError as e:
             raise BadPolicy(f'{path}: {e.strerror}') from None
-        for complaint in _complaints(policy, gates):
-            raise BadPolicy(f'{path}: {complaint}')
         if not policy.api_version:
             log.warning('Kubernetes would refuse an audit policy without an apiVersion', file=str(path))
         return policy

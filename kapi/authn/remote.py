@@ -13,13 +13,15 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
-from typing import Annotated, Any, NamedTuple
+from typing import Any, NamedTuple
 
 import aiohttp
 import orjson
 import structlog
 
-from kcore import gostruct, goyaml
+from kapi.authn import kubeconfig
+from kapi.configfile import parse_strictly
+from kcore import gostruct
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.meta.objects import Obj
@@ -134,53 +136,6 @@ class RemoteClient:
         await self._pool.close()
 
 
-@dataclass(frozen=True, slots=True)
-class _Cluster:
-    server: str = ''
-    authority: Annotated[str, 'certificate-authority'] = ''
-    authority_data: Annotated[bytes, 'certificate-authority-data'] = b''
-    insecure: Annotated[bool, 'insecure-skip-tls-verify'] = False
-    server_name: Annotated[str, 'tls-server-name'] = ''
-
-
-@dataclass(frozen=True, slots=True)
-class _Login:
-    certificate: Annotated[str, 'client-certificate'] = ''
-    certificate_data: Annotated[bytes, 'client-certificate-data'] = b''
-    key: Annotated[str, 'client-key'] = ''
-    key_data: Annotated[bytes, 'client-key-data'] = b''
-    token: str = ''
-    token_file: str = ''
-    username: str = ''
-    password: str = ''
-    exec: Any = None
-    auth_provider: Annotated[Any, 'auth-provider'] = None
-
-
-@dataclass(frozen=True, slots=True)
-class _Context:
-    cluster: str = ''
-    user: str = ''
-
-
-@dataclass(frozen=True, slots=True)
-class _Named:
-    """An item of any of a kubeconfig's three lists."""
-
-    name: str = ''
-    cluster: _Cluster = _Cluster()
-    user: _Login = _Login()
-    context: _Context = _Context()
-
-
-@dataclass(frozen=True, slots=True)
-class _Kubeconfig:
-    clusters: tuple[_Named, ...] = ()
-    users: tuple[_Named, ...] = ()
-    contexts: tuple[_Named, ...] = ()
-    current_context: Annotated[str, 'current-context'] = ''
-
-
 def from_kubeconfig(
     path: Path, env: Env, timeout_s: float = TIMEOUT_S, *, locate: Callable[[str], Path] = Path
 ) -> RemoteClient:
@@ -190,17 +145,15 @@ def from_kubeconfig(
         return env.disk.read(path.parent / locate(name)) if name else b''
 
     try:
-        file = gostruct.read(_Kubeconfig, goyaml.load(env.disk.read(path)))
-        # Without a current context, the cluster and the user without a name apply.
-        context = ({'': _Context()} | {item.name: item.context for item in file.contexts})[file.current_context]
-        cluster = {item.name: item.cluster for item in file.clusters}[context.cluster]
-        user = {item.name: item.user for item in file.users}.get(context.user, _Login())
+        cluster, user = parse_strictly(env.disk.read(path), path, kubeconfig.current)
         if not cluster.server:
             raise ValueError('the cluster has no server')
         if user.exec or user.auth_provider:
             log.warning('credential plugins of webhooks are not supported', file=str(path))
         return RemoteClient(cluster.server, lambda: _credentials(cluster, user, content), env, timeout_s)
-    except (OSError, KeyError, *goyaml.ERRORS) as e:
+    except BadSetting as e:
+        raise BadRemote(str(e)) from None
+    except (OSError, KeyError, ValueError) as e:
         raise BadRemote(f'{path}: no kubeconfig that can be used ({type(e).__name__}: {e})') from None
 
 
@@ -208,7 +161,7 @@ _context = lru_cache(8)(foreign_client)
 """A cache of TLS contexts. Unchanged files give the same context, so that pooled connections are reused."""
 
 
-def _credentials(cluster: _Cluster, user: _Login, content: Callable[[str], bytes]) -> Credentials:
+def _credentials(cluster: kubeconfig.Cluster, user: kubeconfig.Login, content: Callable[[str], bytes]) -> Credentials:
     pair = user.certificate_data or content(user.certificate), user.key_data or content(user.key)
     authority = cluster.authority_data or content(cluster.authority)
     tls = _context(authority.decode(), pair=pair if pair[0] else None, insecure=cluster.insecure)

@@ -50,6 +50,7 @@ def _records(text: str) -> Iterator[list[str]]:
     """The records of a token file, read as Go reads CSV. Python's reader lets a stray quote pass. Raises ValueError."""
     text = f'{text}\n'.replace('\r\n', '\n')
     record: list[str] = []
+    tokens: set[str] = set()
     position = 0
     line = 1
     while position < len(text):
@@ -62,6 +63,11 @@ def _records(text: str) -> Iterator[list[str]]:
         if record and field['end'] == '\n':
             if len(record) < 3:
                 raise ValueError(f'line {line}: token,user,uid expected')
+            if any(record[4:]):
+                raise ValueError(f'line {line}: several groups must be in one pair of quotes')
+            if record[0] and record[0] in tokens:
+                raise ValueError(f'line {line}: the token is repeated')
+            tokens.add(record[0])
             yield record
             record = []
         position = field.end()

@@ -115,10 +115,11 @@ def _variables(environ: Mapping[str, str]) -> dict[str, tuple[str, str]]:
 
 
 def _file(path: Path, disk: Disk) -> dict[str, tuple[str, str]]:
-    from kcore import goyaml  # noqa: PLC0415 — few members have a file
+    from kcore import goyaml, yamlplace  # noqa: PLC0415 — few members have a file
 
     try:
-        document = goyaml.load_settings(disk.read(path)) or {}
+        text = disk.read(path)
+        document = goyaml.load_settings(text) or {}
     except OSError as e:
         raise BadFlags(f'--config-file {path}: {e.strerror}') from None
     except goyaml.ERRORS as e:
@@ -130,7 +131,11 @@ def _file(path: Path, disk: Disk) -> dict[str, tuple[str, str]]:
         if key in _SECTIONS and isinstance(value, dict):
             for inner, item in value.items():
                 name = f'{_SECTIONS[key]}{inner}'
-                found[_SECTION_KEYS.get(name, name)] = f'{path}: {key}.{inner}', _text(item)
+                name = _SECTION_KEYS.get(name, name)
+                field = f'{key}.{inner}'
+                if not is_etcds(name):  # etcd skips it, but a misspelt key here can admit clients without certificates
+                    raise BadFlags(f'{path}{yamlplace.place(text, field)}: {field} is unknown')
+                found[name] = f'{path}: {field}', _text(item)
         elif key in _SECTIONS and value is not None:
             raise BadFlags(f'{path}: {key} is no mapping')
         else:

@@ -93,7 +93,7 @@ def read_settings(document: Any) -> PodSecuritySettings:
     """Read and validate a parsed PodSecurityConfiguration. Raises ValueError."""
     settings = gostruct.read(PodSecuritySettings, document, strict=True)
     if settings.api_version not in _API_VERSIONS or settings.kind != 'PodSecurityConfiguration':
-        raise ValueError(f'must be a PodSecurityConfiguration of {_API_VERSIONS[0]}')
+        raise ValueError(f'kind: must be a PodSecurityConfiguration of {_API_VERSIONS[0]}')
     for key, value in settings.defaults.items():
         why = value and complaint(key, value) if key in KEYS else 'unknown field'
         if why:

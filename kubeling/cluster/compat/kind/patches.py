@@ -119,7 +119,7 @@ def _with_merge_patch(document: Obj, patch: Obj, warn: Warn) -> Obj:
 def load(text: str, source: str, shape: type) -> list[Any]:
     """The YAML documents of a patch. Raises ClusterError."""
     try:
-        found = [document for document in goyaml.load_all(text) if document is not None]
+        found = [document for document in goyaml.load_all_strictly(text) if document is not None]
     except goyaml.ERRORS as e:
         raise ClusterError(f'{goyaml.complaint(e, source)}.') from None
     if not all(isinstance(document, shape) for document in found):

@@ -94,7 +94,7 @@ SERVICE = {
     ('', {VALIDATING: [policy(), policy()]}, 'is used twice'),
     ('', {VALIDATING: [policy(paramKind={'apiVersion': 'v1', 'kind': 'ConfigMap'})]}, 'cannot have parameters'),
     ('', {VALIDATING: [policy(typo=1)]}, 'unknown field "spec.typo"'),
-    ('', {VALIDATING: [policy('1 +')]}, r'a\.yaml: .*validations\[0\]\.expression'),
+    ('', {VALIDATING: [policy('1 +')]}, r'a\.yaml:1:1: .*validations\[0\]\.expression'),
     ('', {VALIDATING: [BOUND]}, 'which is not in'),
     ('', {VALIDATING: [manifest('ConfigMap')]}, 'may hold only'),
     ('', {VALIDATING: ['text']}, 'must be an object'),

@@ -148,6 +148,13 @@ def test_variables_and_files_get_the_same_warnings(warnings_of, monkeypatch, tmp
     assert warnings_of(f'--config-file {file}') == [f'{file}: {line}' for line in wanted]
 
 
+def test_an_unknown_key_in_a_section_of_tls_is_refused_with_its_line(tmp_path: Path):
+    file = tmp_path / 'etcd.yml'
+    file.write_text('client-transport-security:\n  trusted-ca: ca.crt\n')
+    with pytest.raises(sources.BadFlags, match=r'etcd.yml:2:3: client-transport-security.trusted-ca is unknown'):
+        sources.collect(['--config-file', str(file)], {}, Env.real().disk)
+
+
 def test_a_file_replaces_flags_and_variables(tmp_path: Path):
     file = tmp_path / 'etcd.yml'
     text = """\ufeffname: m
