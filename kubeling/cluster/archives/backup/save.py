@@ -99,6 +99,7 @@ def _save_volumes(layout: Layout, writer: Writer, env: Env) -> Saved:
                 saved.notes.append(f'Volume {volume} was deleted during the backup.')
             else:
                 saved.missing.append(f'Volume {volume} is not in the backup: {outcome["error"]}')
+        saved.missing += [f'Volume {name} is not in the backup: it has no LocalVolume' for name in fleet.unlisted]
         saved.notes += [f'The hand-made volume {one} needs a file backup of your own.' for one in fleet.hand_made]
         saved.notes += [f'A new machine needs `kctl image load` for {name}.' for name in fleet.loaded_images()]
     return saved

@@ -12,7 +12,7 @@ from kclient.blocking.errors import Refused, Unreachable
 from kclient.blocking.http import Http
 from kcore.contracts.localvolumes import LOCALVOLUMES, SIMULATED, claim_key, directory_of, store_of, store_of_node
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMES, Resource
-from kcore.meta.objects import Obj, condition_is, name_of, status_of
+from kcore.meta.objects import Obj, condition_is, deleting, name_of, status_of
 from knode.localvolumes.handlers import BEAT_S, FRAME, NAME, RESULT, VOLUME
 from kubeling.cluster.archives.backup.file import Part
 from kubeling.cluster.errors import ClusterError
@@ -75,8 +75,15 @@ class Fleet:
         stores: dict[str, list[str]] = {}
         for name, node in self._nodes.items():
             stores.setdefault(store_of_node(node), []).append(name)
+        listed = {name_of(local): local for local in self._list(LOCALVOLUMES)}
+        self.unlisted = [
+            name
+            for name, volume in persistent.items()
+            if store_of(volume) not in {'', SIMULATED} and not deleting(volume) and name not in listed
+        ]
+        """The provisioned PersistentVolumes whose LocalVolume the API has not listed. Their data cannot be found."""
         self.volumes: dict[str, Volume] = {}
-        for local in filter(has_data, self._list(LOCALVOLUMES)):
+        for local in filter(has_data, listed.values()):
             name = name_of(local)
             spec = local['spec']
             self.volumes[name] = Volume(

@@ -13,7 +13,7 @@ import pytest
 
 from kclient.blocking.errors import Refused
 from kcore.contracts.localvolumes import LOCALVOLUMES, STORE
-from kcore.meta.gvk import NODES
+from kcore.meta.gvk import NODES, PERSISTENTVOLUMES
 from knode.localvolumes.handlers import FRAME, RESULT
 from kubeling.cluster.archives.backup import file, save, single
 from kubeling.cluster.archives.backup.volumes import Fleet
@@ -105,6 +105,22 @@ def test_torn_backups_are_reported_and_displace_no_whole_one(layout, env, monkey
     assert listed(layout.settings.backup_dir) == {whole, *torn[1:]}
     summary = Journal.load(layout, env).summary(env.clock.now)
     assert f'72.0 hours old: {whole}. The last scheduled backup failed: Volume v changed while it was read' in summary
+
+
+def test_a_backup_whose_volumes_the_api_has_not_listed_displaces_no_whole_one(layout, env, monkeypatch):
+    def without_local_volumes(path):
+        provisioned = {'metadata': {'name': 'v', 'annotations': {STORE: 's'}}, 'spec': {}}
+        return {'items': [provisioned] if path == PERSISTENTVOLUMES.path() else []}
+
+    node = OldNode()
+    monkeypatch.setattr(save, '_save_volumes', SAVE_VOLUMES)
+    monkeypatch.setattr(save, 'load', lambda *_: None)
+    monkeypatch.setattr(save, 'Http', lambda *_: node)
+    whole = back_up(layout, env)
+    monkeypatch.setattr(node, 'get', without_local_volumes)
+    later = [back_up(layout, env) for _ in range(2)]
+    assert listed(layout.settings.backup_dir) == {whole, *later}
+    assert 'Volume v is not in the backup: it has no LocalVolume' in Journal.load(layout, env).error
 
 
 def test_a_torn_copy_of_one_volume_is_written_and_reported_as_a_failure(env, tmp_path):
