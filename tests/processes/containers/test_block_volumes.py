@@ -65,3 +65,20 @@ async def test_a_device_with_other_data_is_not_formatted(pods, device):
     await pods.create('p', 'true', container=mounted(('v', '/v')), **CLAIMED)
     await pods.event('FailedMount', 'mount failed with exit code 32')
     assert Path(device).read_bytes() == before
+
+
+@pytest.mark.parametrize('user', ['root'], indirect=True)
+async def test_a_reader_changes_no_byte_of_a_disk_and_a_second_pod_not_its_group(pods, device):
+    as_administrator('mkfs.ext4', '-q', device)
+    before = Path(device).read_bytes()
+    await claim(pods, 'Filesystem', local={'path': device})
+    writing = {'container': mounted(('v', '/v')), **CLAIMED}
+    reading = writing | {'volumes': [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'c', 'readOnly': True}}]}
+    assert await pods.script('ls /v', 'reader', securityContext={'fsGroup': 3000}, **reading) == ['lost+found']
+    await soon(lambda: is_free(device))
+    assert Path(device).read_bytes() == before
+
+    await pods.idle(securityContext={'fsGroup': 1000}, **writing)
+    [listing] = await pods.script('ls -ldn /v', 'second', securityContext={'fsGroup': 2000}, **writing)
+    assert listing.split()[3] == '1000'
+    assert await pods.script('touch /v/file 2>&- || echo refused', 'beside', **reading) == ['refused']
