@@ -61,7 +61,7 @@ class StoreConfig(Config):
     tls_ca: Path | None = Field(None, description='CA of the certificates that clients and peers must present.')
     tick_ms: int = Field(25, ge=5, le=1_000, description='Length of one Raft tick.')
     election_ticks: int = Field(
-        12, ge=3, description='Ticks of silence before an election. Long links stretch only the default.'
+        12, ge=3, description='Ticks of silence before an election. Long links and load stretch only the default.'
     )
     heartbeat_ticks: int = Field(
         2, ge=1, description='Ticks between heartbeats. An idle leader waits a third of --election-ticks.'

@@ -19,6 +19,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
+from kcore.env.processes import run_queue_s
+
 T = TypeVar('T')
 SECTOR_BYTES = 512
 """A disk writes an aligned piece of this size completely or not at all."""
@@ -316,36 +318,20 @@ class RealDisk:
         return self._doubt <= SLOW_CALLS
 
     def sync_now(self, call: Callable[..., T], *args: Any) -> T:
-        waited = _waited_s()
+        waited = run_queue_s()
         began = time.perf_counter()
         try:
             return call(*args)
         finally:
             took = time.perf_counter() - began
             if took >= QUICK_S:
-                took -= _waited_s() - waited  # that was the processor's fault
+                took -= run_queue_s() - waited  # that was the processor's fault
             self.last_sync_s = took
             if took < QUICK_S:
                 self._doubt = max(0, self._doubt - 1)
             else:
                 worst = QUICK_CALLS + SLOW_CALLS
                 self._doubt = worst if took > SLOW_S else min(worst, self._doubt + SLOW_CALLS)
-
-
-_this_thread = threading.local()
-
-
-def _waited_s() -> float:
-    """This thread's total time in the run queue; 0 if the system does not report it (Linux does)."""
-    try:
-        fd: int = _this_thread.schedstat
-    except AttributeError:
-        try:
-            fd = os.open('/proc/thread-self/schedstat', os.O_RDONLY | os.O_CLOEXEC)
-        except OSError:
-            fd = -1
-        _this_thread.schedstat = fd
-    return int(os.pread(fd, 64, 0).split()[1]) / 1e9 if fd >= 0 else 0.0
 
 
 def _sync_directory(path: Path) -> None:

@@ -1,11 +1,13 @@
-"""The child processes of an `Env`."""
+"""The processes of an `Env`: its children, and how the kernel schedules its own threads."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import signal
 import subprocess
+import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import IO, Protocol
@@ -26,7 +28,10 @@ class Process(Protocol):
 
 
 class Processes(Protocol):
-    """Starts child processes."""
+    """Starts child processes, and tells how long this one has waited for a processor."""
+
+    def run_queue_s(self) -> float:
+        """The calling thread's total wait for a processor."""
 
     async def spawn(
         self,
@@ -60,6 +65,9 @@ class RealProcess:
 
 
 class RealProcesses:
+    def run_queue_s(self) -> float:
+        return run_queue_s()
+
     async def spawn(
         self,
         argv: Sequence[str],
@@ -83,3 +91,19 @@ class RealProcesses:
             start_new_session=new_session,
         )
         return RealProcess(child)
+
+
+_this_thread = threading.local()
+
+
+def run_queue_s() -> float:
+    """This thread's total time in the run queue; 0 if the system does not report it (Linux does)."""
+    try:
+        fd: int = _this_thread.schedstat
+    except AttributeError:
+        try:
+            fd = os.open('/proc/thread-self/schedstat', os.O_RDONLY | os.O_CLOEXEC)
+        except OSError:
+            fd = -1
+        _this_thread.schedstat = fd
+    return int(os.pread(fd, 64, 0).split()[1]) / 1e9 if fd >= 0 else 0.0

@@ -12,8 +12,9 @@ This Raft departs from the thesis in these ways. Those that change only timing a
   holds for its whole term, and a pre-vote promises nothing.
 - A member does not time out while it writes its vote, and helps no further election for one timeout after. A member
   that grants a pre-vote puts off its own (`roles.py`). That is only timing.
-- A part of a message counts as a heartbeat, and a long link stretches the timeout (`contact.py`). A broken connection
-  to the leader shortens it. That is only timing: no read relies on a timeout.
+- A part of a message counts as a heartbeat, and a long link or a leader that waits for a processor stretches the
+  timeout (`contact.py`, `heartbeats.py`). A broken connection to the leader shortens it. That is only timing: no read
+  relies on a timeout.
 - The leader defers what its quorum does not need (`standby.py`), and pauses its heartbeats while idle
   (`heartbeats.py`). That is only timing.
 """

@@ -155,6 +155,8 @@ class RaftCore:
         """Whether this member, as the leader, may pause its heartbeats while idle."""
         self.sync_ticks: Callable[[], int] = lambda: 0
         """How long this member's syncs take at present."""
+        self.starvation: Callable[[], float] = lambda: 0.0
+        """The share of its time for which this member waits for a processor at present."""
         self.backlog: Backlog | None = None
         """Where this member, as the leader, finds entries that are gone from its log."""
         self._rng = rng

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 
-from kstore.raft.config import RaftConfig
+from kstore.raft.config import TIMEOUT_ROUND_TRIPS, RaftConfig
 from kstore.raft.progress import Progress, State
 
 BUSY_ELECTIONS = 2
@@ -52,8 +52,13 @@ class Heartbeats:
         if not self.quiescent or self.ticks_left <= 0:
             self.now += 1
 
-    def plan(self, followers: Collection[Progress], last: int) -> None:
-        """Choose the pause after the heartbeat that is sent now. last: the index of the leader's last entry."""
+    def plan(self, followers: Collection[Progress], last: int, starvation: float) -> None:
+        """Choose the pause after the heartbeat that is sent now, and the round trips that it reports.
+
+        last:       the index of the leader's last entry.
+        starvation: the share of its time for which the leader waits for a processor. The election timeout becomes at
+                    least that share of its longest stretch.
+        """
         config = self._config
         self.quiescent = self._may_quiesce(followers)
         if self.quiescent:
@@ -63,9 +68,11 @@ class Heartbeats:
             self.ticks_left = config.election_ticks // 3
         else:
             self.ticks_left = config.heartbeat_ticks
+        shortest = int(starvation * config.stretched_ticks_max / TIMEOUT_ROUND_TRIPS)
         for pr in followers:
             if pr.heard_at >= self._sent_at:
                 pr.round_trip = min(pr.last_round_trip, pr.round_trip + 1)
+            pr.round_trip = max(pr.round_trip, shortest)
         self._sent_at = self.now
 
     def _may_quiesce(self, followers: Collection[Progress]) -> bool:

@@ -101,7 +101,7 @@ class Leading:
         if core.config.check_quorum and not quorum.has_quorum(core.conf, self._counts):
             core.become_follower(core.term, NO_ONE)
             return True
-        self.heartbeats.plan(self.progress.values(), core.log.last)
+        self.heartbeats.plan(self.progress.values(), core.log.last, core.starvation())
         self._heartbeat_due = bool(self.progress)
         self.flush_deferred(to_all=True)
         return self._heartbeat_due

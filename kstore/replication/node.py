@@ -34,6 +34,7 @@ from kstore.replication.reads import Reads
 from kstore.replication.recovery import recover
 from kstore.replication.retention import Retention
 from kstore.replication.snapshot import SnapshotFiles
+from kstore.replication.starvation import Starvation
 from kstore.replication.status import describe
 from kstore.replication.timers import Timers
 from kstore.replication.trace import Trace, Tracer
@@ -62,6 +63,7 @@ class Node:
             heartbeat_ticks=config.heartbeat_ticks,
         )
         self._rng = env.rng
+        self._starvation = Starvation(env)
         self._fsm = fsm
         self._tracer = tracer
         self._snapshots = SnapshotFiles(config.data_dir / 'snap', env.disk)
@@ -110,6 +112,7 @@ class Node:
             core.has_watches = self.has_watches
             core.may_quiesce = self.may_quiesce
             core.sync_ticks = self.writer.sync_ticks
+            core.starvation = self._starvation.share
             core.backlog = self._backlog
             self._timers = Timers(core, self.config.tick_s, partial(self._tick, core), self._iterate)
             self._timers.arm()

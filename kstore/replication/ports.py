@@ -14,7 +14,7 @@ LOG_KEEP_ENTRIES = 10_000
 LOG_KEEP_BYTES = 32 << 20
 """The limit on the applied entries that are kept for lagging followers, in bytes of data."""
 STRETCHED_TIMEOUT_S_MAX = 2.0
-"""The election timeout on the longest of links, whose round trip takes 0.5 s."""
+"""The election timeout on the longest of links, whose round trip takes 0.5 s, and on the busiest of machines."""
 FULL_RETRY_S = 0.5
 """Pause before a log batch or a snapshot that did not fit on the disk is retried."""
 

@@ -11,6 +11,9 @@ from kcore.env.processes import Process
 
 
 class NoProcesses:
+    def run_queue_s(self) -> float:
+        return 0.0
+
     async def spawn(self, argv: Sequence[str], **_: Any) -> Process:
         """Always raise FileNotFoundError."""
         raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), argv[0])

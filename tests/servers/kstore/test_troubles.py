@@ -99,6 +99,24 @@ def test_a_long_link_stretches_only_the_default_timeout(options, waits):
     play(body, latency_s=0.15, **options)
 
 
+@pytest.mark.parametrize(
+    ('share', 'calm_s', 'options', 'waits'),
+    [(0.9, 0, {}, True), (0.1, 0, {}, False), (0.9, 20, {}, False), (0.9, 0, {'election_ticks': 12}, False)],
+    ids=['starved', 'hardly', 'long ago', 'fixed timeout'],
+)
+def test_followers_wait_longer_for_a_leader_that_waits_for_a_processor(share, calm_s, options, waits):
+    async def body(world, client, machines):
+        now = world.world.clock.monotonic
+        began = now()
+        machines[0].host.env.processes.run_queue_s = lambda: share * min(now() - began, 2)
+        await asyncio.sleep(2 + calm_s)
+        machines[0].host.pause()
+        await asyncio.sleep(1.1)
+        assert (machines[1].member.node.leader_id == machines[0].id) == waits
+
+    play(body, **options)
+
+
 def test_leadership_can_be_moved_under_writes_on_slow_disks():
     async def body(world, client, machines):
         for machine in machines:

@@ -118,7 +118,7 @@ async def test_a_disk_is_not_slow_because_the_processor_was_busy(monkeypatch: py
         return now
 
     monkeypatch.setattr(files.time, 'perf_counter', perf_counter)
-    monkeypatch.setattr(files, '_waited_s', lambda: waited)
+    monkeypatch.setattr(files, 'run_queue_s', lambda: waited)
     disk = files.RealDisk()
     for _ in range(files.QUICK_CALLS):
         await disk.sync_soon(threading.get_ident)
@@ -135,9 +135,9 @@ async def test_a_disk_is_not_slow_because_the_processor_was_busy(monkeypatch: py
 
 
 def test_run_queue_time_is_measured_where_the_system_reports_it() -> None:
-    before = files._waited_s()
+    before = ENV.processes.run_queue_s()
     assert before >= 0
-    assert files._waited_s() - before < 1
+    assert ENV.processes.run_queue_s() - before < 1
 
 
 def test_preallocation_keeps_the_size(tmp_path: Path) -> None:
