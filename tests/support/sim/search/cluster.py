@@ -251,7 +251,7 @@ class Component:
         self._address = address
         self._env = cluster.env(address)
         self._context = copy_context()
-        self._boots = 0
+        self._runs: list[asyncio.Task[None]] = []
         self.since = 0.0
 
     def _client(self, user: str) -> Client:
@@ -261,15 +261,19 @@ class Component:
         raise NotImplementedError
 
     def boot(self) -> None:
-        self._boots += 1
+        """Start, after a kill if it is running."""
+        self.kill()
         self.since = self._cluster.now()
         context = self._context.copy()
-        context.run(HOST.set, f'{self.name} {self._boots}')
-        self._task = context.run(tasks.start_detached, self.name, self._serve())
+        context.run(HOST.set, f'{self.name} {len(self._runs) + 1}')
+        self._runs.append(context.run(tasks.start_detached, self.name, self._serve()))
 
     def kill(self) -> None:
-        asyncio.get_running_loop().pause(f'{self.name} {self._boots}')
+        asyncio.get_running_loop().pause(f'{self.name} {len(self._runs)}')
         self._cluster.world.net.kill(self._address)
+
+    def power_off(self) -> None:
+        self.kill()
 
 
 class Manager(Component):
@@ -292,17 +296,21 @@ class Node(Component):
         self._config = cluster.site.node_config(name).model_copy(update=settings)
         super().__init__(cluster, name, self._config.listen.partition(':')[0], cluster.servers[1])
         self._env.disk.mkdir(self._config.data_dir / 'pods')
-        self.machine = simulated_machine.SimulatedMachine(self._config, self._env, {}, simulated_machine.Saved())
-        self.machine.driver = _Driver(self._env, self._started)
+        self._machine = simulated_machine.SimulatedMachine(self._config, self._env, {}, simulated_machine.Saved())
+        self._machine.driver = _Driver(self._env, self._started)
 
     async def _serve(self) -> None:
         async with self._client(NODE_USER + self.name) as client:
-            agent = Agent(self._config, self._env, client, KubeletMetrics(), platform=self.machine.platform())
+            agent = Agent(self._config, self._env, client, KubeletMetrics(), platform=self._machine.platform())
             await agent.serve(lambda: None)
 
     def kill(self) -> None:
         super().kill()
-        self._context.run(self.machine.driver.outlive_agent)
+        self._context.run(self._machine.driver.outlive_agent)
+
+    def power_off(self) -> None:
+        self.kill()
+        self._machine.power_off()
 
     def _started(self, uid: str, address: str, is_running: Callable[[], bool]) -> None:
         history = self._cluster.history

@@ -25,7 +25,7 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from kcore.meta.objects import Obj, deleting, get_path, key_of, name_of
-from tests.support.sim.search.cluster import Cluster, Component, Node
+from tests.support.sim.search.cluster import Cluster
 from tests.support.sim.search.history import MANAGER, USER, Change
 from tests.support.sim.search.user import Step, User
 
@@ -151,13 +151,13 @@ class Injection:
         self._cluster.tell(f'FAULT: {self._fault}, at: {self._moment.change}')
         if self._kind == 'lose':
             self._cluster.store.request().transport.abort()
-        elif self._kind in ('kill', 'down'):
+        elif self._kind == 'down':
+            self._component.power_off()
+        elif self._kind == 'kill':
             self._component.kill()
             self._cluster.store.refuses_next = self._target == 'before'
         elif not self._fault.edit:
             self._hold(self._moment.change.plural)
-        if self._kind == 'down' and isinstance(self._component, Node):
-            self._component.machine.power_off()
 
     def _hold(self, plural: str) -> None:
         if self._kind == 'hold':
@@ -191,7 +191,6 @@ class Injection:
         elif self._kind == 'rewind':
             await asyncio.sleep(REWIND_AFTER_S)
             self._cluster.tell(f'FAULT: {self._target} restarts at {self._component.server.name}')
-            self._component.kill()
             self._component.boot()
             await asyncio.sleep(LASTS_S - REWIND_AFTER_S)
         else:

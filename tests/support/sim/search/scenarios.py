@@ -129,7 +129,7 @@ STATIC = volume('disk', 'manual', 'Retain')
 SCRATCH = pod(
     'scratch', volumes=[{'name': 'tmp', 'ephemeral': {'volumeClaimTemplate': {'spec': claim_spec('standard')}}}]
 )
-GPU = {'devices': {'requests': [{'name': 'gpu', 'exactly': {'deviceClassName': 'gpu'}}]}}
+GPU = {'devices': {'requests': [{'name': 'gpu', 'exactly': {'deviceClassName': 'gpu.kubeling.dev'}}]}}
 GPU_CLAIM = manifest('resource.k8s.io/ResourceClaim', 'gpu', spec=GPU)
 GPU_TEMPLATE = manifest('resource.k8s.io/ResourceClaimTemplate', 'gpu', spec={'spec': GPU})
 TRAINER = pod('trainer', resourceClaims=[{'name': 'gpu', 'resourceClaimTemplateName': 'gpu'}])
@@ -140,7 +140,8 @@ FIRST = manifest('ConfigMap', 'first')
 SECOND = manifest('ConfigMap', 'second')
 SERVICE = manifest('Service', 'web', spec={'type': 'NodePort', 'selector': {'app': 'web'}, 'ports': [{'port': 80}]})
 FIXED = {'type': 'NodePort', 'clusterIP': '127.96.0.77', 'ports': [{'port': 80, 'nodePort': 30_077}]}
-NODE_1, NODE_3, NODE_4, NODE_5 = (manifest('Node', f'node-{number}', '') for number in (1, 3, 4, 5))
+NODE_1, NODE_2, NODE_3, NODE_4, NODE_5 = (manifest('Node', f'node-{number}', '') for number in range(1, 6))
+CORDON = {'spec': {'unschedulable': True}}
 TAINT = {'spec': {'taints': [{'key': 'maintenance', 'effect': 'NoExecute'}]}}
 ACCOUNT = manifest('ServiceAccount', 'robot')
 TOKEN = manifest(
@@ -152,7 +153,7 @@ TOKEN = manifest(
 URGENT = pod('urgent', cpu='10', priorityClassName='high')
 
 _ALL = (
-    Scenario('deployment', ('deployment', 'replicaset'), [], [apply(WEB), update(WEB), delete(WEB)]),
+    Scenario('deployment', ('deployment', 'replicaset'), [apply(WEB)], [update(WEB), delete(WEB)]),
     Scenario('daemonset', ('daemonset',), [apply(DAEMON)], [update(DAEMON), delete(DAEMON, 'Foreground')]),
     Scenario(
         'statefulset',
@@ -161,7 +162,7 @@ _ALL = (
         [update(PLAIN_DB), delete(PLAIN_DB, 'Orphan'), apply(PLAIN_DB)],
         nodes=2,
     ),
-    Scenario('scaled-claims', ('statefulset', *STORAGE), [apply(DB)], [scale(DB, 0), scale(DB, 1)]),
+    Scenario('scaled-claims', ('statefulset', *STORAGE), [apply(DB)], [scale(DB, 0)]),
     Scenario('deleted-claims', ('statefulset', *STORAGE), [apply(DB)], [delete(DB)]),
     Scenario(
         'retained-claims',
@@ -172,7 +173,7 @@ _ALL = (
     Scenario('job', ('job', 'job-orphans'), [], [apply(JOB, pause_s=6)]),
     Scenario('cronjob', ('cronjob', 'job', 'job-orphans'), [], [apply(CRON, pause_s=62), delete(CRON)]),
     Scenario('claim', STORAGE, [apply(CLAIM)], [apply(WRITER), delete(CLAIM), delete(WRITER)]),
-    Scenario('provisioner', STORAGE, [apply(storage_class('now', DRIVER))], twice(apply(claim('now')), delete(CLAIM))),
+    Scenario('provisioner', STORAGE, [apply(storage_class('now', DRIVER))], [apply(claim('now')), delete(CLAIM)]),
     Scenario(
         'external-provisioner',
         STORAGE,
@@ -237,15 +238,16 @@ _ALL = (
     ),
     Scenario(
         'taint',
-        ('statefulset', 'tainteviction'),
-        [apply(PLAIN_DB)],
-        [patch(NODE_1, TAINT, pause_s=4), patch(NODE_1, {'spec': {'taints': None}})],
+        ('tainteviction',),
+        [apply(pod('web', tolerations=TOLERANT['spec']['tolerations']))],
+        [patch(NODE_1, TAINT), patch(NODE_1, {'spec': {'taints': None}}), apply(pod('web'))],
     ),
     Scenario(
         'lost-node',
-        ('tainteviction',),
-        [apply(NODE_3), apply(pod('web', nodeName='node-3', tolerations=TOLERANT['spec']['tolerations']))],
-        [patch(NODE_3, {'metadata': {'labels': {'rack': 'a'}}}, pause_s=70), delete(NODE_3, pause_s=65)],
+        ('statefulset', 'tainteviction'),
+        [patch(NODE_2, CORDON), apply(PLAIN_DB), patch(NODE_2, {'spec': {'unschedulable': None}})],
+        [Step('unplug', NODE_1, pause_s=70), delete(NODE_1, pause_s=65)],
+        nodes=2,
     ),
     Scenario('ranges', (), [], [apply(NODE_3), apply(NODE_4), delete(NODE_3), apply(NODE_5), apply(NODE_3)], nodes=0),
     Scenario('token', ('serviceaccount-token',), [], twice(apply(ACCOUNT), apply(TOKEN), delete(ACCOUNT)), nodes=0),

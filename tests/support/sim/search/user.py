@@ -17,13 +17,15 @@ from tests.support.sim.search.history import USER
 PATIENCE_S = 0.2
 """How long a user who re-creates an object waits for its deletion, before forcing that."""
 
+_OPPOSITES = {'apply': 'delete', 'delete': 'apply', 'unplug': 'plug'}
+
 
 class Step(NamedTuple):
-    """One request of a scenario: `apply`, `patch` or `delete`."""
+    """One action of the user: `apply`, `patch`, `delete` or `force` an object; or `unplug` or `plug` a node."""
 
     verb: str
     obj: Obj
-    """The manifest. Within it, a text `uid of KIND/NAME` stands for that object's present uid."""
+    """The manifest. Within it, a text `uid of PLURAL/NAME` stands for the uid of the latest object of that name."""
     detail: Any = None
     """The merge patch, or the propagation policy."""
     pause_s: float = 2.0
@@ -72,6 +74,10 @@ class User:
             await self.client.patch(*target, manifest, namespace, kind='apply', field_manager=USER, force=True)
         elif step.verb == 'patch':
             await self.client.patch(*target, self._with_uids(step.detail), namespace)
+        elif step.verb == 'unplug':
+            self._cluster.components[name_of(step.obj)].power_off()
+        elif step.verb == 'plug':
+            self._cluster.components[name_of(step.obj)].boot()
         elif step.verb == 'force':
             await self.client.delete(*target, namespace, grace_period_s=0)
         else:
@@ -94,7 +100,7 @@ class User:
         before = self.stored(step.obj)
         if step.verb == 'patch':
             return Step('patch', step.obj, _restoring(step.detail, before))
-        return Step('delete' if step.verb == 'apply' else 'apply', step.obj)
+        return Step(_OPPOSITES[step.verb], step.obj)
 
     async def recreate(self, obj: Obj, manifest: Obj | None) -> None:
         """Delete an object, by force if need be. Without a manifest, its controller is to create it again."""
