@@ -12,7 +12,6 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import aclosing
 from contextvars import ContextVar, copy_context
 from dataclasses import replace
-from functools import partial
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
@@ -40,7 +39,7 @@ from kcore.env import Env
 from kcore.env.simulated.loop import HOST
 from kcore.env.simulated.net import NEVER_S
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, get_path, name_of, uid_of
+from kcore.meta.objects import Obj, get_path, uid_of
 from kcore.sim import World
 from knode.agent import simulated_machine
 from knode.agent.core import Agent
@@ -51,7 +50,7 @@ from kubeling.testing import site as users
 from kubeling.testing.journal import CHATTER, parse_key
 from kubeling.testing.world import WATCH_S, InlineDisk
 from tests.support.sim.search import invariants
-from tests.support.sim.search.history import MANAGER, SERVER, USER, Change, History, Run, is_live
+from tests.support.sim.search.history import MANAGER, SERVER, Change, History, Run
 
 WATCH_LAG_S = 0.05
 PORT = 6443
@@ -235,8 +234,8 @@ class _Client(Client):
         history = self.cluster.history
         uid = uid_of(history.objects[r.plural].get(f'{namespace}/{name}' if namespace else name, {}))
         response = await super().delete(r, name, namespace, **options)
-        if options.get('uid') in (None, uid) and is_live(history.present(uid)):
-            self.cluster.report(f'acknowledged deletion: {r.plural}/{name} stays')
+        if options.get('uid') in (None, uid):
+            self.cluster.report(*invariants.judge_deletion(history, uid))
         return response
 
 

@@ -26,11 +26,11 @@ from typing import NamedTuple
 
 from kcore.meta.objects import Obj, deleting, get_path, key_of, name_of
 from tests.support.sim.search.cluster import Cluster
-from tests.support.sim.search.history import MANAGER, USER, Change
+from tests.support.sim.search.history import MANAGER, Change
 from tests.support.sim.search.user import Step, User
 
 LASTS_S = 9.0
-"""How long a disturbance lasts: several steps, but not so long that an API server ends its stale watches."""
+"""How long a disturbance lasts at least, which is several steps. It also outlasts a step that takes longer."""
 REWIND_AFTER_S = 5.0
 EDIT_AFTER_S = 0.01
 """The time between a change and the edit. Watches deliver the change later, so their clients act on an outdated one."""
@@ -66,7 +66,7 @@ class Moment(NamedTuple):
     @property
     def sparing(self) -> Obj | None:
         change = self.change
-        is_dependent = change.plural in ('configmaps', 'persistentvolumeclaims') and get_path(
+        is_dependent = change.plural in ('secrets', 'persistentvolumeclaims') and get_path(
             change.new, 'metadata.ownerReferences'
         )
         return SPARING.get(change.plural, DISOWNING if is_dependent else None) if change.new else None
@@ -194,7 +194,7 @@ class Injection:
             self._component.boot()
             await asyncio.sleep(LASTS_S - REWIND_AFTER_S)
         else:
-            await asyncio.sleep(LASTS_S)
+            await asyncio.sleep(max(LASTS_S, self._moment.undo.pause_s))
         if self._kind == 'down':
             self._component.boot()
         for server in self._cluster.servers:

@@ -25,7 +25,6 @@ from kcore.meta.objects import (
     Obj,
     annotations_of,
     controller_of,
-    deleting,
     finalizers_of,
     get_path,
     is_pod_finished,
@@ -44,6 +43,7 @@ CLAIMS = 'persistentvolumeclaims'
 VOLUMES = 'persistentvolumes'
 POLICY = 'spec.persistentVolumeReclaimPolicy'
 RETENTION = 'spec.persistentVolumeClaimRetentionPolicy'
+OUT_OF_SERVICE = 'node.kubernetes.io/out-of-service'
 REPLACEABLE = ('pods', 'replicasets', 'controllerrevisions', 'endpointslices')
 Complaints = Iterator[str]
 
@@ -57,6 +57,12 @@ def judge_run(history: History, run: Run) -> list[str]:
     return [f'{_title(rule)}: {text}' for rule in OF_RUNS for text in rule(history, run)]
 
 
+def judge_deletion(history: History, uid: str) -> list[str]:
+    """Judge an acknowledged DELETE by the object that had the name when the request began."""
+    obj = history.present(uid)
+    return [f'acknowledged deletion: {name_of(obj)} stays'] if is_live(obj) else []
+
+
 def _title(rule: Callable[..., Complaints]) -> str:
     return rule.__name__.replace('_', ' ')
 
@@ -65,7 +71,7 @@ def released_volume(history: History, step: Change) -> Complaints:
     """A volume is neither released nor deleted while its claim exists, and a retained one is not deleted."""
     if step.plural != VOLUMES:
         return
-    is_given_up = step.deletes or step.sets('status.phase') == 'Released'
+    is_given_up = step.deletes or step.sets('status.phase') in ('Released', 'Failed')
     if is_given_up and history.present(get_path(step.obj, 'spec.claimRef.uid')):
         yield f'the claim of {name_of(step.obj)} exists'
     if step.deletes and all(
@@ -200,19 +206,24 @@ def revoked_token(history: History, step: Change) -> Complaints:
 
 
 def evicted_pod(history: History, step: Change) -> Complaints:
-    """An eviction needs a taint in the pod's lifetime. The pod collector needs a node that is gone or not Ready."""
+    """An eviction needs a taint in the pod's lifetime. The pod collector needs a node that is gone."""
     node = spec_of(step.old).get('nodeName')
     if step.plural != 'pods' or not node:
         return
     if step.controller == 'tainteviction' and step.deletes:
         birth = history.versions[uid_of(step.old)][0]
         later = (c.new for c in history.changes['nodes'] if c.at >= birth.at and name_of(c.obj) == node)
-        taints = (t for n in (*history.just_before(birth, 'nodes', node), *later) for t in spec_of(n).get('taints', ()))
-        if not any(taint['effect'] == 'NoExecute' for taint in taints):
+        if not any(
+            'NoExecute' in _taints(one).values() for one in (*history.just_before(birth, 'nodes', node), *later)
+        ):
             yield f'{node} had no taint while {name_of(step.old)} lived'
     elif step.controller == 'podgc' and not is_pod_finished(step.old):
-        if all(one and not spec_of(one).get('taints') for one in history.just_before(step, 'nodes', node)):
-            yield f'{name_of(step.old)} is collected from the healthy {node}'
+        if all(one and OUT_OF_SERVICE not in _taints(one) for one in history.just_before(step, 'nodes', node)):
+            yield f'{name_of(step.old)} is collected from {node}, which exists'
+
+
+def _taints(node: Obj) -> dict[str, str]:
+    return {taint['key']: taint['effect'] for taint in spec_of(node).get('taints', ())}
 
 
 def unique_holder(history: History, change: Change) -> Complaints:

@@ -74,10 +74,10 @@ def claim(storage_class: str) -> Obj:
     return manifest('PersistentVolumeClaim', 'data', spec=claim_spec(storage_class))
 
 
-def volume(name: str, storage_class: str, policy: str, **more: Any) -> Obj:
+def volume(name: str, storage_class: str, policy: str, metadata: Obj | None = None, **more: Any) -> Obj:
     spec = {'accessModes': ['ReadWriteOnce'], 'capacity': {'storage': '1Gi'}, 'hostPath': {'path': f'/disks/{name}'}}
     spec |= {'storageClassName': storage_class, 'persistentVolumeReclaimPolicy': policy}
-    return manifest('PersistentVolume', name, '', spec=spec | more)
+    return manifest('PersistentVolume', name, '', metadata, spec=spec | more)
 
 
 def storage_class(name: str, provisioner: str, **fields: Any) -> Obj:
@@ -102,7 +102,7 @@ def owned(name: str, *owners: str) -> Obj:
         }
         for o in owners
     ]
-    return manifest('ConfigMap', name, metadata={'ownerReferences': references})
+    return manifest('Secret', name, metadata={'ownerReferences': references})
 
 
 def twice(*steps: Step) -> tuple[Step, ...]:
@@ -125,6 +125,7 @@ CRON = manifest(
 CLAIM = claim('standard')
 WRITER = pod('writer', volumes=[{'name': 'data', 'persistentVolumeClaim': {'claimName': 'data'}}])
 BINDING = {'claimRef': {'namespace': 'default', 'name': 'data', 'uid': 'uid of persistentvolumeclaims/data'}}
+PROVISIONED = {'annotations': {'pv.kubernetes.io/provisioned-by': 'example.com/disks'}}
 STATIC = volume('disk', 'manual', 'Retain')
 SCRATCH = pod(
     'scratch', volumes=[{'name': 'tmp', 'ephemeral': {'volumeClaimTemplate': {'spec': claim_spec('standard')}}}]
@@ -180,7 +181,7 @@ _ALL = (
         [apply(storage_class('external', 'example.com/disks'))],
         [
             step
-            for disk in (volume(name, 'external', 'Delete', **BINDING) for name in ('one', 'two'))
+            for disk in (volume(name, 'external', 'Delete', PROVISIONED, **BINDING) for name in ('one', 'two'))
             for step in (apply(claim('external'), pause_s=1), apply(disk, pause_s=1), delete(CLAIM), delete(disk))
         ],
         nodes=0,

@@ -15,7 +15,7 @@ import shutil
 import traceback
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from contextvars import Context, copy_context
+from contextvars import copy_context
 from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from kclient.errors import ApiError, NotFound, Timeout, Unavailable
+from kclient.errors import ApiError, Timeout, Unavailable
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, key_of, name_of, namespace_of, uid_of
 from kubeling.testing.site import ADMIN
@@ -21,7 +20,7 @@ _OPPOSITES = {'apply': 'delete', 'delete': 'apply', 'unplug': 'plug'}
 
 
 class Step(NamedTuple):
-    """One action of the user: `apply`, `patch`, `delete` or `force` an object; or `unplug` or `plug` a node."""
+    """One action of the user: `apply`, `patch`, `delete`, `force` or `finalize` an object; or `unplug` or `plug` a node."""
 
     verb: str
     obj: Obj
@@ -74,6 +73,8 @@ class User:
             await self.client.patch(*target, manifest, namespace, kind='apply', field_manager=USER, force=True)
         elif step.verb == 'patch':
             await self.client.patch(*target, self._with_uids(step.detail), namespace)
+        elif step.verb == 'finalize':
+            await self.client.update(target[0], step.obj, subresource='finalize')
         elif step.verb == 'unplug':
             self._cluster.components[name_of(step.obj)].power_off()
         elif step.verb == 'plug':
@@ -99,8 +100,8 @@ class User:
         """The step that takes back one which is about to be performed."""
         before = self.stored(step.obj)
         if step.verb == 'patch':
-            return Step('patch', step.obj, _restoring(step.detail, before))
-        return Step(_OPPOSITES[step.verb], step.obj)
+            return Step('patch', step.obj, _restoring(step.detail, before), step.pause_s)
+        return Step(_OPPOSITES[step.verb], step.obj, None, step.pause_s)
 
     async def recreate(self, obj: Obj, manifest: Obj | None) -> None:
         """Delete an object, by force if need be. Without a manifest, its controller is to create it again."""
@@ -110,6 +111,8 @@ class User:
             await asyncio.sleep(PATIENCE_S)
         if self._cluster.history.present(uid):
             await self.attempt(Step('patch', obj, {'metadata': {'uid': uid, 'finalizers': None}}))
+        if self._cluster.history.present(uid) and obj['kind'] == 'Namespace':
+            await self.attempt(Step('finalize', self._cluster.history.present(uid) | {'spec': {}}))
         if manifest:
             await self.attempt(Step('apply', manifest))
 
