@@ -97,6 +97,9 @@ class History:
         """The last version of an object, which may be gone."""
         return self.versions[uid][-1].obj if self.versions[uid] else {}
 
+    def birth(self, obj: Obj) -> Change:
+        return self.versions[uid_of(obj)][0]
+
     def deletion(self, uid: str) -> Change | None:
         return next((change for change in self.versions[uid] if change.deletes), None)
 
@@ -112,7 +115,7 @@ class History:
     def throughout(self, step: Change, plural: str) -> Iterator[Obj]:
         """The present objects of a resource that every list just before a step would have had."""
         for obj in self.objects[plural].values():
-            if self.versions[uid_of(obj)][0].at < step.asked_at - JUST_BEFORE_S:
+            if self.birth(obj).at < step.asked_at - JUST_BEFORE_S:
                 yield obj
 
 

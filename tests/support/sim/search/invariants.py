@@ -74,9 +74,8 @@ def released_volume(history: History, step: Change) -> Complaints:
     is_given_up = step.deletes or step.sets('status.phase') in ('Released', 'Failed')
     if is_given_up and history.present(get_path(step.obj, 'spec.claimRef.uid')):
         yield f'the claim of {name_of(step.obj)} exists'
-    if step.deletes and all(
-        get_path(v, POLICY) != 'Delete' for v in history.just_before(step, VOLUMES, key_of(step.obj))
-    ):
+    policies = [get_path(volume, POLICY) for volume in history.just_before(step, VOLUMES, key_of(step.obj))]
+    if step.deletes and 'Delete' not in policies:
         yield f'{name_of(step.obj)} is deleted against its policy'
 
 
@@ -115,11 +114,11 @@ def collected_object(history: History, step: Change) -> Complaints:
         yield f'{what} has no owner'
     for uid in owners:
         deletion = history.deletion(uid)
+        is_orphaned = deletion and 'orphan' in finalizers_of(deletion.new) and history.birth(step.obj).at < deletion.at
         if is_live(history.present(uid)):
             yield f'{what} has a live owner'
-        elif deletion and 'orphan' in finalizers_of(deletion.new) and step.plural not in REPLACEABLE:
-            if history.versions[uid_of(step.obj)][0].at < deletion.at:
-                yield f'{what} was to be orphaned'
+        elif is_orphaned and step.plural not in REPLACEABLE:
+            yield f'{what} was to be orphaned'
 
 
 def claim_of_ordinal(history: History, step: Change) -> Complaints:
@@ -168,16 +167,14 @@ def _is_placed(history: History, step: Change, pod: Obj) -> bool:
 
 def emptied_namespace(history: History, step: Change) -> Complaints:
     """Only a terminating namespace is emptied, and it goes only when it is empty."""
-    if (
-        step.plural == 'namespaces'
-        and get_path(step.old, 'spec.finalizers')
-        and not get_path(step.new, 'spec.finalizers')
-    ):
+    is_finalized = spec_of(step.old).get('finalizers') and not spec_of(step.new).get('finalizers')
+    if step.plural == 'namespaces' and is_finalized:
         for plural in list(history.objects):
             left = (obj for obj in history.throughout(step, plural) if namespace_of(obj) == name_of(step.obj))
             yield from (f'{plural}/{name_of(obj)} is left in {name_of(step.obj)}' for obj in left)
     elif step.controller == 'namespace' and step.deletes:
-        if all(map(is_live, history.just_before(step, 'namespaces', namespace_of(step.obj)))):
+        namespaces = history.just_before(step, 'namespaces', namespace_of(step.obj))
+        if all(map(is_live, namespaces)):
             yield f'{step.plural}/{name_of(step.obj)} is deleted from a live namespace'
 
 
@@ -192,7 +189,8 @@ def expired_job(history: History, step: Change) -> Complaints:
         return parse_time(ends[0]['lastTransitionTime']) <= EPOCH + timedelta(seconds=step.at - ttl_s + JUST_BEFORE_S)
 
     if step.plural == 'jobs' and step.controller == 'job' and step.deletes:
-        if not any(map(has_expired, history.just_before(step, 'jobs', key_of(step.obj)))):
+        jobs = history.just_before(step, 'jobs', key_of(step.obj))
+        if not any(map(has_expired, jobs)):
             yield f'{name_of(step.obj)} has time to live'
 
 
@@ -211,14 +209,14 @@ def evicted_pod(history: History, step: Change) -> Complaints:
     if step.plural != 'pods' or not node:
         return
     if step.controller == 'tainteviction' and step.deletes:
-        birth = history.versions[uid_of(step.old)][0]
-        later = (c.new for c in history.changes['nodes'] if c.at >= birth.at and name_of(c.obj) == node)
-        if not any(
-            'NoExecute' in _taints(one).values() for one in (*history.just_before(birth, 'nodes', node), *later)
-        ):
+        birth = history.birth(step.old)
+        nodes = history.just_before(birth, 'nodes', node)
+        nodes += [c.new for c in history.changes['nodes'] if c.at >= birth.at and name_of(c.obj) == node]
+        if not any('NoExecute' in _taints(one).values() for one in nodes):
             yield f'{node} had no taint while {name_of(step.old)} lived'
     elif step.controller == 'podgc' and not is_pod_finished(step.old):
-        if all(one and OUT_OF_SERVICE not in _taints(one) for one in history.just_before(step, 'nodes', node)):
+        nodes = history.just_before(step, 'nodes', node)
+        if all(one and OUT_OF_SERVICE not in _taints(one) for one in nodes):
             yield f'{name_of(step.old)} is collected from {node}, which exists'
 
 
@@ -247,7 +245,7 @@ def deleted_pod(history: History, run: Run) -> Complaints:
     """An agent starts no container of a pod that was deleted before the agent began."""
     deletion = history.deletion(uid_of(run.pod))
     if deletion and deletion.at <= run.agent_since:
-        yield f'{run.node} starts {name_of(run.pod)}, which is {"terminating" if history.present(uid_of(run.pod)) else "gone"}'
+        yield f'{run.node} starts {name_of(run.pod)}'
 
 
 def single_run(history: History, run: Run) -> Complaints:

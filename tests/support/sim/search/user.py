@@ -20,7 +20,7 @@ _OPPOSITES = {'apply': 'delete', 'delete': 'apply', 'unplug': 'plug'}
 
 
 class Step(NamedTuple):
-    """One action of the user: `apply`, `patch`, `delete`, `force` or `finalize` an object; or `unplug` or `plug` a node."""
+    """An action of the user: `apply`, `patch`, `delete`, `force` or `finalize` an object; `unplug` or `plug` a node."""
 
     verb: str
     obj: Obj
