@@ -103,6 +103,10 @@ class History:
     def deletion(self, uid: str) -> Change | None:
         return next((change for change in self.versions[uid] if change.deletes), None)
 
+    def is_forced(self, uid: str) -> bool:
+        """Whether the user has removed an object, rather than the component that was to finish its deletion."""
+        return any(change.author == USER and not change.new for change in self.versions[uid])
+
     def just_before(self, step: Change, plural: str, key: str) -> list[Obj]:
         """All that a read of a name could have returned just before a step. An empty object stands for none."""
         found: list[Obj] = [{}]

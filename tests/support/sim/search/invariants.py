@@ -9,6 +9,7 @@ Where the lines are drawn:
   taint was removed. But an eviction must not hit a pod that never had the reason.
 - The user may force a step. Who removes a claim's protection gives up its `Delete` volume, though not a `Recycle` one
   under a running pod. Who forces the deletion of a pod, or deletes its Node, vouches that it does not run.
+  Who removes an owner's finalizer gives up the orphaning.
 - The collector deletes a StatefulSet's claims with their owner. So what counts is the deletion of that owner: of a pod
   by the controller, or of the set by the user, with a policy that the controller had acknowledged.
 """
@@ -117,7 +118,7 @@ def collected_object(history: History, step: Change) -> Complaints:
         is_orphaned = deletion and 'orphan' in finalizers_of(deletion.new) and history.birth(step.obj).at < deletion.at
         if is_live(history.present(uid)):
             yield f'{what} has a live owner'
-        elif is_orphaned and step.plural not in REPLACEABLE:
+        elif is_orphaned and not history.is_forced(uid) and step.plural not in REPLACEABLE:
             yield f'{what} was to be orphaned'
 
 
@@ -258,8 +259,7 @@ def single_ordinal(history: History, run: Run) -> Complaints:
     """No two containers of one ordinal run at once, unless the user has vouched that one of them does not run."""
 
     def is_vouched_for(one: Run) -> bool:
-        changes = history.versions[uid_of(one.pod)]
-        if any(c.author == USER and not c.new for c in changes):
+        if history.is_forced(uid_of(one.pod)):
             return True
         return any(c.author == USER and c.deletes and name_of(c.old) == one.node for c in history.changes['nodes'])
 
