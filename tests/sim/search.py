@@ -38,7 +38,7 @@ def main() -> int:
             outcomes += found
             failed = sum(bool(outcome.violations) for outcome in found)
             print(
-                f'{scenario.name}: {len(found)} trials, {failed} failed, {time.monotonic() - began:.0f}',
+                f'{scenario.name}: {len(found)} trials, {failed} failed',
                 file=sys.stderr,
                 flush=True,
             )

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from kcore.meta.objects import (
     Obj,
+    condition_is,
     controller_of,
     deleting,
     get_path,
@@ -44,7 +45,10 @@ def _leftovers(history: History) -> Iterator[str]:
 
 
 def _is_in_use(history: History, plural: str, obj: Obj) -> bool:
-    """Whether a protection finalizer rightly keeps an object."""
+    """Whether a terminating object rightly stays: it is protected, or it is a pod whose node may still run it."""
+    if plural == 'pods':
+        node = history.objects['nodes'].get(spec_of(obj).get('nodeName'))
+        return bool(node) and not condition_is(node, 'Ready')
     if plural == VOLUMES:
         return bool(history.present(get_path(obj, 'spec.claimRef.uid')))
     return plural in (CLAIMS, 'resourceclaims') and bool(history.objects['pods'])
@@ -69,10 +73,12 @@ def _image(pod: Obj) -> str:
 
 
 def _is_blocked(history: History) -> bool:
-    """Whether the user has left a state in which a pod may have no place: a taint, no node, or a lost volume."""
+    """Whether the user has left a state in which a pod may have no place: a taint, a lost node or a lost volume."""
     nodes = history.objects['nodes'].values()
     is_tainted = any(t['key'] == 'maintenance' for node in nodes for t in spec_of(node).get('taints', ()))
-    return is_tainted or not nodes or any(status_of(c).get('phase') == 'Lost' for c in history.objects[CLAIMS].values())
+    has_lost_node = not nodes or not all(condition_is(node, 'Ready') for node in nodes)
+    has_lost_volume = any(status_of(claim).get('phase') == 'Lost' for claim in history.objects[CLAIMS].values())
+    return is_tainted or has_lost_node or has_lost_volume
 
 
 def _containers(history: History) -> Iterator[str]:

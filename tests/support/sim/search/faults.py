@@ -5,17 +5,20 @@ A fault has a disturbance, an edit by the user, or both. Its name joins theirs w
 | disturbance | what happens |
 |---|---|
 | `hold-COMPONENT` | Its watch of the resource stands still, from the change on. With an edit, from the edit on. |
-| `lag-SERVER` | The same for the whole cache of an API server. |
+| `lag-SERVER` | The whole cache of an API server stands still, from the change on. |
 | `rewind-COMPONENT` | The other API server lags, and later the component restarts and connects to that one. |
 | `kill-before`, `kill-after` | The author is killed before or after the commit, and starts again at once. |
 | `lose` | The author gets no response. |
-| `down-COMPONENT` | It is killed after the commit, and stays down. A node also loses its containers. |
+| `down-COMPONENT` | It is killed at the commit, and stays down. A node also loses its containers. |
 
 | edit | what the user does just after the change |
 |---|---|
 | `undo` | takes back the last step |
 | `recreate` | deletes the changed object by force, and creates it again under its name |
 | `spare` | edits the changed object so that it is to be kept, as `SPARING` says |
+
+Each edit is tried alone, with `hold` and with `down`. Without an edit, `down` and `rewind` are tried where an object
+begins or ends. A change that only reports a workload's status or a store's free space gets no fault.
 """
 
 from __future__ import annotations

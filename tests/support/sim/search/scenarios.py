@@ -105,10 +105,6 @@ def owned(name: str, *owners: str) -> Obj:
     return manifest('Secret', name, metadata={'ownerReferences': references})
 
 
-def twice(*steps: Step) -> tuple[Step, ...]:
-    return steps * 2
-
-
 WEB = workload('Deployment', 'web', replicas=1, revisionHistoryLimit=0)
 DAEMON = workload('DaemonSet', 'daemon')
 DB = database(1, 'Delete')
@@ -251,7 +247,7 @@ _ALL = (
         nodes=2,
     ),
     Scenario('ranges', (), [], [apply(NODE_3), apply(NODE_4), delete(NODE_3), apply(NODE_5), apply(NODE_3)], nodes=0),
-    Scenario('token', ('serviceaccount-token',), [], twice(apply(ACCOUNT), apply(TOKEN), delete(ACCOUNT)), nodes=0),
+    Scenario('token', ('serviceaccount-token',), [], [apply(ACCOUNT), apply(TOKEN), delete(ACCOUNT)] * 2, nodes=0),
     Scenario(
         'preemption',
         (),

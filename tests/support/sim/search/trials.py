@@ -66,7 +66,10 @@ class Outcome(NamedTuple):
 
 
 def search(scenario: Scenario, selection: Selection) -> list[Outcome]:
-    """Run the selected trials of a scenario. The first outcome is that of the run without a fault."""
+    """Run the selected trials of a scenario. The first outcome is that of the run without a fault.
+
+    It changes how the process logs and collects garbage, so the process should do nothing else.
+    """
     gc.collect()  # a fork's cost grows with the memory
     gc.disable()  # in a trial, a collection would run the `finally` blocks of killed components
     _log_errors_to(print)

@@ -228,7 +228,7 @@ def test_two_running_pods_do_not_have_one_address(made):
 
 
 def test_a_cluster_with_work_left_has_not_converged(made):
-    made.put('nodes', 'node-1')
+    made.put('nodes', 'node-1', status={'conditions': [{'type': 'Ready', 'status': 'True'}]})
     made.put('pods', 'gone', {'restartPolicy': 'Always'})
     made.start('gone')
     assert unfinished(made.history) == []
