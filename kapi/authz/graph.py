@@ -1,5 +1,6 @@
 """Which objects a node needs: its pods, what they refer to, the volumes of their claims, and those volumes' Secrets.
 
+A node also needs the PersistentVolumes whose files it is to delete, because it reads them once more before that.
 The references are indexed as the watch cache changes, so a decision is a look-up.
 Source: plugin/pkg/auth/authorizer/node/graph.go.
 """
@@ -12,6 +13,7 @@ from collections.abc import Callable, Collection, Iterator
 from kapi.storage.cache import Cache
 from kapi.storage.entries import Entry
 from kapi.storage.follower import Follower
+from kcore.contracts.localvolumes import LOCALVOLUMES
 from kcore.meta.objects import Obj, annotations_of, spec_of, status_of
 from kcore.meta.podrefs import named_in
 
@@ -29,6 +31,7 @@ class NodeGraph:
         self._cache = cache
         self._pods = _Index(cache, '/registry/pods/', _pod_edges)
         self._volumes = _Index(cache, VOLUMES, _volume_edges)
+        self._reclaimed = _Index(cache, f'/registry/{LOCALVOLUMES.group}/{LOCALVOLUMES.plural}/', _reclaim_edges)
 
     async def leads(self, node: str, resource: str, namespace: str, name: str) -> bool:
         """Whether a chain of references leads from the node to the object."""
@@ -39,7 +42,10 @@ class NodeGraph:
         claims = self._pods.targets((node, 'persistentvolumeclaims'))
         if resource == 'persistentvolumes' and not namespace:
             entry = self._cache.peek(VOLUMES + name)
-            return entry is not None and _claim_of(entry.obj) in claims
+            if entry is not None and _claim_of(entry.obj) in claims:
+                return True
+            await self._reclaimed.follower.catch_up()
+            return ('', name) in self._reclaimed.targets((node, resource))
         return resource == 'secrets' and any((namespace, name) in self._volumes.targets(claim) for claim in claims)
 
 
@@ -99,6 +105,16 @@ def _needed_by(pod: Obj) -> Iterator[tuple[str, str]]:
             yield 'resourceclaims', claim['resourceClaimName']
     if spec.get('serviceAccountName'):
         yield 'serviceaccounts', spec['serviceAccountName']
+
+
+def _reclaim_edges(local: Obj) -> Iterator[Edge]:
+    """The edge from a LocalVolume's node to the PersistentVolume whose files it is to delete or recycle."""
+    spec = spec_of(local)
+    source = spec.get('nodeName', ''), 'persistentvolumes'
+    if spec.get('deleted'):
+        yield source, ('', local['metadata']['name'])
+    elif spec.get('recycle'):
+        yield source, ('', spec.get('owner', ''))
 
 
 def _claim_of(volume: Obj) -> Vertex:

@@ -7,7 +7,7 @@ writes its spec, and a node of that store does the work and writes its status.
 from __future__ import annotations
 
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, annotations_of, get_path, labels_of
+from kcore.meta.objects import Obj, annotations_of, get_path, labels_of, uid_of
 
 LOCALVOLUMES = Resource('storage.kubeling.dev', 'v1', 'localvolumes', 'LocalVolume', namespaced=False, optional=True)
 SNAPSHOTCONTENTS = Resource(
@@ -43,6 +43,11 @@ def claim_key(volume: Obj) -> str:
     """The key of the claim that a PersistentVolume is reserved for, or empty."""
     ref = get_path(volume, 'spec.claimRef')
     return f'{ref.get("namespace")}/{ref.get("name")}' if ref else ''
+
+
+def recycling_prefix(volume: Obj) -> str:
+    """The start of the names of the LocalVolumes that order a PersistentVolume to be emptied of its last claim."""
+    return f'recycle-{uid_of(volume)}-{get_path(volume, "spec.claimRef.uid")}-'
 
 
 def shown(size: int) -> str:

@@ -61,13 +61,15 @@ def rm(session: Session, name: str) -> None:
     for volume in _list(session, PERSISTENTVOLUMES.path()):
         if name == name_of(volume) or name in directory_of(volume).split('/'):
             raise CommandError(f'PersistentVolume {name_of(volume)} uses these data; delete it first')
+    if local['spec'].get('snapshot'):
+        session.http.get(SNAPSHOTCONTENTS.path())  # fails if they are not served, and one of them may need these data
     status = _status(local, None, name in _snapshot_handles(session))
     if status not in ('Retained', 'Deleting'):
         raise CommandError(f'{name} belongs to {local["spec"].get("owner")}: its status is {status}, not Retained')
     session.http.call(
         'PATCH',
         LOCALVOLUMES.path(name=name),
-        body={'spec': {'deleted': True}},
+        body={'metadata': {'resourceVersion': local['metadata']['resourceVersion']}, 'spec': {'deleted': True}},
         headers={'Content-Type': 'application/merge-patch+json'},
     )
     say(f'{name} is being deleted')

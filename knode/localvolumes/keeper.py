@@ -162,18 +162,19 @@ class VolumeKeeper:
         root = self._root
         path = self.store.data(name_of(volume)) if call[0] == 'delete' else str(call[1])
         if call[0] == 'delete' or root is None or path.startswith(f'{self.store.root}/'):
-            return await self._objection(path) or (await perform(call))[0]
+            return await self._objection(volume, path) or (await perform(call))[0]
         keep = [*self._kept(), *map(str, root.mount_points())]
         try:
             async with root.open(path) as found:
-                objection = await self._objection(str(root.outside(found.path)))
+                objection = await self._objection(volume, str(root.outside(found.path)))
                 return objection or (await perform(('recycle', found.pinned, keep), fds=[found.fd]))[0]
         except FileNotFoundError:  # no pod has used it on this node
             return {}
 
-    async def _objection(self, directory: str) -> Obj:
+    async def _objection(self, volume: Obj, directory: str) -> Obj:
         """The status that says why a directory's files have to stay; empty if they may be deleted now."""
         reason = reclaiming.objection_of_pods(directory, [self._config.data_dir, *self.store.agents()], self._env)
+        reason = reason or await reclaiming.objection_of_api(self._client, volume)
         return {'error': reason} if reason else {}
 
     def _kept(self) -> list[str]:

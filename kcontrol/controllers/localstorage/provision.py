@@ -25,6 +25,7 @@ from kcontrol.controllers.localstorage.stores import (
     is_ready,
     order,
     set_finalizer,
+    spare,
     usage,
 )
 from kcontrol.controllers.volumebinder.plan import PROVISIONED_BY, PROVISIONER, needs_growth
@@ -216,8 +217,10 @@ async def _keep(c: Ctx, volume: Obj, local: Obj | None) -> Result | None:
     doomed = volume['spec'].get('persistentVolumeReclaimPolicy') == 'Delete'
     if deleting(volume) and claim is None and phase != 'Bound':
         await confirm_released(c, volume)
-        local = await read(c.client, LOCALVOLUMES, name) if doomed else None
-        if local and not await discard(c, local):
+        local = await read(c.client, LOCALVOLUMES, name)
+        if local and not doomed:
+            await spare(c, local)
+        elif local and not await discard(c, local):
             error = status_of(local).get('error')
             if error:
                 c.event(volume, 'Warning', 'VolumeFailedDelete', error)
@@ -230,6 +233,7 @@ async def _keep(c: Ctx, volume: Obj, local: Obj | None) -> Result | None:
             c.event(volume, 'Warning', 'VolumeConditionAbnormal', str(e))
             return RETRY
     elif claim is not None:
+        await spare(c, local)
         _report_condition(c, claim, local)
         return await _expand(c, claim, volume, local) if needs_growth(claim) else None
     elif doomed and uid and phase == 'Released':

@@ -17,7 +17,15 @@ from kcontrol.controllers.localstorage.released import VolumeInUse, confirm_unus
 from kcontrol.controllers.localstorage.stores import RETRY, VolumeRefusal, is_ready, nodes_of, order
 from kcontrol.controllers.volumebinder.plan import recycled_directory
 from kcontrol.volumes import BY_CONTROLLER, admits, by_used_claim
-from kcore.contracts.localvolumes import LOCALVOLUMES, OWN_ROOT, STORE, claim_key, store_of, store_of_node
+from kcore.contracts.localvolumes import (
+    LOCALVOLUMES,
+    OWN_ROOT,
+    STORE,
+    claim_key,
+    recycling_prefix,
+    store_of,
+    store_of_node,
+)
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from kcore.meta.objects import (
     Obj,
@@ -61,7 +69,7 @@ async def reconcile(c: Ctx, name: str) -> Result | None:
         return await _reconcile_export(c, volume)
     uid = get_path(volume, 'spec.claimRef.uid')
     applies = uid and get_path(volume, 'spec.persistentVolumeReclaimPolicy') == 'Recycle' and recycled_directory(volume)
-    prefix = f'recycle-{uid_of(volume)}-{uid}-'
+    prefix = recycling_prefix(volume)
     for local in c.indexed(LOCALVOLUMES, _recycled, name):
         if not applies or not name_of(local).startswith(prefix):
             await c.delete(LOCALVOLUMES, local)

@@ -21,6 +21,7 @@ from kcontrol.controllers.localstorage.stores import (
     is_ready,
     order,
     set_finalizer,
+    spare,
 )
 from kcontrol.paging import objects
 from kcore.contracts.localvolumes import DRIVER, LOCALVOLUMES
@@ -274,7 +275,9 @@ async def _delete_content(c: Ctx, content: Obj) -> Result | None:
     if local is not None:
         await confirm(c.client, CONTENTS, content)
         doomed = content['spec']['deletionPolicy'] == 'Delete' and local['spec'].get('snapshot')
-        if doomed and not await discard(c, local):
+        if not doomed:
+            await spare(c, local)
+        elif not await discard(c, local):
             return RETRY
         await hand_over(c, local)
     await set_finalizer(c, CONTENTS, content, FINALIZER, present=False)

@@ -103,6 +103,12 @@ async def discard(c: Ctx, local: Obj) -> bool:
     return not nodes_of(c, store)
 
 
+async def spare(c: Ctx, local: Obj) -> None:
+    """Withdraw the request to delete a LocalVolume's data. Its node may have been away, and not have begun."""
+    if local['spec'].get('deleted') and status_of(local).get('phase') != 'Deleted':
+        await c.patch(LOCALVOLUMES, local, {'spec': {'deleted': None}})
+
+
 async def set_finalizer(c: Ctx, r: Resource, obj: Obj, finalizer: str, *, present: bool) -> Obj:
     held = finalizers_of(obj)
     if (finalizer in held) == present:

@@ -22,6 +22,7 @@ from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS as CLAIMS
 from kcore.meta.gvk import PERSISTENTVOLUMES as VOLUMES
 from kcore.meta.gvk import VOLUMEATTRIBUTESCLASSES as CLASSES
 from kcore.meta.objects import condition_is, name_of
+from kcore.tasks import stop
 from knode.localvolumes import keeper, operations, trees
 from knode.localvolumes.store import Store
 from knode.node.config import NodeConfig
@@ -41,6 +42,7 @@ class Site:
         self.api = plane.admin
         self.root = root
         self.agents = {}
+        self.manager = None
 
     async def node(self, name, **labels):
         status = {'allocatable': {'pods': '99'}, 'conditions': [{'type': 'Ready', 'status': 'True'}]}
@@ -141,6 +143,7 @@ def play(tmp_path, monkeypatch):
         site = Site(plane, tmp_path)
         await site.make(SERVICEACCOUNTS, 'default')
         await plane.controllers(*RUNNING)
+        site.manager = plane._tasks[-1]
         plane.start(run_scheduler(plane.client('scheduler'), plane.env))
         for name, capacity in (('a1', '10Gi'), ('a2', '10Gi'), ('b', '20Gi')):
             await site.node(name)
@@ -225,6 +228,46 @@ def test_the_files_stay_while_a_pod_that_the_api_has_forgotten_may_still_have_th
         (pod / STATE_FILE).unlink()
         await asyncio.sleep(keeper.RETRY_CAP_S)
         assert not file.exists()
+
+
+@pytest.mark.parametrize(
+    ('policy', 'edit'),
+    [
+        ('Delete', {'persistentVolumeReclaimPolicy': 'Retain'}),
+        ('Recycle', {'persistentVolumeReclaimPolicy': 'Retain'}),
+        ('Recycle', {'claimRef': {'uid': 'another'}}),
+    ],
+)
+def test_a_returning_node_keeps_the_files_of_a_volume_that_was_edited_after_its_order(play, policy, edit):
+    @play
+    async def _(site):
+        file = await site.hand_made() if policy == 'Recycle' else await site.filled()
+        volume = await site.volume('c')
+        for name in ('a1', 'a2'):
+            site.agents[name].cancel()
+        await site.delete(CLAIMS, 'c')
+        await stop(site.manager)  # only the node can notice the edit
+        await site.patch(VOLUMES, volume, **edit)
+        site.agent('a1', 'a', '10Gi')
+        await asyncio.sleep(2)
+        [order] = (await site.api.list(LOCALVOLUMES)).items
+        assert f'PersistentVolume {volume} has changed' in order['status']['error']
+        assert file.read_text() == 'first'
+
+
+def test_a_volume_that_is_set_to_retain_while_its_node_is_away_keeps_its_files(play):
+    @play
+    async def _(site):
+        file = await site.filled()
+        volume = await site.volume('c')
+        for name in ('a1', 'a2'):
+            site.agents[name].cancel()
+        await site.delete(CLAIMS, 'c')
+        await site.patch(VOLUMES, volume, persistentVolumeReclaimPolicy='Retain')
+        assert not (await site.api.list(VOLUMES)).items
+        site.agent('a1', 'a', '10Gi')
+        await asyncio.sleep(10)
+        assert file.read_text() == 'first'
 
 
 def test_a_pod_recycles_an_nfs_volume_which_is_available_only_once_that_pod_has_succeeded(play):

@@ -6,6 +6,7 @@ kind: ClusterRole
 metadata: {name: 'kubeling:node-agent'}
 rules:
   - {verbs: [get, list, watch], apiGroups: [''], resources: [namespaces, nodes]}
+  - {verbs: [get], apiGroups: [''], resources: [persistentvolumes]}
   - {verbs: [get, list, watch], apiGroups: [discovery.k8s.io], resources: [endpointslices]}
   - {verbs: [get, list, watch], apiGroups: [networking.k8s.io], resources: [networkpolicies]}
   - {verbs: [get, list, watch], apiGroups: [storage.k8s.io], resources: [storageclasses]}

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from importlib.resources import files
 from typing import Any
 
 import pytest
+import yaml
 
+from kcore.contracts.localvolumes import LOCALVOLUMES
+from scripts.lab.waiting import until
 from tests.support.hush import hushed
+from tests.support.kapi.crd.fixtures import acting
 
 CORE = '/api/v1/namespaces/default'
 
@@ -54,6 +59,26 @@ async def test_a_node_reads_only_the_objects_that_its_pods_refer_to(nodes: Any) 
         assert (await one.get(f'{CORE}/{path}')).status == 403, path
     assert (await one.get(f'{CORE}/secrets?fieldSelector=metadata.name%3Dsa')).status == 200
     assert (await one.put(f'{CORE}/secrets/sa', {'metadata': {'name': 'sa'}})).status == 403
+
+
+async def test_a_node_reads_the_persistent_volumes_whose_files_it_is_to_delete(
+    nodes: Any, api: Any, world: Any
+) -> None:
+    one, two = nodes
+    addon = yaml.safe_load_all(files('kapi.addons').joinpath('storage.yaml').read_text())
+    [definition] = (obj for obj in addon if obj['kind'] == 'CustomResourceDefinition')
+    async with acting(world.server):
+        await api.post('/apis/apiextensions.k8s.io/v1/customresourcedefinitions', definition)
+        await until(lambda: api.get(LOCALVOLUMES.path()), lambda response: response.status == 200)
+    orders = {'kept': {}, 'deleted': {'deleted': True}, 'order': {'recycle': '/old', 'owner': 'recycled'}}
+    for name, spec in orders.items():
+        local = {'apiVersion': LOCALVOLUMES.api_version, 'kind': LOCALVOLUMES.kind, 'metadata': {'name': name}}
+        assert (
+            await api.post(LOCALVOLUMES.path(), local | {'spec': {'store': 's', 'nodeName': 'n1', **spec}})
+        ).status == 201
+    for name, status in (('kept', 403), ('deleted', 404), ('order', 403), ('recycled', 404)):
+        assert (await one.get(f'/api/v1/persistentvolumes/{name}')).status == status, name
+        assert (await two.get(f'/api/v1/persistentvolumes/{name}')).status == 403, name
 
 
 async def test_a_node_reads_the_attachments_and_secrets_of_its_own_csi_volumes(nodes: Any, api: Any) -> None:
