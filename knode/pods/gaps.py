@@ -13,6 +13,7 @@ from knode.runtime.facts import Facts
 GAP_OF_EVENT: Mapping[str, Gap] = {
     'SecurityNotEnforced': Gap.SECURITY_CONTEXT,
     'SysctlNotSet': Gap.SECURITY_CONTEXT,
+    'MountOptionsIgnored': Gap.SECURITY_CONTEXT,
     'FilesWithoutOwner': Gap.FILE_PERMISSIONS,
     'SharedFiles': Gap.ISOLATION,
     'SharedNetwork': Gap.ISOLATION,

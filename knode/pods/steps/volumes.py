@@ -17,6 +17,7 @@ from knode.pods.expand import expand, names
 from knode.pods.host import Host
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
+from knode.pods.volumes import claims, mount_options
 from knode.pods.volumes.mountable import CONTENT_KINDS
 from knode.pods.volumes.pinned import pin
 from knode.pods.volumes.types.content import credential_users
@@ -57,6 +58,8 @@ class Mounts:
             variable = f'KUBELING_MOUNT_{m["name"].upper().replace("-", "_")}'
             env[variable] = m['mountPath'] if spec.layer else str(state.paths.volumes / m['name'] / sub)
             mount = _mount(state, m, volume, sub)
+            if claims.name_of(state.pod, volume):
+                mount = mount_options.applied_to(mount, self._host.env.disk, state, m['name'])
             if can.is_traced:
                 mount = _with_owners(mount, state.pod, volume)
             image = container.volume_images.get(m['name'])

@@ -13,9 +13,8 @@ from knode.pods.state import PodState
 from knode.pods.volumes import claims
 from knode.pods.volumes.types.csi import csi
 from knode.pods.volumes.types.empty_dir import empty_dir
-from knode.pods.volumes.types.groups import apply_group, first_use
 from knode.pods.volumes.types.host_path import mount, of_machine
-from knode.pods.volumes.types.local import local
+from knode.pods.volumes.types.local import directory, local
 from knode.pods.volumes.types.nfs import nfs
 from knode.pods.volumes.types.volume import Volume, named_in
 
@@ -85,7 +84,7 @@ async def _set_up(volume: Volume, persistent: Obj) -> None:
     elif 'hostPath' in spec:
         await mount(volume, spec['hostPath'])
     elif 'local' in spec and store_of(persistent):
-        await _of_store(volume, name, spec['local']['path'])
+        await _of_store(volume, persistent)
     elif 'local' in spec:
         await local(volume, persistent)
     elif 'nfs' in spec:
@@ -94,12 +93,10 @@ async def _set_up(volume: Volume, persistent: Obj) -> None:
         raise VolumeError(f'persistent volume "{name}": only hostPath, local, nfs and csi are supported by this node')
 
 
-async def _of_store(volume: Volume, name: str, first_path: str) -> None:
+async def _of_store(volume: Volume, persistent: Obj) -> None:
     """Set up a volume of the built-in provisioner. The path in its spec is out of date once the store was moved."""
-    path = volume.host.store.data(name) if volume.host.store is not None else first_path
+    name = name_of(persistent)
+    path = volume.host.store.data(name) if volume.host.store is not None else persistent['spec']['local']['path']
     if not volume.host.env.disk.exists(Path(path)):
         raise VolumeError(f'path "{path}" of persistent volume "{name}" does not exist on this node')
-    async with first_use(volume, Path(path)) as is_first:
-        if is_first:
-            await apply_group(volume, path)
-        volume.lead_to(of_machine(Path(path), 'Directory'))
+    await directory(volume, persistent, of_machine(Path(path), 'Directory'))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import stat
 from functools import partial
@@ -10,7 +11,7 @@ from pathlib import Path
 from kcore.meta.objects import Obj, get_path
 from knode.localvolumes import disks
 from knode.node.errors import VolumeError
-from knode.pods.volumes import claims
+from knode.pods.volumes import claims, mount_options
 from knode.pods.volumes.filesystems import FileSystem, as_root
 from knode.pods.volumes.local import disk_of, find
 from knode.pods.volumes.types.groups import apply_group, checks_every_file, first_use
@@ -24,7 +25,7 @@ async def local(volume: Volume, persistent: Obj) -> None:
         check_device(path, found)
         volume.lead_to(target)
     elif stat.S_ISDIR(found.st_mode):
-        await _directory(volume, path, target)
+        await directory(volume, persistent, target, path)
     elif not stat.S_ISBLK(found.st_mode):
         raise VolumeError(f'{path}: only directory and block device are supported')
     elif volume.is_used:  # a kubelet does not format a disk that no container uses
@@ -39,13 +40,17 @@ def check_device(path: str, found: os.stat_result) -> None:
         raise VolumeError(f"the agent's user does not own the block device {path}. Change its owner, or run as root")
 
 
-async def _directory(volume: Volume, path: str, target: Path) -> None:
-    root = volume.host.node_root
+async def directory(volume: Volume, persistent: Obj, target: Path, in_node: str = '') -> None:
+    """Set up a directory with its `mountOptions` and the pod's `fsGroup`.
+
+    in_node:  its path in the node's root directory, if it lies there.
+    """
+    options = mount_options.options_of(persistent)
+    mount_options.keep(volume.host, volume.state, volume.spec['name'], options)
+    root = volume.host.node_root if in_node else None
     async with first_use(volume, target) as is_first:
-        if is_first and root is None:
-            await apply_group(volume, path)
-        elif is_first and root is not None:
-            async with root.open(path) as opened:
+        if is_first and 'ro' not in options:
+            async with root.open(in_node) if root else contextlib.nullcontext() as opened:
                 await apply_group(volume, str(target), opened)
         volume.lead_to(target)
 

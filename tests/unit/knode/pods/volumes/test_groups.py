@@ -81,3 +81,9 @@ async def test_a_pod_that_does_not_mount_its_volume_neither_changes_nor_keeps_th
     await start(1000, is_used=False)
     await start(2000)
     assert node.groups == [2000]
+
+
+async def test_a_directory_with_the_mount_option_ro_keeps_its_group(node, start):
+    node.volume['spec']['mountOptions'] = ['ro']
+    await start(1000)
+    assert node.groups == []
