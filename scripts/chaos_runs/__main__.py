@@ -3,7 +3,7 @@
     ./scripts/chaos --seconds 120 [--seed S] [--stores 3] [--data-dir DIR]
     ./scripts/chaos --plot [FILE]        # also draws the run
     ./scripts/chaos --vs etcd [--bin DIR]   # a real etcd then gets the same faults: see peer.py
-    ./scripts/chaos --cluster            # damages all files of a whole cluster instead: see cluster.py
+    ./scripts/chaos --cluster            # breaks the files and processes of a whole cluster instead: see cluster.py
     ./scripts/chaos --machines 3         # pulls the cables of whole servers instead: see machines.py
     ./scripts/chaos --kubernetes [--bin DIR]   # the real kube-apiserver is the store's client: see kubernetes.py
 
