@@ -91,8 +91,8 @@ class Rounds:
             scene = Scene(site, layout, api, Pods(api, self.journal, self._rng), victims, self._rng, self.tally)
             churns = [Churn(client, NAMESPACE, lambda _: None, operations.PAUSE_S) for client in clients]
             group = await stack.enter_async_context(asyncio.TaskGroup())
-            followers = [tasks.start(group, 'watch', churn.watch()) for churn in churns]
-            followers.append(tasks.start(group, 'truth', truth.follow()))
+            followers = [tasks.start(group, 'truth', truth.follow())]
+            followers += [tasks.start(group, 'watch', churn.watch()) for churn in churns]
             await self._work_under(fault, scene, churns)
             await self._judge_operations(churns, truth)
             # The record of the Leases says nothing about the work of earlier rounds.
