@@ -91,6 +91,13 @@ def test_a_whole_cluster_keeps_its_contents_under_chaos(fault, processes):
     assert fault in chaos('--cluster', '--seconds', '0', '--stores', '1', '--api-processes', processes, '--only', fault)
 
 
+@pytest.mark.needs('root', 'lab', 'loop-devices', 'e2fsprogs', 'mount', 'faketime')
+def test_a_whole_cluster_keeps_its_guarantees_through_a_forced_deletion():
+    out = chaos('--cluster', '--seconds', '0', '--stores', '1', '--api-processes', '2', '--only', 'forced deletion')
+    assert 'forced deletions 1\n' in out
+    assert not re.findall(r'^.* checked 0$', out, re.MULTILINE)
+
+
 async def test_a_full_disk_reaches_the_member_and_is_repaired(tmp_path):
     cluster = Cluster(Env.real(), tmp_path, 1, ())
     [member] = cluster.members
