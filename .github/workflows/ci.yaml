@@ -27,7 +27,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        name: [servers, smoke, containers, node, cluster, machines, control-plane, testing, tools]
+        name: [servers, smoke, containers, node, cluster, machines, control-plane, search, testing, tools]
     container:
       image: debian:12
       options: --privileged --init
