@@ -235,8 +235,7 @@ class SlowFile(RealAppendFile):
         self._disk = disk
 
     def sync(self) -> None:
-        if self._disk.sync_delay_s:
-            time.sleep(self._disk.sync_delay_s)
+        self._disk.delay()
         RealAppendFile.sync(self)
 
 
@@ -245,13 +244,17 @@ class SlowDisk(RealDisk):
 
     sync_delay_s = 0.0
 
+    def delay(self) -> None:
+        if self.sync_delay_s:  # even a sleep of no time is a system call, which fails under libfaketime
+            time.sleep(self.sync_delay_s)
+
     def replace(self, path: Path, data: bytes, mode: int = 0o600, *, sync: bool = True) -> None:
         if sync:
-            time.sleep(self.sync_delay_s)
+            self.delay()
         super().replace(path, data, mode, sync=sync)
 
     def overwrite(self, path: Path, data: bytes) -> None:
-        time.sleep(self.sync_delay_s)
+        self.delay()
         super().overwrite(path, data)
 
     def _open(self, path: Path, preallocate: int, mode: int) -> RealAppendFile:
