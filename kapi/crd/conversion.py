@@ -2,7 +2,8 @@
 
 A stored value may be older than the definition: it is pruned and defaulted under the version it was written in, then
 converted and pruned again. With strategy None that is a new apiVersion, with Webhook a ConversionReview for many
-objects of a list at once. The result is kept beside the cache entry until either changes.
+objects of a list at once. The first result is kept beside the cache entry until either changes, as in upstream's watch
+cache. A read that upstream serves from etcd calls the webhook again, because it may have changed or failed since.
 Source: apiextensions-apiserver pkg/apiserver/conversion/{converter,webhook_converter}.go.
 """
 
@@ -56,6 +57,10 @@ def _batches(entries: Sequence[Entry]) -> Iterator[list[Entry]]:
         yield batch
 
 
+class _Reviewed:
+    """The name under which entries keep the results of a view's webhook, apart from its other results."""
+
+
 class VersionView:
     """The objects of a definition as one version shows them; a `Conversion` of `kapi.registry.kind`."""
 
@@ -68,6 +73,8 @@ class VersionView:
         self._schemas = schemas
         """The schema of each version, by apiVersion."""
         self._converter = converter
+        self._reviewed = _Reviewed()
+        self._review_key = weakref.ref(self._reviewed)
         self._key = weakref.ref(self)
         """Entries know this view by a weak reference, so that they can tell when nothing uses it any more."""
 
@@ -78,33 +85,47 @@ class VersionView:
 
     def seen(self, entry: Entry) -> Entry | None:
         """The entry in this version, when that is already known or needs no webhook."""
-        found = entry.served_as(self._key)
-        if found is not None:
-            return found
-        stored = entry.glance() if entry.rv else entry.decoded
-        settled = self._settled(stored)
-        if settled.get('apiVersion') == self._api_version:
-            return self._keep(entry, None if entry.rv and settled is stored else settled)
-        if self.simple:
-            renamed = {**settled, 'apiVersion': self._api_version}
-            return self._keep(entry, self._pruned(renamed) if settled['apiVersion'] in self._schemas else renamed)
-        return None
+        return entry.served_as(self._key) or entry.served_as(self._review_key) or self._without_webhook(entry)
 
-    async def served(self, entries: Sequence[Entry]) -> list[Entry]:
-        """The entries converted to this version. Raises InternalError when the webhook fails."""
+    async def served(self, entries: Sequence[Entry], *, anew: bool = False) -> list[Entry]:
+        """The entries converted to this version. Raises InternalError when the webhook fails.
+
+        With `anew`, no earlier result of the webhook is used.
+        """
         found = {entry: entry.served_as(self._key) for entry in entries}
         missing = [entry for entry, served in found.items() if served is None]
         if missing:
             found.update(zip(missing, await mapped(self.seen, missing, weight=WEIGHT), strict=True))
-            missing = [entry for entry in missing if found[entry] is None]
+            missing = [e for e in missing if found[e] is None or (anew and e.served_as(self._review_key))]
         for batch in _batches(missing):
             found.update(zip(batch, await self._by_webhook(batch), strict=True))
         return [served for served in map(found.get, entries) if served is not None]
 
+    def _without_webhook(self, entry: Entry) -> Entry | None:
+        """Convert the entry and keep the result; None if that takes the webhook."""
+        stored = entry.glance() if entry.rv else entry.decoded
+        settled = self._settled(stored)
+        if settled.get('apiVersion') == self._api_version:
+            made = entry if entry.rv and settled is stored else self._entry_of(entry, settled)
+        elif self.simple:
+            renamed = {**settled, 'apiVersion': self._api_version}
+            made = self._entry_of(entry, self._pruned(renamed) if settled['apiVersion'] in self._schemas else renamed)
+        else:
+            return None
+        entry.keep_served(self._key, made)
+        return made
+
     async def _by_webhook(self, entries: Sequence[Entry]) -> list[Entry]:
         objects = await mapped(lambda entry: self._settled(entry.decoded), entries, weight=WEIGHT)
         converted = dict(zip(entries, await self._converter.convert(objects, self._api_version), strict=True))
-        return await mapped(lambda entry: self._keep(entry, self._pruned(converted[entry])), entries, weight=WEIGHT)
+
+        def take(entry: Entry) -> Entry:
+            made = self._entry_of(entry, self._pruned(converted[entry]))
+            if entry.served_as(self._review_key) is None:
+                entry.keep_served(self._review_key, made)
+            return made
+
+        return await mapped(take, entries, weight=WEIGHT)
 
     async def stored(self, obj: Obj) -> Obj:
         """Convert an object of this version to the storage version."""
@@ -135,11 +156,8 @@ class VersionView:
         schema = self._schemas.get(obj['apiVersion'])
         return schema.settled(obj) if schema is not None else obj
 
-    def _keep(self, entry: Entry, obj: Obj | None) -> Entry:
-        """Cache `obj` as the entry's form in this version. None means that the stored form needs no conversion."""
-        kept = 'selfLink' if entry.rv else 'resourceVersion'
-        made = entry if obj is None else Entry(entry.key, unstored(obj, kept), entry.rv)
-        entry.keep_served(self._key, made)
-        if made is not entry:
-            made.keep_served(self._key, made)
+    def _entry_of(self, entry: Entry, obj: Obj) -> Entry:
+        """An entry for `obj`, which is the form of `entry` in this version."""
+        made = Entry(entry.key, unstored(obj, 'selfLink' if entry.rv else 'resourceVersion'), entry.rv)
+        made.keep_served(self._key, made)
         return made

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import base64
 import binascii
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 import orjson
 
@@ -23,6 +24,7 @@ from kapi.storage.cache import Cache
 from kapi.storage.entries import Entry
 from kapi.storage.resource import ResourceCache
 from kapi.storage.scans import ENTRY_ROWS, cost_of, selected
+from kapi.storage.watchers import Matches
 from kcore.pacing import Pacer
 
 PAGE_READ_FACTOR = 4
@@ -53,6 +55,8 @@ class _Range:
     narrowed: str
     """The key prefix to read, or the one key that the field selector names."""
     selection: Selection
+    convert_first: Callable[[Sequence[Entry]], Awaitable[list[Entry]]] | None = None
+    """The conversion of the candidates, if the selection needs their converted form."""
 
 
 def scope_of(kind: Kind, namespace: str, name: str | None = None) -> tuple[str, str]:
@@ -68,15 +72,31 @@ async def list_objects(cache: Cache, kind: Kind, namespace: str, options: ListOp
     """One page of a list. Raises BadRequest (selector, token), Expired, TooLargeVersion."""
     selection = select(kind, options)
     prefix, scope = scope_of(kind, namespace)
-    if kind.conversion is not None and selection.asks:
-        await settle(cache, options)
-        await kind.conversion.served(list(cache.resource(prefix).select(scope)))
     await cache.resource(prefix).prepare(selection.filter)
     narrowed = scope_of(kind, namespace, selection.name)[1]
-    listed = await _listed(cache, _Range(cache.resource(prefix), scope, narrowed, selection), options)
-    if kind.conversion is not None:
-        listed = replace(listed, entries=await kind.conversion.served(listed.entries))
-    return listed
+    asked = _Range(cache.resource(prefix), scope, narrowed, selection)
+    if kind.conversion is None:
+        return await _listed(cache, asked, options)
+    convert = partial(kind.conversion.served, anew=_upstream_reads_etcd(kind, options))
+    if selection.asks:
+        return await _listed(cache, replace(asked, convert_first=convert), options)
+    listed = await _listed(cache, asked, options)
+    return replace(listed, entries=await convert(listed.entries))
+
+
+def _upstream_reads_etcd(kind: Kind, options: ListOptions) -> bool:
+    """Whether upstream's list may bypass its watch cache, and so call the conversion webhook.
+
+    Source: apiserver pkg/storage/cacher/delegator.
+    """
+    if options.continue_ or not options.resource_version:
+        return True
+    return _is_exact(options) and not kind.strategy.gates.is_open('exact lists need no conversion webhook')
+
+
+def _is_exact(options: ListOptions) -> bool:
+    """Without a match rule, a limited list at a given version is exact too, so that its pages agree."""
+    return options.match == 'Exact' or bool(options.limit and options.version and not options.match)
 
 
 async def _listed(cache: Cache, asked: _Range, options: ListOptions) -> Listed:
@@ -85,8 +105,7 @@ async def _listed(cache: Cache, asked: _Range, options: ListOptions) -> Listed:
         if options.version:
             raise BadRequest('specifying resource version is not allowed when using continue')
         return await _exact(cache, asked, rv or await cache.fresh(), after=after, limit=options.limit)
-    if options.match == 'Exact' or (options.limit and options.version and not options.match):
-        # Without a match rule, a limited list at a given version is exact too, so that its pages agree.
+    if _is_exact(options):
         return await _exact(cache, asked, options.version, after='', limit=options.limit)
     await settle(cache, options)
     await asked.resource.lists.turn()
@@ -112,7 +131,7 @@ async def _exact(cache: Cache, asked: _Range, rv: int, *, after: str, limit: int
         await asked.resource.lists.turn()
         if asked.resource.history.floor <= rv <= cache.revision:
             return await _cached(asked, rv, after=after, limit=limit)
-        return await _stored(cache, asked.scope, asked.selection, rv, after=after, limit=limit)
+        return await _stored(cache, asked, rv, after=after, limit=limit)
     except FutureRevision as e:
         raise TooLargeVersion(rv, e.current) from e
     except Compacted as e:
@@ -139,24 +158,42 @@ async def _cached(asked: _Range, rv: int, *, after: str, limit: int) -> Listed:
     if matches is None:
         more = len(keys) - len(taken)
         return Listed(taken, rv, _token(rv, taken[-1].key, scope), more) if more else Listed(taken, rv)
-    picked = await selected(matches, taken, limit)
-    if limit and len(picked) == limit and picked[-1] is not taken[-1]:  # the next page may be empty
+    picked = await _picked(asked, matches, taken, limit)
+    if limit and len(picked) == limit and picked[-1].key != taken[-1].key:  # the next page may be empty
         return Listed(picked, rv, _token(rv, picked[-1].key, scope))
     return Listed(picked, rv)
 
 
-async def _stored(cache: Cache, scope: str, selection: Selection, rv: int, *, after: str, limit: int) -> Listed:
+async def _picked(asked: _Range, matches: Matches, candidates: list[Entry], limit: int) -> list[Entry]:
+    """The first `limit` candidates that match. A page converts few more of them than it needs."""
+    if asked.convert_first is None:
+        return await selected(matches, candidates, limit)
+    if not limit:
+        return await selected(matches, await asked.convert_first(candidates))
+    picked: list[Entry] = []
+    step = limit * PAGE_READ_FACTOR
+    for start in range(0, len(candidates), step):
+        converted = await asked.convert_first(candidates[start : start + step])
+        picked += await selected(matches, converted, limit - len(picked))
+        if len(picked) == limit:
+            break
+    return picked
+
+
+async def _stored(cache: Cache, asked: _Range, rv: int, *, after: str, limit: int) -> Listed:
     """A page at exactly `rv`, read from the store's history."""
+    scope = asked.scope
+    selection = asked.selection
     picked: list[Entry] = []
     step = limit if selection.matches is None else limit * PAGE_READ_FACTOR
     pacer = Pacer()
     while True:
         page = await cache.storage.list(scope, rv=rv, limit=step, after=after)
-        for i, item in enumerate(page.items):
-            entry = cache.peek(item.key)  # an unchanged object is shared with all other readers
-            if entry is None or entry.rv != item.rv:
-                entry = Entry(item.key, item.value, item.rv)
-            after = item.key
+        entries: Iterable[Entry] = map(cache.entry_of, page.items)
+        if asked.convert_first is not None:
+            entries = await asked.convert_first([*entries])
+        for i, entry in enumerate(entries):
+            after = entry.key
             await pacer.spend(cost_of(entry))
             if selection.matches is not None and not selection.matches(entry):
                 continue

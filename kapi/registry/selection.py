@@ -59,7 +59,8 @@ def select(kind: Kind, options: ListOptions) -> Selection:
         narrowing = options.hides_built_ins, options.only_terminating
         identity = id(kind), options.label_selector, options.field_selector, narrowing
         only = Filter(identity, matches, *_required(kind, fields, paths))
-    custom = any(r.field in kind.selectable for r in fields.requirements)
+    # A webhook may change labels as well as fields.
+    custom = not labels.empty or any(r.field in kind.selectable for r in fields.requirements)
     asks = kind.conversion is not None and not kind.conversion.simple and custom
     return Selection(labels, fields, fields.exact('metadata.name'), only, asks)
 

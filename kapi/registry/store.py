@@ -30,14 +30,19 @@ from kcore.meta.objects import Obj
 class Registry(Writer):
     """Reads and writes the objects of all kinds, over one watch cache."""
 
-    async def get(self, kind: Kind, namespace: str, name: str, *, any_version: bool = False) -> Entry:
-        """Read one object, linearizably unless `any_version` is set. Raises NotFound."""
-        if not any_version:
+    async def get(
+        self, kind: Kind, namespace: str, name: str, *, any_version: bool = False, is_fresh: bool = False
+    ) -> Entry:
+        """Read one object, linearizably unless `any_version` is set. Raises NotFound.
+
+        `is_fresh` says that the cache has caught up with the store since the request came.
+        """
+        if not (any_version or is_fresh):
             await self.cache.fresh()
         entry = self.cache.peek(self.key(kind, namespace, name))
         if entry is None:
             raise NotFound.of(kind.resource, name)
-        return await converted(kind, entry)
+        return await converted(kind, entry, anew=not any_version)
 
     async def create(self, kind: Kind, namespace: str, obj: Obj, write: Write) -> Entry:
         """Store a new object, changing `obj` in place.

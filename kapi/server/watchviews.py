@@ -100,7 +100,8 @@ def view_of(ctx: Context, kind: Kind) -> View:
         name = f'table/{kind.resource.api_version}/{kind.edition}/{form.version}/{include}'
         return replace(_once(name, rows), columns=table.definitions(kind))
     if form.transform == PARTIAL:
-        return _once(f'partial/{form.version}', lambda entry: orjson.dumps(shown(kind, entry.glance(), form)))
+        name = f'partial/{kind.resource.api_version}/{kind.edition}/{form.version}'
+        return _once(name, lambda entry: orjson.dumps(shown(kind, served_entry(kind, entry).glance(), form)))
     if kind.alias is not None or kind.conversion is not None:
         name = f'served/{kind.resource.api_version}/{kind.edition}'
         return _once(name, lambda entry: served_entry(kind, entry).raw)

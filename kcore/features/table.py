@@ -261,6 +261,7 @@ RULES: dict[str, Gate] = {
     'CEL has list extensions': Gate(34),
     'creates under a terminating CRD are forbidden': Gate(34),
     'errors of custom resources print null without quotes': Gate(34),
+    'exact lists need no conversion webhook': Gate(34),
     'new CEL expressions may use semver': Gate(34),
     'unknown formats in CRDs get a warning': Gate(34),
     'CRDs have formats for names': Gate(35),

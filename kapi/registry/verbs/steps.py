@@ -61,11 +61,11 @@ class Writer:
         prefix = key_prefix(kind.storage or kind.resource)
         return f'{prefix}{namespace}/{name}' if kind.resource.namespaced else prefix + name
 
-    async def decoded(self, kind: Kind, current: Versioned) -> Obj:
-        """Decode a stored value into a private, mutable object in the version of `kind`."""
+    async def decoded(self, kind: Kind, current: Versioned, *, anew: bool = False) -> Obj:
+        """Decode a stored value into a private, mutable object in the version of `kind`. `converted` has `anew`."""
         if kind.conversion is None:
             return decode(current.value, current.rv)
-        obj: Obj = orjson.loads((await converted(kind, self.cache.entry_of(current))).raw)
+        obj: Obj = orjson.loads((await converted(kind, self.cache.entry_of(current), anew=anew)).raw)
         return obj
 
     def pruned(self, kind: Kind, obj: Obj) -> Obj:
@@ -89,9 +89,9 @@ class Writer:
             return await self.env.disk.offload(list, errors)
 
 
-async def converted(kind: Kind, entry: Entry) -> Entry:
-    """The entry converted to the version of `kind`."""
-    return entry if kind.conversion is None else (await kind.conversion.served([entry]))[0]
+async def converted(kind: Kind, entry: Entry, *, anew: bool = True) -> Entry:
+    """The entry converted to the version of `kind`. Without `anew`, an earlier result of a webhook will do."""
+    return entry if kind.conversion is None else (await kind.conversion.served([entry], anew=anew))[0]
 
 
 async def mutate(admission: Chain, attributes: Attributes, obj: Obj, write: Write) -> None:

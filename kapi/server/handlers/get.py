@@ -24,8 +24,9 @@ async def get(ctx: Context, kind: Kind) -> Reply:
         if not version.isdecimal():
             raise BadRequest(f'resourceVersion: Invalid value: "{version}": invalid syntax')
         await settle(ctx.server.cache, ListOptions(resource_version=version))
-    from_cache = bool(version) or ctx.is_cache_fresh
-    entry = await ctx.server.registry.get(kind, namespace_of(ctx, kind), ctx.info.name, any_version=from_cache)
+    entry = await ctx.server.registry.get(
+        kind, namespace_of(ctx, kind), ctx.info.name, any_version=bool(version), is_fresh=ctx.is_cache_fresh
+    )
     return entry_reply(ctx, kind, entry)
 
 

@@ -117,14 +117,48 @@ async def test_should_be_able_to_convert_a_non_homogeneous_list_of_crs(custom: A
     assert webhook.asked == [1, 1]
 
 
-async def test_a_list_is_converted_in_one_webhook_call_and_cached(custom: Any, define: Any, webhook: Any) -> None:
+async def test_a_list_is_converted_in_one_webhook_call(custom: Any, define: Any, webhook: Any) -> None:
     await custom.declare(two_versions(define(), webhook))
     for i in range(5):
         await custom.api.post(V1, custom.obj(f'x{i}', hostPort=f'h{i}:1'))
     webhook.asked.clear()
     for _ in range(2):
         assert len((await custom.api.get(V2)).json['items']) == 5
-    assert webhook.asked == [5]
+    assert webhook.asked == [5, 5]
+
+
+async def test_consistent_reads_call_the_webhook_again_and_cached_reads_do_not(custom, define, webhook):
+    await custom.declare(two_versions(define(), webhook))
+    rv = (await custom.api.post(V1, custom.obj('x', hostPort='h:1'))).json['metadata']['resourceVersion']
+    await custom.api.get(f'{V2}/x')
+    consistent = ('/x', '', '?limit=1', '?fieldSelector=host=h', '?labelSelector=!other')
+    cached = ('/x?resourceVersion=0', '?resourceVersion=0', f'?resourceVersion={rv}')
+
+    webhook.fields = {'port': 'upgraded'}
+    for query in (*consistent, *cached):
+        assert ('upgraded' in (await custom.api.get(V2 + query)).text) == (query in consistent), query
+    assert (await custom.api.patch(f'{V2}/x', {})).json['port'] == 'upgraded'
+
+    webhook.response = {'result': {'status': 'Failure'}}
+    for query in (*consistent, *cached):
+        assert (await custom.api.get(V2 + query)).status == (500 if query in consistent else 200), query
+    assert (await custom.api.delete(f'{V2}/x')).status == 500
+    assert (await custom.api.get(f'{V1}/x')).status == 200
+
+
+async def test_selectors_and_watches_of_metadata_see_the_labels_of_the_webhook(custom, define, webhook):
+    await custom.declare(two_versions(define(), webhook))
+    for name in 'abcdef':
+        await custom.api.post(V1, custom.obj(name, hostPort=f'{name}:1'))
+    webhook.metadata = {'labels': {'a': 'b'}}
+    first = (await custom.api.get(f'{V2}?labelSelector=a=b&limit=1')).json
+    assert ([item['host'] for item in first['items']], webhook.asked) == (['a'], [4])
+    rest = (await custom.api.get(f'{V2}?labelSelector=a=b&limit=5&continue={first["metadata"]["continue"]}')).json
+    assert ([item['host'] for item in rest['items']], rest['metadata']['continue']) == ([*'bcdef'], '')
+    accept = {'Accept': 'application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1'}
+    async with custom.api.watch(f'{V2}?watch=true&labelSelector=a=b', headers=accept) as event:
+        await custom.api.post(V1, custom.obj('g', hostPort='g:1'))
+        assert [(await event())['object']['metadata']['labels'] for _ in range(7)] == [{'a': 'b'}] * 7
 
 
 async def test_a_list_of_many_bytes_is_converted_in_several_calls(custom, define, webhook):
