@@ -52,17 +52,24 @@ class Values:
         return _towards_unique_lists(self.props)
 
     @cached_property
-    def _validator(self) -> Any:
+    def _accepts(self) -> Callable[[Any], bool]:
+        """A quick test for valid values. `Judge` decides on those that fail it."""
         import jsonschema_rs  # noqa: PLC0415 — compiled on first use
 
         formats: dict[str, Callable[[str], bool]] = {}
         schema = json_schema(self.props, formats, self._gates)
-        return jsonschema_rs.Draft4Validator(schema, formats=formats, validate_formats=True)
+        try:
+            return jsonschema_rs.Draft4Validator(schema, formats=formats, validate_formats=True).is_valid
+        except ValueError:  # Kubernetes allows more than draft 4, such as an enum that repeats a value
+            return lambda _: False
 
     def validate(self, new: Any, old: Any = MISSING, *, only: str = '') -> list[Invalid]:
         """Every broken rule of `new`, or of its field `only`; `old` is the stored object on an update."""
-        if self._validator.is_valid(new):
-            return []
+        try:
+            if self._accepts(new):
+                return []
+        except ValueError:  # the quick test does not take all values, such as deeply nested ones
+            pass
         judge = Judge(only, self._gates)
         if not only:
             return judge.errors(self.props, new, old)
@@ -182,6 +189,11 @@ def _types(props: Props) -> list[str]:
     return [props['type']] if props.get('type') else []
 
 
+def _like(value: float, bound: float) -> float:
+    """A bound in the type of the value. An integer has 64 bits."""
+    return float(bound) if isinstance(value, float) else max(_INT64[0], min(int(bound), _INT64[-1]))
+
+
 def _is_whole(number: float) -> bool:
     return abs(number) <= _EXACT_MAX and math.isclose(number, round(number), rel_tol=1e-9)
 
@@ -278,7 +290,7 @@ class Judge:
             for name in _misfits(props, limits, value):
                 why = f'{name} value must be of type {props["type"]} {form} in {at}'
                 yield Invalid(self._field(''), f'Invalid value: "": {why}')
-        step, low, high = (type(value)(props[w]) if w in props else None for w in ('multipleOf', 'minimum', 'maximum'))
+        step, low, high = (_like(value, props[w]) if w in props else None for w in ('multipleOf', 'minimum', 'maximum'))
         if step is not None and step <= 0:
             why = f'factor MultipleOf declared for {at} must be positive: {printed(step)}'
             yield Invalid(self._field(at), f'Invalid value: {printed(step)}: {why}')
