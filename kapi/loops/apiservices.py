@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple, NoReturn
 
 import aiohttp
@@ -156,8 +156,10 @@ class ApiServices:
                     'False', 'ServiceNotFound', f'service/{backend.service} in "{backend.namespace}" is not present'
                 )
             return Health('False', 'ServicePortError' if 'service port' in str(e) else 'MissingEndpoints', str(e))
+        # As upstream's, the probe trusts any certificate. Discovery and the requests of users verify it.
+        unverified = replace(remote, backend=replace(backend, ca_bundle='', insecure=True))
         try:
-            status = (await self._fetch(remote, path)).status
+            status = (await self._fetch(unverified, path)).status
         except TimeoutError:
             return Health('False', 'FailedDiscoveryCheck', _failed(url, 'context deadline exceeded'))
         except (aiohttp.ClientError, ssl.SSLError, OSError) as e:

@@ -186,7 +186,7 @@ class Discovery:
 
 
 def _version(version: str, resources: list[Obj], freshness: str = 'Current') -> Obj:
-    return {'version': version, 'resources': resources, 'freshness': freshness}
+    return {'version': version, **({'resources': resources} if resources else {}), 'freshness': freshness}
 
 
 def _group(name: str, versions: Iterable[str]) -> Obj:

@@ -18,7 +18,6 @@ from multidict import CIMultiDict
 from kapi.aggregation.aggregator import Remote
 from kapi.authn.user import User
 from kapi.backends import EndpointUnknown
-from kapi.errors import Unavailable
 from kapi.server.context import Context
 from kapi.server.relay import end_to_end, forwarded, pass_back
 from kcore.network.http import VERBATIM
@@ -45,9 +44,9 @@ def forwarded_headers(given: CIMultiDict[str], user: User) -> CIMultiDict[str]:
 
 
 async def proxy(ctx: Context, remote: Remote) -> web.StreamResponse:
-    """Forward the request to the server behind an APIService. Raises Unavailable when that cannot be reached."""
+    """Forward the request to the server behind an APIService. The response is 503 if that cannot be reached."""
     if not remote.available:
-        raise Unavailable('service unavailable')
+        return _unavailable(ctx, 'service unavailable')
     raw = ctx.raw
     transport = ctx.server.transport
     # The path stays as it was authorized. Only what cannot stand in a request line is quoted.
@@ -69,4 +68,11 @@ async def proxy(ctx: Context, remote: Remote) -> web.StreamResponse:
             return await pass_back(ctx, answer, {'Audit-Id': ctx.audit_id})
     except (EndpointUnknown, ssl.SSLError, aiohttp.ClientConnectionError, OSError) as e:
         log.warning('an aggregated server was not reached', apiservice=remote.name, err=str(e))
-        raise Unavailable(f'error trying to reach service: {e}') from e
+        return _unavailable(ctx, f'error trying to reach service: {e}')
+
+
+def _unavailable(ctx: Context, why: str) -> web.Response:
+    """A 503 in plain text, as upstream's. Clients then show their own words for that code."""
+    return web.Response(
+        status=503, text=f'{why}\n', headers={'Audit-Id': ctx.audit_id, 'X-Content-Type-Options': 'nosniff'}
+    )

@@ -149,7 +149,7 @@ def discovery_page(resource: object) -> dict[str, Any]:
 
 
 async def test_discovery_with_a_wrong_type_is_stale_and_not_passed_on(aggregated: Any, sample: Any, world: Any) -> None:
-    stale = {'version': 'v1alpha1', 'resources': [], 'freshness': 'Stale'}
+    stale = {'version': 'v1alpha1', 'freshness': 'Stale'}
     for wrong in ('flunders', {'verbs': 'list'}):
         sample.resources = [wrong]
         sample.pages = {}
@@ -197,9 +197,14 @@ async def test_an_unavailable_server_is_503_and_the_others_are_unaffected(
     sample.up = False
     await loop_of(world.server)._probe(world.server.aggregator.remotes()[0])
     assert (await available(aggregated, 'False'))['reason'] == 'FailedDiscoveryCheck'
-    assert (await aggregated.get(FLUNDERS)).status == 503
+    refused = await aggregated.get(FLUNDERS)
+    assert (refused.status, refused.text) == (503, 'service unavailable\n')
     assert (await aggregated.get('/api/v1/namespaces/default/configmaps')).status == 200
     assert (await aggregated.get('/apis')).status == 200
+    metrics = (await aggregated.get('/metrics')).text
+    name = 'name="v1alpha1.wardle.example.com"'
+    assert f'aggregator_unavailable_apiservice{{{name}}} 1.0' in metrics
+    assert f'aggregator_unavailable_apiservice_total{{{name},reason="FailedDiscoveryCheck"}} 1.0' in metrics
 
 
 async def test_a_missing_service_is_named_in_the_condition(aggregated: Any) -> None:
@@ -220,16 +225,18 @@ async def test_every_group_served_here_has_a_local_apiservice(aggregated: Any) -
     assert 'service' not in items['v1.apps']['spec']
 
 
-async def test_a_backend_certificate_for_another_service_is_refused(aggregated: Any, sample: Any) -> None:
+async def test_a_backend_certificate_for_another_service_fails_requests_but_not_the_probe(aggregated, sample, world):
     await available(aggregated, 'True')
     change = {'spec': {'insecureSkipTLSVerify': False, 'caBundle': sample.ca}}
     assert (await aggregated.patch(f'{SERVICES}/v1alpha1.wardle.example.com', change)).status == 200
-    found = await available(aggregated, 'False')
-    assert found['reason'] == 'FailedDiscoveryCheck'
-    metrics = (await aggregated.get('/metrics')).text
-    name = 'name="v1alpha1.wardle.example.com"'
-    assert f'aggregator_unavailable_apiservice{{{name}}} 1.0' in metrics
-    assert f'aggregator_unavailable_apiservice_total{{{name},reason="FailedDiscoveryCheck"}} 1.0' in metrics
+    await loop_of(world.server)._probe(world.server.aggregator.remotes()[0])
+    refused = await aggregated.get(FLUNDERS)
+    assert (refused.status, sample.heard) == (503, [])
+    assert refused.text.startswith('error trying to reach service: ')
+    assert (await available(aggregated, 'True'))['reason'] == 'Passed'
+    groups = (await aggregated.get('/apis', headers={'Accept': DISCOVERY})).json['items']
+    (wardle,) = (group for group in groups if group['metadata']['name'] == 'wardle.example.com')
+    assert wardle['versions'] == [{'version': 'v1alpha1', 'freshness': 'Stale'}]
 
 
 async def test_the_authentication_config_map_for_aggregated_servers_is_published(aggregated: Any) -> None:
