@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from functools import cache
+from typing import Any
 
 from kapi.crd.checks import check_schema
 from kapi.crd.expressions import expressions_of
@@ -57,8 +58,33 @@ def check_versions(spec: Field) -> None:
     for subresources, _ in _hoisted(spec, 'subresources'):
         for scale in subresources.present('scale'):
             _scale(scale)
+    # Earlier releases of Kubeling accepted such a definition, and it must stay changeable.
+    is_apart = _are_apart(versions.value or []) and not _are_apart(versions.old or [])
     for selectable, owner in _hoisted(spec, 'selectableFields'):
-        _selectable(selectable, _schema(owner) or {})
+        if is_apart and selectable:
+            _refuse_apart(selectable, is_hoisted=selectable.parent is spec)
+        else:
+            _selectable(selectable, _schema(owner) or {})
+
+
+def _are_apart(versions: list[Obj]) -> bool:
+    """Whether the versions agree on only one of their selectable fields and their schema.
+
+    Upstream then looks for the fields' schema in the wrong place of its internal form, and finds none.
+    """
+    selectable = [version.get('selectableFields') or [] for version in versions]
+    return any(selectable) and _all_equal(selectable) != _all_equal([*map(_schema, versions)])
+
+
+def _all_equal(values: list[Any]) -> bool:
+    return all(value == values[0] for value in values[1:])
+
+
+def _refuse_apart(selectable: Field, *, is_hoisted: bool) -> None:
+    is_short = selectable.gates.is_open('errors are shorter')
+    schema = '`version.schema.openAPIV3Schema`' if is_short else 'version.schema.openAPIV3Schema'
+    why = 'may only be set when ' + ('validations.schema is included' if is_hoisted else f'{schema} is not included')
+    selectable.holding('').invalid(why if is_short else f'selectableFields {why}')
 
 
 def _schema(version: Obj) -> Props | None:

@@ -151,3 +151,17 @@ def test_a_deprecated_version_names_its_successor() -> None:
 def test_the_table_of_definitions_shows_the_creation_time(env: Env) -> None:
     created = '2026-01-01T00:00:00Z'
     assert cells(KIND.under(OLDEST), thing({}, creationTimestamp=created), env.clock.wall()) == ['a', created]
+
+
+@pytest.mark.parametrize(('same_schema', 'same_fields'), [(False, True), (True, False)])
+def test_versions_must_agree_on_selectable_fields_as_they_do_on_their_schema(same_schema, same_fields) -> None:
+    crd = definition(fields(a=STR), selectableFields=[{'jsonPath': '.spec.a'}])
+    (second,) = definition(fields(a=STR) if same_schema else fields(a=STR, b=STR), name='v2', storage=False)['spec'][
+        'versions'
+    ]
+    first = crd['spec']['versions'][0]
+    crd['spec']['versions'].append(second | ({'selectableFields': first['selectableFields']} if same_fields else {}))
+    assert definition_errors(deepcopy(crd)) == [
+        'spec.selectableFields' if same_fields else 'spec.versions[0].selectableFields'
+    ]
+    assert definition_errors(deepcopy(crd), crd) == []
