@@ -26,8 +26,10 @@ class CelError(Exception):
 class Scope:
     """The variables and the cost budget that the expressions share. Its methods raise CelError and Undecided."""
 
-    def __init__(self, names: Mapping[str, Any], decisions: Decisions, variables: Iterable[Obj] = ()) -> None:
-        self._budget = Budget()
+    def __init__(
+        self, names: Mapping[str, Any], decisions: Decisions, gates: Gates, variables: Iterable[Obj] = ()
+    ) -> None:
+        self._budget = Budget(gates)
         given = {'namespaceObject': None, **names, **decisions.names()}
         self._names = {**given, 'variables': _Variables(variables, given, self._budget)}
 

@@ -119,7 +119,7 @@ class Policies:
         if not conditions:
             return True
         names = condition_names(seen) | {'params': params}
-        return Scope(names, decisions, bound.rules.get('variables') or ()).holds(conditions)
+        return Scope(names, decisions, seen.kind.strategy.gates, bound.rules.get('variables') or ()).holds(conditions)
 
     def scope(self, seen: Attributes, bound: BoundPolicy, params: Obj | None, decisions: Decisions) -> Scope:
         """The scope of the policy's validations, or of one mutation."""
@@ -130,7 +130,7 @@ class Policies:
             'params': params,
             'namespaceObject': self._selection.namespace(seen.namespace),
         }
-        return Scope(names, decisions, bound.rules.get('variables') or ())
+        return Scope(names, decisions, seen.kind.strategy.gates, bound.rules.get('variables') or ())
 
     def _param_kind(self, named: Obj) -> Kind | None:
         group, _, version = str(named.get('apiVersion')).rpartition('/')

@@ -8,15 +8,16 @@ from __future__ import annotations
 import base64
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any
 
 from kapi.cel.decls import Decl
-from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, Props, child
+from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, Props, WholeFloat, child
 from kcore.cel.library.times import duration, timestamp
 from kcore.cel.names import RESERVED, escape
 from kcore.cel.types import STRING, Type, list_of, map_of
-from kcore.cel.values import EvalError, Unordered
+from kcore.cel.values import EvalError, Unequal, Unordered, Unreadable, WithNulls, identity
+from kcore.features.gates import Gates
 from kcore.meta.formats import go_duration
 
 _FORMATS: Mapping[str, Callable[[str], Any]] = {
@@ -25,6 +26,17 @@ _FORMATS: Mapping[str, Callable[[str], Any]] = {
     'duration': lambda text: duration(go_duration(text)),
     'byte': base64.b64decode,
 }
+_COMPARES_NULLS = 'CEL compares objects that have nulls'
+_UNHASHABLE = {dict: 'map[string]interface {}', list: '[]interface {}', bytes: '[]uint8'}
+"""Go's names of the types that cannot be the keys of its maps."""
+
+
+class _NoInteger(Unreadable):
+    error = 'invalid data, expected int, got float64'
+
+
+class _NoIntOrString(Unreadable):
+    error = 'invalid data, expected XIntOrString value to be either a string or integer'
 
 
 def type_of_decl(decl: Decl, name: str = 'selfType') -> Type:
@@ -43,7 +55,7 @@ def _field(decl: Decl, name: str, identifier: str) -> Type | None:
     return None if found is None else type_of_decl(found, f'{name}.{identifier}')
 
 
-def to_cel(props: Props | None, value: Any, made: dict[tuple[int, int], Any] | None = None) -> Any:
+def to_cel(props: Props | None, value: Any, made: dict[tuple[int, int], Any], gates: Gates) -> Any:
     """Convert a JSON value to the CEL value that its schema implies. A field that is null counts as absent.
 
     `made` keeps converted lists and maps by identity, so that the parts of one object are converted once.
@@ -56,16 +68,49 @@ def to_cel(props: Props | None, value: Any, made: dict[tuple[int, int], Any] | N
                 return _FORMATS[props['format']](value)
         return value
     if not isinstance(value, dict | list):
+        if type(value) is WholeFloat:
+            return _NoIntOrString() if props.get(INT_OR_STRING) else _NoInteger()
         is_float = isinstance(value, int) and props.get('type') == 'number' and not props.get(INT_OR_STRING)
         return float(value) if is_float else value
-    made = {} if made is None else made
     key = (id(props), id(value))
     if key in made:
         return made[key]
     if isinstance(value, dict):
         named = props.get('properties') or {}
-        made[key] = {k: to_cel(child(props, k), v, made) for k, v in value.items() if v is not None or k not in named}
+        fields = {
+            k: to_cel(child(props, k), v, made, gates) for k, v in value.items() if v is not None or k not in named
+        }
+        nulls = len(value) - len(fields)
+        made[key] = WithNulls(fields, nulls, is_comparable=gates.is_open(_COMPARES_NULLS)) if nulls else fields
     else:
-        items = [to_cel(props.get('items'), item, made) for item in value]
-        made[key] = Unordered(items, props.get(LIST_KEYS) or ()) if props.get(LIST_TYPE) in {'set', 'map'} else items
+        items = [to_cel(props.get('items'), item, made, gates) for item in value]
+        made[key] = _unordered(props, value, items) if props.get(LIST_TYPE) in {'set', 'map'} else items
     return made[key]
+
+
+def _unordered(props: Props, given: list[Any], items: list[Any]) -> Unordered:
+    """A set or a keyed list, whose JSON elements `given` have the CEL values `items`.
+
+    Upstream compares by looking up CEL values among the JSON ones, and CEL's names of the keys in JSON objects. That
+    fails where the two differ.
+    """
+    keys = props.get(LIST_KEYS) or ()
+    if keys:
+        plain = [key for key in keys if _is_own_identifier(key)]
+        if len(plain) < len(keys):
+            found = {identity([*map(item.get, plain)]) for item in given if isinstance(item, dict)}
+            if len(found) < len(given):
+                return Unequal(items, keys)
+        return Unordered(items, keys)
+    for before, item in zip(given, items, strict=True):
+        name = _UNHASHABLE.get(type(before)) or _UNHASHABLE.get(type(item))
+        if name:
+            return Unequal(items, keys, f'internal error: runtime error: hash of unhashable type {name}')
+        if type(before) is not type(item):
+            return Unequal(items, keys)
+    return Unordered(items)
+
+
+@lru_cache(1024)
+def _is_own_identifier(name: str) -> bool:
+    return escape(name) == name

@@ -177,7 +177,7 @@ def _default(props: Props, at: str, in_metadata: bool, rules: Compilation, gates
     else:
         failure = rules.failures.get(at.removesuffix('.default'))
         if failure:
-            yield invalid(at, props.get('type', ''), f'rule compile error: {failure}')
+            yield invalid(at, props.get('type', ''), failure)
         elif not rules.failures:
             yield from _default_rules(props, value, at, gates)
 

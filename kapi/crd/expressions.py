@@ -31,6 +31,7 @@ SCHEMA_MAX = 100_000_000
 """The limit of the estimated cost of all rules of one version. Units are cel-go's: 1 for an access or a call."""
 SHOWN_MAX = 4
 """How many of the most expensive rules are named when the total cost is too high."""
+_UNTYPED = 'rule compiler initialization error: failed to convert to declType for CEL validation rules'
 _REASONS = ('FieldValueDuplicate', 'FieldValueForbidden', 'FieldValueInvalid', 'FieldValueRequired')
 
 
@@ -103,6 +104,7 @@ class Compilation:
         if place.decl is None:
             why = f'failed to construct type information for {RULES_WORD} rules: unable to convert structural schema to CEL declarations'  # noqa: E501
             yield Invalid(f'{place.at}.{RULES_WORD}', f'Internal error: internal error: {why}', 'InternalError')
+            self.failures[place.at] = _UNTYPED
             return
         for i, raw in enumerate(place.rules):
             yield from self._rule(raw, f'{place.at}.{RULES_WORD}[{i}]', place, place.decl)
@@ -117,7 +119,7 @@ class Compilation:
             except CompileError as e:
                 yield invalid(f'{at}.{key}', raw[key], str(e))
                 if key == 'rule':
-                    self.failures[place.at] = str(e)
+                    self.failures[place.at] = f'rule compile error: {e}'
                 break
             if key == 'rule':
                 uses_old = parse(raw[key]).mentions('oldSelf')

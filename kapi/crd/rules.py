@@ -150,7 +150,7 @@ class Evaluation:
         self._gates = gates
         self._ratchet = ratchet
         self._sound = sound
-        self._budget = Budget()
+        self._budget = Budget(gates)
         self._stopped = False
         self._converted: dict[tuple[int, int], Any] = {}
         self._broken: list[Invalid] = []
@@ -176,8 +176,9 @@ class Evaluation:
             same = _Once(partial(unchanged, node.props, new, old))
         rules = [rule for rule in node.rules if rule.mentions_old or not known]
         if rules:
-            given = to_cel(node.props, new, self._converted)
-            before = NONE if old is MISSING or old is None else Maybe(to_cel(node.props, old, self._converted))
+            given = to_cel(node.props, new, self._converted, self._gates)
+            has_old = old is not MISSING and old is not None
+            before = Maybe(to_cel(node.props, old, self._converted, self._gates)) if has_old else NONE
             for rule in rules:
                 if not self._stopped and (before.present or not rule.transition):
                     names = {'self': given, 'oldSelf': before if rule.optional_old else before.value}

@@ -17,7 +17,7 @@ from kapi.errors import Forbidden
 from kapi.registry.broken import complaints, invalid
 from kapi.registry.metadata import STANDARD_FINALIZERS
 from kapi.registry.strategy import STATUS_OWNS_NO_METADATA, Invalid, Strategy
-from kapi.schemas.structural import EMBEDDED, TYPE_META, Structural, mentions
+from kapi.schemas.structural import EMBEDDED, TYPE_META, Structural, WholeFloat, mentions
 from kcore.features.gates import Gates
 from kcore.meta import names
 from kcore.meta.equality import equal
@@ -33,7 +33,7 @@ _BLOCKING = frozenset(
     {'FieldValueNotSupported', 'FieldValueRequired', 'FieldValueTooLong', 'FieldValueTooMany', 'FieldValueTypeInvalid'}
 )
 """The reasons of schema errors that prevent the evaluation of rules, because rules rely on a valid object."""
-_GO_TYPES = {str: 'string', int: 'int64', float: 'float64', bool: 'bool'}
+_GO_TYPES = {str: 'string', int: 'int64', float: 'float64', WholeFloat: 'float64', bool: 'bool', type(None): '<nil>'}
 _NOT_CHECKED = (
     'some validation rules were not checked because the object was invalid; '
     'correct the existing errors to complete validation'
@@ -99,14 +99,14 @@ class CustomStrategy(Strategy):
         before = MISSING if old is None else old
         broken = [*_name(new['metadata'])] if old is None else []
         broken += self._values.validate(new, before)
-        broken += self._scaled(new, 'specReplicasPath', 'statusReplicasPath', 'labelSelectorPath')
+        broken += self._scaled(new, old, 'specReplicasPath', 'statusReplicasPath', 'labelSelectorPath')
         if self._embeds:
             broken += check_embedded(self.gates, self._schema.props, new, before)
         return self._with_rules(broken, new, before)
 
     def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:
         broken = self._values.validate(new, old, only='status')
-        broken += self._scaled(new, 'statusReplicasPath', 'labelSelectorPath')
+        broken += self._scaled(new, old, 'statusReplicasPath', 'labelSelectorPath')
         return self._with_rules(broken, new, old)
 
     def _with_rules(self, broken: list[Invalid], new: Obj, old: Obj) -> Iterator[Invalid]:
@@ -117,22 +117,24 @@ class CustomStrategy(Strategy):
         if not new['metadata'].get('name') or any(error.cause in _BLOCKING for error in broken):
             yield Invalid(NO_FIELD, f'Invalid value: {printed_null(self.gates)}: {_NOT_CHECKED}')
             return
-        evaluation = Evaluation(self.gates, ratchet=True, sound=old is not MISSING and _digest(old) in self._sound)
+        digest = _digest(new)
+        is_sound = digest is not None and old is not MISSING and _digest(old) in self._sound
+        evaluation = Evaluation(self.gates, ratchet=True, sound=is_sound)
         found = evaluation.run(self._rules, new, old)
         yield from found
-        if not found and not evaluation.spared:
+        if digest is not None and not found and not evaluation.spared:
             if len(self._sound) >= SOUND_KEPT:
                 self._sound.clear()
-            self._sound.add(_digest(new))
+            self._sound.add(digest)
 
-    def _scaled(self, obj: Obj, *words: str) -> Iterator[Invalid]:
-        """Validate the fields that the scale subresource exposes."""
+    def _scaled(self, obj: Obj, old: Obj | None, *words: str) -> Iterator[Invalid]:
+        """Validate the fields that the scale subresource exposes. A null that an earlier release stored may stay."""
         for word in words:
             path = self._scale.get(word)
             if not path:
                 continue
             value = get_path(obj, path[1:])
-            if value is None:
+            if value is None and (not _is_null(obj, path) or _is_null(old or {}, path)):
                 continue
             if word == 'labelSelectorPath':
                 if not isinstance(value, str):
@@ -143,11 +145,16 @@ class CustomStrategy(Strategy):
                 most = f'should be less than or equal to {INT32_MAX}'
                 yield invalid(path, value, 'should be a non-negative integer' if value < 0 else most)
 
-    def warnings(self, new: Obj, old: Obj | None) -> Iterator[str]:
-        if self._rules is not None and old is not None and _digest(new) not in self._sound:
+    def status_warnings(self, new: Obj, old: Obj) -> Iterator[str]:
+        """The rules that the object breaks in its unchanged parts, also outside of its status."""
+        if self._rules is not None and _digest(new) not in self._sound:
             evaluation = Evaluation(self.gates, ratchet=True)
             evaluation.run(self._rules, new, old)
             yield from (f'{error.field}: {error.message}' for error in evaluation.spared)
+
+    def warnings(self, new: Obj, old: Obj | None) -> Iterator[str]:
+        if self._rules is not None and old is not None:
+            yield from self.status_warnings(new, old)
         known = finalizers_of(old or {})
         for finalizer in sorted(set(finalizers_of(new)) - {*known, *STANDARD_FINALIZERS}):
             if '/' not in finalizer:
@@ -156,17 +163,25 @@ class CustomStrategy(Strategy):
                 yield f'metadata.finalizers: "{finalizer}": {why} with other finalizer writers'
 
 
+def _is_null(obj: Obj, path: str) -> bool:
+    above, _, name = path[1:].rpartition('.')
+    parent = get_path(obj, above)
+    return isinstance(parent, dict) and parent.get(name, MISSING) is None
+
+
 def _mistyped(path: str, value: object, wanted: str) -> str:
-    return (
-        f'{path} accessor error: {value} is of the type {_GO_TYPES.get(type(value), "interface {}")}, expected {wanted}'
-    )
+    given = _GO_TYPES.get(type(value), 'interface {}')
+    return f'{path} accessor error: {"<nil>" if value is None else value} is of the type {given}, expected {wanted}'
 
 
-def _digest(obj: Obj) -> int:
-    """A hash of the parts of an object that rules can see."""
+def _digest(obj: Obj) -> int | None:
+    """A hash of the parts of an object that rules can see; None if it has a WholeFloat, which JSON would hide."""
     meta = obj['metadata']
     seen = obj | {'metadata': (meta.get('name'), meta.get('generateName'))}
-    return hash(orjson.dumps(seen, option=orjson.OPT_SORT_KEYS))
+    try:
+        return hash(orjson.dumps(seen, option=orjson.OPT_SORT_KEYS | orjson.OPT_PASSTHROUGH_SUBCLASS))
+    except orjson.JSONEncodeError:
+        return None
 
 
 def _name(meta: Obj) -> Iterator[Invalid]:

@@ -20,7 +20,7 @@ import orjson
 from kapi.crd.formats import number_format, number_range, text_check
 from kapi.registry.broken import duplicate, required, shown, too_long, too_many
 from kapi.registry.strategy import Cause, Invalid
-from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, Props, child, children
+from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, Props, WholeFloat, child, children
 from kcore.cel.library.conversions import text as go_text
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta import patterns
@@ -68,7 +68,7 @@ class Values:
         try:
             if self._accepts(new):
                 return []
-        except ValueError:  # the quick test does not take all values, such as deeply nested ones
+        except ValueError:  # the quick test does not take all values, such as a WholeFloat
             pass
         judge = Judge(only, self._gates)
         if not only:
@@ -220,7 +220,9 @@ class Judge:
 
     def errors(self, props: Props, value: Any, old: Any = MISSING, at: str = '') -> list[Invalid]:
         self._visits += 1
-        if type(value) is int and value not in _INT64:
+        if type(value) is WholeFloat:
+            value = int(value)
+        elif type(value) is int and value not in _INT64:
             value = float(value)
         found = list(self._type(props, value, at))
         if value is not None:

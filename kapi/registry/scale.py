@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from kapi.errors import InvalidObject
+from kapi.errors import BadRequest, InternalError, InvalidObject, PlainError
 from kapi.registry.broken import invalid
 from kapi.registry.kind import Col, Kind, Scale
 from kapi.registry.metadata import validate_common
@@ -36,6 +36,8 @@ CUSTOM_SCALES = Kind(
 )
 """The kind by which the Scale of a custom resource is printed."""
 _REPLICAS = ('f:spec', 'f:replicas')
+_UNSET = -(2**31)
+"""The replicas in the Scale of a custom resource that has none, as a patch and admission see them."""
 
 
 def scale_of(kind: Kind, scale: Scale, obj: Obj) -> Obj:
@@ -47,6 +49,8 @@ def scale_of(kind: Kind, scale: Scale, obj: Obj) -> Obj:
     if text:
         status['selector'] = text
     replicas = get_path(obj, scale.replicas)
+    if replicas is None and kind.edition:
+        replicas = _UNSET
     return {
         'kind': 'Scale',
         'apiVersion': 'autoscaling/v1',
@@ -54,6 +58,12 @@ def scale_of(kind: Kind, scale: Scale, obj: Obj) -> Obj:
         'spec': {'replicas': replicas} if replicas else {},
         'status': status,
     }
+
+
+def check_readable(scale: Scale, shown: Obj) -> None:
+    """Raise InternalError for the Scale of a custom resource without replicas."""
+    if shown['spec'].get('replicas') == _UNSET:
+        raise InternalError(f'the spec replicas field ".{scale.replicas}" does not exist')
 
 
 def _selector_text(selector: Any) -> str:
@@ -69,11 +79,13 @@ def _selector_text(selector: Any) -> str:
 
 
 def apply_scale(kind: Kind, scale: Scale, wanted: Obj, obj: Obj) -> Obj:
-    """`obj` with the replicas and the version of the Scale. Raises InvalidObject.
+    """`obj` with the replicas and the version of the Scale. Raises BadRequest, InvalidObject, PlainError.
 
     A custom resource validates the number itself.
     """
     replicas = spec_of(wanted).get('replicas') or 0
+    if replicas == _UNSET and kind.edition:
+        raise BadRequest(f'the spec replicas field ".{scale.replicas}" cannot be empty')
     broken = list(validate_common(wanted['metadata'], {}))
     if replicas < 0:
         broken.append(invalid('spec.replicas', replicas, 'must be greater than or equal to 0'))
@@ -81,8 +93,12 @@ def apply_scale(kind: Kind, scale: Scale, wanted: Obj, obj: Obj) -> Obj:
         raise InvalidObject('Scale', 'autoscaling', obj['metadata']['name'], broken)
     target = obj
     *parents, leaf = scale.replicas.split('.')
-    for part in parents:
+    for depth, part in enumerate(parents, 1):
         target = target.setdefault(part, {})
+        if not isinstance(target, dict):
+            raise PlainError(
+                f'value cannot be set because .{".".join(parents[:depth])} is not a map[string]interface{{}}'
+            )
     target[leaf] = replicas
     given = wanted.get('metadata') or {}
     if given.get('resourceVersion'):

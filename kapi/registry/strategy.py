@@ -163,7 +163,7 @@ class Strategy:
     def note_deletion(self, marked: Obj, now: datetime) -> None:
         """Runs when `deletion_finalizers` are added. `marked` shares all but its metadata with the stored object."""
 
-    def status_warnings(self, new: Obj) -> Iterable[str]:
+    def status_warnings(self, new: Obj, old: Obj) -> Iterable[str]:
         """The warnings for a write through /status."""
         return ()
 

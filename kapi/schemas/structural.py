@@ -38,6 +38,10 @@ _NESTED = frozenset({dict, list, Pairs})
 _SCALARS: dict[str, NodeType] = {'string': 'string', 'boolean': 'boolean', 'integer': 'int64', 'number': 'number'}
 
 
+class WholeFloat(int):
+    """An integer that a request has written as `2.0`. It is stored as `2`, but rules and the scale cannot read it."""
+
+
 class Structural:
     """One version of a definition's schema."""
 
@@ -349,7 +353,7 @@ def _is_whole_float(value: Any) -> bool:
 
 
 def tidy(meta: Schema, props: Props, value: Any, *, root: bool = True, defaults: bool = True) -> None:
-    """Replace each disallowed null by its default or drop it, and turn the integer 1.0 into 1, in place.
+    """Replace each disallowed null by its default or drop it, and turn the integer 1.0 into a WholeFloat, in place.
 
     Without `defaults`, a null that has a default stays.
     """
@@ -370,7 +374,7 @@ def tidy(meta: Schema, props: Props, value: Any, *, root: bool = True, defaults:
         if below is None:
             continue
         if _is_whole_float(value[key]) and (below.get('type') == 'integer' or below.get(INT_OR_STRING)):
-            value[key] = int(value[key])
+            value[key] = WholeFloat(value[key])
         elif value[key] is not None:
             tidy(meta, below, value[key], root=False, defaults=defaults)
         elif not below.get('nullable'):

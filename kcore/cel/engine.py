@@ -17,7 +17,8 @@ from kcore.cel.names import unescape
 from kcore.cel.parser import EXPRESSIONS_KEPT, Expr, TooDeep, parse
 from kcore.cel.prices import PRICES, TURNS
 from kcore.cel.releases import NOT_EVERYWHERE
-from kcore.cel.values import NONE, TYPE_NAMES, Domains, EvalError, Maybe, NoOverload, UInt
+from kcore.cel.values import NONE, TYPE_NAMES, Domains, EvalError, Maybe, NoOverload, UInt, Unreadable
+from kcore.features.gates import DEFAULT, Gates
 
 CALL_COST_MAX = 1_000_000
 """The cost limit of one evaluation, in cel-go's units: 1 for an access or a simple call."""
@@ -33,7 +34,8 @@ class OverBudget(Exception):
 class Budget:
     """The remaining cost budget of a series of evaluations."""
 
-    def __init__(self) -> None:
+    def __init__(self, gates: Gates = DEFAULT) -> None:
+        self.gates = gates
         self.left = BUDGET
         self.extras: set[tuple[str, str]] = set()
         """The library and the name of each function that was called and that some release of Kubernetes lacks."""
@@ -41,7 +43,7 @@ class Budget:
     def evaluate(self, source: str, names: Mapping[str, Any]) -> Any:
         """Evaluate an expression and charge its cost. Raises CompileError, EvalError, OverBudget."""
         allowed = min(self.left, CALL_COST_MAX)
-        frame = _Frame(dict(names), allowed, self.extras)
+        frame = _Frame(dict(names), allowed, self)
         try:
             return _program(source)(frame)
         except RecursionError:
@@ -59,7 +61,7 @@ class Budget:
 class _Frame:
     names: dict[str, Any]
     left: int
-    extras: set[tuple[str, str]]
+    budget: Budget
 
 
 Step = Callable[[_Frame], Any]
@@ -80,8 +82,7 @@ def _compile(e: Expr) -> Step:
         case 'select':
             return _select(e.word, parts[0], optional=e.optional)
         case 'has':
-            select = _select(e.word, parts[0], optional=True)
-            return lambda f: select(f).present
+            return _has(_select(e.word, parts[0], optional=True))
         case 'index':
             return _index(*parts, optional=e.optional)
         case 'item':
@@ -101,6 +102,8 @@ def _compile(e: Expr) -> Step:
             return _fallback(*parts, unwrap=e.word == 'orValue')
         case 'method' if e.binds:
             return _bind(e.parts[1].word, *parts[2:])
+        case 'method' if e.word == 'lastIndexOf' and len(parts) == 2:
+            return _last_index(*parts)
         case 'operator' if e.word == 'in' and _is_constant(e.parts[1]):
             return _call(e.function, parts, None)
     return _call(e.function, parts, PRICES.get(e.function))
@@ -153,6 +156,16 @@ def _select(field: str, target: Step, *, optional: bool) -> Step:
         if type(on) is dict and field in on:
             return Maybe(on[field]) if optional else on[field]
         return _look_up(on, unescaped, optional=optional)
+
+    return run
+
+
+def _has(select: Step) -> Step:
+    def run(f: _Frame) -> Any:
+        found = select(f)
+        if isinstance(found.value, Unreadable):
+            raise EvalError(found.value.error)
+        return found.present
 
     return run
 
@@ -249,11 +262,24 @@ def _call(name: str, parts: list[Step], price: Callable[..., int] | None) -> Ste
         given = [part(f) for part in parts]
         overload = implementation(name, *map(type, given))
         if overload.library in NOT_EVERYWHERE:
-            f.extras.add((overload.library, name))
+            f.budget.extras.add((overload.library, name))
         f.left -= 1 if price is None else price(*given)
         if f.left < 0:
             raise OverBudget
         return overload.call(*given)
+
+    return run
+
+
+def _last_index(target: Step, part: Step) -> Step:
+    """Compile `lastIndexOf`. In some releases it starts at the last character even if the text has none."""
+
+    def run(f: _Frame) -> Any:
+        within = target(f)
+        wanted = part(f)
+        if within == '' != wanted and not f.budget.gates.is_open('CEL searches an empty string from its end'):
+            raise EvalError('index out of range: -1')
+        return _call('lastIndexOf', [lambda _: within, lambda _: wanted], PRICES.get('lastIndexOf'))(f)
 
     return run
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, ClassVar
 
 INT_MIN = -(2**63)
 INT_MAX = 2**63 - 1
@@ -30,6 +30,19 @@ class EvalError(Exception):
 class NoOverload(EvalError):
     def __init__(self) -> None:
         super().__init__('no such overload')
+
+
+class Unreadable:
+    """A value that does not fit its schema. An expression that uses it fails with `error`."""
+
+    cel_type = 'error'
+    error: ClassVar[str]
+
+    def __eq__(self, other: object) -> bool:
+        raise EvalError(self.error)
+
+    def __hash__(self) -> int:
+        raise EvalError(self.error)
 
 
 class UInt(int):
@@ -83,6 +96,39 @@ class Unordered(list[Any]):  # noqa: PLW1641 — lists have no hash
         return identity([item.get(k) for k in self._keys] if self._keys and isinstance(item, dict) else item)
 
 
+class Unequal(Unordered):  # noqa: PLW1641 — lists have no hash
+    """A set or keyed list in which upstream cannot look up the elements, so that it equals no list.
+
+    With a `failure`, the look-up is an error.
+    """
+
+    def __init__(self, items: Iterable[Any], keys: Iterable[str], failure: str = '') -> None:
+        super().__init__(items, keys)
+        self._failure = failure
+
+    def __eq__(self, other: object) -> bool:
+        if self._failure and isinstance(other, list) and len(other) == len(self):
+            raise EvalError(self._failure)
+        return False
+
+
+class WithNulls(dict[str, Any]):  # noqa: PLW1641 — maps have no hash
+    """An object without its fields that are null. As upstream, equality still counts them.
+
+    If not `is_comparable`, it equals no object at all.
+    """
+
+    cel_type = 'map'
+
+    def __init__(self, fields: dict[str, Any], nulls: int, *, is_comparable: bool) -> None:
+        super().__init__(fields)
+        self.nulls = nulls
+        self.is_comparable = is_comparable
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, WithNulls) and identity(self) == identity(other)
+
+
 class Domains(dict[str, dict[str, Any]]):
     """A device's attributes or capacities by domain. Looking up any other domain gives an empty map."""
 
@@ -112,6 +158,10 @@ def identity(value: Any) -> Hashable:
     match value:
         case bool():
             return bool, value
+        case WithNulls():
+            return (value.nulls, identity({**value})) if value.is_comparable else object()
+        case Unequal():
+            return object()
         case Unordered():
             return Unordered, frozenset(map(identity, value))
         case list():

@@ -259,6 +259,8 @@ RULES: dict[str, Gate] = {
     'an undecodable patch is a failed call': Gate(34),
     # Custom resources and CEL.
     'CEL has list extensions': Gate(34),
+    'CEL compares objects that have nulls': Gate(34),
+    'CEL searches an empty string from its end': Gate(34),
     'creates under a terminating CRD are forbidden': Gate(34),
     'errors of custom resources print null without quotes': Gate(34),
     'exact lists need no conversion webhook': Gate(34),

@@ -99,8 +99,9 @@ class _Webhooks(Reviewer):
         conditions = hook.spec.get('matchConditions')
         if not conditions:
             return True
+        gates = seen.kind.strategy.gates
         try:
-            return await decisions.during(lambda: Scope(condition_names(seen), decisions).holds(conditions))
+            return await decisions.during(lambda: Scope(condition_names(seen), decisions, gates).holds(conditions))
         except CelError as e:
             if hook.may_fail:
                 return False

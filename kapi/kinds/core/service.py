@@ -103,7 +103,7 @@ class ServiceStrategy(PlainStrategy):
     def check_status(self, status: Field) -> None:
         check_service_status(status)
 
-    def status_warnings(self, new: Obj) -> list[str]:
+    def status_warnings(self, new: Obj, old: Obj) -> list[str]:
         return balancer_warnings(new, self.gates)
 
     def warn(self, obj: Field) -> None:

@@ -46,7 +46,7 @@ class IngressStrategy(BuiltinStrategy):
     def check_status(self, status: Field) -> None:
         check_balancer_addresses(status)
 
-    def status_warnings(self, new: Obj) -> list[str]:
+    def status_warnings(self, new: Obj, old: Obj) -> list[str]:
         return balancer_warnings(new, self.gates)
 
     def warn(self, obj: Field) -> None:

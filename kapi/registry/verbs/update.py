@@ -142,7 +142,7 @@ async def _updated(
     complete(None if write.subresource else writer.hooks.get(kind.resource.qualified), kind, new, old, broken)
     if differ_only_in_time(new, old):
         new['metadata']['managedFields'] = old['metadata']['managedFields']
-    warnings = strategy.status_warnings(new) if write.subresource == 'status' else strategy.warnings(new, old)
+    warnings = strategy.status_warnings(new, old) if write.subresource == 'status' else strategy.warnings(new, old)
     write.warnings[:] = dict.fromkeys([*write.warnings, *warnings])
     return new, attributes
 

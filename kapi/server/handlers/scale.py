@@ -10,7 +10,15 @@ from kapi.errors import Conflict, NotFound
 from kapi.registry.kind import Kind, Scale
 from kapi.registry.metadata import check_name, check_uid, place, repair_admitted
 from kapi.registry.options import write_options
-from kapi.registry.scale import CUSTOM_SCALES, SCALES, apply_scale, scale_of, take_managers, with_managers
+from kapi.registry.scale import (
+    CUSTOM_SCALES,
+    SCALES,
+    apply_scale,
+    check_readable,
+    scale_of,
+    take_managers,
+    with_managers,
+)
 from kapi.registry.write import Write
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
@@ -30,7 +38,9 @@ async def serve(scale: Scale, ctx: Context, kind: Kind) -> Reply:
 
 
 def _reply(ctx: Context, kind: Kind, scale: Scale, entry: Entry) -> Reply:
-    return obj_reply(ctx, CUSTOM_SCALES if kind.edition else SCALES, scale_of(kind, scale, served_obj(kind, entry)))
+    shown = scale_of(kind, scale, served_obj(kind, entry))
+    check_readable(scale, shown)
+    return obj_reply(ctx, CUSTOM_SCALES if kind.edition else SCALES, shown)
 
 
 async def get(ctx: Context, kind: Kind, scale: Scale) -> Reply:

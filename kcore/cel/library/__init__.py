@@ -18,7 +18,7 @@ from typing import Any
 from kcore.cel.library import authorizer, conversions, extras, formats, lists, network, operators, strings, times, units
 from kcore.cel.library.table import Table
 from kcore.cel.types import DYN, Type
-from kcore.cel.values import NoOverload, type_name
+from kcore.cel.values import EvalError, NoOverload, Unreadable, type_name
 
 _SIGNATURE = re.compile(r'(?:(?P<receiver>[\w.|<,>]+)\.)?(?P<name>[^(]+)\((?P<parameters>.*)\) (?P<result>\S+)')
 LIBRARIES: Mapping[str, Table] = {
@@ -95,7 +95,10 @@ FUNCTIONS = _collect()
 
 @lru_cache(4_096)
 def implementation(name: str, *types: type) -> Overload:
-    """The function's overload for arguments of the given Python types. Raises NoOverload."""
+    """The function's overload for arguments of the given Python types. Raises EvalError."""
+    for given in types:
+        if issubclass(given, Unreadable):
+            raise EvalError(given.error)
     names = [type_name(t) for t in types]
     for overload in FUNCTIONS.get(name, ()):
         if overload.accepts(names):

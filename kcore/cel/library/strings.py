@@ -25,11 +25,13 @@ def _substring(text: str, start: int, end: int | None = None) -> str:
 
 
 def _index_of(text: str, part: str, start: int = 0) -> int:
-    return text.find(part, _within(text, min(start, len(text))))
+    return text.find(part, _within(text, min(start, len(text)))) if part else start
 
 
 def _last_index_of(text: str, part: str, start: int) -> int:
-    return -1 if part and start >= len(text) else text.rfind(part, 0, _within(text, start) + len(part))
+    if not part:
+        return start
+    return -1 if start >= len(text) else text.rfind(part, 0, _within(text, start) + len(part))
 
 
 def _split(text: str, separator: str, count: int = -1) -> list[str]:

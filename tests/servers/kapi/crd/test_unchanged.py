@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from tests.support.kapi.crd.fixtures import CRDS
+
 
 @pytest.mark.parametrize(
     ('field', 'valid', 'invalid'),
@@ -33,3 +35,17 @@ async def test_an_update_with_the_same_encoded_length_is_still_stored(custom, de
     for values in ([1, True], [True, 1]):
         await api.patch(f'{custom.path}/x/status', {'status': {'n': values}})
     assert (await api.get(f'{custom.path}/x')).json['status']['n'][0] is True
+
+
+async def test_a_write_of_the_status_warns_of_a_new_rule_that_the_spec_breaks(custom, define):
+    def with_rule(rule):
+        spec = {'type': 'string', 'x-kubernetes-validations': [{'rule': rule}]}
+        root = {'type': 'object', 'properties': {'spec': spec, 'status': {'type': 'string'}}}
+        return define(root=root, subresources={'status': {}})
+
+    await custom.declare(with_rule('true'))
+    await custom.create('x')
+    await custom.api.patch(f'{CRDS}/crontabs.stable.example.com', with_rule("self == 'y'"))
+    written = await custom.api.patch(f'{custom.path}/x/status', {'status': 'a'})
+    assert written.status == 200
+    assert "failed rule: self == 'y'" in written.headers['Warning']

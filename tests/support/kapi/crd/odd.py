@@ -24,7 +24,18 @@ TEXTS = (
     '9999999h',
 )
 FORMATS = ('', 'byte', 'date', 'date-time', 'duration', 'int32', 'float', 'uri', 'ipv4', 'isbn', 'unknown')
-EXPRESSIONS = ('true', 'self == self', 'self == oldSelf', 'self in [self]', 'type(self) != string', 'dyn(self) < 1')
+EXPRESSIONS = (
+    'true',
+    'self == self',
+    'self == oldSelf',
+    'self in [self]',
+    'type(self) != string',
+    'dyn(self) < 1',
+    'dyn(self).isSorted()',
+    'dyn(self).sum() == 0',
+    "'%s'.format([dyn(self)]) != ''",
+    'size(dyn(self) + dyn(oldSelf)) > 0',
+)
 CHOICES: dict[str, tuple[Any, ...]] = {
     **dict.fromkeys(('minLength', 'maxLength', 'minItems', 'maxItems', 'minProperties', 'maxProperties'), COUNTS),
     **dict.fromkeys(('minimum', 'maximum', 'multipleOf'), NUMBERS),

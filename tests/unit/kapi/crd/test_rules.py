@@ -228,7 +228,7 @@ def test_pruning_and_defaulting_are_idempotent_and_both_validators_agree(value: 
     once = schema.settled(obj)
     assert schema.settled(once) == once
     judge = Values(SCHEMA)
-    assert judge._validator.is_valid(obj) == (not Judge().errors(SCHEMA, obj))
+    assert judge._accepts(obj) == (not Judge().errors(SCHEMA, obj))
 
 
 def test_printer_columns_show_the_first_result_or_nothing(env: Env) -> None:
