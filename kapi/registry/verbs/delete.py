@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import replace
 
 from kapi.admission.chain import Attributes
@@ -63,7 +62,7 @@ async def delete(
         raise Conflict.of(kind.resource, name, 'the object kept changing; please try again')
     if final is not None:
         await _admit(writer, final)
-        await _discard(writer, entry.versioned)
+        entry = await _discard(writer, entry)
     return entry, gone
 
 
@@ -97,15 +96,13 @@ async def _delete_once(
                 attributes.request_options = deletion.completed(kind, old, options)
         await _admit(writer, attributes)
     gone = deletion.finished(kind, marked)
-    # The end of a running grace period needs no write of its own, unless a webhook or policy would see it.
-    is_marked = meta.get('deletionTimestamp') and not (reviewed and meta.get('deletionGracePeriodSeconds'))
+    is_marked = meta.get('deletionTimestamp') and not meta.get('deletionGracePeriodSeconds')
     if gone and (not kind.strategy.graceful or is_marked):
         rv = current.rv
         if not options.dry_run:
             rv = (await writer.cache.delete(key, check=unmoved(rv), origin=current)).rv
             await writer.released(kind, old)
-        last = encode(marked) if meta.get('deletionGracePeriodSeconds') else current.value
-        return await converted(kind, Entry(key, last, rv)), True, None
+        return await converted(kind, Entry(key, current.value, rv)), True, None
     value = encode(marked)
     if options.dry_run:
         return await converted(kind, Entry(key, value, current.rv)), gone, None
@@ -121,7 +118,7 @@ async def _delete_once(
     if gone and reviewed is not None:
         return entry, gone, replace(reviewed, old=entry.obj, reinvocation=None)
     if gone:
-        await _discard(writer, stored)
+        entry = await _discard(writer, entry)
     return entry, gone, None
 
 
@@ -130,7 +127,10 @@ async def _admit(writer: Writer, attributes: Attributes) -> None:
     await writer.admission.validate(attributes)
 
 
-async def _discard(writer: Writer, marked: Versioned) -> None:
-    """Remove an object that has just been marked, and has nothing to wait for."""
-    with suppress(KeyMissing, Moved):  # an update or a deletion in between has removed it
-        await writer.cache.delete(marked.key, check=unmoved(marked.rv), origin=marked)
+async def _discard(writer: Writer, marked: Entry) -> Entry:
+    """Remove a pod that has just been marked, and has nothing to wait for. The result has the removal's version."""
+    try:
+        gone = await writer.cache.delete(marked.key, check=unmoved(marked.rv), origin=marked.versioned)
+    except (KeyMissing, Moved):  # an update or a deletion in between has removed it
+        return marked
+    return Entry(marked.key, marked.value, gone.rv)

@@ -174,10 +174,10 @@ async def _remove(writer: Writer, kind: Kind, key: str, done: _Finished, write: 
     if write.options.dry_run:
         return Entry(key, value, done.current.rv)
     try:
-        gone = await writer.cache.delete(key, check=unmoved(done.current.rv), origin=done.current)
+        await writer.cache.delete(key, check=unmoved(done.current.rv), origin=done.current)
     except Moved:
         return None
     except KeyMissing as e:
         raise NotFound.of(kind.resource, key.rpartition('/')[2]) from e
     await writer.released(kind, done.old)
-    return Entry(key, value, gone.rv)
+    return Entry(key, value, done.current.rv)  # as upstream, not the version of the removal
