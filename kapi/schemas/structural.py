@@ -41,6 +41,9 @@ _SCALARS: dict[str, NodeType] = {'string': 'string', 'boolean': 'boolean', 'inte
 class WholeFloat(int):
     """An integer that a request has written as `2.0`. It is stored as `2`, but rules and the scale cannot read it."""
 
+    cel_type = 'int'
+    """Its type in the expressions of admission, which have no schema."""
+
 
 class Structural:
     """One version of a definition's schema."""

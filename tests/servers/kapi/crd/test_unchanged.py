@@ -49,3 +49,18 @@ async def test_a_write_of_the_status_warns_of_a_new_rule_that_the_spec_breaks(cu
     written = await custom.api.patch(f'{custom.path}/x/status', {'status': 'a'})
     assert written.status == 200
     assert "failed rule: self == 'y'" in written.headers['Warning']
+
+
+async def test_an_integer_with_a_decimal_point_passes_a_policy_and_changes_nothing(custom, define):
+    await custom.declare(define({'type': 'object', 'properties': {'n': {'type': 'integer'}}}))
+    group = '/apis/admissionregistration.k8s.io/v1'
+    rule = {'operations': ['*'], 'apiGroups': ['*'], 'apiVersions': ['*'], 'resources': ['crontabs']}
+    policy = {'matchConstraints': {'resourceRules': [rule]}, 'validations': [{'expression': 'object.spec.n > 1'}]}
+    binding = {'policyName': 'p', 'validationActions': ['Deny']}
+    for plural, spec in (('policies', policy), ('policybindings', binding)):
+        await custom.api.post(f'{group}/validatingadmission{plural}', {'metadata': {'name': 'p'}, 'spec': spec})
+    await custom.api.get(f'{group}/validatingadmissionpolicybindings')
+    assert (await custom.create({'n': 1.0})).status == 422
+    made = await custom.create({'n': 2.0})
+    assert '"n":2}' in made.text
+    assert (await custom.api.patch(f'{custom.path}/x?fieldManager=other', {'spec': {'n': 2.0}})).text == made.text
