@@ -27,7 +27,7 @@ _FORMATS: Mapping[str, Callable[[str], Any]] = {
     'byte': base64.b64decode,
 }
 _COMPARES_NULLS = 'CEL compares objects that have nulls'
-_UNHASHABLE = {dict: 'map[string]interface {}', list: '[]interface {}', bytes: '[]uint8'}
+_UNHASHABLE: Mapping[type, str] = {dict: 'map[string]interface {}', list: '[]interface {}', bytes: '[]uint8'}
 """Go's names of the types that cannot be the keys of its maps."""
 
 
