@@ -57,8 +57,8 @@ EXPLANATIONS: Mapping[Gap, Explanation] = {
         "a part of a device's CDI file or its readOnly was ignored", "The pod's Events name it; test it on Kubernetes."
     ),
     Gap.REMOVED_VERSIONS: Explanation(
-        'custom resources were served from a version that their definition no longer has',
-        'Rewrite all objects before you remove their version.',
+        'custom resources or their field managers had a version that their definition no longer has',
+        'Rewrite all objects and their managedFields before you remove their version.',
     ),
 }
 

@@ -10,6 +10,7 @@ from kapi.crd.conversion import Converter, VersionView
 from kapi.crd.rules import compile_tree
 from kapi.crd.strategy import CustomStrategy
 from kapi.registry.catalog import version_rank
+from kapi.registry.conversion import Definition
 from kapi.registry.kind import STANDARD_VERBS, Kind, Scale, Status
 from kapi.schemas.structural import PRESERVE, Props, Structural
 from kcore.features.gates import DEFAULT, Gates
@@ -46,16 +47,25 @@ def build(crd: Obj, converter: Converter, gates: Gates = DEFAULT) -> tuple[Versi
         for v in spec['versions']
     }
     storage = next(v['name'] for v in spec['versions'] if v['storage'])
+    replicas = {
+        f'{group}/{v["name"]}': path.lstrip('.')
+        for v in spec['versions']
+        if (path := get_path(v, 'subresources.scale.specReplicasPath'))
+    }
+    has_one_schema = len(schemas) == 1 and crd['metadata'].get('generation') == 1
+    definition = Definition(schemas, replicas, converter.convert, has_one_schema)
     found = []
     for version in spec['versions']:
         schema = schemas[f'{group}/{version["name"]}']
         view = VersionView(f'{group}/{version["name"]}', f'{group}/{storage}', schemas, converter)
-        kind = _kind(crd, version, schema, view, gates)
+        kind = _kind(crd, version, schema, view, gates, definition=definition)
         found.append(Version(kind, schema, bool(version.get('served')), bool(version.get('storage'))))
     return tuple(found)
 
 
-def _kind(crd: Obj, version: Obj, schema: Structural, view: VersionView, gates: Gates) -> Kind:
+def _kind(
+    crd: Obj, version: Obj, schema: Structural, view: VersionView, gates: Gates, *, definition: Definition
+) -> Kind:
     spec = crd['spec']
     names = spec['names']
     subresources = _subresources(version.get('subresources') or {})
@@ -76,6 +86,7 @@ def _kind(crd: Obj, version: Obj, schema: Structural, view: VersionView, gates: 
         columns=columns_of(version.get('additionalPrinterColumns')),
         selectable={p: p for f in version.get('selectableFields') or () if (p := f['jsonPath'].lstrip('.'))},
         conversion=view,
+        definition=definition,
         deprecation=_deprecation(spec, version),
         edition=f'{crd["metadata"].get("uid", "")}.{crd["metadata"].get("generation", "")}',
         plural_kind=names.get('listKind') or '',

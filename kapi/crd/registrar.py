@@ -17,9 +17,10 @@ from kapi.backends import Transport
 from kapi.crd.conversion import Converter, Renaming
 from kapi.crd.definition import Version, build
 from kapi.crd.rules import RuleError
-from kapi.crd.stranded import Stranded, warning
+from kapi.crd.stranded import Stranded, manager_warning, warning
 from kapi.crd.webhook import Webhook
 from kapi.registry.catalog import Catalog, key_prefix
+from kapi.registry.conversion import Definition
 from kapi.server.schemas import Schemas
 from kapi.storage.cache import Cache
 from kapi.storage.entries import Entry
@@ -98,6 +99,15 @@ class Registrar:
         if self._gaps:
             self._gaps.record(Gap.REMOVED_VERSIONS, example)
         return [warning(example)]
+
+    def report_managers(self, definition: Definition, live: Obj) -> list[str]:
+        """The warning for an apply beside a field manager of a removed version. This also records the gap."""
+        for entry in live['metadata'].get('managedFields') or ():
+            if entry.get('apiVersion') not in definition.schemas:
+                if self._gaps:
+                    self._gaps.record(Gap.REMOVED_VERSIONS, live)
+                return [manager_warning(live, entry)]
+        return []
 
     def _changed(self, key: str, entry: Entry | None) -> None:
         if entry is not None:

@@ -93,12 +93,14 @@ def _checked(before: Obj, after: Any, api_version: str, index: int) -> Obj:
         if got != expected:
             why = f'invalid {what} (expected {expected}, received {got})'
             raise BadConversion(f'returned invalid object at index {index}: {why}')
-    metadata = dict(before['metadata'])
+    metadata = dict(before.get('metadata') or {})  # an apply also sends parts of an object
     given = head.metadata
     for what, got in (('name', given.name), ('namespace', given.namespace), ('UID', given.uid)):
         expected = metadata.get(what.lower(), '')
         if got != expected:
             raise BadConversion(f'returned invalid object: must have the same {what}: {expected} != {got}')
+    if 'metadata' not in after:
+        raise BadConversion('returned invalid metadata: missing metadata in converted object')
     for name, values in (('labels', given.labels), ('annotations', given.annotations)):
         if values is None:
             metadata.pop(name, None)

@@ -37,3 +37,12 @@ def warning(obj: Obj) -> str:
         f'{key_of(obj)} is stored as {obj.get("apiVersion")}, which its CustomResourceDefinition no longer has. '
         'Kubernetes could not read it or list its kind. Rewrite all objects before you remove a version.'
     )
+
+
+def manager_warning(obj: Obj, entry: Obj) -> str:
+    """The warning for an apply to an object whose managedFields have this entry of a removed version."""
+    return (
+        f'the field manager {entry.get("manager")} of {key_of(obj)} used {entry.get("apiVersion")}, which the '
+        'CustomResourceDefinition no longer has. Kubernetes would refuse this apply with 500. '
+        'Remove such entries from metadata.managedFields before you remove a version.'
+    )

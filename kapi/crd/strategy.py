@@ -6,7 +6,6 @@ Source: apiextensions-apiserver pkg/registry/customresource/{strategy,status_str
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from functools import cached_property
 
 import orjson
 
@@ -17,7 +16,7 @@ from kapi.errors import Forbidden
 from kapi.registry.broken import complaints, invalid
 from kapi.registry.metadata import STANDARD_FINALIZERS
 from kapi.registry.strategy import STATUS_OWNS_NO_METADATA, Invalid, Strategy
-from kapi.schemas.structural import EMBEDDED, TYPE_META, Structural, WholeFloat, mentions
+from kapi.schemas.structural import TYPE_META, Structural, WholeFloat
 from kcore.features.gates import Gates
 from kcore.meta import names
 from kcore.meta.equality import equal
@@ -68,10 +67,6 @@ class CustomStrategy(Strategy):
         self._sound: set[int] = set()
         """Hashes of objects that passed all rules. Their unchanged parts need no second evaluation."""
 
-    @cached_property
-    def _embeds(self) -> bool:
-        return mentions(self._schema.props, EMBEDDED)
-
     def default(self, obj: Obj) -> None:
         self._schema.default(obj)
 
@@ -100,7 +95,7 @@ class CustomStrategy(Strategy):
         broken = [*_name(new['metadata'])] if old is None else []
         broken += self._values.validate(new, before)
         broken += self._scaled(new, old, 'specReplicasPath', 'statusReplicasPath', 'labelSelectorPath')
-        if self._embeds:
+        if self._schema.embeds:
             broken += check_embedded(self.gates, self._schema.props, new, before)
         return self._with_rules(broken, new, before)
 

@@ -1,10 +1,12 @@
-"""The interface through which the registry converts between the stored and the served version of a kind."""
+"""The interfaces through which the registry converts between the versions of a custom kind."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Protocol
 
+from kapi.schemas.structural import Structural
 from kapi.storage.entries import Entry
 from kcore.meta.objects import Obj
 
@@ -30,3 +32,17 @@ class Conversion(Protocol):
 
     async def stored(self, obj: Obj) -> Obj:
         """An object of this version as it is to be stored. Raises InternalError."""
+
+
+@dataclass(frozen=True, slots=True)
+class Definition:
+    """All versions of a CustomResourceDefinition. A field manager can also have one that is no longer served."""
+
+    schemas: Mapping[str, Structural]
+    """The schema of each version, by apiVersion."""
+    replicas: Mapping[str, str]
+    """The path of the replicas in each version that has the scale subresource, by apiVersion."""
+    convert: Callable[[Sequence[Obj], str], Awaitable[list[Obj]]]
+    """Converts objects to an apiVersion, without pruning or defaults. Raises ConversionFailed."""
+    has_one_schema: bool
+    """Whether it has one version and has never changed, so that all objects and their managers fit its schema."""

@@ -12,7 +12,7 @@ from datetime import datetime
 from functools import cached_property
 from typing import Any
 
-from kapi.registry.conversion import Conversion
+from kapi.registry.conversion import Conversion, Definition
 from kapi.registry.strategy import Strategy
 from kcore.features.gates import Gates
 from kcore.meta.gvk import Resource
@@ -121,6 +121,8 @@ class Kind:
     """The labels of `selectable` that exist only while a gate is open."""
     conversion: Conversion | None = None
     """Converts between the stored and the served version; None if they are the same."""
+    definition: Definition | None = None
+    """All versions of a custom kind; None for a built-in one."""
     storage: Resource | None = None
     """The resource under which the objects are stored, if that is another one (v1 events for events.k8s.io/v1)."""
     alias: Alias | None = None

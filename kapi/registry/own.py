@@ -90,7 +90,7 @@ class OwnWrites:
 
         async def transform(current: Obj) -> Obj:
             _check_same(kind, obj, current)
-            return clone(self._registry.ownership.apply(kind, current, config, write))
+            return clone(await self._registry.ownership.apply(kind, current, config, write))
 
         with suppress(NotFound):
             await self._registry.update(kind, namespace_of(obj), name_of(obj), transform, write)

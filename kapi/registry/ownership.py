@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 
 import orjson
 
 from kapi import addons
-from kapi.errors import BadRequest, Conflict
+from kapi.errors import BadRequest, Conflict, ConversionFailed, PlainError
 from kapi.memo import Memo
-from kapi.registry.alias import to_served, to_stored
+from kapi.registry.alias import to_served
 from kapi.registry.catalog import Catalog
 from kapi.registry.kind import Kind
+from kapi.registry.versions import Versions, check_types, convert_built_in, convert_custom
 from kapi.registry.write import Part, Write
 from kapi.schemas.normal import zero
 from kapi.storage.codec import clone
@@ -20,7 +22,7 @@ from kcore.env import Env
 from kcore.meta import fields
 from kcore.meta.gvk import PODS, Resource
 from kcore.meta.managers import entry_of
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, name_of, namespace_of
 from kcore.meta.schema import Node
 from kcore.meta.times import format_time
 
@@ -28,12 +30,13 @@ UNKNOWN = 'unknown'
 
 
 class Ownership:
-    """Maintains `metadata.managedFields`. Fields are named as the version of the request names them."""
+    """Maintains `metadata.managedFields`. A manager names its fields as the version of its request does."""
 
     def __init__(self, env: Env, node_of: Callable[[Resource], Node], catalog: Catalog) -> None:
         self._env = env
         self._node_of = node_of
         self._catalog = catalog
+        self._gates = catalog.gates
         self._endpoints: dict[tuple[str, str, str], tuple[Node, fields.Endpoint]] = {}
         """The cached schema and ownable fields of built-in kinds, by apiVersion, kind and subresource."""
         self._replicas: Memo[str, str] = Memo()
@@ -42,7 +45,7 @@ class Ownership:
         For its gain, see `podspec.replicas`.
         """
 
-    def record(self, kind: Kind, new: Obj, old: Obj | None, write: Write, sent: Obj | None = None) -> None:
+    async def record(self, kind: Kind, new: Obj, old: Obj | None, write: Write, sent: Obj | None = None) -> None:
         """Make the writer the manager of the fields that it changes.
 
         Call this before admission and the strategy change more. `sent` is the request's object. A write to the
@@ -73,67 +76,128 @@ class Ownership:
         owned = self._replicas.get(key) if key else None
         if owned:
             metadata['managedFields'] = [entry_of(who, format_time(now), orjson.loads(owned))]
+            return
+        entries: list[Obj] | None
+        try:
+            elsewhere = None
+            if endpoint.versions or endpoint.is_redefined or (old is None and 'managedFields' in metadata):
+                elsewhere = await self._changes_elsewhere(kind, old, sent if sent and kind.edition else new, write)
+        except ConversionFailed:
+            # The update goes on, as upstream. Source: managedfields/internal/fieldmanager.go, UpdateNoErrors.
+            keeps = self._gates.is_open('managed fields outlast a failed conversion')
+            entries = old['metadata'].get('managedFields') if old and keeps else None
         else:
-            entries = fields.record_update(old, new, node, who, now, has_status=kind.has_status, endpoint=endpoint)
-            if entries:
-                metadata['managedFields'] = entries
-                if key:
-                    owned = orjson.dumps(entries[0]['fieldsV1']).decode()
-                    self._replicas.keep(key, owned, value_bytes=len(owned))
-            else:
-                metadata.pop('managedFields', None)
+            entries = fields.record_update(
+                old, new, node, who, now, has_status=kind.has_status, endpoint=endpoint, elsewhere=elsewhere
+            )
+        if entries:
+            metadata['managedFields'] = entries
+            if key:
+                owned = orjson.dumps(entries[0]['fieldsV1']).decode()
+                self._replicas.keep(key, owned, value_bytes=len(owned))
+        else:
+            metadata.pop('managedFields', None)
 
-    def apply(self, kind: Kind, old: Obj | None, config: Obj, write: Write) -> Obj:
-        """Merge the applied `config` into `old`, which is None for a new object. Raises Conflict, BadRequest."""
+    async def _changes_elsewhere(
+        self, kind: Kind, old: Obj | None, new: Obj, write: Write
+    ) -> dict[str, fields.Changes]:
+        """What an update changes in the versions of the other managers. Raises ConversionFailed."""
         node, endpoint = self._endpoint(kind, write)
         who = _manager(kind, write)
-        now = self._env.clock.wall()
+        entries = fields.entries_before(old, new, who, endpoint)
+        if old is not None and entries and endpoint.is_redefined:
+            check_types(old, node, self._gates)
+        names = {str(entry.get('apiVersion')) for entry in entries} - {who.api_version}
+        if not kind.edition:
+            names &= endpoint.versions.keys()
+        if not names:
+            return {}
+        new = clone(new | {'metadata': {k: v for k, v in new['metadata'].items() if k != 'managedFields'}})
+        if kind.edition:
+            kind.strategy.default(new)
+        live = old or {'apiVersion': who.api_version, 'kind': kind.resource.kind}
+        return await self._versions(kind, write).of_update(live, new, names)
 
-        def applied(*, force: bool) -> fields.Applied:
-            return fields.apply(old, config, node, who, now, force=force, has_status=kind.has_status, endpoint=endpoint)
+    async def apply(self, kind: Kind, old: Obj | None, config: Obj, write: Write) -> Obj:
+        """Merge the applied `config` into `old`, which is None for a new object.
 
+        Raises Conflict, BadRequest, and PlainError if an object cannot be read in some manager's version.
+        """
+        node, endpoint = self._endpoint(kind, write)
+        who = _manager(kind, write)
+        if old is not None and endpoint.is_redefined:
+            self._check_live(old, node)
         try:
-            result = applied(force=bool(write.options.force))
-            if {c.owner.name for c in result.conflicts} == {addons.MANAGER}:  # an add-on yields to its replacement
-                result = applied(force=True)
+            now = self._env.clock.wall()
+            merge = fields.Merge(old, config, node, who, now, has_status=kind.has_status, endpoint=endpoint)
         except fields.FieldsError as e:
             raise BadRequest(f'failed to create typed patch object: {e}') from e
-        if result.conflicts:
-            causes = [c.cause() for c in result.conflicts]
-            raise Conflict(fields.conflict_message(result.conflicts), details={'causes': causes})
-        return result.merged
+        elsewhere = None
+        if endpoint.versions and any(o.manager.api_version in endpoint.versions for o in merge.earlier + merge.others):
+            pruned, elsewhere = await self._versions(kind, write).of_apply(merge)
+        else:
+            pruned = merge.pruned()
+        result = merge.settle(pruned, force=bool(write.options.force), elsewhere=elsewhere)
+        if not result.conflicts:
+            return result.merged
+        if all(c.owner.name == addons.MANAGER for c in result.conflicts):  # an add-on yields to its replacement
+            return merge.settle(pruned, force=True, elsewhere=elsewhere).merged
+        causes = [c.cause() for c in result.conflicts]
+        raise Conflict(fields.conflict_message(result.conflicts), details={'causes': causes})
+
+    def _check_live(self, live: Obj, node: Node) -> None:
+        """Raise PlainError unless the object that an apply changes has the types of its current schema."""
+        try:
+            check_types(live, node, self._gates)
+        except ConversionFailed as e:
+            which = f'({namespace_of(live)}/{name_of(live)}; {live["apiVersion"]}, Kind={live["kind"]})'
+            if live['metadata'].get('managedFields'):
+                raise PlainError(f'failed to create typed live object {which}: {e}') from None
+            why = f'failed to convert new object {which} to smd typed: {e}'
+            raise PlainError(f'failed to create manager for existing fields: {why}') from None
 
     def _endpoint(self, kind: Kind, write: Write) -> tuple[Node, fields.Endpoint]:
-        key = kind.resource.api_version, kind.resource.kind, write.subresource
+        own = kind.resource.api_version
+        key = own, kind.resource.kind, write.subresource
         known = self._endpoints.get(key)
         if known:
             return known
-        node = self._node_of(kind.resource)
         endpoint = write.rules.endpoint(kind)
-        if not kind.edition:
-            others = (k for k in self._catalog.equivalents(kind) if k.resource != kind.resource)
-            versions = {k.resource.api_version: self._version(k, kind) for k in others}
-            ignored = kind.strategy.unowned.get(write.subresource, endpoint.ignored)
-            endpoint = replace(
-                endpoint,
-                zero=zero(node) or {},
-                ignored=ignored,
-                versions=versions,
-                resets=kind.strategy.separates_status,
-            )
-            self._endpoints[key] = node, endpoint
-        else:
+        definition = kind.definition
+        if definition is not None:
             ignored = kind.strategy.unowned.get(write.subresource)
             if ignored:
                 endpoint = replace(endpoint, ignored=ignored)
+            if not definition.has_one_schema:
+                versions = {name: schema.node for name, schema in definition.schemas.items() if name != own}
+                endpoint = replace(endpoint, versions=versions, is_redefined=True)
+            return definition.schemas[own].node, endpoint
+        node = self._node_of(kind.resource)
+        group = kind.resource.group
+        others = [k.resource for k in self._catalog.equivalents(kind) if k.resource != kind.resource]
+        endpoint = replace(
+            endpoint,
+            zero=zero(node) or {},
+            ignored=kind.strategy.unowned.get(write.subresource, endpoint.ignored),
+            versions={other.api_version: self._node_of(other) for other in others if other.group == group},
+            # Upstream's field manager knows the schemas of one group, and Events are in two.
+            forgets=frozenset(other.api_version for other in others if other.group != group),
+            resets=kind.strategy.separates_status,
+        )
+        self._endpoints[key] = node, endpoint
         return node, endpoint
 
-    def _version(self, other: Kind, kind: Kind) -> fields.OtherVersion:
-        return fields.OtherVersion(
-            self._node_of(other.resource),
-            lambda obj: to_served(other, to_stored(kind, obj)),
-            lambda obj: to_served(kind, to_stored(other, obj)),
-        )
+    def _versions(self, kind: Kind, write: Write) -> Versions:
+        node, endpoint = self._endpoint(kind, write)
+        own = kind.resource.api_version
+        schemas = {own: node, **endpoint.versions}
+        if kind.definition is not None:
+            # Upstream ignores a custom resource's spec or status only in the version of the request.
+            compare = partial(fields.Endpoint().changes, reset='')
+            return Versions(own, schemas, partial(convert_custom, kind.definition, self._gates, own), compare)
+        kinds = {k.resource.api_version: k for k in self._catalog.equivalents(kind)}
+        compare = partial(endpoint.changes, reset=endpoint.reset_field(write.subresource, has_status=kind.has_status))
+        return Versions(own, schemas, partial(convert_built_in, kinds, schemas), compare)
 
 
 def _manager(kind: Kind, write: Write) -> fields.Manager:

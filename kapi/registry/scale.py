@@ -106,36 +106,44 @@ def apply_scale(kind: Kind, scale: Scale, wanted: Obj, obj: Obj) -> Obj:
     return obj
 
 
-def with_managers(scale: Scale, shown: Obj, obj: Obj) -> Obj:
+def with_managers(kind: Kind, scale: Scale, shown: Obj, obj: Obj) -> Obj:
     """The Scale `shown` with the managers that own the replicas of `obj`. Source: managedfields/scalehandler.go."""
-    path = _path(scale)
     owners = [
         fields.Owned(replace(o.manager, api_version=SCALES.resource.api_version), {_REPLICAS}, o.time)
         for o in fields.read_managed(obj['metadata'].get('managedFields'))
-        if o.holds(path)
+        if (path := _path(kind, scale, o.manager.api_version)) and o.holds(path)
     ]
     if not owners:
         return shown
     return shown | {'metadata': shown['metadata'] | {'managedFields': fields.write_managed(owners)}}
 
 
-def take_managers(scale: Scale, written: Obj, obj: Obj) -> None:
-    """Record the managers of the written Scale's replicas in the managed fields of `obj`. A new entry has no time."""
-    path = _path(scale)
+def take_managers(kind: Kind, scale: Scale, written: Obj, obj: Obj) -> None:
+    """Record the managers of the written Scale's replicas in the managed fields of `obj`. A new entry has no time.
+
+    An updater's replicas move to the version of the request. Entries of a removed version are dropped.
+    """
+    own = obj['apiVersion']
     owners = {
-        replace(o.manager, api_version=''): o
+        replace(o.manager, api_version=own): o
         for o in fields.read_managed(written['metadata'].get('managedFields'))
         if o.holds(_REPLICAS)
     }
     owned = fields.read_managed(obj['metadata'].pop('managedFields', None))
+    if kind.definition is not None:
+        owned = [entry for entry in owned if entry.manager.api_version in kind.definition.schemas]
     for entry in owned:
-        if entry.holds(path) and not owners.pop(replace(entry.manager, api_version=''), None):
+        path = _path(kind, scale, entry.manager.api_version)
+        who = replace(entry.manager, api_version=own) if entry.manager.operation == 'Apply' else entry.manager
+        if path and entry.holds(path) and not owners.pop(who, None):
             entry.lose(fieldsets.encode([path]))
-    owned += [fields.Owned(replace(who, api_version=obj['apiVersion']), {path}) for who in owners]
+    owned += [fields.Owned(who, {_path(kind, scale, own)}) for who in owners]
     entries = fields.write_managed(owned)
     if entries:
         obj['metadata']['managedFields'] = entries
 
 
-def _path(scale: Scale) -> fieldsets.Path:
-    return tuple(f'f:{part}' for part in scale.replicas.split('.'))
+def _path(kind: Kind, scale: Scale, api_version: str) -> fieldsets.Path:
+    """The path of the replicas in a manager's version; empty if that version has no scale."""
+    replicas = scale.replicas if kind.definition is None else kind.definition.replicas.get(api_version)
+    return tuple(f'f:{part}' for part in replicas.split('.')) if replicas else ()

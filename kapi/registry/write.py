@@ -157,6 +157,13 @@ class Write:
     """Where the request has an empty list or map in a field of `Strategy.tells_empty`."""
     review: Callable[[Obj, Obj], Awaitable[None]] | None = None
     """The validating admission of an `admitted` update, if it needs the valid new object and the old one."""
+    has_empty_metadata: bool = False
+    """Whether an applied custom resource had an empty field of the metadata, such as `labels: {}`.
+
+    Upstream drops that only when it stores the object. So it sees a change, and keeps the applier's new time.
+    """
+    needs_pruning: bool = False
+    """Whether the object can have parts that are dropped only when it is stored, as in an applied embedded object."""
     selects: Callable[[Entry], bool] | None = None
     """Only in a deletecollection: whether the request applies to the stored version of a listed object."""
 

@@ -60,6 +60,11 @@ class Structural:
         return node_of(self.meta, self.props, root=True)
 
     @cached_property
+    def embeds(self) -> bool:
+        """Whether the schema has an embedded resource."""
+        return mentions(self.props, EMBEDDED)
+
+    @cached_property
     def _shape(self) -> Shape:
         return Shape(self.props, root=True)
 

@@ -143,8 +143,9 @@ def conform(ctx: Context, kind: Kind, obj: Obj, validation: Validation, *, stric
     Raises BadRequest.
     """
     meta = obj.get('metadata')
-    if type(meta) is dict and meta.get('managedFields') == []:
-        meta['managedFields'] = [{}]  # the same request for a reset, in a form that normalising keeps
+    if type(meta) is dict and meta.get('managedFields') == [] and not kind.edition:
+        # The same request for a reset, in a form that normalising keeps. Upstream drops a custom resource's `[]`.
+        meta['managedFields'] = [{}]
     if kind.strategy.tells_empty and ctx.info.verb != 'create':
         nodes = ctx.server.schemas.node(kind.resource).fields
         ctx.empties[:] = [at for key in kind.strategy.tells_empty for at in empties(nodes[key], obj.get(key), (key,))]

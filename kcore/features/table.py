@@ -272,6 +272,7 @@ RULES: dict[str, Gate] = {
     'MAC addresses need no separators': Gate(36),
     'numbers of custom resources must fit their format': Gate(36),
     'status writes own no metadata of custom resources': Gate(36),
+    'managed fields outlast a failed conversion': Gate(36),
     'CEL has includes()': Gate(37),
     'CRDs show their scope and versions': Gate(37),
     'the cost of CEL rules assumes names of 253 characters': Gate(37),

@@ -3,16 +3,17 @@
 *Apply*: the live object is merged with a manager's configuration; a field that another manager owns and that would
 change is a conflict, unless forced; a field that this manager applied before and now leaves out goes away when no other
 manager owns it. *Update*: what a write changed becomes its manager's.
+A manager names its fields as its own API version does. Nothing here converts: the caller passes in the `Changes` of
+the other versions (`kapi.registry.versions`), and a version without them is taken to have the same fields.
 Source: sigs.k8s.io/structured-merge-diff merge/update.go, apimachinery/pkg/util/managedfields/internal/.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import Any
 
 import orjson
 
@@ -67,13 +68,8 @@ _SERVER_METADATA = frozenset(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class OtherVersion:
-    """Another API version of the objects. Its managers name their fields by its schema."""
-
-    schema: Node
-    to_own: Callable[[Obj], Obj]
-    from_own: Callable[[Obj], Obj]
+Changes = tuple[Tree, Tree]
+"""The fields that a write adds or changes, and those that it removes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,13 +82,30 @@ class Endpoint:
     """Fields whose changes the endpoint discards, besides `spec` or `status`."""
     only: Obj = field(default_factory=dict)
     """The only fields that the endpoint lets a write change; empty for no such restriction."""
-    versions: dict[str, OtherVersion] = field(default_factory=dict)
-    """The objects' other versions, by apiVersion. A version that is not listed has the same fields."""
+    versions: Mapping[str, Node] = field(default_factory=dict)
+    """The schemas of the objects' other versions, by apiVersion."""
+    forgets: frozenset[str] = frozenset()
+    """The apiVersions whose managers a write drops."""
+    is_redefined: bool = False
+    """Whether the schemas can have changed since an object was written."""
     resets: bool = True
     """Whether a write of the object owns nothing in `status`, and a write of the status nothing in `spec`."""
 
     def counted(self, tree: Tree) -> Tree:
         return within(without(tree, self.ignored), self.only)
+
+    def reset_field(self, subresource: str, *, has_status: bool) -> str:
+        """The field whose changes this endpoint discards. They cause no conflict."""
+        if not self.resets:
+            return ''
+        if subresource in {'status', 'approval'}:
+            return 'spec'
+        return 'status' if has_status else ''
+
+    def changes(self, old: Obj, new: Obj, schema: Node, reset: str) -> Changes:
+        """What a write through this endpoint changes among the fields that a manager can own."""
+        changed, removed = found = changes(_ownable(old, reset), _ownable(new, reset), schema)
+        return (self.counted(changed), self.counted(removed)) if self.ignored or self.only else found
 
 
 _PLAIN = Endpoint()
@@ -145,11 +158,15 @@ def _shown(conflict: FieldConflict) -> str:
     return text
 
 
-def _stated(given: Any, kept: list[Obj], who: Manager, endpoint: Endpoint) -> list[Obj]:
-    """The managedFields that a write starts from: the client's if it sends any, else the live object's.
+def entries_before(live: Obj | None, new: Obj, who: Manager, endpoint: Endpoint) -> list[Obj]:
+    """The managedFields that an update starts from: the client's if it sends any, else the live object's.
 
     `[]` and `[{}]` empty them. Source: fieldmanager.go, decodeLiveOrNew.
     """
+    kept: list[Obj] = (live.get('metadata', {}).get('managedFields') or []) if live else []
+    if who.subresource:
+        return kept
+    given = (new.get('metadata') or {}).get('managedFields')
     if given is None or given == kept or not isinstance(given, list):
         return kept
     if is_reset(given):
@@ -168,9 +185,10 @@ def _has_version(api_version: str, who: Manager, endpoint: Endpoint) -> bool:
 
 
 def _own(owned: list[Owned], who: Manager) -> Owned:
-    same = [o for o in owned if o.manager.name == who.name and o.manager.identity() == who.identity()]
+    """The entry of an updater. A new one is added to `owned`."""
+    same = [o for o in owned if o.manager.name == who.name and o.manager == who]
     found = same[0] if same else Owned(who)
-    for other in same[1:]:  # from a release that kept one entry per API version of an applier
+    for other in same[1:]:  # a client may send such entries, and Kubernetes leaves them after a write to /scale
         found.paths |= other.paths
         owned.remove(other)
     if not same:
@@ -178,11 +196,10 @@ def _own(owned: list[Owned], who: Manager) -> Owned:
     return found
 
 
-def _reset_field(subresource: str, *, has_status: bool) -> str:
-    """The field whose changes this endpoint discards. They cause no conflict."""
-    if subresource in {'status', 'approval'}:
-        return 'spec'
-    return 'status' if has_status else ''
+def _reconcile(owned: list[Owned], schema: Node, endpoint: Endpoint) -> None:
+    """Adapt each manager's fields to the current schema of its version."""
+    for owner in owned:
+        owner.fields = reconciled(owner.fields, endpoint.versions.get(owner.manager.api_version, schema))
 
 
 def _ownable(obj: Obj, reset: str) -> Obj:
@@ -193,22 +210,6 @@ def _ownable(obj: Obj, reset: str) -> Obj:
     metadata = obj.get('metadata') or {}
     kept['metadata'] = {k: metadata[k] for k in metadata.keys() - _SERVER_METADATA}
     return kept
-
-
-def _changes(old: Obj, new: Obj, schema: Node, reset: str, endpoint: Endpoint) -> tuple[Tree, Tree]:
-    changed, removed = found = changes(_ownable(old, reset), _ownable(new, reset), schema)
-    return (endpoint.counted(changed), endpoint.counted(removed)) if endpoint.ignored or endpoint.only else found
-
-
-def _changes_elsewhere(
-    owned: list[Owned], old: Obj, new: Obj, reset: str, endpoint: Endpoint
-) -> dict[str, tuple[Tree, Tree]]:
-    """The fields that a write changes, as seen in each other API version that has a manager."""
-    return {
-        name: _changes(version.to_own(old), version.to_own(new), version.schema, reset, endpoint)
-        for name, version in endpoint.versions.items()
-        if any(o.manager.api_version == name for o in owned)
-    }
 
 
 # — update —
@@ -223,30 +224,32 @@ def record_update(
     *,
     has_status: bool = True,
     endpoint: Endpoint = _PLAIN,
+    elsewhere: Mapping[str, Changes] | None = None,
 ) -> list[Obj]:
     """managedFields after `who` turned `live` (None: nothing) into `new`; neither is changed.
 
     A live object without managers gets none until its first apply. A list item without its key ends all ownership.
     """
-    entries = (live.get('metadata', {}).get('managedFields') or []) if live else []
-    if not who.subresource:
-        entries = _stated((new.get('metadata') or {}).get('managedFields'), entries, who, endpoint)
+    entries = entries_before(live, new, who, endpoint)
     if live is not None and not entries:
         return []
     old = endpoint.zero if live is None else live
-    reset = _reset_field(who.subresource, has_status=has_status) if endpoint.resets else ''
-    changed, removed = own = _changes(old, new, schema, reset, endpoint)
+    reset = endpoint.reset_field(who.subresource, has_status=has_status)
+    changed, removed = own = endpoint.changes(old, new, schema, reset)
     if changed and _UNKEYED in orjson.dumps(changed):
         return []
     if not entries:
         return [entry_of(who, format_time(now), changed)] if changed else []
-    if not changed and not removed:
+    if not (changed or removed or elsewhere or endpoint.is_redefined):
         return entries
     owned = read_managed(entries)
-    elsewhere = _changes_elsewhere(owned, old, new, reset, endpoint) if live and endpoint.versions else {}
+    if endpoint.forgets:
+        owned = [o for o in owned if o.manager.api_version not in endpoint.forgets]
+    if endpoint.is_redefined:
+        _reconcile(owned, schema, endpoint)
     mine = _own(owned, who)
     for owner in owned:
-        taken, gone = elsewhere.get(owner.manager.api_version, own)
+        taken, gone = elsewhere.get(owner.manager.api_version, own) if elsewhere else own
         owner.lose(gone)
         if owner is not mine:
             owner.lose(taken)
@@ -301,50 +304,91 @@ def apply(
 
     The result's managedFields are up to date; they equal the live ones (time and all) when nothing changed.
     """
-    has_status = has_status and 'status' in schema.fields
-    reset = _reset_field(who.subresource, has_status=has_status) if endpoint.resets else ''
-    current = endpoint.zero if live is None else live
-    entries = (current.get('metadata') or {}).get('managedFields')
-    if live is not None and not entries:
-        first = replace(who, name=BEFORE_FIRST_APPLY, operation='Update')
-        entries = record_update(None, live, schema, first, now, has_status=has_status, endpoint=endpoint)
-    owned = read_managed(entries)
-    for owner in owned:
-        if owner.manager.api_version not in endpoint.versions:
-            owner.fields = reconciled(owner.fields, schema)
-    mine = _own(owned, who)
-    others = [o for o in owned if o is not mine]
-    wanted = subtract(endpoint.counted(describe(_ownable(config, reset), schema)), _METADATA) or {}
-    merged = merge(current, config, schema)
-    kept = [_METADATA, wanted, *(o.fields for o in others)]
-    version = endpoint.versions.get(mine.manager.api_version) if mine.fields else None
-    if version:
-        pruned = abandon(version.to_own(merged), version.schema, mine.fields, kept)
-        merged = merge(version.from_own(pruned), config, schema)
-    elif subtract(mine.fields or None, wanted or None):
-        merged = abandon(merged, schema, mine.fields, kept)
+    begun = Merge(live, config, schema, who, now, has_status=has_status, endpoint=endpoint)
+    return begun.settle(begun.pruned(), force=force)
 
-    if others:
-        own = _changes(current, merged, schema, reset, endpoint)
-        elsewhere = _changes_elsewhere(others, current, merged, reset, endpoint)
-        losses = [(o, *elsewhere.get(o.manager.api_version, own)) for o in others]
-        if not force:
-            conflicts = _conflicts(losses, current, schema, who)
-            if conflicts:
-                return Applied(merged, conflicts)
-        for other, changed, gone in losses:
-            other.lose(changed)
-            other.lose(gone)
-    mine.manager = who
-    mine.fields = wanted
-    if not equal(merged, current):
-        mine.time = format_time(now)
-    metadata = {**(merged.get('metadata') or {}), 'managedFields': write_managed(owned)}
-    if not metadata['managedFields']:
-        del metadata['managedFields']
-    if who.name == KUBECTL:
-        lastapplied.note(metadata, config)
-    return Applied({**merged, 'metadata': metadata})
+
+class Merge:
+    """A server-side apply after its first step, which merges the configuration into the live object.
+
+    The next steps are `pruned` and `settle`. The arguments are those of `apply`.
+    """
+
+    __slots__ = ('_endpoint', '_now', '_reset', '_schema', 'config', 'earlier', 'live', 'merged', 'mine', 'others')
+
+    def __init__(
+        self,
+        live: Obj | None,
+        config: Obj,
+        schema: Node,
+        who: Manager,
+        now: datetime,
+        *,
+        has_status: bool,
+        endpoint: Endpoint,
+    ) -> None:
+        has_status = has_status and 'status' in schema.fields
+        self._schema = schema
+        self._now = now
+        self._endpoint = endpoint
+        self._reset = endpoint.reset_field(who.subresource, has_status=has_status)
+        self.config = config
+        self.live = endpoint.zero if live is None else live
+        self.merged: Obj = merge(self.live, config, schema)
+        wanted = endpoint.counted(describe(_ownable(config, self._reset), schema))
+        self.mine = Owned(who, fields=subtract(wanted, _METADATA))
+        """The applier's new entry."""
+        self.earlier: list[Owned] = []
+        """The applier's last entry. An earlier release kept one for each API version."""
+        self.others: list[Owned] = []
+        if live is None:
+            return
+        entries = (live.get('metadata') or {}).get('managedFields')
+        if not entries:
+            first = replace(who, name=BEFORE_FIRST_APPLY, operation='Update')
+            entries = record_update(None, live, schema, first, now, has_status=has_status, endpoint=endpoint)
+        owned = read_managed(entries)
+        _reconcile(owned, schema, endpoint)
+        for owner in owned:
+            if owner.manager.api_version in endpoint.forgets:
+                continue
+            if owner.manager.name == who.name and owner.manager.identity() == who.identity():
+                self.earlier.append(owner)
+                self.mine.time = owner.time
+            else:
+                self.others.append(owner)
+
+    def pruned(self) -> Obj:
+        """The merged object without what the applier has abandoned, if all managers' versions have the same fields."""
+        pruned = self.merged
+        wanted = self.mine.fields
+        for last in self.earlier:
+            if subtract(last.fields or None, wanted or None):
+                kept = [_METADATA, wanted, *(o.fields for o in self.others)]
+                pruned = abandon(pruned, self._schema, last.fields, kept)
+        return pruned
+
+    def settle(self, pruned: Obj, *, force: bool, elsewhere: Mapping[str, Changes] | None = None) -> Applied:
+        """The conflicts, or else the pruned object with its new managedFields. After conflicts it may be repeated."""
+        who = self.mine.manager
+        if self.others:
+            own = self._endpoint.changes(self.live, pruned, self._schema, self._reset)
+            losses = [(o, *(elsewhere.get(o.manager.api_version, own) if elsewhere else own)) for o in self.others]
+            if not force:
+                conflicts = _conflicts(losses, self.live, self._schema, who)
+                if conflicts:
+                    return Applied(pruned, conflicts)
+            for other, changed, gone in losses:
+                other.lose(changed)
+                other.lose(gone)
+        if not equal(pruned, self.live):
+            self.mine.time = format_time(self._now)
+        metadata = {**(pruned.get('metadata') or {}), 'managedFields': write_managed([*self.others, self.mine])}
+        if not metadata['managedFields']:
+            del metadata['managedFields']
+        if who.name == KUBECTL:
+            lastapplied.note(metadata, self.config)
+        return Applied({**pruned, 'metadata': metadata})
 
 
 def _conflicts(losses: list[tuple[Owned, Tree, Tree]], live: Obj, schema: Node, who: Manager) -> list[FieldConflict]:

@@ -10,11 +10,13 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from kcore.meta.fieldsets import element_of, key_default, show
+from kcore.meta.objects import Obj
 from kcore.meta.schema import ANY, Node
 
 _NUMERIC = frozenset(('int32', 'int64', 'number'))
 _TEXT = frozenset(('string', 'bytes'))
 _USUAL_TYPES = {'string': str, 'quantity': str, 'int32': int, 'int64': int, 'boolean': bool}
+_REPEATED = ': duplicate entries for key '
 _GO_TYPES = {str: 'string', bool: 'bool', int: 'int64', float: 'float64'}
 
 
@@ -24,6 +26,11 @@ def misfits(obj: Any, schema: Node, *, some_keys: bool = False) -> list[str]:
     some_keys: an item of a list needs only one of the list's keys, not all.
     """
     return list(_walk(obj, schema, some_keys))
+
+
+def stored_misfits(obj: Obj, schema: Node, *, some_keys: bool) -> list[str]:
+    """The `misfits` of a stored or converted object. Its list items may share a key, and its metadata is sound."""
+    return [error for error in _walk(obj | {'metadata': None}, schema, some_keys) if _REPEATED not in error]
 
 
 def wrapped(value: Any, node: Node) -> Any:
@@ -85,7 +92,7 @@ def _items(value: list[Any], node: Node, some_keys: bool) -> list[str]:
                 continue
             element = element_of(item, node)
             if element in seen:
-                errors.append(f': duplicate entries for key {show((element,))}')
+                errors.append(_REPEATED + show((element,)))
                 continue
             seen.add(element)
         below = _walk(item, child, some_keys)

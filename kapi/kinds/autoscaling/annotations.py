@@ -89,7 +89,9 @@ def _rules_as_v1(rules: Obj | None) -> Obj | None:
     if rules is None:
         return None
     written = {key[0].upper() + key[1:]: rules.get(key) for key in _RULES}
-    policies = rules.get('policies') or ()
+    policies = rules.get('policies')
+    if policies is None:  # an apply is converted before it gets its defaults
+        return written
     return written | {
         'Policies': [{'Type': p['type'], 'Value': p['value'], 'PeriodSeconds': p['periodSeconds']} for p in policies]
     }

@@ -52,6 +52,8 @@ def _to_stored(obj: Obj) -> Obj:
     metrics = carried.get('spec.metrics') or []
     current = carried.get('status.currentMetrics')
     percent = spec.pop(_TARGET, None)
+    if percent is None and not metrics:  # upstream's conversion has this default, so field managers see it
+        percent = v2.DEFAULT_CPU_PERCENT
     if percent is not None:
         target = {'type': 'Utilization', 'averageUtilization': percent}
         metrics.append({'type': 'Resource', 'resource': {'name': 'cpu', 'target': target}})

@@ -27,7 +27,7 @@ async def create(writer: Writer, kind: Kind, namespace: str, obj: Obj, write: Wr
     kind = kind.under(writer.gates)
     metadata.wipe(metadata.place(kind, obj, namespace))
     kind.strategy.default(obj)
-    writer.ownership.record(kind, obj, None, write)
+    await writer.ownership.record(kind, obj, None, write)
     attributes = attributes_of('CREATE', kind, namespace, write, obj=obj, old=None)
     attributes.named_in_url = write.replaces
     metadata.drop_repeated_owners(obj, write.warnings)
@@ -79,7 +79,7 @@ async def _create_once(writer: Writer, attributes: Attributes, obj: Obj, write: 
         write.warnings.extend(strategy.warnings(obj, None))
         await writer.admission.validate(attributes)
         strategy.default_stored(obj)
-        if attributes.is_patched:
+        if attributes.is_patched or write.needs_pruning:
             obj = writer.pruned(kind, obj)
         if write.options.dry_run:
             await writer.cache.fresh()

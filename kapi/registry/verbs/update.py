@@ -61,7 +61,7 @@ async def update(writer: Writer, kind: Kind, place: tuple[str, str], transform: 
             await writer.admission.validate(attributes)
         elif write.review is not None:
             await write.review(new, old)
-        if attributes.is_patched:
+        if attributes.is_patched or write.needs_pruning:
             new = writer.pruned(kind, new)
         if finished:
             raise _Finished(current, old, new)
@@ -120,14 +120,14 @@ async def _updated(
     if attributes.is_patched:
         metadata.place(kind, new, namespace).setdefault('name', '')
     metadata.carry_over(new, old)
-    sent = new
+    sent = dict(new)
     new = attributes.obj = write.rules.shape(kind, new, old)
     strategy = kind.strategy
     write.rules.default(kind, new, old)
     if attributes.is_patched:
         refuse(kind, new, metadata.wrong_kind(kind, new))
     if effect != 'change':
-        writer.ownership.record(kind, new, old, write, sent)
+        await writer.ownership.record(kind, new, old, write, sent)
         metadata.drop_repeated_owners(new, write.warnings, metadata.AFTER_ADMISSION if write.options.patches else '')
     rules = builtins.rules_for(new, old, write)
     write.warnings += strategy.adapt(new, old)
@@ -140,7 +140,7 @@ async def _updated(
     emptied = dropped(new, write.empties) if write.empties and not attributes.is_patched else None
     broken += strategy.note_empty(new, old, emptied) if emptied else ()
     complete(None if write.subresource else writer.hooks.get(kind.resource.qualified), kind, new, old, broken)
-    if differ_only_in_time(new, old):
+    if differ_only_in_time(new, old) and not write.has_empty_metadata:
         new['metadata']['managedFields'] = old['metadata']['managedFields']
     warnings = strategy.status_warnings(new, old) if write.subresource == 'status' else strategy.warnings(new, old)
     write.warnings[:] = dict.fromkeys([*write.warnings, *warnings])
@@ -159,8 +159,8 @@ async def _mutated(writer: Writer, attributes: Attributes, sent: Obj, old: Obj, 
         # The client becomes the manager only of what it may write.
         writable = new | {'metadata': dict(new['metadata'])}
         metadata.carry_over(writable, old)
-        shaped = write.rules.shape(kind, writable, old)
-        writer.ownership.record(kind, shaped, old, write, writable)
+        shaped = write.rules.shape(kind, dict(writable), old)
+        await writer.ownership.record(kind, shaped, old, write, writable)
         new['metadata'].pop('managedFields', None)
         if 'managedFields' in shaped['metadata']:
             new['metadata']['managedFields'] = shaped['metadata']['managedFields']

@@ -51,6 +51,6 @@ async def mutate_new(ctx: Context, kind: Kind, body: Kind, obj: Obj, options: Wr
     if ctx.server.admission.is_reviewed(attributes):
         normalise(body.under(ctx.server.gates), obj)
         if 'managedFields' not in obj['metadata']:
-            ctx.server.registry.ownership.record(body, obj, None, ctx.write(options))
+            await ctx.server.registry.ownership.record(body, obj, None, ctx.write(options))
     await ctx.server.admission.mutate(attributes)
     return attributes

@@ -11,6 +11,7 @@ from kapi.registry.alias import stored_kind, to_served, to_stored
 from kapi.registry.kind import Kind
 from kapi.registry.metadata import check_name
 from kapi.registry.options import WriteOptions, write_options
+from kapi.registry.versions import SOME_KEYS
 from kapi.registry.write import WHOLE, Write
 from kapi.server.bodies import parsed, read_body
 from kapi.server.context import Context, Reply
@@ -24,6 +25,7 @@ from kcore.meta.objects import Obj
 from kcore.meta.typed import joined, misfits, wrapped
 
 PARSED_FIRST = 'a patch is parsed before its object is read'
+_OPTIONAL_METADATA = frozenset(('labels', 'annotations', 'finalizers', 'ownerReferences', 'generateName'))
 CREATE_RACES_MAX = 5
 """How often an apply retries while the object keeps appearing and vanishing between its create and its update."""
 
@@ -45,7 +47,13 @@ async def apply(ctx: Context, kind: Kind) -> Reply:
     async def transform(old: Obj | None) -> Obj:
         if old is not None and ctx.hides_built_ins and addons.is_untouched(old):
             return in_place_of(old, await transform(None))
-        merged = registry.ownership.apply(kind, old and to_served(kind, old), config, write)
+        if old is not None and kind.definition is not None:
+            ctx.warnings += ctx.server.custom.report_managers(kind.definition, old)
+        merged = await registry.ownership.apply(kind, old and to_served(kind, old), config, write)
+        if kind.definition is not None:
+            meta = merged['metadata']
+            write.has_empty_metadata = not all(map(meta.get, _OPTIONAL_METADATA.intersection(meta)))
+            write.needs_pruning = kind.definition.schemas[kind.resource.api_version].embeds
         return to_stored(kind, decoded(ctx, kind, merged))
 
     for _ in range(CREATE_RACES_MAX):
@@ -121,7 +129,7 @@ def decoded(ctx: Context, kind: Kind, merged: Obj) -> Obj:
 
 def _check_fit(ctx: Context, kind: Kind, config: Obj) -> None:
     """Raise BadRequest unless all of the configuration fits the schema, because an apply never prunes."""
-    some_keys = ctx.server.gates.is_open('applied list items need only some of their keys')
+    some_keys = ctx.server.gates.is_open(SOME_KEYS)
     errors = misfits(config, ctx.server.schemas.node(kind.resource), some_keys=some_keys)
     if errors:
         r = kind.resource

@@ -37,7 +37,7 @@ async def displace(ctx: Context, kind: Kind, namespace: str, obj: Obj, write: Wr
     wipe(place(kind, obj, namespace))
     if not write.options.dry_run:
         check_no_version(obj['metadata'])
-    _record(ctx, kind, obj, write)
+    await _record(ctx, kind, obj, write)
     obj['metadata']['annotations'] = {**annotations_of(obj), addons.REPLACES: 'true'}
 
     async def transform(old: Obj) -> Obj:
@@ -91,11 +91,11 @@ def in_place_of(old: Obj, obj: Obj) -> Obj:
     return new
 
 
-def _record(ctx: Context, kind: Kind, obj: Obj, write: Write) -> None:
+async def _record(ctx: Context, kind: Kind, obj: Obj, write: Write) -> None:
     """Make the writer the only manager of the object, as a create does."""
     obj.pop('status', None)
     kind.strategy.default(obj)
-    ctx.server.registry.ownership.record(kind, obj, None, write)
+    await ctx.server.registry.ownership.record(kind, obj, None, write)
     write.recorded = write.replaces = True
 
 
@@ -120,7 +120,7 @@ async def _restore(ctx: Context, kind: Kind, wanted: Obj, options: DeleteOptions
     wanted = clone(wanted)
     rules = ReplacementRules((env.new_uid(), env.clock.wall()))
     write = Write(SYSTEM, WriteOptions(field_manager=addons.MANAGER), rules=rules, admitted=True)
-    _record(ctx, kind, wanted, write)
+    await _record(ctx, kind, wanted, write)
 
     async def transform(old: Obj) -> Obj:
         check_preconditions(kind, old, options)

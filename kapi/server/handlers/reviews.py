@@ -63,5 +63,5 @@ async def review(ctx: Context, kind: Kind) -> Reply:
     errors = list(kind.strategy.validate(body, None))
     if errors:
         raise InvalidObject('', kind.resource.group, '', errors)
-    ctx.server.registry.ownership.record(kind, body, None, ctx.write(options))
+    await ctx.server.registry.ownership.record(kind, body, None, ctx.write(options))
     return await REVIEWS[kind.resource.group, kind.resource.plural](ctx, body)

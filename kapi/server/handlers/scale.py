@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
 
@@ -51,8 +51,12 @@ async def get(ctx: Context, kind: Kind, scale: Scale) -> Reply:
 async def update(ctx: Context, kind: Kind, scale: Scale) -> Reply:
     options = write_options(ctx.info.query, 'UpdateOptions', ctx.user_agent)
     wanted = await read_object(ctx, kind, options, what=SCALES)
+
+    async def replaced(_: Obj) -> Obj:
+        return clone(wanted)
+
     try:
-        return await _written(ctx, kind, scale, ctx.write(options), lambda _: clone(wanted))
+        return await _written(ctx, kind, scale, ctx.write(options), replaced)
     except NotFound:
         if not ctx.server.gates.is_open(IGNORES_UID):
             place(kind, wanted, namespace_of(ctx, kind))
@@ -65,19 +69,26 @@ async def patch(ctx: Context, kind: Kind, scale: Scale) -> Reply:
     """Patch the Scale. An apply raises Conflict for replicas that another manager owns."""
     if media_of(ctx) != APPLY:
         options = write_options(ctx.info.query, 'PatchOptions', ctx.user_agent)
-        return await _written(ctx, kind, scale, ctx.write(options), await read_patch(ctx, kind, options, what=SCALES))
+        change = await read_patch(ctx, kind, options, what=SCALES)
+
+        async def patched(before: Obj) -> Obj:
+            return change(before)
+
+        return await _written(ctx, kind, scale, ctx.write(options), patched)
     write = ctx.write(apply_options(ctx))
     write.operation = 'Apply'
     write.recorded = True
     config = await read_part(ctx, kind, write.options, what=SCALES)
 
-    def applied(before: Obj) -> Obj:
-        return decoded(ctx, SCALES, ctx.server.registry.ownership.apply(SCALES, before, config, write))
+    async def applied(before: Obj) -> Obj:
+        return decoded(ctx, SCALES, await ctx.server.registry.ownership.apply(SCALES, before, config, write))
 
     return await _written(ctx, kind, scale, write, applied)
 
 
-async def _written(ctx: Context, kind: Kind, scale: Scale, write: Write, change: Callable[[Obj], Obj]) -> Reply:
+async def _written(
+    ctx: Context, kind: Kind, scale: Scale, write: Write, change: Callable[[Obj], Awaitable[Obj]]
+) -> Reply:
     """Apply `change` to the object's Scale and store the result.
 
     Managed fields and admission see the Scale, not the object.
@@ -87,19 +98,19 @@ async def _written(ctx: Context, kind: Kind, scale: Scale, write: Write, change:
     attributes = partial(attributes_of, ctx, kind, SCALES.resource, operation='UPDATE', options=write.options)
 
     async def transform(obj: Obj) -> Obj:
-        before = with_managers(scale, scale_of(kind, scale, obj), obj)
-        wanted = change(clone(before))
+        before = with_managers(kind, scale, scale_of(kind, scale, obj), obj)
+        wanted = await change(clone(before))
         place(kind, wanted, namespace)
         check_name(wanted, ctx.info.name)
         if ctx.info.verb != 'patch':
             check_uid(kind.resource, wanted, obj)
-        registry.ownership.record(SCALES, wanted, before, write)
+        await registry.ownership.record(SCALES, wanted, before, write)
         entries = wanted['metadata'].get('managedFields')
         await registry.admission.mutate(attributes(wanted, old=before))
         repair_admitted(wanted, entries, ctx.warnings)
         if not kind.edition:
             _check_same_object(kind, wanted, obj)
-        take_managers(scale, wanted, obj)
+        take_managers(kind, scale, wanted, obj)
         return apply_scale(kind, scale, wanted, obj)
 
     async def review(new: Obj, old: Obj) -> None:

@@ -40,7 +40,7 @@ async def token(ctx: Context, kind: Kind) -> Reply:
     if not checks_uid:
         wipe(request['metadata'])
     put_defaults(request['spec'], expirationSeconds=LIFETIME_S)
-    ctx.server.registry.ownership.record(TOKEN_REQUESTS, request, None, ctx.write(options))
+    await ctx.server.registry.ownership.record(TOKEN_REQUESTS, request, None, ctx.write(options))
     attributes = await mutate_new(ctx, kind, TOKEN_REQUESTS, request, options)
     meta = request['metadata']
     for key, wanted in (('name', name), ('namespace', namespace)):

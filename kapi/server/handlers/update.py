@@ -50,7 +50,7 @@ async def update(ctx: Context, kind: Kind) -> Reply:
         await may_create(ctx)
         stored['metadata'].pop('resourceVersion', None)
         if write.subresource:
-            ctx.server.registry.ownership.record(rules, stored, None, write)
+            await ctx.server.registry.ownership.record(rules, stored, None, write)
             write.recorded = True
         entry = await ctx.server.registry.create(rules, namespace, stored, as_create(write))
         return entry_reply(ctx, kind, entry, 201)

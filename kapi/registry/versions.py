@@ -1,0 +1,141 @@
+"""Field management across API versions: each manager's fields are compared and pruned in that manager's version.
+
+Objects are converted for that as upstream converts them, also the partial ones of an apply. So a conversion webhook
+sees the same objects, although not as often.
+Source: sigs.k8s.io/structured-merge-diff merge/update.go, apimachinery managedfields/internal/versionconverter.go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from dataclasses import dataclass
+
+from kapi.errors import ConversionFailed
+from kapi.registry.alias import to_served, to_stored
+from kapi.registry.conversion import Definition
+from kapi.registry.kind import Kind
+from kapi.schemas.normal import zero
+from kcore.features.gates import Gates
+from kcore.meta import fields
+from kcore.meta.fieldsets import describe
+from kcore.meta.managers import Owned
+from kcore.meta.merging import abandon
+from kcore.meta.objects import Obj
+from kcore.meta.schema import Node
+from kcore.meta.typed import joined, stored_misfits
+
+SOME_KEYS = 'applied list items need only some of their keys'
+Compare = Callable[[Obj, Obj, Node], fields.Changes]
+"""Finds what a write changes, from the old object, the new one, and their schema."""
+
+
+@dataclass(frozen=True, slots=True)
+class Versions:
+    """The API versions of a kind, seen from the version of one request. All methods raise ConversionFailed."""
+
+    own: str
+    """The apiVersion of the request."""
+    schemas: dict[str, Node]
+    """The schema of each version, by apiVersion."""
+    convert: Callable[[Obj, str], Awaitable[Obj]]
+    """Converts an object or a part of one to another apiVersion."""
+    compare: Compare
+    """The comparison in the other versions."""
+
+    async def of_update(self, live: Obj, new: Obj, names: Iterable[str]) -> dict[str, fields.Changes]:
+        """What an update changes in each of the named versions."""
+        return await self._changes(await self._in_each(live, names), new)
+
+    async def of_apply(self, merge: fields.Merge) -> tuple[Obj, dict[str, fields.Changes]]:
+        """The object without what the applier has abandoned, and its changes in the other managers' versions."""
+        before = await self._in_each(merge.live, map(self._version_of, [*merge.earlier, *merge.others]))
+        pruned = merge.merged
+        for last in merge.earlier:
+            try:
+                pruned = await self._pruned(pruned, last, merge)
+            except ConversionFailed as e:
+                raise ConversionFailed(f'failed to prune fields: {e}') from None
+        needed = {self._version_of(other) for other in merge.others}
+        return pruned, await self._changes({name: live for name, live in before.items() if name in needed}, pruned)
+
+    def _version_of(self, owner: Owned) -> str:
+        """A manager's apiVersion. One that the kind does not have is taken to name fields as the request does."""
+        name = owner.manager.api_version
+        return name if name in self.schemas else self.own
+
+    async def _in_each(self, obj: Obj, names: Iterable[str]) -> dict[str, Obj]:
+        return {name: await self.convert(obj, name) for name in sorted(set(names) - {self.own})}
+
+    async def _changes(self, before: dict[str, Obj], new: Obj) -> dict[str, fields.Changes]:
+        return {
+            name: self.compare(live, await self._in(name, new, 'failed to convert new object: '), self.schemas[name])
+            for name, live in before.items()
+        }
+
+    async def _pruned(self, merged: Obj, last: Owned, merge: fields.Merge) -> Obj:
+        """Remove all that the applier owned `last`, in its version of then. Put back what any manager owns now."""
+        name = self._version_of(last)
+        schema = self.schemas[name]
+        whole = await self._in(name, merged, 'failed to convert merged object to last applied version: ')
+        kept = await self._with_owned(whole, abandon(whole, schema, last.fields, []), merge)
+        failure = 'failed add back dangling items: failed to convert pruned object to last applied version: '
+        kept = await self._in(name, kept, failure)
+        return await self._in(self.own, abandon(whole, schema, last.fields, [describe(kept, schema)]), '')
+
+    async def _with_owned(self, whole: Obj, part: Obj, merge: fields.Merge) -> Obj:
+        """Add to a `part` of the `whole` object what its managers own, one version after the other.
+
+        The part's own version comes first, so that fewer fields are missing when it is converted.
+        """
+        identity = {'f:metadata': {'f:name': {}, 'f:namespace': {}}}  # an applier states it, but never owns it
+        owned: dict[str, list[Obj]] = {part['apiVersion']: [], self.own: [identity, merge.mine.fields]}
+        for other in merge.others:
+            owned.setdefault(self._version_of(other), []).append(other.fields)
+        for name, sets in owned.items():
+            if sets:
+                schema = self.schemas[name]
+                failure = 'failed add back owned items: failed to convert'
+                whole = await self._in(name, whole, f'{failure} merged object at version {name}: ')
+                part = await self._in(name, part, f'{failure} pruned object at version {name}: ')
+                part = abandon(whole, schema, describe(whole, schema), [describe(part, schema), *sets])
+        return part
+
+    async def _in(self, name: str, obj: Obj, failure: str) -> Obj:
+        """The object in the version `name`. `failure` is how upstream's message begins if the conversion fails."""
+        if obj['apiVersion'] == name:
+            return obj
+        try:
+            return await self.convert(obj, name)
+        except ConversionFailed as e:
+            raise ConversionFailed(f'{failure}{e}') from None
+
+
+async def convert_built_in(kinds: Mapping[str, Kind], schemas: Mapping[str, Node], obj: Obj, api_version: str) -> Obj:
+    """Convert a built-in object. As in Go, the result has all fields that its type always writes."""
+    stored = to_stored(kinds[obj['apiVersion']], obj | {'metadata': obj.get('metadata') or {}})
+    schema = schemas[api_version]
+    converted: Obj = fields.merge(zero(schema), to_served(kinds[api_version], stored), schema)
+    return converted
+
+
+async def convert_custom(definition: Definition, gates: Gates, hub: str, obj: Obj, api_version: str) -> Obj:
+    """Convert a custom resource by way of the request's version `hub`. Raises ConversionFailed.
+
+    The result is not pruned, so a field that its version lacks is an error.
+    """
+    if api_version not in definition.schemas:
+        raise ConversionFailed(f'request to convert CR to an invalid group/version: {api_version}')
+    for name in (hub, api_version):
+        if obj.keys() == {'apiVersion', 'kind'}:  # no webhook is asked for an empty object
+            obj = obj | {'apiVersion': name}
+        elif obj['apiVersion'] != name:
+            (obj,) = await definition.convert([obj], name)
+    check_types(obj, definition.schemas[api_version].node, gates)
+    return obj
+
+
+def check_types(obj: Obj, schema: Node, gates: Gates) -> None:
+    """Raise ConversionFailed if a custom resource has a value that its schema has no place for."""
+    errors = stored_misfits(obj, schema, some_keys=gates.is_open(SOME_KEYS))
+    if errors:
+        raise ConversionFailed(joined(errors))
