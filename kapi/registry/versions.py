@@ -87,8 +87,9 @@ class Versions:
 
         The part's own version comes first, so that fewer fields are missing when it is converted.
         """
-        identity = {'f:metadata': {'f:name': {}, 'f:namespace': {}}}  # an applier states it, but never owns it
-        owned: dict[str, list[Obj]] = {part['apiVersion']: [], self.own: [identity, merge.mine.fields]}
+        # The applier never owns the name and the like, but what it states stays.
+        stated: Obj = {'f:metadata': {f'f:{key}': {} for key in merge.config.get('metadata') or ()}}
+        owned: dict[str, list[Obj]] = {part['apiVersion']: [], self.own: [stated, merge.mine.fields]}
         for other in merge.others:
             owned.setdefault(self._version_of(other), []).append(other.fields)
         for name, sets in owned.items():

@@ -25,3 +25,15 @@ async def test_a_test_cluster_reports_it_as_a_gap(monkeypatch):
         await cluster.apply(crd)
         await cluster.client.list(THINGS)
     assert TEST_CLUSTERS.report.pods['removed-versions'] == ['default/a']
+
+
+async def test_an_apply_beside_a_manager_of_that_version_is_a_gap_too(monkeypatch):
+    monkeypatch.setattr(TEST_CLUSTERS, 'report', GapReport())
+    crd = things()
+    async with Cluster() as cluster:
+        await cluster.apply(crd)
+        await cluster.apply(thing('v2', spec={'replicas': 1}))
+        del crd['spec']['versions'][1]
+        await cluster.apply(crd)
+        await cluster.apply(thing())
+    assert TEST_CLUSTERS.report.pods['removed-versions'] == ['default/a']

@@ -34,7 +34,7 @@ class Hook:
         if self.hold is not None:
             await self.hold.wait()
         response = {'uid': review['request']['uid'], **self.answer(review['request'])}
-        return web.json_response({'apiVersion': review['apiVersion'], 'kind': 'AdmissionReview', 'response': response})
+        return web.json_response({'apiVersion': review['apiVersion'], 'kind': review['kind'], 'response': response})
 
 
 @pytest.fixture
