@@ -14,7 +14,8 @@ from kapi.errors import ConversionFailed
 from kapi.registry.alias import to_served, to_stored
 from kapi.registry.conversion import Definition
 from kapi.registry.kind import Kind
-from kapi.schemas.normal import zero
+from kapi.schemas.normal import normalise
+from kapi.storage.codec import clone
 from kcore.features.gates import Gates
 from kcore.meta import fields
 from kcore.meta.fieldsets import describe
@@ -112,11 +113,17 @@ class Versions:
 
 
 async def convert_built_in(kinds: Mapping[str, Kind], schemas: Mapping[str, Node], obj: Obj, api_version: str) -> Obj:
-    """Convert a built-in object. As in Go, the result has all fields that its type always writes."""
-    stored = to_stored(kinds[obj['apiVersion']], obj | {'metadata': obj.get('metadata') or {}})
-    schema = schemas[api_version]
-    converted: Obj = fields.merge(zero(schema), to_served(kinds[api_version], stored), schema)
-    return converted
+    """Convert a built-in object. It passes through Go's types, which fill the gaps of a partial one with zeros."""
+    source = obj['apiVersion']
+    typed = _as_decoded(obj, schemas[source])
+    return _as_decoded(to_served(kinds[api_version], to_stored(kinds[source], typed)), schemas[api_version])
+
+
+def _as_decoded(obj: Obj, schema: Node) -> Obj:
+    """A copy in normal form. A value that cannot be decoded stays, and is refused with the result of the apply."""
+    copy = clone(obj)
+    normalise(schema, copy)
+    return copy
 
 
 async def convert_custom(definition: Definition, gates: Gates, hub: str, obj: Obj, api_version: str) -> Obj:

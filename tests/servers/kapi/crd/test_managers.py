@@ -282,27 +282,32 @@ async def test_a_repeated_apply_is_stored_if_it_has_parts_that_storing_drops(
     assert [obj['spec']['pod']['metadata'] for obj in applied] == [{'name': 'p'}] * 3
 
 
-async def autoscale(api: Any, manager: str, version: str, **more: Any) -> Any:
+async def autoscale(api: Any, manager: str, version: str, *, status: int = 200, **more: Any) -> Any:
     spec = {'scaleTargetRef': {'apiVersion': 'apps/v1', 'kind': 'Deployment', 'name': 'd'}, 'maxReplicas': 5, **more}
     head = {'apiVersion': f'autoscaling/{version}', 'kind': 'HorizontalPodAutoscaler', 'metadata': {'name': 'x'}}
     path = f'/apis/autoscaling/{version}/namespaces/default/horizontalpodautoscalers/x?fieldManager={manager}'
     reply = await api.patch(path, head | {'spec': spec}, 'apply-patch')
-    assert reply.status < 300, reply.text
-    return reply.json['spec']
+    assert reply.status == status, reply.text
+    return reply.json.get('spec')
 
 
 async def test_an_autoscaler_keeps_abandoned_metrics_beside_a_manager_of_v1(api):
     target = {'type': 'Utilization', 'averageUtilization': 60}
     metrics = [{'type': 'Resource', 'resource': {'name': 'memory', 'target': target}}]
-    await autoscale(api, 'a', 'v2', metrics=metrics)
+    await autoscale(api, 'a', 'v2', metrics=metrics, status=201)
     await autoscale(api, 'b', 'v1')
     assert (await autoscale(api, 'a', 'v2'))['metrics'] == metrics
 
 
 async def test_an_autoscalers_behavior_gets_its_defaults_after_an_apply_across_versions(api):
-    await autoscale(api, 'a', 'v1')
+    await autoscale(api, 'a', 'v1', status=201)
     spec = await autoscale(api, 'a', 'v2', behavior={'scaleDown': {'stabilizationWindowSeconds': 1}})
     assert spec['behavior']['scaleDown']['policies'] == [{'type': 'Percent', 'value': 100, 'periodSeconds': 15}]
+
+
+async def test_an_incomplete_policy_of_an_autoscaler_is_invalid_also_across_versions(api):
+    await autoscale(api, 'a', 'v1', status=201)
+    await autoscale(api, 'a', 'v2', behavior={'scaleDown': {'policies': [{'type': 'Pods'}]}}, status=422)
 
 
 @pytest.mark.parametrize('patch_type', ['apply-patch', 'merge-patch'])
