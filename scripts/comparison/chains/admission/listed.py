@@ -78,11 +78,6 @@ LISTED = (
         has_consequences=True,
     ),
     Listed(
-        'An apply finds no conflict in a field that a conversion webhook renames',
-        there=r'managedFields\.setup .*f:colour: ',
-        given='converter: makes a field null',
-    ),
-    Listed(
         "A webhook's patch that gives a custom resource's metadata a wrong type",
         here=r'^response.body.message: .*cannot unmarshal .* field (Thing|Widget)\.metadata\.',
         given='"/metadata/labels", "text"',
