@@ -20,6 +20,7 @@ from kapi.registry.write import Write
 from kapi.storage.base import KeyMissing, StorageUnavailable, Versioned
 from kapi.storage.codec import decode, encode
 from kapi.storage.entries import Entry
+from kcore.meta.objects import is_pod_finished
 
 DELETE_ATTEMPTS_MAX = 20
 """The attempts to delete an object that keeps changing, before the answer is 409."""
@@ -96,13 +97,17 @@ async def _delete_once(
                 attributes.request_options = deletion.completed(kind, old, options)
         await _admit(writer, attributes)
     gone = deletion.finished(kind, marked)
-    is_marked = meta.get('deletionTimestamp') and not meta.get('deletionGracePeriodSeconds')
+    # A node removes each pod once it has ended. The write that only ends its grace period would make that a fifth more
+    # costly, so it is left out, unless a webhook or policy would see it.
+    is_routine = reviewed is None and kind.strategy.graceful and is_pod_finished(old)
+    is_marked = meta.get('deletionTimestamp') and (is_routine or not meta.get('deletionGracePeriodSeconds'))
     if gone and (not kind.strategy.graceful or is_marked):
         rv = current.rv
         if not options.dry_run:
             rv = (await writer.cache.delete(key, check=unmoved(rv), origin=current)).rv
             await writer.released(kind, old)
-        return await converted(kind, Entry(key, current.value, rv)), True, None
+        last = encode(marked) if meta.get('deletionGracePeriodSeconds') else current.value
+        return await converted(kind, Entry(key, last, rv)), True, None
     value = encode(marked)
     if options.dry_run:
         return await converted(kind, Entry(key, value, current.rv)), gone, None

@@ -33,3 +33,11 @@ async def test_the_removal_of_the_last_finalizer_responds_with_the_version_befor
     last = (await api.patch(f'{PODS}/p', {'metadata': {'finalizers': None}})).json['metadata']
     assert (last['resourceVersion'], last.get('finalizers')) == (marked['resourceVersion'], None)
     assert (await api.get(f'{PODS}/p')).status == 404
+
+
+async def test_unlike_upstream_a_pod_that_has_ended_in_its_grace_period_is_removed_by_one_write(api):
+    async with api.watch(await created(api, {}, {'nodeName': 'node-1'})) as event:
+        await api.delete(f'{PODS}/p')
+        await api.patch(f'{PODS}/p/status', {'status': {'phase': 'Failed'}})
+        await api.delete(f'{PODS}/p?gracePeriodSeconds=0')
+        assert [(await event())['type'] for _ in range(3)] == ['MODIFIED', 'MODIFIED', 'DELETED']
