@@ -211,7 +211,10 @@ def within(tree: Tree, branches: Obj) -> Tree:
 
 def reconciled(tree: Obj, node: Node) -> Obj:
     """Adapt a field set to the current schema: the owner of a part of a value that is now atomic owns all of it."""
-    if node.atomic or (node.type == 'array' and node.list_type == 'atomic'):
+    if node.atomic:
+        is_untyped = not node.fields and (node.preserve_unknown or node.prunes_unknown)
+        return tree if is_untyped else {}  # upstream leaves the owners of an untyped object alone
+    if node.type == 'array' and node.list_type == 'atomic':
         return {}
     changed = {}
     for element, below in tree.items():

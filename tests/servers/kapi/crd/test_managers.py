@@ -11,7 +11,7 @@ import pytest
 from kcore.meta.fieldsets import decode, show
 from kcore.meta.objects import Obj
 from tests.support.kapi.admission.webhooks import configuration, hook  # noqa: F401
-from tests.support.kapi.crd.fixtures import CRDS, Custom, acting, definition
+from tests.support.kapi.crd.fixtures import ANYTHING, CRDS, Custom, acting, definition
 
 GROUP = 'stable.example.com'
 TEXT = {'type': 'string'}
@@ -245,12 +245,13 @@ async def test_an_apply_fails_for_a_stored_value_whose_type_has_changed(plain):
     )
 
 
-async def test_an_update_gives_a_map_that_became_atomic_to_the_managers_of_its_keys(plain):
-    await plain.custom.declare(crd_of(v1=fields(a=TEXT, tags=MAP)))
+@pytest.mark.parametrize(('tags', 'owned'), [(MAP, ['.spec.tags']), (ANYTHING, ['.spec.tags.k'])])
+async def test_an_update_gives_a_typed_map_that_became_atomic_to_the_managers_of_its_keys(plain, tags, owned):
+    await plain.custom.declare(crd_of(v1=fields(a=TEXT, tags=tags)))
     await plain.apply('helm', 'v1', {'tags': {'k': '1'}})
-    atomic = MAP | {'x-kubernetes-map-type': 'atomic'}
+    atomic = tags | {'x-kubernetes-map-type': 'atomic'}
     await plain.redefine(versions=crd_of(v1=fields(a=TEXT, tags=atomic))['spec']['versions'])
-    assert owners(await plain.patch('user', 'v1', spec={'a': '1'}))['helm v1'] == ['.spec.tags']
+    assert owners(await plain.patch('user', 'v1', spec={'a': '1'}))['helm v1'] == owned
 
 
 async def test_only_a_list_with_an_empty_entry_clears_the_managers_of_a_custom_resource(plain):
