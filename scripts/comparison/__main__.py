@@ -15,6 +15,7 @@ MODES = {
     'pods': 'pods.command',
     'races': 'races.command',
     'planted': 'pods.planted',
+    'custom': 'chains.custom.command',
     'admission': 'chains.admission.command',
 }
 

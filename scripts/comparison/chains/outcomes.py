@@ -7,6 +7,7 @@ import lzma
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 from kcore.meta.objects import Obj
 from scripts.lab.upstream import SetupError
@@ -22,6 +23,21 @@ class Outcome:
     allowed: bool
     seen: Obj
     """The masked JSON values that are compared, by names such as `response`, `reviews` and `audit`."""
+
+
+def by_manager(value: Any, key: str = '') -> Any:
+    """A value whose managedFields are maps. Their order depends on whether two writes fell into the same second."""
+    if isinstance(value, dict):
+        return {name: by_manager(below, name) for name, below in value.items()}
+    if not isinstance(value, list):
+        return value
+    if key != 'managedFields':
+        return [*map(by_manager, value)]
+    found: Obj = {}
+    for entry in sorted(value, key=lambda entry: json.dumps(entry.get('fieldsV1'), sort_keys=True)):
+        owner = ' '.join(entry[name] for name in ('manager', 'operation', 'apiVersion', 'subresource') if name in entry)
+        found[f'{owner} again' if owner in found else owner] = entry
+    return found
 
 
 def by_seed(outcomes: Iterable[Outcome]) -> dict[int, list[Outcome]]:

@@ -16,7 +16,7 @@ SEEDS_SHOWN = 8
 def report(verdicts: Sequence[Verdict], version: str, *, in_full: bool = False) -> Iterator[str]:
     """The report's lines. `in_full` shows each differing case with all its differences, and shortens nothing."""
     differing = sorted((one for one in verdicts if one.unlisted), key=lambda one: not one.only_we_allow)
-    yield from _each_case(differing) if in_full else _each_cause(differing)
+    yield from _each_case(differing) if in_full else each_cause(differing)
     for row, count in Counter(row for one in verdicts for row in sorted(one.rows)).most_common():
         yield f'{count} x as listed: {row}'
 
@@ -41,7 +41,7 @@ def _each_case(differing: Sequence[Verdict]) -> Iterator[str]:
             yield f'    real {difference.there}\n    ours {difference.here}'
 
 
-def _each_cause(differing: Sequence[Verdict]) -> Iterator[str]:
+def each_cause(differing: Sequence[Verdict]) -> Iterator[str]:
     """One example of each cause. A case with another decision has only one cause, since the rest follows from it."""
     causes: dict[str, list[tuple[Verdict, list[Difference]]]] = {}
     for one in differing:

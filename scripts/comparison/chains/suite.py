@@ -1,4 +1,4 @@
-"""A suite of generated cases for the chains, with the command line that `twin access` and `twin admission` share."""
+"""A suite of generated cases for the chains, with the command line that their modes of the twin share."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from scripts.comparison.arguments import as_seeds
 from scripts.comparison.chains.outcomes import Outcome, Recording, by_seed
 from scripts.comparison.chains.report import report
 from scripts.comparison.chains.servers import Program
-from scripts.comparison.chains.verdicts import Listed, Verdict, judge
+from scripts.comparison.chains.verdicts import Listed, Verdict, judge_each
 from scripts.lab import guard
 from scripts.lab.upstream import SetupError, program
 
@@ -27,6 +27,9 @@ class Suite:
     listed: Sequence[Listed]
     recorded: Path
     """The real server's outcomes that the repository has."""
+    judge: Callable[[Sequence[Outcome], Sequence[Outcome], Sequence[Listed]], list[Verdict]] = judge_each
+    """Compares the real server's outcomes of one seed with ours."""
+    report: Callable[..., Iterable[str]] = report
 
     def compare(
         self, file: Path, seeds: Sequence[int] = (), programs: Path | None = None, *, calibrate: bool = False
@@ -48,8 +51,8 @@ class Suite:
             recording.outcomes |= by_seed(self.play(Program(recording.release, programs), missing))
             recording.save(file)
         listed = () if calibrate else self.listed
-        pairs = (pair for seed in sorted(ours) for pair in zip(recording.outcomes[seed], ours[seed], strict=True))
-        return [judge(there, here, listed) for there, here in pairs], recording.version
+        verdicts = [one for seed in sorted(ours) for one in self.judge(recording.outcomes[seed], ours[seed], listed)]
+        return verdicts, recording.version
 
     def main(self, arguments: list[str]) -> int:
         about = f'Compares generated cases of {self.name} with kube-apiserver, or with its recorded responses.'
@@ -66,7 +69,7 @@ class Suite:
         guard.begin('twin')
         seeds = [seed for part in args.seeds for seed in part]
         verdicts, version = self.compare(args.answers, seeds, args.bin, calibrate=args.calibrate)
-        print(*report(verdicts, version, in_full=args.full), sep='\n')
+        print(*self.report(verdicts, version, in_full=args.full), sep='\n')
         return int(any(verdict.unlisted for verdict in verdicts))
 
 

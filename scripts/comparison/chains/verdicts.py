@@ -40,6 +40,8 @@ class Verdict:
     unlisted: list[Difference]
     rows: set[str]
     """The rows that explain the other differences."""
+    has_consequences: bool = False
+    """Whether a listed difference has left the two servers in different states."""
 
     @property
     def agrees(self) -> bool:
@@ -48,6 +50,11 @@ class Verdict:
     @property
     def only_we_allow(self) -> bool:
         return self.here.allowed and not self.there.allowed
+
+
+def judge_each(there: Sequence[Outcome], here: Sequence[Outcome], listed: Sequence[Listed]) -> list[Verdict]:
+    """The verdicts of one seed's cases, which do not depend on each other."""
+    return [judge(*pair, listed) for pair in zip(there, here, strict=True)]
 
 
 def judge(there: Outcome, here: Outcome, listed: Sequence[Listed]) -> Verdict:
@@ -67,7 +74,7 @@ def judge(there: Outcome, here: Outcome, listed: Sequence[Listed]) -> Verdict:
         if entry is None:
             unlisted.append(difference)
         elif entry.has_consequences:
-            return Verdict(there, here, [], {entry.row})
+            return Verdict(there, here, [], {entry.row}, has_consequences=True)
         else:
             rows.add(entry.row)
     return Verdict(there, here, unlisted, rows)

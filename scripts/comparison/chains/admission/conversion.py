@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from kcore.meta.objects import Obj
 from scripts.comparison.cases._definitions import INT, STR, fields
 from scripts.comparison.cases._objects import named
@@ -64,10 +66,19 @@ def definition(kind: str, client_config: Obj, review_version: str) -> Obj:
     return named('apiextensions.k8s.io/v1', 'CustomResourceDefinition', f'{plural}.{GROUP}', spec=spec)
 
 
-def respond(behaviour: str, review: Obj) -> Reply:
+def converted(obj: Obj, api_version: str) -> Obj:
+    found = obj | {'apiVersion': api_version}
+    if 'spec' in obj:
+        wanted = FIELDS[api_version.partition('/')[2]]
+        spec = sorted(obj['spec'].items())  # If both names are there, the order of the JSON must not decide.
+        found['spec'] = {wanted if key in FIELDS.values() else key: value for key, value in spec}
+    return found
+
+
+def respond(behaviour: str, review: Obj, convert: Callable[[Obj, str], Obj] = converted) -> Reply:
     changes = BEHAVIOURS[behaviour]
     request = review['request']
-    objects = [converted(obj, request['desiredAPIVersion']) for obj in request['objects']]
+    objects = [convert(obj, request['desiredAPIVersion']) for obj in request['objects']]
     response = {
         'uid': request['uid'],
         'result': {'status': 'Success'},
@@ -76,12 +87,3 @@ def respond(behaviour: str, review: Obj) -> Reply:
     }
     body = {'apiVersion': review['apiVersion'], 'kind': review['kind'], 'response': response}
     return Reply(body | changes.get('review', {}), changes.get('code', 200))
-
-
-def converted(obj: Obj, api_version: str) -> Obj:
-    found = obj | {'apiVersion': api_version}
-    if 'spec' in obj:
-        wanted = FIELDS[api_version.partition('/')[2]]
-        spec = sorted(obj['spec'].items())  # If both names are there, the order of the JSON must not decide.
-        found['spec'] = {wanted if key in FIELDS.values() else key: value for key, value in spec}
-    return found

@@ -40,11 +40,13 @@ def _without_structures(causes: list[Obj]) -> list[Obj]:
     return [cause | {'message': _STRUCTURE.sub('', cause['message'])} for cause in causes]
 
 
+STRUCTURES_AS_JSON = Listed('Errors show structures as JSON', equalised=_with_causes(_without_structures))
+ORDER_OF_CAUSES = Listed('The causes of a 422 can have another order', equalised=_with_causes(_as_set))
 LISTED = (
-    Listed('Errors show structures as JSON', equalised=_with_causes(_without_structures)),
+    STRUCTURES_AS_JSON,
     Listed('Errors show structures as JSON', there=r'message: "Invalid value: [-\d: ]+ \+0000 UTC: '),
     Listed('Errors show structures as JSON', there="'Kind' is missing in '", here='is missing in the patched object'),
-    Listed('The causes of a 422 can have another order', equalised=_with_causes(_as_set)),
+    ORDER_OF_CAUSES,
     Listed(
         "The error for a webhook's response that cannot be decoded",
         there=rf'^\S*message: .*({_GO_DECODER})',

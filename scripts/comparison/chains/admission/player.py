@@ -14,7 +14,7 @@ from scripts.comparison.chains.admission.case import USERS, AdmissionCase
 from scripts.comparison.chains.admission.generator import case_of
 from scripts.comparison.chains.admission.requests import merged
 from scripts.comparison.chains.admission.stage import AdmissionStage
-from scripts.comparison.chains.outcomes import Outcome
+from scripts.comparison.chains.outcomes import Outcome, by_manager
 from scripts.comparison.chains.provider import Received, Reply
 from scripts.comparison.chains.servers import Program, Server
 from scripts.lab.rawclient import Request
@@ -79,7 +79,7 @@ class _Player:
         if case.quota:
             seen['stored']['quota'] = self._stage.send(Request('GET', case.quota)).body['status']
         allowed = response.ok or _ADMITTED_CONNECTION in str(response.body)
-        masked = self._server.masked(_by_manager(seen), json.dumps(case.request.body))
+        masked = self._server.masked(by_manager(seen), json.dumps(case.request.body))
         return Outcome(case.seed, case.text, allowed, masked)
 
     def _completed(self, case: AdmissionCase) -> Request:
@@ -129,18 +129,3 @@ def _reviews(case: AdmissionCase, requests: Sequence[Received]) -> Obj:
             target = path + mark + '&'.join(sorted(query.split('&')))  # Upstream sorts the parameters.
             found['forwarded'] = {'line': f'{received.method} {target}', 'body': received.body, **headers}
     return {'order': ' '.join(order), **found}
-
-
-def _by_manager(value: Any, key: str = '') -> Any:
-    """A value whose managedFields are maps. Their order depends on whether two writes fell into the same second."""
-    if isinstance(value, dict):
-        return {name: _by_manager(below, name) for name, below in value.items()}
-    if not isinstance(value, list):
-        return value
-    if key != 'managedFields':
-        return [*map(_by_manager, value)]
-    found: Obj = {}
-    for entry in sorted(value, key=lambda entry: json.dumps(entry.get('fieldsV1'), sort_keys=True)):
-        owner = ' '.join(entry[name] for name in ('manager', 'operation', 'apiVersion', 'subresource') if name in entry)
-        found[f'{owner} again' if owner in found else owner] = entry
-    return found

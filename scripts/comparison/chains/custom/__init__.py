@@ -1,0 +1,1 @@
+"""Generated histories of custom resources with several versions and field managers."""
