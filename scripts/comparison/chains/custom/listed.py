@@ -14,4 +14,16 @@ LISTED = (
         here='is stored',
         has_consequences=True,
     ),
+    Listed(
+        'An apply works, with a warning, although `managedFields` name a version',
+        there='^warnings: ',
+        here='the field manager .* no longer has',
+        has_consequences=True,
+    ),
+    Listed(
+        'An invalid strategic merge patch',
+        there=r'^response\S*\.(code: 500|reason: <absent>)$',
+        here=r'(400|"BadRequest")$',
+        given=r'\A\S+ (apply|force) ',
+    ),
 )
