@@ -33,7 +33,9 @@ Rows = Mapping[str, Sequence[Any]]
 
 def rows(*, smoke: bool = False) -> Rows:
     puts = 16 if smoke else 1600
-    pods = [_pod(n) for n in range(3 if smoke else 3 * objects.APPS)]
+    numbers = range(3 if smoke else 3 * objects.APPS)
+    pods = [_numbered(objects.pod(n), n) for n in numbers]
+    databases = [_numbered(objects.database(n), n) for n in numbers]
     nodes = [objects.node(n, f'{EPOCH:%FT%TZ}') for n in range(10)]
     first = _in_namespace(objects.deployment(0, 1 if smoke else 10))
     second = _in_namespace(objects.deployment(1, 1 if smoke else 100))
@@ -42,6 +44,10 @@ def rows(*, smoke: bool = False) -> Rows:
         'apply-pod': ('cluster', 'apply', pods),
         'patch-pod': ('cluster', 'patch', pods),
         'get-pod': ('cluster', 'get', pods),
+        'create-custom': ('cluster', 'custom', 'create', objects.definition(), databases),
+        'apply-custom': ('cluster', 'custom', 'apply', objects.definition(), databases),
+        'patch-custom': ('cluster', 'custom', 'patch', objects.definition(), databases),
+        'get-custom': ('cluster', 'custom', 'get', objects.definition(), databases),
         'deployment-pod': ('cluster', 'deploy', nodes, first, second),
         'further-test': ('cluster', 'further_test', 1 if smoke else STOPPED_MAX),  # with one collection of garbage
         'put': ('store', 'put', puts),
@@ -50,8 +56,8 @@ def rows(*, smoke: bool = False) -> Rows:
     }
 
 
-def _pod(n: int) -> Obj:
-    return _in_namespace(json.loads(json.dumps(objects.pod(n)).replace(objects.SERIAL, f'{n:07}')))
+def _numbered(obj: Obj, n: int) -> Obj:
+    return _in_namespace(json.loads(json.dumps(obj).replace(objects.SERIAL, f'{n:07}')))
 
 
 def _in_namespace(obj: Obj) -> Obj:

@@ -60,6 +60,8 @@ CASES: dict[str, Callable[[Work], Measured]] = {
         for wire in WIRES[kind]
     },
     'webhook': Work.inject,
+    'get-converted': Work.get_converted,
+    'list-converted': Work.list_converted,
 }
 Start = Callable[[], contextlib.AbstractContextManager[planes.Plane]]
 
@@ -85,7 +87,8 @@ def chosen(patterns: Sequence[str]) -> list[str]:
         if not any(matches(case, pattern) for case in known):
             wires = dict.fromkeys(wire.name for wires in WIRES.values() for wire in wires)
             raise CannotRun(
-                f'no case matches {pattern!r}. The cases are start, deployments, webhook, and ROW or ROW/WIRE '
+                f'no case matches {pattern!r}. The cases are start, deployments, webhook, get-converted, '
+                'list-converted, and ROW or ROW/WIRE '
                 f'with the rows {", ".join(ROWS)} and the wires {", ".join(wires)}'
             )
     return [case for case in known if any(matches(case, pattern) for pattern in patterns)]

@@ -87,6 +87,11 @@ def database(n: int) -> Obj:
     return {'apiVersion': f'{GROUP}/v1', 'kind': 'Database', 'metadata': _metadata(app), 'spec': spec}
 
 
+def replica(n: int) -> Obj:
+    """A database of the kind that a webhook converts, in its stored version."""
+    return database(n) | {'kind': 'Replica'}
+
+
 def definition() -> Obj:
     def record(*required: str, **properties: Obj) -> Obj:
         return {'type': 'object', 'properties': properties, 'required': required}
@@ -148,3 +153,6 @@ class Kind:
 
 PODS = Kind('/api/v1/namespaces/{}/pods', pod)
 CUSTOM = Kind(f'/apis/{GROUP}/v1/namespaces/{{}}/databases', database)
+STORED = Kind(f'/apis/{GROUP}/v1/namespaces/{{}}/replicas', replica)
+CONVERTED = Kind(f'/apis/{GROUP}/v2/namespaces/{{}}/replicas', replica)
+"""The same objects in a version that needs the webhook."""

@@ -13,11 +13,11 @@ from urllib.parse import urlsplit
 import orjson
 
 from bench.common import now, percentile
-from bench.control_plane import injector, objects
+from bench.control_plane import converter, injector, objects
 from bench.control_plane.load import Account, Audience, Broadcast, Session
-from bench.control_plane.objects import CUSTOM, PODS, Kind
+from bench.control_plane.objects import CONVERTED, CUSTOM, PODS, STORED, Kind
 from bench.control_plane.planes import Plane, wait_for
-from bench.control_plane.wires import JSON, JSON_1, PROTOBUF_2, Call, Wire, WrongAnswer
+from bench.control_plane.wires import JSON, JSON_1, JSON_2, PROTOBUF_2, Call, Wire, WrongAnswer
 from kclient import kubeconfig
 from kcore.env import Env
 
@@ -132,7 +132,7 @@ class Work:
         accounts = '/api/v1/namespaces/default/serviceaccounts'
         rule = {
             'apiGroups': ['', 'apps', objects.GROUP],
-            'resources': ['pods', 'deployments', 'databases'],
+            'resources': ['pods', 'deployments', 'databases', 'replicas'],
             'verbs': ['create', 'get', 'list', 'watch', 'patch'],
         }
         binding = {
@@ -179,6 +179,24 @@ class Work:
         with injector.injecting(self._plane):
             return self._calls(PROTOBUF_2, INJECTED_CLIENTS, checked)
 
+    @contextlib.contextmanager
+    def _converting(self) -> Iterator[None]:
+        """Stock the kind that a webhook converts."""
+        with converter.converting(self._plane):
+            self._stock(STORED)
+            yield
+        self._stocked.remove(STORED)
+
+    def get_converted(self) -> Measured:
+        """Measure gets in a version that is not stored, with client-go's encoding."""
+        with self._converting():
+            return self._calls(JSON_2, INJECTED_CLIENTS, CONVERTED.gets(STOCK, self._sizes.objects))
+
+    def list_converted(self) -> Measured:
+        """Measure consistent lists in a version that is not stored."""
+        with self._converting():
+            return self._lists(CONVERTED.path(STOCK), JSON_2)
+
     def get(self, kind: Kind, wire: Wire) -> Measured:
         self._stock(kind)
         return self._calls(wire, CLIENTS, kind.gets(STOCK, self._sizes.objects))
@@ -190,8 +208,9 @@ class Work:
     def list(self, kind: Kind, wire: Wire) -> Measured:
         """Measure lists as an informer asks for them, which both sides answer from their caches."""
         self._stock(kind)
-        path = kind.path(STOCK) + b'?resourceVersion=0'
+        return self._lists(kind.path(STOCK) + b'?resourceVersion=0', wire)
 
+    def _lists(self, path: bytes, wire: Wire) -> Measured:
         def complete() -> bytes:
             listed = self._plane.admin.read(path.decode(), wire.media.decode())
             return listed if listed.count(b'serial-') == self._sizes.objects else b''

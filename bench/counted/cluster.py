@@ -5,29 +5,30 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 
 from bench.counted.marks import counting
-from kcore.meta.gvk import DEPLOYMENTS, NODES, PODS
+from kcore.meta.gvk import CRDS, DEPLOYMENTS, NODES, PODS, Resource
 from kcore.meta.objects import Obj, name_of
 from kubeling.testing import Cluster, run
 
-__all__ = ['apply', 'create', 'deploy', 'further_test', 'get', 'patch', 'run']
+__all__ = ['apply', 'create', 'custom', 'deploy', 'further_test', 'get', 'patch', 'run']
 
 NAMESPACE = 'default'
+CHANGE = {'metadata': {'annotations': {'turn': '1'}}}
 EVENTS_S = 2
 """The pause in which the controllers and the scheduler send their Events."""
 
 
-async def _count_each(cluster: Cluster, pods: Sequence[Obj], request: Callable[[Obj], Awaitable[object]]) -> None:
-    """Make a request for each pod. The first third fills the caches, and is not counted."""
+async def _count_each(cluster: Cluster, objects: Sequence[Obj], request: Callable[[Obj], Awaitable[object]]) -> None:
+    """Make a request for each object. The first third fills the caches, and is not counted."""
 
     async def send(some: Sequence[Obj]) -> None:
-        for pod in some:
-            await request(pod)
+        for obj in some:
+            await request(obj)
         await cluster.clock.advance(0)
 
-    first = len(pods) // 3
-    await send(pods[:first])
-    with counting(len(pods) - first):
-        await send(pods[first:])
+    first = len(objects) // 3
+    await send(objects[:first])
+    with counting(len(objects) - first):
+        await send(objects[first:])
 
 
 async def create(pods: Sequence[Obj]) -> None:
@@ -41,11 +42,10 @@ async def apply(pods: Sequence[Obj]) -> None:
 
 
 async def patch(pods: Sequence[Obj]) -> None:
-    change = {'metadata': {'annotations': {'turn': '1'}}}
     async with Cluster(nodes=0, seed=0) as cluster:
         for pod in pods:
             await cluster.client.create(PODS, pod)
-        await _count_each(cluster, pods, lambda pod: cluster.client.patch(PODS, name_of(pod), change, NAMESPACE))
+        await _count_each(cluster, pods, lambda pod: cluster.client.patch(PODS, name_of(pod), CHANGE, NAMESPACE))
 
 
 async def get(pods: Sequence[Obj]) -> None:
@@ -53,6 +53,25 @@ async def get(pods: Sequence[Obj]) -> None:
         for pod in pods:
             await cluster.client.create(PODS, pod)
         await _count_each(cluster, pods, lambda pod: cluster.client.get(PODS, name_of(pod), NAMESPACE))
+
+
+async def custom(verb: str, definition: Obj, objects: Sequence[Obj]) -> None:
+    """Count one verb for the objects of a definition with one version."""
+    spec = definition['spec']
+    resource = Resource(spec['group'], 'v1', spec['names']['plural'], spec['names']['kind'], namespaced=True)
+    async with Cluster(nodes=0, seed=0) as cluster:
+        requests: dict[str, Callable[[Obj], Awaitable[object]]] = {
+            'create': lambda obj: cluster.client.create(resource, obj),
+            'apply': cluster.apply,
+            'patch': lambda obj: cluster.client.patch(resource, name_of(obj), CHANGE, NAMESPACE),
+            'get': lambda obj: cluster.client.get(resource, name_of(obj), NAMESPACE),
+        }
+        await cluster.client.create(CRDS, definition)
+        await cluster.clock.advance(EVENTS_S)
+        if verb != 'create':
+            for obj in objects:  # A counted apply thus meets the fields of another manager.
+                await cluster.client.create(resource, obj)
+        await _count_each(cluster, objects, requests[verb])
 
 
 async def deploy(nodes: Sequence[Obj], first: Obj, counted: Obj) -> None:

@@ -54,6 +54,7 @@ def test_a_benchmark_runs_and_prints_figures(name: str):
 @pytest.mark.repetition
 def test_the_benchmark_of_the_control_plane_counts_the_writes_of_each_operation():
     cases = ('deployments', 'get-pods/json-http1', 'list-custom/json-http2', 'watch-pods/protobuf-http2', 'webhook')
+    cases += ('get-converted', 'list-converted')
     figures = bench('control-plane', *(f'--case={case}' for case in cases))
     writes = {figure['case']: figure['value'] for figure in figures if figure['metric'] == 'writes'}
     assert writes.keys() == set(cases)
