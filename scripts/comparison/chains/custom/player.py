@@ -76,6 +76,8 @@ class _Player:
                 self._define(step.definition)
                 return Outcome(self._seed, str(step), True, {})
         response = self._use(step)
+        if response.code == 409:  # Upstream lists the conflicts of several managers in a random order.
+            response.body.get('details', {}).get('causes', []).sort(key=lambda cause: sorted(cause.items()))
         seen: Obj = {'response': {'code': response.code, 'body': response.body}, 'warnings': sorted(response.warnings)}
         if step.verb in {'get', 'list'}:
             # How often a write converts is an internal matter of each server.
