@@ -26,7 +26,9 @@ class Target:
 
 def merged(base: Obj, patch: Obj) -> Obj:
     """An object with the fields of another, at every depth."""
-    return base | {key: merged(base.get(key, {}), new) if isinstance(new, dict) else new for key, new in patch.items()}
+    return base | {
+        key: merged(base.get(key) or {}, new) if isinstance(new, dict) else new for key, new in patch.items()
+    }
 
 
 class RequestDraw:

@@ -64,7 +64,7 @@ class Definition:
     def respond(self, behaviour: str, review: Obj) -> Reply:
         """The webhook's response. `behaviour` is CRASHES, or one of those of `twin admission`."""
         if behaviour == CRASHES:
-            is_whole = all('image' in obj.get('spec', ()) for obj in review['request']['objects'])
+            is_whole = all('image' in (obj.get('spec') or ()) for obj in review['request']['objects'])
             behaviour = 'correct' if is_whole else 'fails'
         return conversion.respond(behaviour, review, self._converted)
 
