@@ -76,7 +76,7 @@ async def _delete_once(
     """
     key = current.key
     stored_obj = decode(current.value, current.rv)
-    old = stored_obj if kind.conversion is None else await writer.decoded(kind, current, anew=True)
+    old = stored_obj if kind.conversion is None else await writer.decoded(kind, current)
     meta = old['metadata']
     if write.selects is not None and not write.selects(writer.cache.entry_of(current)):
         raise NotFound.of(kind.resource, meta['name'])

@@ -61,11 +61,11 @@ class Writer:
         prefix = key_prefix(kind.storage or kind.resource)
         return f'{prefix}{namespace}/{name}' if kind.resource.namespaced else prefix + name
 
-    async def decoded(self, kind: Kind, current: Versioned, *, anew: bool = False) -> Obj:
-        """Decode a stored value into a private, mutable object in the version of `kind`. `converted` has `anew`."""
+    async def decoded(self, kind: Kind, current: Versioned) -> Obj:
+        """Decode a stored value into a private, mutable object in the version of `kind`."""
         if kind.conversion is None:
             return decode(current.value, current.rv)
-        obj: Obj = orjson.loads((await converted(kind, self.cache.entry_of(current), anew=anew)).raw)
+        obj: Obj = orjson.loads((await converted(kind, self.cache.entry_of(current))).raw)
         return obj
 
     def pruned(self, kind: Kind, obj: Obj) -> Obj:
