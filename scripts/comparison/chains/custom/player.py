@@ -84,7 +84,9 @@ class _Player:
             seen['converted'] = self._converted
         if response.ok and step.verb not in {'list', 'delete'}:
             before, self._resource_version = self._resource_version, response.body['metadata']['resourceVersion']
-            seen['written'] = before != self._resource_version
+            # An apply can change only its manager's time. Whether that is a write depends on the clock's second.
+            if step.verb not in {'apply', 'force'}:
+                seen['written'] = before != self._resource_version
         return Outcome(self._seed, str(step), response.ok, self._server.masked(_kept_nulls(by_manager(seen))))
 
     def _collection(self, version: str, namespace: str = 'default') -> str:
