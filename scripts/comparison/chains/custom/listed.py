@@ -5,11 +5,11 @@ from __future__ import annotations
 from scripts.comparison.chains.admission.listed import ORDER_OF_CAUSES, STRUCTURES_AS_JSON
 from scripts.comparison.chains.verdicts import Listed
 
-_FAILED_CALL = r'^response\.body\.message: ".*conversion webhook for \S+ Kind=Widget failed: '
+_UNKNOWN_CA = r'^response\.body\.message: ".*conversion webhook for .* failed to verify certificate: '
 LISTED = (
     STRUCTURES_AS_JSON,
     ORDER_OF_CAUSES,
-    Listed('The error for a failed call of a conversion webhook', there=_FAILED_CALL, here=_FAILED_CALL),
+    Listed('The error for a failed call of a conversion webhook', there=_UNKNOWN_CA, here=_UNKNOWN_CA),
     Listed(
         'A custom resource is served, with a warning, although its CRD no longer has the version',
         there='^warnings: ',
