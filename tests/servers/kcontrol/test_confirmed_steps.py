@@ -30,6 +30,7 @@ from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS as CLAIMS
 from kcore.meta.gvk import PERSISTENTVOLUMES as VOLUMES
 from kcore.meta.objects import deleting, name_of, owner_ref, uid_of
 from kcore.meta.times import format_time
+from tests.support.hush import hushed
 from tests.support.kcontrol.workloads import CONTAINERS, template, workload
 from tests.support.plane import run_virtually
 
@@ -291,8 +292,9 @@ def test_a_bootstrap_token_stays_after_its_expiration_was_put_off():
             return {'expiration': format_time(user.plane.env.clock.wall() + timedelta(seconds=seconds))}
 
         name = 'bootstrap-token-abcdef'
+        token = {'token-id': 'abcdef', 'token-secret': hushed('012345'), **expiring(20)}
         await user.make(
-            SECRETS, name, {'namespace': 'kube-system'}, type='bootstrap.kubernetes.io/token', stringData=expiring(20)
+            SECRETS, name, {'namespace': 'kube-system'}, type='bootstrap.kubernetes.io/token', stringData=token
         )
         user.hold(SECRETS)
         await user.api.patch(SECRETS, name, {'stringData': expiring(3600)}, 'kube-system')
