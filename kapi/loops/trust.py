@@ -16,6 +16,7 @@ from kapi.kinds.core.configmap import KIND
 from kapi.loops.triggers import every
 from kapi.registry.own import OwnWrites
 from kcore.env import Disk
+from kcore.env.disk import read_text
 from kcore.meta.objects import Obj
 
 NAMESPACE = 'kube-system'
@@ -25,10 +26,10 @@ PUBLISH_S = 60.0
 
 
 def _data(config: ApiConfig, disk: Disk) -> dict[str, str]:
-    client_ca = disk.read(config.client_ca).decode()
+    client_ca = read_text(disk, config.client_ca)
     own_ca = config.requestheader_client_ca_file
     # Without a front proxy CA of its own, our proxy certificate is one of the client CA.
-    proxy_ca = disk.read(own_ca).decode() if own_ca is not None else client_ca
+    proxy_ca = read_text(disk, own_ca) if own_ca is not None else client_ca
     return {
         'client-ca-file': client_ca,
         'requestheader-client-ca-file': proxy_ca,

@@ -11,7 +11,6 @@ Source of the scheme: apiserver storage/value/encrypt/envelope (KMS v2), reduced
 from __future__ import annotations
 
 import base64
-import binascii
 from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -23,6 +22,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from kapi.storage.base import Batch, Change, Check, Event, KeyMissing, Page, Storage, StorageError, Versioned
 from kapi.storage.scans import rewritten
 from kcore.env import Env
+from kcore.env.disk import read_text
 from kcore.tasks import BadSetting
 
 log = structlog.get_logger('kapi.encryption')
@@ -61,13 +61,13 @@ def _nonce() -> bytes:
 def load_keys(path: Path, env: Env) -> dict[str, bytes]:
     """Read a key file, which has one `name base64` per line and the sealing key first. Raises BadKeyFile, OSError."""
     found: dict[str, bytes] = {}
-    for number, line in enumerate(env.disk.read(path).decode().splitlines(), 1):
+    for number, line in enumerate(read_text(env.disk, path).splitlines(), 1):
         if not line.strip() or line.startswith('#'):
             continue
         name, _, text = line.partition(' ')
         try:
             key = base64.b64decode(text.strip(), validate=True)
-        except binascii.Error:
+        except ValueError:  # also for a character outside ASCII
             key = b''
         if len(key) != KEY_BYTES or not name or ':' in name or name in found:
             raise BadKeyFile(f'{path}: line {number}: NAME and {KEY_BYTES} bytes in base64 expected, names unique')
@@ -170,7 +170,7 @@ class KeyFile:
                     raise BadKeyFile(
                         f'{self._path}: the key "{name}" is another than before; give a new key a new name'
                     )
-        except (BadKeyFile, OSError, UnicodeDecodeError) as e:
+        except (BadKeyFile, OSError) as e:
             log.warning('encryption keys were not read anew', err=str(e))
             return None
         if list(found) == list(self._seen):

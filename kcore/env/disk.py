@@ -107,6 +107,14 @@ class Disk(Protocol):
 DISK_FULL = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 
+def read_text(disk: Disk, path: Path) -> str:
+    """The content of a UTF-8 file. Raises OSError, which names the file also when it holds other bytes."""
+    try:
+        return disk.read(path).decode()
+    except UnicodeDecodeError as error:
+        raise OSError(errno.EILSEQ, f'byte {error.start} is not UTF-8, so the file is damaged', str(path)) from None
+
+
 def is_full(error: OSError) -> bool:
     """Whether the error means that the disk is full, as opposed to failing."""
     return error.errno in DISK_FULL

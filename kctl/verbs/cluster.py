@@ -13,6 +13,7 @@ import click
 
 from kcore import imports
 from kcore.env import Env
+from kcore.env.disk import read_text
 from kctl.verbs import cluster_end, cluster_run
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import (
@@ -247,7 +248,7 @@ def kubeconfig(data_dir: Path, user: str | None, *, merge: bool) -> None:
     elif merge:
         print(user_kubeconfig.merge(layout, env))
     else:
-        print(env.disk.read(layout.kubeconfig).decode(), end='')
+        print(read_text(env.disk, layout.kubeconfig), end='')
     for warning in () if merge else git_warning(Path('/proc/self/fd/1'), "an administrator's key"):
         click.echo(warning, err=True)
 

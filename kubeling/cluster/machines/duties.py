@@ -10,6 +10,7 @@ from kclient.api import Client
 from kclient.blocking.grants import ROSTER_READERS
 from kclient.certificates import validity
 from kclient.errors import AlreadyExists, ClientError
+from kcore.env.disk import read_text
 from kcore.meta.gvk import SECRETS
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.registry import publish
@@ -33,7 +34,7 @@ class AgentDuties:
         self._disk = client.env.disk
         self._file = layout.pki / GENERATION_FILE
         self._credentials = credentials(layout, client.env)
-        self.generation = self._disk.read(self._file).decode()
+        self.generation = read_text(self._disk, self._file)
 
     async def perform(self, roster: Roster, *, published: bool) -> bool:
         """Follow the roster's authority and keys. Returns whether nothing is left to do."""
@@ -131,7 +132,7 @@ class ServerDuties:
 
     async def _install(self, generation: str) -> None:
         secret = await self._client.get(SECRETS, keys.secret_name(generation), keys.NAMESPACE)
-        key = self._env.disk.read(self._layout.pki / keys.TRANSFER_KEY).decode()
+        key = read_text(self._env.disk, self._layout.pki / keys.TRANSFER_KEY)
         try:
             SharedKeys.from_secret(secret, key).install(self._layout.pki, self._env)
         except Unreadable as e:

@@ -10,6 +10,7 @@ from pathlib import Path
 import orjson
 
 from kcore.env import Env
+from kcore.env.disk import read_text
 from kcore.meta.objects import Obj
 from kubeling.cluster.machines import sealing
 from kubeling.cluster.plan import SECRET_KEYS, TOKEN_KEY
@@ -42,7 +43,7 @@ class SharedKeys:
 
     @staticmethod
     def read(pki: Path, env: Env, storage: str = '') -> SharedKeys:
-        return SharedKeys({n: env.disk.read(pki / n).decode() for n in FILES if env.disk.exists(pki / n)}, storage)
+        return SharedKeys({n: read_text(env.disk, pki / n) for n in FILES if env.disk.exists(pki / n)}, storage)
 
     def install(self, pki: Path, env: Env) -> None:
         env.disk.mkdir(pki)

@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 from kclient.blocking.errors import CommandError
 from kcore import gitignore, process
 from kcore.env import Env
+from kcore.env.disk import read_text
 from kcore.ip import IPV4, ip_address, join_address
 from knode.agent import main as agent
 from knode.agent.discovery import Discovery
@@ -85,7 +86,7 @@ def image_sources(data: Path, given: Overrides, env: Env) -> tuple[str, ...]:
     sources = given.values.image_sources
     if 'image_sources' not in given or sources == ('',):
         if env.disk.exists(file):
-            sources = values.comma_list(env.disk.read(file).decode())
+            sources = values.comma_list(read_text(env.disk, file))
         elif env.disk.exists(data / 'pods'):  # release 0.1 has run here
             sources = stored.from_json({}).image_sources
         else:

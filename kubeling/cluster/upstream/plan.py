@@ -11,6 +11,7 @@ import orjson
 
 from kcore import goyaml
 from kcore.contracts.private import api_address
+from kcore.env.disk import read_text
 from kcore.ip import ip_ranges
 from kcore.meta.objects import Obj
 from kcore.meta.patch.merge import merge_patch
@@ -47,7 +48,7 @@ class UpstreamPlan(plan.Plan):
         self._authority.verifying_keys(plan.TOKEN_KEY)
         files = {
             self._pki / EGRESS_FILE: _egress(),
-            self._pki / ENCRYPTION_FILE: _encryption(self._env.disk.read(self._pki / plan.SECRET_KEYS).decode()),
+            self._pki / ENCRYPTION_FILE: _encryption(read_text(self._env.disk, self._pki / plan.SECRET_KEYS)),
         }
         for user in (plan.MANAGER, plan.SCHEDULER):
             files[self._kubeconfig(user)] = self._kubeconfig_with_paths(user)

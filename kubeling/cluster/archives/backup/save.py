@@ -11,6 +11,7 @@ from kclient.blocking.errors import Refused, Unreachable
 from kclient.blocking.http import Http
 from kclient.kubeconfig import load
 from kcore.env import Env
+from kcore.env.disk import read_text
 from kstore.errors import StoreError
 from kubeling.cluster.archives.backup.file import Writer, writing
 from kubeling.cluster.archives.backup.volumes import Fleet, torn
@@ -49,7 +50,7 @@ def save(layout: Layout, file: Path, passphrase: str, env: Env, *, volumes: bool
     lost = [name for name in ('ca.crt', 'ca.key', f'{TOKEN_KEY}.key', SECRET_KEYS) if not keys.files.get(name)]
     if lost:
         raise ClusterError(f'{layout.pki / lost[0]} is missing or empty, and a backup without it cannot be restored.')
-    head = {'layout': env.disk.read(layout.data / 'cluster.json').decode(), 'keys': keys.files}
+    head = {'layout': read_text(env.disk, layout.data / 'cluster.json'), 'keys': keys.files}
     roster = Roster.of(layout, env)
     if roster:
         head['roster'] = roster.model_dump_json()

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 import orjson
 
 from kcore.env import Env
+from kcore.env.disk import read_text
 from kcore.meta.objects import Obj
 from kubeling.cluster.archives.saved.credentials import Earlier, certificates, only_serves
 from kubeling.cluster.plan import SECRET_KEYS
@@ -52,7 +53,7 @@ class Search:
                 private = _LAST_LINE.sub(b'', env.disk.read(layout.pki / name))
                 self._samples |= dict.fromkeys(_SAMPLE.findall(private), f'pki/{name}')
         self._authorities = {
-            name: Earlier(env.disk.read(layout.pki / f'{name}.crt').decode())
+            name: Earlier(read_text(env.disk, layout.pki / f'{name}.crt'))
             for name in AUTHORITIES
             if f'{name}.crt' in names
         }

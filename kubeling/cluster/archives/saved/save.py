@@ -25,6 +25,7 @@ from kcore.contracts.federation import NAMESPACE as HUB
 from kcore.contracts.localvolumes import LOCALVOLUMES, directory_of, store_of
 from kcore.contracts.registry import FOLDER
 from kcore.env import Env
+from kcore.env.disk import read_text
 from kcore.features.choice import INHERITED, Choice
 from kcore.meta.objects import Obj, key_of, name_of
 from kcore.statefile import read_state
@@ -206,7 +207,7 @@ class _Saving:
         return Ids.SINGLE if best is Ids.RANGE and recorded is Ids.SINGLE else best
 
     def _authority(self) -> str:
-        return self.env.disk.read(self.layout.pki / 'ca.crt').decode()
+        return read_text(self.env.disk, self.layout.pki / 'ca.crt')
 
     async def _read_store(self) -> tuple[int, Choice, elsewhere.Stored]:
         """All objects at one revision. A stopped cluster's members run in this process, on ports that are free."""

@@ -147,6 +147,13 @@ def test_key_files_are_read_strictly(tmp_path: Path, env: Any) -> None:
             load_keys(file, env)
 
 
+def test_a_key_file_with_a_flipped_high_bit_is_named(tmp_path: Path, env: Any) -> None:
+    file = tmp_path / 'keys'
+    file.write_bytes(b'a \xb1')
+    with pytest.raises(OSError, match=f'byte 2 is not UTF-8.*{file}'):
+        load_keys(file, env)
+
+
 def test_a_damaged_key_is_not_taken_for_a_damaged_value() -> None:
     sealed = Sealer(ONE).seal(KEY, b'{}')
     with pytest.raises(
