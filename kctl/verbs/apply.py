@@ -15,7 +15,7 @@ import click
 
 from kclient.blocking.errors import CommandError, Refused
 from kcore.meta.objects import Obj
-from kctl.verbs.lib import flags, writing
+from kctl.verbs.lib import flags, threeway, writing
 from kctl.verbs.lib.making import LAST_APPLIED, annotated
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import Target, objects
@@ -136,7 +136,7 @@ def _client_side(session: Session, writer: Writer, target: Target, wanted: Obj) 
             if e.code != 404:
                 raise
             try:
-                return 'created', writer.send('POST', resource.path(target.namespace), wanted)
+                return 'created', writer.send('POST', resource.path(target.namespace), threeway.without_nulls(wanted))
             except Refused as refusal:
                 raise Refused(refusal.status, target.doing('creating')) from None
         if not attempt and LAST_APPLIED not in (live['metadata'].get('annotations') or {}):
@@ -156,7 +156,6 @@ def difference(wanted: Obj, live: Obj, known: Known) -> tuple[Obj, str]:
     The patch is empty if neither the object nor its last-applied annotation changes.
     """
     from kapi.schemas import builtin  # noqa: PLC0415 — only when there is something to compare
-    from kctl.verbs.lib import threeway  # noqa: PLC0415
 
     recorded = (live['metadata'].get('annotations') or {}).get(LAST_APPLIED)
     try:

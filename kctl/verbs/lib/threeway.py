@@ -8,8 +8,10 @@ Source: Kubernetes documentation, "How apply calculates differences and merges c
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Any
 
+from kcore.meta.equality import equal
 from kcore.meta.objects import Obj
 from kcore.meta.schema import ANY, Node
 
@@ -38,11 +40,11 @@ class _Diff:
 
     def _field(self, key: str, last: Any, wanted: Any, live: Any, schema: Node) -> Obj:
         """The entries that this field needs in the patch of its object."""
-        if isinstance(wanted, dict) and isinstance(live, dict):
+        if isinstance(wanted, dict) and isinstance(live, dict) and 'replace' not in schema.strategies:
             inner = self.maps(last if isinstance(last, dict) else {}, wanted, live, schema)
             return {key: inner} if inner else {}
         if not isinstance(wanted, list) or not isinstance(live, list) or not self._merges(schema):
-            return {} if wanted == live else {key: wanted}
+            return {} if equal(wanted, live) else {key: wanted}
         before = last if isinstance(last, list) else []
         if schema.merge_key:
             return self._objects(key, before, wanted, live, schema)
@@ -59,24 +61,41 @@ class _Diff:
         """A list of objects that is merged by the value of one field."""
         by = schema.merge_key
         if not all(isinstance(i, dict) and isinstance(i.get(by), str | int) for i in (*wanted, *live)):
-            return {} if wanted == live else {key: wanted}
-        known = {i[by]: i for i in live}
-        before = {i[by]: i for i in last if isinstance(i, dict) and by in i}
+            return {} if equal(wanted, live) else {key: wanted}
+        known = _numbered(live, by)
+        before = _numbered([i for i in last if isinstance(i, dict) and isinstance(i.get(by), str | int)], by)
+        asked = _numbered(wanted, by)
         names = [i[by] for i in wanted]
         changes: list[Obj] = []
-        for item in wanted:
-            present = known.get(item[by])
+        for place, item in asked.items():
+            present = known.get(place)
             if present is None:
                 changes.append(item)
                 continue
-            inner = self.maps(before.get(item[by], {}), item, present, schema.items or ANY)
+            inner = self.maps(before.get(place, {}), item, present, schema.items or ANY)
             if 'retainKeys' in schema.strategies and inner:
                 inner['$retainKeys'] = sorted(item)
             if inner:
                 changes.append({by: item[by], **inner})
-        changes += [{'$patch': 'delete', by: name} for name in before if name not in names and name in known]
+        changes += [{'$patch': 'delete', by: place[0]} for place in before if place in known and place not in asked]
         order = {f'$setElementOrder/{key}': [{by: name} for name in names]}
         if changes:
             return {key: changes, **order}
-        asked = dict.fromkeys(names)
-        return {} if [name for name in known if name in asked] == list(asked) else order
+        return {} if [place for place in known if place in asked] == list(asked) else order
+
+
+def _numbered(items: list[Obj], by: str) -> dict[tuple[str | int, int], Obj]:
+    """Items by their merge key and its count so far. A key may repeat, as port 53 does for UDP and TCP."""
+    counts: Counter[str | int] = Counter()
+    numbered = {}
+    for item in items:
+        counts[item[by]] += 1
+        numbered[item[by], counts[item[by]]] = item
+    return numbered
+
+
+def without_nulls(value: Any) -> Any:
+    """A value without its null fields. A patch takes them for deletions, so `apply` does not create them either."""
+    if isinstance(value, dict):
+        return {key: without_nulls(field) for key, field in value.items() if field is not None}
+    return [without_nulls(item) for item in value] if isinstance(value, list) else value
