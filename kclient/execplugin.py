@@ -41,7 +41,7 @@ def ask(files: KubeFiles, user: Entry, cluster: Entry) -> Credential:
     if not command:
         raise ConfigError(f'{user.file}: users[].user.exec.command: a program is expected')
     if '/' in command:
-        command = str(user.file.parent / command)
+        command = str((user.file.parent / command).absolute())  # a bare name would be looked up in PATH
     interactive = _interactive(plugin, user)
     spec: dict[str, Any] = {'interactive': interactive}
     if plugin.get('provideClusterInfo'):

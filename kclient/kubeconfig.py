@@ -109,7 +109,12 @@ def load(path: Path | Sequence[Path], env: Env, context: str | None = None) -> C
     user = files.entry('users', named) if named else Entry('', {}, chosen.file)
     servers = servers_of(files, cluster)
     authority = files.data(cluster, 'certificate-authority')
-    token, certificate, key, ends = _credentials(files, user, cluster)
+    # As in client-go, no credentials are sent without TLS.
+    has_tls = all(server.startswith('https:') for server in servers)
+    token, certificate, key, ends = _credentials(files, user, cluster) if has_tls else ('', None, None, None)
+    insecure = cluster.body.get('insecure-skip-tls-verify')
+    if not isinstance(insecure, bool | None):
+        raise ConfigError(f'{cluster.file}: clusters[].cluster.insecure-skip-tls-verify: must be a boolean')
     return ClientConfig(
         servers=servers,
         common=common_of(cluster),
@@ -118,7 +123,7 @@ def load(path: Path | Sequence[Path], env: Env, context: str | None = None) -> C
         client_key=key,
         token=token,
         namespace=str(chosen.body.get('namespace') or 'default'),
-        insecure=bool(cluster.body.get('insecure-skip-tls-verify')),
+        insecure=bool(insecure),
         server_name=str(cluster.body.get('tls-server-name') or ''),
         proxy=str(cluster.body.get('proxy-url') or ''),
         acting_as=_acting_as(user),

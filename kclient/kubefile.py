@@ -10,6 +10,7 @@ from __future__ import annotations
 import base64
 import binascii
 import os
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -67,11 +68,15 @@ class KubeFiles:
             entries = document.get(section) or []
             if not isinstance(entries, list):
                 raise ConfigError(f'{path}: is not a kubeconfig: {section} must be a list')
+            names: set[str] = set()
             for entry in entries:
                 if isinstance(entry, dict):
                     if not isinstance(entry.get(key) or {}, dict):
                         raise ConfigError(f'{path}: is not a kubeconfig: {section}[].{key} must be a mapping')
                     name = str(entry.get('name') or '')
+                    if name in names:
+                        raise ConfigError(f'{path}: {section}: the name {name!r} occurs twice')
+                    names.add(name)
                     self._entries[section].setdefault(name, Entry(name, entry.get(key) or {}, path))
 
     def entry(self, section: str, name: str) -> Entry:
@@ -90,7 +95,7 @@ class KubeFiles:
         if not inline:
             return self.file(entry, field)
         try:
-            return base64.b64decode(inline, validate=True)
+            return base64.b64decode(re.sub('[\r\n]', '', inline), validate=True)  # Go skips line ends
         except (binascii.Error, ValueError, TypeError) as e:
             raise ConfigError(f'{entry.file}: {field}-data is not base64: {e}') from e
 

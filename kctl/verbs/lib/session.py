@@ -92,6 +92,13 @@ def usual_files() -> tuple[Path, Path]:
     return Path('.kubeling/kubeconfig'), Path.home() / '.kube' / 'config'
 
 
+def _say_if_kubectl_differs(flags: Flags) -> None:
+    """Name the kubeconfig if kubectl would take another. One directory further down, `kctl` takes that one too."""
+    local, at_home = usual_files()
+    if not (flags.kubeconfig or os.environ.get('KUBECONFIG')) and local.exists() and at_home.exists():
+        warn(f'Using {local}, where kubectl would use {at_home}. Set KUBECONFIG to choose.')
+
+
 def _why_stopped(flags: Flags) -> str:
     """A sentence that says how to start the kubeconfig's cluster, if it is a stopped one on this machine."""
     from kcore.env import Env  # noqa: PLC0415 — only a refused connection needs these
@@ -140,6 +147,7 @@ class Session:
         try:
             files = self.flags.files()
             if files:
+                _say_if_kubectl_differs(self.flags)
                 return load(files, env, self.flags.context)
             from kclient.incluster import in_cluster  # noqa: PLC0415 — only in pods
 

@@ -104,6 +104,9 @@ def test_impersonation_is_read_and_a_token_file_takes_precedence_over_a_token(wr
         (config(users=[{'name': 'me', 'user': {'client-certificate-data': '???'}}]), 'not base64'),
         (config(users=[{'name': 'me', 'user': {'exec': {}}}]), r'exec\.apiVersion'),
         (config(clusters=[{'name': 'one', 'cluster': {'server': 'ftp://x'}}]), 'not an http'),
+        (config(clusters=[{'name': 'one', 'cluster': {'server': 'https://x', 'insecure-skip-tls-verify': 'false'}}]),
+         'insecure-skip-tls-verify: must be a boolean'),
+        (config(contexts=config()['contexts'] * 2), "contexts: the name 'c' occurs twice"),
         ('- a list', 'not a kubeconfig'),
         ('a: [', ':2:1: did not find'),
     ],
@@ -113,6 +116,18 @@ def test_a_mistake_names_the_file_and_the_field(written, env, doc, text):
     with pytest.raises(ConfigError, match=text) as e:
         load(path, env)
     assert str(path) in str(e.value)
+
+
+def test_no_credentials_are_read_for_a_server_without_tls(written, env):
+    plain = [{'name': 'one', 'cluster': {'server': 'http://127.0.0.1:8080'}}]
+    found = load(written(config(clusters=plain, users=[{'name': 'me', 'user': {'token': 't', 'as': 'ada'}}])), env)
+    assert (found.token, found.acting_as) == ('', (('Impersonate-User', 'ada'),))
+
+
+def test_base64_may_have_line_ends(written, env):
+    wrapped = base64.encodebytes(b'x' * 100).decode()
+    clusters = [{'name': 'one', 'cluster': {'server': 'https://x', 'certificate-authority-data': wrapped}}]
+    assert load(written(config(clusters=clusters)), env).ca_data == b'x' * 100
 
 
 def test_a_missing_kubeconfig_gives_a_one_line_error(tmp_path, env):
