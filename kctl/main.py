@@ -14,7 +14,7 @@ from typing import Any
 
 import click
 
-from kclient.blocking.errors import CommandError, Failures, Refused, Unreachable
+from kclient.blocking.errors import CommandError, Failures, Lacking, Refused, Unreachable
 from kcore import KUBERNETES, __version__, imports, output
 from kcore.meta.gvk import BadNameError
 from kcore.terminal import Terminal
@@ -125,7 +125,7 @@ class Root(Commands):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if args[0] in KUBECTL_ONLY:
-            raise CommandError(f'`{args[0]}` is for kubectl, which takes the same kubeconfig; kctl has not got it')
+            raise Lacking(f'`{args[0]}` is for kubectl')
         if isinstance(ctx.obj, Terminal):
             adapt_to(args)
         return super().resolve_command(ctx, args)
@@ -164,6 +164,8 @@ def _run(words: list[str], terminal: Terminal | None) -> int:
         return _fail(f'error: {e.format_message()}')
     except (CommandError, BadNameError) as e:
         return _fail(with_advice(f'error: {e}', words))
+    except Lacking as e:
+        return _fail(with_advice(f'error: {e}. {Lacking.ADVICE}', words), Lacking.EXIT_CODE)
     except Refused as e:
         return _fail(e.text())
     except (Unreachable, Failures) as e:
@@ -180,6 +182,6 @@ def _run(words: list[str], terminal: Terminal | None) -> int:
     return outcome if isinstance(outcome, int) else 0
 
 
-def _fail(text: str) -> int:
+def _fail(text: str, code: int = 1) -> int:
     print(text.rstrip(), file=sys.stderr)
-    return 1
+    return code

@@ -10,7 +10,7 @@ from typing import Any
 import click
 
 from kclient.blocking import jsonpath
-from kclient.blocking.errors import CommandError
+from kclient.blocking.errors import CommandError, Lacking
 from kclient.blocking.jsonpath import escaped
 from kcore import goyaml
 from kcore.meta import quantity
@@ -19,6 +19,7 @@ from kubeling.files import read
 from kubeling.text.columns import Columns
 
 FORMATS = ('name', 'yaml', 'json', 'jsonpath', 'jsonpath-as-json', 'jsonpath-file', 'custom-columns')
+KUBECTL_FORMATS = ('go-template', 'go-template-file', 'template', 'templatefile', 'kyaml')
 
 
 class TablePrinter:
@@ -81,7 +82,7 @@ class TablePrinter:
 
 def cell_text(value: Any) -> str:
     if value is None:
-        return '<none>'
+        return ''
     if isinstance(value, bool):
         return 'true' if value else 'false'
     return str(value).split('\n', maxsplit=1)[0] if isinstance(value, str) else str(value)
@@ -126,7 +127,7 @@ def in_order(items: list[Obj], path: str, object_of: Callable[[Obj], Obj]) -> li
         except ValueError:
             return 2, str(found[0])
 
-    if path and items and not any(key(item)[0] for item in items):
+    if path and items and not any(jsonpath.find(jsonpath.relaxed(path), object_of(item)) for item in items):
         raise CommandError(f'couldn\'t find any field with path "{path}" in the list of objects')
     return sorted(items, key=key) if path else items
 
@@ -175,6 +176,8 @@ class Format:
         self._managed = managed
         self._first = True
         allowed = sorted((*FORMATS, *(('wide', 'custom-columns-file') if tables else ())))
+        if self.name in KUBECTL_FORMATS:
+            raise Lacking(f'the output format {self.name} is for kubectl')
         if name and self.name not in allowed:
             problem = f'unable to match a printer suitable for the output format "{output}"'
             raise CommandError(f'{problem}, allowed formats are: {",".join(allowed)}')
@@ -206,7 +209,8 @@ class Format:
         self._print(items, single=False)
 
     def _print(self, items: Sequence[Obj], *, single: bool) -> None:
-        items = items if self._managed else [without_managed_fields(item) for item in items]
+        kept = self._managed or self.name not in ('yaml', 'json')  # a template gets what it asks for
+        items = items if kept else [without_managed_fields(item) for item in items]
         click.echo(self._text(items, items[0] if single else as_list(items)), nl=False, color=True)
         self._first = False
 

@@ -9,8 +9,10 @@ from kclient.blocking.errors import CommandError
 from kcore.meta.objects import Obj, status_of
 
 
-def predicate(text: str) -> Callable[[Obj | None], bool]:
+def predicate(text: str, *, single: bool = False) -> Callable[[Obj | None], bool]:
     """Parse a `--for` condition into a predicate, which gets the object or None if it is missing.
+
+    single: a JSONPath that finds several values is an error, as it is for kubectl.
 
     Raises CommandError.
     """
@@ -29,7 +31,8 @@ def predicate(text: str) -> Callable[[Obj | None], bool]:
             if equals and not value.strip('\'"'):
                 example = "--for=jsonpath='{.status.readyReplicas}'=3"
                 raise CommandError(f'jsonpath wait has to have a value after equal sign, like {example}')
-            return lambda obj: obj is not None and _field(obj, jsonpath.relaxed(rest[:end] + tail), value)
+            path = rest[:end] + tail
+            return lambda obj: obj is not None and _field(obj, jsonpath.relaxed(path), value, single=single)
         case _:
             raise CommandError(f'unrecognized condition: "{text}"')
 
@@ -41,14 +44,17 @@ def _has(obj: Obj, name: str, value: str) -> bool:
     """
     for condition in status_of(obj).get('conditions') or ():
         if str(condition.get('type')).lower() == name.lower():
-            seen = condition.get('observedGeneration') or (obj['status'].get('observedGeneration') or 0)
-            stale = seen and seen < (obj['metadata'].get('generation') or 0)
+            given = (condition.get('observedGeneration'), obj['status'].get('observedGeneration'))
+            seen = next((number for number in given if type(number) is int), None)
+            stale = seen is not None and seen < (obj['metadata'].get('generation') or 0)
             return not stale and str(condition.get('status')).lower() == value.lower()
     return False
 
 
-def _field(obj: Obj, path: str, value: str) -> bool:
+def _field(obj: Obj, path: str, value: str, *, single: bool) -> bool:
     found = jsonpath.find(path, obj)
+    if single and len(found) > 1:
+        raise CommandError('given jsonpath expression matches more than one value')
     if not value:
         return bool(found)
     return len(found) == 1 and jsonpath.render(f'{{{path}}}', obj) == value.strip('\'"')

@@ -1,4 +1,4 @@
-"""Command-line errors: one line in kubectl's format, and exit code 1."""
+"""Command-line errors: one line in kubectl's format, and exit code 1 for all but `Lacking`."""
 
 from __future__ import annotations
 
@@ -11,6 +11,14 @@ from kcore.meta.objects import Obj
 
 class CommandError(Exception):
     """A command failed. The message is what the user reads after `error: `."""
+
+
+class Lacking(Exception):
+    """A command line is kubectl's, and `kctl` lacks a part of it. No script may take that for an answer."""
+
+    EXIT_CODE = 69
+    """EX_UNAVAILABLE of sysexits.h. kubectl answers with 0 and 1, and `diff` fails with 2."""
+    ADVICE = 'Install kubectl (https://kubernetes.io/docs/tasks/tools/), which takes the same kubeconfig.'
 
 
 class Refused(Exception):

@@ -26,7 +26,7 @@ from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import named
-from kctl.verbs.lib.workloads import pods_of
+from kctl.verbs.lib.workloads import for_connections, pods_of
 from kctl.verbs.logs import default_container, valid_container
 
 if TYPE_CHECKING:
@@ -70,7 +70,7 @@ def _pod(session: Session, text: str) -> Obj:
     obj = session.http.get(target.path)
     if target.known.resource == PODS:
         return obj
-    return pods_of(session, obj, target.label)[0]
+    return min(pods_of(session, obj, target.label), key=for_connections)
 
 
 async def _run(session: Session, path: str, params: list[tuple[str, str]], options: dict[str, Any]) -> int:

@@ -137,7 +137,7 @@ class Getting:
     def objects(self, chosen: Sequence[Chosen]) -> None:
         items = [item for each, page in self._each(chosen) for item in _items(each, page)]
         items = printers.in_order(items, self.options['sort_by'], lambda item: item)
-        if len(chosen) == 1 and isinstance(chosen[0], Target):
+        if len(chosen) == 1 and isinstance(chosen[0], Target) and '-' not in self.options['files']:
             for item in items:
                 self.format.print(item)
         elif items or not self.options['ignore_not_found']:

@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from kclient.blocking.errors import CommandError
+from kclient.blocking.errors import CommandError, Lacking
 from kcore.meta.objects import Obj
 from kctl.verbs.lib.history import OUTPUT, STATUS, ask, field_lines, moment, one_target, show
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
@@ -61,7 +61,9 @@ def _change_lines(changes: list[Obj]) -> Iterator[str]:
 @OUTPUT
 def diff(session: Session, args: tuple[str, ...], **options: Any) -> None:
     """Show what changed in a namespace: `diff --from 10m`, `diff deploy,cm --from 2h --to 1h`."""
-    if options['filename'] or not options['start']:
+    if options['filename']:
+        raise Lacking('`diff -f` is for kubectl; `kctl diff --from 10m` compares with the past')
+    if not options['start']:
         raise CommandError(
             '`kctl diff --from 10m` compares with the past; to compare with a file, use `kubectl diff -f`'
         )

@@ -21,7 +21,7 @@ from kcore.meta.times import parse_time
 from kctl.verbs.lib.logsearch import Line, LogSearch, matchers_of, matching, query_of
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Target, named
-from kctl.verbs.lib.workloads import JOB_NAME, jobs_of, pods_of, selector_of
+from kctl.verbs.lib.workloads import JOB_NAME, LOGS_WAIT_S, for_logs, jobs_of, pods_of, selector_of
 from kubeling.text.durations import seconds
 
 STREAMS_MAX = 5
@@ -229,7 +229,7 @@ def _pods(session: Session, options: dict[str, Any]) -> list[Obj]:
     obj = session.http.get(target.path)
     if target.known.resource == PODS:
         return [obj]
-    found = pods_of(session, obj, target.label)
+    found = sorted(pods_of(session, obj, target.label, LOGS_WAIT_S), key=for_logs)
     if len(found) > 1:
         warn(f'Found {len(found)} pods, using pod/{found[0]["metadata"]["name"]}')
     return found[:1]
@@ -277,7 +277,7 @@ def _read(session: Session, pod: Obj, container: str, options: dict[str, Any], *
         'previous': options['previous'],
         'timestamps': options['timestamps'],
         'tailLines': str(options['tail']) if options['tail'] >= 0 else None,
-        'sinceSeconds': str(max(1, int(seconds(options['since'])))) if options['since'] else None,
+        'sinceSeconds': str(max(1, int(since_s))) if (since_s := seconds(options['since'] or '0s')) else None,
         'sinceTime': options['since_time'],
         'limitBytes': options['limit_bytes'],
     }

@@ -60,13 +60,14 @@ def _pod(session: Session, text: str) -> tuple[Obj, Obj | None]:
 
     Raises CommandError, Refused.
     """
-    from kctl.verbs.lib.workloads import pods_of  # noqa: PLC0415 — a pod needs none of it
+    from kctl.verbs.lib.workloads import for_connections, pods_of  # noqa: PLC0415 — a pod needs none of it
 
     target = named(session, [text], default_kind='pods')[0]
     obj = session.http.get(target.path)
     if target.known.resource == PODS:
         return obj, None
-    return pods_of(session, obj, target.label)[0], obj if obj.get('kind') == 'Service' else None
+    pod = min(pods_of(session, obj, target.label), key=for_connections)
+    return pod, obj if obj.get('kind') == 'Service' else None
 
 
 def parse(text: str, pod: Obj, service: Obj | None = None) -> Forward:

@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from kclient.blocking.errors import CommandError
+from kclient.blocking.errors import CommandError, Lacking
 from kctl.verbs.lib import makers, writing
 from kctl.verbs.lib.making import create
 from kctl.verbs.lib.session import Session, Verb, with_session
@@ -37,7 +37,7 @@ from kctl.verbs.lib.session import Session, Verb, with_session
 def command(session: Session, name: str, args: tuple[str, ...], **options: Any) -> None:
     """Run an image in a pod: `run web --image=nginx`, `run job --image=busybox --restart=Never -- date`."""
     if any(options[flag] for flag in ('stdin', 'tty', 'attach', 'rm')):
-        raise CommandError(
+        raise Lacking(
             '`run` with -i, -t, --attach or --rm is for kubectl; `kctl logs -f` and `kctl exec -it` follow a pod'
         )
     if not options['image']:

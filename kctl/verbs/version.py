@@ -19,7 +19,10 @@ def command(session: Session, client: bool, output: str) -> None:
     """Print the client's and the server's version."""
     if output not in ('', 'yaml', 'json'):
         raise CommandError("--output must be 'yaml' or 'json'")
+    major, minor, _ = KUBERNETES.split('.')
     ours = {
+        'major': major,
+        'minor': minor,
         'gitVersion': f'v{KUBERNETES}',
         'kubelingVersion': __version__,
         'pythonVersion': platform.python_version(),

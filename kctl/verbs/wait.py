@@ -40,7 +40,7 @@ WEEK_S = 7 * 24 * 3600.0
 @writing.OUTPUT
 def command(session: Session, what: tuple[str, ...], **options: Any) -> None:
     """Wait for a condition of objects: `wait --for=condition=Available deploy/hello --timeout=60s`."""
-    conditions = [predicate(text) for text in what]
+    conditions = [predicate(text, single=True) for text in what]
     forms = {text.lower() for text in what}
     writer = writing.Writer(session, options)
     clock = Env.real().clock
@@ -70,7 +70,7 @@ def _found(
 ) -> list[tuple[Target, Obj]]:
     """Find the objects to wait for. A missing one is fine for `delete`, and is waited for with `create`."""
     while True:
-        found = objects(session, options)
+        found = objects(session, options | {'all_takes_fields': True})
         others = [e for e in session.failures if not (isinstance(e, Refused) and e.code == 404)]
         awaited = 'create' in forms and not others and (bool(session.failures) or not found)
         if awaited or 'delete' in forms:

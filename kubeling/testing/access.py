@@ -93,7 +93,10 @@ class Access(Assertions):
 
     @awaited
     async def kubectl(self, *args: str, stdin: str = '') -> str:
-        """The output of kubectl, or of kctl where kubectl is not installed. Raises CommandFailed."""
+        """The output of kubectl, or of kctl where kubectl is not installed.
+
+        Raises CommandFailed, or UsageError if kctl lacks a part of the command line.
+        """
         program = ['kubectl'] if shutil.which('kubectl') else [sys.executable, '-m', 'kctl']
         return await operators.output_of([*program, *args], self.kubeconfig, stdin)
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from types import FrameType, TracebackType
 
-from kclient.blocking.errors import CommandError
+from kclient.blocking.errors import CommandError, Lacking
 from kclient.errors import ApiError
 from kcore.tasks import BadSetting
 
@@ -26,6 +26,11 @@ class ClusterFailed(Exception):
 
 class CommandFailed(Exception):
     """A command failed. The message is its output."""
+
+
+def failure_of_command(message: str) -> Exception:
+    """The error for a failed command. What `kctl` lacks is a UsageError, since a test may expect CommandFailed."""
+    return UsageError(message) if Lacking.ADVICE in message else CommandFailed(message)
 
 
 @contextmanager

@@ -20,7 +20,7 @@ from knode.images.door.directories import remove_tree, temporary_directory
 from kubeling.cluster.settings.model import CONTROL_PLANE_VARIABLE, LOOPBACK, PRIVATE, PROGRAMS_VARIABLE, UPSTREAM
 from kubeling.gaps import TEST_CLUSTERS
 from kubeling.testing.clock import Duration, seconds
-from kubeling.testing.errors import CommandFailed
+from kubeling.testing.errors import failure_of_command
 
 COMMAND_TIMEOUT_S = 120.0
 """The time limit of one `kctl` command."""
@@ -106,7 +106,7 @@ class LocalCluster:
             argv, env=self.environment, input=stdin, capture_output=True, text=True, check=False, timeout=limit_s
         )
         if done.returncode:
-            raise CommandFailed(f'kctl {" ".join(args)}: {done.stderr or done.stdout}')
+            raise failure_of_command(f'kctl {" ".join(args)}: {done.stderr or done.stdout}')
         return done.stdout
 
 

@@ -21,7 +21,7 @@ from kcore.env.simulated.loop import HOST
 from kcore.sim.live import LiveLoop
 from kubeling.cluster.access.environment import variables
 from kubeling.testing.clock import Clock
-from kubeling.testing.errors import CommandFailed, UsageError
+from kubeling.testing.errors import CommandFailed, UsageError, failure_of_command
 from kubeling.testing.machine import cancel, end_tasks
 from kubeling.testing.portal import FromThread, Portal
 from kubeling.testing.processes.process import STOP_S
@@ -148,5 +148,5 @@ async def output_of(argv: Sequence[str], kubeconfig: Path, stdin: str) -> str:
             child.kill()
             await child.wait()
     if child.returncode:
-        raise CommandFailed(f'{" ".join(argv)}: {(err or out).decode(errors="replace")}')
+        raise failure_of_command(f'{" ".join(argv)}: {(err or out).decode(errors="replace")}')
     return out.decode(errors='replace')

@@ -12,7 +12,8 @@ from typing import Any, TypeVar
 
 import click
 
-from kclient.blocking.errors import CommandError
+from kclient.blocking.errors import Lacking
+from kctl.verbs.lib import kubectl_only
 
 F = TypeVar('F', bound=Callable[..., Any])
 
@@ -45,7 +46,7 @@ def refusing_bad_values() -> Iterator[None]:
 def for_click(ctx: click.Context, args: Sequence[str], *, until_word: bool = False) -> list[str]:
     """Rewrite arguments so that click reads them as kubectl would: `-o=name`, `--wait=0`, the last `--all` counts.
 
-    until_word: flags end at the first other word, which names a verb. Raises click.UsageError.
+    until_word: flags end at the first other word, which names a verb. Raises click.UsageError, Lacking.
     """
     known = [option for option in ctx.command.get_params(ctx) if isinstance(option, click.Option)]
     options = {name: option for option in known for name in (*option.opts, *option.secondary_opts)}
@@ -64,6 +65,7 @@ def for_click(ctx: click.Context, args: Sequence[str], *, until_word: bool = Fal
         name = arg.partition('=')[0] if arg.startswith('--') else arg[:2]
         option = options.get(name)
         if option is None:
+            kubectl_only.refuse(ctx.command_path, words, name)
             text = f'flag: {name}' if arg.startswith('--') else f"shorthand flag: '{name[1]}' in {arg}"
             raise click.UsageError(f'unknown {text}', ctx)
         value = _value(ctx, option, name, arg[len(name) :], rest)
@@ -74,6 +76,7 @@ def for_click(ctx: click.Context, args: Sequence[str], *, until_word: bool = Fal
         else:
             switches[option] = (option.opts if (value in TRUE) == (name in option.opts) else option.secondary_opts)[:1]
     words += rest
+    kubectl_only.refuse(ctx.command_path, words)
     return [*valued, *(name for names in switches.values() for name in names), *(['--', *words] if words else ())]
 
 
@@ -110,7 +113,7 @@ def together(*options: Callable[[F], F]) -> Callable[[F], F]:
 
 def _no_kustomize(ctx: click.Context, option: click.Parameter, value: str | None) -> None:
     if value:
-        raise CommandError(f'kctl has no kustomize; `kubectl kustomize {value} | kctl {ctx.info_name} -f -` does it')
+        raise Lacking(f'kctl has no kustomize; `kubectl kustomize {value} | kctl {ctx.info_name} -f -` does it')
 
 
 ARGS = click.argument('args', nargs=-1)

@@ -46,7 +46,7 @@ def form_of(args: Sequence[str]) -> tuple[Form, str, Sequence[str]]:
         form = SECRETS[rest[0]]
         rest = rest[1:]
     elif (found := FORMS.get(ALIASES.get(kind, kind))) is None:
-        raise CommandError(f'`create {kind}` is for kubectl; kctl has `create -f` and {", ".join([*FORMS, "secret"])}')
+        raise CommandError(f'unknown kind "{kind}"; kctl has `create -f` and {", ".join([*FORMS, "secret"])}')
     else:
         form = found
     command = len(args) - click.get_current_context().meta.get(flags.BEFORE_DASHES, len(args))

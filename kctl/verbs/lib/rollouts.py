@@ -42,7 +42,7 @@ def progress(obj: Obj, revision: int = 0) -> tuple[str, bool]:
     if (spec_of(obj).get('updateStrategy') or {}).get('type') == 'OnDelete':
         raise CommandError('rollout status is only available for RollingUpdate strategy type')
     running = _notes(obj).get(REVISION, '0')
-    if revision and running != str(revision):
+    if kind == 'Deployment' and revision and running != str(revision):
         raise CommandError(f'desired revision ({revision}) is different from the running revision ({running})')
     if (obj['metadata'].get('generation') or 0) > (status_of(obj).get('observedGeneration') or 0):
         return f'Waiting for {KINDS[kind]} spec update to be observed...', False

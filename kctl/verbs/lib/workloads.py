@@ -1,28 +1,41 @@
-"""The pods that `TYPE/NAME` stands for in `logs`, `exec` and `port-forward`."""
+"""The pods that `TYPE/NAME` stands for in `logs`, `exec` and `port-forward`.
+
+Source: kubectl pkg/util/podutils (ByLogging, ActivePods), pkg/polymorphichelpers (GetFirstPod).
+"""
 
 from __future__ import annotations
 
+import threading
+
 from kclient.blocking.errors import CommandError
+from kcore.env import Env
 from kcore.meta import selectors
-from kcore.meta.objects import Obj, controller_of, name_of, spec_of, status_of
+from kcore.meta.objects import Obj, controller_of, get_condition, name_of, spec_of, status_of
 from kctl.verbs.lib.session import Session
+from kctl.verbs.lib.watching import RETRY_S
 
 JOB_NAME = 'job-name'
 """The label that the pods of a Job have in every release of Kubernetes."""
+WAIT_S = 60.0
+"""How long `exec` and `port-forward` wait for a workload's first pod."""
+LOGS_WAIT_S = 20.0
 
 
-def pods_of(session: Session, obj: Obj, label: str) -> list[Obj]:
-    """The pods of a workload, the most useful one first. A CronJob has those of its newest Job. Raises CommandError."""
+def pods_of(session: Session, obj: Obj, label: str, wait_s: float = WAIT_S) -> list[Obj]:
+    """The pods of a workload, as soon as it has one. A CronJob has those of its newest Job. Raises CommandError."""
     if obj['kind'] != 'CronJob':
         selector = selector_of(obj, label)
     elif jobs := jobs_of(session, obj):
         selector = f'{JOB_NAME}={jobs[-1]}'
     else:
         raise CommandError(f'no jobs found for {label}')
-    found = session.items(session.catalog.find('pods'), labels=selector)
-    if not found:
-        raise CommandError(f'no pods found for {label}')
-    return sorted(found, key=_preference)
+    clock = Env.real().clock
+    give_up = clock.monotonic() + wait_s
+    while not (found := session.items(session.catalog.find('pods'), labels=selector)):
+        if clock.monotonic() >= give_up:
+            raise CommandError(f'no pods found for {label} within {wait_s:g} s')
+        threading.Event().wait(RETRY_S)
+    return found
 
 
 def jobs_of(session: Session, cron_job: Obj) -> list[str]:
@@ -53,8 +66,31 @@ def selector_of(obj: Obj, label: str) -> str:
     raise CommandError(f'cannot get the pods of {label}: it does not select pods')
 
 
-def _preference(pod: Obj) -> tuple[bool, bool, str]:
-    """The sort key that puts running pods first, and of those the one that has run longest."""
-    status = status_of(pod)
-    ready = any(c.get('type') == 'Ready' and c.get('status') == 'True' for c in status.get('conditions') or ())
-    return status.get('phase') != 'Running', not ready, status.get('startTime') or '~'
+def for_logs(pod: Obj) -> tuple[bool | int | str, ...]:
+    """The sort key that puts the pod for `logs` first. A pod that has ended counts as much as a running one."""
+    phase = {'Unknown': 1, 'Pending': 2}.get(status_of(pod).get('phase', ''), 0)
+    ready_since = _ready_since(pod)
+    return not spec_of(pod).get('nodeName'), phase, not ready_since, ready_since, -_restarts(pod), _created(pod)
+
+
+def for_connections(pod: Obj) -> tuple[bool | int | str, ...]:
+    """The sort key that puts the pod for `exec` and `port-forward` first: one that is ready and will stay."""
+    phase = {'Running': 0, 'Unknown': 1}.get(status_of(pod).get('phase', ''), 2)
+    ready_since = _ready_since(pod)
+    is_ending = bool(pod['metadata'].get('deletionTimestamp'))
+    is_unscheduled = not spec_of(pod).get('nodeName')
+    return is_unscheduled, phase, not ready_since, is_ending, ready_since, _restarts(pod), _created(pod)
+
+
+def _ready_since(pod: Obj) -> str:
+    """When a pod became ready; empty if it is not. An unknown time sorts last."""
+    ready = get_condition(pod, 'Ready') or {}
+    return (ready.get('lastTransitionTime') or '~') if ready.get('status') == 'True' else ''
+
+
+def _restarts(pod: Obj) -> int:
+    return max((status.get('restartCount', 0) for status in status_of(pod).get('containerStatuses') or ()), default=0)
+
+
+def _created(pod: Obj) -> str:
+    return str(pod['metadata'].get('creationTimestamp'))

@@ -38,14 +38,12 @@ def test_a_broken_manifest_is_reported_in_one_line_with_its_position(space, text
 @pytest.mark.parametrize(
     ('words', 'advice'),
     [
-        (('drain', 'node-1'), '`drain` is for kubectl'),
-        (('apply', '-k', '.'), 'kubectl kustomize . | kctl apply -f -'),
         (('apply',), 'must specify one of -f and -k'),
         (('image', 'rm', ''), 'image name may not be empty'),
         (('image', 'rm', 'a', '--node', ''), 'node name may not be empty'),
         (('patch', 'cm/a', '-p', '{'), 'unable to parse the patch'),
         (('create', 'cluster'), 'kctl cluster up'),
-        (('create', 'role', 'x'), '`create role` is for kubectl'),
+        (('create', 'rol', 'x'), 'unknown kind "rol"; kctl has `create -f` and'),
         (('create', 'secret', 'x'), 'one of generic, tls, docker-registry'),
     ],
 )
@@ -54,6 +52,36 @@ def test_an_unsupported_verb_or_flag_is_refused_with_an_alternative(kctl, words,
     assert refused.code == 1
     assert advice in refused.err
     assert len(refused.err.splitlines()) == 1
+
+
+@pytest.mark.parametrize(
+    ('line', 'advice'),
+    [
+        ('drain node-1', '`drain` is for kubectl'),
+        ('auth can-i list pods', '`auth` is for kubectl'),
+        ('apply -k .', 'kubectl kustomize . | kctl apply -f -'),
+        ('apply --prune -f .', 'the flag --prune is for kubectl'),
+        ('--request-timeout=30s get pods', 'the flag --request-timeout is for kubectl'),
+        ('rollout status deploy/a -v=6', 'the flag -v is for kubectl'),
+        ('create role x', '`create role` is for kubectl'),
+        ('create cronjob x --schedule=@daily', '`create cronjob` is for kubectl'),
+        ('cluster-info dump', '`cluster-info dump` is for kubectl'),
+        ('diff -f a.yaml', '`diff -f` is for kubectl'),
+        ('get pods -o go-template={{.kind}}', 'go-template is for kubectl'),
+        ('run a -i --image=a', 'is for kubectl'),
+    ],
+)
+def test_what_only_kubectl_has_is_refused_with_an_exit_code_that_is_no_answer(kctl, line, advice):
+    refused = kctl(*line.split())
+    assert refused.code == 69
+    assert advice in refused.err
+    assert 'Install kubectl' in refused.err
+    assert len(refused.err.splitlines()) == 1
+
+
+def test_a_mistyped_flag_is_not_taken_for_one_of_kubectl(kctl):
+    refused = kctl('apply', '--prun')
+    assert (refused.code, refused.err.splitlines()[0]) == (1, 'error: unknown flag: --prun')
 
 
 def test_a_manifest_is_read_from_a_url(space, tmp_path):

@@ -70,8 +70,8 @@ def both(request, tmp_path_factory) -> Iterator[Callable[[Row], tuple[Outcome, O
 def test_kctl_behaves_as_kubectl_does_for_a_command_line(both, row):
     theirs, ours = map(asdict, both(row))
     assert 'KCTL_TRACEBACK' not in ''.join(ours['err'])
-    if 'refused' in row.differs:
-        assert (ours['code'][-1], ours['out'][-1]) == (1, '')
+    if row.differs & {'refused', 'lacks'}:
+        assert (ours['code'][-1], ours['out'][-1]) == (69 if 'lacks' in row.differs else 1, '')
         assert ours['err'][-1].startswith('error: ')
         assert [request for request in ours['requests'][-1] if request.method != 'GET'] == []
         assert ours != theirs, 'the mark is out of date'

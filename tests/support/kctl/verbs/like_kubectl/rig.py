@@ -54,7 +54,7 @@ class Row:
     state: str
     line: str
     differs: frozenset[str]
-    """What may differ between the two programs: fields of `Outcome`, or `refused`, or `says`."""
+    """What may differ between the two programs: fields of `Outcome`, or `lacks`, `refused` or `says`."""
     reason: str = ''
     need: str = 'kubectl'
 
@@ -178,7 +178,7 @@ class Lane:
     def _create(self, obj: Obj, namespace: str) -> Obj:
         resource = self._catalog.find_kind(obj['apiVersion'], obj['kind']).resource
         made = self._http.call('POST', resource.path(namespace), None, obj)
-        if 'status' in obj:
+        if 'status' in obj and obj['kind'] != 'Widget':  # a Widget has no subresource for it
             path = resource.path(namespace, obj['metadata']['name'], 'status')
             self._http.call('PUT', path, None, {**made, 'status': obj['status']})
         return made

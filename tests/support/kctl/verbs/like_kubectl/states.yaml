@@ -13,6 +13,11 @@ nodes:
 widgets:
 - {apiVersion: example.com/v1, kind: Widget, metadata: {name: big}, spec: {size: 10, parts: [x, z], weight: 2Gi}}
 - {apiVersion: example.com/v1, kind: Widget, metadata: {name: small}, spec: {size: 9, weight: 512Mi}}
+observed:
+- {apiVersion: example.com/v1, kind: Widget, metadata: {name: stale}, spec: {nothing: null},
+   status: {observedGeneration: 0, conditions: &met [{type: Ready, status: "True"}]}}
+- {apiVersion: example.com/v1, kind: Widget, metadata: {name: textual}, spec: {nothing: null},
+   status: {observedGeneration: "1", conditions: *met}}
 pods:
 - &account {apiVersion: v1, kind: ServiceAccount, metadata: {name: default}, automountServiceAccountToken: false}
 - apiVersion: v1
@@ -109,3 +114,10 @@ live:
     - {name: main, image: busybox, command: [sh, -c, "echo one; echo two; echo three; exec sleep 3600"]}
     - {name: side, image: busybox, command: [sh, -c, "echo aside; exec sleep 3600"]}
 - *web
+ending:
+- *web
+- *account
+- {apiVersion: v1, kind: Pod, metadata: {name: old, labels: {app: web}}, spec: {<<: *pod, nodeName: node-of-old},
+   status: {phase: Running, conditions: [{type: Ready, status: "True", lastTransitionTime: "2020-01-01T00:00:00Z"}]}}
+- {apiVersion: v1, kind: Pod, metadata: {name: young, labels: {app: web}}, spec: {<<: *pod, nodeName: node-of-young},
+   status: {phase: Running, conditions: [{type: Ready, status: "True", lastTransitionTime: "2021-01-01T00:00:00Z"}]}}
