@@ -73,7 +73,11 @@ def released_volume(history: History, step: Change) -> Complaints:
     if step.plural != VOLUMES:
         return
     is_given_up = step.deletes or step.sets('status.phase') in ('Released', 'Failed')
-    if is_given_up and history.present(get_path(step.obj, 'spec.claimRef.uid')):
+    claim = history.present(get_path(step.obj, 'spec.claimRef.uid'))
+    # A claim stays with its volume for good. Kubernetes, too, releases a second one that was provisioned for it.
+    is_provisioned = 'pv.kubernetes.io/provisioned-by' in (step.obj['metadata'].get('annotations') or {})
+    is_surplus = is_provisioned and get_path(claim or {}, 'spec.volumeName') not in (None, name_of(step.obj))
+    if is_given_up and claim and not is_surplus:
         yield f'the claim of {name_of(step.obj)} exists'
     policies = [get_path(volume, POLICY) for volume in history.just_before(step, VOLUMES, key_of(step.obj))]
     if step.deletes and 'Delete' not in policies:

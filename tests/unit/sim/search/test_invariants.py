@@ -67,6 +67,14 @@ def test_a_volume_is_not_released_while_its_claim_exists(made):
     assert made.remove(VOLUMES, 'disk', by='provisioner') == []
 
 
+@pytest.mark.parametrize(('bound_to', 'violations'), [('disk', 1), ('another', 0)])
+def test_only_a_surplus_volume_of_a_bound_claim_may_be_released(made, bound_to, violations):
+    made.put(CLAIMS, 'data', {'volumeName': bound_to})
+    notes = {'pv.kubernetes.io/provisioned-by': 'example.com/disks'}
+    found = made.put(VOLUMES, 'disk', volume('Delete'), {'phase': 'Released'}, by='binder', annotations=notes)
+    assert len(found) == violations
+
+
 @pytest.mark.parametrize(
     ('after_s', 'expected'), [(1, ['released volume: disk is deleted against its policy']), (0.001, [])]
 )
