@@ -2,7 +2,7 @@
 # `text` is a regular expression for a difference as the report prints it: the steps, then the lines of both sides,
 # then those of the real one, then ours.
 
-- row: A create that fails is not charged to a quota
+- row: A create that is refused is not charged to a quota
   text: '^both: Refused 409\nreal: ResourceQuota .*\nours: ResourceQuota .*\Z'
 - row: A budget follows the size of its workload at once
   text: '^step: .*patch.*replicas.*\n(both: .*\n)*real: PodDisruptionBudget .*\nours: PodDisruptionBudget .*\Z'

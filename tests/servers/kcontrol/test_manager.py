@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import base64
 import re
+from pathlib import Path
 
 import aiohttp
 import pytest
-import yaml
 
 from kcontrol.config import ControlConfig
 from kcontrol.manager import run
@@ -21,24 +20,10 @@ HOST = '127.255.0.9'
 
 
 @pytest.fixture
-def kubeconfig(plane, tmp_path):
-    def write(user: str):
-        config = plane.client('unused', user=user).config
-        path = tmp_path / user
-        cluster = {'server': config.servers[0], 'certificate-authority-data': base64.b64encode(config.ca_data).decode()}
-        path.write_text(
-            yaml.safe_dump(
-                {
-                    'clusters': [{'name': 'k', 'cluster': cluster}],
-                    'users': [{'name': 'u', 'user': {'token': config.token}}],
-                    'contexts': [{'name': 'k', 'context': {'cluster': 'k', 'user': 'u'}}],
-                    'current-context': 'k',
-                }
-            )
-        )
-        return path
-
-    return write
+def kubeconfig(plane, monkeypatch):
+    """Names a user's kubeconfig. It is no file: the simulated network has no TLS, so a file's token would not count."""
+    monkeypatch.setattr('kcontrol.manager.load', lambda path, _env: plane.client('unused', user=path.name).config)
+    return Path
 
 
 @pytest.fixture
