@@ -96,6 +96,16 @@ class RealProcesses:
 _this_thread = threading.local()
 
 
+def _forget_schedstat() -> None:
+    """Drop the parent's file in a forked child. It describes the parent, and the child may reuse its number."""
+    fd = vars(_this_thread).pop('schedstat', -1)
+    if fd >= 0:
+        os.close(fd)
+
+
+os.register_at_fork(after_in_child=_forget_schedstat)
+
+
 def run_queue_s() -> float:
     """This thread's total time in the run queue; 0 if the system does not report it (Linux does)."""
     try:

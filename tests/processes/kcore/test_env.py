@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 import sys
 
 import pytest
@@ -22,3 +23,17 @@ async def test_a_child_reports_its_exit_code_and_its_signal() -> None:
 async def test_a_missing_binary_is_an_error() -> None:
     with pytest.raises(FileNotFoundError):
         await ENV.processes.spawn(['/nowhere/at/all'])
+
+
+def test_a_forked_child_that_closed_its_descriptors_reads_its_own_run_queue():
+    program = """
+import os
+from kcore.env.processes import run_queue_s
+run_queue_s()
+if not os.fork():
+    os.closerange(3, 100)
+    os.pipe()
+    print(run_queue_s() >= 0, flush=True)
+"""
+    done = subprocess.run([sys.executable, '-c', program], capture_output=True, text=True, check=True)
+    assert done.stdout == 'True\n', done.stderr
