@@ -15,6 +15,7 @@ from pathlib import Path
 
 import orjson
 
+from kcore.linux import signal_process
 from kcore.meta.objects import Obj, uid_of
 from knode.runtime.shim.state import STATE_FILE, latest
 from kubeling.cluster.settings.layout import Layout
@@ -38,7 +39,7 @@ class Victim:
 
     def send(self, number: signal.Signals) -> None:
         with contextlib.suppress(ProcessLookupError):
-            signal.pidfd_send_signal(self._fd, number)
+            signal_process(self._fd, number)
 
     @contextlib.contextmanager
     def frozen(self) -> Iterator[None]:
