@@ -65,6 +65,8 @@ async def test_a_device_with_other_data_is_not_formatted(pods, device):
     await pods.create('p', 'true', container=mounted(('v', '/v')), **CLAIMED)
     await pods.event('FailedMount', 'mount failed with exit code 32')
     assert Path(device).read_bytes() == before
+    # The agent goes on trying, and the next test gets a device with the same path.
+    await pods.delete('p')
 
 
 @pytest.mark.parametrize('user', ['root'], indirect=True)
