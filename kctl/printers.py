@@ -118,8 +118,11 @@ def label(obj: Obj) -> str:
 def in_order(items: list[Obj], path: str, object_of: Callable[[Obj], Obj]) -> list[Obj]:
     """Sort items by the field at `path`, if given: those without it, then numbers and quantities, then text."""
 
+    def values_of(item: Obj) -> list[Any]:
+        return jsonpath.find(jsonpath.relaxed(path), object_of(item))
+
     def key(item: Obj) -> tuple[int, Any]:
-        found = jsonpath.find(jsonpath.relaxed(path), object_of(item))
+        found = values_of(item)
         if not found or found[0] is None:
             return 0, 0
         try:
@@ -127,7 +130,7 @@ def in_order(items: list[Obj], path: str, object_of: Callable[[Obj], Obj]) -> li
         except ValueError:
             return 2, str(found[0])
 
-    if path and items and not any(jsonpath.find(jsonpath.relaxed(path), object_of(item)) for item in items):
+    if path and items and not any(map(values_of, items)):
         raise CommandError(f'couldn\'t find any field with path "{path}" in the list of objects')
     return sorted(items, key=key) if path else items
 

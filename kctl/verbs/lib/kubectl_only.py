@@ -67,7 +67,8 @@ SUBCOMMANDS = {
 
 def refuse(command_path: str, words: list[str], flag: str = '') -> None:
     """Raise Lacking if kubectl has the subcommand that `words` begin with, or the flag, and `kctl` has not."""
-    verb = ''.join(command_path.split()[1:2])
+    _program, _, rest = command_path.partition(' ')
+    verb = rest.partition(' ')[0]
     if words and words[0] in SUBCOMMANDS.get(verb, '').split():
         raise Lacking(f'`{verb} {words[0]}` is for kubectl')
     if verb in FLAGS and flag in f'{_GLOBAL} {FLAGS[verb]}'.split():
