@@ -50,7 +50,7 @@ class _LibraryHandler(logging.Handler):
 
 
 def _is_about_closed_connection(record: logging.LogRecord) -> bool:
-    """Whether uvloop's TLS layer has used a connection that had closed. Its user is told of that end anyway."""
+    """Whether uvloop's TLS layer has used a connection that had closed. The protocol still gets `connection_lost`."""
     error = record.exc_info[1] if record.exc_info else None
     is_of_tls = record.name == 'asyncio' and str(record.msg).startswith('Fatal error on SSL protocol')
     return is_of_tls and isinstance(error, RuntimeError) and 'Transport closed=True' in str(error)

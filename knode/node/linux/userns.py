@@ -229,7 +229,7 @@ def _first_that_works() -> str:
 def main() -> None:
     """Print the best `Ids` that works."""
     answer = _first_that_works()
-    with contextlib.suppress(BrokenPipeError):  # the process that has asked was killed, and nobody needs the answer
+    with contextlib.suppress(BrokenPipeError):  # the process that reads our output was killed
         os.write(1, answer.encode())
 
 

@@ -3,8 +3,8 @@
 Theory: one thread, one `poll`. Signals arrive through a descriptor; every child is reaped, also orphans of containers:
 nothing that a container starts can get away from the shim or outlive it (`pids`). When a container's first process
 ends, what is left of it is killed. Each change of a record is written to `shim.json` (`state`) before it is published:
-an agent that was away reads exit codes from there. An attempt is written before its program can run, so whoever finds
-it unfinished after the shim's death counts it as killed. A shim whose directory is removed ends with all it runs, since
+an agent that was away reads exit codes from there. An attempt is written before its program can run, so an attempt that
+is unfinished after the shim's death counts as killed. A shim whose directory is removed ends with all it runs, since
 no agent could find it any more.
 """
 

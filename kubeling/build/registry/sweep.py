@@ -3,7 +3,7 @@
 A manifest stays while it has a tag, if it was pushed by digest alone, and while it belongs to one that stays. Pods may
 name an image by digest after its tag has moved on, as ko makes them do, so the latest of those stay too.
 Tilt makes a tag for each edit and deletes none, so its tags count as ones that have moved on.
-A repository with a damaged manifest or tag is left alone, because nobody knows what that file needs.
+A repository with a damaged manifest or tag is left alone, because the blobs that it refers to are unknown.
 """
 
 from __future__ import annotations
