@@ -13,6 +13,7 @@ from pathlib import Path
 
 from kclient.errors import ConfigError
 from kclient.kubefile import Entry, KubeFiles
+from kclient.overrides import Overrides, entries_of
 from kclient.servers import common_of, servers_of
 from kcore.env import Env
 from kcore.network.trust import foreign_client
@@ -96,17 +97,13 @@ class ClientConfig:
             raise ConfigError(f'kubeconfig: certificate or key cannot be read: {e}') from e
 
 
-def load(path: Path | Sequence[Path], env: Env, context: str | None = None) -> ClientConfig:
+def load(
+    path: Path | Sequence[Path], env: Env, context: str | None = None, overrides: Overrides | None = None
+) -> ClientConfig:
     """Read a kubeconfig, or several files as one. Raises ConfigError naming file and field."""
     paths = (path,) if isinstance(path, Path) else tuple(path)
-    files = KubeFiles(paths, env)
-    wanted = context or files.current_context
-    if not wanted:
-        raise ConfigError(f'{files}: current-context is not set')
-    chosen = files.entry('contexts', wanted)
-    cluster = files.entry('clusters', str(chosen.body.get('cluster') or ''))
-    named = str(chosen.body.get('user') or '')
-    user = files.entry('users', named) if named else Entry('', {}, chosen.file)
+    files = KubeFiles(paths, env, missing_ok='server' in (overrides or {}).get('cluster', {}))
+    chosen, cluster, user = entries_of(files, context, overrides or {})
     servers = servers_of(files, cluster)
     authority = files.data(cluster, 'certificate-authority')
     # As in client-go, no credentials are sent without TLS.
@@ -128,7 +125,13 @@ def load(path: Path | Sequence[Path], env: Env, context: str | None = None) -> C
         proxy=str(cluster.body.get('proxy-url') or ''),
         acting_as=_acting_as(user),
         cluster=cluster.name,
-        origin=Origin(paths[0], context, tuple(files.contents.items()), lambda: load(paths, env, context), ends),
+        origin=Origin(
+            paths[0] if paths else chosen.file,
+            context,
+            tuple(files.contents.items()),
+            lambda: load(paths, env, context, overrides),
+            ends,
+        ),
     )
 
 

@@ -21,6 +21,8 @@ from kcore import goyaml
 from kcore.env import Env
 
 SECTIONS = {'contexts': 'context', 'clusters': 'cluster', 'users': 'user'}
+FILE_FIELDS = ('certificate-authority', 'client-certificate', 'client-key')
+"""The fields that name a file. Each has a sibling with `-data`, which holds the content instead."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,8 +35,8 @@ class Entry:
 
 
 class KubeFiles:
-    def __init__(self, paths: Sequence[Path], env: Env) -> None:
-        """Read the files. If there are several, missing ones are skipped. Raises ConfigError."""
+    def __init__(self, paths: Sequence[Path], env: Env, *, missing_ok: bool = False) -> None:
+        """Read the files. Missing ones are skipped, but one must exist unless `missing_ok`. Raises ConfigError."""
         self._env = env
         self.paths = tuple(paths)
         self.contents: dict[Path, bytes] = {}
@@ -48,11 +50,11 @@ class KubeFiles:
                 continue
             except OSError as e:
                 raise ConfigError(f'{path}: cannot be read as a kubeconfig: {e}') from e
-        if not self.contents:
+        if not (self.contents or missing_ok):
             raise ConfigError(f'{self}: no such kubeconfig file')
 
     def __str__(self) -> str:
-        return os.pathsep.join(map(str, self.paths))
+        return os.pathsep.join(map(str, self.paths)) or 'no kubeconfig'
 
     def _add(self, path: Path, text: bytes) -> None:
         try:

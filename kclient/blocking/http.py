@@ -24,6 +24,7 @@ from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
 from kcore import __version__
 from kcore.contracts import causes
+from kcore.env import RealClock
 from kcore.ip import join_address
 from kcore.meta.objects import Obj
 
@@ -49,7 +50,12 @@ class Http:
         self.headers: Headers = (*headers, *((('Authorization', f'Bearer {config.token}'),) if config.token else ()))
         """The headers of every request. A name may occur several times."""
         self._tls = config.ssl_context()
-        self._warned: set[str] = set()
+        self.timeout_s = 0.0
+        """The time limit of each request, also of a stream; 0: none. The server is told it."""
+        self.log: Callable[[str], None] = lambda line: None
+        """Gets a line for each response."""
+        self.warnings: set[str] = set()
+        """The server's warnings so far."""
         self._silent: set[str] = set()
         """The servers that could not be reached. They are tried last, since each may cost CONNECT_S."""
         self._kept: http.client.HTTPConnection | None = None
@@ -112,8 +118,8 @@ class Http:
         """Print each of the server's warnings once, as kubectl does."""
         for header in response.headers.get_all('Warning') or ():
             match = re.match(r'299 \S+ "(.*)"', header.encode('latin-1').decode(errors='replace'))
-            if match and header not in self._warned:
-                self._warned.add(header)
+            if match and header not in self.warnings:
+                self.warnings.add(header)
                 print('Warning:', re.sub(r'\\(.)', r'\1', match[1]), file=sys.stderr, flush=True)
 
     def stream(
@@ -129,14 +135,24 @@ class Http:
         connection = self._open()
         sock = connection.sock  # the connection forgets it if the answer says that it will be closed
         method = 'GET' if body is None else 'POST'
+        clock = RealClock()
+        give_up = clock.monotonic() + self.timeout_s
         try:
             response = self._send(connection, method, self._url(path, params), body, headers)
             if response.status >= 400:
                 raise refusal(response.status, response.read())
             sock.settimeout(silence_s)
-            while chunk := response.read1(65_536):
+            while True:
+                if self.timeout_s:
+                    if (left_s := give_up - clock.monotonic()) <= 0:
+                        raise TimeoutError('timed out')
+                    sock.settimeout(left_s)
+                if not (chunk := response.read1(65_536)):
+                    return
                 yield chunk
         except (http.client.HTTPException, ConnectionError, TimeoutError, ssl.SSLError) as e:
+            if self.timeout_s and clock.monotonic() >= give_up and (params or {}).get('watch'):
+                return  # the server ends it at the same time
             self.close()  # the kept connection may lead to the same failed server
             raise Unreachable(f'{method} {path}: {_why(e)}') from None
         finally:
@@ -188,7 +204,9 @@ class Http:
         for name, value in (*self.headers, *{**content, **(headers or {})}.items()):
             connection.putheader(name, value.encode(errors='surrogateescape'))
         connection.endheaders(data, encode_chunked=chunked)
-        return connection.getresponse()
+        response = connection.getresponse()
+        self.log(f'{method} {self.server}{url} {response.status} {response.reason}')
+        return response
 
     def _connection(self) -> http.client.HTTPConnection:
         """The kept connection, or a new one if the server has closed it meanwhile."""
@@ -199,7 +217,8 @@ class Http:
 
     def _url(self, path: str, params: Mapping[str, Any] | None) -> str:
         """The request's URL path, below any path in the server's own URL."""
-        return urlsplit(self.server).path + _url(path, params)
+        limit = {'timeout': f'{self.timeout_s:g}s'} if self.timeout_s else {}
+        return urlsplit(self.server).path + _url(path, {**(params or {}), **limit})
 
     def _open(self) -> http.client.HTTPConnection:
         problem = ''
@@ -227,7 +246,8 @@ class Http:
 
     def _connect(self, scheme: str, host: str, port: int, proxy: str) -> http.client.HTTPConnection:
         connection = http.client.HTTPConnection(host, port, timeout=ANSWER_S)
-        raw = _through(proxy, host, port) if proxy else socket.create_connection((host, port), timeout=CONNECT_S)
+        connect_s = min(CONNECT_S, self.timeout_s or CONNECT_S)
+        raw = _through(proxy, host, port) if proxy else socket.create_connection((host, port), timeout=connect_s)
         raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if scheme == 'https' and self._tls is not None:
             try:
@@ -235,7 +255,7 @@ class Http:
             except BaseException:
                 raw.close()
                 raise
-        raw.settimeout(ANSWER_S)
+        raw.settimeout(self.timeout_s or ANSWER_S)
         connection.sock = raw
         return connection
 
