@@ -374,8 +374,8 @@ def test_an_election_and_a_restart_of_the_server_are_seen(
     leader, term = re.findall(r'\d+', page.get_by_text('leads term').inner_text())
     shop.kill(f'store-{leader}', 'STOP')
     try:
-        see(page, re.compile(rf'Member [^{leader}] leads term (?!{term}\.)\d+\. 2 of 3 members answer'))
-        see(page, f'Member {leader}unreachable')
+        see(page, re.compile(rf'store-[^{leader}] leads term (?!{term}\.)\d+\. 2 of 3 members answer'))
+        see(page, f'store-{leader}unreachable')
     finally:
         shop.kill(f'store-{leader}', 'CONT')
     see(page, '3 of 3 members answer')

@@ -15,7 +15,12 @@ function LogTail({ member, newest }) {
   return html`<div class="entries-bar">${indexes.map((i) => html`<i key=${i} class=${stateOf(i)} />`)}</div>`;
 }
 
-function Member({ member, newest }) {
+/** A member has the name of its process, such as `store-2`, unless it was replaced and so has another id. */
+function nameOf(id, members, builtIn) {
+  return builtIn && members[id - 1]?.member === id ? `store-${id}` : `Member ${id ?? ''}`;
+}
+
+function Member({ member, name, newest }) {
   const role = member.error ? 'unreachable' : member.role;
   const tone = ROLES[role] ?? 'warn';
   const facts = [
@@ -29,7 +34,7 @@ function Member({ member, newest }) {
   ];
   return html`
     <div class="member ${tone}">
-      <${Card} title="Member ${member.member ?? ''}" aside=${html`<${Status} text=${role} tone=${tone} />`}>
+      <${Card} title=${name} aside=${html`<${Status} text=${role} tone=${tone} />`}>
         <dl class="figures">
           <div><dt>Term</dt><dd>${member.term ?? '–'}</dd></div>
           <div><dt>Lag in entries</dt><dd>${member.role ? newest - member.last_index : '–'}</dd></div>
@@ -47,6 +52,7 @@ function Members({ driver, members, lost }) {
     return html`<${Empty}>etcd does not show its members to the user of this cluster.<//>`;
   }
   const builtIn = driver === 'kstore';
+  const name = (id) => nameOf(id, members, builtIn);
   const up = members.filter(({ error }) => !error);
   const term = Math.max(...up.map((member) => member.term));
   // The URL of an etcd may list only followers.
@@ -56,19 +62,21 @@ function Members({ driver, members, lost }) {
   const leaderless = up.length < majority ? 'There is no quorum, so writes fail.' : 'An election is under way.';
   const elections = electionsOf(members).map(({ term, leader, time }) => [
     term,
-    `Member ${leader}`,
+    name(leader),
     dateAndTime(time),
     html`<${Age} time=${time} suffix=" ago" />`,
   ]);
   return html`
     <p class="notice ${leader ? (up.length < members.length ? 'warn' : 'good') : 'bad'}" role="status">
-      <b>${leader ? `Member ${leader.leader ?? leader.member} leads term ${term}.` : leaderless}</b>
+      <b>${leader ? `${name(leader.leader ?? leader.member)} leads term ${term}.` : leaderless}</b>
       ${` ${up.length} of ${members.length} members answer.${builtIn ? ` A write needs ${majority}.` : ''}`}
     </p>
-    <div class="columns">${members.map((member) => html`<${Member} member=${member} newest=${newest} />`)}</div>
+    <div class="columns">
+      ${members.map((member) => html`<${Member} member=${member} name=${name(member.member)} newest=${newest} />`)}
+    </div>
     <p class="muted">
       Each square is one of the last ${ENTRIES} log entries: green if committed, amber if only stored, empty if missing.
-      ${builtIn && up.length > majority && html` To see an election, run <code>kctl cluster kill store-leader</code>.`}
+      ${builtIn && up.length > majority && html` To see an election, run <code>kctl chaos kill store-leader</code>.`}
     </p>
     ${builtIn && html`<${Card} title="Elections"><${Grid} columns=${['Term', 'Leader', 'Time', 'Age']} rows=${elections} /><//>`}`;
 }
