@@ -19,7 +19,8 @@ from kcore import KUBERNETES, __version__, imports, output
 from kcore.meta.gvk import BadNameError
 from kcore.terminal import Terminal
 from kctl.terminal import adapt_to
-from kctl.verbs.lib.flags import for_click
+from kctl.verbs.lib import kubectl_only
+from kctl.verbs.lib.flags import first_word, for_click
 from kctl.verbs.lib.session import GLOBAL_OPTIONS, WORDS, Flags
 from kctl.verbs.lib.suggestions import Commands, with_advice
 from kctl.verbs.lib.summaries import HELP_WITHOUT_ARGUMENTS
@@ -54,6 +55,8 @@ SECTIONS = {
         'get': 'kctl.verbs.get:command',
         'create': 'kctl.verbs.create:command',
         'apply': 'kctl.verbs.apply:command',
+        'edit': 'kctl.verbs.edit:command',
+        'set': 'kctl.verbs.set:command',
         'patch': 'kctl.verbs.patch:command',
         'label': 'kctl.verbs.label:command',
         'annotate': 'kctl.verbs.label:annotate',
@@ -73,30 +76,26 @@ SECTIONS = {
         'describe': 'kctl.verbs.describe:command',
         'why': 'kctl.verbs.why:command',
         'history': 'kctl.verbs.history:history',
-        'diff': 'kctl.verbs.history:diff',
+        'diff': 'kctl.verbs.diff:command',
         'logs': 'kctl.verbs.logs:command',
         'exec': 'kctl.verbs.exec:command',
         'port-forward': 'kctl.verbs.port_forward:command',
         'top': 'kctl.verbs.top:command',
     },
     'Other commands': {
+        'config': 'kctl.verbs.config:command',
+        'auth': 'kctl.verbs.auth:command',
         'help': 'kctl.verbs.help:command',
         'version': 'kctl.verbs.version:command',
         'cluster-info': 'kctl.verbs.cluster_info:command',
         'api-resources': 'kctl.verbs.api_resources:command',
         'api-versions': 'kctl.verbs.api_resources:versions',
+        'options': 'kctl.verbs.options:command',
         'completion': 'kctl.verbs.completion:command',
     },
 }
 """The sections of `kctl --help`. Each maps its verbs to the `module:attribute` of their commands."""
 VERBS = {verb: place for verbs in SECTIONS.values() for verb, place in verbs.items()}
-KUBECTL_ONLY = frozenset(
-    (
-        'attach', 'auth', 'autoscale', 'certificate', 'config', 'cp', 'debug', 'drain', 'edit', 'events',
-        'explain', 'kustomize', 'options', 'plugin', 'proxy', 'replace', 'set', 'taint',
-    )
-)  # fmt: skip
-"""Verbs that kubectl has and `kctl` has not."""
 EPILOG = 'Begin with `kctl help first-cluster`. `kctl help manual` lists all pages.'
 
 
@@ -105,7 +104,12 @@ class Root(Commands):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.meta[WORDS] = tuple(args)
-        return super().parse_args(ctx, args if ctx.resilient_parsing else for_click(ctx, args, until_word=True))
+        if ctx.resilient_parsing:
+            return super().parse_args(ctx, args)
+        at = first_word(args)
+        if at is not None and args[at] in (*kubectl_only.FLAGS, *kubectl_only.VERBS):  # any flag may precede these
+            args = [args[at], *args[:at], *args[at + 1 :]]
+        return super().parse_args(ctx, for_click(ctx, args, until_word=True))
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return sorted(VERBS)
@@ -124,7 +128,7 @@ class Root(Commands):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        if args[0] in KUBECTL_ONLY:
+        if args[0] in kubectl_only.VERBS:
             raise Lacking(f'`{args[0]}` is for kubectl')
         if isinstance(ctx.obj, Terminal):
             adapt_to(args)
@@ -152,6 +156,10 @@ def main(args: Sequence[str] | None = None) -> int:
 
 
 def _run(words: list[str], terminal: Terminal | None) -> int:
+    def fail(text: str, code: int = 0) -> int:
+        print(text.rstrip(), file=sys.stderr)
+        return code or _failure_code(words)
+
     try:
         outcome = cli.main(args=words, prog_name='kctl', standalone_mode=False, obj=terminal)
     except HELP_WITHOUT_ARGUMENTS as e:
@@ -159,17 +167,17 @@ def _run(words: list[str], terminal: Terminal | None) -> int:
         return 0
     except click.UsageError as e:
         name = e.ctx.command_path if e.ctx is not None else 'kctl'
-        return _fail(f"error: {with_advice(e.format_message(), words)}\nSee '{name} --help' for usage.")
+        return fail(f"error: {with_advice(e.format_message(), words)}\nSee '{name} --help' for usage.")
     except click.ClickException as e:
-        return _fail(f'error: {e.format_message()}')
+        return fail(f'error: {e.format_message()}')
     except (CommandError, BadNameError) as e:
-        return _fail(with_advice(f'error: {e}', words))
+        return fail(with_advice(f'error: {e}', words))
     except Lacking as e:
-        return _fail(with_advice(f'error: {e}. {Lacking.ADVICE}', words), Lacking.EXIT_CODE)
+        return fail(with_advice(f'error: {e}. {Lacking.ADVICE}', words), Lacking.EXIT_CODE)
     except Refused as e:
-        return _fail(e.text())
+        return fail(e.text())
     except (Unreachable, Failures) as e:
-        return _fail(with_advice(str(e), words))
+        return fail(with_advice(str(e), words))
     except (KeyboardInterrupt, click.Abort):
         return 130
     except output.Lost:
@@ -178,10 +186,12 @@ def _run(words: list[str], terminal: Terminal | None) -> int:
         # A fault of this program, or an answer that no server should give: never a traceback in a person's face.
         if os.environ.get('KCTL_TRACEBACK'):
             raise
-        return _fail(f'error: unexpected {type(e).__name__}: {e} (KCTL_TRACEBACK=1 shows where)')
+        return fail(f'error: unexpected {type(e).__name__}: {e} (KCTL_TRACEBACK=1 shows where)')
     return outcome if isinstance(outcome, int) else 0
 
 
-def _fail(text: str, code: int = 1) -> int:
-    print(text.rstrip(), file=sys.stderr)
-    return code
+def _failure_code(words: list[str]) -> int:
+    """The exit code of a failed command. For kubectl's `diff`, 1 means that there are differences."""
+    at = first_word(words)
+    is_diff = at is not None and words[at] == 'diff'
+    return 2 if is_diff and not any(word.partition('=')[0] == '--from' for word in words) else 1

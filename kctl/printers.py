@@ -208,13 +208,14 @@ class Format:
     def print(self, obj: Obj) -> None:
         self._print([obj], single=True)
 
-    def print_list(self, items: Sequence[Obj]) -> None:
-        self._print(items, single=False)
+    def print_list(self, items: Sequence[Obj], **fields: Obj) -> None:
+        """Print objects as a List. fields: replace those of the List."""
+        self._print(items, single=False, **fields)
 
-    def _print(self, items: Sequence[Obj], *, single: bool) -> None:
+    def _print(self, items: Sequence[Obj], *, single: bool, **fields: Obj) -> None:
         kept = self._managed or self.name not in ('yaml', 'json')  # a template gets what it asks for
         items = items if kept else [without_managed_fields(item) for item in items]
-        click.echo(self._text(items, items[0] if single else as_list(items)), nl=False, color=True)
+        click.echo(self._text(items, items[0] if single else as_list(items) | fields), nl=False, color=True)
         self._first = False
 
     def _text(self, items: Sequence[Obj], whole: Obj) -> str:

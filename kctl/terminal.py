@@ -27,6 +27,7 @@ FINISH = frozenset(
         'machines remove',
         'restore',
         'scale',
+        'set',
         'store move',
         'upgrade',
         'volume',

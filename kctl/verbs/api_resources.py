@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from kclient.blocking.errors import CommandError
+from kclient.blocking.errors import CommandError, Lacking
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.session import Session, Verb, say, with_session
 from kubeling.text.columns import aligned
@@ -31,6 +31,8 @@ def command(session: Session, **options: Any) -> None:
     output = options['output']
     namespaced = options['namespaced']
     api_group = options['api_group']
+    if output in ('json', 'yaml', 'kyaml'):
+        raise Lacking(f'`api-resources -o {output}` is for kubectl')
     if output not in ('', 'wide', 'name'):
         raise CommandError(f'--output {output} is not available')
     needed = {v for v in options['verbs'].split(',') if v}
@@ -57,7 +59,7 @@ def command(session: Session, **options: Any) -> None:
             str(k.resource.namespaced).lower(),
             k.resource.kind,
         ]
-        + ([','.join(sorted(k.verbs)), ','.join(k.categories)] if output == 'wide' else [])
+        + ([','.join(k.verbs), ','.join(k.categories)] if output == 'wide' else [])
         for k in found
     ]
     if not options['no_headers']:

@@ -8,8 +8,9 @@ server.
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from functools import reduce
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -21,14 +22,14 @@ from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import Target, objects
 from kctl.verbs.lib.writing import Writer
 
-if TYPE_CHECKING:
-    from kcore.meta.discovery import Known
-
-
 MANAGER, SERVER_SIDE_MANAGER = 'kubectl-client-side-apply', 'kubectl'
 """The field managers of `apply`. They are kubectl's, so that both tools count as one manager."""
 ATTEMPTS = 5
 """Most attempts of a patch that conflicts with another writer."""
+SERVER_SIDE: Callable[[Any], Any] = flags.together(
+    click.option('--server-side', is_flag=True, help='Let the server merge and record who owns which field.'),
+    click.option('--force-conflicts', is_flag=True, help='With --server-side: take over fields that others own.'),
+)
 
 
 @click.command('apply', cls=Verb)
@@ -36,8 +37,8 @@ ATTEMPTS = 5
 @flags.FILES
 @flags.KUSTOMIZE
 @flags.SELECTOR
-@click.option('--server-side', is_flag=True, help='Let the server merge and record who owns which field.')
-@click.option('--force-conflicts', is_flag=True, help='With --server-side: take over fields that others own.')
+@SERVER_SIDE
+@flags.without_effect('--timeout', switches=('--wait',))  # they concern only --force and --prune
 @writing.FIELD_MANAGER
 @writing.VALIDATE
 @writing.DRY_RUN
@@ -67,7 +68,7 @@ def command(session: Session, **options: Any) -> None:
             else:
                 applied.append(after)
     if applied:
-        writer.format.print_list(applied)
+        writer.format.print_list(applied, metadata={})
 
 
 def _server_side(session: Session, options: dict[str, Any], target: Target, obj: Obj) -> Obj:
@@ -141,7 +142,7 @@ def _client_side(session: Session, writer: Writer, target: Target, wanted: Obj) 
                 raise Refused(refusal.status, target.doing('creating')) from None
         if not attempt and LAST_APPLIED not in (live['metadata'].get('annotations') or {}):
             warn(f'Warning: {target.label} was not made by `apply`, so this time no field is removed from it.')
-        change, kind = difference(wanted, live, target.known)
+        kind, change = difference(wanted, live)
         try:
             return ('configured', writer.patch(target.path, kind, change, live)) if change else ('unchanged', live)
         except Refused as e:
@@ -150,21 +151,16 @@ def _client_side(session: Session, writer: Writer, target: Target, wanted: Obj) 
     raise AssertionError('the last attempt returns or raises')
 
 
-def difference(wanted: Obj, live: Obj, known: Known) -> tuple[Obj, str]:
-    """Return the patch for `apply`, and the patch type.
+def difference(wanted: Obj, live: Obj) -> tuple[str, Obj]:
+    """Return the patch type and the patch for `apply`.
 
     The patch is empty if neither the object nor its last-applied annotation changes.
     """
-    from kapi.schemas import builtin  # noqa: PLC0415 — only when there is something to compare
-
     recorded = (live['metadata'].get('annotations') or {}).get(LAST_APPLIED)
     try:
         last = json.loads(recorded) if recorded else {}
     except ValueError:
         last = {}
-    r = known.resource
-    schema = builtin.find(r.group, r.version, r.kind)
     # The annotation itself would always differ from the one inside `last`, which has none.
     last.get('metadata', {}).get('annotations', {}).pop(LAST_APPLIED, None)
-    change = threeway.patch(last, wanted, live, schema.root if schema else None)
-    return change, 'strategic' if schema else 'merge'
+    return threeway.for_kind(last, wanted, live)

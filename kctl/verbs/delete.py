@@ -21,6 +21,7 @@ from kubeling.text.durations import seconds
 POLL_S = 0.1
 """The first pause between checks whether an object is gone. It doubles up to a second."""
 PROPAGATION = {'background': 'Background', 'foreground': 'Foreground', 'orphan': 'Orphan'}
+FORMER_CASCADES = dict.fromkeys(flags.TRUE, 'background') | dict.fromkeys(flags.FALSE, 'orphan')
 IMMEDIATE = (
     'Warning: Immediate deletion does not wait for confirmation that the running resource has been terminated. '
     'The resource may continue to run on the cluster indefinitely.'
@@ -78,7 +79,13 @@ def _options(options: dict[str, Any]) -> Obj:
     """The DeleteOptions for the command's flags. Raises CommandError."""
     if options['now'] and options['grace_period'] != -1:
         raise CommandError('--now and --grace-period cannot be specified together')
-    policy = PROPAGATION.get(options['cascade'])
+    cascade = FORMER_CASCADES.get(options['cascade'], options['cascade'])
+    if cascade != options['cascade']:
+        warn(
+            f'warning: --cascade={options["cascade"]} is deprecated (boolean value) '
+            f'and can be replaced with --cascade={cascade}.'
+        )
+    policy = PROPAGATION.get(cascade)
     if policy is None:
         raise CommandError(
             f'invalid cascade value ({options["cascade"]}). Must be "background", "foreground", or "orphan"'

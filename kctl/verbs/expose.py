@@ -11,9 +11,10 @@ from typing import Any
 import click
 
 from kclient.blocking.errors import CommandError
+from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import Obj, spec_of
 from kctl.verbs.lib import flags, values, writing
-from kctl.verbs.lib.making import create
+from kctl.verbs.lib.making import OVERRIDES, SAVE_CONFIG, create, overridden, typed
 from kctl.verbs.lib.session import Session, Verb, with_session
 from kctl.verbs.lib.targets import objects
 
@@ -32,6 +33,9 @@ KINDS = ('Pod', 'Service', 'ReplicationController', 'Deployment', 'ReplicaSet', 
 @click.option('--cluster-ip', default='', help='None makes a headless Service.')
 @click.option('--selector', 'pods', default='', help="a=b,c=d; the workload's by default.")
 @click.option('-l', '--labels', default='', help="Of the Service; the workload's by default.")
+@OVERRIDES
+@SAVE_CONFIG
+@writing.FIELD_MANAGER
 @writing.DRY_RUN
 @writing.OUTPUT
 def command(session: Session, **options: Any) -> None:
@@ -47,11 +51,12 @@ def command(session: Session, **options: Any) -> None:
             spec = {'selector': selector, 'ports': _ports(obj, options)}
             spec = values.given(spec | {'type': options['kind'], 'clusterIP': options['cluster_ip']})
             labels = values.pairs(options['labels']) or obj['metadata'].get('labels')
-            meta = values.given({'name': options['name'] or target.name, 'labels': labels})
+            meta = values.given({'labels': labels})
             if target.namespace != session.namespace:
                 meta['namespace'] = target.namespace
-            service = {'apiVersion': 'v1', 'kind': 'Service', 'metadata': meta, 'spec': spec}
-            create(session, writer, service | {'status': {'loadBalancer': {}}}, 'exposed')
+            fields = {'metadata': meta, 'spec': spec, 'status': {'loadBalancer': {}}}
+            service = overridden(typed(session, SERVICES, options['name'] or target.name, fields), options)
+            writer.report(create(session, writer, SERVICES, service, save_config=options['save_config']), 'exposed')
 
 
 def _selector(obj: Obj) -> Obj:
@@ -85,7 +90,7 @@ def _ports(obj: Obj, options: dict[str, Any]) -> list[Obj]:
                 name = f'port-{n}'
             else:
                 name = ''
-            to = int(target) if target.isdecimal() else target or number
+            to = values.int_or_string(target) or number
             ports.append(values.given({'name': name, 'port': number, 'protocol': protocol, 'targetPort': to}))
     return ports
 

@@ -114,15 +114,17 @@ class Getting:
         for _, group in itertools.groupby(self._each(chosen), lambda pair: pair[0].known):
             pairs = list(group)
             tables = [_table(page) for _, page in pairs]
-            rows = [row for table in tables for row in table.get('rows') or ()]
-            rows = printers.in_order(rows, self.options['sort_by'], lambda row: row['object'])
-            lines = self._printer(pairs[0][0], several).lines({**tables[0], 'rows': rows})
+            lines = self._printer(pairs[0][0], several).lines({**tables[0], 'rows': self._sorted_rows(tables)})
             if lines:
                 say(('\n' if shown and not self.options['no_headers'] else '') + '\n'.join(lines))
                 shown = True
         if not (shown or self.session.failures or self.options['ignore_not_found']):
             namespaced = any(each.namespace for each in chosen)
             warn(f'No resources found in {self.session.namespace} namespace.' if namespaced else 'No resources found')
+
+    def _sorted_rows(self, tables: Sequence[Obj]) -> list[Obj]:
+        rows = [row for table in tables for row in table.get('rows') or ()]
+        return printers.in_order(rows, self.options['sort_by'], lambda row: row['object'])
 
     def _printer(self, chosen: Chosen, several: bool) -> printers.TablePrinter:
         options = self.options
@@ -146,13 +148,21 @@ class Getting:
     def watch(self, chosen: Sequence[Chosen]) -> None:
         if len(chosen) != 1:
             raise CommandError('you may only specify a single resource type')
-        if self.options['sort_by'] or self.options['subresource']:
-            raise CommandError('--sort-by and --subresource cannot be used with a watch')
+        if self.options['subresource']:
+            raise CommandError('--subresource cannot be used with a watch')
+        if self.options['sort_by'] and self.options['watch']:
+            warn('warning: --watch requested, --sort-by will be ignored for watch events received')
+        elif self.options['sort_by']:
+            warn('warning: --watch-only requested, --sort-by will be ignored')
         [what] = chosen
         printer = self._printer(what, several=False)
         pages = list(self._pages(what))
         for page in () if self.options['watch_only'] else pages:
-            self._show([page] if self.as_table else _items(what, page), printer)
+            if self.as_table:
+                table = _table(page)
+                self._show([table | {'rows': self._sorted_rows([table])}], printer)
+            else:
+                self._show(_items(what, page), printer)
         seen = pages[0]['metadata'].get('resourceVersion')
         params = {'watch': 'true', 'resourceVersion': seen}
         if isinstance(what, Target):  # the version of an object may be too old to watch from

@@ -10,7 +10,7 @@ import click
 from kclient.blocking.errors import CommandError
 from kcore.meta import names
 from kcore.meta.objects import Obj
-from kctl.verbs.lib import flags, writing
+from kctl.verbs.lib import flags, values, writing
 from kctl.verbs.lib.session import Session, Verb, say, with_session
 from kctl.verbs.lib.targets import Target, objects
 
@@ -26,6 +26,8 @@ _options: Callable[[Any], Any] = flags.together(
     flags.ALL_NAMESPACES,
     click.option('--overwrite', is_flag=True, help='Replace values that are there already.'),
     click.option('--list', 'list_', is_flag=True, help='Print the current values, and change nothing.'),
+    writing.LOCAL,
+    writing.FIELD_MANAGER,
     writing.DRY_RUN,
     writing.OUTPUT,
 )
@@ -73,15 +75,10 @@ def _change(session: Session, options: dict[str, Any], noun: str, writer: writin
 
 def _split(args: Sequence[str], noun: str) -> tuple[list[str], Changes]:
     """Split the arguments into those that name objects, and the changes. Raises CommandError."""
-    what: list[str] = []
+    what, assignments = values.split_changes(args, noun, values.is_assignment)
     changes: Changes = {}
-    for arg in args:
+    for arg in assignments:
         key, equals, text = arg.partition('=')
-        if not (key and equals) and not (arg.endswith('-') and arg != '-'):
-            if changes:
-                raise CommandError(f'all resources must be specified before {noun} changes: {arg}')
-            what.append(arg)
-            continue
         key, value = (key, text) if equals else (arg[:-1], None)
         if key in changes and (changes[key] is None) != (value is None):
             raise CommandError(f'can not both modify and remove a {noun} in the same command')
@@ -103,10 +100,10 @@ def _refuse_overwriting(present: Obj, needed: Changes, noun: str) -> None:
         )
 
 
-def _list(target: Target, values: Changes, heading: str) -> None:
+def _list(target: Target, entries: Changes, heading: str) -> None:
     if heading:
         say(f'Listing {heading} for {target.known.resource.kind}.{target.known.resource.group}/{target.name}:')
-    for key, value in sorted(values.items()):
+    for key, value in sorted(entries.items()):
         if value is not None:
             say(f'{" " if heading else ""}{key}={value}')
 

@@ -18,6 +18,7 @@ from kcore.logql.model import LEVELS, LINES_MAX, NO_ANSWER, SECOND, format_nano,
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
 from kcore.meta.times import parse_time
+from kctl.verbs.lib import completing
 from kctl.verbs.lib.logsearch import Line, LogSearch, matchers_of, matching, query_of
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Target, named
@@ -47,7 +48,7 @@ class _Logs(Verb):
 
 @click.command('logs', cls=_Logs)
 @with_session
-@click.argument('args', nargs=-1)
+@click.argument('args', nargs=-1, shell_complete=completing.pods)
 @click.option('-f', '--follow', is_flag=True, help='Keep printing new lines.')
 @click.option('-c', '--container', default='', help='Name of the container.')
 @click.option('--all-containers', is_flag=True, help='Print the logs of all containers.')

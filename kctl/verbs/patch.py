@@ -24,6 +24,8 @@ from kubeling.files import read
 @click.option('--patch-file', help='File with the patch.')
 @click.option('--type', 'kind', default='strategic', help='strategic, merge or json.')
 @click.option('--subresource', default='', help='Patch this subresource, such as status or scale.')
+@writing.LOCAL
+@writing.FIELD_MANAGER
 @writing.DRY_RUN
 @writing.OUTPUT
 def command(session: Session, text: str | None, patch_file: str | None, kind: str, **options: Any) -> None:
@@ -37,9 +39,9 @@ def command(session: Session, text: str | None, patch_file: str | None, kind: st
     patch = _parse(text or read(Path(patch_file or '')), patch_file or '--patch')
     below = options['subresource']
     writer = writing.Writer(session, options, 'kctl-patch')
-    for target, _ in objects(session, options, read=False):
+    for target, manifest in objects(session, options, read=False):
         with session.going_on():
-            before = fetch(session, target, below)
+            before = manifest if options['local'] else fetch(session, target, below)
             after = writer.patch(target.path + (f'/{below}' if below else ''), kind, patch, before)
             same = without_managed_fields(before) == without_managed_fields(after)
             writer.report(after, 'patched (no change)' if same else 'patched')

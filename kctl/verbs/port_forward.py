@@ -17,6 +17,7 @@ from kcore.env.openfiles import raise_open_files
 from kcore.ip import join_address
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, status_of
+from kctl.verbs.lib import completing
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import named
 
@@ -36,7 +37,7 @@ class Forward:
 
 @click.command('port-forward', cls=Verb)
 @with_session
-@click.argument('target')
+@click.argument('target', shell_complete=completing.pods)
 @click.argument('ports', nargs=-1, required=True)
 @click.option('--address', default='127.0.0.1', help='Addresses to listen on, separated by commas.')
 def command(session: Session, target: str, ports: tuple[str, ...], address: str) -> int:

@@ -23,7 +23,7 @@ MIB = 1 << 20
 SORTS = click.Choice(['cpu', 'memory'])
 
 
-@click.group('top', cls=Family)
+@click.group('top', cls=Family, aliases={'nodes': 'node', 'no': 'node', 'pods': 'pod', 'po': 'pod'})
 def command() -> None:
     """Show the use of CPU and memory: `top node`, `top pod --containers`."""
 

@@ -11,7 +11,7 @@ import click
 from kclient.blocking.errors import CommandError, Refused
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, deleting, is_pod_ready, status_of
-from kctl.verbs.lib import flags
+from kctl.verbs.lib import completing, flags
 from kctl.verbs.lib.history import OUTPUT, ask, one_target, show
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import Target, objects
@@ -23,7 +23,7 @@ ASKED_MAX = 100
 
 @click.command('why', cls=Verb)
 @with_session
-@click.argument('args', nargs=-1, metavar='TYPE[/NAME]')
+@click.argument('args', nargs=-1, shell_complete=completing.objects, metavar='TYPE[/NAME]')
 @flags.SELECTOR
 @flags.ALL_NAMESPACES
 @OUTPUT

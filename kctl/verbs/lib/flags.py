@@ -13,12 +13,20 @@ from typing import Any, TypeVar
 import click
 
 from kclient.blocking.errors import Lacking
-from kctl.verbs.lib import kubectl_only
+from kctl.verbs.lib import completing, kubectl_only, overrides
 
 F = TypeVar('F', bound=Callable[..., Any])
 
 TRUE = ('1', 't', 'T', 'true', 'True', 'TRUE')
 FALSE = ('0', 'f', 'F', 'false', 'False', 'FALSE')
+SWITCHES = (
+    '-A',
+    '-h',
+    '--help',
+    '--version',
+    *(f'--{name}' for name, flag in overrides.FLAGS.items() if flag.is_switch),
+)
+"""The flags without a value that may precede a verb or a subcommand."""
 BEFORE_DASHES = 'kctl.before_dashes'
 """Key of `click.Context.meta`: how many arguments stand before `--`. Absent without one."""
 
@@ -64,6 +72,9 @@ def for_click(ctx: click.Context, args: Sequence[str], *, until_word: bool = Fal
             continue
         name = arg.partition('=')[0] if arg.startswith('--') else arg[:2]
         option = options.get(name)
+        if option is None and overrides.name_of(name) and kubectl_only.shares(ctx.command_path):
+            _override(ctx, name, arg[len(name) :], rest)
+            continue
         if option is None:
             kubectl_only.refuse(ctx.command_path, words, name)
             text = f'flag: {name}' if arg.startswith('--') else f"shorthand flag: '{name[1]}' in {arg}"
@@ -71,13 +82,44 @@ def for_click(ctx: click.Context, args: Sequence[str], *, until_word: bool = Fal
         value = _value(ctx, option, name, arg[len(name) :], rest)
         if not option.is_flag:
             valued += [name, value]
-        elif value not in (*TRUE, *FALSE):
-            raise click.UsageError(f'invalid argument "{value}" for "{name}" flag: true or false is expected', ctx)
         else:
-            switches[option] = (option.opts if (value in TRUE) == (name in option.opts) else option.secondary_opts)[:1]
+            is_on = _is_true(ctx, name, value) == (name in option.opts)
+            switches[option] = (option.opts if is_on else option.secondary_opts)[:1]
     words += rest
     kubectl_only.refuse(ctx.command_path, words)
     return [*valued, *(name for names in switches.values() for name in names), *(['--', *words] if words else ())]
+
+
+def _is_true(ctx: click.Context, name: str, value: str) -> bool:
+    if value not in (*TRUE, *FALSE):
+        raise click.UsageError(f'invalid argument "{value}" for "{name}" flag: true or false is expected', ctx)
+    return value in TRUE
+
+
+def _override(ctx: click.Context, name: str, attached: str, rest: deque[str]) -> None:
+    """Read one of the global flags that are no options of click."""
+    long_name = overrides.name_of(name)
+    is_switch = overrides.FLAGS[long_name].is_switch
+    value = _value(ctx, click.Option([name], is_flag=is_switch), name, attached, rest)
+    ctx.meta.setdefault(overrides.KEY, {})[long_name] = str(_is_true(ctx, name, value)).lower() if is_switch else value
+
+
+def first_word(args: Sequence[str], known: Sequence[click.Parameter] = ()) -> int | None:
+    """The index of the word that names a verb or a subcommand, which flags may precede; None if there is none.
+
+    Its own flags are unknown as yet. So, as in cobra, a flag is taken to have a value unless it is global or `known`.
+    """
+    valueless = (o for o in known if isinstance(o, Option) or (isinstance(o, click.Option) and o.is_flag))
+    switches = (*SWITCHES, *(name for option in valueless for name in option.opts))
+    is_value = False
+    for at, arg in enumerate(args):
+        if arg == '--':
+            break
+        if not (is_value or arg.startswith('-')):
+            return at
+        has_value = '=' in arg or (not arg.startswith('--') and len(arg) > 2)
+        is_value = not (is_value or arg in switches or has_value)
+    return None
 
 
 def _value(ctx: click.Context, option: click.Option, name: str, attached: str, rest: deque[str]) -> str:
@@ -111,14 +153,29 @@ def together(*options: Callable[[F], F]) -> Callable[[F], F]:
     return decorate
 
 
+def without_effect(*names: str, switches: Sequence[str] = ()) -> Callable[[F], F]:
+    """Hidden options for flags that kubectl accepts for a verb, and that do nothing there."""
+    return together(
+        *(click.option(name, is_flag=name in switches, hidden=True, expose_value=False) for name in (*names, *switches))
+    )
+
+
 def _no_kustomize(ctx: click.Context, option: click.Parameter, value: str | None) -> None:
     if value:
         raise Lacking(f'kctl has no kustomize; `kubectl kustomize {value} | kctl {ctx.info_name} -f -` does it')
 
 
-ARGS = click.argument('args', nargs=-1)
+ARGS = click.argument('args', nargs=-1, shell_complete=completing.objects)
 FILES: Callable[[Any], Any] = together(
-    click.option('-f', '--filename', 'files', multiple=True, callback=listed, help='File, directory, URL or -.'),
+    click.option(
+        '-f',
+        '--filename',
+        'files',
+        multiple=True,
+        callback=listed,
+        shell_complete=completing.files,
+        help='File, directory, URL or -.',
+    ),
     click.option('-R', '--recursive', is_flag=True, help='Read subdirectories too.'),
 )
 KUSTOMIZE = click.option('-k', '--kustomize', hidden=True, expose_value=False, callback=_no_kustomize)

@@ -1,75 +1,75 @@
-"""The flags and subcommands that kubectl has and `kctl` has not. They tell a lack from a typing mistake.
+"""The verbs, subcommands and flags that kubectl has and `kctl` has not. They tell a lack from a typing mistake.
 
-Source: the help of kubectl 1.34.
+Source: the help of kubectl 1.34, and its hidden flag `--record`.
 """
 
 from __future__ import annotations
 
 from kclient.blocking.errors import Lacking
 
-_GLOBAL = (
-    '--as-uid --cache-dir --certificate-authority --client-certificate --client-key --cluster --disable-compression '
-    '--insecure-skip-tls-verify --kuberc --log-flush-frequency --match-server-version --password --profile '
-    '--profile-output --request-timeout --server --tls-server-name --token --user --username --v --vmodule '
-    '--warnings-as-errors -s -v'
+VERBS = (
+    'attach', 'autoscale', 'certificate', 'cp', 'debug', 'drain', 'events', 'explain', 'kustomize', 'plugin', 'proxy',
+    'replace', 'taint',
+)  # fmt: skip
+SUBCOMMANDS = {
+    'apply': 'edit-last-applied set-last-applied view-last-applied',
+    'auth': 'reconcile',
+    'cluster-info': 'dump',
+}
+GLOBAL_FLAGS = (
+    '--kuberc --log-flush-frequency --match-server-version --password --profile --profile-output --username --vmodule'
 )
 _PRINTING = '--allow-missing-template-keys --show-managed-fields --template'
-_EDITING = f'{_PRINTING} --field-manager --kustomize -k'
+_EDITING = f'{_PRINTING} --kustomize --record -k'
 FLAGS = {
-    '': '',
-    'annotate': f'{_EDITING} --local --resource-version',
+    'annotate': f'{_EDITING} --resource-version',
     'api-resources': '--cached --categories --show-managed-fields',
     'api-versions': '',
     'apply': (
-        f'{_PRINTING} --all --cascade --force --grace-period --openapi-patch --overwrite --prune --prune-allowlist '
-        '--subresource --timeout --wait'
+        f'{_EDITING} --all --cascade --force --grace-period --openapi-patch --overwrite --prune --prune-allowlist '
+        '--subresource'
     ),
+    'auth': _PRINTING,
     'cluster-info': '',
+    'config': f'{_PRINTING} --auth-provider --auth-provider-arg --exec-provide-cluster-info',
     'cordon': '',
-    'create': f'{_PRINTING} --append-hash --edit --raw --windows-line-endings',
+    'create': f'{_EDITING} --append-hash --edit --raw --windows-line-endings',
     'delete': '--interactive --raw -i',
     'describe': '--chunk-size --kustomize -k',
-    'diff': (
-        '--concurrency --field-manager --force-conflicts --kustomize --prune --prune-allowlist --recursive --selector '
-        '--server-side --show-managed-fields -R -k -l'
-    ),
+    'diff': '--concurrency --prune --prune-allowlist',
+    'edit': f'{_EDITING} --output-patch --windows-line-endings',
     'exec': '--filename --pod-running-timeout -f',
-    'expose': (
-        f'{_EDITING} --external-ip --load-balancer-ip --override-type --overrides --save-config --session-affinity'
-    ),
+    'expose': f'{_EDITING} --external-ip --load-balancer-ip --session-affinity',
     'get': '--allow-missing-template-keys --kustomize --output-watch-events --server-print --template -k',
-    'label': f'{_EDITING} --local --resource-version',
+    'label': f'{_EDITING} --resource-version',
     'logs': '--all-pods --insecure-skip-tls-verify-backend --pod-running-timeout',
-    'patch': f'{_EDITING} --local',
+    'patch': _EDITING,
     'port-forward': '--pod-running-timeout',
-    'rollout': f'{_EDITING} --output -o',
-    'run': (
-        f'{_EDITING} --annotations --cascade --expose --filename --force --grace-period --leave-stdin-open '
-        '--override-type --overrides --pod-running-timeout --privileged --quiet --recursive --save-config --timeout '
-        '--wait -R -f -q'
-    ),
-    'scale': f'{_PRINTING} --kustomize --resource-version --timeout -k',
+    'rollout': f'{_PRINTING} --field-manager --kustomize --output -k -o',
+    'run': f'{_EDITING} --cascade --filename --recursive -R -f',
+    'scale': f'{_EDITING} --resource-version',
+    'set': f'{_EDITING} --resolve --resource-version',
     'top': '--field-selector --show-capacity --show-swap --sum --use-protocol-buffers',
     'uncordon': '',
     'version': '',
     'wait': f'{_PRINTING} --local',
 }
-"""The lacking flags of each verb that both programs have. The empty verb stands for the flags before a verb."""
-SUBCOMMANDS = {
-    'apply': 'edit-last-applied set-last-applied view-last-applied',
-    'cluster-info': 'dump',
-    'create': (
-        'clusterrole clusterrolebinding cronjob cj ingress ing poddisruptionbudget pdb priorityclass pc quota '
-        'resourcequota role rolebinding service svc token'
-    ),
-}
+"""The lacking flags of each verb that both programs have."""
+
+
+def _verb(command_path: str) -> str:
+    return ''.join(command_path.split()[1:2])
+
+
+def shares(command_path: str) -> bool:
+    """Whether kubectl has the command's verb too."""
+    return _verb(command_path) in FLAGS
 
 
 def refuse(command_path: str, words: list[str], flag: str = '') -> None:
     """Raise Lacking if kubectl has the subcommand that `words` begin with, or the flag, and `kctl` has not."""
-    _program, _, rest = command_path.partition(' ')
-    verb = rest.partition(' ')[0]
-    if words and words[0] in SUBCOMMANDS.get(verb, '').split():
+    verb = _verb(command_path)
+    if words and words[0] in SUBCOMMANDS.get(command_path.partition(' ')[2], '').split():
         raise Lacking(f'`{verb} {words[0]}` is for kubectl')
-    if verb in FLAGS and flag in f'{_GLOBAL} {FLAGS[verb]}'.split():
+    if verb in FLAGS and flag in f'{GLOBAL_FLAGS} {FLAGS[verb]}'.split():
         raise Lacking(f'the flag {flag} is for kubectl')

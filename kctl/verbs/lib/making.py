@@ -1,24 +1,57 @@
-"""Create objects and print the result; shared by `create`, `run` and `expose`."""
+"""Creates the objects that a command has made; shared by `create`, `run` and `expose`."""
 
 from __future__ import annotations
 
+import json
+from collections.abc import Callable
+from typing import Any
+
+import click
+
+from kclient.blocking.errors import CommandError
 from kclient.blocking.jsonpath import compact
-from kclient.blocking.manifests import Manifest
+from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
+from kctl.verbs.lib import flags
 from kctl.verbs.lib.session import Session
-from kctl.verbs.lib.targets import resolve
-from kctl.verbs.lib.writing import Writer
+from kctl.verbs.lib.writing import Writer, patched
 
 LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration'
+SAVE_CONFIG = click.option('--save-config', is_flag=True, help='Record the object as `apply` does.')
+OVERRIDES: Callable[[Any], Any] = flags.together(
+    click.option('--overrides', default='', help='A patch for the new object, as JSON.'),
+    click.option(
+        '--override-type', default='merge', type=click.Choice(['json', 'merge', 'strategic']), help='Its type.'
+    ),
+)
 
 
-def create(session: Session, writer: Writer, obj: Obj, done: str = 'created') -> None:
-    """Create an object that the command has made. Without a server it shows a namespace only if one was asked for."""
-    known = resolve(session, Manifest(obj, ''))
-    path = known.resource.path(obj['metadata'].get('namespace'))
-    if not session.flags.namespace:
-        obj['metadata'].pop('namespace', None)
-    writer.report(writer.send('POST', path, obj), done)
+def typed(session: Session, resource: Resource, name: str, fields: Obj) -> Obj:
+    """A new object with its type and name. As with kubectl, it names a namespace only if a flag does."""
+    namespace = {'namespace': session.flags.namespace} if resource.namespaced and session.flags.namespace else {}
+    meta = {'name': name, **namespace, **fields.get('metadata', {})}
+    return {'apiVersion': resource.api_version, 'kind': resource.kind, **fields, 'metadata': meta}
+
+
+def overridden(obj: Obj, options: dict[str, Any]) -> Obj:
+    """An object with the patch of --overrides. Raises CommandError."""
+    if not options['overrides']:
+        return obj
+    try:
+        patch = json.loads(options['overrides'])
+    except ValueError as e:
+        raise CommandError(f'--overrides is not JSON: {e}') from None
+    if not isinstance(patch, list if options['override_type'] == 'json' else dict):
+        raise CommandError(f'--overrides is no patch of the type {options["override_type"]}')
+    return patched(obj, options['override_type'], patch)
+
+
+def create(session: Session, writer: Writer, resource: Resource, obj: Obj, *, save_config: bool) -> Obj:
+    """Create an object, and return it as stored. With `--dry-run=client` this needs no server and no kubeconfig."""
+    obj = annotated(obj) if save_config else obj
+    if writer.offline:
+        return obj
+    return writer.send('POST', resource.path(obj['metadata'].get('namespace') or session.namespace), obj)
 
 
 def annotated(obj: Obj) -> Obj:

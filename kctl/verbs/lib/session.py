@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
+import shlex
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import cached_property, partial, wraps
@@ -16,7 +17,7 @@ import click
 from kclient.blocking.errors import CommandError, Failures, Refused
 from kcore.meta.gvk import BadNameError
 from kcore.meta.objects import Obj
-from kctl.verbs.lib import flags
+from kctl.verbs.lib import completing, flags, kubectl_only, overrides
 from kctl.verbs.lib.suggestions import Commands
 
 if TYPE_CHECKING:
@@ -34,25 +35,39 @@ class Verb(click.Command):
 
 
 class Family(Commands):
-    """A verb with subcommands, which may stand after a flag (`rollout -n x status`) or be plural (`top pods`)."""
+    """A verb with subcommands, which may stand after a flag: `rollout -n x status`."""
+
+    def __init__(self, *args: Any, aliases: Mapping[str, str] | None = None, **options: Any) -> None:
+        super().__init__(*args, **options)
+        self.aliases = aliases or {}
+        """The subcommands by their other names."""
+
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        return self.commands.get(self.aliases.get(cmd_name, cmd_name))
+
+    def advice_without_match(self, ctx: click.Context) -> str:
+        return f'The commands are {", ".join(self.list_commands(ctx))}.'
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        for at, arg in enumerate(args):
-            is_value = at and args[at - 1].startswith('-') and '=' not in args[at - 1] and args[at - 1] != '-A'
-            name = arg if arg in self.commands else arg.removesuffix('s')
-            if name in self.commands and not is_value:
-                return super().parse_args(ctx, [name, *args[:at], *args[at + 1 :]])
+        at = flags.first_word(args, self.params)
+        if at is not None:
+            kubectl_only.refuse(ctx.command_path, [args[at]])
+            args = [self.aliases.get(args[at], args[at]), *args[:at], *args[at + 1 :]]
+        elif args and not ctx.resilient_parsing:
+            args = flags.for_click(ctx, args)
         return super().parse_args(ctx, args)
 
 
+REQUESTS_LEVEL = 6
+"""The value of -v from which kubectl logs each request."""
 WORDS = 'kctl.words'
 """Key of `click.Context.meta`: the whole command line, without the program."""
 GLOBAL = ('kubeconfig', 'context', 'namespace', 'as_user', 'as_group')
-"""The fields of `Flags`, which are also the names of their options."""
+"""The fields of `Flags` that are also the names of options."""
 GLOBAL_OPTIONS: Callable[[Any], Any] = flags.together(
-    click.option('--kubeconfig', help='Path to the kubeconfig file.'),
-    click.option('--context', help='Name of the kubeconfig context to use.'),
-    click.option('-n', '--namespace', help='Namespace of this request.'),
+    click.option('--kubeconfig', shell_complete=completing.files, help='Path to the kubeconfig file.'),
+    click.option('--context', shell_complete=completing.contexts, help='Name of the kubeconfig context to use.'),
+    click.option('-n', '--namespace', shell_complete=completing.namespaces, help='Namespace of this request.'),
     click.option('--as', 'as_user', help='User to impersonate.'),
     click.option('--as-group', multiple=True, help='Group to impersonate; may be repeated.'),
 )
@@ -67,6 +82,7 @@ class Flags:
     namespace: str | None = None
     as_user: str | None = None
     as_group: tuple[str, ...] = ()
+    overrides: overrides.Given = field(default_factory=dict)
 
     def over(self, outer: Flags) -> Flags:
         """These flags, completed by those given before the verb."""
@@ -76,6 +92,7 @@ class Flags:
             outer.namespace if self.namespace is None else self.namespace,
             self.as_user or outer.as_user,
             self.as_group or outer.as_group,
+            self.overrides,
         )
 
     def files(self) -> list[Path]:
@@ -92,15 +109,16 @@ def usual_files() -> tuple[Path, Path]:
     return Path('.kubeling/kubeconfig'), Path.home() / '.kube' / 'config'
 
 
-def _say_if_kubectl_differs(flags: Flags) -> None:
-    """Name the kubeconfig if kubectl would take another. One directory further down, `kctl` takes that one too."""
-    local, at_home = usual_files()
-    if not (flags.kubeconfig or os.environ.get('KUBECONFIG')) and local.exists() and at_home.exists():
-        warn(f'Using {local}, where kubectl would use {at_home}. Set KUBECONFIG to choose.')
+def _advice_without_kubeconfig() -> str:
+    local = usual_files()[0]
+    for folder in Path.cwd().parents:
+        if os.path.exists(found := folder / local):
+            return f'for the cluster in {found.parent}, run `export KUBECONFIG={shlex.quote(str(found))}`'
+    return 'start a cluster with `kctl cluster up`'
 
 
 def _why_stopped(flags: Flags) -> str:
-    """A sentence that says how to start the kubeconfig's cluster, if it is a stopped one on this machine."""
+    """A sentence that says how to start the kubeconfig's cluster, if it is on this machine and does not serve."""
     from kcore.env import Env  # noqa: PLC0415 — only a refused connection needs these
     from kubeling.cluster.directory import hints, supervisors  # noqa: PLC0415
     from kubeling.cluster.settings.layout import Layout  # noqa: PLC0415
@@ -110,7 +128,10 @@ def _why_stopped(flags: Flags) -> str:
     if data is None:
         return ''
     layout = Layout.load_or_default(data, env)
-    if supervisors.of(layout, env):
+    if running := supervisors.of(layout, env):
+        if len(running) == 1 and (name := next(iter(running))).startswith('server-') and not layout.has_peers:
+            second = hints.cluster(layout, f'server {2 if name == "server-1" else 1}')
+            return f'Only {name} runs, and the store needs two of the three. Run `{second}` in a second terminal.'
         return ''
     start = f'kctl {layout.command}' if layout.has_peers else hints.cluster(layout, 'up')
     return f'The cluster in {data} is stopped; `{start}` starts it.'
@@ -125,6 +146,8 @@ class Session:
     """The command without its arguments. It is sent as the cause of writes."""
     failures: list[Exception] = field(default_factory=list)
     """The failures that `going_on` has noted. The command ends by reporting them, with exit code 1."""
+    is_quiet: bool = False
+    """Whether remarks are left out, as while the shell completes a word."""
 
     @contextmanager
     def going_on(self, doing: str = '', *, missing_ok: bool = False) -> Iterator[None]:
@@ -137,6 +160,14 @@ class Session:
         except (CommandError, BadNameError) as e:
             self.failures.append(e)
 
+    def kubeconfig_files(self) -> list[Path]:
+        """The kubeconfig. It is named if kubectl would take another, as `kctl` does one directory further down."""
+        local, at_home = usual_files()
+        is_chosen = self.flags.kubeconfig or os.environ.get('KUBECONFIG')
+        if not (is_chosen or self.is_quiet) and local.exists() and at_home.exists():
+            warn(f'Using {local}, where kubectl would use {at_home}. Set KUBECONFIG to choose.')
+        return self.flags.files()
+
     @cached_property
     def config(self) -> ClientConfig:
         from kclient.errors import ConfigError  # noqa: PLC0415 — only commands that talk to a server pay for it
@@ -145,10 +176,10 @@ class Session:
 
         env = Env.real()
         try:
-            files = self.flags.files()
-            if files:
-                _say_if_kubectl_differs(self.flags)
-                return load(files, env, self.flags.context)
+            files = self.kubeconfig_files()
+            overridden = overrides.of_kubeconfig(self.flags.overrides)
+            if files or overridden:
+                return load(files, env, self.flags.context, overridden)
             from kclient.incluster import in_cluster  # noqa: PLC0415 — only in pods
 
             found = in_cluster(env)
@@ -158,7 +189,7 @@ class Session:
             where = ' or '.join(map(str, usual_files()))
             raise CommandError(
                 'no kubeconfig: neither --kubeconfig nor KUBECONFIG is set, and there is no '
-                f'{where} (start a cluster with `kctl cluster up`)'
+                f'{where} ({_advice_without_kubeconfig()})'
             )
         return found
 
@@ -171,18 +202,37 @@ class Session:
         from kclient.blocking.http import for_command  # noqa: PLC0415
 
         http = for_command(self.config, self.command, self.acting_as)
-        http.why_refused = partial(_why_stopped, self.flags)
+        given = self.flags.overrides
+        if not given.keys() & {'server', 'cluster'}:
+            http.why_refused = partial(_why_stopped, self.flags)
+        if 'request-timeout' in given:
+            from kubeling.text.durations import seconds  # noqa: PLC0415
+
+            http.timeout_s = max(0.0, seconds(given['request-timeout']))
+        level = given.get('v', '0')
+        if not level.isdecimal():
+            raise CommandError(f'invalid argument "{level}" for "-v, --v" flag: a number is expected')
+        if int(level) >= REQUESTS_LEVEL:
+            http.log = warn
         return http
+
+    def check_warnings(self) -> None:
+        """With --warnings-as-errors, raise CommandError if the server has sent warnings."""
+        count = len(self.http.warnings) if 'http' in self.__dict__ else 0
+        if count and self.flags.overrides.get('warnings-as-errors') == 'true':
+            raise CommandError(f'{count} warning{"s" if count > 1 else ""} received')
 
     @property
     def acting_as(self) -> tuple[tuple[str, str], ...]:
-        if self.flags.as_group and not self.flags.as_user:
-            raise CommandError('--as-group needs --as')
-        for name in (self.flags.as_user or '', *self.flags.as_group):
+        uid = self.flags.overrides.get('as-uid', '')
+        if (uid or self.flags.as_group) and not self.flags.as_user:
+            raise CommandError(f'{"--as-uid" if uid else "--as-group"} needs --as')
+        for name in (self.flags.as_user or '', uid, *self.flags.as_group):
             if not name.isprintable():
                 raise CommandError(f'{name!a} cannot be the name of a user or a group')
         asked = [('Impersonate-User', self.flags.as_user)] if self.flags.as_user else []
         asked += [('Impersonate-Group', group) for group in self.flags.as_group]
+        asked += [('Impersonate-Uid', uid)] if uid else []
         return tuple(asked) or self.config.acting_as
 
     @cached_property
@@ -213,12 +263,13 @@ def with_session(command: Callable[..., int | None]) -> Callable[..., int | None
     @click.pass_context
     @wraps(command)
     def run(context: click.Context, /, **kwargs: Any) -> int | None:
-        inner = Flags(*(kwargs.pop(n) for n in GLOBAL))
+        inner = Flags(**{name: kwargs.pop(name) for name in GLOBAL}, overrides=context.meta.get(overrides.KEY, {}))
         outer = context.obj if isinstance(context.obj, Flags) else Flags()
         session = Session(inner.over(outer), context.command_path)
         try:
             with session.going_on():
                 code = command(session, **kwargs)
+                session.check_warnings()
         finally:
             session.close()
         if session.failures:

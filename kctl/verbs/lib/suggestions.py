@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import difflib
+import os
 import re
+import shlex
 from collections.abc import Iterator, Sequence
 
 import click
@@ -22,13 +24,15 @@ SYNONYMS = (
 )
 HARMLESS = frozenset(
     (
-        'annotate', 'api-resources', 'api-versions', 'apply', 'backup', 'cluster', 'cluster-info', 'completion',
+        'annotate', 'api-resources', 'api-versions', 'apply', 'auth', 'backup', 'cluster', 'cluster-info', 'completion',
+        'can-i', 'config', 'configmap', 'current-context', 'deployment', 'edit', 'get-contexts', 'namespace', 'secret',
         'create', 'dashboard', 'describe', 'diff', 'exec', 'expose', 'federation', 'get', 'help', 'history', 'image',
         'kubeconfig', 'label', 'list', 'load', 'logs', 'ls', 'machines', 'node', 'pod', 'port-forward', 'pull',
         'rollout', 'run', 'save', 'status', 'store', 'token', 'top', 'up', 'version', 'volume', 'wait', 'why',
     )
 )  # fmt: skip
 """Commands that stop, replace and delete nothing. Only these are offered for a word that merely resembles them."""
+TAKE_MANIFESTS = ('apply', 'create', 'delete', 'diff')
 LOAD_IMAGE = '`docker save IMAGE | kctl image load` puts an image on the nodes.'
 _LIST = '`kctl cluster list` shows the clusters that run.'
 _KUBECONFIG = '`kctl cluster kubeconfig` prints the kubeconfig, and `--merge` adds it to your own.'
@@ -81,7 +85,11 @@ class Commands(SummarizedGroup):
         advice = _habit([*path, *args])
         if not advice and (meant := self._meant(ctx, path, word)):
             advice = f'Did you mean {" or ".join(f"`kctl {command}`" for command in meant)}?'
-        raise click.UsageError(f'No such command {word!r}. {advice}'.rstrip(), ctx)
+        raise click.UsageError(f'No such command {word!r}. {advice or self.advice_without_match(ctx)}'.rstrip(), ctx)
+
+    def advice_without_match(self, ctx: click.Context) -> str:
+        """What to say of a word that resembles no command."""
+        return ''
 
     def _meant(self, ctx: click.Context, path: list[str], word: str) -> list[str]:
         """A synonym in this group, else the word at another level, else harmless commands that resemble it."""
@@ -98,7 +106,10 @@ class Commands(SummarizedGroup):
                 return found
         elif word in HARMLESS and isinstance(root.command, click.Group) and root.command.get_command(root, word):
             return [word]
-        close = difflib.get_close_matches(word, sorted(HARMLESS.intersection(names)), 2, 0.7)
+        harmless = sorted(HARMLESS.intersection(names))
+        # In a short word, two swapped letters leave too little for difflib.
+        swapped = [name for name in harmless if sorted(name) == sorted(word)]
+        close = swapped or difflib.get_close_matches(word, harmless, 2, 0.7)
         return [' '.join([*path, name]) for name in close]
 
 
@@ -109,8 +120,17 @@ def _subcommands(root: click.Group, ctx: click.Context) -> Iterator[tuple[str, s
             yield from ((name, below) for below in group.list_commands(ctx))
 
 
+def _is_manifest(word: str) -> bool:
+    is_folder = word in ('.', '..') or word.endswith('/')
+    return not word.startswith('-') and (
+        word.endswith(('.yaml', '.yml', '.json')) or (is_folder and os.path.isdir(word))
+    )
+
+
 def _habit(words: Sequence[str]) -> str:
-    """The advice for a command line of another tool; empty if there is none."""
+    """The advice for a command line of another tool, or for a manifest without its flag; empty if there is none."""
+    if len(words) > 1 and words[0] in TAKE_MANIFESTS and _is_manifest(words[1]):
+        return f'A manifest is named with -f: `kctl {words[0]} -f {shlex.quote(words[1])}`.'
     return HABITS.get(' '.join(words[:2])) or HABITS.get(' '.join(words[:1]), '')
 
 

@@ -10,12 +10,12 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from kclient.blocking.errors import CommandError, Refused
-from kcore.meta.gvk import NAMESPACES, checked
+from kcore.meta.discovery import Known
+from kcore.meta.gvk import NAMESPACES, Resource, checked
 from kcore.meta.objects import Obj
 
 if TYPE_CHECKING:
     from kclient.blocking.manifests import Manifest
-    from kcore.meta.discovery import Known
     from kctl.verbs.lib.session import Session
 
 Options = Mapping[str, Any]
@@ -93,6 +93,8 @@ def choose(session: Session, options: Options, *, bare: bool = False) -> Sequenc
     selects = labels or fields or options.get('all_')
     if options.get('all_') and (labels or (fields and not options.get('all_takes_fields'))):
         raise CommandError(f'cannot set --all and --{"" if labels else "field-"}selector at the same time')
+    if options.get('local') and not options.get('files'):
+        raise CommandError('you must specify resources by --filename when --local is set')
     if options.get('files'):
         return _in_files(session, options)
     if not args:
@@ -134,7 +136,7 @@ def objects(session: Session, options: Options, *, bare: bool = False, read: boo
                     (Target(chosen.known, o['metadata']['name'], o['metadata'].get('namespace')), o) for o in items
                 ]
                 continue
-            if read:
+            if read and not options.get('local'):
                 obj = fetch(session, chosen)
             elif chosen.manifest:
                 obj = chosen.manifest.obj
@@ -193,11 +195,18 @@ def _in_files(session: Session, options: Options) -> list[Target]:
     found = []
     for manifest in manifests.read(options['files'], recursive=options['recursive']):
         with session.going_on():
-            known = resolve(session, manifest)
+            known = _guessed(manifest) if options.get('local') else resolve(session, manifest)
             if not manifest.name:
                 raise CommandError(f'{manifest.source}: metadata.name may not be empty')
             found.append(Target(known, manifest.name, manifest.obj['metadata'].get('namespace'), manifest))
     return found
+
+
+def _guessed(manifest: Manifest) -> Known:
+    """A manifest's resource without a server. Its plural is a guess, which serves only in messages."""
+    group, _, version = manifest.obj['apiVersion'].rpartition('/')
+    kind = manifest.obj['kind']
+    return Known(Resource(group, version, f'{kind.lower()}s', kind), kind.lower())
 
 
 def resolve(session: Session, manifest: Manifest) -> Known:

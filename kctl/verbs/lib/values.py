@@ -1,4 +1,4 @@
-"""Keys and values from the command line, from files and from files of variables, for ConfigMaps and Secrets.
+"""Parses the values of flags: pairs, quantities, selectors, and the entries of ConfigMaps and Secrets.
 
 Source: kubectl pkg/cmd/create/create_configmap.go, pkg/cmd/util/env_file.go.
 """
@@ -6,14 +6,16 @@ Source: kubectl pkg/cmd/create/create_configmap.go, pkg/cmd/util/env_file.go.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator
+import re
+from collections.abc import Callable, Iterator, Sequence
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
 import click
 
 from kclient.blocking.errors import CommandError
-from kcore.meta import names
+from kcore.meta import names, quantity, selectors
 from kcore.meta.objects import Obj
 from kctl.verbs.lib import flags
 from kubeling.files import read
@@ -25,7 +27,7 @@ options: Callable[[Any], Any] = flags.together(
         '--from-env-file', 'env_files', multiple=True, callback=flags.listed, help='File with one key=value per line.'
     ),
 )
-OPTIONS = ('literals', 'from_files', 'env_files')
+OPERATORS = {'in': 'In', 'notin': 'NotIn', 'exists': 'Exists', '!': 'DoesNotExist'}
 
 
 def given(fields: Obj) -> Obj:
@@ -44,6 +46,53 @@ def pair(text: str, what: str) -> tuple[str, str]:
 def pairs(text: str) -> dict[str, str]:
     """The labels in `a=b,c=d`. Raises CommandError."""
     return dict(pair(part, 'label') for part in text.split(',') if text)
+
+
+def int_or_string(text: str) -> int | str:
+    """A port or an amount, which is a number if it looks like one."""
+    return int(text) if re.fullmatch('[-+]?[0-9]{1,10}', text) else text
+
+
+def quantities(text: str) -> dict[str, str]:
+    """The resources in `cpu=1,memory=1Gi`. Raises CommandError."""
+    try:
+        found = (pair(part, 'resource') for part in text.split(',') if text)
+        return {name: quantity.canonical(amount) for name, amount in found}
+    except quantity.QuantityError as e:
+        raise CommandError(str(e)) from None
+
+
+def label_selector(text: str) -> Obj:
+    """A selector such as `a=b,c in (d)`, in the form of the API's objects. Raises CommandError."""
+    try:
+        requirements = selectors.parse_label_selector(text).requirements
+    except selectors.SelectorError as e:
+        raise CommandError(f'couldn\'t parse the selector string "{text}": {e}') from None
+    labels = {}
+    expressions = []
+    for each in requirements:
+        if each.op in ('=', '=='):
+            [labels[each.key]] = each.values
+        elif each.op in OPERATORS:
+            expressions.append(given({'key': each.key, 'operator': OPERATORS[each.op], 'values': sorted(each.values)}))
+        else:
+            raise CommandError(f'"{each.op}" is not a valid label selector operator')
+    return given({'matchLabels': labels, 'matchExpressions': expressions})
+
+
+def split_changes(args: Sequence[str], noun: str, is_change: Callable[[str], bool]) -> tuple[list[str], list[str]]:
+    """Split arguments into those that name objects, and the changes that follow them. Raises CommandError."""
+    objects = list(takewhile(lambda arg: not is_change(arg), args))
+    changes = list(args[len(objects) :])
+    for arg in changes:
+        if not is_change(arg):
+            raise CommandError(f'all resources must be specified before {noun} changes: {arg}')
+    return objects, changes
+
+
+def is_assignment(arg: str) -> bool:
+    """Whether an argument is `key=value` or `key-`."""
+    return arg.find('=') > 0 or (arg.endswith('-') and arg != '-')
 
 
 def collect(asked: dict[str, Any]) -> dict[str, bytes]:

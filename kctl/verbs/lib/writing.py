@@ -55,6 +55,7 @@ VALIDATE = click.option(
     help='What an unknown field causes: strict, warn or ignore.',
 )
 OUTPUT = click.option('-o', '--output', default='', help='name, yaml, json, jsonpath=…')
+LOCAL = click.option('--local', is_flag=True, help='Change the objects of -f without a server, and only print them.')
 FIELD_MANAGER = click.option('--field-manager', default='', help='Name of the manager that owns the fields.')
 
 
@@ -65,7 +66,9 @@ class Writer:
         self._session = session
         self._dry_run = options.get('dry_run', 'none')
         self.format = printers.Format(options.get('output', ''))
-        self.offline = self._dry_run == 'client'
+        if options.get('local') and self._dry_run == 'server':
+            raise CommandError('cannot specify --local and --dry-run=server - did you mean --dry-run=client?')
+        self.offline = self._dry_run == 'client' or bool(options.get('local'))
         """Whether nothing may be sent to the server, as with `--dry-run=client`."""
         self._params = {
             'fieldManager': options.get('field_manager') or manager,
@@ -80,7 +83,7 @@ class Writer:
     def patch(self, path: str, kind: str, patch: Any, unpatched: Obj, **params: str) -> Obj:
         """The patched object; offline, the patch is applied here. Raises CommandError, Refused."""
         if self.offline:
-            return _patched(unpatched, kind, patch)
+            return patched(unpatched, kind, patch)
         headers = {'Content-Type': PATCH_TYPES[kind]}
         return self._session.http.call('PATCH', path, self._params | params, json.dumps(patch).encode(), headers)
 
@@ -91,8 +94,9 @@ class Writer:
             say(f'{printers.label(obj)} {done}{SUFFIXES[self._dry_run]}')
 
 
-def _patched(obj: Obj, kind: str, patch: Any) -> Obj:
-    from kapi.schemas import builtin  # noqa: PLC0415 — only --dry-run=client patches here
+def patched(obj: Obj, kind: str, patch: Any) -> Obj:
+    """Apply a patch as the server would. Raises CommandError."""
+    from kapi.schemas import builtin  # noqa: PLC0415 — few commands patch by themselves
     from kcore.meta import patch as patches  # noqa: PLC0415
 
     group, _, version = obj['apiVersion'].rpartition('/')

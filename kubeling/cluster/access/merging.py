@@ -43,7 +43,7 @@ def add(path: Path, entries: Entries, context: str, check: Callable[[Obj], None]
     check: gets the file's content while it is locked, and raises if another cluster has the names.
     Raises ClusterError, OSError.
     """
-    with _changing(path, env) as document:
+    with changing(path, env) as document:
         check(document)
         for new in entries['contexts']:
             namespace = get_path(entry(document, 'contexts', new['name']), 'context.namespace')
@@ -64,7 +64,7 @@ def remove(paths: Iterable[Path], find: Callable[[Obj], Entries], env: Env) -> N
         except ClusterError:  # an unusable file has no entry that a client would find
             continue
         if is_merged:
-            with _changing(path, env) as document:
+            with changing(path, env) as document:
                 own = find(document)
                 for section in own:
                     document[section] = [one for one in document.get(section) or () if one not in own[section]]
@@ -93,7 +93,7 @@ def _is_section(value: object) -> bool:
 
 
 @contextlib.contextmanager
-def _changing(path: Path, env: Env) -> Iterator[Obj]:
+def changing(path: Path, env: Env, mode: int = 0o600) -> Iterator[Obj]:
     """Lock a kubeconfig file and yield its content, which is written back after the block. Raises ClusterError."""
     if path == Path(os.devnull):
         yield read(path, env)
@@ -112,4 +112,4 @@ def _changing(path: Path, env: Env) -> Iterator[Obj]:
         held.callback(env.disk.remove, lock)
         document = read(path, env)
         yield document
-        env.disk.replace(path, goyaml.dump(document, sort_keys=False).encode())
+        env.disk.replace(path, goyaml.dump(document, sort_keys=False).encode(), mode)

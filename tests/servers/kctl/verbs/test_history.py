@@ -62,7 +62,7 @@ def test_why_with_a_type_explains_the_objects_that_have_a_problem(space):
         ('get pods --as-of 2d', 'reaches back only'),
         ('get pods --as-of noon', 'invalid time "noon"'),
         ('get pods --as-of 1s -w', 'cannot be combined'),
-        ('diff deploy', 'kctl diff --from 10m'),
+        ('diff deploy --from=', 'kctl diff --from 10m'),
     ],
 )
 def test_a_wrong_argument_gets_a_message_that_names_it(kctl, command, error):

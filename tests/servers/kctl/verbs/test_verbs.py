@@ -42,9 +42,6 @@ def test_a_broken_manifest_is_reported_in_one_line_with_its_position(space, text
         (('image', 'rm', ''), 'image name may not be empty'),
         (('image', 'rm', 'a', '--node', ''), 'node name may not be empty'),
         (('patch', 'cm/a', '-p', '{'), 'unable to parse the patch'),
-        (('create', 'cluster'), 'kctl cluster up'),
-        (('create', 'rol', 'x'), 'unknown kind "rol"; kctl has `create -f` and'),
-        (('create', 'secret', 'x'), 'one of generic, tls, docker-registry'),
     ],
 )
 def test_an_unsupported_verb_or_flag_is_refused_with_an_alternative(kctl, words, advice):
@@ -55,20 +52,31 @@ def test_an_unsupported_verb_or_flag_is_refused_with_an_alternative(kctl, words,
 
 
 @pytest.mark.parametrize(
+    ('words', 'advice'),
+    [
+        (('create', 'cluster'), 'kctl cluster up'),
+        (('create', 'rol', 'x'), 'The commands are clusterrole,'),
+        (('create', 'secret', 'x'), 'docker-registry, generic, tls'),
+    ],
+)
+def test_an_unknown_kind_of_create_is_refused_with_the_known_ones(kctl, words, advice):
+    refused = kctl(*words)
+    assert refused.code == 1
+    assert advice in refused.err.splitlines()[0]
+
+
+@pytest.mark.parametrize(
     ('line', 'advice'),
     [
         ('drain node-1', '`drain` is for kubectl'),
-        ('auth can-i list pods', '`auth` is for kubectl'),
+        ('-n x auth reconcile -f a.yaml', '`auth reconcile` is for kubectl'),
         ('apply -k .', 'kubectl kustomize . | kctl apply -f -'),
         ('apply --prune -f .', 'the flag --prune is for kubectl'),
-        ('--request-timeout=30s get pods', 'the flag --request-timeout is for kubectl'),
-        ('rollout status deploy/a -v=6', 'the flag -v is for kubectl'),
-        ('create role x', '`create role` is for kubectl'),
-        ('create cronjob x --schedule=@daily', '`create cronjob` is for kubectl'),
+        ('--profile=cpu get pods', 'the flag --profile is for kubectl'),
+        ('set image deploy/a a=b --record', 'the flag --record is for kubectl'),
+        ('api-resources -o json', '`api-resources -o json` is for kubectl'),
         ('cluster-info dump', '`cluster-info dump` is for kubectl'),
-        ('diff -f a.yaml', '`diff -f` is for kubectl'),
         ('get pods -o go-template={{.kind}}', 'go-template is for kubectl'),
-        ('run a -i --image=a', 'is for kubectl'),
     ],
 )
 def test_what_only_kubectl_has_is_refused_with_an_exit_code_that_is_no_answer(kctl, line, advice):

@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from kctl.main import main
 from kctl.verbs.lib.session import Flags, Session
 
 
@@ -29,3 +30,27 @@ def test_the_local_kubeconfig_is_named_if_kubectl_would_take_another(tmp_path, m
         write_kubeconfig(tmp_path / '.kube/config', 'https://127.0.0.1:2')
     assert Session(Flags()).config.servers == ('https://127.0.0.1:1',)
     assert ('Using .kubeling/kubeconfig' in capsys.readouterr().err) == is_also_at_home
+
+
+@pytest.fixture
+def nowhere(tmp_path, monkeypatch):
+    """A working directory below another, and no kubeconfig."""
+    (tmp_path / 'below').mkdir()
+    monkeypatch.chdir(tmp_path / 'below')
+    monkeypatch.setenv('HOME', str(tmp_path))
+    for name in ('KUBECONFIG', 'KUBERNETES_SERVICE_HOST'):
+        monkeypatch.delenv(name, raising=False)
+    return tmp_path
+
+
+def test_a_cluster_in_a_directory_above_is_named(nowhere, capsys):
+    write_kubeconfig(nowhere / '.kubeling/kubeconfig', 'https://127.0.0.1:1')
+    assert main(['get', 'pods']) == 1
+    assert f'export KUBECONFIG={nowhere}/.kubeling/kubeconfig' in capsys.readouterr().err
+
+
+@pytest.mark.usefixtures('nowhere')
+@pytest.mark.parametrize('line', ['create secret generic s --from-literal=a=b', 'create ns s', 'run s --image=a -n x'])
+def test_a_dry_run_on_the_client_needs_no_kubeconfig(line, capsys):
+    assert main([*line.split(), '--dry-run=client', '-o', 'jsonpath={.metadata.name}']) == 0
+    assert capsys.readouterr().out == 's'

@@ -32,6 +32,7 @@ def said(capfd, monkeypatch):
         ('get clusters', ['cluster list']), ('delete cluster', ['cluster delete']), ('etcd-snapshot save', ['backup']),
         ('cluster state', ['cluster status']), ('cluster replay', []), ('cluster skill', []), ('store delete', []),
         ('create cluster --name a', ['cluster up']), ('cluster delete a', ['cluster list']),
+        ('gte', ['get']), ('create sceret', ['create secret']),
         ('restored', ['store']), ('select', []), ('rollout redo', []),
     ],
 )  # fmt: skip
@@ -60,3 +61,8 @@ def test_the_advice_names_only_commands_that_exist():
         while isinstance(command, click.Group):
             command = command.get_command(click.Context(command), words.pop(0))
         assert command is not None, line
+
+
+@pytest.mark.parametrize('verb', ['apply', 'create', 'delete'])
+def test_a_manifest_without_its_flag_is_answered_with_the_flag(said, verb):
+    assert f'`kctl {verb} -f app.yaml`' in said(f'{verb} app.yaml')

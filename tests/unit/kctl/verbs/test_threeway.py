@@ -81,4 +81,4 @@ def test_a_three_way_patch_sets_what_is_wanted_removes_what_was_dropped_and_is_i
     assert all(have[c['name']] == c for c in wanted['spec']['containers'])
     dropped = {c['name'] for c in last['spec']['containers']} - {c['name'] for c in wanted['spec']['containers']}
     assert not dropped & have.keys()
-    assert threeway.patch(wanted, wanted, after, pod) == {}
+    assert strategic_merge_patch(after, threeway.patch(wanted, wanted, after, pod), pod) == after

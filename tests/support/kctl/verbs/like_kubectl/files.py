@@ -64,6 +64,7 @@ FILES: dict[str, str | bytes] = {
     'dir/notes.txt': 'no manifest',
     'dir/a/d.yaml': config_map('name: d'),
     'texts/one.txt': 'one\n',
+    'variables.txt': 'A=1 # one\n\nB=2\n',
     'texts/two.bin': b'\xff',
     'bom.yaml': codecs.BOM_UTF8 + A.encode(),
     'bom.json': codecs.BOM_UTF8 + json.dumps(as_json('a')).encode(),

@@ -3,22 +3,32 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+
+import click
 
 from kclient.blocking.errors import CommandError, Refused
 from kcore.meta.objects import Obj
+from kctl.verbs.create.form import one_name
+from kctl.verbs.lib.session import Session, Verb, with_session
 from kctl.verbs.lib.targets import Target
 from kctl.verbs.lib.watching import states
 from kubeling.text.durations import seconds
-
-if TYPE_CHECKING:
-    from kctl.verbs.lib.session import Session
 
 SIGNED_WITHIN_S = 30.0
 """After this time, `create user` reports that the request was not signed."""
 
 
-def create_user(session: Session, name: str, groups: tuple[str, ...], lasts: str) -> bytes:
+@click.command('user', cls=Verb)
+@with_session
+@click.argument('args', nargs=-1, metavar='NAME')
+@click.option('--group', 'groups', multiple=True, help='A group that it is in; may be repeated.')
+@click.option('--lasts', default='', help='How long its certificate is valid, such as 720h. Default: a year.')
+def command(session: Session, args: tuple[str, ...], groups: tuple[str, ...], lasts: str) -> None:
+    """Print a kubeconfig with a certificate of its own: `create user alice --group dev`."""
+    print(_create_user(session, one_name(args), groups, lasts).decode(), end='')
+
+
+def _create_user(session: Session, name: str, groups: tuple[str, ...], lasts: str) -> bytes:
     """Create a user and return the kubeconfig.
 
     Raises CommandError, and Refused if the caller may not approve requests.

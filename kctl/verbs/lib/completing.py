@@ -1,0 +1,84 @@
+"""What the shell offers for a word: kinds, names, namespaces, contexts and files.
+
+An error of the kubeconfig or the server gives no offers. The shell cannot show it, and the command itself will.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import closing, suppress
+from typing import TYPE_CHECKING
+
+import click
+
+from kclient.blocking.errors import CommandError, Refused, Unreachable
+from kcore.meta.gvk import BadNameError
+
+if TYPE_CHECKING:
+    from click.shell_completion import CompletionItem
+
+    from kctl.verbs.lib.session import Session
+
+TIMEOUT = '2s'
+"""How long each request may keep the prompt waiting."""
+METADATA = 'application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json'
+
+
+def files(ctx: click.Context, parameter: click.Parameter, start: str) -> list[CompletionItem]:
+    from click.shell_completion import CompletionItem  # noqa: PLC0415 — only the shell's calls need it
+
+    return [CompletionItem(start, type='file')]
+
+
+def contexts(ctx: click.Context, parameter: click.Parameter, start: str) -> list[str]:
+    from kctl.verbs.config.store import Store  # noqa: PLC0415
+
+    return _offers(ctx, start, lambda session: Store(session).entries('contexts'))
+
+
+def namespaces(ctx: click.Context, parameter: click.Parameter, start: str) -> list[str]:
+    return _offers(ctx, start, lambda session: _names(session, 'namespaces'))
+
+
+def objects(ctx: click.Context, parameter: click.Parameter, start: str) -> list[str]:
+    """Kinds for the first argument, and then the names of that kind. After `KIND/`, that kind's names."""
+    typed: Sequence[str] = ctx.params.get('args') or ()
+
+    def find(session: Session) -> Iterable[str]:
+        if '/' in start:
+            return _slashed(session, start)
+        if typed and '/' not in typed[0]:
+            return _names(session, typed[0])
+        resources = [known.resource for known in session.catalog.preferred() if 'get' in known.verbs]
+        return {resource.qualified if '.' in start else resource.plural for resource in resources}
+
+    return [word for word in _offers(ctx, start, find) if word not in typed]
+
+
+def pods(ctx: click.Context, parameter: click.Parameter, start: str) -> list[str]:
+    """The first argument of `logs`, `exec` and `port-forward`: a pod's name, or `KIND/NAME`."""
+    if ctx.params.get('args'):
+        return []
+    return _offers(ctx, start, lambda session: _slashed(session, start) if '/' in start else _names(session, 'pods'))
+
+
+def _slashed(session: Session, start: str) -> list[str]:
+    kind = start.partition('/')[0]
+    return [f'{kind}/{name}' for name in _names(session, kind)]
+
+
+def _names(session: Session, kind: str) -> list[str]:
+    known = session.catalog.find(kind)
+    listed = session.http.get(known.resource.path(session.namespace_for(known)), accept=METADATA)
+    return [item['metadata']['name'] for item in listed.get('items') or ()]
+
+
+def _offers(ctx: click.Context, start: str, find: Callable[[Session], Iterable[str]]) -> list[str]:
+    from kctl.verbs.lib.session import GLOBAL, Flags, Session  # noqa: PLC0415 — that module imports this one
+
+    outer, inner = (Flags(**{name: each.params[name] for name in GLOBAL}) for each in (ctx.find_root(), ctx))
+    inner.overrides = {'request-timeout': TIMEOUT}
+    session = Session(inner.over(outer), is_quiet=True)
+    with closing(session), suppress(CommandError, Refused, Unreachable, BadNameError):
+        return sorted(word for word in find(session) if word.startswith(start))
+    return []
