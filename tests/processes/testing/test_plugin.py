@@ -12,6 +12,7 @@ import psutil
 import pytest
 
 from scripts.lab.localcluster import OFFLINE
+from tests.support.kubectl import path_without_kubectl
 from tests.support.paths import ROOT
 from tests.support.testing.leftovers import processes_below
 from tests.support.testing.snippets import write_snippets
@@ -190,10 +191,11 @@ def run_pytest(tmp_path):
 
 def test_every_snippet_of_the_tutorial_runs_and_simulated_pods_need_no_linux(run_pytest, tmp_path):
     write_snippets((ROOT / 'docs/test/testing-your-operator.md').read_text(), tmp_path)
-    simulated = run_pytest(WITH_VOLUMES, '-p tests.support.testing.like_macos -k "not process" -rP -W error')
+    path = path_without_kubectl(tmp_path / 'programs')  # a new user has only kctl
+    simulated = run_pytest(WITH_VOLUMES, '-p tests.support.testing.like_macos -k "not process" -rP -W error', PATH=path)
     assert 'kind: ClusterRole' in simulated
     assert 'ERROR    kubeling' not in simulated
-    assert ' 2 passed' in run_pytest('', '-k process')
+    assert ' 2 passed' in run_pytest('', '-k process', PATH=path)
 
 
 def test_beside_other_async_plugins_a_failure_prints_the_command_that_replays_it(run_pytest):
