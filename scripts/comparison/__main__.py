@@ -17,6 +17,8 @@ MODES = {
     'planted': 'pods.planted',
     'custom': 'chains.custom.command',
     'admission': 'chains.admission.command',
+    'kctl': 'kctl.command',
+    'kctl-scripts': 'kctl.acceptance',
 }
 
 

@@ -109,6 +109,20 @@ def kctl(args: list[str], stdin: bytes, env: dict[str, str]) -> tuple[int, bytes
         return main(args), out.getvalue(), err.getvalue()
 
 
+def environment(home: Path, files: Path, server: str, namespace: str) -> dict[str, str]:
+    """The variables for one command, with a new kubeconfig in `home`."""
+    kubeconfig = {
+        'apiVersion': 'v1',
+        'kind': 'Config',
+        'current-context': 'test',
+        'contexts': [{'name': 'test', 'context': {'cluster': 'test', 'user': 'test', 'namespace': namespace}}],
+        'clusters': [{'name': 'test', 'cluster': {'server': server}}],
+        'users': [{'name': 'test', 'user': {}}],
+    }
+    (home / 'kubeconfig').write_text(json.dumps(kubeconfig))
+    return {'HOME': str(home), 'KUBECONFIG': f'{home}/kubeconfig', 'PWD': str(files), 'SET': 'set'}
+
+
 class Lane:
     """Runs one command at a time. It keeps its discovery cache, and each namespace until something writes there."""
 
@@ -127,17 +141,7 @@ class Lane:
 
     def run(self, program: Program, row: Row) -> Outcome:
         namespace = self._untouched.get(row.state) or self.prepare(row.state)
-        context = {'name': 'test', 'context': {'cluster': 'test', 'user': 'test', 'namespace': namespace}}
-        kubeconfig = {
-            'apiVersion': 'v1',
-            'kind': 'Config',
-            'current-context': 'test',
-            'contexts': [context],
-            'clusters': [{'name': 'test', 'cluster': {'server': self._relay.url}}],
-            'users': [{'name': 'test', 'user': {}}],
-        }
-        (self._home / 'kubeconfig').write_text(json.dumps(kubeconfig))
-        env = {'HOME': str(self._home), 'KUBECONFIG': f'{self._home}/kubeconfig', 'PWD': str(self._files), 'SET': 'set'}
+        env = environment(self._home, self._files, self._relay.url, namespace)
 
         def plain(text: str) -> str:
             for pattern, name in ((namespace, '$NS'), *VARYING):
