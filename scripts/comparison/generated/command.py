@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import textwrap
-from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -16,6 +15,7 @@ from scripts.comparison.generated.planes import on_ours, on_real
 from scripts.comparison.generated.steps import Case
 from scripts.comparison.generated.verdict import Difference, judge
 from scripts.comparison.generated.written import WRITTEN
+from scripts.comparison.tally import print_agreement
 from scripts.lab import guard
 from scripts.lab.upstream import SetupError, program
 
@@ -74,12 +74,4 @@ def _report(cases: int, differences: Sequence[Difference], version: str) -> None
             print(f'{one.case.name} differs:\n{textwrap.indent(one.text, "    ")}')
         if one.losses:
             print(f'{one.case.name}: only our side has lost {" and ".join(one.losses)}')
-    listed = Counter(one.row for one in differences if one.row)
-    for row, number in listed.most_common():
-        print(f'{number} x as listed: {row}')
-    equal = cases - len(differences)
-    admitted = equal + listed.total()
-    print(
-        f'Of {cases} cases beside {version}, {equal} agree wholly ({equal / cases:.1%}), '
-        f'and {admitted} with those that differ as listed ({admitted / cases:.1%}).'
-    )
+    print_agreement(f'cases beside {version}', cases, [one.row for one in differences])

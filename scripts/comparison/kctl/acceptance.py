@@ -34,10 +34,9 @@ from tests.support.kctl.verbs.like_kubectl.relay import Relay
 from tests.support.servers import serving
 
 EXAMPLES = 3
-_ABOUT_THE_CLUSTER = re.compile(
-    r"[fF]orbidden|doesn't have a resource type|no context exists|cannot (delete|rename) |not in /|Metrics API"
-)
+_ABOUT_THE_CLUSTER = re.compile(r'[fF]orbidden|no context exists|cannot (delete|rename) |not in /|Metrics API')
 """Errors that come from what the server or the kubeconfig holds. The line itself was understood."""
+_UNKNOWN_TYPE = re.compile(r'doesn.t have a resource type "(.*?)"')
 _LEFT_TO_KUBECTL = re.compile(r'(^| )(kustomize( |$)|-k|--kustomize|--template|(-o|\S+=)?(go-)?template(-?file)?=)')
 
 
@@ -109,12 +108,24 @@ def _judge() -> Iterator[Callable[[Path, list[str]], Line]]:
                 return Line(file, words, 'apart', 'a plugin, or prose' if verb else 'no verb that can be read')
             safe = confined(words, server, str(home / 'kubeconfig'))
             ours = complaint(rig.kctl, *safe)
+            while (unknown := _UNKNOWN_TYPE.search(ours)) and complaint(rig.kubectl, 'get', '--', unknown[1]):
+                earlier, safe = safe, _with_known_type(safe, unknown[1])
+                if safe == earlier:
+                    break
+                ours = complaint(rig.kctl, *safe)
             if not ours:
                 return Line(file, words, 'accepted', '')
             theirs = complaint(rig.kubectl, *safe)
             return Line(file, words, 'apart', f'kubectl: {theirs}') if theirs else Line(file, words, 'lacking', ours)
 
         yield judge
+
+
+def _with_known_type(words: list[str], custom: str) -> list[str]:
+    """Put Deployments in the place of a custom resource, whose absence would hide what is wrong with the rest."""
+    pattern = re.compile(rf'(?i)(^|,){re.escape(custom)}(\.[\w.-]+)?(?=$|[,/])')
+    at = next((at for at, word in enumerate(words) if pattern.search(word)), None)
+    return words if at is None else [*words[:at], pattern.sub(r'\1deployments', words[at]), *words[at + 1 :]]
 
 
 @contextlib.contextmanager

@@ -19,8 +19,8 @@ VERBS = frozenset(
     )
 )  # fmt: skip
 """kubectl's verbs. No other is run: kubectl would look for a plugin, and `kctl` might start a cluster."""
-_ONLY_PARSED = {'proxy', 'kustomize'}
-"""These verbs listen or download without asking the server, so they get `--help`."""
+_NEVER_RUN = {'proxy', 'kustomize'}
+"""These verbs listen or download without asking the server, so only their help is asked for."""
 _SWITCHES = {
     *('--insecure-skip-tls-verify', '--disable-compression', '--match-server-version', '--warnings-as-errors'),
     *('--help', '-h'),
@@ -61,9 +61,11 @@ def write_files(folder: Path) -> Path:
 
 def verb_of(words: list[str]) -> str:
     """The first word that is neither a flag nor a flag's value. Empty if that is unknown or there is none."""
-    for before, word in zip(['', *words], words, strict=False):
-        is_value = re.fullmatch(r'--[^=]+|-\w', before) and before not in _SWITCHES
-        if not (is_value or word.startswith('-') or word == UNKNOWN):
+    rest = iter(words)
+    for word in rest:
+        if re.fullmatch(r'--[^=]+|-\w', word) and word not in _SWITCHES:
+            next(rest, '')
+        elif not (word.startswith('-') or word == UNKNOWN):
             return '' if UNKNOWN in word else word
     return ''
 
@@ -71,6 +73,8 @@ def verb_of(words: list[str]) -> str:
 def confined(words: list[str], server: str, kubeconfig: str) -> list[str]:
     """The line with our own places, and with guesses for its unknown values. Its verb must be one of VERBS."""
     verb = verb_of(words)
+    if verb in _NEVER_RUN:
+        return [verb, '--help']
     places = {**_PLACES, '--kubeconfig': kubeconfig, **dict.fromkeys(('--server', '-s', '--proxy-url'), server)}
     switches = 'AQRahipqtw'
     if verb == 'logs':
@@ -94,8 +98,9 @@ def confined(words: list[str], server: str, kubeconfig: str) -> list[str]:
         if not (short[3] if short else equals) and rest:
             value = rest.popleft()
         place = f'key{len(safe)}={places[name]}' if name == '--from-file' else places[name]  # keys must differ
-        safe.append(f'{name}={value if value == "-" else place}')
-    return ['--help=true', *safe] if verb in _ONLY_PARSED else safe
+        is_standard_input = value == '-' and name in {'-f', '--filename'}
+        safe.append(f'{name}={value if is_standard_input else place}')
+    return safe
 
 
 def _without_paths(word: str, verb: str) -> str:

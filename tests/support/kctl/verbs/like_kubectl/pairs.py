@@ -1,4 +1,7 @@
-"""Generated pairs of manifests: what a user applies first, and the edited file that is applied next."""
+"""Generated pairs of manifests: what a user applies first, and the edited file that is applied next.
+
+Between the two, a third writer patches half of the objects.
+"""
 
 from __future__ import annotations
 
@@ -12,16 +15,17 @@ from kcore.meta.objects import Obj
 class Choices:
     """Random choices that are made twice. The second time most of them are repeated, as in an edited file."""
 
-    def __init__(self, seed: str, edit_share: float) -> None:
+    def __init__(self, seed: str, edit_share: float, editor: str = '') -> None:
         self._seed = seed
+        self._editor = editor
         self._edit_share = edit_share
 
     def unedited(self) -> Choices:
         return Choices(self._seed, 0)
 
     def at(self, place: str) -> random.Random:
-        is_edited = random.Random(f'{self._seed} edit {place}').random() < self._edit_share
-        return random.Random(f'{self._seed} {is_edited} {place}')
+        is_edited = random.Random(f'{self._seed} edit{self._editor} {place}').random() < self._edit_share
+        return random.Random(f'{self._seed} {is_edited} {self._editor if is_edited else ""} {place}')
 
     def one(self, place: str, *values: Any) -> Any:
         return self.at(place).choice(values)
@@ -42,9 +46,9 @@ class Choices:
 def _variables(c: Choices, place: str) -> list[Obj]:
     source = {'valueFrom': {'fieldRef': {'fieldPath': 'metadata.name'}}}
     names = c.some(place, 'ABC')
-    # A repeated name keeps its place and its values. kubectl itself garbles most edits of such a list.
-    if c.unedited().one(f'{place}.repeats', *[False] * 5, True):
-        return [{'name': 'A', 'value': '1'}, {'name': 'B', 'value': '$(A)'}, {'name': 'A', 'value': '2'}]
+    if c.unedited().one(f'{place}.repeats', *[False] * 7, True):
+        repeating = [('A', c.one(f'{place}.first', '1', '3')), ('B', '$(A)'), ('A', c.one(f'{place}.last', '2', '4'))]
+        return [{'name': name, 'value': value} for name, value in c.some(f'{place}.kept', repeating, 2)]
     return [{'name': name, **c.one(f'{place}.{name}', {'value': '1'}, {'value': '2'}, {}, source)} for name in names]
 
 
@@ -90,7 +94,8 @@ def _service(c: Choices) -> Obj:
         for port in c.some('ports', (80, 81, 82), 1)
     ]
     if c.unedited().one('dns', False, True):
-        ports += [{'name': protocol.lower(), 'port': 53, 'protocol': protocol} for protocol in ('UDP', 'TCP')]
+        protocols = c.some('protocols', ('UDP', 'TCP'), 1)
+        ports += [{'name': protocol.lower(), 'port': 53, 'protocol': protocol} for protocol in protocols]
     spec = {'clusterIP': 'None', 'ports': ports, **c.fields('spec', selector=c.labels('selector'))}
     return {'apiVersion': 'v1', 'kind': 'Service', 'spec': spec}
 
@@ -118,11 +123,18 @@ def _widget(c: Choices) -> Obj:
 KINDS: tuple[Callable[[Choices], Obj], ...] = (_deployment, _deployment, _service, _budget, _widget)
 
 
-def pair(seed: int) -> tuple[Obj, Obj]:
-    def manifest(edit_share: float) -> Obj:
-        c = Choices(str(seed), edit_share)
-        finalizers = [f'example.com/{name}' for name in c.some('finalizers', 'abc')]
-        optional = c.fields('metadata', labels=c.labels('labels'), annotations=c.labels('notes'), finalizers=finalizers)
-        return KINDS[seed % len(KINDS)](c) | {'metadata': {'name': f'o{seed}', **optional}}
+def _manifest(seed: int, edit_share: float, editor: str = '') -> Obj:
+    c = Choices(str(seed), edit_share, editor)
+    finalizers = [f'example.com/{name}' for name in c.some('finalizers', 'abc')]
+    optional = c.fields('metadata', labels=c.labels('labels'), annotations=c.labels('notes'), finalizers=finalizers)
+    return KINDS[seed % len(KINDS)](c) | {'metadata': {'name': f'o{seed}', **optional}}
 
-    return manifest(0), manifest(random.Random(seed).choice((0, 0.1, 0.3, 0.6)))
+
+def pair(seed: int) -> tuple[Obj, Obj]:
+    return _manifest(seed, 0), _manifest(seed, random.Random(seed).choice((0, 0.1, 0.3, 0.6)))
+
+
+def patch_between(seed: int) -> Obj | None:
+    """What a third writer sends between the two manifests: its own edit of the first one, as a patch."""
+    edit_share = random.Random(f'{seed} third').choice((0, 0, 0.2, 0.6))
+    return _manifest(seed, edit_share, 'third') if edit_share else None

@@ -11,7 +11,8 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, redirect_stderr, redirect_stdout
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -43,6 +44,7 @@ VARYING = [
     (r'\b(\d{1,3}\.){3}\d{1,3}\b(:\d{4,5})? *', 'ADDRESS '),
     (r'[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}', 'UID'),
     (r'(resourceVersion\\?"?: ?\\?"|Resource Version: +|/resourceVersion", "value": ")\d+', r'\1N'),
+    (r'(nodePort"?: ?"?)3\d{4}', r'\g<1>30000'),
     (r'20\d\d-\d\d-\d\dT[\d:.]+(Z|[-+][\d:]{5})|\w{3}, \d\d \w{3} 20\d\d [\d:]+ \+0000', 'TIME'),
     (r'(?m)(?<=  )(AGE|CLUSTER-IP|\d+m(\d+s)?|\d+s|\d+Mi|\d+%)(  +|$)', 'MEASURE  '),
 ]
@@ -84,6 +86,8 @@ class Outcome:
     code: list[int]
     out: list[str]
     err: list[str]
+    written: str = field(default='', compare=False)
+    """The namespace, if the row may have changed it. No other row gets it then."""
 
 
 def kubectl(args: list[str], stdin: bytes, env: dict[str, str]) -> tuple[int, bytes, bytes]:
@@ -140,14 +144,9 @@ class Lane:
         self._running.close()
 
     def run(self, program: Program, row: Row) -> Outcome:
-        namespace = self._untouched.get(row.state) or self.prepare(row.state)
+        namespace = self.untouched(row.state)
         env = environment(self._home, self._files, self._relay.url, namespace)
-
-        def plain(text: str) -> str:
-            for pattern, name in ((namespace, '$NS'), *VARYING):
-                text = re.sub(pattern, name, text)
-            return text
-
+        plain = partial(_plain, namespace)
         outcome = Outcome([], [], [], [])
         for words in row.steps:
             args, stdin = (words[:-2], (self._files / words[-1]).read_bytes()) if '<' in words else (words, b'')
@@ -164,7 +163,21 @@ class Lane:
             outcome.err.append(plain(err.decode()))
             if row.state != 'live' and any(r.method != 'GET' and ('dryRun', 'All') not in r.query for r in sent):
                 self._untouched.pop(row.state, None)
+                outcome.written = namespace
         return outcome
+
+    def objects(self, namespace: str, collection: str) -> list[Obj]:
+        """What a collection holds for a namespace of `prepare`, which `$NS` stands for in its path."""
+        items = self._http.get(collection.replace('$NS', namespace))['items']
+        ours = [obj for obj in items if '$NS' in collection or obj['metadata']['name'].startswith(namespace)]
+        for obj in ours:
+            obj['metadata'].pop('managedFields', None)
+        plain: list[Obj] = json.loads(_plain(namespace, json.dumps(ours)))
+        return plain
+
+    def untouched(self, state: str) -> str:
+        """A namespace that holds a state as it was made."""
+        return self._untouched.get(state) or self.prepare(state)
 
     def prepare(self, state: str) -> str:
         """A new namespace with the objects of a state. The first one owns those that have an owner."""
@@ -190,6 +203,13 @@ class Lane:
 
 _STATES = {name: json.dumps(objects) for name, objects in goyaml.load(STATES).items()}
 _STATES['many'] = json.dumps([files.as_json(f'c{number}') for number in range(PAGE + 1)])
+
+
+def _plain(namespace: str, text: str) -> str:
+    """A text without what differs from run to run."""
+    for pattern, name in ((namespace, '$NS'), *VARYING):
+        text = re.sub(pattern, name, text)
+    return text
 
 
 def _counts(request: Request, args: list[str]) -> bool:

@@ -1,0 +1,99 @@
+"""Compares what kubectl and `kctl` do with the rows of table.txt, and with generated command lines."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+from kclient.blocking.errors import Lacking
+from scripts.comparison.kctl.differences import Difference, compared, looked_up
+from scripts.comparison.kctl.stage import Stage
+from scripts.comparison.kctl.variations import Variation
+from scripts.comparison.shrink import shrink
+from tests.support.kctl.verbs.like_kubectl.rig import Outcome, Row
+
+ASPECTS = ('requests', 'code', 'out', 'err')
+LACKS = 'It refuses what it lacks'
+_COLLECTION = re.compile(r'/(api|apis/(?!auth)[^/]+)/[^/]+/(namespaces/\$NS/(?=\w))?[^/]+')
+"""The start of a path that names stored objects. The groups of authentication and authorization store none."""
+
+
+def of_row(stage: Stage, row: Row) -> Difference | None:
+    """Compare everything of a row of table.txt, apart from what its mark excepts. An unneeded mark is a difference."""
+    theirs, ours = stage.run(row)
+    excepted = {'err'} if 'says' in row.differs else row.differs
+    differing = {aspect for aspect in ASPECTS if getattr(theirs, aspect) != getattr(ours, aspect)}
+    if row.differs & {'refused', 'lacks'}:
+        code = Lacking.EXIT_CODE if 'lacks' in row.differs else 1
+        is_as_marked = bool(differing) and _refuses(ours, code)
+    elif 'says' in row.differs:
+        is_as_marked = differing == excepted and row.reason in ours.err[-1] and bool(theirs.err[-1])
+    else:
+        is_as_marked = differing == excepted
+    if is_as_marked and not _crashed(ours):
+        return None
+    text = compared(*({aspect: getattr(side, aspect) for aspect in ASPECTS} for side in (theirs, ours)))
+    return Difference(f'[{row.state}] {row.line}\n{text or "the mark is out of date"}')
+
+
+def of_variations(stage: Stage, variations: Sequence[Variation]) -> list[Difference]:
+    """Compare the exit codes, the standard output and the objects. A line that differs loses its needless flags."""
+    stage.begin(variation.row for variation in variations)
+    found = [(variation, _of_generated(stage, variation.row)) for variation in variations]
+    return [one if one.row else _smallest(stage, variation, one) for variation, one in found if one]
+
+
+def _smallest(stage: Stage, variation: Variation, difference: Difference) -> Difference:
+    found = [difference]
+
+    def differs(flags: list[str]) -> bool:
+        one = _of_generated(stage, replace(variation, loose=tuple(flags)).row)
+        if one and not one.row:
+            found.append(one)
+        return found[-1] is one
+
+    shrink([*variation.loose], differs)
+    return Difference(f'seed {variation.seed}: {found[-1].text}')
+
+
+def _of_generated(stage: Stage, row: Row) -> Difference | None:
+    theirs, ours = stage.run(row)
+    title = f'[{row.state}] {row.line}'
+    if _refuses(ours, Lacking.EXIT_CODE):
+        return Difference(title, LACKS)
+    writes = [r.path for side in (theirs, ours) for step in side.requests for r in step if r.method != 'GET']
+    collections = {found[0] for path in writes if (found := _COLLECTION.match(path))}
+
+    def result(side: Outcome) -> dict[str, Any]:
+        parsed = {'code': side.code, 'out': _parsed_output(row, side)}
+        if not (theirs.written or ours.written):
+            return parsed
+        namespace = side.written or stage.ours.untouched(row.state)
+        return parsed | {path: stage.ours.objects(namespace, path) for path in sorted(collections)}
+
+    text = compared(result(theirs), result(ours))
+    if not (text or _crashed(ours)):
+        return None
+    return looked_up(f'{title}\n{text}\nkubectl says: {theirs.err[-1]!r:.300}\nkctl says: {ours.err[-1]!r:.300}')
+
+
+def _parsed_output(row: Row, outcome: Outcome) -> list[str]:
+    """The output as far as a script can rely on it. `describe` prints prose, and some lines come in any order."""
+    words = row.steps[-1]
+    if 'describe' in words:
+        return outcome.out[:-1]
+    if {'--list', 'top'} & {*words}:
+        return [*outcome.out[:-1], *sorted(outcome.out[-1].splitlines())]
+    return outcome.out
+
+
+def _refuses(ours: Outcome, code: int) -> bool:
+    """Whether the last step ends with an error and this code, and has neither printed nor written anything."""
+    has_written = any(request.method != 'GET' for request in ours.requests[-1])
+    return ours.code[-1] == code and ours.err[-1].startswith('error: ') and not (ours.out[-1] or has_written)
+
+
+def _crashed(ours: Outcome) -> bool:
+    return 'KCTL_TRACEBACK' in ''.join(ours.err)
