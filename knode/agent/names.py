@@ -134,7 +134,7 @@ class NameService:
     def _servers_of_machine(self) -> list[str]:
         disk = self._env.disk
         text = disk.read(RESOLVER).decode(errors='replace') if disk.exists(RESOLVER) else ''
-        return [s for s in etc.parse(text)[0] if s != self._config.cluster_dns]
+        return [s for s in etc.parse(text).addresses if s != self._config.cluster_dns]
 
     async def _connect(self, host: str, port: int, kind: socket.SocketKind) -> socket.socket:
         """Connect to the server of a stub domain. The machine may reach neither a ClusterIP nor port 53 of a pod."""

@@ -36,11 +36,23 @@ class Names:
             notes.append(NO_CLUSTER_DNS)
         if isolates:
             taken = {m.target.rstrip('/') for m in spec.mounts}
-            files = [m for m in self._files(state, cluster_dns, spec) if m.target not in taken]
+            resolver, omissions = self._resolver(state, cluster_dns, spec)
+            notes += [Note('DNSConfigForming', text) for text in omissions]
+            files = [m for m in self._files(state, resolver, spec) if m.target not in taken]
             spec = replace(spec, mounts=(*spec.mounts, *files))
         return spec, notes
 
-    def _files(self, state: PodState, cluster_dns: str, spec: ContainerSpec) -> Iterator[Mount]:
+    def _resolver(self, state: PodState, cluster_dns: str, spec: ContainerSpec) -> tuple[str | None, list[str]]:
+        """The container's resolv.conf, and what that omits. None for a host program that keeps the machine's file."""
+        of_machine = etc.parse(self._of_machine('resolv.conf'))
+        inherited = etc.without_local_servers(of_machine, cluster_dns) if state.own_network else of_machine
+        wanted = etc.resolver(state.pod, inherited, cluster_dns, self._host.cluster_domain)
+        if spec.root is None and wanted == of_machine:
+            return None, []
+        applied = etc.within_limits(wanted)
+        return applied.text, list(etc.omissions(wanted, applied))
+
+    def _files(self, state: PodState, resolver: str | None, spec: ContainerSpec) -> Iterator[Mount]:
         """Write the container's files for name resolution.
 
         They are written anew for each container, as upstream does.
@@ -50,10 +62,7 @@ class Names:
         addresses = self._host.pod_ips(state.address)
         hosts = etc.hosts(state.pod, addresses, self._of_machine('hosts'), own_network=state.own_network, domain=domain)
         contents = {'hosts': hosts}
-        of_machine = self._of_machine('resolv.conf')
-        inherited = etc.without_local_servers(of_machine, cluster_dns) if state.own_network else of_machine
-        resolver = etc.resolver(state.pod, inherited, cluster_dns, domain) or inherited
-        if own_root or resolver != of_machine:
+        if resolver is not None:
             contents['resolv.conf'] = resolver
         if own_root:
             hostname = etc.hostname(state.pod, own_network=state.own_network, domain=domain)

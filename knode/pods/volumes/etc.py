@@ -5,15 +5,20 @@ Source: pkg/kubelet/kubelet_pods.go (managedHostsFileContent), pkg/kubelet/netwo
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 
 from kcore.contracts.clusterdns import DOMAIN
+from kcore.ip import IPV4, parse_ip
 from kcore.meta.objects import Obj
 
 HOSTNAME_CHARS_MAX = 63
 SERVERS_MAX = 3
 SEARCHES_MAX = 32
 """The most name servers and search domains that resolvers read. The rest is left out."""
+DOMAIN_CHARS_MAX = 253
+SEARCH_CHARS_MAX = 2048
+"""The longest search domain, and the longest list of them."""
 NDOTS = {'ndots': '5'}
 MANAGED = '# Kubernetes-managed hosts file'
 LOCAL = (
@@ -68,59 +73,100 @@ def asks_cluster(pod: Obj) -> bool:
     return policy == 'ClusterFirstWithHostNet' or (policy == 'ClusterFirst' and not pod['spec'].get('hostNetwork'))
 
 
-def resolver(pod: Obj, of_machine: str, cluster: str = '', domain: str = DOMAIN) -> str:
-    """A pod's resolv.conf; empty if it uses the machine's.
+@dataclass(frozen=True, slots=True)
+class Resolver:
+    """The settings in a resolv.conf."""
 
-    cluster: the address of the cluster's name server. If it is empty, the policies that use it mean Default.
-    """
-    spec = pod['spec']
-    wanted = spec.get('dnsConfig') or {}
-    alone = spec.get('dnsPolicy') == 'None'
-    first = bool(cluster) and asks_cluster(pod)
-    if not (wanted or alone or first):
-        return ''
-    servers, searches, options = parse('' if alone else of_machine)
-    if first:
-        domains = [f'{pod["metadata"]["namespace"]}.svc.{domain}', f'svc.{domain}', domain]
-        servers = [cluster]
-        searches = [*domains, *(s for s in searches if s not in domains)]
-        options = dict(NDOTS)
-    servers += [s for s in wanted.get('nameservers') or () if s not in servers]
-    searches += [s for s in wanted.get('searches') or () if s not in searches]
-    options |= {o['name']: o.get('value') for o in wanted.get('options') or ()}
-    return ''.join(f'{line}\n' for line in _written(servers[:SERVERS_MAX], searches[:SEARCHES_MAX], options))
+    servers: tuple[str, ...] = ()
+    searches: tuple[str, ...] = ()
+    options: Mapping[str, str] = field(default_factory=dict)
+    """The options by name. The value of a switch is empty."""
 
+    @property
+    def addresses(self) -> list[str]:
+        """The servers that are IP addresses, of which those of IPv6 may name an interface. Resolvers skip the rest."""
+        return [server for server in self.servers if IPV4.is_address(server) or _is_ipv6(server)]
 
-def without_local_servers(text: str, instead: str) -> str:
-    """A resolv.conf for a pod with its own network, which reaches neither the machine's stub resolver nor IPv6."""
-    servers, searches, options = parse(text)
-    reached = [s for s in servers if not s.startswith(('127.', '169.254.')) and ':' not in s]
-    if ':' in instead:  # the pod may have no IPv4
-        reached = []
-    if reached == servers or not instead:
-        return text
-    return ''.join(f'{line}\n' for line in _written(reached or [instead], searches, options))
+    @property
+    def text(self) -> str:
+        lines = [f'search {" ".join(self.searches)}'] if self.searches else []
+        lines += [f'nameserver {server}' for server in self.servers]
+        if self.options:
+            lines.append('options ' + ' '.join(f'{k}:{v}' if v else k for k, v in self.options.items()))
+        return ''.join(f'{line}\n' for line in lines)
 
 
-def _written(servers: list[str], searches: list[str], options: dict[str, str | None]) -> Iterator[str]:
-    if searches:
-        yield f'search {" ".join(searches)}'
-    yield from (f'nameserver {s}' for s in servers)
-    if options:
-        yield 'options ' + ' '.join(k if v is None else f'{k}:{v}' for k, v in options.items())
+def _is_ipv6(server: str) -> bool:
+    address, _, interface = server.partition('%')
+    return ':' in address and parse_ip(address) is not None and '#' not in interface
 
 
-def parse(text: str) -> tuple[list[str], list[str], dict[str, str | None]]:
-    """(name servers, search domains, options) of a resolv.conf."""
+def parse(text: str) -> Resolver:
+    """Read the machine's resolv.conf as a kubelet does, which ignores `domain` and `sortlist`."""
     servers: list[str] = []
     searches: list[str] = []
-    options: dict[str, str | None] = {}
+    options: dict[str, str] = {}
     for line in text.splitlines():
         word, *rest = line.split() or ['']
         if word == 'nameserver':
             servers += rest[:1]
-        elif word in {'search', 'domain'}:
-            searches = rest
+        elif word == 'search':
+            # With the root among the domains, musl resolves no full name.
+            searches = [domain.removesuffix('.') for domain in rest if domain != '.']
         elif word == 'options':
-            options |= {k: v or None for k, _, v in (o.partition(':') for o in rest)}
-    return servers, searches, options
+            options |= {name: value for name, _, value in (option.partition(':') for option in rest)}
+    return Resolver(_unique(servers), _unique(searches), options)
+
+
+def resolver(pod: Obj, of_machine: Resolver, cluster: str = '', domain: str = DOMAIN) -> Resolver:
+    """The settings that a pod asks for, before `within_limits`.
+
+    cluster: the address of the cluster's name server. If it is empty, the policies that use it mean Default.
+    """
+    spec = pod['spec']
+    base = Resolver() if spec.get('dnsPolicy') == 'None' else of_machine
+    if cluster and asks_cluster(pod):
+        domains = f'{pod["metadata"]["namespace"]}.svc.{domain}', f'svc.{domain}', domain
+        base = Resolver((cluster,), (*domains, *base.searches), NDOTS)
+    wanted = spec.get('dnsConfig') or {}
+    return Resolver(
+        _unique([*base.servers, *(wanted.get('nameservers') or ())]),
+        _unique([*base.searches, *(wanted.get('searches') or ())]),
+        {**base.options, **{option['name']: option.get('value') or '' for option in wanted.get('options') or ()}},
+    )
+
+
+def within_limits(wanted: Resolver) -> Resolver:
+    """The settings without the servers and search domains that exceed the limits of resolvers."""
+    searches = [domain for domain in wanted.searches[:SEARCHES_MAX] if len(domain) <= DOMAIN_CHARS_MAX]
+    while len(' '.join(searches)) > SEARCH_CHARS_MAX:
+        searches.pop()
+    return replace(wanted, servers=wanted.servers[:SERVERS_MAX], searches=tuple(searches))
+
+
+def omissions(wanted: Resolver, applied: Resolver) -> Iterator[str]:
+    """The messages of a kubelet about what `within_limits` has left out."""
+    if applied.servers != wanted.servers:
+        yield (
+            'Nameserver limits were exceeded, some nameservers have been omitted, '
+            f'the applied nameserver line is: {" ".join(applied.servers)}'
+        )
+    if applied.searches != wanted.searches:
+        yield (
+            'Search Line limits were exceeded, some search paths have been omitted, '
+            f'the applied search line is: {" ".join(applied.searches)}'
+        )
+
+
+def without_local_servers(of_machine: Resolver, instead: str) -> Resolver:
+    """The settings for a pod with its own network, which reaches neither the machine's stub resolver nor IPv6."""
+    if not instead:
+        return of_machine
+    reached = [s for s in of_machine.servers if IPV4.is_address(s) and not s.startswith(('0.', '127.', '169.254.'))]
+    if ':' in instead:  # the pod may have no IPv4
+        reached = []
+    return replace(of_machine, servers=tuple(reached) or (instead,))
+
+
+def _unique(texts: Iterable[str]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(texts))

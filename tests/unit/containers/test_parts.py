@@ -11,7 +11,6 @@ from kcore.tracing.syscalls import TABLE
 from knode.node.errors import RunError, ShimError
 from knode.pods import isolation, security
 from knode.pods.steps.image import signal_number
-from knode.pods.volumes.etc import without_local_servers
 from knode.runtime import shim_v1
 from knode.runtime.driver import ContainerSpec, Root
 from knode.runtime.shim import accounts, seccomp_profile
@@ -61,11 +60,6 @@ def test_programs_of_the_machine_use_its_network_unless_the_pod_or_the_node_asks
     assert not own(pod('nginx', network='host'), 'auto')
     with pytest.raises(ShimError, match='must be "own", "host" or "auto"'):
         own(pod('nginx', network='yes'), 'auto')
-
-
-def test_the_stub_resolver_of_the_machine_is_replaced_by_the_clusters():
-    found = without_local_servers('nameserver 127.0.0.53\nsearch lan\n', '127.96.0.10')
-    assert found == 'search lan\nnameserver 127.96.0.10\n'
 
 
 def test_a_shim_of_the_first_release_is_never_given_an_image():

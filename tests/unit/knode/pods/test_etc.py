@@ -49,14 +49,16 @@ def test_a_pod_has_its_own_host_name(make_pod, spec, name):
     assert etc.hostname(make_pod(**spec)) == name
 
 
-OF_MACHINE = '# comment\nnameserver 9.9.9.9\nsearch home\noptions ndots:1 rotate\n'
+INHERITED = 'search home\nnameserver 9.9.9.9\noptions ndots:1 rotate\n'
+OF_MACHINE = etc.parse(INHERITED)
 
 
 @pytest.mark.parametrize(
     ('spec', 'text'),
     [
-        ({}, ''),
-        ({'dnsPolicy': 'ClusterFirst'}, ''),
+        ({}, INHERITED),
+        ({'dnsPolicy': 'ClusterFirst'}, INHERITED),
+        ({'dnsConfig': {'options': [{'name': 'rotate', 'value': ''}]}}, INHERITED),
         (
             {'dnsPolicy': 'None', 'dnsConfig': {'nameservers': ['1.1.1.1'], 'searches': ['a.b']}},
             'search a.b\nnameserver 1.1.1.1\n',
@@ -75,7 +77,7 @@ OF_MACHINE = '# comment\nnameserver 9.9.9.9\nsearch home\noptions ndots:1 rotate
     ],
 )
 def test_a_pod_configures_its_resolver(make_pod, spec, text):
-    assert etc.resolver(make_pod(**spec), OF_MACHINE) == text
+    assert etc.resolver(make_pod(**spec), OF_MACHINE).text == text
 
 
 CLUSTER = 'nameserver 127.96.0.10\n'
@@ -86,9 +88,9 @@ DOMAINS = 'search default.svc.cluster.local svc.cluster.local cluster.local'
     ('spec', 'text'),
     [
         ({}, f'{DOMAINS} home\n{CLUSTER}options ndots:5\n'),
-        ({'dnsPolicy': 'ClusterFirst', 'hostNetwork': True}, ''),
+        ({'dnsPolicy': 'ClusterFirst', 'hostNetwork': True}, INHERITED),
         ({'dnsPolicy': 'ClusterFirstWithHostNet', 'hostNetwork': True}, f'{DOMAINS} home\n{CLUSTER}options ndots:5\n'),
-        ({'dnsPolicy': 'Default'}, ''),
+        ({'dnsPolicy': 'Default'}, INHERITED),
         ({'dnsPolicy': 'None', 'dnsConfig': {'nameservers': ['1.1.1.1']}}, 'nameserver 1.1.1.1\n'),
         ({'dnsConfig': {'nameservers': ['1.1.1.1', '2.2.2.2', '3.3.3.3'], 'searches': ['work', 'cluster.local'],
                         'options': [{'name': 'ndots', 'value': '2'}, {'name': 'edns0'}]}},
@@ -96,4 +98,46 @@ DOMAINS = 'search default.svc.cluster.local svc.cluster.local cluster.local'
     ],
 )  # fmt: skip
 def test_dns_policies_use_the_clusters_name_server_and_search_domains_if_it_has_one(make_pod, spec, text):
-    assert etc.resolver(make_pod(**spec), OF_MACHINE, '127.96.0.10') == text
+    assert etc.within_limits(etc.resolver(make_pod(**spec), OF_MACHINE, '127.96.0.10')).text == text
+
+
+@pytest.mark.parametrize(
+    ('of_machine', 'inherited'),
+    [
+        ('search .', ''),
+        ('search a.test. . b.test a.test', 'search a.test b.test\n'),
+        ('search a.test\ndomain b.test\nsortlist 10.0.0.0', 'search a.test\n'),
+        ('search a.test\nsearch\tb.test', 'search b.test\n'),
+        ('# search a\r\n; search b\r\n nameserver 1.1.1.1 # mine\r\nnameserver\r\n', 'nameserver 1.1.1.1\n'),
+        ('options ndots:1 edns0\noptions ndots:2', 'options ndots:2 edns0\n'),
+    ],
+)
+def test_the_machines_settings_are_read_as_a_kubelet_reads_them(make_pod, of_machine, inherited):
+    assert etc.resolver(make_pod(dnsPolicy='Default'), etc.parse(of_machine)).text == inherited
+
+
+def test_only_servers_that_are_addresses_get_forwarded_queries():
+    servers = ['1.1.1.1#one.test', 'dns.test', '1.1.1.1:53', 'fe80::1%a#b', 'fe80::1%eth0', '::1', '1.1.1.1']
+    assert etc.parse(''.join(f'nameserver {server}\n' for server in servers)).addresses == servers[-3:]
+
+
+@pytest.mark.parametrize(
+    ('searches', 'kept'),
+    [
+        ([f'd{n}' for n in range(33)], slice(32)),
+        (['x' * 254, 'y' * 253], slice(1, None)),
+        ([f'{n:0100}' for n in range(21)], slice(20)),
+    ],
+)
+def test_search_domains_beyond_the_limits_are_left_out_and_reported(searches, kept):
+    wanted = etc.Resolver(searches=tuple(searches))
+    applied = etc.within_limits(wanted)
+    assert list(applied.searches) == searches[kept]
+    [message] = etc.omissions(wanted, applied)
+    assert message.endswith(f'the applied search line is: {" ".join(searches[kept])}')
+
+
+@pytest.mark.parametrize('server', ['127.0.0.53', '0.0.0.0', 'fe80::1%eth0', ''])
+def test_a_server_that_a_pod_cannot_reach_is_replaced_by_the_clusters(server):
+    found = etc.without_local_servers(etc.parse(f'nameserver {server}\nsearch lan\n'), '127.96.0.10')
+    assert found.text == 'search lan\nnameserver 127.96.0.10\n'

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -15,7 +16,7 @@ from knode.pods.steps.step import Container
 from knode.pods.steps.volumes import sub_path
 from knode.pods.volumes.types.empty_dir import in_memory
 from knode.pods.volumes.types.table import TYPES
-from knode.runtime.driver import Capabilities, ContainerSpec
+from knode.runtime.driver import Capabilities, ContainerSpec, Root
 from tests.support.knode.pods.volumes.fixtures import content, mounted
 from tests.support.paths import ROOT
 
@@ -166,6 +167,23 @@ async def test_the_name_server_is_in_the_environment_where_resolv_conf_cannot_na
     assert [n.reason for n in notes] == (['MissingClusterDNS'] if told else [])
     assert made.env.get('KUBELING_NAMESERVER', '') == told
     assert any(m.target == '/etc/resolv.conf' for m in made.mounts) == (isolates and bool(cluster_dns))
+
+
+async def test_a_container_never_gets_a_plain_copy_of_the_machines_resolv_conf(
+    env, make_pod, make_state, tmp_path, monkeypatch
+):
+    servers = [f'nameserver 10.0.0.{n}\n' for n in range(1, 5)]
+    monkeypatch.setattr(Names, '_of_machine', lambda self, name: ''.join(['search .\n', *servers]))
+    host = SimpleNamespace(env=env, memory=Memory(), cluster_dns='', name_server='', cluster_domain='cluster.local')
+    host.pod_ips = lambda address: (address,)
+    state = make_state(make_pod(dnsPolicy='Default'), can=Capabilities(isolates_fs=True))
+    state.paths.root.mkdir(parents=True)
+    spec = ContainerSpec('i', 'c', 0, ['true'], {}, '/', str(tmp_path / 'l'), root=Root(['/layer'], '/upper', '/work'))
+    made, [note] = await Names(host)(state, Container({'name': 'c'}, 'main', Image('x', 'x')), spec)
+    [file] = [Path(mount.source) for mount in made.mounts if mount.target == '/etc/resolv.conf']
+    assert file.read_text() == ''.join(servers[:3])
+    assert note.reason == 'DNSConfigForming'
+    assert note.message.endswith('the applied nameserver line is: 10.0.0.1 10.0.0.2 10.0.0.3')
 
 
 async def test_a_pod_cannot_exceed_the_size_limit_by_repeating_one_key(volumes, make_pod, monkeypatch):
