@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 import dns.exception
@@ -59,59 +59,73 @@ def parse(data: bytes) -> Query | bytes | None:
 
 
 def failure(message: dns.message.Message, code: dns.rcode.Rcode = dns.rcode.SERVFAIL) -> bytes:
-    response = dns.message.make_response(message, recursion_available=True)
+    response = _response(message)
     response.set_rcode(code)
     return response.to_wire()
 
 
 def build(query: Query, answer: Answer, authority: Record, bytes_max: int) -> bytes:
-    """Encode a response, truncated beyond `bytes_max`. dnspython shuffles the addresses, which spreads clients."""
-    response = dns.message.make_response(query.message, recursion_available=True)
-    response.flags |= dns.flags.AA
+    """Encode a response. If it exceeds `bytes_max`, it has the flag TC and the first records that fit."""
+    response = _response(query.message)
+    response.flags |= dns.flags.AA | (dns.flags.TC if answer.is_truncated else 0)
     response.set_rcode(dns.rcode.from_text(answer.code))
-    if len(answer.records) * RECORD_BYTES_MIN > bytes_max:
-        response.flags |= dns.flags.TC
-    else:
-        response.answer = _sets(answer.records)
-        response.additional = _sets(answer.extra)
-        response.authority = [] if answer.records else _sets([authority])
-    return wire(response, bytes_max)
+    too_many = bytes_max // RECORD_BYTES_MIN + 1  # encoding the rest would be wasted
+    response.answer = _sets(answer.records[:too_many])
+    response.additional = _sets(answer.extra[: too_many - len(response.answer)])
+    response.authority = [] if answer.records else _sets([authority])
+    return _wire(response, bytes_max)
 
 
-def _sets(records: Iterable[Record]) -> list[dns.rrset.RRset]:
-    grouped: dict[tuple[str, str], list[str]] = {}
-    for record in records:
-        grouped.setdefault((record.name, record.type), []).append(record.data)
-    return [dns.rrset.from_text_list(f'{name}.', TTL_S, 'IN', kind, data) for (name, kind), data in grouped.items()]
+def fitted(query: Query, data: bytes, bytes_max: int) -> bytes:
+    """Another server's response, compressed and truncated if that server has ignored the client's limit."""
+    if len(data) <= bytes_max:
+        return data
+    try:
+        found = dns.message.from_wire(data, one_rr_per_rrset=True)
+    except dns.exception.DNSException:
+        return failure(query.message)
+    response = _response(query.message)
+    response.flags = found.flags
+    response.sections[1:] = found.sections[1:]
+    return _wire(response, bytes_max)
 
 
-def wire(response: dns.message.Message, bytes_max: int) -> bytes:
+def _response(query: dns.message.Message) -> dns.message.Message:
+    """An empty response. It gets no padding, which could exceed the client's limit."""
+    return dns.message.make_response(query, recursion_available=True, pad=0)
+
+
+def _sets(records: Sequence[Record]) -> list[dns.rrset.RRset]:
+    """One set for each record, because dnspython truncates only between sets."""
+    return [dns.rrset.from_text(f'{record.name}.', TTL_S, 'IN', record.type, record.data) for record in records]
+
+
+def _wire(response: dns.message.Message, bytes_max: int) -> bytes:
     try:
         return response.to_wire(max_size=bytes_max)
     except dns.exception.TooBig:
-        response.flags |= dns.flags.TC
-        response.answer.clear()
-        response.additional.clear()
-        response.authority.clear()
-        return response.to_wire(max_size=bytes_max)
+        response.flags |= dns.flags.TC  # as in CoreDNS, also if only additional records are lost
+        return response.to_wire(max_size=bytes_max, prefer_truncation=True)
 
 
-def question(name: str, kind: str) -> bytes:
-    """Encode a query of our own, to resolve the target of a CNAME."""
-    return dns.message.make_query(f'{name}.', kind).to_wire()
+def question(name: str, kind: str, bytes_max: int = UDP_BYTES) -> bytes:
+    """Encode a query of our own, to resolve the target of a CNAME. bytes_max: the limit of an answer by UDP."""
+    payload = bytes_max if bytes_max > UDP_BYTES else None  # as the client, use EDNS only for more
+    return dns.message.make_query(f'{name}.', kind, payload=payload).to_wire()
 
 
-def records(data: bytes) -> tuple[Record, ...]:
-    """The records in another server's response."""
+def answer_in(data: bytes) -> Answer:
+    """The answer in another server's response."""
     try:
         message = dns.message.from_wire(data)
     except dns.exception.DNSException:
-        return ()
-    return tuple(
+        return Answer('SERVFAIL')
+    records = tuple(
         Record(rrset.name.to_text(omit_final_dot=True).lower(), dns.rdatatype.to_text(rrset.rdtype), rdata.to_text())
         for rrset in message.answer
         for rdata in rrset
     )
+    return Answer(code(data), records, is_truncated=bool(message.flags & dns.flags.TC))
 
 
 def code(data: bytes) -> str:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import replace
 from functools import cached_property
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, NoReturn
@@ -19,8 +20,8 @@ from kcore.env import Env
 from kcore.ip import join_address
 from kcore.tasks import start
 from knode.network.dns.forward import FORWARDS_MAX, Forwarder, Unanswered
-from knode.network.dns.names import Names, renamed
-from knode.network.dns.zone import Answer, Zone
+from knode.network.dns.names import FAILED, Names, renamed
+from knode.network.dns.zone import ADDRESS_TYPES, Answer, Zone
 from knode.network.proxy.backlog import Backlog, Slicer
 from knode.network.proxy.listeners import Listeners
 from knode.network.proxy.shares import Shares
@@ -96,6 +97,7 @@ class DnsServer:
                 log.info('name server serves', address=join_address(host, port))
                 async with asyncio.TaskGroup() as group:
                     self._group = group
+                    start(group, 'dns probes', self._forwarder.run())
                     slicer = Slicer(self._env.clock)
                     while True:
                         await self.waiting.wait()
@@ -150,9 +152,18 @@ class DnsServer:
     def _code(self, answer: bytes) -> str:
         return str(self._messages.code(answer))
 
+    def _bytes_max(self, query: Query, *, stream: bool) -> int:
+        return int(self._messages.TCP_BYTES_MAX) if stream else query.bytes_max
+
     def _built(self, query: Query, answer: Answer, *, stream: bool) -> bytes:
-        bytes_max = self._messages.TCP_BYTES_MAX if stream else query.bytes_max
-        built: bytes = self._messages.build(query, answer, self._zone.zone_for(query.name).authority(), bytes_max)
+        """Encode an answer with its addresses in a random order, which spreads clients over them."""
+        addresses = [record for record in answer.records if record.type in ADDRESS_TYPES.values()]
+        if len(addresses) > 1:
+            self._env.rng.shuffle(addresses)
+            others = [record for record in answer.records if record.type not in ADDRESS_TYPES.values()]
+            answer = replace(answer, records=(*others, *addresses))
+        authority = self._zone.zone_for(query.name).authority()
+        built: bytes = self._messages.build(query, answer, authority, self._bytes_max(query, stream=stream))
         return built
 
     async def _ask(
@@ -160,7 +171,7 @@ class DnsServer:
     ) -> None:
         """Forward a query, or only the `alias` of the zone's answer: the target of a CNAME or of a rewrite."""
         name = query.name if answer is None else answer.alias
-        asked = data if answer is None else self._messages.question(name, query.type)
+        asked = data if answer is None else self._messages.question(name, query.type, query.bytes_max)
         servers = self.names.servers(name if answer is not None and answer.records else query.name, name)
         try:
             found = await self._forwarder.ask(asked, stream=stream, servers=servers)
@@ -168,13 +179,17 @@ class DnsServer:
             log.info('question was not answered', name=query.name, type=query.type, err=str(e))
             found = None
         if answer is not None and answer.records:
-            records = answer.records + (self._messages.records(found) if found else ())
-            done(self._built(query, Answer(records=records), stream=stream), 'kubernetes')
-        elif answer is not None and found:
-            records = renamed(self._messages.records(found), name, query.name)
-            done(self._built(query, Answer(self._code(found), records), stream=stream), 'forward')
+            target = self._messages.answer_in(found) if found else FAILED
+            whole = Answer(records=answer.records + target.records, is_truncated=target.is_truncated)
+            done(self._built(query, whole, stream=stream), 'kubernetes')
+        elif not found:
+            done(self._messages.failure(query.message), 'forward')
+        elif answer is not None:
+            target = self._messages.answer_in(found)
+            rewritten = replace(target, records=renamed(target.records, name, query.name))
+            done(self._built(query, rewritten, stream=stream), 'forward')
         else:
-            done(found or self._messages.failure(query.message), 'forward')
+            done(self._messages.fitted(query, found, self._bytes_max(query, stream=stream)), 'forward')
 
 
 class _Datagrams(asyncio.DatagramProtocol):

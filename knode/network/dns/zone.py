@@ -25,6 +25,8 @@ TARGETS_MAX = 1_000
 WEIGHT = 100
 REVERSE = ('.in-addr.arpa', '.ip6.arpa')
 ADDRESS_TYPES = {IPV4: 'A', IPV6: 'AAAA'}
+ALIASED_TYPES = ('A', 'AAAA', 'CNAME')
+"""The query types that an ExternalName answers. CoreDNS follows it for no other, not even for SRV."""
 _RECORD_OF_SLICE = {family.name: kind for family, kind in ADDRESS_TYPES.items()}
 SERVICE_LABEL = 'kubernetes.io/service-name'
 
@@ -49,6 +51,8 @@ class Answer:
     """Addresses of the targets of SRV records."""
     alias: str = ''
     """A name outside the cluster that the last record leads to: its addresses belong to the answer."""
+    is_truncated: bool = False
+    """Whether the server outside the cluster has left records out."""
 
 
 UNKNOWN = Answer('NXDOMAIN')
@@ -163,7 +167,9 @@ class Zone:
             return UNKNOWN
         spec = service['spec']
         if spec.get('type') == 'ExternalName':
-            return self._external(name, kind, spec['externalName']) if not before else UNKNOWN
+            if before:
+                return UNKNOWN
+            return self._external(name, kind, spec['externalName']) if kind in ALIASED_TYPES else NO_DATA
         match before:
             case []:
                 port = None
@@ -180,7 +186,8 @@ class Zone:
             return UNKNOWN
         if kind == 'SRV':
             target = self._name(service)
-            records = tuple(Record(name, 'SRV', f'0 {WEIGHT} {p["port"]} {target}.') for p in ports[:TARGETS_MAX])
+            share = max(1, WEIGHT // len(ports))
+            records = tuple(Record(name, 'SRV', f'0 {share} {p["port"]} {target}.') for p in ports[:TARGETS_MAX])
             return Answer(records=records, extra=tuple(address_record(target, ip) for ip in cluster_ips(service)))
         return self._addresses(name, kind, cluster_ips(service))
 

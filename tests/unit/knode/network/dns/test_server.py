@@ -55,6 +55,7 @@ def services(key: str) -> dict[str, Any] | None:
         'many': {'clusterIP': 'None', 'ports': [{'name': 'p', 'port': 1}]},
         'few': {'clusterIP': 'None', 'ports': [{'name': 'p', 'port': 1}]},
         'out': {'type': 'ExternalName', 'externalName': 'example.com'},
+        'big': {'type': 'ExternalName', 'externalName': 'big.example'},
     }.get(name)
     return {'metadata': {'name': name, 'namespace': 'ns'}, 'spec': spec} if spec else None
 
@@ -69,31 +70,35 @@ SOURCES = Sources(
 
 
 class Outside(asyncio.DatagramProtocol):
-    """The machine's name server: knows example.com, says NXDOMAIN to the rest."""
+    """The machine's name server: knows example.com and big.example, says NXDOMAIN to the rest."""
 
     def __init__(self) -> None:
         self.asked: list[str] = []
         self.silent = False
         self.ignored = 0
+        self.truncates = True
 
     def connection_made(self, transport: Any) -> None:
         self.transport = transport
 
-    def answer(self, data: bytes) -> bytes:
+    def answer(self, data: bytes, *, truncates: bool = False) -> bytes:
         query = dns.message.from_wire(data)
         name = query.question[0].name.to_text()
-        self.asked.append(name)
+        if data != forward.PROBE:
+            self.asked.append(name)
         response = dns.message.make_response(query)
         if name == 'example.com.':
             response.answer.append(dns.rrset.from_text(name, 60, 'IN', 'A', '93.184.216.34'))
+        elif name == 'big.example.':
+            response.answer += [dns.rrset.from_text(name, 60, 'IN', 'A', f'192.0.2.{n}') for n in range(MANY)]
         else:
             response.set_rcode(dns.rcode.NXDOMAIN)
-        return response.to_wire()
+        return response.to_wire(max_size=max(query.payload, 512) if truncates else 65_535, prefer_truncation=True)
 
     def datagram_received(self, data: bytes, addr: Any) -> None:
-        self.ignored += self.silent
+        self.ignored += self.silent and data != forward.PROBE
         if not self.silent:
-            self.transport.sendto(self.answer(data), addr)
+            self.transport.sendto(self.answer(data, truncates=self.truncates), addr)
 
     async def stream(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         answer = self.answer(await reader.readexactly(int.from_bytes(await reader.readexactly(2))))
@@ -180,13 +185,38 @@ async def test_several_addresses_are_returned_in_changing_order(world):
     assert first == {'127.64.1.2', '127.64.1.3', '127.64.1.4'}
 
 
-async def test_an_answer_too_long_for_a_datagram_is_truncated_but_whole_over_tcp_or_edns(world):
-    name = 'many.ns.svc.cluster.local'
+@pytest.mark.parametrize(
+    ('name', 'truncates', 'fitting'),
+    [
+        ('many.ns.svc.cluster.local', True, 29),
+        ('big.ns.svc.cluster.local', True, 27),
+        ('big.example', True, 30),
+        ('big.example', False, 30),
+    ],
+)
+async def test_a_long_answer_has_the_records_that_fit_and_is_whole_over_tcp_or_edns(world, name, truncates, fitting):
+    world.outside.truncates = truncates
     cut = await ask(name)
     assert cut.flags & dns.flags.TC
-    assert len(addresses(await ask(name, use_edns=0, payload=4096))) == MANY
-    [whole] = await ask_stream(name)
-    assert len(addresses(whole)) == MANY
+    assert len(addresses(cut)) == fitting
+    for whole in (await ask(name, use_edns=0, payload=4096), *await ask_stream(name)):
+        assert not whole.flags & dns.flags.TC
+        assert len(addresses(whole)) == MANY
+
+
+async def test_truncated_answers_spread_over_all_addresses(world):
+    seen = {address for _ in range(4) for address in addresses(await ask('many.ns.svc.cluster.local'))}
+    assert len(seen) > 29
+
+
+def test_srv_records_stay_when_the_addresses_of_their_targets_do_not_fit():
+    found = Answer(
+        records=(Record('a', 'SRV', '0 100 80 b.'),), extra=tuple(Record('b', 'A', f'10.0.0.{n}') for n in range(MANY))
+    )
+    query = messages.parse(dns.message.make_query('a', 'SRV', use_edns=0, payload=512, pad=128).to_wire())
+    cut = dns.message.from_wire(messages.build(query, found, Record('', '', ''), query.bytes_max))
+    assert cut.flags & dns.flags.TC
+    assert [len(rrset) for rrset in (*cut.answer, *cut.additional)] == [1, 28]
 
 
 async def test_external_names_are_forwarded_over_udp_and_tcp(world):
@@ -216,6 +246,52 @@ async def test_the_next_name_server_is_asked_when_one_refuses_or_is_silent(world
     world.outside.silent = True
     assert (await ask('example.com')).rcode() == dns.rcode.SERVFAIL
     assert world.outside.asked == ['example.com.']
+
+
+@pytest.fixture
+async def first(world, monkeypatch):
+    """A silent name server that is listed before the other. A query waits for it without end."""
+    server = Outside()
+    server.silent = True
+    transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(lambda: server, (f'{NET}.203', PORT))
+    world.servers.insert(0, f'{NET}.203#{PORT}')
+    monkeypatch.setattr(forward, 'LATE_S', 0)
+    monkeypatch.setattr(forward, 'TRY_S', 2 * WITHIN_S)
+    yield server
+    transport.close()
+
+
+async def test_a_dead_name_server_is_avoided_until_it_answers_a_probe(world, first, monkeypatch):
+    monkeypatch.setattr(forward, 'PROBE_S', 0.05)
+    slow = start_detached('query', ask('example.com'))
+    await until(lambda: world.server._forwarder._silent)
+    await stop(slow)
+    monkeypatch.setattr(forward, 'LATE_S', WITHIN_S)
+    for _ in range(3):
+        assert addresses(await ask('example.com')) == ['93.184.216.34']
+    assert first.ignored == 1
+    first.silent = False
+    async with asyncio.timeout(WITHIN_S):
+        while not first.asked:
+            await ask('example.com')
+
+
+async def test_a_server_that_is_slow_for_one_name_keeps_its_place(world, first, monkeypatch):
+    probes = []
+
+    def receive(data, sender):
+        if data == forward.PROBE:
+            probes.append(data)
+        if b'slow' not in data:
+            first.transport.sendto(first.answer(data), sender)
+
+    monkeypatch.setattr(forward, 'PROBE_S', WITHIN_S)
+    first.datagram_received = receive
+    slow = start_detached('query', ask('slow.example'))
+    await until(lambda: probes and not world.server._forwarder._doubted)
+    await stop(slow)
+    await ask('example.com')
+    assert (first.asked, world.outside.asked) == (['example.com.'], [])
 
 
 async def test_beyond_the_limit_forwarded_queries_fail_at_once_and_cluster_names_still_resolve(world, monkeypatch):
@@ -291,7 +367,7 @@ def test_every_query_in_the_zone_has_an_answer_that_can_be_encoded(labels, kind)
 
 
 def test_a_malformed_response_of_another_server_yields_no_records():
-    assert messages.records(b'nonsense') == ()
+    assert messages.answer_in(b'nonsense') == Answer('SERVFAIL')
     assert Answer(records=(Record('a', 'A', '1.2.3.4'),)).code == 'NOERROR'
 
 

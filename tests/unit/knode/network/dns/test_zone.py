@@ -86,7 +86,7 @@ def said(answer: Answer | None) -> list[str]:
         ('_http._tcp.web.ns.svc', 'A', ['127.96.0.5']),
         ('_http._tcp.web.ns.svc', 'SRV', [f'0 100 80 web.ns.svc.{D}.']),
         ('_dns._udp.web.ns.svc', 'SRV', [f'0 100 53 web.ns.svc.{D}.']),
-        ('web.ns.svc', 'SRV', [f'0 100 80 web.ns.svc.{D}.', f'0 100 53 web.ns.svc.{D}.']),
+        ('web.ns.svc', 'SRV', [f'0 50 80 web.ns.svc.{D}.', f'0 50 53 web.ns.svc.{D}.']),
         ('_web._tcp.db.ns.svc', 'SRV', [f'0 50 8080 db-0.db.ns.svc.{D}.', f'0 50 8080 127-64-0-3.db.ns.svc.{D}.']),
         ('db-0.db.ns.svc', 'SRV', [f'0 100 8080 db-0.db.ns.svc.{D}.']),
         ('10-1-2-3.ns.pod', 'A', ['10.1.2.3']),
@@ -104,6 +104,7 @@ def test_names_have_the_records_of_the_specification(zone, name, kind, data):
 @pytest.mark.parametrize(
     ('name', 'kind'),
     [('web.ns.svc', 'AAAA'), ('db.ns.svc', 'AAAA'), ('ns.svc', 'A'), ('ns.pod', 'A'), ('svc', 'A'),
+     ('out.ns.svc', 'SRV'), ('in.ns.svc', 'SRV'), ('out.ns.svc', 'TXT'),
      ('bare.ns.svc', 'SRV'), ('10-1-2-3.ns.pod', 'AAAA'), ('dns-version', 'A'), ('web.ns.svc', 'TXT')],
 )  # fmt: skip
 def test_an_existing_name_without_records_of_that_type_gets_an_empty_answer(zone, name, kind):
