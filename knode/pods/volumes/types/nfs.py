@@ -30,8 +30,8 @@ async def nfs(volume: Volume, persistent: Obj | None = None) -> None:
         return
     if not volume.is_used:  # a kubelet does not mount it
         return
-    address = await _address_of(source['server'])
-    if persistent is None and volume.state.confined and is_inner(address):
+    addresses = await _addresses_of(source['server'])
+    if persistent is None and volume.state.confined and any(map(is_inner, addresses)):
         raise VolumeError(
             f"the NFS server {source['server']} is the machine's localhost, which a namespace with a Pod Security "
             'level may not reach. Use a claim of a PersistentVolume'
@@ -40,10 +40,22 @@ async def nfs(volume: Volume, persistent: Obj | None = None) -> None:
     options = [] if persistent is None else [*(persistent['spec'].get('mountOptions') or ())]
     if volume.source.get('readOnly'):  # a kubelet reads the claim's field, and ignores that of the PersistentVolume
         options.append('ro')
-    network = await _network_of(volume, address)
-    fds = () if network is None else (network,)
-    export = NfsExport(address, source['path'], tuple(options), network)
     volume.host.env.disk.mkdir(volume.path)
+    failures = []
+    for address in addresses:
+        export = NfsExport(address, source['path'], tuple(options), await _network_of(volume, address))
+        try:
+            await _mount(volume, export)
+        except VolumeError as e:
+            failures.append(f'{address}: {e}' if len(addresses) > 1 else str(e))
+        else:
+            return
+    raise VolumeError('; '.join(failures))
+
+
+async def _mount(volume: Volume, export: NfsExport) -> None:
+    """Raises VolumeError."""
+    fds = () if export.network is None else (export.network,)
     # A pod whose mount fails must not get a sandbox, and only the sandbox can keep the mount.
     await as_root(partial(nfs_mounts.try_mount, export, str(volume.path)), fds)
     volume.file_systems[volume.path] = FileSystem(partial(nfs_mounts.mount, export, str(volume.path)), fds)
@@ -58,15 +70,15 @@ def _check_node(volume: Volume, name: str) -> None:
         raise VolumeError(f'{name} cannot be mounted in a pod that has started without it')
 
 
-async def _address_of(server: str) -> str:
-    """The server's IP address. `mount.nfs` gets no name, because a second lookup could give another address."""
+async def _addresses_of(server: str) -> list[str]:
+    """The server's IP addresses. `mount.nfs` gets no name, because a second lookup could give other addresses."""
     try:
-        first, *_ = await addresses_of(server.strip('[]'))
+        found = await addresses_of(server.strip('[]'))
     except OSError as e:
         raise VolumeError(f'failed to resolve the NFS server {server}: {e.strerror}') from e
     except UnicodeError as e:
         raise VolumeError(f'the NFS server {server} is neither an address nor a host name') from e
-    return str(unmapped(ip_address(first)))
+    return list(dict.fromkeys(str(unmapped(ip_address(address))) for address in found))
 
 
 async def _network_of(volume: Volume, address: str) -> int | None:

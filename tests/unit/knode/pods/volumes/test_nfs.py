@@ -23,11 +23,13 @@ def set_up(env, make_pod, make_state, monkeypatch):
     """Sets up a pod with an inline volume. Returns the exports that were tried, and the volume's path."""
     monkeypatch.setattr(mounting, 'find', lambda program: f'/sbin/{program}')
 
-    async def run(server, *, can=ROOT_AGENT, level='privileged', root=None, is_used=True, **source):
+    async def run(server, *, can=ROOT_AGENT, level='privileged', root=None, is_used=True, refusing=(), **source):
         tried = []
 
         async def as_root(work, fds):
             tried.append(work.args[0])
+            if tried[-1].address in refusing:
+                raise VolumeError('refused')
 
         monkeypatch.setattr(nfs, 'as_root', as_root)
         pod = make_pod(volumes=[{'name': 'v', 'nfs': {'server': server, 'path': '/data', **source}}])
@@ -47,6 +49,31 @@ def set_up(env, make_pod, make_state, monkeypatch):
 async def test_an_export_is_mounted_by_its_servers_address(set_up, server, address):
     [export], _ = await set_up(server, readOnly=True)
     assert (export.address, export.path, export.options) == (address, '/data', ('ro',))
+
+
+@pytest.fixture
+def nas(monkeypatch):
+    """The addresses of every server's name."""
+    addresses = ['fd00::1', '192.0.2.1', '192.0.2.2']
+
+    async def addresses_of(name):
+        return addresses
+
+    monkeypatch.setattr(nfs, 'addresses_of', addresses_of)
+    return addresses
+
+
+async def test_the_addresses_of_a_server_are_tried_until_one_serves(set_up, nas):
+    tried, _ = await set_up('nas', refusing=nas[:1])
+    assert [export.address for export in tried] == nas[:2]
+    with pytest.raises(VolumeError, match=r'fd00::1: refused; 192\.0\.2\.1: refused; 192\.0\.2\.2: refused'):
+        await set_up('nas', refusing=nas)
+
+
+async def test_a_later_address_does_not_lead_a_tenant_to_localhost(set_up, nas):
+    nas.append('127.0.0.1')
+    with pytest.raises(VolumeError, match="is the machine's localhost"):
+        await set_up('nas', level='baseline', refusing=nas[:-1])
 
 
 async def test_an_export_that_no_container_uses_is_not_mounted(set_up):
