@@ -24,6 +24,10 @@ INIT = 'InitConfiguration'
 JOIN = 'JoinConfiguration'
 KUBELET = 'KubeletConfiguration'
 ARGUMENTS = ('extraArgs', 'kubeletExtraArgs')
+_OWN_FLAGS = ('node-labels', 'feature-gates', 'runtime-config')
+"""The flags that kind makes from fields of its configuration."""
+_ADDED_UP = (*ARGUMENTS, 'certSANs')
+"""The fields to which kind adds the entries of a merge patch. So a null does not remove them."""
 _EMPTY: dict[str, Obj] = {
     CLUSTER: {
         'apiServer': {'certSANs': [], 'extraArgs': {}},
@@ -96,11 +100,19 @@ def merged(*levels: Patched, warn: Warn) -> dict[str, Obj]:
         for patch in (patch for text in level.kubeadm_config_patches for patch in load(text, SOURCE, dict)):
             kind = str(patch.get('kind', 'a patch without a kind'))
             content = {key: value for key, value in patch.items() if key not in ('apiVersion', 'kind', 'metadata')}
-            documents[kind] = _with_merge_patch(documents.get(kind, {}), _with_maps(content), warn)
+            documents[kind] = _with_merge_patch(documents.get(kind, {}), _with_maps(_without_null_lists(content)), warn)
         for entry in level.kubeadm_json_patches:
             document = with_json_patch(documents.get(entry.kind, {}), entry.patch, f'{SOURCE}JSON6902', warn)
             documents[entry.kind] = _with_maps(document)
     return documents
+
+
+def _without_null_lists(patch: Obj) -> Obj:
+    return {
+        key: _without_null_lists(value) if isinstance(value, dict) else value
+        for key, value in patch.items()
+        if value is not None or key not in _ADDED_UP
+    }
 
 
 def _with_merge_patch(document: Obj, patch: Obj, warn: Warn) -> Obj:
@@ -166,4 +178,7 @@ def _with_maps(tree: Obj) -> Obj:
                 found[key][name] = None if is_removed else [*(found[key].get(name) or ()), item['value']]
         else:
             found[key] = _with_maps(value) if isinstance(value, dict) else value
+        if key in ARGUMENTS and isinstance(found[key], dict):
+            # The documents lack kind's own flags, so a null could not remove one. An empty value has that effect.
+            found[key] |= {name: '' for name in _OWN_FLAGS if found[key].get(name, '') is None}
     return found

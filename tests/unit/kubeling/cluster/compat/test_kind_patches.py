@@ -218,3 +218,26 @@ def test_an_option_of_the_cluster_replaces_the_patched_flag_of_the_api_server(tm
     api = Plan(Layout(tmp_path).changed(found.settings | options), ENV).components()[1]
     config = ApiConfig.load(api.flags, prog=api.name)
     assert (config.authorization_modes, config.authentication_config) == (('RBAC', 'Node'), Path('/a'))
+
+
+@pytest.mark.parametrize('arguments', ['[{name: NAME, value: null}]', '{NAME: null}'])
+def test_a_null_removes_a_flag_that_kind_makes(arguments):
+    found, warnings = planned(f"""
+runtimeConfig: {{batch/v1: "false"}}
+kubeadmConfigPatches:
+- "{{kind: ClusterConfiguration, apiServer: {{extraArgs: {arguments.replace('NAME', 'runtime-config')}}}}}"
+- "{{kind: InitConfiguration, nodeRegistration: {{kubeletExtraArgs: {arguments.replace('NAME', 'node-labels')}}}}}"
+nodes: [{{labels: {{tier: web}}}}]
+""")
+    assert found.apis == []
+    assert 'tier' not in found.nodes[0].labels
+    assert [warning.rpartition(' so ')[2] for warning in warnings] == ['drops tier', 'drops batch/v1']
+
+
+def test_a_null_keeps_the_lists_that_kind_adds_up():
+    found, _ = planned("""
+kubeadmConfigPatches:
+- "{kind: ClusterConfiguration, apiServer: {certSANs: [a.test], extraArgs: {runtime-config: api/all=true}}}"
+- "{kind: ClusterConfiguration, apiServer: {certSANs: null, extraArgs: null}}"
+""")
+    assert (found.settings.values.tls_sans, found.apis) == (('a.test',), ['api/all=true'])
