@@ -303,6 +303,7 @@ RULES: dict[str, Gate] = {
     'events of a start do not name the container': Gate(35),
     'a pod without a sandbox has the reason PodSandboxNotReady': Gate(37),
     'ephemeral storage has decimal units': Gate(37),
+    'events of a node have its uid': Gate(37),
     'only a failed pull reports missing pull secrets': Gate(37),
     'tcp_slow_start_after_idle and tcp_notsent_lowat are safe': Gate(37),
     # Devices.

@@ -34,7 +34,7 @@ from knode.images.collector import GcPolicy, ImageCollector
 from knode.localvolumes.keeper import VolumeKeeper
 from knode.logs.store.service import LogService
 from knode.node.config import NodeConfig
-from knode.node.keeper import NodeKeeper, reference
+from knode.node.keeper import NodeKeeper
 from knode.pods.devices.claims import Claims
 from knode.pods.eviction.manager import EvictionManager
 from knode.pods.host import Host
@@ -230,7 +230,7 @@ class AgentParts:
         )
 
     def _emit(self, level: EventType, reason: str, text: str) -> None:
-        self._events.event(reference(self._config.name), level, reason, text)
+        self._events.event(self._keeper.reference(), level, reason, text)
 
     def _warn(self, reason: str, text: str) -> None:
         self._emit('Warning', reason, text)

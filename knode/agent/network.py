@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Sequence
-from functools import partial
 from typing import TYPE_CHECKING, NoReturn
 from urllib.parse import urlsplit
 
@@ -47,7 +46,7 @@ from knode.network.proxy.sockets import lowest_port, may_listen
 from knode.network.traced import AnyNetworks, TracedNetwork
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
-from knode.node.keeper import NodeKeeper, reference
+from knode.node.keeper import NodeKeeper
 from knode.pods.workers import Workers
 from knode.runtime.driver import LOCALHOST
 
@@ -177,7 +176,10 @@ class ServiceNetwork:
         pool = self._pool
         networks = self._networks
         nodes = None
-        warn = partial(self._events.event, reference(config.name), 'Warning')
+
+        def warn(reason: str, text: str) -> None:
+            self._events.event(keeper.reference(), 'Warning', reason, text)
+
         if networks is not None and side is not None and _faces_other_machines(config):
             from knode.network.mesh import mesh as meshes  # noqa: PLC0415 — a local cluster has no other machines
 

@@ -25,7 +25,7 @@ from kcore.contracts.private import MACHINE_ANNOTATION
 from kcore.env import Env
 from kcore.meta.addresses import pod_cidrs
 from kcore.meta.gvk import LEASES, NODES
-from kcore.meta.objects import Obj, owner_ref, status_of
+from kcore.meta.objects import Obj, owner_ref, status_of, uid_of
 from kcore.meta.times import format_micro
 from kcore.statefile import unseal, write_state
 from knode.node.addresses import AddressPool
@@ -340,13 +340,15 @@ class NodeKeeper:
     def labels(self) -> dict[str, str]:
         return labels(self._config.name, self._machine, self._config.labels | self._own_labels)
 
+    def reference(self) -> Obj:
+        """The object reference for events about the node.
 
-def reference(name: str) -> Obj:
-    """The object reference for events about the node.
-
-    Like the kubelet's it uses the name, as the uid may be unknown.
-    """
-    return {'apiVersion': 'v1', 'kind': 'Node', 'metadata': {'name': name, 'uid': name}}
+        Without a uid it has the name in that place, by which `kubectl describe node` finds the event too.
+        """
+        name = self._config.name
+        has_uid = self._release.gates.is_open('events of a node have its uid')
+        uid = uid_of(self._node) if has_uid and self._node else name
+        return {'apiVersion': 'v1', 'kind': 'Node', 'metadata': {'name': name, 'uid': uid}}
 
 
 def _essence(status: dict[str, Any]) -> dict[str, Any]:

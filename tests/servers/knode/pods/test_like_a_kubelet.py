@@ -179,3 +179,12 @@ async def test_missing_secrets_are_reported_as_the_kubelet_of_the_release_does(r
         assert events[0]['message'].startswith('Unable to retrieve some image pull secrets (gone);')
         condition = (await cluster.get('pod/waiting'))['status']['conditions'][0]
         assert (condition.get('reason'), condition.get('message')) == explanation
+
+
+@pytest.mark.parametrize(('release', 'field'), [('1.36', 'name'), ('1.37', 'uid')])
+async def test_the_events_of_a_node_refer_to_it_as_the_kubelet_of_the_release_does(release, field):
+    async with Cluster(kubernetes=release, nodes=1) as cluster:
+        await cluster.clock.advance(5)
+        [node] = await cluster.list('nodes')
+        [event] = [e for e in await cluster.list('events') if e['reason'] == 'NodeReady']
+        assert event['involvedObject']['uid'] == node['metadata'][field]
