@@ -100,7 +100,9 @@ class NodeAuthorizer:
     async def _configmap(self, a: AccessRequest, node: str) -> Decision:
         # Unlike a kubelet, each of our agents is a name server.
         configures_dns = a.namespace == clusterdns.NAMESPACE and a.name in clusterdns.CONFIGMAPS
-        return ALLOW if configures_dns and a.verb in READ and not a.subresource else await self._read(a, node)
+        # It follows the authority in cluster-info, which may be closed to anonymous requests.
+        is_needed = configures_dns or (a.namespace, a.name) == ('kube-public', 'cluster-info')
+        return ALLOW if is_needed and a.verb in READ and not a.subresource else await self._read(a, node)
 
     async def _read(self, a: AccessRequest, node: str) -> Decision:
         if a.verb not in READ:

@@ -298,3 +298,12 @@ async def test_a_node_with_further_rights_deletes_its_own_objects_only_by_name(w
     assert (await agent.delete(collection, params={'fieldSelector': 'metadata.name=n1'})).status == status
     assert 'deletionTimestamp' not in (await api.get(f'{collection}/n1')).json['metadata']
     assert (await agent.delete(f'{collection}/n1')).status == 200
+
+
+async def test_a_node_reads_cluster_info_and_no_other_public_configmap(world, api):
+    public = '/api/v1/namespaces/kube-public/configmaps'
+    agent = await world.user('system:node:n1', 'system:nodes')
+    for name, status in (('cluster-info', 200), ('other', 403)):
+        assert (await api.post(public, {'metadata': {'name': name}})).status == 201
+        assert (await agent.get(f'{public}/{name}')).status == status
+    assert (await agent.delete(f'{public}/cluster-info')).status == 403
