@@ -18,7 +18,7 @@ from kcore.network.tls import BadCertificate, Identity, trouble
 from kstore.client import StoreClient
 from kstore.errors import StoreError
 from kubeling.cluster.directory.processes import running
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ADMIN, Plan
 from kubeling.cluster.reports.health import Finding, Health, Member, Part, State
 from kubeling.cluster.settings.components import everyone, title_of
 from kubeling.cluster.settings.layout import Layout, Role, join
@@ -171,6 +171,7 @@ class _HttpCheck(Check):
         scheme = 'http' if part.role == 'manager' else 'https'
         self._url = f'{scheme}://{join(part.address)}'
         self._tls = Identity(env, None, (layout.pki / 'ca.crt',)).client
+        self._is_anonymous = True
         self._pool = http.Pool(env, connections=1)
 
     async def aclose(self) -> None:
@@ -196,7 +197,21 @@ class _HttpCheck(Check):
             return Finding(State.SILENT, str(e))
         except aiohttp.ClientError:
             return Finding(State.SILENT)
-        if answer.status < 500:  # a server that refuses anonymous requests works too
+        if answer.status in {401, 403} and self._part.role == 'api' and self._is_anonymous:
+            return await self._get_as_admin(path)  # a refusal tells nothing about readiness
+        if answer.status < 500:
             return Finding(State.WELL)
         failed = re.findall(r'^\[-\](\S+) failed', text, re.MULTILINE)
         return Finding(State.UNREADY, ', '.join(failed) if self._part.role == 'manager' else '')
+
+    async def _get_as_admin(self, path: str) -> Finding:
+        """Use the administrator's certificate from now on."""
+        pki = self._layout.pki
+        try:
+            pair = pki / f'{ADMIN.name}.crt', pki / f'{ADMIN.name}.key'
+            self._tls = Identity(self._env, pair, (pki / 'ca.crt',)).client
+        except BadCertificate as e:
+            return Finding(State.SILENT, str(e))
+        self._is_anonymous = False
+        await self.aclose()
+        return await self._get(path)
