@@ -34,11 +34,16 @@ from kcore.network import http
 
 ANSWER_S = 20.0
 ANSWER_BYTES_MAX = 4 * 1024 * 1024
+INFO_PATH = CONFIGMAPS.path('kube-public', 'cluster-info')
 NEW_TOKEN = '`kctl token create` on a server prints a new one'  # noqa: S105 — a hint
 
 
 class JoinError(Exception):
     """Joining failed. The message is one sentence for the user."""
+
+
+class NotAdmitted(JoinError):
+    """An API server runs, but does not let this client read cluster-info."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,9 +107,14 @@ async def read_cluster_info(client: Client) -> tuple[dict[str, str], datetime]:
     try:
         async with (
             asyncio.timeout(ANSWER_S),
-            await client.request('GET', CONFIGMAPS.path('kube-public', 'cluster-info')) as answer,
+            await client.request('GET', INFO_PATH) as answer,
         ):
             body = orjson.loads(await http.read_all(answer, ANSWER_BYTES_MAX))
+        if answer.status in {401, 403}:
+            raise NotAdmitted(
+                f'{where} refuses the anonymous request with which a machine joins ({body["message"]}); '
+                f'allow it for {INFO_PATH}, as `kctl help security#authentication` shows'
+            )
         if answer.status != 200:
             raise JoinError(f'{where} does not describe its cluster: {body["message"]}')
         date = answer.headers.get('Date')

@@ -24,12 +24,13 @@ from cryptography.exceptions import InvalidSignature
 from kclient import certificates, kubeconfig
 from kclient.api import Client
 from kclient.certificates import NODE_CLIENT_SIGNER, NODE_SERVING_SIGNER, REQUESTS
-from kclient.errors import ClientError
+from kclient.errors import ClientError, Forbidden
 from kclient.kubeconfig import ClientConfig
 from kclient.servers import extensions
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS
+from kcore.meta.objects import Obj
 from kcore.meta.times import format_time
 from knode.agent.discovery import Discovery, Invitation, JoinError, authority_of, discover
 
@@ -187,8 +188,15 @@ class Credentials:
 
     async def _follow_authority(self, config: ClientConfig) -> None:
         """Adopt a rotated authority. It is fetched over a connection that the current authority has verified."""
-        async with Client(ClientConfig(config.servers, config.ca_data), self._env, user_agent='knode/join') as client:
-            info = await client.get(CONFIGMAPS, 'cluster-info', 'kube-public')
+
+        async def read(access: ClientConfig) -> Obj:
+            async with Client(access, self._env, user_agent='knode/join') as client:
+                return await client.get(CONFIGMAPS, 'cluster-info', 'kube-public')
+
+        try:
+            info = await read(config)
+        except Forbidden:  # up to release 0.6.0, and with upstream's API server, only anonymous users may read it
+            info = await read(ClientConfig(config.servers, config.ca_data))
         self.trust(authority_of(str((info.get('data') or {}).get('kubeconfig') or '')))
 
     def trust(self, authority: bytes) -> None:

@@ -149,7 +149,7 @@ class Coordinator:
         This finds what a watch cannot: servers that hang or have another time, and a cluster that has gone on without
         this machine.
         """
-        async with contextlib.aclosing(Survey(self._env)) as survey:
+        async with contextlib.aclosing(Survey(self._layout, self._env)) as survey:
             while True:
                 authority = await usable_authority(self._roster, self._env)
                 urls = self._roster.urls()

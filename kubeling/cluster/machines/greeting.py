@@ -8,11 +8,12 @@ import os
 
 from kclient.api import Client
 from kclient.blocking.jointokens import TTLS
-from kclient.errors import ClientError
+from kclient.errors import ClientError, Unauthorized
 from kcore.env import Env
 from kcore.meta.gvk import LEASES, NODES
 from kcore.meta.objects import annotations_of, condition_is
 from kcore.meta.times import parse_time
+from knode.agent.discovery import JoinError, cluster_info
 from knode.node.keeper import LEASE_NAMESPACE
 from kubeling.cluster.directory import hints
 from kubeling.cluster.machines import overview, tokens
@@ -37,6 +38,7 @@ class Greeting:
         self._env = env
         self._began = env.clock.wall()
         self._warning = ''
+        self._is_refused = False
         # Under systemd the output goes to the journal, where tokens do not belong. Source: systemd.exec(5).
         self._invites = not Roster.load(layout, env).serial and os.environ.get('SYSTEMD_EXEC_PID') != str(os.getpid())
 
@@ -60,9 +62,12 @@ class Greeting:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(PATIENCE_S):
                 while True:
-                    with contextlib.suppress(ClientError):
+                    try:
                         lease = await client.get(LEASES, name, LEASE_NAMESPACE)
                         node = await client.get(NODES, name)
+                    except ClientError as e:
+                        self._is_refused = isinstance(e, Unauthorized)
+                    else:
                         roster = Roster.load(self._layout, self._env)
                         if (
                             parse_time(lease['spec']['renewTime']) >= self._began
@@ -80,6 +85,8 @@ class Greeting:
         if found.apis:
             refused = await admission.refusals(client, [lay.machine]) if lay.is_server else []
             return '\n'.join(refused) or f'The node is not Ready yet; see {lay.log("node-1")}.'
+        if self._is_refused:
+            return "The cluster refuses this machine's certificate. See `kctl machines` on a server for a removal."
         if lay.machine in found.stores and found.spare < 0:
             return found.tolerance()
         hint = f'; see {lay.log("api-1")}' if lay.is_server else ''
@@ -106,3 +113,7 @@ class Greeting:
             command = tokens.join_command(lay.api_urls()[0], token)
             say(f'\nTo add {what}, run this there and enter the token (valid for {TTLS[role]}):')
             say(f'  {command} --token-file -\n  {token.text}')
+        try:
+            await cluster_info((lay.api_urls()[0],), self._env)
+        except JoinError as e:
+            self._warn(f'No machine can join now: {e}.')

@@ -204,7 +204,7 @@ async def _refresh(layout: MachineLayout, urls: tuple[str, ...], env: Env) -> He
     """Learn what has happened while the machine was off."""
     known = Roster.load(layout, env)
     authority = await usable_authority(known, env)
-    answers = await survey({*urls, *known.urls(without=layout.machine)}, authority, env)
+    answers = await survey(layout, {*urls, *known.urls(without=layout.machine)}, authority, env)
     if urls and layout.is_server and not answers and list(known.servers) == [layout.machine]:
         raise ClusterError(
             f'{layout.data} holds a cluster of its own; start it without --join, or name another --data-dir.'

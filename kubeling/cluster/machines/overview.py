@@ -163,7 +163,7 @@ async def servers(layout: MachineLayout, env: Env) -> Overview:
         found.silent[name] = Contact(damaged.rstrip('.')) if damaged else await probe(address, env)
 
     members = asyncio.gather(*map(ask, known.servers if layout.settings.stores else ()))
-    answers, _ = await asyncio.gather(survey(known.urls(), known.authority, env), members)
+    answers, _ = await asyncio.gather(survey(layout, known.urls(), known.authority, env), members)
     found.roster = roster = newest(known, *(r for r in answers.values() if r and r.epoch == known.epoch))
     found.rivals = split.rivals(roster, answers, split.load(layout, env))
     found.apis = {name for name, server in roster.servers.items() if roster.url(server) in answers} - found.rivals

@@ -11,21 +11,23 @@ import asyncio
 import base64
 import contextlib
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
+from datetime import datetime
 
 from pydantic import BaseModel
 
 from kclient.api import Client
 from kclient.blocking.jointokens import ROSTER_ENTRY, description
 from kclient.certificates import validity
-from kclient.errors import NotFound
-from kclient.kubeconfig import ClientConfig
+from kclient.errors import ConfigError, NotFound
+from kclient.kubeconfig import ClientConfig, load
 from kclient.retry import retry_on_conflict
 from kcore.contracts.jointoken import SIGNATURE, detached_signature
 from kcore.env import Env
 from kcore.ip import join_address
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.statefile import seal, unseal
-from knode.agent.discovery import JoinError, cluster_info, read_cluster_info
+from knode.agent.discovery import JoinError, NotAdmitted, cluster_info, read_cluster_info
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority, signed_by
 from kubeling.cluster.settings.layout import PORTS, Layout
@@ -182,9 +184,13 @@ async def _token_signatures(client: Client, data: Mapping[str, str]) -> dict[str
 
 
 class Survey:
-    """Reads the roster from each API server. An answer also proves that the server reaches a majority of the store."""
+    """Reads the roster from each API server. An answer also proves that the server reaches a majority of the store.
 
-    def __init__(self, env: Env) -> None:
+    It asks anonymously where it may, so that a machine whose certificate is revoked or has expired learns its fate.
+    """
+
+    def __init__(self, layout: Layout, env: Env) -> None:
+        self._kubeconfig = layout.kubeconfig
         self._env = env
         self._clients: dict[tuple[str, str], Client] = {}
         self.clock_offsets: dict[str, float] = {}
@@ -195,27 +201,50 @@ class Survey:
         wanted = {(url, authority) for url in urls}
         for key in self._clients.keys() - wanted:
             await self._clients.pop(key).close()
-        for key in wanted - self._clients.keys():
-            self._clients[key] = Client(ClientConfig(key[:1], authority.encode()), self._env, user_agent='kctl')
         answers: dict[str, Roster | None] = {}
         self.clock_offsets = {}
 
         async def one(url: str) -> None:
-            with contextlib.suppress(JoinError, TimeoutError):
+            with contextlib.suppress(JoinError, ConfigError, TimeoutError):
                 async with asyncio.timeout(ANSWER_S):
-                    data, their_time = await read_cluster_info(self._clients[url, authority])
+                    data, their_time = await self._read(url, authority)
                 answers[url] = verified(data, authority)
                 self.clock_offsets[url] = (their_time - self._env.clock.wall()).total_seconds()
 
         await asyncio.gather(*(one(url) for url, _ in wanted))
         return answers
 
+    async def _read(self, url: str, authority: str) -> tuple[dict[str, str], datetime]:
+        """Read cluster-info. Raises JoinError, and ConfigError if the machine needs credentials and has none."""
+        key = url, authority
+        anonymous = ClientConfig((url,), authority.encode())
+        try:
+            return await self._read_with(key, anonymous)
+        except NotAdmitted:
+            own = load(self._kubeconfig, self._env)
+            certified = replace(anonymous, client_cert=own.client_cert, client_key=own.client_key)
+            return await self._read_with(key, certified)
+
+    async def _read_with(self, key: tuple[str, str], config: ClientConfig) -> tuple[dict[str, str], datetime]:
+        """Read with the client that worked last time, or else with a new one of `config`.
+
+        A client that fails is dropped, since its certificate may have been renewed or the server's rules changed.
+        """
+        client = self._clients.pop(key, None) or Client(config, self._env, user_agent='kctl')
+        try:
+            found = await read_cluster_info(client)
+        except BaseException:
+            await client.close()
+            raise
+        self._clients[key] = client
+        return found
+
     async def aclose(self) -> None:
         await self.ask((), '')
 
 
-async def survey(urls: Iterable[str], authority: str, env: Env) -> dict[str, Roster | None]:
-    async with contextlib.aclosing(Survey(env)) as asking:
+async def survey(layout: Layout, urls: Iterable[str], authority: str, env: Env) -> dict[str, Roster | None]:
+    async with contextlib.aclosing(Survey(layout, env)) as asking:
         return await asking.ask(urls, authority)
 
 

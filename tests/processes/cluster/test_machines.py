@@ -20,6 +20,7 @@ from kclient.blocking.errors import Refused, Unreachable
 from kcore import __version__
 from kcore.features.gates import DEFAULT
 from kcore.meta.objects import deleting, is_pod_ready, name_of
+from knode.agent.discovery import INFO_PATH
 from kubeling.packages import PACKAGES
 from scripts.chaos_runs.machines import Writer, failed, meanwhile
 from scripts.lab.cluster import LabCluster, until
@@ -486,3 +487,36 @@ def test_each_failed_join_is_explained_in_one_sentence(tmp_path):
                 assert done.stderr.count('\n') == 1, done.stderr
                 assert expected in done.stderr, done.stderr
         assert not list(km2.home.glob('*/cluster.json'))
+
+
+def test_machines_that_have_joined_need_no_anonymous_request(tmp_path):
+    file = tmp_path / 'authentication.json'
+
+    def allow(**anonymous):
+        head = {'apiVersion': 'apiserver.config.k8s.io/v1', 'kind': 'AuthenticationConfiguration'}
+        file.write_text(json.dumps(head | {'anonymous': anonymous}))
+
+    def restart(machine, *words):
+        cluster.kctl(machine, 'cluster', 'down')
+        cluster.processes[machine].wait()
+        cluster.start(machine, 'kctl', *words)
+        return cluster.ready(machine)
+
+    with Lab(tmp_path) as lab:
+        cluster = LabCluster(lab)
+        allow(enabled=True, conditions=[{'path': INFO_PATH}])
+        km1, km2 = cluster.form(1, 1, *MODE, f'--authentication-config={file}')
+        assert 'No machine can join' not in cluster.output(km1)
+
+        allow(enabled=False)
+        assert 'does not answer yet' not in restart(km1, 'server')
+        restart(km2, 'agent')
+        table = cluster.kctl(km1, 'machines')
+        assert 'unavailable' not in table
+        assert re.search(r'^km2 .* Ready ', table, re.MULTILINE), table
+        join = 'agent', '--server=km1:6443', f'--token={cluster.tokens["agent"]}', '--data-dir=new'
+        assert f'allow it for {INFO_PATH}' in cluster.kctl(km2, *join, check=False)
+
+        cluster.kctl(km1, 'machines', 'remove', 'km2')
+        until('the removed agent ends', lambda: cluster.processes[km2].poll() is not None)
+        assert 'this machine was removed from its cluster' in cluster.output(km2)
