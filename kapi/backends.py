@@ -2,7 +2,8 @@
 
 A Service is resolved to a ready address of its EndpointSlices (or Endpoints), because the API server is no pod and
 needs no virtual address; the certificate is checked against the Service's name. Private addresses, and a pod's port
-that the machine does not serve, are reached through a node agent.
+that the machine does not serve, are reached through a node agent. Only a URL can be reached through a
+proxy.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
+from multidict import CIMultiDict
 from yarl import URL
 
 from kapi.storage.cache import Cache
@@ -30,15 +32,14 @@ from kcore.env import Env
 from kcore.env.net import Network
 from kcore.ip import join_address
 from kcore.meta.objects import Obj, spec_of
-from kcore.network import http
+from kcore.network.calls import Client, NoReply, Reply
+from kcore.network.proxy_choice import ProxyChoice
 from kcore.network.trust import foreign_client
 
 CONNECTIONS_MAX = 256
-"""The most concurrent requests to all backends together; further ones wait for a free connection."""
+"""The most concurrent requests of one pool; further ones wait for a free connection."""
 TLS_CONTEXTS_MAX = 256
 """The most cached TLS contexts, one per CA bundle. The least recently used is evicted first."""
-SUCCESS = range(200, 207)
-"""Status codes of a webhook that count as an answer. Source: client-go rest/request.go."""
 _X509_V_FLAG_NO_CHECK_TIME = 0x200000
 _SERVICES = '/registry/services/'
 _ENDPOINTS = '/registry/endpoints/'
@@ -203,6 +204,7 @@ class Transport:
         private: PrivateRanges,
         client_cert: tuple[str, str] | None = None,
         *,
+        proxies: ProxyChoice,
         detours: list[Detour] | None = None,
     ) -> None:
         """Set up the transport to webhooks and aggregated servers.
@@ -214,8 +216,9 @@ class Transport:
         self._disk = env.disk
         self._private = private
         self._client_cert = client_cert
-        self._pool = http.Pool(env, CONNECTIONS_MAX)
-        self._pods = http.Pool(replace(env, net=pods), CONNECTIONS_MAX)
+        self._services = Client(env, CONNECTIONS_MAX)
+        self._urls = Client(env, CONNECTIONS_MAX, proxies)
+        self._pods = Client(replace(env, net=pods), CONNECTIONS_MAX)
         self._context = sized_cache(TLS_CONTEXTS_MAX, FILE_BYTES_MAX)(_context)
         self.detours = [] if detours is None else detours
         """While there is one, the dates of certificates are not checked: its server may live in virtual time."""
@@ -224,31 +227,39 @@ class Transport:
         """The URL of `path` at the backend, with a Service resolved to an endpoint. Raises EndpointUnknown."""
         return self._route(backend)[1] + path
 
-    def _route(self, backend: Backend) -> tuple[http.Pool, str]:
+    def _route(self, backend: Backend) -> tuple[Client, str]:
         if backend.url:
-            return self._pool_for(urlsplit(backend.url).hostname or ''), backend.url
+            return self._pods if (urlsplit(backend.url).hostname or '') in self._private else self._urls, backend.url
         host, port, pod = self._resolver.address(backend.namespace, backend.service, backend.port)
         for detour in self.detours:
             address = detour(backend.namespace, Endpoint(host, port, pod))
             if address:
-                return self._pool, f'https://{join_address(*address)}'
+                return self._services, f'https://{join_address(*address)}'
         if pod and (host in self._private or not is_served(port)):
             return self._pods, f'https://{pod}.{backend.namespace}:{port}'
-        return self._pool_for(host), f'https://{join_address(host, port)}'
+        return self._pods if host in self._private else self._services, f'https://{join_address(host, port)}'
 
-    def _pool_for(self, host: str) -> http.Pool:
-        return self._pods if host in self._private else self._pool
+    async def send(self, backend: Backend, method: str, path: str, headers: Mapping[str, str], **options: Any) -> Reply:
+        """Make one attempt, as `Client.send` does. Each attempt resolves the Service anew. Raises NoReply."""
+        try:
+            client, origin = self._route(backend)
+            options |= self._options(backend, headers)
+        except (EndpointUnknown, OSError) as e:
+            raise NoReply(str(e)) from e
+        return await client.send(method, origin + path, **options)
 
-    def request(self, backend: Backend, method: str, path: str, *, encoded: bool = False, **options: Any) -> Any:
-        """An aiohttp request context. Raises EndpointUnknown; ssl.SSLError for a bad CA bundle.
+    def stream(self, backend: Backend, method: str, target: str, headers: Mapping[str, str], **options: Any) -> Any:
+        """An aiohttp request context. `target` is sent as it is. Raises EndpointUnknown; SSLError for a bad bundle."""
+        client, origin = self._route(backend)
+        return client.request(method, URL(origin + target, encoded=True), **self._options(backend, headers), **options)
 
-        An `encoded` path is sent as it is. Otherwise it is quoted, and its `..` are resolved.
-        """
-        if not backend.url:
-            options['server_hostname'] = backend.host
-            options.setdefault('headers', {})['Host'] = backend.host
-        pool, origin = self._route(backend)
-        return pool.request(method, URL(origin + path, encoded=encoded), ssl=self._tls(backend), **options)
+    def _options(self, backend: Backend, headers: Mapping[str, str]) -> dict[str, Any]:
+        """The headers and the TLS settings of a request. A Service is called by its name, whatever its endpoint."""
+        if backend.url:
+            return {'headers': headers, 'ssl': self._tls(backend)}
+        named = CIMultiDict(headers)
+        named['Host'] = backend.host
+        return {'headers': named, 'ssl': self._tls(backend), 'server_hostname': backend.host}
 
     def _tls(self, backend: Backend) -> ssl.SSLContext:
         pair = None
@@ -258,8 +269,8 @@ class Transport:
         return self._context(backend.ca_bundle, backend.insecure, pair, any_time=bool(self.detours))
 
     async def close(self) -> None:
-        await self._pods.close()
-        await self._pool.close()
+        for client in (self._pods, self._services, self._urls):
+            await client.close()
 
 
 def _context(ca_bundle: str, insecure: bool, pair: tuple[bytes, bytes] | None, *, any_time: bool) -> ssl.SSLContext:

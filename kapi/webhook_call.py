@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
-import aiohttp
 import orjson
 
-from kapi.backends import SUCCESS, Backend, EndpointUnknown, Transport
+from kapi.backends import Backend, Transport
 from kcore.meta.objects import Obj
-from kcore.network.http import failure_text, read_all
+from kcore.network.calls import SUCCESS, NoReply, call
 
 ERROR_BYTES_MAX = 2048
 """How much of an error page is quoted."""
@@ -74,19 +73,14 @@ async def post_review(
 ) -> bytes:
     """Send a review, and return the response's body. Its content type does not matter. Raises NoResponse."""
     sent = {'Content-Type': _JSON, 'Accept': f'{_JSON}, */*', **(headers or {})}
+    send = partial(transport.send, backend, 'POST', backend.path, sent, data=orjson.dumps(review), bytes_max=bytes_max)
     try:
-        async with (
-            asyncio.timeout(timeout_s),
-            transport.request(backend, 'POST', backend.path, data=orjson.dumps(review), headers=sent) as reply,
-        ):
-            body = await read_all(reply, bytes_max)
-    except TimeoutError:
-        raise NoResponse(f'Post "{backend.shown}": context deadline exceeded') from None
-    except (aiohttp.ClientError, EndpointUnknown, OSError) as e:
-        raise NoResponse(f'Post "{backend.shown}": {failure_text(e)}') from None
-    if reply.status in SUCCESS and body:
-        return body
-    raise NoResponse(_failure(reply.status, reply.headers.get('Content-Type', ''), body))
+        reply = await call(send, timeout_s)
+    except NoReply as e:
+        raise NoResponse(f'Post "{backend.shown}": {e}') from None
+    if reply.status in SUCCESS and reply.body:
+        return reply.body
+    raise NoResponse(_failure(reply.status, reply.headers.get('Content-Type', ''), reply.body))
 
 
 def _failure(code: int, media: str, body: bytes) -> str:

@@ -26,6 +26,7 @@ from kcore.env import Env
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 from kcore.network import pem
+from kcore.network.proxy_choice import ProxyChoice
 from kcore.tasks import BadSetting
 
 log = structlog.get_logger('kapi.authn')
@@ -43,6 +44,7 @@ class Authentication:
         cache: Cache,
         gates: Gates,
         *,
+        proxies: ProxyChoice,
         note_use: Callable[[Obj], Awaitable[None]],
         note_expiry: Callable[[float], None],
     ) -> None:
@@ -54,15 +56,16 @@ class Authentication:
         self._config = config
         self._env = env
         self._gates = gates
+        self._proxies = proxies
         self.tokens = _tokens(config, env)
         self._file: ConfigFile[Configuration] | None = None
-        issuers = [oidc.from_flags(config, env)] if config.oidc_issuer_url else []
+        issuers = [oidc.from_flags(config, env, proxies)] if config.oidc_issuer_url else []
         if config.authentication_config:
             self._file = ConfigFile('authentication-config', config.authentication_config, env, self._parse)
             issuers = self._issuers_of(self._file.value)
         self._issuers = oidc.Issuers(issuers)
         kubeconfig = config.authentication_token_webhook_config_file
-        self._webhook = from_kubeconfig(kubeconfig, env, locate=config.mounted) if kubeconfig else None
+        self._webhook = from_kubeconfig(kubeconfig, env, proxies, locate=config.mounted) if kubeconfig else None
         self.union = Authenticators(
             Certificates(config, env, cache, note_expiry),
             self._bearer(cache, note_use),
@@ -106,7 +109,7 @@ class Authentication:
         return configuration
 
     def _issuers_of(self, configuration: Configuration) -> list[oidc.IdTokens]:
-        return [oidc.IdTokens(rules, self._env) for rules in configuration.jwt]
+        return [oidc.IdTokens(rules, self._env, self._proxies) for rules in configuration.jwt]
 
     async def follow_configuration(self) -> NoReturn:
         """Reload `--authentication-config` whenever it changes."""

@@ -21,6 +21,7 @@ from kapi.authn.user import User, authenticated
 from kapi.authn.validation import url_complaints
 from kapi.config import OIDC_ALGORITHMS, ApiConfig
 from kcore.env import Env
+from kcore.network.proxy_choice import ProxyChoice
 from kcore.network.trust import foreign_client
 from kcore.tasks import BadSetting
 
@@ -32,13 +33,15 @@ _DISTRIBUTED = 'oidc: could not expand distributed claims'
 class IdTokens:
     """Authenticates the tokens of one issuer."""
 
-    def __init__(self, rules: JwtRules, env: Env, algorithms: Sequence[str] = OIDC_ALGORITHMS) -> None:
+    def __init__(
+        self, rules: JwtRules, env: Env, proxies: ProxyChoice, algorithms: Sequence[str] = OIDC_ALGORITHMS
+    ) -> None:
         """Raises ssl.SSLError for an unusable CA certificate."""
         self.rules = rules
         self._algorithms = algorithms
         issuer = rules.issuer
         credentials = Credentials(foreign_client(issuer.certificate_authority))
-        self.remote = RemoteClient(issuer.url, lambda: credentials, env)
+        self.remote = RemoteClient(issuer.url, lambda: credentials, env, proxies)
         self.provider = Provider(issuer.url, self.remote, env.clock, issuer.discovery_url)
         self._other_provider = lru_cache(CLAIM_ISSUERS_MAX)(lambda url: Provider(url, self.remote, env.clock))
 
@@ -122,7 +125,7 @@ def _issuer_url(token: Jws) -> str:
     return f'https://{token.issuer}' if token.issuer == 'accounts.google.com' else token.issuer
 
 
-def from_flags(config: ApiConfig, env: Env) -> IdTokens:
+def from_flags(config: ApiConfig, env: Env, proxies: ProxyChoice) -> IdTokens:
     """The issuer of the `--oidc` flags. Raises BadSetting."""
     url = config.oidc_issuer_url
     for complaint in url_complaints(url, config.service_account_issuer):
@@ -143,6 +146,6 @@ def from_flags(config: ApiConfig, env: Env) -> IdTokens:
         # The newline makes an empty file an error. An empty text would stand for the system's CA certificates.
         authority = env.disk.read(file).decode(errors='replace') + '\n' if file else ''
         issuer = Issuer(url, certificate_authority=authority, audiences=(config.oidc_client_id,))
-        return _WithoutSystemNames(JwtRules(issuer, required, mappings), env, config.oidc_signing_algs)
+        return _WithoutSystemNames(JwtRules(issuer, required, mappings), env, proxies, config.oidc_signing_algs)
     except (OSError, ssl.SSLError) as e:
         raise BadSetting(f'--oidc-ca-file {file}: no CA certificate in PEM form ({e})') from None

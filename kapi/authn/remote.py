@@ -7,15 +7,14 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import errno
 import ssl
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
+from urllib.parse import urlsplit
 
-import aiohttp
 import orjson
 import structlog
 
@@ -25,12 +24,15 @@ from kcore import gostruct
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kcore.network import http
+from kcore.network.calls import RETRIES_MAX, SUCCESS, Client, NoReply, Reply, call
+from kcore.network.proxies import PORTS
+from kcore.network.proxy_choice import ProxyChoice
 from kcore.network.trust import foreign_client
 from kcore.tasks import BadSetting
 
 log = structlog.get_logger('kapi.authn')
-TIMEOUT_S = 10.0
+TIMEOUT_S = 30.0
+"""Upstream's deadline of a call, unless an authorization webhook has its own."""
 ANSWER_BYTES_MAX = 1024 * 1024
 """The size limit of a remote service's response. A longer one is an error."""
 CONNECTIONS_MAX = 32
@@ -58,23 +60,23 @@ class Credentials:
     server_name: str | None = None
 
 
-class Fetched(NamedTuple):
-    body: bytes
-    headers: Mapping[str, str]
-
-
 class RemoteClient:
     """The client of one remote service. `credentials` is called for each request, so that files can rotate."""
 
     def __init__(
-        self, url: str, credentials: Callable[[], Credentials], env: Env, timeout_s: float = TIMEOUT_S
+        self,
+        url: str,
+        credentials: Callable[[], Credentials],
+        env: Env,
+        proxies: ProxyChoice,
+        timeout_s: float = TIMEOUT_S,
     ) -> None:
         self.url = url
         self._rng = env.rng
         self._timeout_s = timeout_s
         self._read_credentials = credentials
         self._credentials = credentials()
-        self._pool = http.Pool(env, CONNECTIONS_MAX)
+        self._client = Client(env, CONNECTIONS_MAX, proxies)
 
     async def post(self, body: Obj) -> Obj:
         """Send a review, and return the response's JSON object. Raises RemoteError."""
@@ -84,7 +86,7 @@ class RemoteClient:
         except gostruct.Mismatch as e:
             raise RemoteError(f'the response of {self.url} {e}') from None
 
-    async def _post_with_retries(self, body: Obj) -> Fetched:
+    async def _post_with_retries(self, body: Obj) -> Reply:
         backoff = Backoff(FIRST_BACKOFF_S, TIMEOUT_S, self._rng, factor=1.5, jitter=0.2)
         for _ in range(ATTEMPTS - 1):
             try:
@@ -93,20 +95,22 @@ class RemoteClient:
                 await asyncio.sleep(backoff.next())
         return await self._send('POST', self.url, body)
 
-    async def get(self, url: str, token: str = '') -> Fetched:
+    async def get(self, url: str, token: str = '') -> Reply:
         """Fetch a document. `token` is a bearer token for this request alone. Raises RemoteError."""
         return await self._send('GET', url, token=token)
 
-    async def _send(self, method: str, url: str, body: Obj | None = None, token: str = '') -> Fetched:
+    async def _send(self, method: str, url: str, body: Obj | None = None, token: str = '') -> Reply:
         credentials = self._current()
         data = orjson.dumps(body) if body is not None else None
         headers = {'Content-Type': 'application/json'} if data is not None else {}
         authorization = f'Bearer {token}' if token else credentials.authorization
         if authorization:
             headers['Authorization'] = authorization
-        request = self._pool.request(
+        send = partial(
+            self._client.send,
             method,
             url,
+            bytes_max=ANSWER_BYTES_MAX,
             data=data,
             headers=headers,
             ssl=credentials.tls,
@@ -114,16 +118,15 @@ class RemoteClient:
             allow_redirects=method == 'GET',
         )
         try:
-            async with asyncio.timeout(self._timeout_s), request as reply:
-                status = reply.status
-                if 200 <= status <= 206:
-                    return Fetched(await http.read_all(reply, ANSWER_BYTES_MAX), reply.headers)
-                is_transient = 'Retry-After' in reply.headers if status == 503 else status == 429 or status >= 500
-                why = f'{url} answered {status}'
-        except (aiohttp.ClientError, OSError, ValueError) as e:  # ValueError: a token that no header can hold
-            is_transient = isinstance(e, OSError) and e.errno == errno.ECONNRESET
-            why = f'{url}: {http.failure_text(e)}'
-        raise _Transient(why) if is_transient else RemoteError(why)
+            # Upstream fetches a provider's documents with Go's plain client, which ignores `Retry-After`.
+            reply = await call(send, self._timeout_s, retries=0 if method == 'GET' else RETRIES_MAX)
+        except NoReply as e:
+            raise (_Transient if e.is_reset else RemoteError)(f'{url}: {e}') from None
+        status = reply.status
+        if status in SUCCESS:
+            return reply
+        is_transient = bool(reply.retry_after_s) if status == 503 else status == 429 or status >= 500
+        raise (_Transient if is_transient else RemoteError)(f'{url} answered {status}')
 
     def _current(self) -> Credentials:
         try:
@@ -133,11 +136,11 @@ class RemoteClient:
         return self._credentials
 
     async def close(self) -> None:
-        await self._pool.close()
+        await self._client.close()
 
 
 def from_kubeconfig(
-    path: Path, env: Env, timeout_s: float = TIMEOUT_S, *, locate: Callable[[str], Path] = Path
+    path: Path, env: Env, proxies: ProxyChoice, timeout_s: float = TIMEOUT_S, *, locate: Callable[[str], Path] = Path
 ) -> RemoteClient:
     """A client for the current context of a kubeconfig. `locate` finds the files that it names. Raises BadRemote."""
 
@@ -150,11 +153,21 @@ def from_kubeconfig(
             raise ValueError('the cluster has no server')
         if user.exec or user.auth_provider:
             log.warning('credential plugins of webhooks are not supported', file=str(path))
-        return RemoteClient(cluster.server, lambda: _credentials(cluster, user, content), env, timeout_s)
+        if cluster.proxy_url:
+            proxies = _fixed_proxy(cluster.proxy_url, env)
+        return RemoteClient(cluster.server, lambda: _credentials(cluster, user, content), env, proxies, timeout_s)
     except BadSetting as e:
         raise BadRemote(str(e)) from None
     except (OSError, KeyError, ValueError) as e:
         raise BadRemote(f'{path}: no kubeconfig that can be used ({type(e).__name__}: {e})') from None
+
+
+def _fixed_proxy(url: str, env: Env) -> ProxyChoice:
+    """The choice that a kubeconfig's `proxy-url` makes. Raises ValueError, whose text lacks the URL's password."""
+    parts = urlsplit(url)
+    if parts.scheme not in PORTS or not parts.hostname or parts.port == 0:
+        raise ValueError('proxy-url must be a URL with the scheme http, https or socks5')
+    return ProxyChoice(env.clock, fixed=url)
 
 
 _context = lru_cache(8)(foreign_client)

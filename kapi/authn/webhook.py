@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -9,7 +10,7 @@ from typing import Any
 import structlog
 
 from kapi.authn.identity import BadToken, Identified, intersection
-from kapi.authn.remote import RemoteClient, RemoteError
+from kapi.authn.remote import TIMEOUT_S, RemoteClient, RemoteError
 from kapi.authn.user import User, authenticated
 from kcore import gostruct
 from kcore.features.gates import Gates
@@ -58,9 +59,10 @@ class WebhookTokens:
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
         try:
-            status = await self._review(token, audiences)
-        except (RemoteError, gostruct.Mismatch) as e:
-            log.warning('token webhook failed', err=str(e))
+            async with asyncio.timeout(TIMEOUT_S):  # upstream's cache of tokens limits all attempts together
+                status = await self._review(token, audiences)
+        except (RemoteError, gostruct.Mismatch, TimeoutError) as e:
+            log.warning('token webhook failed', err=str(e) or 'context deadline exceeded')
             raise BadToken('the token webhook gave no valid response') from e
         # A webhook that names no audiences has not checked them, so the token is good only for the API.
         shared = intersection(status.audiences or self._api_audiences, audiences)

@@ -22,6 +22,7 @@ from kapi.configfile import ConfigFile
 from kapi.storage.cache import Cache
 from kcore.env import Env
 from kcore.features.gates import Gates
+from kcore.network.proxy_choice import ProxyChoice
 from kcore.tasks import BadSetting
 
 RETIRED_S = 300.0
@@ -31,11 +32,12 @@ RETIRED_S = 300.0
 class Authorization:
     """Owns `chain`, whose members a reload replaces, and the clients of its webhooks."""
 
-    def __init__(self, config: ApiConfig, env: Env, cache: Cache, gates: Gates) -> None:
+    def __init__(self, config: ApiConfig, env: Env, cache: Cache, gates: Gates, proxies: ProxyChoice) -> None:
         """Raises BadSetting."""
         self._env = env
         self._config = config
         self._gates = gates
+        self._proxies = proxies
         self.rbac = Rbac(cache)
         self._built_in: dict[str, tuple[Authorizer, ...]] = {
             'AlwaysAllow': (AlwaysAllow(),),
@@ -86,7 +88,8 @@ class Authorization:
             locate = self._config.mounted
             named = entry.webhook.connection_info.kube_config_file
             kubeconfig = self._config.authorization_webhook_config_file or locate(named)
-            clients.append(from_kubeconfig(kubeconfig, self._env, entry.webhook.timeout.total_seconds(), locate=locate))
+            timeout_s = entry.webhook.timeout.total_seconds()
+            clients.append(from_kubeconfig(kubeconfig, self._env, self._proxies, timeout_s, locate=locate))
             authorizers.append(WebhookAuthorizer(clients[-1], entry.webhook, self._env, self._gates))
         self._clients = clients
         self.chain.authorizers = tuple(authorizers)

@@ -6,11 +6,10 @@ Every API server runs this and writes the same. Source: kube-aggregator pkg/cont
 from __future__ import annotations
 
 import asyncio
-import ssl
 from dataclasses import dataclass, replace
-from typing import NamedTuple, NoReturn
+from functools import partial
+from typing import NoReturn
 
-import aiohttp
 import structlog
 
 from kapi.aggregation import documents
@@ -24,7 +23,7 @@ from kapi.registry.catalog import Catalog
 from kapi.registry.own import OwnWrites
 from kapi.storage.base import StorageError
 from kcore.meta.objects import Obj, condition_is, get_condition, set_condition, spec_of
-from kcore.network.http import failure_text, read_all
+from kcore.network.calls import NoReply, Reply, call
 
 log = structlog.get_logger('kapi.aggregation')
 
@@ -48,12 +47,6 @@ class Health:
     status: str
     reason: str
     message: str
-
-
-class _Document(NamedTuple):
-    status: int
-    media: str
-    body: bytes
 
 
 PASSED = Health('True', 'Passed', 'all checks passed')
@@ -160,10 +153,8 @@ class ApiServices:
         unverified = replace(remote, backend=replace(backend, ca_bundle='', insecure=True))
         try:
             status = (await self._fetch(unverified, path)).status
-        except TimeoutError:
-            return Health('False', 'FailedDiscoveryCheck', _failed(url, 'context deadline exceeded'))
-        except (aiohttp.ClientError, ssl.SSLError, OSError) as e:
-            return Health('False', 'FailedDiscoveryCheck', _failed(url, failure_text(e)))
+        except NoReply as e:
+            return Health('False', 'FailedDiscoveryCheck', _failed(url, str(e)))
         if not 200 <= status < 300:
             return Health(
                 'False',
@@ -172,14 +163,10 @@ class ApiServices:
             )
         return PASSED
 
-    async def _fetch(self, remote: Remote, path: str, accept: str = 'application/json') -> _Document:
+    async def _fetch(self, remote: Remote, path: str, accept: str = 'application/json') -> Reply:
         headers = {'Accept': accept, 'X-Remote-User': 'system:kube-aggregator', 'X-Remote-Group': 'system:masters'}
-        async with (
-            asyncio.timeout(PROBE_TIMEOUT_S),
-            self._transport.request(remote.backend, 'GET', path, headers=headers) as reply,
-        ):
-            body = await read_all(reply, PROBE_BYTES_MAX)
-            return _Document(reply.status, reply.headers.get('Content-Type', ''), body)
+        send = partial(self._transport.send, remote.backend, 'GET', path, headers, bytes_max=PROBE_BYTES_MAX)
+        return await call(send, PROBE_TIMEOUT_S, retries=0)  # the next probe is the retry
 
     async def _learn(self, remote: Remote) -> None:
         """Fetch a remote's resources, for aggregated discovery, and the URL of its OpenAPI document."""
@@ -189,14 +176,14 @@ class ApiServices:
             resources = await self._resources(remote)
             index = await self._fetch(remote, '/openapi/v3')
             url = documents.openapi_url(index.body, remote.group, remote.version) if index.status == 200 else ''
-        except (aiohttp.ClientError, OSError, EndpointUnknown, ValueError) as e:
+        except (NoReply, ValueError) as e:
             log.info('discovery of an aggregated server was not read', apiservice=remote.name, err=str(e))
         self._aggregator.learned(remote.group, remote.version, resources, url)
 
     async def _resources(self, remote: Remote) -> list[Obj]:
         """The remote's resources in the aggregated form. Raises ValueError if it has no valid discovery."""
         found = await self._fetch(remote, '/apis', AGGREGATED)
-        if found.status == 200 and 'as=APIGroupDiscoveryList' in found.media:
+        if found.status == 200 and 'as=APIGroupDiscoveryList' in found.headers.get('Content-Type', ''):
             return documents.aggregated_resources(found.body, remote.group, remote.version)
         found = await self._fetch(remote, f'/apis/{remote.group}/{remote.version}')
         if found.status != 200:

@@ -21,6 +21,7 @@ from kapi.authn.build import Authentication
 from kapi.authz.build import Authorization
 from kapi.backends import ROUTES, Transport
 from kapi.catchup.relay import Relay
+from kapi.cluster_hosts import in_cluster
 from kapi.config import ApiConfig
 from kapi.crd.registrar import Registrar
 from kapi.errors import BadRequest
@@ -70,6 +71,7 @@ from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
 from kcore.features.choice import Choice
 from kcore.network.deadlines import Deadlines
+from kcore.network.proxy_choice import ProxyChoice
 from kcore.network.served_request import HttpRequest
 
 
@@ -96,7 +98,8 @@ class ApiServer(Services):
         self.history = History(config, env, self.cache, storage)
         self.catalog = Catalog(apis.served(self.choice), gates)
         self.schemas = Schemas(gates)
-        self._authorization = Authorization(config, env, self.cache, gates)
+        proxies = ProxyChoice(env.clock, partial(in_cluster, self.cache))
+        self._authorization = Authorization(config, env, self.cache, gates, proxies)
         self.rbac = self._authorization.rbac
         self.authz = self._authorization.chain
         self.authentication = Authentication(
@@ -104,6 +107,7 @@ class ApiServer(Services):
             env,
             self.cache,
             gates,
+            proxies=proxies,
             note_use=lambda secret: note_use(self.own, secret),
             note_expiry=self.metrics.certificate_expiry.add,
         )
@@ -113,8 +117,9 @@ class ApiServer(Services):
         self.pods = pods = NamedPods(env.net, self.cache, self.kubelets, PrivateRanges(config.private_ranges))
         self._copies: list[DelayedCopy] = []
         routes = self._paced(ROUTES, WEBHOOK, ticks=False)
-        self.transport = Transport(routes, env, pods, pods.private, config.proxy_client_pair)
-        self.webhooks = WebhookClient(Transport(routes, env, pods, pods.private, detours=self.transport.detours))
+        transport = partial(Transport, routes, env, pods, pods.private, proxies=proxies)
+        self.transport = transport(config.proxy_client_pair)
+        self.webhooks = WebhookClient(transport(detours=self.transport.detours))
         self.admission = self._admission_chain()
         self.registry = Registry(
             self.cache, env, self.admission, self.schemas.node, self.catalog, conform=self.schemas.conform

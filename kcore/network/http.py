@@ -16,18 +16,19 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import aiohttp
 from aiohttp.client_proto import ResponseHandler
+from yarl import URL
 
 from kcore.env import Clock, Env, aiohttp_internals
 from kcore.env.connector import NetworkConnector as NetworkConnector  # noqa: PLC0414 — a released name
 from kcore.env.connector import connect as connect  # noqa: PLC0414 — a released name
 from kcore.ip import join_address
 from kcore.network import trust
+from kcore.network.socks import add_socks
 from kcore.network.tls import trouble
 from kcore.turns import Turns
 
 if TYPE_CHECKING:
     from aiohttp.client import _RequestContextManager as Request
-    from yarl import URL
 
 HEAD_BYTES_MAX = 10 << 20
 """The size limit of an answer's status line and headers together."""
@@ -51,6 +52,7 @@ VERBATIM: Mapping[str, Any] = {
 """Options of a request that sends only the given headers and leaves the answer's body as it is."""
 
 T = TypeVar('T')
+ProxyFor = Callable[[URL], Awaitable[str]]
 
 
 class TooLarge(aiohttp.ClientPayloadError):
@@ -58,13 +60,20 @@ class TooLarge(aiohttp.ClientPayloadError):
 
 
 def session(
-    env: Env, *, connections: int = 100, opening: int = 0, idle_s: float = 15.0, **options: Any
+    env: Env,
+    *,
+    connections: int = 100,
+    opening: int = 0,
+    idle_s: float = 15.0,
+    proxy_for: ProxyFor | None = None,
+    **options: Any,
 ) -> aiohttp.ClientSession:
     """A new session, which the caller closes. Only connecting has a deadline. Needs a running loop.
 
     connections:  open at once; further requests wait. 0: no limit.
     opening:      connections that are being opened at once. 0: no limit.
     idle_s:       how long an unused connection is kept; 0 closes each after one request.
+    proxy_for:    gives the proxy for each URL, also that of a redirect; empty for a direct connection.
     """
     connector = env.net.connector(connections, idle_s)
     head_limits = PUBLIC_HEAD_LIMITS
@@ -74,15 +83,28 @@ def session(
         head_limits = HEAD_LIMITS
     if opening:
         _open_by_turns(connector, Turns(opening, OPENING_PATIENCE_S))
+    middlewares: list[Any] = [partial(verified_as_go, env.clock)]
+    if proxy_for is not None:
+        add_socks(connector)
+        middlewares.insert(0, partial(_with_proxy, proxy_for))
     return aiohttp.ClientSession(
         connector=connector,
         timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S),
         cookie_jar=aiohttp.DummyCookieJar(),
         request_class=_Request,
-        middlewares=(partial(verified_as_go, env.clock),),
+        middlewares=tuple(middlewares),
         **head_limits,
         **options,
     )
+
+
+async def _with_proxy(
+    proxy_for: ProxyFor, request: aiohttp.ClientRequest, send: Callable[[aiohttp.ClientRequest], Awaitable[T]]
+) -> T:
+    proxy = await proxy_for(request.url)
+    if proxy:
+        request.proxy = URL(proxy)
+    return await send(request)
 
 
 def _open_by_turns(connector: aiohttp.BaseConnector, turns: Turns) -> None:
@@ -135,11 +157,16 @@ def failure_text(e: BaseException) -> str:
         return f'tls: failed to verify certificate: {trouble(e.certificate_error) or e.certificate_error}'
     if isinstance(e, aiohttp.ClientConnectorDNSError):
         return f'dial tcp: lookup {e.host}: no such host'
+    if isinstance(e, aiohttp.ClientResponseError) and e.request_info.method == 'CONNECT':
+        # The error's own text has the proxy's URL, with the password.
+        is_refusal = isinstance(e, aiohttp.ClientHttpProxyError)
+        return f'the proxy answered {e.status} {e.message}' if is_refusal else 'the proxy did not answer with HTTP'
     if not isinstance(e, aiohttp.ClientConnectorError):
         return str(e) or type(e).__name__
     cause = e.os_error
     why = trouble(cause) or (os.strerror(cause.errno).lower() if cause.errno else str(cause))
-    return f'dial tcp {join_address(e.host, str(e.port))}: connect: {why}'
+    stage = 'proxyconnect tcp: ' if isinstance(e, aiohttp.ClientProxyConnectionError) else ''
+    return f'{stage}dial tcp {join_address(e.host, str(e.port))}: connect: {why}'
 
 
 _system_authorities = cache(trust.foreign_client)

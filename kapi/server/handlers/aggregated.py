@@ -59,9 +59,7 @@ async def proxy(ctx: Context, remote: Remote) -> web.StreamResponse:
         body = raw.content if raw.can_read_body else None
         if body is not None and raw.content_length is not None:
             headers['Content-Length'] = str(raw.content_length)
-        async with transport.request(
-            remote.backend, raw.method, target, encoded=True, headers=headers, data=body, **VERBATIM
-        ) as answer:
+        async with transport.stream(remote.backend, raw.method, target, headers, data=body, **VERBATIM) as answer:
             if 300 <= answer.status < 400 and answer.headers.get('Location'):
                 # The client would follow it, and show its credentials there.
                 return web.Response(status=502, text=REDIRECTED, headers={'Audit-Id': ctx.audit_id})

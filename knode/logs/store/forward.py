@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import NoReturn
-
-import aiohttp
 
 from kcore.backoff import Backoff
 from kcore.env import Env
-from kcore.network import http, trust
+from kcore.network import trust
+from kcore.network.calls import Client, NoReply, call
+from kcore.network.proxy_choice import ProxyChoice
 from kcore.tasks import BadSetting
 from knode.logs.store.collector import BATCH_S, LogCollector
 from knode.logs.store.store import DamagedBlock, Store
@@ -42,31 +43,33 @@ class LogForwarder:
     async def run(self) -> NoReturn:
         collector = self._collector
         backoff = Backoff(0.5, 30.0, self._env.rng)
-        async with http.session(self._env, connections=1) as session:
+        async with Client(self._env, 1, ProxyChoice(self._env.clock)) as client:
             while True:
                 written = collector.written
                 try:
                     store = await collector.current()
-                    while store is not None and await self._send(session, store):
+                    while store is not None and await self._send(client, store):
                         backoff.reset()
-                except (Retry, aiohttp.ClientError, OSError, ValueError) as e:
-                    collector.warn('LogForwardingFailed', f'Logs wait for {self._name}: {http.failure_text(e)}')
+                except (Retry, NoReply, OSError, ValueError) as e:
+                    collector.warn('LogForwardingFailed', f'Logs wait for {self._name}: {e}')
                     await asyncio.sleep(backoff.next())
                     continue
                 if not collector.pending:
                     await written.wait()
                 await asyncio.sleep(BATCH_S)
 
-    async def _send(self, session: aiohttp.ClientSession, store: Store) -> bool:
+    async def _send(self, client: Client, store: Store) -> bool:
         """Send one batch. Returns False if nothing was left to send."""
         offload = self._env.disk.offload
         runs, positions = await offload(self._batch, store)
         lines = sum(len(run.lines) for run in runs)
         if lines:
             body = await offload(self._target.encode, runs)
-            request = session.post(self._url, data=body, headers=self._headers(), ssl=self._tls, allow_redirects=False)
-            async with asyncio.timeout(REQUEST_S), request as answer:
-                rejected = self._target.rejections(answer.status, await http.read_all(answer, ANSWER_BYTES_MAX), lines)
+            options = {'data': body, 'headers': self._headers(), 'ssl': self._tls}
+            reply = await call(
+                partial(client.send, 'POST', self._url, bytes_max=ANSWER_BYTES_MAX, **options), REQUEST_S
+            )
+            rejected = self._target.rejections(reply.status, reply.body, lines)
             self._collector.metrics.forwarded.labels(self._name, 'accepted').inc(lines - len(rejected))
             self._collector.metrics.forwarded.labels(self._name, 'rejected').inc(len(rejected))
             if rejected:

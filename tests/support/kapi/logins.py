@@ -15,7 +15,10 @@ from aiohttp import web
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from kapi.authn.keys import verifier
+from kapi.authn.remote import RemoteClient, from_kubeconfig
+from kcore.env import Env
 from kcore.meta.objects import Obj
+from kcore.network.proxy_choice import ProxyChoice
 from tests.support.wire import awkward_json, server
 
 REVIEW = '/apis/authentication.k8s.io/v1/selfsubjectreviews'
@@ -32,21 +35,24 @@ async def who(client: Any, **headers: str) -> Obj | int:
 
 
 @contextlib.asynccontextmanager
-async def service(authority: Any, routes: dict[str, Callable[[Obj], Any]]) -> AsyncIterator[str]:
-    """An external HTTPS service that answers each path from the request's body. Yields its base URL."""
+async def service(authority: Any, routes: dict[str, Callable[[Obj], Any]], host: str = '') -> AsyncIterator[str]:
+    """An external HTTPS service that answers each path from the request's body. Yields its base URL.
+
+    Its certificate is also valid for `host`.
+    """
 
     async def handle(request: web.Request) -> web.StreamResponse:
         found = routes[request.path](await request.json() if request.can_read_body else {})
         return web.Response(text=found) if isinstance(found, str) else await awkward_json(request, found)
 
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    tls.load_cert_chain(*authority.issue('server', 'kubernetes'))
+    tls.load_cert_chain(*authority.issue(host or 'server', 'kubernetes', host=host or 'localhost'))
     async with server(handle, tls) as port:
         yield f'https://127.0.0.1:{port}'
 
 
-def kubeconfig(path: Path, url: str, authority: Any, user: Obj | None = None) -> Path:
-    cluster = {'server': url, 'certificate-authority': str(authority.directory / 'ca.crt')}
+def kubeconfig(path: Path, url: str, authority: Any, user: Obj | None = None, proxy: str = '') -> Path:
+    cluster = {'server': url, 'certificate-authority': str(authority.directory / 'ca.crt'), 'proxy-url': proxy}
     path.write_text(
         yaml.safe_dump(
             {
@@ -58,6 +64,11 @@ def kubeconfig(path: Path, url: str, authority: Any, user: Obj | None = None) ->
         )
     )
     return path
+
+
+def remote_client(path: Path) -> RemoteClient:
+    env = Env.real()
+    return from_kubeconfig(path, env, ProxyChoice(env.clock))
 
 
 class Provider:

@@ -15,14 +15,14 @@ import pytest
 from aiohttp import web
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from kapi.authn.remote import RemoteError, from_kubeconfig
+from kapi.authn.remote import RemoteError
 from kapi.config import ApiConfig
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
 from tests.support.hush import MARK
-from tests.support.kapi.logins import REVIEW, Provider, bearer, kubeconfig, reviewed, service, who
+from tests.support.kapi.logins import REVIEW, Provider, bearer, kubeconfig, remote_client, reviewed, service, who
 from tests.support.wire import server
 
 SECRETS = '/api/v1/namespaces/kube-system/secrets'
@@ -393,7 +393,7 @@ async def test_a_webhook_gets_the_inline_certificate_and_the_current_token_file(
     user = {'client-certificate-data': cert, 'client-key-data': key, 'tokenFile': 'token'}
     (tmp_path / 'token').write_text('old')
     async with server(echo, tls) as port:
-        remote = from_kubeconfig(kubeconfig(tmp_path / 'k', f'https://127.0.0.1:{port}', authority, user), Env.real())
+        remote = remote_client(kubeconfig(tmp_path / 'k', f'https://127.0.0.1:{port}', authority, user))
         (tmp_path / 'token').write_text('new\n')
         assert await remote.post({}) == {'name': 'caller', 'token': 'Bearer new'}
         await remote.close()
@@ -429,7 +429,7 @@ async def test_a_review_is_sent_again_after_a_transient_failure(authority, tmp_p
         return web.Response(status=status)
 
     async with server(fail) as port:
-        remote = from_kubeconfig(kubeconfig(tmp_path / 'k', f'http://127.0.0.1:{port}', authority), Env.real())
+        remote = remote_client(kubeconfig(tmp_path / 'k', f'http://127.0.0.1:{port}', authority))
         with pytest.raises(RemoteError, match=f'answered {status}'):
             await remote.post({})
         await remote.close()

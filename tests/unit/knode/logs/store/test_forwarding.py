@@ -12,7 +12,9 @@ from aiohttp import web
 from kcore.tasks import start_detached, stop
 from knode.logs.store.forward import LogForwarder
 from knode.node.config import NodeConfig
+from scripts.lab.waiting import WITHIN_S
 from tests.support.knode.logs.store.fixtures import Node, numbers
+from tests.support.proxies import set_proxies
 from tests.support.wire import server
 
 CONFIG = {'name': 'n', 'kubeconfig': 'k', 'data_dir': 'd'}
@@ -70,6 +72,23 @@ async def test_elasticsearch_gets_each_line_once_despite_lost_answers_and_back_p
     }
     assert 'status 502' in node.events['LogForwardingFailed']
     assert 'document_parsing_exception' in node.events['LogsRejected']
+
+
+async def test_lines_go_through_the_environments_proxy(node: Node, monkeypatch):
+    asked = asyncio.Queue()
+
+    async def proxy(request: web.Request) -> web.Response:
+        asked.put_nowait(str(request.url))
+        return web.Response(status=204)
+
+    url = 'http://192.0.2.77:3100/loki/api/v1/push'
+    async with server(proxy) as port:
+        set_proxies(monkeypatch, http_proxy=f'127.0.0.1:{port}')
+        forwarder = LogForwarder(NodeConfig(**CONFIG, log_forward_loki=url), node.env, node.collector, 'loki')
+        task = start_detached('forward', forwarder.run())
+        node.print('one')
+        assert await asyncio.wait_for(asked.get(), WITHIN_S) == url
+        await stop(task)
 
 
 async def test_loki_gets_the_lines_after_an_outage_and_none_again_after_a_restart(node: Node):
