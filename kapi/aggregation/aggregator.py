@@ -9,6 +9,7 @@ from collections import Counter
 from dataclasses import dataclass
 
 from kapi.backends import Backend, Transport
+from kapi.registry.catalog import version_rank
 from kapi.storage.cache import Cache
 from kcore.meta.objects import Obj, condition_is, spec_of
 
@@ -102,9 +103,9 @@ class Aggregator:
     def remotes(self) -> list[Remote]:
         """All remote versions by priority: higher groups first, and within a group the preferred version first."""
         self.sync()
-        return sorted(
-            self._remotes.values(), key=lambda r: (-r.group_priority, r.group, -r.version_priority, r.version)
-        )
+        remotes = sorted(self._remotes.values(), key=lambda r: r.group_priority)
+        highest = {r.group: r.group_priority for r in remotes}  # a group has the highest priority of its versions
+        return sorted(remotes, key=lambda r: (-highest[r.group], r.group, -r.version_priority, version_rank(r.version)))
 
     def remote_of(self, path: str) -> Remote | None:
         """The remote that serves a URL path; None if this server does."""

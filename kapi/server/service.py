@@ -185,6 +185,7 @@ class ApiServer(Services):
             policies=self._paced(POLICY_RESOURCES, POLICY, ticks=True),
             definitions=self._paced((DEFINITIONS,), PARAM_KIND, ticks=True),
             pod_security=self.pod_security,
+            pace=config.pace,
         )
         switches = Switches(
             config.enable_admission_plugins,

@@ -54,6 +54,7 @@ from kapi.registry.kind import Kind
 from kapi.registry.normal import Conform
 from kapi.storage.cache import Cache
 from kapi.storage.delayed import DelayedCopy
+from kcore.contracts.pace import KUBERNETES, PaceName
 from kcore.env import Env
 from kcore.features.gates import Gates
 from kcore.meta.gvk import Resource
@@ -84,6 +85,7 @@ class Needs:
     definitions: Cache | DelayedCopy
     """The source of the CRDs that policies know as a paramKind."""
     pod_security: PodSecuritySettings
+    pace: PaceName
 
 
 def chain(needs: Needs, switches: Switches) -> Chain:
@@ -138,7 +140,7 @@ def chain(needs: Needs, switches: Switches) -> Chain:
                     checking=TypeChecking(needs.find_resource, needs.node, needs.gates),
                 ),
                 ValidatingWebhooks(cache, needs.env, needs.webhooks, authz, selection=selection),
-                ResourceQuota(cache, needs.env, needs.gates),
+                ResourceQuota(cache, needs.env, needs.gates, needs_usage=needs.pace == KUBERNETES),
             ),
             needs.gates,
         )

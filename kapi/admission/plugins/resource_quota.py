@@ -11,7 +11,7 @@ from decimal import Decimal
 from functools import partial
 
 from kapi.admission.chain import Attributes, Operation, Plugin
-from kapi.admission.quota.ledger import QUOTAS, Exceeded, Ledger, QuotaCharge
+from kapi.admission.quota.ledger import QUOTAS, Exceeded, Ledger, QuotaCharge, uncounted
 from kapi.registry.catalog import key_prefix
 from kapi.storage.cache import Cache
 from kcore.env import Env
@@ -25,7 +25,9 @@ class ResourceQuota(Plugin):
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
     subresources = frozenset({'', 'resize'})
 
-    def __init__(self, cache: Cache, env: Env, gates: Gates) -> None:
+    def __init__(self, cache: Cache, env: Env, gates: Gates, *, needs_usage: bool = False) -> None:
+        """With `needs_usage`, a quota refuses what its controller has not counted yet, as upstream's does."""
+        self._needs_usage = needs_usage
         self._ledger = Ledger(cache, env, gates)
         self.configuration = cache.resource(QUOTAS)
 
@@ -52,6 +54,11 @@ class ResourceQuota(Plugin):
             adds_usage = any(what in hard and amount > 0 for what, amount in change.amounts.items())
             if not adds_usage:  # it passes even if the namespace is already over its quota
                 continue
+            unknown = sorted(uncounted(quota) & added.keys()) if self._needs_usage else []
+            if unknown:
+                raise a.forbidden(
+                    f'status unknown for quota: {quota["metadata"]["name"]}, resources: {",".join(unknown)}'
+                )
             key = f'{QUOTAS}{a.namespace}/{quota["metadata"]["name"]}'
             try:
                 reservation = await self._ledger.reserve(key, change, dry_run=a.dry_run)

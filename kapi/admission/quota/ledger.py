@@ -66,6 +66,12 @@ class QuotaCharge:
     amounts: Amounts
 
 
+def uncounted(quota: Obj) -> set[str]:
+    """The entries for which the quota's controller has written a limit, but no usage."""
+    status = status_of(quota)
+    return set(status.get('hard') or ()).difference(status.get('used') or ())
+
+
 class Ledger:
     def __init__(self, cache: Cache, env: Env, gates: Gates) -> None:
         self._cache = cache
@@ -144,9 +150,10 @@ class Ledger:
         pending.append(reservation)
         quota['metadata'].setdefault('annotations', {})[PENDING] = orjson.dumps(pending).decode()
         after = sum_up([used, wanted])
+        unknown = uncounted(quota) - wanted.keys()  # such as the count of a kind that is not served
         status = quota.setdefault('status', {})
         status['hard'] = dict(hard)
-        status['used'] = {k: format(after.get(k, Decimal(0)), format_of(hard[k])) for k in hard}
+        status['used'] = {k: format(after.get(k, Decimal(0)), format_of(hard[k])) for k in hard if k not in unknown}
         return reservation
 
     async def give_back(self, key: str, mine: Reservation) -> None:

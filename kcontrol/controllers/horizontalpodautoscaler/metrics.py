@@ -1,4 +1,7 @@
-"""Ask the metrics APIs, and turn each metric of a spec into a proposal."""
+"""Ask the metrics APIs, and turn each metric of a spec into a proposal.
+
+Source: pkg/controller/podautoscaler/metrics/client.go, and the clients in k8s.io/metrics.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ import orjson
 
 from kclient.api import Client
 from kclient.discovery import Discovery
-from kclient.errors import ApiError, failure, from_status
+from kclient.errors import ApiError, NotFound, failure, from_status
 from kcontrol.controllers.horizontalpodautoscaler.plan import Answer
 from kcontrol.controllers.horizontalpodautoscaler.replicas import (
     NoMetric,
@@ -29,13 +32,17 @@ from kcontrol.controllers.horizontalpodautoscaler.replicas import (
 )
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta import quantity
+from kcore.meta.discovery import versions
 from kcore.meta.objects import Obj, name_of
 from kcore.meta.selectors import from_label_selector, go_selector
-from kcore.meta.times import parse_time
+from kcore.meta.times import parse_duration, parse_time
 
 RESOURCE = '/apis/metrics.k8s.io/v1beta1'
-CUSTOM = '/apis/custom.metrics.k8s.io/v1beta2'
+CUSTOM_GROUP = 'custom.metrics.k8s.io'
+CUSTOM_VERSIONS = ('v1beta2', 'v1beta1')
+"""The versions that we can read. They agree in all fields that we use."""
 EXTERNAL = '/apis/external.metrics.k8s.io/v1beta1'
+_CUSTOM_TROUBLE = 'unable to fetch metrics from custom'
 _FIELDS = {
     'Resource': 'resource',
     'ContainerResource': 'containerResource',
@@ -170,7 +177,10 @@ async def resource_samples(client: Client, target: Target, resource: str, contai
     path = f'{RESOURCE}/namespaces/{target.namespace}/pods'
     samples: dict[str, Sample] = {}
     what = f'unable to get metrics for resource {resource}: '
-    for item in await _items(client, path, f'{what}unable to fetch metrics from resource', target.selector):
+    items = await _items(client, path, f'{what}unable to fetch metrics from resource', target.selector)
+    if not items:
+        raise NoMetric(f'{what}no metrics returned from resource metrics API')
+    for item in items:
         usages = [
             (c.get('usage') or {}).get(resource)
             for c in item.get('containers') or ()
@@ -179,44 +189,73 @@ async def resource_samples(client: Client, target: Target, resource: str, contai
         known = [quantity.milli(u) for u in usages if u is not None]
         if known and len(known) == len(usages):
             samples[name_of(item)] = _sample(item, sum(known))
-    if not samples:
-        raise NoMetric(f'{what}no metrics returned from resource metrics API')
     return samples
 
 
 def _sample(item: Obj, value: int) -> Sample:
-    window = str(item.get('window') or item.get('windowSeconds') or '30').removesuffix('s')
-    seconds = float(window) if window.replace('.', '', 1).isdigit() else 30.0
-    return Sample(value, parse_time(item['timestamp']), seconds)
+    window = parse_duration(item.get('window') or '0s')
+    return Sample(value, parse_time(item['timestamp']), window.total_seconds())
 
 
 async def _pod_samples(client: Client, target: Target, metric: Obj) -> dict[str, Sample]:
-    path = f'{CUSTOM}/namespaces/{target.namespace}/pods/*/{quote(str(metric["name"]))}'
-    items = await _items(client, path, 'unable to fetch metrics from custom', target.selector, metric)
-    found = {str(i['describedObject']['name']): _sample(i, quantity.milli(i['value'])) for i in items}
-    if not found:
+    items = await _custom_items(client, target, f'pods/*/{quote(str(metric["name"]))}', target.selector, metric)
+    if not items:
         raise NoMetric('no metrics returned from custom metrics API')
-    return found
+    now = client.env.clock.wall()  # only the time of CPU samples matters, and an adapter need not send one
+    return {str(item['describedObject']['name']): Sample(quantity.milli(item['value']), now, 0) for item in items}
 
 
 async def _object_usage(client: Client, target: Target, source: Obj, found: Discovery) -> int:
-    ref = source['describedObject']
     metric = source['metric']
-    resource = found.find(str(ref.get('apiVersion') or 'v1'), str(ref['kind']))
-    if resource is None:
-        raise NoMetric(f'unknown kind {ref.get("kind")!r}')
-    where = f'namespaces/{target.namespace}/' if resource.namespaced else ''
-    path = f'{CUSTOM}/{where}{resource.qualified}/{quote(str(ref["name"]))}/{quote(str(metric["name"]))}'
-    items = await _items(client, path, 'unable to fetch metrics from custom', '', metric)
-    if not items:
-        raise NoMetric('no metrics returned from custom metrics API')
+    path = f'{_object_path(source["describedObject"], found)}/{quote(str(metric["name"]))}'
+    items = await _custom_items(client, target, path, '', metric)
+    if len(items) != 1:
+        count = f'returned {len(items)} results when we asked for exactly one'
+        raise NoMetric(f'{_CUSTOM_TROUBLE} metrics API: the custom metrics API server {count}')
     return quantity.milli(items[0]['value'])
+
+
+def _object_path(ref: Obj, found: Discovery) -> str:
+    """The path of an object's metrics below the autoscaler's namespace, which no reference can leave.
+
+    So a Namespace stands for the autoscaler's own, whatever its name. Raises NoMetric.
+    """
+    api_version = str(ref.get('apiVersion') or 'v1')
+    kind = str(ref['kind'])
+    group_name = api_version.rpartition('/')[0]
+    if (group_name, kind) == ('', 'Namespace'):
+        return 'metrics'
+    resource = found.find(api_version, kind)
+    if resource is None:
+        qualified = f'{kind}.{group_name}'.removesuffix('.')
+        why = f'no matches for kind "{kind}" in group "{group_name}"'
+        raise NoMetric(f'{_CUSTOM_TROUBLE} metrics API: unable to map kind {qualified} to resource: {why}')
+    return f'{resource.qualified}/{quote(str(ref["name"]))}'
+
+
+async def _custom_items(client: Client, target: Target, below: str, selector: str, metric: Obj) -> list[Obj]:
+    """Fetch the custom metrics at a path below the target's namespace. Raises ApiError, NoMetric."""
+    path = f'/apis/{CUSTOM_GROUP}/{await _custom_version(client)}/namespaces/{target.namespace}/{below}'
+    return await _items(client, path, _CUSTOM_TROUBLE, selector, metric)
+
+
+async def _custom_version(client: Client) -> str:
+    """The most preferred version of the custom metrics API that we can read. Raises ApiError, NoMetric."""
+    try:
+        served = await _get(client, f'/apis/{CUSTOM_GROUP}', '')
+    except NotFound:
+        raise NoMetric(f'{_CUSTOM_TROUBLE} metrics API: no custom metrics API ({CUSTOM_GROUP}) registered') from None
+    for version in versions({'groups': [served]}):
+        if version.name in CUSTOM_VERSIONS:
+            return version.name
+    raise NoMetric(f'{_CUSTOM_TROUBLE} metrics API: no known available metric versions found')
 
 
 async def _external_usage(client: Client, target: Target, source: Obj) -> int:
     metric = source['metric']
     selector = str(from_label_selector(metric['selector'])) if metric.get('selector') else ''
-    path = f'{EXTERNAL}/namespaces/{target.namespace}/{quote(str(metric["name"]))}'
+    # The metric stands in the place of a resource, whose name client-go sends in lower case.
+    path = f'{EXTERNAL}/namespaces/{target.namespace}/{quote(str(metric["name"]).lower())}'
     items = await _items(client, path, 'unable to fetch metrics from external', selector)
     if not items:
         raise NoMetric('no metrics returned from external metrics API')
@@ -241,7 +280,8 @@ async def _get(client: Client, path: str, selector: str, metric: Obj | None = No
     response = await client.request('GET', path, params=params)
     raw = await response.read()
     if response.status >= 400:
-        raise from_status(failure(response.status, '', _refusal(response.status, path, raw)))
+        reason = 'NotFound' if response.status == 404 else ''
+        raise from_status(failure(response.status, reason, _refusal(response.status, path, raw)))
     body: Obj = orjson.loads(raw)
     return body
 
@@ -254,8 +294,6 @@ def _refusal(code: int, path: str, raw: bytes) -> str:
         parts = path.split('/')
         group = parts[2]
         resource = parts[6] if len(parts) > 6 else parts[-1]
-        if code == 404 and group == CUSTOM.split('/')[2]:
-            return f'no custom metrics API ({group}) registered'
         text = raw[:200].decode('utf-8', 'replace').strip()
         said = {
             404: 'the server could not find the requested resource',

@@ -25,7 +25,7 @@ from kcontrol.selecting import Selectors, selected
 from kcore.meta import quantity
 from kcore.meta.gvk import PODS, Resource
 from kcore.meta.objects import Obj, key_of, namespace_of, spec_of, status_of
-from kcore.meta.selectors import parse_label_selector
+from kcore.meta.selectors import from_labels, parse_label_selector
 
 SETTLE_S = 90.0
 """The time after a change within which the nodes report the changed usage."""
@@ -134,10 +134,17 @@ def _count(c: Ctx, began: float, action: str, error: str) -> None:
 
 
 def _target(c: Ctx, hpa: Obj, scale: Obj) -> Target:
-    text = str(status_of(scale).get('selector') or '')
+    text = _selector_of(scale)
     mine = selected(c, PODS, namespace_of(hpa), parse_label_selector(text)) if text else []
     replicas = int(spec_of(scale).get('replicas') or 0)
     return Target(namespace_of(hpa), replicas, int(status_of(scale).get('replicas') or 0), text, mine, c.gates)
+
+
+def _selector_of(scale: Obj) -> str:
+    """The selector of a Scale. Aggregated servers may send the older Scale of `extensions`, where it is a map."""
+    status = status_of(scale)
+    selector = status.get('targetSelector') or status.get('selector') or ''
+    return selector if isinstance(selector, str) else str(from_labels(selector))
 
 
 def _tolerances(hpa: Obj) -> Tolerances:

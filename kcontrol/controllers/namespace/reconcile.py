@@ -64,10 +64,15 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     collections = set(found.with_verbs('deletecollection'))
     failed: dict[str, str] = {}
     remaining: dict[Resource, list[Obj]] = {}
-    for stage in stages(found.with_verbs(*DELETABLE)):
+    listable = set(found.with_verbs(*DELETABLE))
+    for stage in stages(listable.union(found.with_verbs('delete', 'deletecollection'))):
         for resource in stage:
             try:
-                remaining[resource] = await _empty(c, resource, ns, as_collection=resource in collections)
+                if resource in listable:
+                    remaining[resource] = await _empty(c, resource, ns, as_collection=resource in collections)
+                else:  # as upstream, we cannot see whether anything remains
+                    await confirm_spec(c.client, NAMESPACES, ns)
+                    await _delete_collection(c, resource, key)
             except ApiError as e:
                 failed[resource.qualified] = str(e)
         if failed or any(remaining.values()):

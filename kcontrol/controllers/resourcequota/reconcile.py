@@ -5,21 +5,26 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import partial
 
+from kclient.confirm import read
 from kclient.discovery import discover
 from kclient.informer import Informer, by_namespace
 from kcontrol.controller import NAMESPACE_INDEX, PACED_FROM, Ctx, Result, Watching, controller
 from kcontrol.controllers.resourcequota.counts import Count
 from kcontrol.controllers.resourcequota.plan import all_stored, resource_of
 from kcontrol.kinds import RESOURCEQUOTAS
+from kcore.contracts.pace import KUBERNETES, NEW_KIND
 from kcore.meta.devices import DEVICECLASSES
-from kcore.meta.gvk import PODS
+from kcore.meta.gvk import CRDS, PODS
 from kcore.meta.objects import Obj, annotations_of, is_pod_finished, key_of, namespace_of, spec_of, status_of
 from kcore.meta.podresources import long_running
 from kcore.meta.quota import DEVICE_CLAIMS, PENDING, ExtendedDevices, limits_extended
+from kcore.meta.times import parse_time
 from kcore.pacing import paced
 
 RECOUNT_S = 300.0
 """A quota is reconciled again after this, regardless of events."""
+VERBS = ('create', 'list', 'watch', 'delete')
+"""A resource that lacks one of these is not counted."""
 WEIGHED = frozenset({'services', 'persistentvolumeclaims', DEVICE_CLAIMS, DEVICECLASSES.qualified})
 """The resources besides pods whose usage depends on their content. All others are cached as metadata."""
 
@@ -105,14 +110,14 @@ def _enqueue(c: Ctx, resource: str, old: Obj | None, new: Obj | None) -> None:
 
 
 async def _informer(c: Ctx, name: str) -> Informer | None:
-    """The synced cache of a resource to count; None when the server has no such kind."""
+    """The synced cache of a resource to count; None when the server has no such kind that a quota can limit."""
     watched: dict[str, Informer] = c.state.setdefault('watched', {'pods': c.informer(PODS)})
     informer = watched.get(name)
     if informer is not None and not informer.is_dropped:
         return informer
-    served = (await discover(c.client)).with_verbs('list', 'watch')
-    found = next((r for r in served if r.qualified == name), None)
-    if found is None:
+    served = (await discover(c.client)).with_verbs(*VERBS)
+    found = next((r for r in served if r.qualified == name and (r.namespaced or name in WEIGHED)), None)
+    if found is None or (c.config.pace == KUBERNETES and await _is_new_kind(c, name)):
         return None
     informer = c.informers.get(found, indexers={NAMESPACE_INDEX: by_namespace}, metadata_only=name not in WEIGHED)
     await informer.synced()
@@ -120,3 +125,16 @@ async def _informer(c: Ctx, name: str) -> Informer | None:
         watched[name] = informer
         informer.on_later_change(partial(_enqueue, c, name))
     return informer
+
+
+async def _is_new_kind(c: Ctx, name: str) -> bool:
+    """Whether a resource has a CRD that is younger than upstream's last periodic discovery.
+
+    Upstream does not return to a quota when it learns of the kind, so the usage is missing until the next recount.
+    """
+    crd = await read(c.client, CRDS, name)
+    if crd is None:
+        return False
+    age_s = (c.now() - parse_time(crd['metadata']['creationTimestamp'])).total_seconds()
+    since_discovery_s = NEW_KIND.seconds - NEW_KIND.until_tick(c.env.clock.monotonic())
+    return age_s < since_discovery_s + 1  # the time of creation is rounded down to a second

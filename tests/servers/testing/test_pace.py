@@ -9,8 +9,10 @@ from contextlib import suppress
 import pytest
 
 from kapi.backends import Backend, EndpointUnknown
+from kclient.errors import Forbidden
+from kcontrol.kinds import RESOURCEQUOTAS
 from kcore.contracts.pace import DELAYS
-from kcore.meta.gvk import CONFIGMAPS, ENDPOINTSLICES, PODS, SERVICES
+from kcore.meta.gvk import CONFIGMAPS, CRDS, ENDPOINTSLICES, PODS, SERVICES, Resource
 from kcore.meta.objects import is_pod_ready
 from kubeling.testing import Cluster, UsageError
 from scripts.comparison.races import control_plane, node
@@ -99,6 +101,24 @@ async def test_the_variable_is_the_default_of_the_argument(monkeypatch, argument
     monkeypatch.setenv('KUBELING_PACE', 'kubernetes')
     async with Cluster(nodes=1, seed=1, pace=argument) as cluster:
         assert (await control_plane.namespace(await attempt(cluster)) > 3) == is_slow
+
+
+@pytest.mark.parametrize(('pace', 'minutes'), [('kubeling', 0), ('kubernetes', 5)])
+async def test_a_quota_refuses_the_objects_of_a_new_crd_until_it_has_their_usage(pace, minutes):
+    version = {'name': 'v1', 'served': True, 'storage': True, 'schema': {'openAPIV3Schema': {'type': 'object'}}}
+    spec = {'group': 'a.test', 'scope': 'Namespaced', 'names': {'kind': 'Toy', 'plural': 'toys'}, 'versions': [version]}
+    toys = Resource('a.test', 'v1', 'toys', 'Toy')
+    named = {'metadata': {'name': 'a', 'namespace': 'default'}}
+    async with Cluster(pace=pace, nodes=0, seed=1) as cluster:
+        await cluster.client.create(CRDS, {'metadata': {'name': 'toys.a.test'}, 'spec': spec})
+        await asyncio.sleep(1)
+        await cluster.client.create(RESOURCEQUOTAS, named | {'spec': {'hard': {'count/toys.a.test': '1'}}})
+        await asyncio.sleep(1)
+        for _ in range(minutes):
+            with pytest.raises(Forbidden, match=r'status unknown for quota: a, resources: count/toys\.a\.test$'):
+                await cluster.client.create(toys, named)
+            await asyncio.sleep(60)
+        await cluster.client.create(toys, named)
 
 
 def test_an_unknown_pace_is_refused():

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from hypothesis import given
@@ -138,6 +139,25 @@ def test_a_new_leader_waits_before_scaling_down():
     assert drive(autoscaler(), [1] * 21, 10) == [10] * 20 + [1], 'what there is counts as recommended five minutes long'
 
 
+def responding(env, status: int, body: str) -> SimpleNamespace:
+    """A client that gets this response for every metric. Unless that is a 404, custom metrics are registered."""
+
+    async def request(method: str, path: str, **_: object) -> SimpleNamespace:
+        if path == '/apis/custom.metrics.k8s.io' and status != 404:
+            group = b'{"versions": [{"groupVersion": "custom.metrics.k8s.io/v1beta2"}]}'
+            return SimpleNamespace(status=200, read=AsyncMock(return_value=group))
+        return SimpleNamespace(status=status, read=AsyncMock(return_value=body.encode()))
+
+    return SimpleNamespace(env=env, request=request)
+
+
+async def test_the_window_of_a_sample_is_a_duration_of_go(env):
+    usage = '"containers": [{"usage": {"cpu": "1"}}], "timestamp": "2026-01-02T03:04:05Z", "window": "5m0s"'
+    client = responding(env, 200, f'{{"items": [{{"metadata": {{"name": "a"}}, {usage}}}]}}')
+    samples = await metrics.resource_samples(client, metrics.Target('default', 1, 1, '', []), 'cpu', '')
+    assert samples['a'].window_s == 300
+
+
 @pytest.mark.parametrize(
     ('kind', 'source', 'answered', 'said'),
     [
@@ -156,6 +176,12 @@ def test_a_new_leader_waits_before_scaling_down():
          ('unable to get metric hits: Service on default web/unable to fetch metrics from custom metrics API: the '
          'server is currently unable to handle the request (get services.custom.metrics.k8s.io)',
          'failed to get object metric value: ')),
+        ('Object', {'metric': {'name': 'hits'}, 'target': {'value': '1'},
+                    'describedObject': {'apiVersion': 'v1', 'kind': 'Service', 'name': 'web'}},
+         (200, '{"items": [{"value": "1"}, {"value": "2"}]}'),
+         ('unable to get metric hits: Service on default web/unable to fetch metrics from custom metrics API: the '
+         'custom metrics API server returned 2 results when we asked for exactly one',
+         'failed to get object metric value: ')),
         ('External', {'metric': {'name': 'q', 'selector': {'matchLabels': {'a': 'b'}}},
                       'target': {'averageValue': '1'}},
          (403, '{"kind": "Status", "message": "no"}'),
@@ -165,13 +191,7 @@ def test_a_new_leader_waits_before_scaling_down():
     ],
 )  # fmt: skip
 async def test_an_unavailable_metric_is_reported_with_upstreams_message(env, kind, source, answered, said):
-    async def read() -> bytes:
-        return answered[1].encode()
-
-    async def request(*_: object, **__: object) -> SimpleNamespace:
-        return SimpleNamespace(status=answered[0], read=read)
-
-    client = SimpleNamespace(env=env, request=request)
+    client = responding(env, *answered)
     found = Discovery((Served(SERVICES, frozenset({'get'})),), {})
     target = metrics.Target('default', 1, 1, '', [])
     metric = {'type': kind, metrics._FIELDS[kind]: source}
