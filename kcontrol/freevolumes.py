@@ -2,7 +2,7 @@
 
 Volumes of one kind are kept in order of size: all together, under each of their labels, and under the places that
 their node affinity names. A search reads the shortest of the lists that must hold its answer. It finds the first
-result of `kcontrol.volumes.matches`.
+result of `kcontrol.volumes.matches`, or for a node the smallest.
 """
 
 from __future__ import annotations
@@ -78,6 +78,7 @@ class Search:
     def best(self, node: str = '', labels: Mapping[str, str] | None = None, but: Container[str] = ()) -> Obj | None:
         """The best volume that this node can reach, or without `node` the best of all.
 
+        Upstream's binder prefers fewer access modes to a smaller size, but its scheduler looks only at the size.
         Volumes named in `but` are skipped.
         """
         if not self._shelves:
@@ -94,7 +95,7 @@ class Search:
                 volume = self._volumes[name]
                 is_wanted = name not in but and self._selector.matches(labels_of(volume))
                 if is_wanted and (not node or admits(volume, node, labels)):
-                    found.append((len(modes), size, name))
+                    found.append((0 if node else len(modes), size, name))
                     break
         return self._volumes[min(found)[2]] if found else None
 

@@ -39,7 +39,9 @@ class Budget:
 def parse_budget(obj: Obj) -> Budget:
     spec = spec_of(obj)
     status = status_of(obj)
-    selector = pod_selector(spec.get('selector'), ())
+    given = spec.get('selector') or {}
+    # For evictions an empty selector means all pods. For upstream's preemption it means none.
+    selector = pod_selector(given if any(given.values()) else None, ())
     return Budget(
         obj['metadata'].get('namespace', ''),
         selector.matches_labels,

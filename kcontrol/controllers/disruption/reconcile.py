@@ -119,7 +119,10 @@ async def _scales(c: Ctx, pods: Sequence[Obj]) -> dict[str, int]:
 
 
 async def _owner_scale(c: Ctx, ref: Obj, namespace: str) -> tuple[str, int] | None:
-    """The uid and replicas of a pod's owner, or of that owner's Deployment; None if it is gone. Raises CannotCount."""
+    """The uid and replicas of a pod's owner, or of that owner's Deployment while it has one.
+
+    None if the owner is gone. Raises CannotCount.
+    """
     known = next((r for r in _KNOWN if r.kind == ref['kind'] and r.api_version == ref['apiVersion']), None)
     if known is None:
         return await _foreign_scale(c, ref, namespace)
@@ -128,7 +131,9 @@ async def _owner_scale(c: Ctx, ref: Obj, namespace: str) -> tuple[str, int] | No
         return None
     above = controller_of(owner)
     if known == REPLICASETS and above is not None and above.get('kind') == DEPLOYMENTS.kind:
-        return await _owner_scale(c, above, namespace)
+        deployment = await _owner_scale(c, above, namespace)
+        if deployment is not None:
+            return deployment
     return str(ref['uid']), int(spec_of(owner).get('replicas', 1))
 
 

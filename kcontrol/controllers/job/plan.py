@@ -190,7 +190,8 @@ def plan(
         _count_stopped(job, counted, [*active, *ending])
         status['uncountedTerminatedPods'] = _shown(counted)
         return _end(status, counted, active, ending, ('FailureTarget', 'Failed', failure, now))
-    success = _success(job, counted, active)
+    # A suspension stops all pods, and that ends a Job without `completions` once one pod has succeeded.
+    success = _success(job, counted, () if job['spec'].get('suspend') else active)
     if success is not None:
         return _end(status, counted, active, ending, ('SuccessCriteriaMet', 'Complete', success, now))
     if job['spec'].get('suspend'):
@@ -407,8 +408,8 @@ def _wanted(job: Obj, counted: JobTally, active: Sequence[Obj]) -> int:
     parallelism = int(job['spec'].get('parallelism', 1))
     done = counted.succeeded if indexed(job) else counted.succeeded + len(counted.uncounted['succeeded'])
     if job['spec'].get('completions') is None:
-        # A work queue: after the first success no new pods, but those that run may finish.
-        return min(len(active), parallelism) if done else parallelism
+        # A work queue: after the first success no pod is created, and none is deleted for a lower parallelism.
+        return len(active) if done else parallelism
     return min(parallelism, max(0, _goal(job) - done - len(counted.failed_indexes)))
 
 

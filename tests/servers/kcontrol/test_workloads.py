@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from kcontrol.kinds import (
@@ -13,7 +15,7 @@ from kcontrol.kinds import (
     RESOURCEQUOTAS,
     STATEFULSETS,
 )
-from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, NODES, PERSISTENTVOLUMECLAIMS, PODS
+from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, NODES, PERSISTENTVOLUMECLAIMS, PODS, REPLICASETS
 from kcore.meta.objects import condition_is, deleting, get_condition, name_of
 
 
@@ -163,6 +165,37 @@ async def test_a_cron_job_starts_its_job_and_remembers_it(admin, controllers, un
         return not found.get('active') and found.get('lastSuccessfulTime') == '2026-01-02T03:04:05Z'
 
     await until(over)
+
+
+BUDGET = {
+    'metadata': {'name': 'b', 'namespace': 'default'},
+    'spec': {'maxUnavailable': 1, 'selector': {'matchLabels': {'app': 'web'}}},
+}
+
+
+async def expected_pods(admin) -> int | None:
+    await asyncio.sleep(10)
+    return (await admin.get(PODDISRUPTIONBUDGETS, 'b', 'default'))['status'].get('expectedPods')
+
+
+@pytest.mark.parametrize(('pace', 'expected'), [('kubeling', 3), ('kubernetes', 1)])
+async def test_a_budget_sees_a_new_size_without_a_new_pod_only_at_our_pace(admin, controllers, pace, expected):
+    await controllers('disruption', 'statefulset', pace=pace)
+    await admin.create(STATEFULSETS, workload('StatefulSet', replicas=1))
+    await admin.create(PODDISRUPTIONBUDGETS, BUDGET)
+    assert await expected_pods(admin) == 1
+    await admin.patch(STATEFULSETS, 'web', {'spec': {'replicas': 3}}, 'default')
+    assert await expected_pods(admin) == expected
+
+
+async def test_a_budget_counts_a_replica_set_whose_deployment_is_gone(admin, controllers):
+    await controllers('disruption', 'replicaset')
+    orphan = workload('ReplicaSet', replicas=2)
+    owner = {'apiVersion': 'apps/v1', 'kind': 'Deployment', 'name': 'gone', 'uid': 'gone', 'controller': True}
+    orphan['metadata']['ownerReferences'] = [owner]
+    await admin.create(REPLICASETS, orphan)
+    await admin.create(PODDISRUPTIONBUDGETS, BUDGET)
+    assert await expected_pods(admin) == 2
 
 
 async def test_a_budget_follows_its_pods_and_an_eviction_uses_it_up(admin, agent, controllers, until, pods):

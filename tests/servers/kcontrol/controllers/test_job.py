@@ -252,6 +252,21 @@ def test_a_suspended_job_stops_its_pods_without_counting_them(now):
     assert resumed.note == ('Normal', 'Resumed', 'Job resumed')
 
 
+def test_a_work_queue_job_with_a_success_ends_when_it_is_suspended(now):
+    queue = job(parallelism=4, suspend=True)
+    del queue['spec']['completions']
+    step = jobs.plan(queue, [pod('a', 'Succeeded'), pod('b', 'Running')], now)
+    accepted(queue, step)
+    assert types(step.status) == {'SuccessCriteriaMet': 'CompletionsReached'}
+    assert [stopped['metadata']['name'] for stopped in step.delete] == ['b']
+
+
+def test_a_work_queue_job_with_a_success_keeps_its_pods_when_its_parallelism_is_lowered(now):
+    queue = job(parallelism=0)
+    del queue['spec']['completions']
+    assert jobs.plan(queue, [pod('a', 'Succeeded'), pod('b', 'Running')], now).delete == ()
+
+
 def test_a_work_queue_job_is_done_when_one_pod_succeeded_and_all_have_ended(now):
     queue = job(parallelism=3)
     del queue['spec']['completions']

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
@@ -139,6 +140,15 @@ def test_history_limits_keep_the_newest_successful_and_failed_jobs(golden):
 def test_a_schedule_that_cannot_be_read_is_refused(text):
     with pytest.raises(BadSchedule):
         Schedule(text)
+
+
+def test_a_schedule_without_a_zone_runs_by_utc_in_any_zone_of_the_machine():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv('TZ', 'JST-9')
+        time.tzset()
+        step = plan(cron('0 12 * * *'), [], datetime(2026, 1, 1, 12, tzinfo=UTC))
+    time.tzset()
+    assert step.create['metadata']['annotations'][SCHEDULED_AT] == '2026-01-01T12:00:00Z'
 
 
 def test_a_jobs_scheduled_time_is_shown_in_the_zone_of_the_schedule():

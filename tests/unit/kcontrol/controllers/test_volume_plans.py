@@ -96,6 +96,18 @@ def test_the_plan_for_a_volume_matches_the_golden_file(golden):
     )
 
 
+def test_a_reserved_volume_comes_before_a_free_one_with_fewer_access_modes():
+    reservation = {'namespace': 'default', 'name': 'c'}
+    reserved = volume('v1', '2Gi', accessModes=['ReadWriteOnce', 'ReadWriteMany'], claimRef=reservation)
+    assert binding.plan_claim(claim('c'), {'v0': volume('v0'), 'v1': reserved}, None).bind is reserved
+
+
+def test_a_bound_claim_keeps_a_volume_whose_reference_has_lost_its_uid():
+    edited = volume('v', claimRef={'namespace': 'default', 'name': 'c'})
+    step = binding.plan_claim(claim('c', completed=True, volumeName='v'), {'v': edited}, None)
+    assert (step.phase, step.bind) == ('Bound', edited)
+
+
 def test_a_waiting_claim_names_the_pods_that_it_waits_for():
     storage = {'provisioner': 'p', 'volumeBindingMode': 'WaitForFirstConsumer'}
     asked = claim('c', storageClassName='fast')

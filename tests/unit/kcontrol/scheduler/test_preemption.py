@@ -133,6 +133,14 @@ def test_a_pod_within_an_exhausted_budget_is_spared_if_another_can_go(bench, nod
     assert names(bench.failure(pod('vip', cpu='1', priority=9))) == {'web'}
 
 
+@pytest.mark.parametrize('selector', [{}, {'matchLabels': {}}, None])
+def test_a_budget_with_an_empty_selector_protects_no_pod_from_preemption(bench, node, pod, selector):
+    bench.core.budget_changed(None, {'metadata': {'name': 'b', 'namespace': 'default'}, 'spec': {'selector': selector}})
+    bench.nodes(node('n', cpu='2'))
+    bench.pods(pod('low', cpu='1', labels={'app': 'db'}, nodeName='n'), pod('web', cpu='1', priority=1, nodeName='n'))
+    assert names(bench.failure(pod('vip', cpu='1', priority=9))) == {'low'}
+
+
 def test_a_budget_protects_only_the_victims_that_would_exceed_it(pod):
     budget = parse_budget(
         {
