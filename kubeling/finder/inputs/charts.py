@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
 from collections.abc import Sequence
 from contextlib import closing, suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from kclient.blocking.discovery import discover
 from kclient.blocking.http import Http
@@ -20,6 +22,9 @@ from kubeling.finder.options import Options
 from kubeling.testing import Cluster, SyncCluster, UsageError
 
 RELEASE = 'test'
+"""The name of the release of a single chart."""
+RELEASE_CHARS_MAX = 50
+"""Helm allows 53, which leaves room for a number."""
 CHART_FILE = 'Chart.yaml'
 _CRD = 'CustomResourceDefinition'
 _HOOK = 'helm.sh/hook'
@@ -27,6 +32,11 @@ _HOOK = 'helm.sh/hook'
 
 class _HelmFailed(Exception):
     """Helm has ended with an error. The message is its output."""
+
+
+class _Release(NamedTuple):
+    path: Path
+    name: str
 
 
 def is_chart(path: Path) -> bool:
@@ -56,19 +66,20 @@ def render_all(sources: Sequence[Manifest | Path], options: Options, remarks: li
     A chart is rendered as if the CRDs of all other sources were installed, since it may ask `.Capabilities` for them.
     """
     paths = [source for source in sources if isinstance(source, Path)]
+    releases = _releases(paths)
     crds = _crds([source for source in sources if isinstance(source, Manifest)])
     alone: dict[Path, dict[str, Manifest]] = {}
     if crds or len(paths) > 1:
         for path in paths:
             with suppress(UsageError):  # the chart may insist on those CRDs. Any other error comes again below
-                alone[path] = _crds(_render(path, [], options, []))
+                alone[path] = _crds(_render(releases[path], [], options, []))
                 crds |= alone[path]
     found = []
     for source in sources:
         if isinstance(source, Path):
             # Helm refuses to install a chart's own CRD if that exists already.
             others = [crd for name, crd in crds.items() if name not in alone.get(source, ())]
-            found += _render(source, others, options, remarks)
+            found += _render(releases[source], others, options, remarks)
         else:
             found.append(source)
     return found
@@ -82,11 +93,23 @@ def installed(manifests: Sequence[Manifest], remarks: list[str]) -> list[Manifes
     return list(filter(_stays, created))
 
 
+def _releases(paths: Sequence[Path]) -> dict[Path, _Release]:
+    """A release for each chart. Several are named after their folders, since their objects' names must differ."""
+    charts = dict.fromkeys(path.resolve() for path in paths)
+    names: dict[Path, str] = {}
+    for number, chart in enumerate(charts, 1):
+        words = re.findall(r'[a-z0-9]+', chart.name.removesuffix('.tgz').lower()[:RELEASE_CHARS_MAX])
+        name = '-'.join(words) if words and len(charts) > 1 else RELEASE
+        names[chart] = f'{name}-{number}' if name in names.values() else name
+    return {path: _Release(path, names[path.resolve()]) for path in paths}
+
+
 def _crds(manifests: Sequence[Manifest]) -> dict[str, Manifest]:
     return {manifest.name: manifest for manifest in manifests if manifest.obj['kind'] == _CRD}
 
 
-def _render(path: Path, crds: Sequence[Manifest], options: Options, remarks: list[str]) -> list[Manifest]:
+def _render(release: _Release, crds: Sequence[Manifest], options: Options, remarks: list[str]) -> list[Manifest]:
+    path = release.path
     advice = f'pass the output of `helm template --include-crds {path}`'
     if not shutil.which('helm'):
         raise UsageError(f'{path} is a Helm chart; put helm on the PATH, or {advice}')
@@ -95,7 +118,7 @@ def _render(path: Path, crds: Sequence[Manifest], options: Options, remarks: lis
             for crd in crds:
                 with suppress(ApiError, UsageError):  # the installation reports a broken one by name
                     cluster.apply(crd.obj)
-            return _render_against(cluster, path, options, remarks)
+            return _render_against(cluster, release, options, remarks)
     except _HelmFailed as e:
         if 'library charts are not installable' in str(e):
             remarks.append(f'Left out {path}, which is a library chart.')
@@ -106,8 +129,9 @@ def _render(path: Path, crds: Sequence[Manifest], options: Options, remarks: lis
         raise UsageError(f'helm cannot render {path}: {e}\n{remedy}') from None
 
 
-def _render_against(cluster: SyncCluster, path: Path, options: Options, remarks: list[str]) -> list[Manifest]:
+def _render_against(cluster: SyncCluster, release: _Release, options: Options, remarks: list[str]) -> list[Manifest]:
     """Let Helm ask a cluster for its kinds. By itself it assumes every version that Kubernetes has ever had."""
+    path = release.path
     namespace = options.namespace or 'default'
     flags = ['--namespace', namespace, '--kubeconfig', str(cluster.kubeconfig)]
     offline = [*flags, '--kube-version', options.kubernetes or DEFAULT.release, '--api-versions', _served(cluster)]
@@ -116,8 +140,8 @@ def _render_against(cluster: SyncCluster, path: Path, options: Options, remarks:
         online.append('--dry-run=server')  # `lookup` finds nothing without it. Helm has it since 3.13
     # `helm install` creates the objects of the folder crds/ before it renders the templates.
     try:
-        rendered = _template(path, [*offline, '--include-crds'])
-        first = rendered[: len(rendered) - len(_template(path, offline))]
+        rendered = _template(release, [*offline, '--include-crds'])
+        first = rendered[: len(rendered) - len(_template(release, offline))]
     except _HelmFailed:  # a template may need what `lookup` finds
         rendered = None
         # This is the second choice, because it includes disabled subcharts.
@@ -125,7 +149,7 @@ def _render_against(cluster: SyncCluster, path: Path, options: Options, remarks:
     try:
         cluster.apply({'apiVersion': 'v1', 'kind': 'Namespace', 'metadata': {'name': namespace}})
         cluster.apply(*(manifest.obj for manifest in first), namespace=namespace)
-        return first + _template(path, online)
+        return first + _template(release, online)
     except (_HelmFailed, ApiError, UsageError) as e:
         if rendered is None:
             raise _HelmFailed(str(e)) from None
@@ -142,8 +166,9 @@ def _served(cluster: SyncCluster) -> str:
     return ','.join(f'{one.api_version},{one.api_version}/{one.kind}' for one in resources)
 
 
-def _template(path: Path, flags: Sequence[str]) -> list[Manifest]:
-    return list(parse(_helm('template', RELEASE, str(path.absolute()), *flags), str(path / CHART_FILE)))
+def _template(release: _Release, flags: Sequence[str]) -> list[Manifest]:
+    text = _helm('template', release.name, str(release.path.absolute()), *flags)
+    return list(parse(text, str(release.path / CHART_FILE)))
 
 
 def _helm(*arguments: str) -> bytes:

@@ -91,3 +91,12 @@ def test_a_repeated_variable_stops_the_search_only_if_it_stops_the_users_helm(tm
         helm = subprocess.run(['helm', 'install', 'test', path, '--kubeconfig', cluster.kubeconfig], check=False)
     installation = read_project(Options(command=['true'], manifests=[path])).installation
     assert installation.of_helm_3 == (() if helm.returncode else installation.objects)
+
+
+def test_each_of_several_charts_is_a_release_of_its_own(tmp_path):
+    template = secret('NAME').replace('NAME', '{{ .Release.Name }}-config')
+    about = {'apiVersion': 'v2', 'name': 'any', 'version': '1.0.0'}
+    for folder in ('a/My_Chart', 'b/My_Chart'):
+        write_tree(tmp_path / folder, {'Chart.yaml': about, 'templates/a.yaml': template})
+    assert installed_names(tmp_path) == ['my-chart-2-config', 'my-chart-config']
+    assert installed_names(tmp_path / 'a') == ['test-config']
