@@ -21,8 +21,8 @@ from kubeling.testing import UsageError
 class Case(BaseModel, frozen=True):
     """A stored finding."""
 
-    version: Literal[1, 2] = 2
-    """Version 2 adds variations, and the flaws of records."""
+    version: Literal[1, 2, 3] = 3
+    """Version 2 adds variations, and the flaws of records. Version 3 adds removals, and variations of children."""
     id: str
     setup: Setup
     steps: tuple[Step, ...]

@@ -93,13 +93,15 @@ class Course:
     steps: tuple[Step, ...]
     prelude: tuple[Step, ...] = ()
     """Steps that come first, and are not judged."""
+    holds_pods: bool = False
+    """Whether the pods that are meant to finish keep running."""
 
 
 @dataclass(frozen=True, slots=True)
 class Variation:
     """Something else that a user may do with a sample, such as changing one field. It is tried without a fault."""
 
-    kind: Literal['field', 'name', 'deletion', 'pod']
+    kind: Literal['field', 'name', 'deletion', 'pod', 'stranger', 'secret']
     title: str
     course: Course
     fresh: Course | None = None
@@ -107,6 +109,8 @@ class Variation:
     field: str = ''
     is_guess: bool = False
     """Whether the field's new value may be nonsense."""
+    is_removal: bool = False
+    """Whether the field is an optional section, which the change removes."""
 
     def trial(self, outcome: TrialOutcome, detail: str = '') -> Trial:
         return Trial(None, self.title, 'no fault', outcome, detail=detail, field=self.field)

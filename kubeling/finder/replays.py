@@ -45,7 +45,7 @@ def replay(
     require_program(command)
     setup = replace(case.setup, command=tuple(command))
 
-    def report(step: str = '') -> None:
+    def report(step: str = '', _untested: Sequence[str] = ()) -> None:
         if on_progress:
             on_progress(Progress('faults', 0, 1, (), clock.monotonic() - began_s, step))
 
@@ -85,7 +85,7 @@ def _obstructed(case: cases.Case, first: FirstRun, steps: int) -> Result | None:
 
 def _varied(case: cases.Case, variation: Variation, first: FirstRun) -> Result:
     origin = run_within(origin_of(first))
-    trial, alarm, runs = make_variation(origin, variation)
+    trial, alarm, runs, _ = make_variation(origin, variation)
     result = Result(verdict=Verdict.PASSED, variations=(trial,), runs=runs, remarks=tuple(first.remarks))
     if alarm:
         # Whatever the variation shows now, this file is the one that repeats it.

@@ -8,6 +8,7 @@ from typing import Literal
 
 from kubeling.finder.options import FaultKind
 
+Phase = Literal['undisturbed runs', 'variations', 'faults']
 TrialOutcome = Literal[
     'passed',
     'alarm',
@@ -120,13 +121,15 @@ class Finding:
 class Progress:
     """The state of a running search."""
 
-    phase: Literal['undisturbed runs', 'variations', 'faults']
+    phase: Phase
     done: int
     total: int
     findings: tuple[Finding, ...]
     elapsed_s: float
     step: str = ''
     """During the first run, the step that has just begun."""
+    warnings: tuple[str, ...] = ()
+    """What already keeps the search from passing, so that the user may rather end it and correct the input."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

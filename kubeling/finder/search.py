@@ -10,9 +10,11 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from kclient.blocking.manifests import Manifest
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kubeling.finder import cases
+from kubeling.finder.inputs import templates
 from kubeling.finder.inputs.manifests import read_project
 from kubeling.finder.inputs.scenario import Scenario, read_scenario
 from kubeling.finder.judging.baseline import Baseline
@@ -22,10 +24,12 @@ from kubeling.finder.judging.names import Names, learn_names
 from kubeling.finder.judging.plan import plan_faults, plan_undisturbed
 from kubeling.finder.judging.records import LASTING, Record, joined
 from kubeling.finder.judging.undisturbed import effects_of
-from kubeling.finder.judging.verdicts import Obstacle, last_output, obstacle_of, verdict_of
+from kubeling.finder.judging.verdicts import Obstacle, lack_of, last_output, obstacle_of, verdict_of
 from kubeling.finder.model import RunPlan, Setup, Step
 from kubeling.finder.options import Options
-from kubeling.finder.results import Finding, Progress, Result, Severity, Trial, Verdict
+from kubeling.finder.results import Finding, Phase, Progress, Result, Severity, Trial, Verdict
+from kubeling.finder.rights import entitle
+from kubeling.finder.running.cluster import NotInstalled
 from kubeling.finder.running.first_run import FirstRun, run_first
 from kubeling.finder.running.forks import run_again
 from kubeling.finder.running.limits import OutOfTime, interruptible, run_within
@@ -71,6 +75,10 @@ class _Search:
         self._remarks: list[str] = []
         self._first: FirstRun | None = None
         self._obstacle: Obstacle | None = None
+        self._granted: Sequence[str] = ()
+        """The requests that the search has allowed the operator, beyond its role."""
+        self._untested: Sequence[str] = ()
+        self._manifests: Sequence[Manifest] = ()
         self._tally = Tally(Baseline((), (), Names()), ())
         self._faultless: list[Alarm] = []
         """The alarms of the undisturbed runs."""
@@ -86,7 +94,11 @@ class _Search:
 
     def _search(self) -> None:
         options = self._options
-        first = self._first = self._first_run(*self._read())
+        try:
+            first = self._first = self._first_run(*self._read())
+        except NotInstalled as e:
+            source = templates.source_of(e.obj, self._manifests)
+            raise UsageError(templates.with_advice(f'{source}: {e}', source) if source else str(e)) from None
         has_progress = any(record.writes for record in first.records)
         lacks_right = self._obstacle is not None and self._obstacle.verdict is Verdict.LACKS_RIGHT
         names = learn_names([joined([first.start, *first.records])])
@@ -119,8 +131,7 @@ class _Search:
 
         def report() -> None:
             if self._on_progress:
-                total = len(varying.trials)
-                self._on_progress(Progress('variations', varying.done, total, self._findings(), self._elapsed_s()))
+                self._on_progress(self._progress('variations', varying.done, len(varying.trials)))
 
         report()
         with suppress(OutOfTime):  # they stay "not tried"
@@ -133,8 +144,14 @@ class _Search:
         findings = self._findings()
         varying = self._varying
         variations = (*varying.trials, *varying.omitted) if varying else ()
-        verdict, reason = self._obstacle or verdict_of(findings, tally.trials, variations, interrupted=interrupted)
-        remarks = self._remarks
+        verdict, reason = verdict_of(findings, tally.trials, variations, interrupted=interrupted)
+        obstacles = [*filter(None, [self._obstacle]), *self._warnings()]
+        if obstacles:
+            verdict = obstacles[0].verdict
+            reason = '\n'.join(obstacle.reason for obstacle in obstacles)
+        remarks = list(self._remarks)
+        if varying:
+            remarks += [*varying.remarks, *_denials(sorted(varying.forbidden))]
         if first:
             remarks = [*first.remarks, *first.refusals, *remarks]
             for group in self._groups():
@@ -168,6 +185,7 @@ class _Search:
                 'the manifests have no sample; add a custom resource with -f, or pass --scenario. An object of a '
                 'built-in kind is a sample if its folder is named samples'
             )
+        self._manifests = project.manifests
         self._remarks += [*project.remarks, *scenario.remarks]
         if scenario.steps:
             self._remarks.append('Only the steps of the scenario were made. Without them, the samples are also varied.')
@@ -193,9 +211,16 @@ class _Search:
 
     def _first_run(self, setup: Setup, steps: Sequence[Step], samples: Sequence[Obj]) -> FirstRun:
         """Make the first run. If the operator waits for its application, see whether unready pods get it further."""
+
+        def run_with(setup: Setup) -> FirstRun:
+            return run_within(run_first(setup, steps, samples, self._report_step), self._left_s())
+
         self._report()
-        first = run_within(run_first(setup, steps, samples, self._report), self._left_s())
-        obstacle = obstacle_of(first.start, first.steps, first.records)
+        first, self._granted, needless = entitle(setup, run_with)
+        setup = first.setup
+        self._untested = first.untested
+        self._remarks += _denials(needless)
+        obstacle = obstacle_of(first.start, first.steps, first.records, needless)
         is_stuck = obstacle is not None and obstacle.verdict is Verdict.STUCK_ON_APPLICATION
         has_cause = any(record.problems for record in first.records)
         is_held_back = obstacle is not None and obstacle.verdict is not Verdict.NO_PROGRESS
@@ -205,8 +230,8 @@ class _Search:
         self._obstacle = obstacle
         if obstacle and is_stuck and not any('ready' in script for script in setup.pods.values()):
             unready = replace(setup, pods=setup.pods | {'*': setup.pods['*'] | {'ready': 'false'}})
-            other = run_within(run_first(unready, steps, samples, self._report), self._left_s())
-            if obstacle_of(other.start, other.steps, other.records) is None:
+            other = run_with(unready)
+            if obstacle_of(other.start, other.steps, other.records, needless) is None:
                 first = other
                 advice = 'The search went on with pods that never become Ready. Pass --pods ready=false to accept that.'
                 self._obstacle = obstacle._replace(reason=f'{obstacle.reason}\n{advice}')
@@ -244,17 +269,31 @@ class _Search:
         start = self._first.start if self._first else None
         return tuple(finding_of(group, self._tally.baseline.names, start) for group in self._groups())
 
+    def _warnings(self) -> list[Obstacle]:
+        """What keeps the search from passing, although it goes on."""
+        warnings = [Obstacle(Verdict.INCOMPLETE, sentence) for sentence in self._untested]
+        if self._granted:
+            lack = lack_of(self._granted)
+            warnings.insert(0, lack._replace(reason=f'{lack.reason} The search went on with a role that has it.'))
+        return warnings
+
+    def _report_step(self, step: str, untested: Sequence[str]) -> None:
+        self._untested = untested
+        self._report(step)
+
     def _report(self, step: str = '') -> None:
         if self._on_progress is None:
             return
         trials = self._tally.trials
         if trials:
             done = len([trial for trial in trials if trial.outcome != 'not tried'])
-            self._on_progress(Progress('faults', done, len(trials), self._findings(), self._elapsed_s()))
+            self._on_progress(self._progress('faults', done, len(trials)))
         else:
-            self._on_progress(
-                Progress('undisturbed runs', self._runs, UNDISTURBED_RUNS, self._findings(), self._elapsed_s(), step)
-            )
+            self._on_progress(replace(self._progress('undisturbed runs', self._runs, UNDISTURBED_RUNS), step=step))
+
+    def _progress(self, phase: Phase, done: int, total: int) -> Progress:
+        warnings = tuple(warning.reason for warning in self._warnings())
+        return Progress(phase, done, total, self._findings(), self._elapsed_s(), warnings=warnings)
 
     def _elapsed_s(self) -> float:
         return self._clock.monotonic() - self._began_s
@@ -300,6 +339,10 @@ def _faultless_alarms(first: FirstRun, baseline: Baseline, obstacle: Obstacle | 
                 yield Alarm(plan, trial, record, (), (effect, *consequences) if effect is cause else (effect,))
 
 
+def _denials(requests: Sequence[str]) -> list[str]:
+    return [f'The operator may not {request}.' for request in requests]
+
+
 def _gaps(baseline: Baseline) -> Iterator[str]:
     """Remarks about what the steps leave untested."""
     for index, (step, record) in enumerate(zip(baseline.steps, baseline.runs[0], strict=True)):
@@ -309,7 +352,6 @@ def _gaps(baseline: Baseline) -> Iterator[str]:
             yield f'The operator wrote nothing in "{step.title}".'
         for _, address in record.dials[:1]:
             yield f'The operator could not reach {address}, because simulated pods run no program.'
-        for request in baseline.forbidden + record.forbidden:
-            yield f'The operator may not {request}.'
+        yield from _denials(baseline.forbidden + record.forbidden)
         for key in unsteady(baseline.controls(RunPlan(index, (index,))), baseline.names):
             yield f'{key} exists after "{step.title}" in only some undisturbed runs, so the operator may have a race.'

@@ -9,6 +9,7 @@ from kcore.meta.objects import Obj
 from kubeling.finder.inputs import derived
 from kubeling.finder.inputs.variations import needed_samples, plan_variations
 from kubeling.finder.judging.findings import Alarm
+from kubeling.finder.judging.masks import Mask
 from kubeling.finder.judging.verdicts import OUT_OF_TIME
 from kubeling.finder.model import short, target_of
 from kubeling.finder.results import Trial
@@ -28,8 +29,10 @@ class Varying:
         self.steps = tuple(map(derived.creation, samples))
         """The steps that come before the variations."""
         has_pods = any(event.key.resource == 'pods' for record in first.records for event in record.events)
+        creations = zip(first.samples, first.records, strict=False)
+        children = {sample['kind']: record.children for sample, record in creations if sample in subjects}
         self._variations, self.omitted = plan_variations(
-            first.setup, samples, subjects, first.crds, changes_max=changes_max, has_pods=has_pods
+            first.setup, samples, subjects, first.crds, changes_max=changes_max, has_pods=has_pods, children=children
         )
         for sample in first.samples:
             if sample not in subjects:
@@ -39,11 +42,19 @@ class Varying:
                 self.omitted.append(Trial(None, step, 'no fault', 'not tried', detail=reason))
         self.trials = [variation.trial('not tried', OUT_OF_TIME) for variation in self._variations]
         self.runs = 0
+        self.forbidden: set[str] = set()
+        """The operator's requests that RBAC refused in a variation."""
         self._alarms: dict[int, Alarm] = {}
 
     @property
     def alarms(self) -> list[Alarm]:
         return [self._alarms[number] for number in sorted(self._alarms)]
+
+    @property
+    def remarks(self) -> list[str]:
+        dormant = [trial.step.rpartition(' in ')[2] for trial in self.trials if trial.detail == str(Mask.DORMANT)]
+        advice = 'It may need a sample that comes after it. Pass that one first.'
+        return [f'{sample} gets its first children only at an unrelated change. {advice}' for sample in dormant]
 
     @property
     def done(self) -> int:
@@ -73,6 +84,7 @@ class Varying:
                 else:
                     self.trials[number] = varied.trial
                     self.runs += varied.runs
+                    self.forbidden.update(varied.forbidden)
                     if varied.alarm:
                         self._alarms[number] = varied.alarm
                 on_outcome()
@@ -83,7 +95,7 @@ class Varying:
         if tuple(first.steps[:count]) == self.steps:
             first = replace(first, steps=first.steps[:count], records=first.records[:count])
         else:
-            first = run_within(run_first(first.setup, self.steps, (), lambda _: None), left_s())
+            first = run_within(run_first(first.setup, self.steps, (), lambda *_: None), left_s())
             self.runs += 1
         if first.is_cut or len(first.steps) < count:
             return None

@@ -36,6 +36,13 @@ def run(*writes: str | tuple[str, Obj], after: Record = EMPTY) -> Record:
     return Record(after.after, state, tuple(events))
 
 
+def run_after_step(*writes: str | tuple[str, Obj], after: Record = EMPTY) -> Record:
+    """As `run`, but the scenario makes the first write."""
+    record = run(*writes, after=after)
+    first, *rest = record.events
+    return replace(record, events=(replace(first, actor='scenario', request=None), *rest))
+
+
 def effects(faulted: Record, *controls: Record, kind: FaultKind = FaultKind.CRASH) -> list[str]:
     return [f'{e.severity}: {e.text}' for e in compare(faulted, controls, learn_names(controls), kind)]
 

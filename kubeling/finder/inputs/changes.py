@@ -10,7 +10,7 @@ from typing import Any
 import orjson
 
 from kcore.meta.objects import Obj
-from kubeling.finder.inputs import values
+from kubeling.finder.inputs import derived, values
 from kubeling.finder.model import MARKER
 
 ITEMS_MAX = 3
@@ -21,6 +21,8 @@ _MAPS = ('labels', 'annotations', 'data', 'nodeselector')
 """The endings of the names of fields that are maps, even if no schema says so."""
 _COMMON_OPTIONS = frozenset({'env', 'resources', 'tolerations', 'nodeSelector'})
 """The absent options that are tried inside Kubernetes' own types. Operators mostly pass those on as a whole."""
+_PASSED_ON = ('spec', 'template', 'templates', 'metadata', 'selector', 'labels')
+"""The endings of the names of sections that mostly are one of Kubernetes' own types."""
 _ENTRIES = {
     'nodeSelector': ('kubernetes.io/os', 'linux'),
     'limits': ('ephemeral-storage', '1Gi'),
@@ -41,9 +43,11 @@ class Change:
     result: Any = None
     """The changed sample; None if the field is left alone. During the walk it is the changed part of the sample."""
     is_guess: bool = True
-    """Whether the value may be nonsense. That of a flag or an enum cannot."""
+    """Whether the value may be nonsense. That of a flag or an enum cannot, nor the absence of most sections."""
     delay: int = 0
     """How far it falls behind other changes at its depth, because one of them is much like it."""
+    is_removal: bool = False
+    """Whether it removes an optional section."""
 
     @property
     def field(self) -> str:
@@ -51,7 +55,7 @@ class Change:
 
     @property
     def rank(self) -> int:
-        """Lower ranks are tried first: the fields near the top, and the values that are surely meant to work."""
+        """Lower ranks are tried first: removals, the fields near the top, and the values that surely work."""
         return len(self.path) + self.delay + (2 if self.is_guess else 0)
 
 
@@ -72,11 +76,21 @@ def changes_of(sample: Obj, schema: Obj) -> list[Change]:
     for key in sample | properties:
         if key not in fixed:
             found += _within(sample, key, properties.get(key, {}), ())
+    found = [replace(change, is_guess=True) if _leaves_a_reference(sample, change) else change for change in found]
     for key in ('labels', 'annotations'):
         for change in _within(sample['metadata'], key, _STRINGS, ('metadata',)):
             result = None if change.result is None else sample | {'metadata': change.result}
             found.append(replace(change, result=result, delay=change.delay + 1))
     return sorted(found, key=lambda change: change.rank)
+
+
+def _leaves_a_reference(sample: Obj, change: Change) -> bool:
+    """Whether the rest of a sample names an item of a removed section, as a mount names its volume."""
+    if not change.is_removal:
+        return False
+    kept = dict(derived.leaves((), change.result))
+    removed = {value for path, value in derived.leaves((), sample) if path[-1] == 'name' and path not in kept}
+    return any(value in removed for path, value in kept.items() if path[0] != 'metadata')
 
 
 def _within(parent: Obj, key: str, schema: Obj, path: _Path) -> Iterator[Change]:
@@ -131,10 +145,14 @@ def _of_object(obj: Obj, schema: Obj, path: _Path) -> Iterator[Change]:
     elif not properties:
         yield Change((*path, '*'), 'no schema names its other options')
     for key in keys:
-        yield from _within(obj, key, properties.get(key, {}), path)
+        changes = list(_within(obj, key, properties.get(key, {}), path))
         is_optional = key in properties and key not in (schema.get('required') or ())
         if is_optional and obj.get(key) and isinstance(obj[key], dict | list):
-            yield _removal(obj, key, path)
+            changes.append(replace(_removal(obj, key, path), is_guess=False, delay=-1, is_removal=True))
+        # The schemas of Kubernetes' own types call much optional that its validation requires.
+        is_passed_on = values.of_kubernetes(schema) or key.lower().endswith(_PASSED_ON)
+        for change in changes:
+            yield replace(change, is_guess=True) if change.is_removal and is_passed_on else change
 
 
 def _of_map(entries: Obj, schema: Obj, path: _Path) -> Iterator[Change]:

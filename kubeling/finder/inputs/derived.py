@@ -11,6 +11,8 @@ from kubeling.finder.model import Action, Step, short, target_of
 
 CANDIDATES = 3
 """How many numbers, and how many flags, are tried for one sample."""
+CHILDREN = ('services', 'configmaps', 'deployments.apps', 'statefulsets.apps', 'daemonsets.apps', 'jobs.batch', 'pods')
+"""The resources of which the default scenario deletes one. They hold no data, so an operator can restore them."""
 _TELLING = re.compile(
     r'replicas|^size$|count$|instances|members|nodes|shards|workers|parallelism|enabled?$', re.IGNORECASE
 )
@@ -38,8 +40,35 @@ def recreation(sample: Obj, samples: Sequence[Obj]) -> Step:
 
 def users_of(sample: Obj, samples: Sequence[Obj]) -> list[Obj]:
     """The samples of other kinds that have this one's name in their spec."""
-    others = (other for other in samples if other['kind'] != sample['kind'] and name_of(other))
-    return [other for other in others if any(value == name_of(sample) for _, value in _leaves((), other.get('spec')))]
+    return [
+        other
+        for other in samples
+        if other['kind'] != sample['kind'] and name_of(other) and names(other, name_of(sample))
+    ]
+
+
+def names(sample: Obj, name: str) -> bool:
+    """Whether a sample has a name in its spec."""
+    return bool(name) and any(value == name for _, value in leaves((), sample.get('spec')))
+
+
+def in_order(samples: Sequence[Obj]) -> list[Obj]:
+    """The samples, each after those that it names. An operator need not come back to one that was too early."""
+    waiting = list(samples)
+    ordered: list[Obj] = []
+
+    def add(sample: Obj) -> None:
+        waiting.remove(sample)
+        for other in list(waiting):
+            # Samples that name each other keep the order of their files.
+            is_needed = names(sample, name_of(other)) and not names(other, name_of(sample))
+            if is_needed and other in waiting:
+                add(other)
+        ordered.append(sample)
+
+    while waiting:
+        add(waiting[0])
+    return ordered
 
 
 def child_deletion(sample: Obj, resource: str, namespace: str) -> Step:
@@ -53,21 +82,22 @@ def pod_deletion(sample: Obj) -> Step:
 
 def changes(sample: Obj, kind: type[int]) -> list[tuple[Step, Step]]:
     """Steps that change one number or one flag, each with the step that changes it back. The likeliest come first."""
-    leaves = [(path, value) for path, value in _leaves(('spec',), sample.get('spec')) if type(value) is kind]
-    leaves.sort(key=lambda leaf: (not _TELLING.search(str(leaf[0][-1])), _is_switched_off(sample, leaf[0])))
+    found = [(path, value) for path, value in leaves(('spec',), sample.get('spec')) if type(value) is kind]
+    found.sort(key=lambda leaf: (not _TELLING.search(str(leaf[0][-1])), _is_switched_off(sample, leaf[0])))
     return [
         (
             _setting(sample, path, not value if kind is bool else value + 1, 'to'),
             _setting(sample, path, value, 'back to'),
         )
-        for path, value in leaves[:CANDIDATES]
+        for path, value in found[:CANDIDATES]
     ]
 
 
-def _leaves(path: _FieldPath, value: Any) -> Iterator[tuple[_FieldPath, Any]]:
+def leaves(path: _FieldPath, value: Any) -> Iterator[tuple[_FieldPath, Any]]:
+    """The plain values inside a value, each with its path."""
     if isinstance(value, dict | list):
         for key, item in value.items() if isinstance(value, dict) else enumerate(value):
-            yield from _leaves((*path, key), item)
+            yield from leaves((*path, key), item)
     else:
         yield path, value
 

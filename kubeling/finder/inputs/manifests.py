@@ -13,8 +13,8 @@ from kclient.blocking.manifests import SUFFIXES, Manifest
 from kcore import goyaml
 from kcore.meta.objects import Obj, get_path, name_of, namespace_of
 from kubeling import files
-from kubeling.finder.inputs import certificates, charts, unserved
-from kubeling.finder.model import Installation, group_of
+from kubeling.finder.inputs import certificates, charts, templates, unserved
+from kubeling.finder.model import Installation, group_of, short, target_of
 from kubeling.finder.options import Options
 from kubeling.testing.errors import UsageError, as_usage
 from kubeling.testing.objects import KUSTOMIZATIONS, read_source
@@ -38,6 +38,8 @@ class Project:
     remarks: tuple[str, ...]
     has_own_samples: bool
     """False if the samples are objects that a chart installs, because the user gave no others."""
+    manifests: tuple[Manifest, ...]
+    """The objects with the names of their files."""
 
 
 def read_project(options: Options) -> Project:
@@ -45,7 +47,7 @@ def read_project(options: Options) -> Project:
     remarks: list[str] = []
     with as_usage():
         sources = [one for source in options.manifests for one in _read(Path(source), remarks)]
-        found = _distinct(charts.installed(charts.render_all(sources, options, remarks), remarks))
+        found = _distinct(charts.installed(charts.render_all(sources, options, remarks), remarks), remarks)
     own_samples = _samples([manifest for manifest in found if not charts.is_rendered(manifest)], found)
     samples = own_samples or _samples(found, found)
     others = [manifest for manifest in found if manifest.obj not in samples]
@@ -65,7 +67,7 @@ def read_project(options: Options) -> Project:
         remarks += certificates.add_missing(objects, workload, home)
     of_charts = tuple(manifest.obj for manifest in others if charts.is_rendered(manifest))
     installation = Installation(tuple(objects), home, workload, of_charts if of_charts and charts.is_helm_3() else ())
-    return Project(installation, tuple(samples), namespace, tuple(remarks), has_own_samples=bool(own_samples))
+    return Project(installation, tuple(samples), namespace, tuple(remarks), bool(own_samples), tuple(found))
 
 
 def read_documents(path: Path) -> list[Any]:
@@ -73,7 +75,7 @@ def read_documents(path: Path) -> list[Any]:
     try:
         return [document for document in goyaml.load_all(files.read(path)) if document is not None]
     except goyaml.ERRORS as e:
-        raise UsageError(goyaml.complaint(e, path)) from None
+        raise UsageError(templates.with_advice(goyaml.complaint(e, path), path)) from None
 
 
 def containers_of(workload: Obj | None) -> list[Obj]:
@@ -133,9 +135,19 @@ def _parts(kustomization: Path) -> Iterator[str]:
             yield from map(str, document.get(key) or ())
 
 
-def _distinct(found: Sequence[Manifest]) -> list[Manifest]:
+def _distinct(found: Sequence[Manifest], remarks: list[str]) -> list[Manifest]:
     """The last manifest of each object. Projects often have a bundle beside its parts."""
-    return list({(group_of(m.obj), m.obj['kind'], namespace_of(m.obj), m.name): m for m in found}.values())
+    last: dict[tuple[str, ...], Manifest] = {}
+    replaced: dict[tuple[str, str], list[str]] = {}
+    for manifest in found:
+        obj = manifest.obj
+        key = group_of(obj), obj['kind'], namespace_of(obj), manifest.name
+        if key in last and last[key].obj != obj:
+            replaced.setdefault((last[key].source, manifest.source), []).append(short(target_of(obj)))
+        last[key] = manifest
+    for (earlier, later), names in replaced.items():
+        remarks.append(f'{later} replaces {", ".join(names)} of {earlier}.')
+    return list(last.values())
 
 
 def _lies_with_samples(manifest: Manifest) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import zip_longest
 from typing import NamedTuple
 
 import orjson
@@ -12,6 +13,9 @@ from kcore.meta.objects import Obj, get_path, name_of, namespace_of
 from kcore.meta.patch.merge import two_way_merge_patch
 from kubeling.finder.inputs import derived
 from kubeling.finder.inputs.changes import Change, as_stored, changes_of
+from kubeling.finder.inputs.values import DATA
+from kubeling.finder.judging.names import without_hashes
+from kubeling.finder.judging.records import Key
 from kubeling.finder.model import MARKER, NO_POD, Action, Course, Setup, Step, Variation, group_of, short, target_of
 from kubeling.finder.results import Trial
 
@@ -20,6 +24,17 @@ _PERMANENT = ('default', 'kube-system', 'kube-public')
 """The namespaces that Kubernetes does not let anyone delete."""
 _COMPANIONS = ('Secret', 'ConfigMap', 'ServiceAccount')
 """The kinds of the installed objects that a sample may need in its own namespace."""
+_LIKELIEST_FIRST = ('name', 'stranger', 'deletion', 'pod', 'secret')
+_STRANGERS: dict[str, Obj] = {
+    'secrets': {'kind': 'Secret', 'data': {MARKER: DATA}},
+    'configmaps': {'kind': 'ConfigMap', 'data': {MARKER: DATA}},
+    'persistentvolumeclaims': {
+        'kind': 'PersistentVolumeClaim',
+        'spec': {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Gi'}}},
+    },
+    'namespaces': {'kind': 'Namespace'},
+}
+"""The content of a stranger's object, for each resource whose deletion loses data."""
 
 
 class Planned(NamedTuple):
@@ -45,30 +60,40 @@ def plan_variations(
     *,
     changes_max: int,
     has_pods: bool,
+    children: Mapping[str, Sequence[Key]],
 ) -> Planned:
-    """The further steps, and then the changes of fields. `samples` are those that exist, in the order of creation."""
-    planned = Planned([], [])
+    """The changes of fields and the further steps, in turns, so that a short search has the likeliest of both.
+
+    samples:   those that exist, in the order of creation.
+    children:  for the kind of each subject, the objects that the operator has created for it.
+    """
+    steps: list[Variation] = []
+    omitted: list[Trial] = []
     changes: list[tuple[Obj, Change]] = []
     for sample in subjects:
-        planned.variations.extend(_of_life(sample, samples))
+        steps += _of_life(sample, samples)
+        steps += _of_children(sample, samples, children.get(sample['kind'], ()))
         for variation in _of_pods(sample, len(samples)):
             if has_pods:
-                planned.variations.append(variation)
+                steps.append(variation)
             else:
-                planned.omitted.append(variation.trial('not tried', NO_POD))
+                omitted.append(variation.trial('not tried', NO_POD))
         changes += [(sample, change) for change in changes_of(as_stored(sample), _schema(sample, crds))]
-    planned.variations.extend(_of_namespace(setup, samples, subjects, crds))
-    left = changes_max
+    steps += _of_namespace(setup, samples, subjects, crds)
+    steps.sort(key=lambda variation: _LIKELIEST_FIRST.index(variation.kind))
+    fields: list[Variation] = []
     for sample, change in sorted(changes, key=lambda pair: pair[1].rank):
-        if change.result is not None and left:
-            left -= 1
-            planned.variations.append(_of_field(sample, change, samples))
+        if change.result is not None and len(fields) < changes_max:
+            fields.append(_of_field(sample, change, samples))
             continue
         reason = change.words if change.result is None else f'beyond --changes {changes_max}'
         title = f'change {change.field}' if change.result is None else change.words
         step = f'{title} in {short(target_of(sample))}'
-        planned.omitted.append(Trial(None, step, 'no fault', 'not tried', detail=reason, field=_field(sample, change)))
-    return planned
+        omitted.append(Trial(None, step, 'no fault', 'not tried', detail=reason, field=_field(sample, change)))
+    if any(obj.get('webhooks') == [] for obj in setup.installation.objects):
+        # The webhooks that were left out may refuse a removal, or fill the section in again.
+        fields = [replace(field, is_guess=True) if field.is_removal else field for field in fields]
+    return Planned([one for pair in zip_longest(fields, steps) for one in pair if one], omitted)
 
 
 def _definition(sample: Obj, crds: Sequence[Obj]) -> Mapping[str, Obj]:
@@ -105,6 +130,7 @@ def _of_field(sample: Obj, change: Change, samples: Sequence[Obj]) -> Variation:
         Course(position, tuple(map(derived.creation, (change.result, *samples[position + 1 :])))),
         _field(sample, change),
         change.is_guess,
+        change.is_removal,
     )
 
 
@@ -120,6 +146,27 @@ def _of_life(sample: Obj, samples: Sequence[Obj]) -> Iterator[Variation]:
     *of_users, own = derived.deletion(sample, samples).actions
     step = Step(title, (*of_users, replace(own, verb='delete-foreground')))
     yield Variation('deletion', title, Course(len(samples), (step,)))
+
+
+def _of_children(sample: Obj, samples: Sequence[Obj], children: Sequence[Key]) -> Iterator[Variation]:
+    """Let a stranger's object have a child's name, and delete a Secret if the default steps delete no other child."""
+    name = short(target_of(sample))
+    position = samples.index(sample)
+    creation = _creation_of_all(samples[position:])
+    # Only a name that the user has chosen can meet a stranger's. A fixed one is reserved for the operator.
+    chosen = [key for key in children if name_of(sample) in key.name or derived.names(sample, key.name)]
+    predictable = [key for key in chosen if '*' not in without_hashes(key.name.replace(name_of(sample), 'x'))]
+    for resource, content in _STRANGERS.items():
+        for key in [key for key in predictable if key.resource == resource][:1]:
+            metadata = {'name': key.name} | ({'namespace': key.namespace} if key.namespace else {})
+            stranger = derived.creation({'apiVersion': 'v1', 'metadata': metadata, **content})
+            steps = stranger, creation, derived.deletion(sample, samples)
+            title = f"create and delete {name} beside a stranger's {key}"
+            yield Variation('stranger', title, Course(position, steps))
+    if not any(key.resource in derived.CHILDREN for key in children):
+        for key in [key for key in children if key.resource == 'secrets'][:1]:
+            step = Step(f'delete {key} of {name}', (Action('delete', str(key), key.namespace),))
+            yield Variation('secret', step.title, Course(len(samples), (step,)))
 
 
 def _of_pods(sample: Obj, start: int) -> Iterator[Variation]:
@@ -152,6 +199,9 @@ def _of_namespace(
     installed = [obj for obj in setup.installation.objects if (namespace_of(obj) or home) == namespace]
     objects = [moved(obj) for obj in installed if obj['kind'] in _COMPANIONS]
     objects += [moved(obj) if (namespace_of(obj) or setup.namespace) == namespace else obj for obj in samples]
-    creation = Step('create the samples', tuple(derived.creation(obj).actions[0] for obj in objects))
     step = Step(title, (Action('delete', f'namespace/{OTHER_NAMESPACE}'),))
-    yield Variation('deletion', title, Course(0, (step,), (creation,)))
+    yield Variation('deletion', title, Course(0, (step,), (_creation_of_all(objects),)))
+
+
+def _creation_of_all(objects: Sequence[Obj]) -> Step:
+    return Step('create the samples', tuple(derived.creation(obj).actions[0] for obj in objects))

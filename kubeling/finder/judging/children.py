@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from itertools import takewhile
 
 from kubeling.finder.judging.comparison import DATA, ZERO, by_name, shape, shown, values_at
 from kubeling.finder.judging.masks import Mask
 from kubeling.finder.judging.names import Names, without_hashes
-from kubeling.finder.judging.records import Effect, Item, Key, Record, State
+from kubeling.finder.judging.records import Effect, Event, Item, Key, Record, State
 from kubeling.finder.model import MARKER
 from kubeling.finder.results import Severity
 
@@ -87,6 +88,24 @@ class Children:
             elif not _COUNTER.search(path):  # Mask.HISTORY
                 # The id has no path, because an operator that never updates a child shows that in every field.
                 yield Effect(Severity.WRONG_STATE, 'stale', text, key)
+
+
+def is_compared(write: Event, record: Record) -> bool:
+    """Whether a comparison of the states sees the object of a write."""
+    is_passing = write.uid not in record.before and write.uid not in record.after
+    return not (is_passing or _OF_THE_PAST.search(write.key.resource))
+
+
+def is_childless(sample: Key, creations: Record) -> bool:
+    """Whether a run has created a sample, and the operator has done nothing for it."""
+    events = creations.events
+    places = [place for place, event in enumerate(events) if event.actor == 'scenario' and event.key == sample]
+    if not places:
+        return False
+    uid = events[places[0]].uid
+    following = takewhile(lambda event: event.actor != 'scenario', events[places[0] + 1 :])
+    has_reaction = any(event.request and event.uid != uid for event in following)
+    return not (has_reaction or any(uid in item.owners for item in creations.after.values()))
 
 
 def _surplus(key: Key, name: str, expected: dict[Key, list[Item]]) -> Effect | Mask:

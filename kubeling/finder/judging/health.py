@@ -56,6 +56,13 @@ def complaints(state: State) -> Trouble:
     return {(key, path, value) for key, path, value in _of_samples(state) if _is_complaint(path, value)}
 
 
+def reports_success(before: State, after: State) -> bool:
+    """Whether some sample has a status without trouble, and none has new trouble."""
+    trouble = bad_fields(after) | complaints(after)
+    sound = {key for key, _, _ in _of_samples(after)} - {key for key, _, _ in trouble}
+    return bool(sound) and trouble <= bad_fields(before) | complaints(before)
+
+
 def behind(key: Key) -> Effect:
     return Effect(Severity.WRONG_STATE, 'behind', f'observedGeneration of {key} stays behind its generation', key)
 

@@ -31,6 +31,7 @@ class Mask(Enum):
     INVALID = 'A new object does not work with this value either, so the value is probably wrong.'
     DEFAULTED = 'Defaults that were written into the sample make it differ from a new one.'
     PAUSED = 'The field stops the operator, or counts only at the creation.'
+    DORMANT = 'The sample has no children until it is changed, so it probably was created too early.'
     UNREADY = 'The operator may be waiting for a pod that is not ready, or for its application.'
     HISTORY = 'Revisions, Jobs, hashes and most of a status depend on what came before.'
     RETAINED = 'Operators keep claims and Secrets on purpose, and most fields of a claim cannot change.'

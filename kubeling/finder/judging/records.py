@@ -140,14 +140,27 @@ class Record:
 
     @property
     def loses_pods(self) -> bool:
-        before, after = ([i for i in state.values() if i.key.resource == 'pods'] for state in (self.before, self.after))
-        return len(after) < len(before)
+        return pods_in(self.after) < pods_in(self.before)
+
+    @property
+    def finishes_pods(self) -> bool:
+        """Whether a pod ran to its end."""
+        return any(e.key.resource == 'pods' and e.actor == 'cluster' and '→ Succeeded' in e.detail for e in self.events)
+
+    @property
+    def children(self) -> list[Key]:
+        """The objects that the operator has created, and that stay."""
+        return [item.key for uid, item in self.after.items() if item.creator == 'operator' and uid not in self.before]
 
     @property
     def keeps_failing(self) -> bool:
         """Whether the operator still logged errors when nothing changed any more."""
         rest_s = self._rest_s
         return any(time_s > rest_s and 'error' in text.lower() for time_s, text in self.log)
+
+    @property
+    def logs_errors(self) -> bool:
+        return any('error' in text.lower() for _, text in self.log)
 
     @property
     def _rest_s(self) -> float:
@@ -165,10 +178,18 @@ class Record:
         return next((address for time_s, address in self.dials if time_s > rest_s), '')
 
     @property
-    def has_reaction(self) -> bool:
-        """Whether the operator wrote to any object but those that the step wrote to."""
+    def reactions(self) -> list[Event]:
+        """The operator's writes to any object but those that the step wrote to."""
         given = {event.uid for event in self.events if event.actor == 'scenario'}
-        return any(write.uid not in given for write in self.writes)
+        return [write for write in self.writes if write.uid not in given]
+
+    @property
+    def has_reaction(self) -> bool:
+        return bool(self.reactions)
+
+
+def pods_in(state: State) -> int:
+    return len([item for item in state.values() if item.key.resource == 'pods'])
 
 
 def joined(records: Sequence[Record]) -> Record:

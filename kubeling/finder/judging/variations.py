@@ -10,18 +10,20 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from kubeling.finder.judging import health
-from kubeling.finder.judging.children import Children
+from kubeling.finder.judging import health, ownership
+from kubeling.finder.judging.children import Children, is_childless, is_compared
 from kubeling.finder.judging.comparison import ZERO, problems_of
 from kubeling.finder.judging.masks import Mask
 from kubeling.finder.judging.names import Names, learn_names
-from kubeling.finder.judging.records import UNDONE, Effect, Key, Record, State, joined
+from kubeling.finder.judging.records import UNDONE, Effect, Key, Record, State, joined, pods_in
 from kubeling.finder.model import Variation, without_padding
 from kubeling.finder.results import Severity, TrialOutcome
 
 _ABOUT_A_NAME = re.compile(r'name(?!space)|long|length|characters|invalid', re.IGNORECASE)
 """A complaint declines a name only with one of these words. "Deployment not found" merely shows the bug."""
 _ONLY_AT_CREATION = re.compile(r'bootstrap|initial(?!Delay)|restoreFrom', re.IGNORECASE)
+_WRONG_WHILE_BUSY = frozenset({'refused', 'panic', 'exit', 'loop'})
+"""The kinds of effects that running pods do not excuse. An operator may rightly put a change off until they end."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +34,8 @@ class Played:
     prelude: tuple[Record, ...] = ()
     refusal: str = ''
     """Why the cluster refused the step of the last record."""
+    busy: Played | None = None
+    """For a field, the run that makes the change while the pods that are meant to finish still run."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +59,12 @@ def judge(variation: Variation, references: Sequence[Record], fresh: Sequence[Pl
     return _Judge(variation, references, fresh, played).judgement()
 
 
+def may_differ_while_busy(judgement: Judgement) -> bool:
+    """Whether a change is a valid one without an alarm, so that it is worth making while pods still run."""
+    is_valid = judgement not in (_excused(Mask.INVALID), _excused(Mask.DORMANT))
+    return is_valid and judgement.outcome in {'passed', 'no effect', 'not compared'}
+
+
 class _Judge:
     def __init__(
         self, variation: Variation, references: Sequence[Record], fresh: Sequence[Played], played: Played
@@ -72,6 +82,8 @@ class _Judge:
 
     def judgement(self) -> Judgement:
         played = self._played
+        if self._variation.kind == 'stranger':
+            return self._of_stranger()
         for record in (*self._fresh[-1:], *played.records):
             failures = [effect for effect in self._problems(record) if effect.kind not in {*UNDONE, 'unsettled'}]
             if failures:
@@ -79,9 +91,12 @@ class _Judge:
             if record.is_cut:
                 return Judgement('not compared', 'the objects never come to rest')
         if self._variation.kind == 'field':
-            return self._of_field()
+            judgement = self._of_field()
+            return judgement if judgement.effects else self._while_busy() or judgement
         if played.refusal:
             return Judgement('not tried', played.refusal)
+        if self._variation.kind == 'secret':
+            return self._of_secret(played.records[-1])
         if self._variation.kind == 'deletion':
             return self._of_deletion(played.records[-1])
         return self._of_name(played.records[-1]) if self._variation.kind == 'name' else self._of_pod()
@@ -111,6 +126,8 @@ class _Judge:
         if self._variation.kind == 'name':
             lengths = (len(e.key.name) for e in record.events if e.actor == 'scenario' and e.change == 'create')
             cause = next((f'with a name of {length} characters' for length in lengths), cause)
+        elif self._played.busy and record in self._played.busy.records:
+            cause += ' while pods run'
         elif position is None:
             cause = f'for a new object with "{self._variation.title}"'
         elif position and self._variation.kind == 'field':
@@ -152,6 +169,43 @@ class _Judge:
         effects = [*self._problems(records[-1]), *_lingering(whole.before, whole.after)]
         return self._alarm(effects, records[-1]) if effects else Judgement('passed')
 
+    def _of_stranger(self) -> Judgement:
+        """Judge only what happens to the stranger's object. The operator may fail in any way at its content."""
+        played = self._played
+        if played.refusal:
+            return Judgement('not tried', played.refusal)
+        _, *of_sample = played.records
+        is_refused = bool(of_sample) and self._is_refused(of_sample[0])
+        harm = ownership.harm_to_stranger(played.records, is_refused=is_refused)
+        if harm:
+            return self._alarm([harm], played.records[-1])
+        if played.records[-1].is_cut:
+            return Judgement('not compared', 'the objects never come to rest')
+        return Judgement('passed')
+
+    def _is_refused(self, creation: Record) -> bool:
+        """Whether the operator complains about a new sample, or keeps failing at it, as it does not otherwise."""
+        keeps_failing = creation.keeps_failing and not any(run.keeps_failing for run in self._references)
+        return keeps_failing or _complains(self._reference.after, creation.after)
+
+    def _of_secret(self, record: Record) -> Judgement:
+        if not any(event.actor == 'scenario' and event.change == 'delete' for event in record.events):
+            return Judgement('not tried', 'the Secret has another name in each run')
+        loss = ownership.unnoticed_loss(record)
+        return self._alarm([loss], record) if loss else Judgement('passed' if record.writes else 'no effect')
+
+    def _while_busy(self) -> Judgement | None:
+        """The alarm of a change that came while pods ran, if there is one."""
+        busy = self._played.busy
+        if busy is None or busy.refusal or not busy.records:
+            return None
+        record = busy.records[0]
+        earlier = {effect.id for run in busy.prelude for effect in problems_of(run, self._names)}
+        effects = [e for e in self._problems(record) if e.kind in _WRONG_WHILE_BUSY and e.id not in earlier]
+        if _complains(record.before, record.after):  # Mask.DECLINED
+            effects = [effect for effect in effects if effect.kind != 'refused']
+        return self._alarm(effects, record) if effects else None
+
     def _of_field(self) -> Judgement:
         if self._fresh_refusal:
             return Judgement('refused', self._fresh_refusal)
@@ -164,12 +218,16 @@ class _Judge:
         if not accepted:
             return Judgement('refused', played.refusal) if played.refusal else Judgement('not tried')
         there = self._of_change(accepted[0], created)
-        if there.effects or len(accepted) == 1:
+        if there.effects or there == _excused(Mask.DORMANT):
             return there
-        back = self._of_undoing(*accepted)
-        if back.effects or (there.outcome == 'passed' and back.outcome == 'not compared'):
-            return back
-        return Judgement('no effect') if there.outcome == 'passed' and not accepted[0].has_reaction else there
+        change, *undoings = accepted
+        for undoing in undoings:
+            back = self._of_undoing(change, undoing, is_applied=there.outcome == 'passed' and change.has_reaction)
+            if back.effects or (there.outcome == 'passed' and back.outcome == 'not compared'):
+                return back
+        if there.outcome != 'passed' or any(is_compared(write, change) for write in change.reactions):
+            return there
+        return _excused(Mask.HISTORY) if change.has_reaction else Judgement('no effect')
 
     def _of_change(self, record: Record, created: Record) -> Judgement:
         """Judge "A, then B"."""
@@ -180,31 +238,48 @@ class _Judge:
         if self._is_invalid(created):
             return _excused(Mask.INVALID)
         judgement = self._compared(record, [run.after for run in self._fresh])
+        if any(effect.kind == 'remains' for effect in judgement.effects) and self._is_dormant(record, created):
+            return _excused(Mask.DORMANT)
         if judgement.effects and (health.PAUSING.search(field) or _ONLY_AT_CREATION.search(field)):
             return _excused(Mask.PAUSED)
         return judgement
 
+    def _is_dormant(self, change: Record, created: Record) -> bool:
+        """Whether the changed sample gets no children when it is created, with the change or without it."""
+        samples = [event.key for event in change.events if event.actor == 'scenario']
+        return any(is_childless(key, self._reference) and is_childless(key, created) for key in samples)
+
     def _is_invalid(self, created: Record) -> bool:
         """Whether the operator does not get through its work for a sample that was created with the change."""
         reference = self._reference
-        if self._problems(created) or _complains(reference.after, created.after):
+        if self._problems(created) or self._is_refused(created):
             return True
         if set(created.forbidden).difference(*(run.forbidden for run in self._references)):
             return True
-        if created.keeps_failing and not any(run.keeps_failing for run in self._references):
-            return True
         # A flag may switch a child off. A guessed value with that effect rather names something that does not exist.
+        # After an error in the log, a removed section was rather one that the operator requires.
+        is_doubtful = self._variation.is_guess or (self._variation.is_removal and created.logs_errors)
         count = self._children.count(created.after)
-        return count < self._children.count(reference.after) and (self._variation.is_guess or not count)
+        return count < self._children.count(reference.after) and (is_doubtful or not count)
 
-    def _of_undoing(self, there: Record, back: Record) -> Judgement:
-        """Judge "A, B, A"."""
+    def _of_undoing(self, there: Record, back: Record, *, is_applied: bool) -> Judgement:
+        """Judge "A, B, A". `is_applied` says whether the operator has rightly changed its children for B."""
         if health.complaints(back.after) - health.complaints(there.after) - health.complaints(there.before):
             return _excused(Mask.DECLINED)
         controls = [there.before, *(reference.after for reference in self._references)]
-        return self._compared(back, controls, _lingering(there.before, back.after))
+        only_polls = is_applied and self._only_polls(there, back)
+        return self._compared(back, controls, _lingering(there.before, back.after), only_polls=only_polls)
 
-    def _compared(self, record: Record, controls: Sequence[State], further: Sequence[Effect] = ()) -> Judgement:
+    def _only_polls(self, there: Record, back: Record) -> bool:
+        """Whether the operator tries to reach its application all the time, and no more so for the undoing."""
+        is_always = all(run.awaited for run in (there, *self._references))
+        has_new_address = {address for _, address in back.dials} - {address for _, address in there.dials}
+        # An operator may add a member at once, and yet need the application's help to take it away.
+        return is_always and not has_new_address and pods_in(there.after) <= pods_in(there.before)
+
+    def _compared(
+        self, record: Record, controls: Sequence[State], further: Sequence[Effect] = (), *, only_polls: bool = False
+    ) -> Judgement:
         # A refused write comes first, because it explains the differences.
         problems = self._problems(record)
         refused = [effect for effect in problems if effect.kind == 'refused']
@@ -213,7 +288,7 @@ class _Judge:
         effects += [effect for effect in problems if effect not in refused]
         if not effects:
             return next((_excused(found) for found in differences if isinstance(found, Mask)), Judgement('passed'))
-        if not refused and any(run.unready or run.awaited for run in (record, *self._fresh)):
+        if not refused and any(run.unready or (run.awaited and not only_polls) for run in (record, *self._fresh)):
             return _excused(Mask.UNREADY)
         if _requested(record.after) not in map(_requested, controls):
             return _excused(Mask.DEFAULTED)

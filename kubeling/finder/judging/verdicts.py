@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from kubeling.finder.judging.records import Record, joined
@@ -25,13 +25,15 @@ class Obstacle(NamedTuple):
     reason: str
 
 
-def obstacle_of(start: Record, steps: Sequence[Step], records: Sequence[Record]) -> Obstacle | None:
-    """What held the operator back in an undisturbed run."""
+def obstacle_of(
+    start: Record, steps: Sequence[Step], records: Sequence[Record], needless: Collection[str] = ()
+) -> Obstacle | None:
+    """What held the operator back in an undisturbed run. It is known to work without the `needless` requests."""
     whole = joined([start, *records])
     has_progress = any(record.writes for record in records)
-    needed = _needed_rights(start, records)
+    needed = [request for request in needed_rights(start, records) if request not in needless]
     if needed:
-        return Obstacle(Verdict.LACKS_RIGHT, f'Its account may not {", ".join(needed)}. Add that to its role.')
+        return lack_of(needed)
     exits = [problem for problem in start.problems if problem.severity is Severity.EXIT]
     if exits and start.is_cut:
         return Obstacle(Verdict.DOES_NOT_RUN, f'Before the first step, {exits[0].text}.{last_output(start)}')
@@ -53,8 +55,12 @@ def obstacle_of(start: Record, steps: Sequence[Step], records: Sequence[Record])
     return None if whole.is_cut else _silence(steps, records)
 
 
-def _needed_rights(start: Record, records: Sequence[Record]) -> list[str]:
-    """The requests that RBAC refused, without those that the operator can do without."""
+def lack_of(requests: Sequence[str]) -> Obstacle:
+    return Obstacle(Verdict.LACKS_RIGHT, f'Its account may not {", ".join(requests)}. Add that to its role.')
+
+
+def needed_rights(start: Record, records: Sequence[Record]) -> list[str]:
+    """The requests that RBAC refused, without those that the operator plainly does without."""
     has_progress = any(record.writes for record in records)
     needed = []
     for request, count in Counter(joined([start, *records]).forbidden).items():

@@ -16,7 +16,7 @@ _ERASE_LINE = '\r\x1b[K'
 
 
 class Display:
-    """The callback for a search's progress. It also names each finding as soon as it is known."""
+    """The callback for a search's progress. It also shows each finding and warning as soon as it is known."""
 
     def __init__(self, stream: TextIO) -> None:
         self._stream = stream
@@ -25,6 +25,10 @@ class Display:
         self._logged: Progress | None = None
 
     def __call__(self, progress: Progress) -> None:
+        for warning in progress.warnings:
+            if warning not in self._announced:
+                self._announced.add(warning)
+                self._write(printable(f'Warning: {warning}\n'))
         for finding in progress.findings:
             # A finding's id may change while further alarms join it, and when random names become known.
             known_as = {finding.id, *finding.aliases, finding.title}

@@ -17,6 +17,14 @@ POD_DEFAULTS = {'start-delay': '2', 'stop-for': '2'}
 """Real pods never start or stop in no time."""
 
 
+class NotInstalled(UsageError):
+    """The cluster does not accept an object of the installation."""
+
+    def __init__(self, message: str, obj: Obj) -> None:
+        super().__init__(message)
+        self.obj = obj
+
+
 class FinderCluster(Cluster):
     """A cluster that shows its journal as it grows."""
 
@@ -92,7 +100,7 @@ class FinderCluster(Cluster):
             try:
                 remarks += await self._put(obj | runtime, namespace, may_create=obj in of_helm_3)
             except (ApiError, UsageError, AssertionError) as e:
-                raise UsageError(f'{name} cannot be installed: {e}') from None
+                raise NotInstalled(f'{name} cannot be installed: {e}', obj) from None
         return remarks
 
     async def _put(self, obj: Obj, namespace: str, *, may_create: bool) -> list[str]:

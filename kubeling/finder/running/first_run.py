@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from kcore.meta.objects import Obj, name_of
 from kubeling.finder.inputs import derived
+from kubeling.finder.inputs.derived import CHILDREN
 from kubeling.finder.judging.records import Record, State
 from kubeling.finder.model import Setup, Step, short, target_of
 from kubeling.finder.running.actions import StepRefused
@@ -15,8 +16,8 @@ from kubeling.finder.running.objects import Tracker
 from kubeling.finder.running.operator import SETTLED, OperatorRun, Quiet, run_operator
 from kubeling.testing import Snapshot
 
-CHILDREN = ('services', 'configmaps', 'deployments.apps', 'statefulsets.apps', 'daemonsets.apps', 'jobs.batch', 'pods')
-"""The resources of which the default scenario deletes one. They hold no data, so an operator can restore them."""
+OnStep = Callable[[str, Sequence[str]], None]
+"""Gets the title of each step as it begins, and `FirstRun.untested` so far."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +47,8 @@ class FirstRun:
     """The samples, or the step of a given scenario, that the cluster refused."""
     samples: list[Obj] = field(default_factory=list)
     """The samples that the first steps have created. It is empty if a scenario gave the steps."""
+    untested: list[str] = field(default_factory=list)
+    """A sentence for each kind of which the cluster refused all samples."""
     crds: list[Obj] = field(default_factory=list)
     """The cluster's CRDs, including those that the operator has installed itself."""
 
@@ -55,7 +58,7 @@ class FirstRun:
 
 
 async def run_first(
-    setup: Setup, steps: Sequence[Step], samples: Sequence[Obj], on_step: Callable[[str], None], quiet: Quiet = SETTLED
+    setup: Setup, steps: Sequence[Step], samples: Sequence[Obj], on_step: OnStep, quiet: Quiet = SETTLED
 ) -> FirstRun:
     """Install the operator, and run the steps, or else those that the samples give. Raises UsageError."""
     cluster = FinderCluster(
@@ -97,7 +100,7 @@ async def run_first(
 class _StepChooser:
     """Runs the steps of the first run, and adds them to the `FirstRun`."""
 
-    def __init__(self, operator: OperatorRun, first: FirstRun, on_step: Callable[[str], None], quiet: Quiet) -> None:
+    def __init__(self, operator: OperatorRun, first: FirstRun, on_step: OnStep, quiet: Quiet) -> None:
         self._operator = operator
         self._first = first
         self._on_step = on_step
@@ -116,10 +119,14 @@ class _StepChooser:
         """Create all samples, since they may refer to each other. Then exercise each kind's first with an effect."""
         first = self._first
         chosen: dict[str, Obj] = {}
-        for sample in samples:
+        waiting = derived.in_order(samples)
+        while waiting and not self._operator.is_cut:
+            sample = waiting.pop(0)
             record = await self._add(derived.creation(sample), first.refusals)
             if record:
                 first.samples.append(sample)
+            elif all(other['kind'] != sample['kind'] for other in (*first.samples, *waiting)):
+                first.untested.append(f'No sample of the kind {sample["kind"]} was accepted. {first.refusals[-1]}')
             if record and record.writes and name_of(sample):
                 chosen.setdefault(sample['kind'], sample)
         first.crds = self._operator.cluster.stored('apiextensions.k8s.io/customresourcedefinitions')
@@ -151,7 +158,7 @@ class _StepChooser:
     async def _add(self, step: Step, refusals: list[str]) -> Record | None:
         if self._operator.is_cut:
             return None
-        self._on_step(step.title)
+        self._on_step(step.title, self._first.untested)
         checkpoint = self.checkpoint()
         try:
             record = await self._operator.run_step(step, self._quiet)

@@ -26,6 +26,9 @@ _FINAL = frozenset(
 )
 """The answers to a write that a retry of the same write gets again."""
 _REFUSED_NAME = re.compile(r'"([^"]*)" is (?:invalid|forbidden): ')
+VALUE_CHARS_MAX = 60
+_VALUE = re.compile(r'(?<=value: )(?:"(?:[^"\\]|\\.)*"|[\w.&]*[{\[].*?[}\]])(?=: )', re.DOTALL)
+"""A refused text, list or object, which the API server prints before its reason."""
 _WORKLOADS = ('apps/replicasets', 'apps/statefulsets', 'apps/daemonsets', 'batch/jobs')
 _HINDRANCES = frozenset({'FailedCreate', 'FailedMount', 'Failed', 'InspectFailed'})
 """The reasons of the Events that say why a pod is not created or not started."""
@@ -74,7 +77,12 @@ def _cause(message: str) -> str:
     cause = _REFUSED_NAME.split(without_padding(message), maxsplit=1)[-1]
     if cause.startswith('['):  # a list of several errors
         cause = cause[1:].removesuffix(']')
-    return cause[:MESSAGE_CHARS_MAX]
+    return _VALUE.sub(_shortened, cause)[:MESSAGE_CHARS_MAX]
+
+
+def _shortened(value: re.Match[str]) -> str:
+    text = value[0]
+    return text if len(text) <= VALUE_CHARS_MAX else f'{text[:VALUE_CHARS_MAX]}…{text[-1]}'
 
 
 def unobserved(state: State) -> Iterator[Effect]:

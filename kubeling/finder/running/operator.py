@@ -61,6 +61,8 @@ class OperatorRun:
         """The recorder's marks that this operator shows once it has started."""
         self.is_disturbed: Callable[[], bool] = lambda: False
         """Called as time passes. No quiet time counts while it returns true."""
+        self.holds_pods = False
+        """Whether the pods that are meant to finish keep running, unless their script says when they end."""
         self._setup = setup
         self._started_s = recorder.now_s
         self._restart_s = math.inf
@@ -162,7 +164,7 @@ class OperatorRun:
         if not self.process.running:
             await self._restart_if_due()
         for pod in list(recorder.batch_pods.values()):
-            if not self._is_scripted_to_end(pod):
+            if not (self.holds_pods or self._is_scripted_to_end(pod)):
                 await self._script(pod, 'run-for', str(_batch_s(pod)))
         if self.is_disturbed() or not self.is_up:
             recorder.note_news()

@@ -10,7 +10,7 @@ from kubeling.finder.judging.comparison import may_heal
 from kubeling.finder.judging.findings import Alarm
 from kubeling.finder.judging.names import Names, learn_names
 from kubeling.finder.judging.records import Record, joined
-from kubeling.finder.judging.variations import Judgement, Played, judge
+from kubeling.finder.judging.variations import Judgement, Played, judge, may_differ_while_busy
 from kubeling.finder.model import Course, RunPlan, Step, Variation
 from kubeling.finder.results import Trial
 from kubeling.finder.running.actions import StepRefused
@@ -39,6 +39,8 @@ class Varied(NamedTuple):
     trial: Trial
     alarm: Alarm | None
     runs: int
+    forbidden: tuple[str, ...]
+    """The operator's requests that RBAC refused."""
 
 
 async def origin_of(first: FirstRun) -> Origin:
@@ -54,9 +56,10 @@ def make_variation(origin: Origin, variation: Variation, confirmed: frozenset[st
         judgement = runs.confirm(judgement)
     trial = variation.trial(judgement.outcome, judgement.detail)
     if judgement.run is None:
-        return Varied(trial, None, runs.count)
+        return Varied(trial, None, runs.count, tuple(runs.forbidden))
     trial = replace(trial, finding=judgement.effects[0].id)
-    return Varied(trial, Alarm(RunPlan(0, ()), trial, judgement.run, (), judgement.effects, variation), runs.count)
+    alarm = Alarm(RunPlan(0, ()), trial, judgement.run, (), judgement.effects, variation)
+    return Varied(trial, alarm, runs.count, tuple(runs.forbidden))
 
 
 class _VariationRuns:
@@ -66,6 +69,7 @@ class _VariationRuns:
         self._fresh: list[Played] = []
         self._played = Played()
         self.count = 0
+        self.forbidden: list[str] = []
 
     def make(self, quiet: Quiet = SETTLED) -> Judgement:
         """Make each run once. `quiet` says how long the new object is given."""
@@ -75,7 +79,22 @@ class _VariationRuns:
             if judgement.outcome != 'not tried':
                 return judgement
         self._played = self._play(self._variation.course, SETTLED, self._judge)
+        judgement = self._judge(self._played)
+        course = self._busy_course()
+        if course is None or not may_differ_while_busy(judgement):
+            return judgement
+        busy = self._play(course, SETTLED, lambda busy: self._judge(replace(self._played, busy=busy)))
+        self._played = replace(self._played, busy=busy)
         return self._judge(self._played)
+
+    def _busy_course(self) -> Course | None:
+        """For a field, the course that makes the change before the samples' pods have finished, if any do."""
+        first = self._origin.first
+        fresh = self._variation.fresh
+        if fresh is None or not any(record.finishes_pods for record in first.records[fresh.start :]):
+            return None
+        change = self._variation.course.steps[0]
+        return Course(fresh.start, (change,), tuple(first.steps[fresh.start :]), holds_pods=True)
 
     def confirm(self, alarm: Judgement) -> Judgement:
         """Make all runs again. The second new object also shows which of its values are random."""
@@ -94,13 +113,18 @@ class _VariationRuns:
 
     def _play(self, course: Course, quiet: Quiet, judging: _Judge | None = None) -> Played:
         self.count += 1
-        return run_within(_play(self._origin.first, course, self.count, quiet, judging))
+        played = run_within(_play(self._origin.first, course, self.count, quiet, judging))
+        # A prelude may create the samples in a namespace for which the operator's role is not meant.
+        if not course.prelude:
+            self.forbidden += [request for record in played.records for request in record.forbidden]
+        return played
 
 
 async def _play(first: FirstRun, course: Course, number: int, quiet: Quiet, judging: _Judge | None) -> Played:
     """Run the steps of a course until one is refused. With a judge, the operator gets time to correct a wrong state."""
     played = Played()
     async with forked(first, course.start, seed=number + 1, later_s=number) as operator:
+        operator.holds_pods = course.holds_pods
 
         async def with_present_step() -> Played:
             return replace(played, records=(*played.records, await operator.record()))

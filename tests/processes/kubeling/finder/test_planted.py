@@ -79,7 +79,7 @@ def test_each_variation_shows_its_bug_as_soon_as_it_is_confirmed_and_can_be_repl
 def test_the_correct_twin_passes_all_variations(tmp_path: Path) -> None:
     result = find(options(tmp_path))
     assert (result.verdict, result.findings) == (Verdict.PASSED, ())
-    assert [trial.outcome for trial in result.variations] == ['declined', *['passed'] * 6, *['not tried'] * 2]
+    assert [trial.outcome for trial in result.variations] == ['passed', 'declined', *['passed'] * 6, *['not tried'] * 2]
     assert 'delete a pod of database/shop' in result.steps
 
 

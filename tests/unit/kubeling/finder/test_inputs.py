@@ -206,3 +206,19 @@ def test_only_the_webhooks_and_apis_of_another_deployment_are_left_out(tmp_path:
     found = project(tmp_path, {f'{number}.yaml': one for number, one in enumerate(objects)})
     assert list(found.installation.objects) == [objects[0] | {'webhooks': webhooks[:1]}, *objects[1:-1]]
     assert ' '.join(found.remarks).count('deployment/other runs no program') == 2
+
+
+def test_an_object_that_another_file_replaces_is_named(tmp_path: Path) -> None:
+    tree = {'a.yaml': SITE | {'spec': {}}, 'b.yaml': SITE, 'crd.yaml': CRD, 'operator.yaml': deployment('sites')}
+    assert project(tmp_path, tree).remarks == (f'{tmp_path}/b.yaml replaces site/web of {tmp_path}/a.yaml.',)
+
+
+@pytest.mark.parametrize(
+    ('named', 'order'),
+    [(('b', 'c', ''), 'cba'), (('', 'c', ''), 'acb'), (('b', 'a', 'c'), 'abc'), (('b', 'c', 'a'), 'cba')],
+)
+def test_a_sample_follows_those_that_it_names_unless_they_name_it_too(named: tuple[str, ...], order: str) -> None:
+    samples = [
+        SITE | {'metadata': {'name': own}, 'spec': {'of': other}} for own, other in zip('abc', named, strict=True)
+    ]
+    assert ''.join(map(name_of, derived.in_order(samples))) == order

@@ -22,12 +22,12 @@ from kubeling.finder.judging.plan import named_writes, plan_faults
 from kubeling.finder.judging.records import Event, Key, Record
 from kubeling.finder.judging.undisturbed import effects_of
 from kubeling.finder.judging.verdicts import OUT_OF_TIME, obstacle_of, verdict_of
-from kubeling.finder.model import RunPlan, Step
+from kubeling.finder.model import Course, RunPlan, Step, Variation
 from kubeling.finder.running.objects import Tracker
 from kubeling.finder.running.trials import Outcome
 from kubeling.finder.tally import Tally
 from kubeling.testing import Write
-from tests.support.finder_records import EMPTY, effects, run, secret, site
+from tests.support.finder_records import EMPTY, effects, run, run_after_step, secret, site
 
 STEP = Step('create', ())
 CLAIM = 'persistentvolumeclaims/data-0'
@@ -291,18 +291,29 @@ def test_a_finding_of_the_first_format_is_read(tmp_path: Path) -> None:
     assert effects(EMPTY, *load(tmp_path, 'a').controls) == ['stuck: services/a is missing']
 
 
-def begun_by_the_scenario(record: Record) -> Record:
-    first, *rest = record.events
-    return replace(record, events=(replace(first, actor='scenario', request=None), *rest))
+def test_a_variation_of_the_second_format_is_read(tmp_path: Path) -> None:
+    installation = {'objects': [], 'namespace': 'default', 'workload': None}
+    stored = {
+        'version': 2,
+        'id': 'a',
+        'setup': {'command': ['true'], 'installation': installation, 'namespace': 'default', 'pods': {}},
+        'steps': [],
+        'names': {},
+        'plan': {'start': 0, 'steps': []},
+        'controls': [],
+        'variation': {'kind': 'field', 'title': 'b', 'course': {'start': 1, 'steps': []}, 'is_guess': True},
+    }
+    (tmp_path / 'a.json').write_bytes(orjson.dumps(stored))
+    assert load(tmp_path, 'a').variation == Variation('field', 'b', Course(1, ()), is_guess=True)
 
 
 def test_a_step_may_delete_another_pod_than_in_the_controls_but_the_operator_may_not() -> None:
     pods = run('pods/db-0', 'pods/db-1')
-    control = begun_by_the_scenario(run('-pods/db-0', 'pods/db-0', after=pods))
+    control = run_after_step('-pods/db-0', 'pods/db-0', after=pods)
     other = run('-pods/db-1', 'pods/db-1', after=pods)
-    assert effects(begun_by_the_scenario(other), control) == []
+    assert effects(run_after_step('-pods/db-1', 'pods/db-1', after=pods), control) == []
     assert effects(other, control) == ['churn: pods/db-1 is deleted while it is still wanted']
-    assert effects(begun_by_the_scenario(run('-pods/db-1', after=pods)), control) == ['stuck: pods/db-1 is missing']
+    assert effects(run_after_step('-pods/db-1', after=pods), control) == ['stuck: pods/db-1 is missing']
 
 
 @pytest.mark.parametrize(
@@ -315,7 +326,7 @@ def test_a_step_may_delete_another_pod_than_in_the_controls_but_the_operator_may
 )
 def test_the_log_of_a_finding_has_the_distinct_lines_of_its_step(stamp: str) -> None:
     lines = [f'{stamp.replace("N", str(number))} cannot create db-{number // 3}' for number in range(4)]
-    record = replace(begun_by_the_scenario(run(site(), 'pods/a')), log=((-3, 'starting'), *enumerate(lines)))
+    record = replace(run_after_step(site(), 'pods/a'), log=((-3, 'starting'), *enumerate(lines)))
     alarm = Alarm(RunPlan(0, ()), Trial(None, '', '', 'alarm'), record, (), (behind(Key('sites', 'default', 'web')),))
     assert finding_of([alarm], Names()).log == (lines[0], lines[3])
 

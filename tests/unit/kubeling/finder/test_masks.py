@@ -14,7 +14,7 @@ from kubeling.finder.judging.variations import Played, judge
 from kubeling.finder.model import Course, Variation
 from kubeling.finder.results import Severity
 from scripts.lab.localcluster import ROOT
-from tests.support.finder_records import EMPTY, effects, run, secret, site
+from tests.support.finder_records import EMPTY, effects, run, run_after_step, secret, site
 
 Write = str | tuple[str, Obj]
 WEB = Key('sites', 'default', 'web')
@@ -143,6 +143,15 @@ def replacing(start: Record, successor: str) -> str:
     return outcome(successor, start=start, fresh=run(site(), successor))
 
 
+def waking(fresh: Record) -> str:
+    """The outcome if a sample without children gets two at a change."""
+    start = run_after_step(site())
+    there = run_after_step(site(), size(2), 'services/web', after=start)
+    variation = Variation('field', 'a change', Course(0, ()))
+    judgement = judge(variation, [start, start], [Played((fresh,))], Played((there,)))
+    return judgement.detail.partition(':')[0] if judgement.outcome == 'not compared' else judgement.outcome
+
+
 OF_CHANGES = [
     # The rule, a harmless change, and a change that shows a bug.
     (Mask.DECLINED, lambda: outcome(site(message='size is immutable')), lambda: outcome(site(message='all is well'))),
@@ -166,6 +175,7 @@ OF_CHANGES = [
         lambda: outcome(field='spec.paused'),
         lambda: outcome(size(0), back=(site(),), field='spec.paused'),
     ),
+    (Mask.DORMANT, lambda: waking(run_after_step(site())), lambda: waking(run_after_step(site(), size(2)))),
     (
         Mask.UNREADY,
         lambda: outcome('pods/a', unready='pods/a'),
@@ -201,7 +211,7 @@ def test_an_annotation_of_a_child_is_compared_if_the_change_is_about_it(key: str
     start, fresh = (run(site(), ('services/web', {'metadata': {'annotations': {key: team}}})) for team in 'ab')
     assert outcome(start=start, fresh=fresh, field=f'site.metadata.annotations.{key}') == 'alarm'
     assert outcome(start=start, fresh=fresh, field=f'site.spec.serviceAnnotations.{key}') == 'alarm'
-    assert outcome(start=start, fresh=fresh, field='site.spec.size') == 'passed'
+    assert outcome(start=start, fresh=fresh, field='site.spec.size') == 'no effect'
 
 
 @pytest.mark.parametrize(

@@ -109,6 +109,14 @@ def test_a_log_gets_each_finding_once_and_few_lines_of_progress():
     ]
 
 
+def test_the_progress_shows_a_warning_at_once_and_only_once():
+    log = io.StringIO()
+    display = Display(log)
+    for done in range(2):
+        display(Progress('faults', done, 20, (), done, warnings=('No sample was accepted.',)))
+    assert log.getvalue().splitlines() == ['Warning: No sample was accepted.', 'Faults: 0 of 20, 0 findings, 0s']
+
+
 def test_the_progress_counts_no_note_as_a_finding():
     log = io.StringIO()
     Display(log)(Progress('faults', 1, 20, (replace(FINDING, severity=Severity.NOTE),), 1))
