@@ -2,6 +2,7 @@
 
 1. `inputs` reads the manifests and the scenario.
 2. `running.first_run` goes through the steps once, and takes a snapshot before each. `judging.undisturbed` judges it.
+   `rights` repeats it if the operator's role lacks something.
 3. `varying` tries what needs no fault: `inputs.variations` plans changes of fields and further steps,
    `running.variations` makes them in forked workers, and `judging.variations` judges them.
 4. Two more undisturbed runs follow, and `judging.plan` derives the faults from the first run's writes.

@@ -274,7 +274,7 @@ class _Search:
         warnings = [Obstacle(Verdict.INCOMPLETE, sentence) for sentence in self._untested]
         if self._granted:
             lack = lack_of(self._granted)
-            warnings.insert(0, lack._replace(reason=f'{lack.reason} The search went on with a role that has it.'))
+            warnings.insert(0, lack._replace(reason=f'{lack.reason} For this search, it was granted.'))
         return warnings
 
     def _report_step(self, step: str, untested: Sequence[str]) -> None:

@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kubeling.finder.judging import health
-from kubeling.finder.judging.records import Effect, Record
+from kubeling.finder.judging.records import Effect, Event, Record
 from kubeling.finder.results import Severity
 
 
-def harm_to_stranger(records: Sequence[Record], *, is_refused: bool) -> Effect | None:
+def harm_to_stranger(created: Event, records: Sequence[Record], *, is_refused: bool) -> Effect | None:
     """What is wrong with the operator's deletion of a stranger's object, if it deletes it.
 
+    created:     the creation of the object.
     records:     the steps that create the object, create the sample, and delete the sample.
     is_refused:  whether the operator did not get through its work for the sample.
     """
-    created = next(event for event in records[0].events if event.actor == 'scenario' and event.change == 'create')
     own = [(number, e) for number, record in enumerate(records) for e in record.writes if e.uid == created.uid]
     if not own:
         return None

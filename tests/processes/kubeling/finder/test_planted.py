@@ -55,7 +55,7 @@ def test_each_variation_shows_its_bug_as_soon_as_it_is_confirmed_and_can_be_repl
     progress: list[Progress] = []
     result = find(given, progress.append)
     assert len(titles(result)) == 5, titles(result)
-    held, panic, name, degraded, stale = result.findings[:5]
+    held, panic, name, stale, degraded = result.findings[:5]
     assert 'the finalizer example.com/farewell stays' in held.title
     assert [trial.step for trial in held.trials] == [
         'delete database/shop in the foreground',

@@ -8,7 +8,7 @@ import pytest
 
 from kcore.meta.objects import Obj
 from kubeling.finder import Severity
-from kubeling.finder.judging.records import Effect, Record
+from kubeling.finder.judging.records import Effect, Record, joined
 from kubeling.finder.judging.variations import Judgement, Played, judge
 from kubeling.finder.model import Course, Variation
 from kubeling.finder.running.flaws import _cause
@@ -83,7 +83,8 @@ def test_the_children_of_a_removed_section_may_stay_if_the_operator_requires_it(
 def test_an_operator_may_refuse_or_adopt_a_strangers_object(
     child: str, at_creation: list[str], at_deletion: list[str], expected: str
 ) -> None:
-    stranger = run_after_step(child)
+    namespace = run_after_step('namespaces/default')
+    stranger = joined([namespace, run_after_step(child, after=namespace)])
     creation = run_after_step(site(), *at_creation, after=stranger)
     creation = replace(creation, flaws=(Effect(Severity.EXIT, 'panic', 'the Secret lacks its password'),))
     played = Played((stranger, creation, run_after_step('-sites/web', *at_deletion, after=creation)))
