@@ -21,7 +21,7 @@ from kcore.ip import ip_ranges, join_address
 from kcore.network.tls import Identity
 from kubeling.cluster.directory import intact
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS, Leaf, kubeconfig
+from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS, Leaf, kubeconfig, namespaces_in
 from kubeling.cluster.settings.components import Component, everyone, name_of
 from kubeling.cluster.settings.layout import DNS_PORT, HEALTHZ_PORT, KIND_API_PORT, LOCALHOST, Layout, Role, join
 from kubeling.cluster.settings.model import OWN_ADDRESS, PRIVATE, ClusterSettings
@@ -496,6 +496,8 @@ class Plan:
             name=lay.context,
             first_alone=lay.api_urls()[0] if people and lay.in_terminals else '',
             common=lay.api_urls()[-1] if lay.in_terminals else '',
+            # Without them, a user's next command would act in the namespace `default`.
+            namespaces=namespaces_in(lay.kubeconfig, self._env) if people else None,
         )
         path = lay.kubeconfig if people else lay.pki / f'{leaf.name}.kubeconfig'
         if people or not disk.exists(path) or disk.read(path) != text:  # a write waits for the disk twice

@@ -20,7 +20,7 @@ from kclient.kubefile import FILE_FIELDS, SECTIONS, Entry, KubeFiles
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kctl.verbs.lib import values
-from kctl.verbs.lib.session import Session, usual_files
+from kctl.verbs.lib.session import Session, usual_files, warn
 from kubeling.cluster.access import merging
 from kubeling.cluster.errors import ClusterError
 
@@ -60,13 +60,11 @@ class Store:
         if path.exists() and not os.access(path, os.W_OK):  # replacing it would need only the folder's permission
             raise CommandError(f'{path} cannot be written: permission denied')
         with _as_command_errors(), merging.changing(path, self._env, mode) as document:
+            before = _without_namespaces(document)
             yield document
-            document.update(apiVersion='v1', kind='Config')
-            document.setdefault('current-context', '')
-            for section, key in SECTIONS.items():
-                document[section] = listed(
-                    section, {one.get('name', ''): one.get(key) for one in document.get(section) or ()}
-                )
+            document.update(_normalised(document))
+        if (path.parent / 'cluster.json').exists() and _without_namespaces(document) != before:
+            warn(f'Warning: a start of the cluster writes {path} anew, and keeps only the namespaces of its contexts.')
 
     @contextlib.contextmanager
     def changing_entry(self, section: str, name: str) -> Iterator[Obj]:
@@ -101,6 +99,21 @@ class Store:
                     body[f'{field}-data'] = base64.b64encode(self.files.file(entry, field) or b'').decode()
                 del body[field]
         return body
+
+
+def _normalised(document: Obj) -> Obj:
+    sections = {
+        section: listed(section, {one.get('name', ''): one.get(key) for one in document.get(section) or ()})
+        for section, key in SECTIONS.items()
+    }
+    return {'apiVersion': 'v1', 'kind': 'Config', 'current-context': document.get('current-context', ''), **sections}
+
+
+def _without_namespaces(document: Obj) -> Obj:
+    copied = _normalised(document)
+    for entry in copied['contexts'] or ():
+        entry['context'].pop('namespace', None)
+    return copied
 
 
 def listed(section: str, bodies: dict[str, Obj | None]) -> list[Obj] | None:

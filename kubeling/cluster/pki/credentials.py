@@ -6,12 +6,16 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
+from kclient.errors import ConfigError
+from kclient.kubefile import KubeFiles
 from kclient.servers import extensions
 from kcore import goyaml
+from kcore.env import Env
 
 RENEW_BEFORE_DAYS = 30
 """A leaf is renewed this many days before it expires, and an authority when a new leaf might outlast it."""
@@ -39,12 +43,14 @@ def kubeconfig(
     name: str = ALIAS,
     first_alone: str = '',
     common: str = '',
+    namespaces: Mapping[str, str] | None = None,
 ) -> bytes:
     """A kubeconfig with everything inline; the server that answers is found among all of the cluster.
 
     name:  of the cluster. The context for its first server has it, too, those for the others are `<name>.2`, …
     first_alone:  the first server's own URL, if all servers share `servers[0]`. Its context is `<name>.1`.
     common:  the one of `servers` that all of them share, if any.
+    namespaces:  of those contexts that have one, by name.
 
     The contexts `kubeling`, `kubeling-2`, … stand for the same: short names, good as long as no other file is merged.
     """
@@ -76,4 +82,16 @@ def kubeconfig(
             }
         ],
     }
+    for context in document['contexts']:
+        if namespaces and namespaces.get(context['name']):
+            context['context']['namespace'] = namespaces[context['name']]
     return goyaml.dump(document, sort_keys=False).encode()
+
+
+def namespaces_in(path: Path, env: Env) -> dict[str, str]:
+    """The namespaces that the user has given to a kubeconfig's contexts. A missing or damaged file has none."""
+    try:
+        contexts = KubeFiles([path], env).all('contexts')
+    except ConfigError:
+        return {}
+    return {context.name: str(context.body.get('namespace') or '') for context in contexts}

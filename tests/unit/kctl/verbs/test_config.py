@@ -12,6 +12,9 @@ from kclient.servers import extensions
 from kcore import goyaml
 from kcore.env import Env
 from kctl.main import main
+from kubeling.cluster.plan import Plan
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import ClusterSettings
 
 URLS = ['https://127.0.0.1:1', 'https://127.0.0.1:2']
 
@@ -80,3 +83,18 @@ def test_a_broken_or_locked_file_is_named_and_left_as_it_is(name, text, capsys):
     before = Path('first').read_bytes()
     assert (config('set-context new'), Path('first').read_bytes()) == (1, before)
     assert 'first' in capsys.readouterr().err
+
+
+def test_a_start_keeps_the_namespace_in_the_clusters_own_kubeconfig_and_other_changes_get_a_warning(
+    monkeypatch, capsys
+):
+    env = Env.real()
+    layout = Layout(Path('data').absolute(), ClusterSettings(stores=1, nodes=0))
+    Plan(layout, env).prepare()
+    layout.save(env)
+    monkeypatch.setenv('KUBECONFIG', str(layout.kubeconfig))
+    assert (config('set-context --current -n team'), capsys.readouterr().err) == (0, '')
+    assert config('set-context mine') == 0
+    assert 'keeps only the namespaces' in capsys.readouterr().err
+    Plan(layout, env).prepare()
+    assert load(layout.kubeconfig, env).namespace == 'team'
