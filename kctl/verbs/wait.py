@@ -50,6 +50,8 @@ def command(session: Session, what: tuple[str, ...], **options: Any) -> None:
     def left() -> float:
         return max(0.0, end - clock.monotonic())
 
+    if options['field_selector'] and not options['selector']:
+        options['all_'] = False  # unlike the other verbs, kubectl's `wait` takes it beside a field selector
     found = _found(session, options, forms, left)
     for target, obj in found:
         with session.going_on():
@@ -70,7 +72,7 @@ def _found(
 ) -> list[tuple[Target, Obj]]:
     """Find the objects to wait for. A missing one is fine for `delete`, and is waited for with `create`."""
     while True:
-        found = objects(session, options | {'all_takes_fields': True})
+        found = objects(session, options)
         others = [e for e in session.failures if not (isinstance(e, Refused) and e.code == 404)]
         awaited = 'create' in forms and not others and (bool(session.failures) or not found)
         if awaited or 'delete' in forms:

@@ -91,7 +91,7 @@ def choose(session: Session, options: Options, *, bare: bool = False) -> Sequenc
     labels = options.get('selector', '')
     fields = options.get('field_selector', '')
     selects = labels or fields or options.get('all_')
-    if options.get('all_') and (labels or (fields and not options.get('all_takes_fields'))):
+    if options.get('all_') and (labels or fields):
         raise CommandError(f'cannot set --all and --{"" if labels else "field-"}selector at the same time')
     if options.get('local') and not options.get('files'):
         raise CommandError('you must specify resources by --filename when --local is set')

@@ -87,3 +87,8 @@ def test_a_wrong_duration_is_an_error(text):
 )  # fmt: skip
 def test_an_api_error_is_printed_as_kubectl_prints_it(status, text):
     assert Refused(status).text() == text
+
+
+def test_a_column_without_a_value_is_empty():
+    table = {'columnDefinitions': [{'name': name} for name in 'abc'], 'rows': [{'cells': ['x', None, 0]}]}
+    assert printers.TablePrinter(headers=False).lines(table) == ['x           0']

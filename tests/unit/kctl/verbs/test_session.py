@@ -8,6 +8,7 @@ import pytest
 
 from kctl.main import main
 from kctl.verbs.lib.session import Flags, Session
+from kubeling.cluster.directory import supervisors
 
 
 def write_kubeconfig(file, server):
@@ -54,3 +55,11 @@ def test_a_cluster_in_a_directory_above_is_named(nowhere, capsys):
 def test_a_dry_run_on_the_client_needs_no_kubeconfig(line, capsys):
     assert main([*line.split(), '--dry-run=client', '-o', 'jsonpath={.metadata.name}']) == 0
     assert capsys.readouterr().out == 's'
+
+
+@pytest.mark.parametrize(('running', 'advice'), [(['server-1'], 'server 2'), (['server-3'], 'server 1')])
+def test_one_of_three_terminals_asks_for_a_second(nowhere, monkeypatch, running, advice):
+    monkeypatch.setattr(supervisors, 'data_of', lambda *_: nowhere / 'below/.kubeling')
+    monkeypatch.setattr(supervisors, 'of', lambda *_: dict.fromkeys(running))
+    write_kubeconfig(nowhere / '.kube/config', 'https://127.0.0.1:1')
+    assert Session(Flags()).http.why_refused().endswith(f'cluster {advice}` in a second terminal.')

@@ -2,6 +2,12 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
+import pytest
+
+from kclient.blocking.errors import CommandError
+from kctl.verbs.lib import workloads
 from kctl.verbs.lib.workloads import for_connections, for_logs
 
 
@@ -15,3 +21,12 @@ def test_only_logs_takes_an_older_pod_that_is_being_deleted():
     young = ready_pod('2021-01-01T00:00:00Z')
     assert min([old, young], key=for_connections) is young
     assert min([young, old], key=for_logs) is old
+
+
+def test_the_first_pod_of_a_workload_is_waited_for(monkeypatch):
+    monkeypatch.setattr(workloads, 'RETRY_S', 0)
+    workload = {'kind': 'Deployment', 'spec': {'selector': {'matchLabels': {'app': 'web'}}}}
+    session = Mock(**{'items.side_effect': [[], [], ['pod'], []]})
+    assert workloads.pods_of(session, workload, 'deploy/web') == ['pod']
+    with pytest.raises(CommandError, match='no pods found for deploy/web'):
+        workloads.pods_of(session, workload, 'deploy/web', wait_s=0)
