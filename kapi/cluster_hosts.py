@@ -18,5 +18,5 @@ def in_cluster(cache: Cache, host: str) -> bool:
 
 def _has(node: Obj, host: str) -> bool:
     addresses = [entry.get('address') for entry in status_of(node).get('addresses') or ()]
-    ranges = filter(None, map(parse_cidr, pod_cidrs(node)))
+    ranges = [found for found in map(parse_cidr, pod_cidrs(node)) if found is not None]
     return host in (*addresses, machine_address(node)) or within(host, ranges)
