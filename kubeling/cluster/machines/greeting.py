@@ -89,7 +89,7 @@ class Greeting:
             refused = await admission.refusals(client, [lay.machine]) if lay.is_server else []
             return '\n'.join(refused) or f'The node is not Ready yet; see {lay.log("node-1")}.'
         if self._is_refused:
-            return "The cluster refuses this machine's certificate. See `kctl machines` on a server for a removal."
+            return "The cluster refuses this machine's certificate, as it does after `kctl machines remove`."
         if lay.machine in found.stores and found.spare < 0:
             return found.tolerance()
         hint = f'; see {lay.log("api-1")}' if lay.is_server else ''

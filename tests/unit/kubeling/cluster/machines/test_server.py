@@ -11,8 +11,9 @@ from unittest.mock import AsyncMock
 import pytest
 
 from kclient.blocking.jointokens import ROSTER_ENTRY
+from kclient.errors import Unauthorized
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.machines import rotation, sealing, service
+from kubeling.cluster.machines import greeting, overview, rotation, sealing, service
 from kubeling.cluster.machines.duties import ServerDuties
 from kubeling.cluster.machines.keys import SharedKeys
 from kubeling.cluster.machines.plan import ServerPlan
@@ -151,3 +152,12 @@ async def test_a_key_rotation_that_is_overtaken_by_another_drops_no_key(layout, 
     for call in client.create.call_args_list[-2:]:
         keys = SharedKeys.from_secret(call.args[1], keys.files['transfer.key'])
     assert keys.files['encryption.keys'].endswith(theirs[0].files['encryption.keys'])
+
+
+async def test_a_machine_whose_certificate_is_refused_says_so(layout, env, monkeypatch):
+    monkeypatch.setattr(greeting, 'PATIENCE_S', 0)
+    monkeypatch.setattr(overview, 'servers', AsyncMock(return_value=overview.Overview(Roster.load(layout, env))))
+    client = SimpleNamespace(get=AsyncMock(side_effect=Unauthorized({'code': 401, 'message': 'Unauthorized'})))
+    greeter = greeting.Greeting(layout, env)
+    assert not await greeter._ready(client)
+    assert "refuses this machine's certificate" in await greeter._delay(client)
