@@ -1,8 +1,9 @@
 """Talk to a registry as a node does: with its logins, proxies, retries and time limits. This imports aiohttp."""
 
+from kcore.network.proxies import SOCKS
 from knode.images.registry.client import CONNECT_S, PULL_DENIED, SILENCE_S, USER_AGENT, RegistrySession, Repository
 from knode.images.registry.download import CHUNK_BYTES, download
-from knode.images.registry.proxies import SOCKS, proxy_of
+from knode.images.registry.proxies import proxy_of
 from knode.images.registry.puller import DOWNLOADS_MAX
 from knode.images.registry.resolver import Resolved, current_digest, resolve
 from knode.images.registry.routes import add_routes

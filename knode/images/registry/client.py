@@ -19,11 +19,12 @@ from yarl import URL
 
 from kcore.env import Env
 from kcore.network.http import TooLarge, read_all, read_prefix
+from kcore.network.proxies import SOCKS
 from knode.images.registry import certificates
 from knode.images.registry.hosts import Endpoint, Hosts, host_of
 from knode.images.registry.keyring import BEARER_USER, TOKEN_USER, Keyring, Login
 from knode.images.registry.manifests import ACCEPTED, MANIFEST_BYTES_MAX
-from knode.images.registry.proxies import SOCKS, proxy_of
+from knode.images.registry.proxies import proxy_of
 from knode.images.registry.tokens import Challenge, basic, challenges, grant, scopes
 from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
 from knode.node.localhost import is_inner

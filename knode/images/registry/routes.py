@@ -5,15 +5,15 @@ from __future__ import annotations
 import asyncio
 import ssl
 from functools import partial
-from socket import socket
 from typing import TYPE_CHECKING, Any
 
 import aiohttp
-from yarl import URL
 
 from kcore.env.connector import address_of, new_protocol
 from kcore.ip import join_address
-from knode.images.registry.proxies import SOCKS, proxy_of
+from kcore.network.proxies import SOCKS
+from kcore.network.socks import through
+from knode.images.registry.proxies import proxy_of
 
 if TYPE_CHECKING:
     from aiohttp.client_proto import ResponseHandler
@@ -29,7 +29,7 @@ def add_routes(connector: aiohttp.BaseConnector, node: NodeNetwork | None) -> No
         proxy = proxy_of(req.url)
         host, port = address_of(req)
         if proxy is not None and proxy.scheme in SOCKS:
-            opening = _through(proxy, host, port)
+            opening = through(proxy, host, port)
         elif proxy is None and node is not None and node.covers(host):
             opening = node.connect(host, port)
         else:
@@ -46,15 +46,3 @@ def add_routes(connector: aiohttp.BaseConnector, node: NodeNetwork | None) -> No
         return made[1]
 
     connector._create_connection = create  # type: ignore[method-assign]
-
-
-async def _through(proxy: URL, host: str, port: int) -> socket:
-    """A connection through a SOCKS proxy, which resolves the name. Raises OSError."""
-    from python_socks import ProxyError, ProxyType  # noqa: PLC0415 — few nodes have such a proxy
-    from python_socks.async_.asyncio import Proxy  # noqa: PLC0415
-
-    socks = Proxy(ProxyType.SOCKS5, proxy.host or '', proxy.port or 0, proxy.user, proxy.password, rdns=True)
-    try:
-        return await socks.connect(host, port)
-    except ProxyError as e:
-        raise OSError(f'proxy {join_address(str(proxy.host), str(proxy.port))}: {e}') from e
