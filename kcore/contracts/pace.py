@@ -124,10 +124,10 @@ WEBHOOK = SERVICE._replace(
 )
 NEW_KIND = Delay(
     30,
-    'The garbage collector follows the objects of a new CRD at once.',
-    'after up to {}',
+    'The garbage collector and quotas follow the objects of a new CRD at once.',
+    'after up to {}; a quota from that time refuses them for up to 5 minutes',
     'kube-controller-manager/app/core.go',
-    'Wait until the dependents are gone.',
+    'Wait until the dependents are gone, or for the entry in `status.used`.',
 )
 POLICY = Delay(
     1,
@@ -206,7 +206,7 @@ QUOTA = Delay(
     'A ResourceQuota applies at once.',
     'after its controller has written the status',
     'resource_quota_controller.go',
-    'Wait for `status.hard`.',
+    'Wait for each entry in `status.used`.',
     is_covered=False,
 )
 AGGREGATED_ROLE = Delay(
