@@ -13,7 +13,7 @@ import click
 from kclient.blocking.errors import CommandError, Refused
 from kcore.meta.objects import Obj
 from kctl import printers
-from kctl.verbs.lib import flags, history, targets
+from kctl.verbs.lib import flags, targets
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Selection, Target
 
@@ -201,6 +201,8 @@ def _past(session: Session, options: dict[str, Any]) -> dict[str, str]:
         return {}
     if options['watch'] or options['watch_only']:
         raise CommandError('--as-of cannot be combined with --watch')
+    from kctl.verbs.lib import history  # noqa: PLC0415 — a plain `get` starts sooner
+
     past = {'asOf': history.moment(options['as_of'])}
     history.ask(session, 'timeline', {'since': '0s'})  # a server without a history would ignore the parameter
     return past

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 import os
 import re
 import shlex
@@ -106,6 +105,8 @@ class Commands(SummarizedGroup):
                 return found
         elif word in HARMLESS and isinstance(root.command, click.Group) and root.command.get_command(root, word):
             return [word]
+        import difflib  # noqa: PLC0415 — a correct command starts sooner
+
         harmless = sorted(HARMLESS.intersection(names))
         # In a short word, two swapped letters leave too little for difflib.
         swapped = [name for name in harmless if sorted(name) == sorted(word)]
