@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
@@ -61,13 +63,13 @@ def _smallest(stage: Stage, variation: Variation, difference: Difference) -> Dif
 def _of_generated(stage: Stage, row: Row) -> Difference | None:
     theirs, ours = stage.run(row)
     title = f'[{row.state}] {row.line}'
-    if _refuses(ours, Lacking.EXIT_CODE):
+    if any(_refuses(ours, Lacking.EXIT_CODE, step) for step in range(len(row.steps))):
         return Difference(title, LACKS)
     writes = [r.path for side in (theirs, ours) for step in side.requests for r in step if r.method != 'GET']
     collections = {found[0] for path in writes if (found := _COLLECTION.match(path))}
 
     def result(side: Outcome) -> dict[str, Any]:
-        parsed = {'code': side.code, 'out': _parsed_output(row, side)}
+        parsed = {'code': side.code, 'out': [*map(_parsed_output, row.steps, side.out)]}
         if not (theirs.written or ours.written):
             return parsed
         namespace = side.written or stage.ours.untouched(row.state)
@@ -76,23 +78,22 @@ def _of_generated(stage: Stage, row: Row) -> Difference | None:
     text = compared(result(theirs), result(ours))
     if not (text or _crashed(ours)):
         return None
-    return looked_up(f'{title}\n{text}\nkubectl says: {theirs.err[-1]!r:.300}\nkctl says: {ours.err[-1]!r:.300}')
+    return looked_up(f'{title}\n{text}\nkubectl says: {theirs.err!r:.400}\nkctl says: {ours.err!r:.400}')
 
 
-def _parsed_output(row: Row, outcome: Outcome) -> list[str]:
-    """The output as far as a script can rely on it. `describe` prints prose, and some lines come in any order."""
-    words = row.steps[-1]
+def _parsed_output(words: list[str], out: str) -> str:
+    """The output as far as a script can rely on it. `describe` prints prose, and keys and some lines have no order."""
     if 'describe' in words:
-        return outcome.out[:-1]
-    if {'--list', 'top'} & {*words}:
-        return [*outcome.out[:-1], *sorted(outcome.out[-1].splitlines())]
-    return outcome.out
+        return ''
+    with suppress(ValueError):
+        return json.dumps(json.loads(out), indent=1, sort_keys=True)
+    return '\n'.join(sorted(out.splitlines())) if {'--list', 'top'} & {*words} else out
 
 
-def _refuses(ours: Outcome, code: int) -> bool:
-    """Whether the last step ends with an error and this code, and has neither printed nor written anything."""
-    has_written = any(request.method != 'GET' for request in ours.requests[-1])
-    return ours.code[-1] == code and ours.err[-1].startswith('error: ') and not (ours.out[-1] or has_written)
+def _refuses(ours: Outcome, code: int, step: int = -1) -> bool:
+    """Whether a step ends with an error and this code, and has neither printed nor written anything."""
+    has_written = any(request.method != 'GET' for request in ours.requests[step])
+    return ours.code[step] == code and ours.err[step].startswith('error: ') and not (ours.out[step] or has_written)
 
 
 def _crashed(ours: Outcome) -> bool:

@@ -30,9 +30,12 @@ _SELECTING = {'--all', '--selector', '--field-selector', '--filename'}
 _NEVER_ADDED = {
     *('--all-namespaces', '--namespace', '--raw'),  # they reach the objects of other lines
     *('--watch', '--watch-only', '--follow', '--wait', '--timeout', '--cascade'),  # they make a line wait for ever
+    *('--attach', '--stdin', '--rm'),  # they wait for a pod that never starts
+    *('--global-default', '--node-port'),  # the cluster has room for one
     '--for',  # kubectl takes several only in later releases
 }
 _NEVER_DROPPED = {*_NEVER_ADDED, *_SELECTING, '--dry-run', '--limit-bytes', '--max-log-requests'}
+_USUAL_TARGETS = (('cm', 'a'), ('cm/a',), ('deploy', 'web'), ('deploy/web',))
 _LEFT_OUT = {'port-forward', 'version', 'many'}
 """A verb that does not end, one whose output differs, and a state that is slow to make."""
 
@@ -42,7 +45,8 @@ class Variation:
     seed: int
     state: str
     before: tuple[str, ...]
-    """The steps that prepare the last one."""
+    after: tuple[str, ...]
+    """The steps of the row that are not varied."""
     verb: tuple[str, ...]
     words: tuple[str, ...]
     """The arguments that are no flags."""
@@ -54,8 +58,8 @@ class Variation:
 
     @property
     def row(self) -> Row:
-        last = [*self.verb, *map(shlex.quote, self.words), *self.fixed, *self.loose, *map(shlex.quote, self.tail)]
-        return Row(self.state, ' ; '.join([*self.before, ' '.join(last)]), frozenset())
+        step = [*self.verb, *map(shlex.quote, self.words), *self.fixed, *self.loose, *map(shlex.quote, self.tail)]
+        return Row(self.state, ' ; '.join([*self.before, ' '.join(step), *self.after]), frozenset())
 
 
 def varied(seed: int) -> Variation:
@@ -69,15 +73,17 @@ def varied(seed: int) -> Variation:
     lots = [f'{verb}#{n}' for verb, some in bases.items() if offers[verb] for n in range(1 + len(some) // 20)]
     verb = one('verb', lots).partition('#')[0]
     base = bases[verb][one('row', bases[verb])]
-    if base.words[:2] == ('cm', 'a') and not base.before and dice.chance(0.6):
+    usual = next((words for words in _USUAL_TARGETS if base.words[: len(words)] == words), ())
+    if usual and base.state in {'maps', 'web'} and not base.before and dice.chance(0.6):
         state, kind, name = one('target', _targets()).split()
         target = dice.one((kind, name), (f'{kind}/{name}',))
-        base = replace(base, state=state, words=(*target, *base.words[2:]))
+        base = replace(base, state=state, words=(*target, *base.words[len(usual) :]))
     is_wide = re.search(
         r'\$NS|-A|--all-namespaces|\b(nodes?|ns|namespaces?|cordon|uncordon|drain|taint|cluster\w+)\b', base.row.line
     )
     may_select = not is_wide and dice.chance(0.2)  # beside a name, most selectors are refused
-    offered = [text for text, name in offers[verb].items() if may_select or name not in _SELECTING]
+    barred = {*(() if may_select else _SELECTING), *(['--dry-run'] if '--dry-run' in base.row.line else [])}
+    offered = [text for text, name in offers[verb].items() if name not in barred]
     kept = [flag for flag in base.loose if dice.chance(0.8)]
     added = [one(f'flag {number}', offered) for number in range(dice.randint(1, 3))] if offered else []
     if '--output' in offers[verb].values() and dice.chance(0.4):
@@ -99,22 +105,21 @@ def _targets() -> list[str]:
 
 @functools.cache
 def _table() -> tuple[dict[str, dict[str, Variation]], dict[str, dict[str, str]]]:
-    """For each verb: its rows by their lines, and the flags that may be added, each with its long name."""
+    """For each verb: the steps that have it, and the flags that may be added, each with its long name."""
     bases: dict[str, dict[str, Variation]] = defaultdict(dict)
     offers: dict[str, dict[str, str]] = defaultdict(dict)
     for row in rig.rows():
         if row.differs or row.need != 'kubectl' or _LEFT_OUT & {row.state, row.steps[-1][0]}:
             continue
-        if parsed := _parsed(row):
-            base, names = parsed
-            bases[' '.join(base.verb)][row.line] = base
+        for base, names in filter(None, (_parsed(row, at) for at in range(len(row.steps)))):
+            bases[' '.join(base.verb)][f'{row.line} {len(base.before)}'] = base
             offers[' '.join(base.verb)] |= {text: name for text, name in names.items() if name not in _NEVER_ADDED}
     return bases, offers
 
 
-def _parsed(row: Row) -> tuple[Variation, dict[str, str]] | None:
-    """The parts of a row's last step, and the long name of each of its flags. None if it has an odd shape."""
-    rest = row.steps[-1]
+def _parsed(row: Row, at: int) -> tuple[Variation, dict[str, str]] | None:
+    """The parts of one step of a row, and the long name of each of its flags. None if it has an odd shape."""
+    rest = row.steps[at]
     command: click.Command | None = cli
     verb = []
     while isinstance(command, click.Group) and rest and (below := command.get_command(click.Context(cli), rest[0])):
@@ -137,5 +142,6 @@ def _parsed(row: Row) -> tuple[Variation, dict[str, str]] | None:
         names[shlex.join([word, rest.pop(0)] if has_value else [word])] = max(option.opts, key=len)
     fixed = tuple(text for text, name in names.items() if name in _NEVER_DROPPED)
     loose = tuple(text for text in names if text not in fixed)
-    before = tuple(row.line.split(' ; ')[:-1])
-    return Variation(0, row.state, before, tuple(verb), tuple(words), fixed, loose, tuple(rest)), names
+    steps = tuple(row.line.split(' ; '))
+    others = steps[:at], steps[at + 1 :]
+    return Variation(0, row.state, *others, tuple(verb), tuple(words), fixed, loose, tuple(rest)), names

@@ -159,8 +159,8 @@ class Lane:
             reads = {repr(request): request for request in kept if request.method == 'GET' and code == 0}
             outcome.requests.append([reads[key] for key in sorted(reads)] + [r for r in kept if r.method != 'GET'])
             outcome.code.append(code)
-            outcome.out.append(plain(out.decode()))
-            outcome.err.append(plain(err.decode()))
+            outcome.out.append(plain(out.decode().replace(env['HOME'], '$HOME')))
+            outcome.err.append(plain(err.decode().replace(env['HOME'], '$HOME')))
             if row.state != 'live' and any(r.method != 'GET' and ('dryRun', 'All') not in r.query for r in sent):
                 self._untouched.pop(row.state, None)
                 outcome.written = namespace
