@@ -6,7 +6,7 @@ import io
 import itertools
 import json
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import closing, redirect_stderr, suppress
 from pathlib import Path
 from typing import Any
@@ -30,9 +30,8 @@ Steps = dict[str, Obj]
 """What one object gets: the manifest `first`, perhaps the patch `between`, and the manifest `next`."""
 
 
-def of_seeds(seeds: range, folder: Path, tries: int = 0) -> list[Difference]:
+def of_seeds(seeds: range, folder: Path, tries: int = 0) -> Iterator[Difference]:
     """The differences of some pairs. An unlisted one is made smaller, in at most `tries` further runs."""
-    differences = []
     with Cluster(nodes=0, controllers=[]) as cluster:
         cluster.apply(files.WIDGETS)
         env = {'HOME': str(folder), 'KUBECONFIG': str(cluster.kubeconfig), 'PWD': str(folder)}
@@ -42,8 +41,7 @@ def of_seeds(seeds: range, folder: Path, tries: int = 0) -> list[Difference]:
                 batch = [_steps(seed) for seed in seeds[at : at + BATCH]]
                 for steps, one in zip(batch, server.compare(batch), strict=True):
                     if one:
-                        differences.append(one if one.row else _smallest(server, steps, one, tries))
-    return differences
+                        yield one if one.row else _smallest(server, steps, one, tries)
 
 
 def _steps(seed: int) -> Steps:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import tempfile
 import textwrap
+from collections.abc import Iterable
 from pathlib import Path
 
 from scripts.comparison.arguments import as_pattern, as_seeds
@@ -30,28 +31,34 @@ def main(arguments: list[str]) -> int:
     args = parser.parse_args(arguments)
     guard.begin('twin')
     require_kubectl()
-    unlisted = []
+    rows = []
     for part in [args.part] if args.part else PARTS:
         with tempfile.TemporaryDirectory(prefix='kubeling-twin-') as folder:
-            cases, differences = _compare(part, args, Path(folder))
-        if not cases:
-            raise SetupError(f'none of the {PARTS[part]} matches')
-        texts = [one.text for one in differences if not one.row]
-        for text in texts:
-            print(textwrap.indent(text, '    ').lstrip())
-        print_agreement(PARTS[part], cases, [one.row for one in differences])
-        unlisted += texts
-    return int(bool(unlisted))
+            rows += _compare(part, args, Path(folder))
+    return int(not all(rows))
 
 
-def _compare(part: str, args: argparse.Namespace, folder: Path) -> tuple[int, list[Difference]]:
-    """The number of cases of a part, and their differences."""
+def _compare(part: str, args: argparse.Namespace, folder: Path) -> list[str]:
+    """Run and report one part. Returns the manual's row of each difference."""
     if part == 'pairs':
-        return len(args.seeds), applies.of_seeds(args.seeds, folder, args.shrink)
+        return _report(part, len(args.seeds), applies.of_seeds(args.seeds, folder, args.shrink))
     with staged(folder) as stage:
         if part == 'lines':
             variations = [one for one in map(varied, args.seeds) if args.only.search(one.row.line)]
-            return len(variations), lines.of_variations(stage, variations)
+            return _report(part, len(variations), lines.of_variations(stage, variations))
         rows = [row for row in rig.rows() if row.need == 'kubectl' and args.only.search(row.line)]
         stage.begin(rows)
-        return len(rows), [one for row in rows if (one := lines.of_row(stage, row))]
+        return _report(part, len(rows), filter(None, (lines.of_row(stage, row) for row in rows)))
+
+
+def _report(part: str, cases: int, differences: Iterable[Difference]) -> list[str]:
+    """Print each unlisted difference as soon as it is found, and then the figures."""
+    if not cases:
+        raise SetupError(f'none of the {PARTS[part]} matches')
+    rows = []
+    for one in differences:
+        rows.append(one.row)
+        if not one.row:
+            print(textwrap.indent(one.text, '    ').lstrip(), flush=True)
+    print_agreement(PARTS[part], cases, rows)
+    return rows

@@ -1,3 +1,16 @@
 # Deliberate differences of generated cases. `row` has the first words of a row in docs/reference/divergences.md,
 # and `text` is a regular expression for the report of the case.
-[]
+- row: '`-o custom-columns` for a verb other than `get`'
+  text: 'kubectl says: .*(suitable for the output format "custom-columns=|--list and --output may not be)'
+- row: '`create configmap` or `secret generic` with `--from-env-file`'
+  text: 'kubectl says: .*from-env-file cannot be combined'
+- row: '`scale -o yaml`'
+  text: '^\S+ scale .*\nout:\n(   .*\n)*  - *\\?"?replicas.*\n  \+ *\\?"?replicas.*\n(   .*\n)*kubectl says'
+- row: '`apply -o yaml`, if one of several objects fails'
+  text: '^\S+ apply .*\nout:\n   \[\n  - ""\n(  [+ ].*\n)*kubectl says: \[.[^]''"]'
+- row: '`get --sort-by` with a field that no object has'
+  text: 'kctl says: .*find any field with path'
+- row: '`-f` with `--field-selector`'
+  text: '^(?=.* -f )(?=.* --field-selector).*\ncode:\n.*\n  - 0\n  \+ 1\n'
+- row: 'one name is empty, or one file cannot be read'
+  text: '^\S+ \w+ .*-f .*-f [\s\S]*kctl says: .*(does not exist|error parsing)'

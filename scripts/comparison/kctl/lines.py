@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
@@ -17,6 +17,8 @@ from scripts.comparison.shrink import shrink
 from tests.support.kctl.verbs.like_kubectl.rig import Outcome, Row
 
 ASPECTS = ('requests', 'code', 'out', 'err')
+AHEAD = 20
+"""How many generated lines kubectl may be ahead. The report of a difference waits for them."""
 LACKS = 'It refuses what it lacks'
 _COLLECTION = re.compile(r'/(api|apis/(?!auth)[^/]+)/[^/]+/(namespaces/\$NS/(?=\w))?[^/]+')
 """The start of a path that names stored objects. The groups of authentication and authorization store none."""
@@ -40,11 +42,14 @@ def of_row(stage: Stage, row: Row) -> Difference | None:
     return Difference(f'[{row.state}] {row.line}\n{text or "the mark is out of date"}')
 
 
-def of_variations(stage: Stage, variations: Sequence[Variation]) -> list[Difference]:
+def of_variations(stage: Stage, variations: Sequence[Variation]) -> Iterator[Difference]:
     """Compare the exit codes, the standard output and the objects. A line that differs loses its needless flags."""
-    stage.begin(variation.row for variation in variations)
-    found = [(variation, _of_generated(stage, variation.row)) for variation in variations]
-    return [one if one.row else _smallest(stage, variation, one) for variation, one in found if one]
+    for at in range(0, len(variations), AHEAD):
+        batch = variations[at : at + AHEAD]
+        stage.begin(variation.row for variation in batch)
+        for variation in batch:
+            if one := _of_generated(stage, variation.row):
+                yield one if one.row else _smallest(stage, variation, one)
 
 
 def _smallest(stage: Stage, variation: Variation, difference: Difference) -> Difference:
