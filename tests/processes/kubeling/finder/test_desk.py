@@ -152,7 +152,7 @@ def test_a_right_that_only_a_variation_needs_is_named(search: Search) -> None:
 def test_an_invalid_child_without_an_optional_section_is_found_and_replayed(search: Search) -> None:
     search.files['a-desk.yaml'] = sample('Desk', 'oak', plan='standard', drawer=['pen'])
     [finding] = search('needs-drawer', only='remove spec.drawer').findings
-    assert '"remove spec.drawer in desk/oak", the API server refuses to create configmaps/oak' in finding.title
+    assert finding.title.startswith('for a new object with "remove spec.drawer in desk/oak", the API server refuses')
     again = replay(finding.id, [*COMMAND, 'needs-drawer'], search.folder / 'findings')
     assert [found.title for found in again.findings] == [finding.title]
 
