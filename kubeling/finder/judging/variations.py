@@ -242,16 +242,15 @@ class _Judge:
         if self._is_invalid(created):
             return _excused(Mask.INVALID)
         judgement = self._compared(record, [run.after for run in self._fresh])
-        if any(effect.kind == 'remains' for effect in judgement.effects) and self._is_dormant(record, created):
-            return _excused(Mask.DORMANT)
         if judgement.effects and (health.PAUSING.search(field) or _ONLY_AT_CREATION.search(field)):
             return _excused(Mask.PAUSED)
         return judgement
 
-    def _is_dormant(self, change: Record, created: Record) -> bool:
-        """Whether the changed sample gets no children when it is created, with the change or without it."""
+    def _is_dormant(self, change: Record) -> bool:
+        """Whether the changed sample gets no children at its creation, and not because this field switches them off."""
         samples = [event.key for event in change.events if event.actor == 'scenario']
-        return any(is_childless(key, self._reference) and is_childless(key, created) for key in samples)
+        childless = [key for key in samples if is_childless(key, self._reference)]
+        return any(self._reference.logs_errors or is_childless(key, self._fresh[-1]) for key in childless)
 
     def _is_invalid(self, created: Record) -> bool:
         """Whether the operator does not get through its work for a sample that was created with the change."""
@@ -296,6 +295,8 @@ class _Judge:
             return _excused(Mask.UNREADY)
         if _requested(record.after) not in map(_requested, controls):
             return _excused(Mask.DEFAULTED)
+        if not refused and any(effect.kind == 'remains' for effect in effects) and self._is_dormant(record):
+            return _excused(Mask.DORMANT)
         return self._alarm(effects, record)
 
 

@@ -60,6 +60,24 @@ def test_while_pods_run_a_change_may_be_declined_or_put_off(status: Obj, flaw: E
     assert result(judge(FIELD, [USUAL] * 2, [Played((USUAL,))], played)) == expected
 
 
+@pytest.mark.parametrize(
+    ('of_change', 'line', 'expected'),
+    [
+        ([], 'done', 'not compared'),
+        (['services/web'], 'error: no plan', 'not compared'),
+        (['services/web'], 'done', 'leak'),
+    ],
+    ids=['the undoing wakes it', 'only the change works at first', 'it was switched off'],
+)
+def test_the_children_after_an_undoing_are_no_leak_if_the_sample_was_created_too_early(
+    of_change: list[str], line: str, expected: str
+) -> None:
+    childless = replace(run_after_step(site()), log=((0.0, line),))
+    there = run_after_step(site(), *of_change, after=childless)
+    played = Played((there, run_after_step(site(), 'services/web', after=there)))
+    assert result(judge(FIELD, [childless] * 2, [Played((run_after_step(site(), *of_change),))], played)) == expected
+
+
 @pytest.mark.parametrize(('line', 'expected'), [('done', 'leak'), ('error: the section is required', 'not compared')])
 def test_the_children_of_a_removed_section_may_stay_if_the_operator_requires_it(line: str, expected: str) -> None:
     usual = run_after_step(site(), 'configmaps/web', 'services/web')
