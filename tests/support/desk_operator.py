@@ -30,6 +30,7 @@ Obj = dict[str, Any]
 GROUPS = {'desks': 'apis/example.com', 'jobs': 'apis/batch'}
 HABITS = set(sys.argv[1:])
 POLL_S = 20
+NAME_CHARS_MAX = 40
 
 
 class Handler:
@@ -56,7 +57,10 @@ class Handler:
         if 'reviews' in HABITS:
             with suppress(self.kube.ApiError):
                 await self.api.create('/apis/authentication.k8s.io/v1/tokenreviews', {'spec': {'token': 'a'}})
-        if not await self.api.get(f'/apis/example.com/v1/plans/{self.spec.get("plan", "standard")}'):
+        status = {'handled': self.meta['generation']}
+        if len(self.meta['name']) > NAME_CHARS_MAX:
+            status['message'] = 'the name is too long'
+        elif not await self.api.get(f'/apis/example.com/v1/plans/{self.spec.get("plan", "standard")}'):
             print('permanent error: there is no such plan', flush=True)
         elif 'job' in HABITS:
             await self.run_job()
@@ -64,7 +68,7 @@ class Handler:
             await self.put('secrets', {'stringData': {'key': 'a'}})
         else:
             await self.furnish()
-        await self.api.patch(f'{self.path("desks")}/status', {'status': {'handled': self.meta['generation']}})
+        await self.api.patch(f'{self.path("desks")}/status', {'status': status})
 
     async def furnish(self) -> None:
         present = await self.api.get(self.path('configmaps'))
