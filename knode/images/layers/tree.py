@@ -44,6 +44,9 @@ def remove(root: str) -> int:
 
 
 def _open_up(directory: str, found: os.stat_result) -> None:
-    """Let an ordinary user empty a directory of theirs that a container has closed."""
-    if found.st_mode & 0o700 != 0o700 and os.geteuid() != 0:
+    """Let a user empty a directory of theirs that a container or overlayfs has closed.
+
+    Root of a user namespace needs that too, if the directory's group has no mapping there.
+    """
+    if found.st_mode & 0o700 != 0o700 and not os.access(directory, os.R_OK | os.W_OK | os.X_OK):
         os.chmod(directory, 0o700)

@@ -15,6 +15,7 @@ from knode.images.layers import tree
 from knode.node.linux import asroot
 from knode.node.linux.asroot import ChildFailed, RootCall
 from tests.support.containers.fixtures import ORDINARY
+from tests.support.knode.team_folder import share_with_team
 from tests.support.paths import ROOT
 from tests.support.registry.content import Entry, digest_of, tar
 
@@ -62,3 +63,14 @@ def test_a_running_agent_of_an_earlier_version_still_unpacks_layers_and_creates_
     assert (tmp_path / 'fs/a').read_text() == 'text'
     [created] = ask('localvolumes', calls=[['create', tmp_path / 'volume', 1, '']])
     assert created['path'] == f'{tmp_path}/volume/data'
+
+
+@pytest.mark.needs('root', 'userns')
+def test_a_closed_directory_is_removed_although_its_group_has_no_mapping(tmp_path):
+    """Overlayfs has left one in a data directory below a set-group-id folder."""
+    work = share_with_team(tmp_path) / 'images' / 'work'
+    (work / 'incompat').mkdir(parents=True)
+    work.chmod(0)
+    script = 'import sys, pathlib, knode.images.layers.removal as r; r.remove_tree(pathlib.Path(sys.argv[1]))'
+    subprocess.run([*ORDINARY, sys.executable, '-c', script, work.parent], cwd=ROOT, check=True)
+    assert list(tmp_path.iterdir()) == []
