@@ -158,7 +158,7 @@ def _start(
         from kubeling.cluster import release  # noqa: PLC0415
         from kubeling.cluster.access import user_kubeconfig  # noqa: PLC0415
         from kubeling.cluster.container import placement  # noqa: PLC0415
-        from kubeling.cluster.directory import hints  # noqa: PLC0415
+        from kubeling.cluster.directory import exposure, hints  # noqa: PLC0415
         from kubeling.cluster.lifecycle.start import start_cluster  # noqa: PLC0415
         from kubeling.cluster.reports.progress import Progress  # noqa: PLC0415
 
@@ -192,7 +192,11 @@ def _start(
         progress.say(f'! {hint}')
     if merge:
         progress.say(user_kubeconfig.merge(layout, env))
-    for warning in (*release.warnings(layout, env), *user_kubeconfig.stale_entries(layout, env)):
+    for warning in (
+        *release.warnings(layout, env),
+        *exposure.open_keys(layout),
+        *user_kubeconfig.stale_entries(layout, env),
+    ):
         progress.say(f'! {warning}')
     if found_pid is None:
         progress.say(f'The cluster is up after {progress.elapsed_s:.1f} s. Try:')
