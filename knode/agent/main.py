@@ -6,6 +6,7 @@ import asyncio
 import os
 from collections.abc import Callable
 from contextlib import closing
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import knode.agent.network  # noqa: F401 — the supervisor imports it for all agents, before an upgrade can replace it
@@ -29,7 +30,7 @@ from knode.network.netns.node import Private
 from knode.network.traced import AnyNetworks, TracedNetwork
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
-from knode.node.linux import userns
+from knode.node.linux import inheritance, userns
 from knode.node.linux.loopback import AddressMap
 from knode.node.machine import describe, short_hash
 from knode.node.release import remember
@@ -47,12 +48,15 @@ if TYPE_CHECKING:
 
 TRIAL_END_S = 3.0
 """How long an interrupted agent waits for its trial of the sandbox."""
+OWN_DIRECTORIES = ('*', 'pods/*', 'pods/*/*', 'pods/*/containers/*')
+"""The directories of a node in which the agent creates what containers see. Volumes and layers lie deeper."""
 
 
 async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled or replaced by a new agent."""
     os.umask(0o022)  # the modes of what containers see must not depend on the shell that started the agent
     gitignore.make_directory(env.disk, config.data_dir)
+    _pass_nothing_on(config.data_dir)
     if config.expects_images and not config.cgroup_root:
         await delegation.take(env, config.data_dir.absolute())
     choice = await _choose_sandbox(config, env)
@@ -66,6 +70,16 @@ async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
         await ownership.settle(config, env, traced=config.is_traced)
         async with Client(access, env, user_agent=f'knode/{config.name}', observe=observe) as client:
             await serve(config, env, client, ready, metrics=metrics, handover=handover, why_traced=choice.refusal)
+
+
+def _pass_nothing_on(data_dir: Path) -> None:
+    """Keep the group and the default ACL of the folder above the node's directory from its pods. Raises OSError."""
+    if not inheritance.passes_on(data_dir):
+        return
+    # An earlier release has passed them on. The node's own directory is last, so that an interrupted start goes on.
+    for directory in [*(path for pattern in OWN_DIRECTORIES for path in data_dir.glob(pattern)), data_dir]:
+        if directory.is_dir() and not directory.is_symlink():
+            inheritance.pass_nothing_on(directory)
 
 
 async def _choose_sandbox(config: NodeConfig, env: Env) -> Choice:

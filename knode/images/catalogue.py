@@ -142,7 +142,8 @@ def existing_path(reference: str) -> str:
     raise ImageError(f'image "{reference}" not found: no such file on this node')
 
 
-def host_environment() -> dict[str, str]:
-    """The variables that host programs inherit from the agent."""
-    kept = {k: v for k in ('PATH', 'LANG', 'LC_ALL', 'TZ') if (v := os.environ.get(k))}
+def host_environment(*, is_stand_in: bool = False) -> dict[str, str]:
+    """The variables that host programs inherit from the agent. A stand-in has no locale or zone, like its image."""
+    names = ('PATH',) if is_stand_in else ('PATH', 'LANG', 'LC_ALL', 'TZ')
+    kept = {k: v for k in names if (v := os.environ.get(k))}
     return {'PATH': DEFAULT_PATH, **kept}

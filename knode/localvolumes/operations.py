@@ -19,7 +19,7 @@ from typing import Any
 from knode.images.layers.overlay import sync
 from knode.images.layers.tree import remove
 from knode.localvolumes import ahead, archive, noted, quota, trees
-from knode.node.linux import kernel
+from knode.node.linux import inheritance, kernel
 from knode.node.linux.userns import Ids
 from knode.runtime.shim.contract import UNOWNED
 from knode.runtime.tracer.filesystem import stored
@@ -60,6 +60,7 @@ def create(home: str, size: int, source: str, agent: int | None = None, *, ids: 
     """
     with contextlib.suppress(FileExistsError):
         os.mkdir(home, 0o700)
+    inheritance.pass_nothing_on(home)
     data = f'{home}/{DATA}'
     draft = f'{home}/{DRAFT}'
     torn = False
@@ -153,6 +154,7 @@ def copy_aside(home: str, scratch: str, before: int | None) -> Status:
 def _within_free_space(home: str, own: str) -> Iterator[None]:
     """Refuse a copy of a volume into the directory `own` if it would fill the disk, and remove a copy that fails."""
     os.makedirs(own, 0o700, exist_ok=True)
+    inheritance.pass_nothing_on(own)
     try:
         disk = os.statvfs(own)
         room = (disk.f_bavail - disk.f_blocks * FREE_SHARE_MIN) * disk.f_frsize + trees.used_bytes(own)
@@ -184,6 +186,7 @@ def export(home: str, before: int | None, fd: int, *, ids: Ids | None = None) ->
 def unpack(home: str, size: int, fd: int, *, ids: Ids | None = None) -> Status:
     """Create a volume's home directory from an archive."""
     os.mkdir(home, 0o700)
+    inheritance.pass_nothing_on(home)
     with trees.opened(home) as directory, os.fdopen(fd, 'rb') as source:
         quota.start_project(directory)
         disowned = archive.unpack(source, f'{home}/{DATA}', noted.Writer(ids).set_attributes)

@@ -27,7 +27,7 @@ from typing import Any
 
 from kcore.env import Env
 from kcore.statefile import Damaged, read_state, seal
-from knode.node.linux import host
+from knode.node.linux import host, inheritance
 from kubeling.build.errors import BuildError, DamagedCache
 
 DIRECTORY_VARIABLE = 'KUBELING_BUILD_CACHE'
@@ -65,7 +65,8 @@ def opened(env: Env) -> Iterator[Cache]:
     env.disk.mkdir(root)
     if root.stat().st_uid != os.geteuid():
         raise BuildError(f'the cache {root.parent} belongs to another user; name your own in {DIRECTORY_VARIABLE}')
-    root.chmod(0o700)  # layers have set-uid programs, and must not inherit a set-gid bit
+    inheritance.pass_nothing_on(root)
+    root.chmod(0o700)  # layers have set-uid programs
     with (root / 'lock').open('ab') as lock:
         fcntl.flock(lock, fcntl.LOCK_SH)
         for name in ('blobs', 'records', 'names', 'drafts'):

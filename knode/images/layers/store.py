@@ -32,6 +32,7 @@ from kcore.statefile import Damaged, read_state, write_state
 from knode.images.layers import limits, operations, unpacker
 from knode.images.layers.lock import held
 from knode.images.layers.overlay import FILES
+from knode.node.linux.inheritance import pass_nothing_on
 from knode.node.linux.userns import Ids
 
 log = structlog.get_logger('knode.layers')
@@ -74,6 +75,7 @@ class LayerStore:
         await self.remove(self._list(self._drafts))
         for directory in (self._layers, self._blobs, self._drafts):
             self._env.disk.mkdir(directory)
+            pass_nothing_on(directory)
             directory.chmod(0o700)
         if self._ids is Ids.TRACED:
             return

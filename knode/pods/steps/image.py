@@ -5,6 +5,7 @@ from __future__ import annotations
 import signal
 from dataclasses import replace
 
+from kcore.contracts.programs import is_stand_in
 from knode.images.catalogue import DEFAULT_PATH, host_environment
 from knode.images.layers.removal import remove_tree
 from knode.node.errors import RunError
@@ -30,7 +31,8 @@ class FromImage:
             own_root=bool(image.layers),
         )
         if not image.layers:
-            return replace(spec, env={**host_environment(), **image.env}, facts=facts), ()
+            inherited = host_environment(is_stand_in=is_stand_in(image.id))
+            return replace(spec, env={**inherited, **image.env}, facts=facts), ()
         upper, work = state.paths.writable_layer(spec.name)
         if spec.attempt:  # each attempt begins with the image's files
             await self._disk.offload(remove_tree, upper)

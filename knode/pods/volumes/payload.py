@@ -63,6 +63,7 @@ def write(
     nested: the relative paths at which containers mount other volumes.
     mode:   the mode of the directory itself.
     """
+    payload = {os.fsdecode(name.encode()): file for name, file in payload.items()}  # UTF-8 in the agent's every locale
     wanted = dict(payload) if gid is None else {name: file.shared() for name, file in payload.items()}
     old = (directory / '..data').is_dir()
     if not old:

@@ -25,7 +25,7 @@ from typing import Any
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))))
 
-from knode.node.linux import host, kernel, userns
+from knode.node.linux import host, inheritance, kernel, userns
 from knode.node.linux.passing import receive
 from knode.runtime.shim import interpreter, node_root, pod
 from knode.runtime.shim.children import Children
@@ -50,6 +50,7 @@ def main() -> None:
         children = TracedChildren
     elif len(sys.argv) > 1 and ENTERED not in os.environ:
         _enter(kept)
+    inheritance.reset_limits()
     host.close_all_but(int(kept.get('router', -1)))
     if kept:  # the shims keep the pods' router alive (`knode.network.netns.spaces`)
         os.set_inheritable(int(kept['router']), False)

@@ -7,7 +7,7 @@ import os
 import signal
 from collections.abc import Callable
 
-from knode.node.linux import kernel
+from knode.node.linux import inheritance, kernel
 from knode.node.linux.userns import Ids
 from knode.runtime.shim import own_ids
 from knode.runtime.shim.users import Users
@@ -46,6 +46,8 @@ def _overlay(store: str) -> None:
     draft = f'{store}/.trial-{os.getpid()}'
     try:
         os.makedirs(store, 0o700, exist_ok=True)
+        os.makedirs(draft, exist_ok=True)
+        inheritance.pass_nothing_on(draft)
         for name in ('lower/replaced', 'upper', 'work', 'root'):
             os.makedirs(f'{draft}/{name}', exist_ok=True)
         os.chdir(draft)

@@ -23,6 +23,7 @@ from kcore.meta.objects import Obj, get_path, is_pod_finished, is_pod_ready, key
 from kcore.tasks import BadSetting
 from knode.images.door.directories import remove_tree
 from knode.localvolumes.store import Store
+from knode.node.linux.inheritance import pass_nothing_on
 from knode.node.linux.userns import Ids
 from knode.node.machine import architecture
 from kubeling.cluster import release
@@ -249,6 +250,7 @@ def _emptied(directory: Path, env: Env) -> Iterator[None]:
     """Create or empty a directory for the block, and remove it afterwards."""
     remove_tree(directory)
     env.disk.mkdir(directory)
+    pass_nothing_on(directory)
     try:
         yield
     finally:
