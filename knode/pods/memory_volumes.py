@@ -35,6 +35,8 @@ class Memory:
         """declined: keep no volumes in memory, even where a sandbox could hold them."""
         self._root = root
         self.declined = declined
+        self._seen: set[str] = set()
+        """The uids of the pods whose directories existed at the last look."""
 
     @classmethod
     def open(cls, parent: str, data_dir: Path) -> Memory:
@@ -62,7 +64,17 @@ class Memory:
         except OSError as e:
             log.warning('volumes of Secrets and tokens lie on disk', directory=str(self._root), err=str(e))
             return None
+        self._seen.add(uid)
         return self._root / uid
+
+    def has_vanished(self, uid: str) -> bool:
+        """Whether another program has deleted a pod's directory since the last call."""
+        if self._root is not None and (self._root / uid).exists():
+            self._seen.add(uid)
+            return False
+        was_seen = uid in self._seen
+        self._seen.discard(uid)
+        return was_seen
 
     def data_directory(self, uid: str) -> Path | None:
         """Like `directory`, for the data that containers write; None if they could crowd out the node's tokens."""
@@ -73,6 +85,7 @@ class Memory:
         return directory if found.f_blocks * found.f_frsize >= DATA_BYTES_MIN else None
 
     def remove(self, uid: str) -> None:
+        self._seen.discard(uid)
         if self._root is not None:
             try:
                 remove_tree(self._root / uid)

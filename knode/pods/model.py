@@ -106,6 +106,8 @@ class View:
     """The time in wall seconds at which containers may start after a restart of them all; None once it has passed."""
     is_paced: bool = False
     """Whether the pod gets a kubelet's delays."""
+    is_broken: bool = False
+    """Whether the living sandbox has to be replaced."""
 
     @property
     def spec(self) -> Obj:

@@ -45,6 +45,8 @@ SANDBOX_LOST = Verdict('SandboxLost', 'The pod sandbox was lost, and its init co
 def decide(view: View) -> Decision:
     if view.grace_s is not None or view.verdict is not None or finished(view):
         return _end(view)
+    if view.is_broken:
+        return _end(view, replaces=True)
     if is_restarting(view):
         outdated = (r for r in view.running() if is_outdated(view, r))
         return Decision(
@@ -73,8 +75,11 @@ def _runs_once(spec: Obj, container: Obj) -> bool:
     return restart_policy(spec, container) == 'Never' and not container.get('restartPolicyRules')
 
 
-def _end(view: View) -> Decision:
-    """Plan a pod's end. Sidecars stop last, in reverse order, then the sandbox is closed. All hooks run at once."""
+def _end(view: View, *, replaces: bool = False) -> Decision:
+    """Plan a pod's end. Sidecars stop last, in reverse order, then the sandbox is closed. All hooks run at once.
+
+    replaces: only the sandbox ends, and the containers start again in the next one.
+    """
     kinds = containers_of(view.spec)
     running = {r.name: r for r in view.running()}
     sidecars = [r for c, kind in reversed(kinds) if kind == 'sidecar' and (r := running.get(c['name']))]
@@ -85,7 +90,10 @@ def _end(view: View) -> Decision:
     signalled = others or sidecars[:1]
     if signalled:
         grace_s = _ending_grace_s(view)
-        stops = (Stop(r, grace_s, f'Stopping container {r.name}', held=r not in signalled) for r in others + sidecars)
+        stops = (
+            Stop(r, grace_s, f'Stopping container {r.name}', held=r not in signalled, replaces=replaces)
+            for r in others + sidecars
+        )
         return Decision(tuple(stops))
     if view.sandbox:
         return Decision((CloseSandbox(),))

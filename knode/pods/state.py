@@ -47,6 +47,8 @@ class PodState:
     """The latest status; None: no status has been computed yet."""
     outlived: frozenset[str] = frozenset()
     """Ids of containers whose sandbox was dead when the agent started. As after a kubelet's start, none backs off."""
+    broken_sandbox: str = ''
+    """The identity of a sandbox that has to be replaced, because its files in memory were deleted."""
     _witnessed: tuple[Record, ...] = field(init=False)
 
     def __post_init__(self) -> None:

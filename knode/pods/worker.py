@@ -398,6 +398,7 @@ class PodWorker:
             records=records,
             now=self._now(),
             sandbox=state.sandbox,
+            is_broken=bool(state.sandbox) and state.sandbox == state.broken_sandbox,
             grace_s=state.grace_s,
             verdict=state.checkpoint.verdict,
             waits=dict(state.waits),

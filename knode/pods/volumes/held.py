@@ -28,6 +28,18 @@ def volume_paths(state: PodState) -> list[Path]:
     return [state.paths.volumes / v['name'] for v in state.pod['spec'].get('volumes') or () if KINDS & v.keys()]
 
 
+def empty_dir_paths(state: PodState) -> list[Path]:
+    """The paths of the pod's `emptyDir` volumes in memory."""
+    volumes = state.pod['spec'].get('volumes') or ()
+    return [state.paths.volumes / v['name'] for v in volumes if (v.get('emptyDir') or {}).get('medium')]
+
+
+def lost_volumes(state: PodState) -> set[str]:
+    """The names of the volumes that lead to a directory in the machine's memory which is gone."""
+    paths = (*volume_paths(state), *empty_dir_paths(state))
+    return {path.name for path in paths if path.is_symlink() and not path.exists()}
+
+
 def is_possible(host: Host, state: PodState) -> bool:
     return state.driver.capabilities.isolates_fs and not host.memory.declined
 
@@ -53,9 +65,7 @@ def mount_points(host: Host, state: PodState) -> dict[str, int]:
 
 def remove_mount_points(state: PodState) -> None:
     """Remove the empty directories on which a sandbox with namespaces held volumes. They would be filled on disk."""
-    volumes = state.pod['spec'].get('volumes') or ()
-    in_memory = [state.paths.volumes / v['name'] for v in volumes if (v.get('emptyDir') or {}).get('medium')]
-    for path in (*volume_paths(state), *in_memory):
+    for path in (*volume_paths(state), *empty_dir_paths(state)):
         if path.is_dir() and not path.is_symlink() and not os.listdir(path):
             path.rmdir()
 

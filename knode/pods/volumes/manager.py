@@ -21,7 +21,7 @@ from kcore.contracts.pace import MISSING_VOLUME, MOUNT_RETRY_MAX_S, first_sync_a
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kcore.meta.restarts import restart_policy
-from knode.node.errors import ClaimError, NodeError, ShimError, VolumeAffinityError, VolumeError, os_text
+from knode.node.errors import ClaimError, NodeError, VolumeAffinityError, VolumeError, os_text
 from knode.pods.csi.errors import AttachLimitError
 from knode.pods.host import Host
 from knode.pods.model import Verdict
@@ -50,7 +50,7 @@ class Volumes:
     """Sets up, refreshes and removes the volumes of one pod."""
 
     def __init__(self, host: Host, state: PodState, wake: Callable[[], None] = lambda: None) -> None:
-        """wake:  called when a volume that could not be set up may be possible now."""
+        """wake:  called when a volume that could not be set up may be possible now, or the sandbox is broken."""
         self._host = host
         self._state = state
         self._paths = state.paths
@@ -227,6 +227,7 @@ class Volumes:
         period_s = self._host.sync_frequency_s
         refreshed_at = clock.monotonic()
         complete = True
+        lost = False
         while True:
             with contextlib.suppress(TimeoutError):
                 async with routine.timeout(min(period_s, CHECK_S, self._tokens.due_in_s() or CHECK_S) + 0.001):
@@ -235,12 +236,13 @@ class Volumes:
             old = clock.monotonic() >= refreshed_at + periods * period_s
             due = self.stale.is_set() or old or not complete or self._republished() or not self._tokens.due_in_s()
             self.stale.clear()
-            lost = self._made and any(p.is_symlink() and not p.exists() for p in held.volume_paths(self._state))
+            lost = self._made and (self._has_lost_memory() or lost)
             if self._made and (due or lost):
                 refreshed_at = clock.monotonic()
                 complete = await self.refresh(self._state.pod)
             if lost and complete:
-                await self._after_loss()
+                lost = False
+                self._after_loss()
             await self._expand()
 
     async def _expand(self) -> None:
@@ -260,23 +262,28 @@ class Volumes:
         names = (volume['name'] for volume in self._state.pod['spec']['volumes'])
         return {name for name in names if sharing.in_node(self._host, self._state, name) in targets}
 
-    async def _after_loss(self) -> None:
-        """Restart the containers whose volumes in memory were deleted: their mounts still lead to the old files."""
+    def _has_lost_memory(self) -> bool:
+        """Whether the pod's files in the machine's memory were deleted. Its /etc/hosts and /dev/shm are among them."""
+        return self._host.memory.has_vanished(self._state.uid) or bool(held.lost_volumes(self._state))
+
+    def _after_loss(self) -> None:
+        """Ask for a new sandbox, as after a reboot.
+
+        The containers' mounts still lead to the deleted files, and init containers have to fill an `emptyDir` again.
+        """
         state = self._state
-        stale = [r for attempts in state.records().values() for r in attempts if r.running and r.facts.mounts]
-        text = "The pod's Secrets and tokens were deleted from the machine's memory, as systemd does at a logout"
+        is_mounted = any(r.running and r.facts.mounts for attempts in state.records().values() for r in attempts)
         spec = state.pod['spec']
-        if stale and any(restart_policy(spec, c) == 'Never' for c in spec['containers']):
-            self._host.emit(state.pod, 'Warning', 'VolumesLost', f'{text}. Only a new pod gets them again')
-            return
-        outcome = 'Its containers are restarted' if stale else 'They were written again'
+        if is_mounted and any(restart_policy(spec, c) == 'Never' for c in spec['containers']):
+            outcome = 'Only a new pod gets them again'
+        elif is_mounted or held.empty_dir_paths(state):
+            outcome = 'Its containers are restarted'
+            state.broken_sandbox = state.sandbox
+            self._wake()
+        else:
+            outcome = 'They were written again'
+        text = "The pod's files in the machine's memory were deleted, as systemd does at a logout"
         self._host.emit(state.pod, 'Warning', 'VolumesLost', f'{text}. {outcome}')
-        grace_s = float(state.pod['spec'].get('terminationGracePeriodSeconds', 30))
-        for record in stale:
-            assert state.handle is not None
-            with contextlib.suppress(ShimError):  # it has ended with its sandbox
-                await state.annotate(record, {'replaced': True})
-                await state.driver.stop(state.handle, record.id, grace_s=grace_s)
 
     async def refresh(self, pod: Obj) -> bool:
         """Rewrite the volumes.
@@ -290,7 +297,7 @@ class Volumes:
             self._nested = nesting.mount_points(pod['spec'])
             used = _used(pod)
             # An ephemeral container may be the first to use a volume.
-            others = self._republished() | (used & sharing.left_out(self._state))
+            others = self._republished() | (used & sharing.left_out(self._state)) | held.lost_volumes(self._state)
             for volume in pod['spec'].get('volumes') or ():
                 if not any(k in volume for k in CONTENT_KINDS) and volume['name'] not in others:
                     continue

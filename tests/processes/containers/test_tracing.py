@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 
 import psutil
@@ -9,6 +10,7 @@ import pytest
 
 from kcore.contracts.programs import ENFORCE
 from kcore.meta.gvk import EVENTS, NAMESPACES, PERSISTENTVOLUMECLAIMS, SECRETS
+from knode.pods.memory_volumes import LINK
 from knode.runtime.shim.state import STATE_FILE, latest
 from scripts.lab.live_files import content_of, paths_below
 from scripts.lab.waiting import until
@@ -152,3 +154,20 @@ async def test_a_pod_is_warned_when_it_uses_files_whose_owner_is_unknown(pods):
     spec = {'volumes': host_paths(h=pods.host_path()), 'container': mounted(('h', '/h'))}
     assert await pods.script('echo > /h/f', securityContext={'runAsUser': 7}, **spec) == []
     await pods.event('FilesWithoutOwner', saying='chown')
+
+
+@pytest.mark.parametrize('has_volume', [True, False])
+async def test_a_pod_starts_over_after_a_logout_has_deleted_its_files_in_memory(pods, has_volume):
+    container = mounted(('v', '/dev/shm')) if has_volume else {}
+    fill = {'name': 'i', 'image': pods.registry.image('shell'), 'command': ['sh', '-c', 'echo filled > /dev/shm/f']}
+    pod = await pods.idle(
+        restartPolicy='Always',
+        automountServiceAccountToken=False,
+        volumes=[{'name': 'v', 'emptyDir': {'medium': 'Memory'}}] if has_volume else [],
+        initContainers=[fill | container],
+        container=container,
+    )
+    shutil.rmtree(pods.machine.data / pod['spec']['nodeName'] / LINK / pod['metadata']['uid'])
+    pods.kubectl('label', 'pod', 'p', 'changed=true')  # the agent then looks at once, and not within a minute
+    await pods.until('p', lambda p: first(p)['restartCount'] == 1 and first(p)['ready'])
+    assert pods.sh('p', 'cat /dev/shm/f; grep -c nameserver /etc/resolv.conf') == 'filled\n1'

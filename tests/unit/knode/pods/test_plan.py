@@ -104,6 +104,15 @@ def test_a_lost_sandbox_is_opened_again_and_init_containers_run_again(make_pod, 
     assert names(decide(make_view(pod, *records, sandbox='new'))) == ['i']
 
 
+def test_a_broken_sandbox_is_closed_once_its_containers_have_stopped_for_a_restart(make_pod, make_view, make_record):
+    pod = make_pod(restartPolicy='OnFailure')
+    (stop,) = decide(make_view(pod, make_record(), is_broken=True)).actions
+    assert (stop.grace_s, stop.facts) == (30.0, {'replaced': True})
+    stopped = make_record(ended=0, facts=stop.facts)
+    assert decide(make_view(pod, stopped, is_broken=True)).actions == (CloseSandbox(),)
+    assert decide(make_view(pod, stopped, sandbox='')).actions == (OpenSandbox(),)
+
+
 def test_a_deleted_pod_has_its_containers_stopped_and_its_sandbox_closed(make_pod, make_view, make_record):
     pod = make_pod()
     (stop,) = decide(make_view(pod, make_record(), grace_s=7.0)).actions

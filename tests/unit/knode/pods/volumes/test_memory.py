@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shutil
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import Mock
 
 import pytest
 
@@ -87,14 +87,16 @@ def test_a_directory_on_a_disk_is_not_used_for_volumes_in_memory(tmp_path, monke
     assert not list(tmp_path.iterdir())
 
 
-@pytest.mark.parametrize(('mounts', 'policy', 'restarted'), [(0, 'Always', 0), (2, 'Always', 1), (2, 'Never', 0)])
+@pytest.mark.parametrize(
+    ('mounts', 'policy', 'restarted'), [(0, 'Always', False), (2, 'Always', True), (2, 'Never', False)]
+)
 async def test_volumes_that_a_logout_has_deleted_are_written_again_and_mounted_anew(
     volumes, make_pod, make_record, make_state, eventually, *, mounts, policy, restarted
 ):
     """This happens on a node without mount namespaces, or to a pod that an older agent has started."""
     pod = secret_pod(make_pod)
     pod['spec']['restartPolicy'] = policy
-    state = make_state(pod, make_record(facts={'mounts': mounts}), annotate=AsyncMock(), stop=AsyncMock())
+    state = make_state(pod, make_record(facts={'mounts': mounts}))
     host = volumes._host
     emit = Mock()
     host.emit = emit
@@ -107,4 +109,4 @@ async def test_volumes_that_a_logout_has_deleted_are_written_again_and_mounted_a
     await stop(refresher)
     assert emit.call_args.args[1:3] == ('Warning', 'VolumesLost')
     assert content(volumes.path('v')) == content(volumes.path('map'))
-    assert state.driver.stop.await_count == restarted
+    assert (state.broken_sandbox == state.sandbox) == restarted
