@@ -24,6 +24,7 @@ from kubeling.cluster.directory.intact import RESTORE
 from kubeling.cluster.errors import ClusterError, LeftRunning
 from kubeling.cluster.lifecycle.registry import announce
 from kubeling.cluster.lifecycle.simulated import delete_surplus
+from kubeling.cluster.lifecycle.surplus import surplus_warnings
 from kubeling.cluster.reports import admission
 from kubeling.cluster.reports.capabilities import tables
 from kubeling.cluster.reports.crashes import Crashes
@@ -132,6 +133,8 @@ async def up(layout: Layout, reports_fd: int, env: Env, progress: Progress) -> N
             async with _client(layout, env) as client:
                 await _objects(layout, client, env, progress)
                 await refusals.check(client)  # a manager reports that it is ready before it has its Lease
+                for warning in await surplus_warnings(layout, client, env):
+                    progress.say(f'! {warning}')
             for task in observers:
                 task.cancel()
     except ExceptionGroup as errors:

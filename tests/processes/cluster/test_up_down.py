@@ -68,6 +68,9 @@ def test_a_small_cluster_has_a_lean_agent_grows_by_a_restart_and_is_found_by_a_c
     copy = shutil.copy(cluster.data / 'kubeconfig', tmp_path / 'copy')
     assert f'logs are in {cluster.data}' in cluster.kctl(f'--kubeconfig={copy}', 'cluster', 'status').stdout
 
+    shrunk = cluster.kctl('cluster', 'restart', '--data-dir', str(cluster.data), '--nodes', '1')
+    assert '! Nodes of an earlier start remain without an agent: node-2.' in shrunk.stderr
+
 
 def test_api_processes_share_connections_and_objects_and_outlive_each_other(new_cluster):
     cluster = new_cluster()
