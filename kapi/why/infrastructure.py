@@ -11,7 +11,7 @@ from kcore.meta.objects import Obj, condition_is, get_condition, labels_of, name
 from kcore.meta.selectors import from_label_selector
 
 BUDGETS = poddisruptionbudget.KIND.resource
-_PRESSURES = {'MemoryPressure': 'memory', 'DiskPressure': 'disk space', 'PIDPressure': 'process IDs'}
+_PRESSURES = {'MemoryPressure': 'memory', 'DiskPressure': 'disk space or inodes', 'PIDPressure': 'process IDs'}
 
 
 def node_failure(reader: Reader, ref: Ref, node: Obj) -> Finding | None:

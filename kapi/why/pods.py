@@ -57,6 +57,26 @@ _EVICTIONS = {
     'DeletionByPodGC': ('because its node no longer exists', ''),
     'TerminationByKubelet': ('by its node', 'See `kctl why node/{node}`.'),
 }
+_FREE_DISK = (
+    'Free {what} on the disk that holds the data directory of {{node}}; `{command}` shows it. '
+    'Other programs of the machine may be the cause.'
+)
+_SHORTAGES = {
+    'low on resource: inodes': (
+        'by its node, whose disk has too few free inodes',
+        _FREE_DISK.format(what='inodes, by deleting files,', command='df -i'),
+    ),
+    'low on resource: ephemeral-storage': (
+        'by its node, whose disk has too little free space',
+        _FREE_DISK.format(what='space', command='df -h') + ' If this pod is, limit its ephemeral-storage.',
+    ),
+    'low on resource: pids': (
+        'by its node, whose machine has too few free process IDs',
+        'End the programs that run too many processes or threads on the machine of {node}, or raise kernel.pid_max.',
+    ),
+    'The node had condition': ('before its start, because its node lacks a resource', 'See `kctl why node/{node}`.'),
+}
+"""The evictions that requests and limits do not prevent, by a part of the kubelet's message."""
 
 
 def eviction(ref: Ref, obj: Obj) -> Finding | None:
@@ -64,6 +84,9 @@ def eviction(ref: Ref, obj: Obj) -> Finding | None:
     if found is None:
         return None
     why, advice = _EVICTIONS.get(found.get('reason', ''), (f'({found.get("reason")})', ''))
+    cause = next((cause for text, cause in _SHORTAGES.items() if text in (found.get('message') or '')), None)
+    if cause:
+        why, advice = cause
     advice = advice.format(node=spec_of(obj).get('nodeName'))
     return Finding(ref, 'Evicted', f'The pod was evicted {why}.', [found.get('message')], [advice])
 

@@ -363,3 +363,21 @@ async def test_a_webhook_that_refuses_leases_is_named_for_what_their_holders_wou
     await cluster.set_up(*leases, wait='1m')
     for target in holders:
         assert 'webhook' not in await cluster.says(target)
+
+
+@pytest.mark.parametrize(
+    ('message', 'phrases'),
+    [
+        ('The node was low on resource: inodes.', ('too few free inodes', 'data directory of node-2', 'df -i')),
+        ('The node was low on resource: ephemeral-storage.', ('too little free space', 'df -h')),
+        ('The node was low on resource: pids.', ('too few free process IDs', 'kernel.pid_max')),
+        ('The node was low on resource: memory.', ('Set requests and limits',)),
+        ('Pod was rejected: The node had condition: [DiskPressure].', ('kctl why node/node-2',)),
+    ],
+)
+async def test_the_advice_after_an_eviction_fits_what_the_node_lacked(cluster, message, phrases):
+    await cluster.set_up(pod({'nodeName': 'node-2'}))
+    cluster.nodes['node-2'].crash()
+    status = {'phase': 'Failed', 'reason': 'Evicted', 'message': message}
+    await cluster.client.patch(PODS, 'x', {'status': status}, 'default', subresource='status')
+    await cluster.says('pod/x', 'The pod was evicted', *phrases)
