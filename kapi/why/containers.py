@@ -88,7 +88,7 @@ class Container:
         """The finding for a terminated container. `previous` means that a later attempt has begun."""
         if end.get('reason') == 'StartError':
             return self._not_started('StartError', end.get('message') or '')
-        if end.get('reason') == 'ContainerStatusUnknown':
+        if end.get('reason') in {'ContainerStatusUnknown', 'Unknown'}:
             message = f'{self._title} was lost, for example in a restart of its machine. Its exit code is unknown.'
             return Finding(self._ref, 'ContainerLost', message, [end.get('message')])
         finding = await self._cause(end)

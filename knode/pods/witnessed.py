@@ -14,7 +14,7 @@ from dataclasses import replace
 from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import parse_time
 from knode.pods.paths import Paths
-from knode.runtime.driver import NS, Record
+from knode.runtime.driver import NS, UNSEEN_REASON, Record
 from knode.runtime.facts import Facts
 
 LISTS = ('initContainerStatuses', 'containerStatuses', 'ephemeralContainerStatuses')
@@ -58,14 +58,14 @@ def with_witnessed(attempts: list[Record], told: Record) -> list[Record]:
 
 
 def _with_reported_end(record: Record, told: Record) -> Record:
-    """A record that says only "killed", with the end that the pod's status has for the same container.
+    """A record that says only "killed" or "unknown", with the end that the pod's status has for the same container.
 
     The node knows no more after a reboot: the control group that showed an OOM kill is gone, and a power cut may have
     taken the record's last write.
     """
-    is_only_killed = record.reason == 'Error' and record.signal == signal.SIGKILL
+    is_vague = record.reason == UNSEEN_REASON or (record.reason == 'Error' and record.signal == signal.SIGKILL)
     is_known_better = told.reason != UNKNOWN['reason'] and (told.reason, told.exit_code) != ('Error', record.exit_code)
-    if record.id != told.id or not (is_only_killed and is_known_better):
+    if record.id != told.id or not (is_vague and is_known_better):
         return record
     if told.exit_code == record.exit_code:
         return replace(record, reason=told.reason)

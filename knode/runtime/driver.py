@@ -15,6 +15,9 @@ from typing import Any, Protocol
 from knode.node.linux.userns import Ids
 from knode.runtime.facts import Facts
 
+UNSEEN_CODE = 255
+UNSEEN_REASON = 'Unknown'
+"""The end of a container that has vanished while no agent ran, as at a power cut. Source: containerd's restart.go."""
 NS = 1_000_000_000
 LOCALHOST = '127.0.0.1'
 DEFAULT = 'process'

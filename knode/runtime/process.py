@@ -13,6 +13,7 @@ import re
 import signal
 import socket
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
@@ -30,6 +31,8 @@ from knode.node.linux.userns import Ids
 from knode.runtime import reach, remains, requests, shim_v1, usage
 from knode.runtime.cgroups import Cgroups, Hierarchies
 from knode.runtime.driver import (
+    UNSEEN_CODE,
+    UNSEEN_REASON,
     Attachment,
     Capabilities,
     ContainerSpec,
@@ -45,7 +48,7 @@ from knode.runtime.limiter import Limiter
 from knode.runtime.networked import Networked, TracedNetworked
 from knode.runtime.shim.contract import SOCKET_FILE
 from knode.runtime.shim.liveness import is_running
-from knode.runtime.shim.state import STATE_FILE, State, latest
+from knode.runtime.shim.state import STATE_FILE, State, entry, latest
 from knode.runtime.shim_client import FdChannel, ShimConnection
 from knode.runtime.zygote import Zygote
 
@@ -202,7 +205,8 @@ class ProcessDriver:
             self._env.disk.replace(path, orjson.dumps(state), sync=False)
 
     async def recover(self, handle: Handle, changed: Callable[[], None]) -> bool:
-        if is_running(handle.pid, handle.start_ticks, handle.directory):
+        has_shim = is_running(handle.pid, handle.start_ticks, handle.directory)
+        if has_shim:
             try:
                 await self._networked.adopt(handle)
                 connection = await ShimConnection.open(handle.directory, SOCKET_FILE)
@@ -220,14 +224,32 @@ class ProcessDriver:
         self._networked.release(handle)
         pod = _Pod(handle, changed, self._cgroups)
         saved = self._saved(handle.directory)
+        is_unseen = not has_shim and handle.uid not in self._pods
+        if saved and is_unseen:
+            self._record_unseen_ends(handle.directory, saved)
         # A lost file does not prove that nothing has run, so what this agent has seen stays.
         for data in saved['containers'] if saved else [record.to_json() for record in self.observe(handle)]:
             if not data['finished_ns']:
-                now = int(self._env.clock.wall().timestamp() * NS_PER_S)
-                data |= {'finished_ns': now, 'exit_code': 137, 'signal': 9, 'reason': 'Error'}
+                data |= {'finished_ns': self._now_ns(), 'exit_code': 137, 'signal': 9, 'reason': 'Error'}
             pod.take(data)
         self._pods[handle.uid] = pod
         return False
+
+    def _record_unseen_ends(self, directory: str, saved: State) -> None:
+        """End the running attempts of a saved state, also in the log: the next shim would take them for killed."""
+        running = [data for data in saved['containers'] if not data['finished_ns']]
+        if not running:
+            return
+        for data in running:
+            data |= {'finished_ns': self._now_ns(), 'exit_code': UNSEEN_CODE, 'reason': UNSEEN_REASON}
+        try:
+            with closing(self._env.disk.open_append(Path(directory) / STATE_FILE)) as file:
+                file.append(b'\n' + entry(saved))  # a power cut may have left half a line
+        except OSError as e:  # a full disk must not keep the agent from taking up its pods
+            log.warning('end of containers not recorded', directory=directory, err=str(e))
+
+    def _now_ns(self) -> int:
+        return int(self._env.clock.wall().timestamp() * NS_PER_S)
 
     def _hold(self, handle: Handle, changed: Callable[[], None], connection: ShimConnection, state: State) -> None:
         pod = _Pod(handle, changed, self._cgroups)

@@ -23,6 +23,8 @@ from knode.node.errors import ShimError, ShimGone
 from knode.runtime import reach, scripts
 from knode.runtime.driver import (
     NS,
+    UNSEEN_CODE,
+    UNSEEN_REASON,
     Attachment,
     Capabilities,
     ContainerSpec,
@@ -79,6 +81,8 @@ class SimulatedDriver:
     def power_off(self) -> None:
         """Kill all pods, and open none until `prepare`. Else the agent would restart them while it is cancelled."""
         self._is_off = True
+        for attempt in [attempt for pod in self._pods.values() for attempt in pod.attempts.values()]:
+            attempt.finish(UNSEEN_CODE, reason=UNSEEN_REASON)
         self.kill_all()
 
     async def close(self) -> None:

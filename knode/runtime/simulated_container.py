@@ -138,10 +138,10 @@ class Attempt:
         state.end = min(state.end or end, end)
         self.arm()
 
-    def finish(self, code: int, number: int = 0) -> None:
+    def finish(self, code: int, number: int = 0, *, reason: str = '') -> None:
         record = self.state.record
         if record.running:
-            reason = 'Error' if code else 'Completed'
+            reason = reason or ('Error' if code else 'Completed')
             self.state.record = replace(record, finished_ns=self._now(), exit_code=code, signal=number, reason=reason)
             self.arm()
             self._interrupt()

@@ -31,6 +31,11 @@ def latest(content: bytes) -> State:
     raise ValueError('no whole state')
 
 
+def entry(state: State) -> bytes:
+    """A state as the log has it."""
+    return (seal(json.dumps(state).encode()) + b'\n\n') * 2
+
+
 class StateLog:
     """Writes the shim's states to the log in the working directory. Each shim starts the log anew."""
 
@@ -42,7 +47,7 @@ class StateLog:
 
     def write(self, state: State, *, sync: bool) -> None:
         """Write a state atomically. With `sync` it also survives a power cut. Raises OSError."""
-        line = (seal(json.dumps(state).encode()) + b'\n\n') * 2
+        line = entry(state)
         if self._fd < 0 or self._size + len(line) > STATE_BYTES_MAX:
             # A power cut could empty a new file that is not synced, and the one that it replaces may have been.
             self._begin(line, sync=sync or self._is_name_synced)

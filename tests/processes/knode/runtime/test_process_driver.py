@@ -16,6 +16,7 @@ import pytest
 from knode.node.errors import ShimError
 from knode.runtime.driver import Handle, Streams
 from knode.runtime.process import ProcessDriver
+from knode.runtime.remains import end_all
 from knode.runtime.shim.state import STATE_BYTES_MAX, latest
 from scripts.lab.waiting import WITHIN_S
 
@@ -121,6 +122,19 @@ async def test_containers_die_with_their_shim_and_the_records_say_so(rig, eventu
     again = await rig.open()
     assert again.pid != handle.pid
     assert [x.exit_code for x in rig.driver.observe(again)] == [137]
+
+
+async def test_the_end_of_a_container_that_vanished_without_an_agent_is_unknown(rig):
+    handle = await rig.open()
+    await rig.start(handle, 'sleep', '1000')
+    rig.driver.forget(handle)  # as a new agent knows nothing of the pod
+    log = Path(handle.directory, 'shim.json')
+    end_all([latest(log.read_bytes())])
+    log.write_bytes(log.read_bytes() + b'{"torn')
+    assert not await rig.driver.recover(handle, rig.changed)
+    assert [(r.reason, r.exit_code) for r in rig.driver.observe(handle)] == [('Unknown', 255)]
+    again = await rig.open()
+    assert [(r.reason, r.exit_code) for r in rig.driver.observe(again)] == [('Unknown', 255)]
 
 
 async def test_an_attempt_is_on_record_when_its_shim_is_killed_as_the_program_begins(rig, eventually, monkeypatch):

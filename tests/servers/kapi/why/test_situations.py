@@ -381,3 +381,13 @@ async def test_the_advice_after_an_eviction_fits_what_the_node_lacked(cluster, m
     status = {'phase': 'Failed', 'reason': 'Evicted', 'message': message}
     await cluster.client.patch(PODS, 'x', {'status': status}, 'default', subresource='status')
     await cluster.says('pod/x', 'The pod was evicted', *phrases)
+
+
+async def test_a_container_that_a_power_cut_has_ended_is_lost_and_has_no_exit_code_of_its_own(cluster):
+    await cluster.set_up(pod({'nodeName': 'node-2', 'restartPolicy': 'Never'}))
+    cluster.nodes['node-2'].crash()
+    cluster.nodes['node-2'].restart()
+    await cluster.clock.advance('5s')
+    end = (await cluster.get('pod/x'))['status']['containerStatuses'][0]['state']['terminated']
+    assert (end['reason'], end['exitCode']) == ('Unknown', 255)
+    await cluster.says('pod/x', 'was lost, for example in a restart of its machine')
