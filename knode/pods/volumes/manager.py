@@ -274,9 +274,10 @@ class Volumes:
         state = self._state
         is_mounted = any(r.running and r.facts.mounts for attempts in state.records().values() for r in attempts)
         spec = state.pod['spec']
-        if is_mounted and any(restart_policy(spec, c) == 'Never' for c in spec['containers']):
+        needs_sandbox = is_mounted or bool(held.empty_dir_paths(state))
+        if needs_sandbox and any(restart_policy(spec, c) == 'Never' for c in spec['containers']):
             outcome = 'Only a new pod gets them again'
-        elif is_mounted or held.empty_dir_paths(state):
+        elif needs_sandbox:
             outcome = 'Its containers are restarted'
             state.broken_sandbox = state.sandbox
             self._wake()

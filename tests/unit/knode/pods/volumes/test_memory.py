@@ -88,14 +88,23 @@ def test_a_directory_on_a_disk_is_not_used_for_volumes_in_memory(tmp_path, monke
 
 
 @pytest.mark.parametrize(
-    ('mounts', 'policy', 'restarted'), [(0, 'Always', False), (2, 'Always', True), (2, 'Never', False)]
+    ('mounts', 'has_empty_dir', 'policy', 'restarted'),
+    [
+        (0, False, 'Always', False),
+        (2, False, 'Always', True),
+        (2, False, 'Never', False),
+        (0, True, 'Always', True),
+        (0, True, 'Never', False),
+    ],
 )
 async def test_volumes_that_a_logout_has_deleted_are_written_again_and_mounted_anew(
-    volumes, make_pod, make_record, make_state, eventually, *, mounts, policy, restarted
+    volumes, make_pod, make_record, make_state, eventually, *, mounts, has_empty_dir, policy, restarted
 ):
     """This happens on a node without mount namespaces, or to a pod that an older agent has started."""
     pod = secret_pod(make_pod)
     pod['spec']['restartPolicy'] = policy
+    if has_empty_dir:
+        pod['spec']['volumes'].append({'name': 'scratch', 'emptyDir': {'medium': 'Memory'}})
     state = make_state(pod, make_record(facts={'mounts': mounts}))
     host = volumes._host
     emit = Mock()
