@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import sys
-import tempfile
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
@@ -26,6 +25,8 @@ def as_file(parts: Iterable[bytes]) -> Iterator[str]:
         finally:
             os.close(descriptor)
     else:
+        import tempfile  # noqa: PLC0415 — with its own imports, it would delay each start of `kctl` on Linux
+
         with tempfile.NamedTemporaryFile(prefix='kubeling-', suffix='.pem') as file:
             file.write(text)
             file.flush()
