@@ -92,7 +92,9 @@ def _parsed_output(words: list[str], out: str) -> str:
         return ''
     with suppress(ValueError):
         return json.dumps(json.loads(out), indent=1, sort_keys=True)
-    return '\n'.join(sorted(out.splitlines())) if {'--list', 'top'} & {*words} else out
+    if {'--list', 'top'}.isdisjoint(words):
+        return out
+    return '\n'.join(sorted(' '.join(line.split()) for line in out.splitlines()))
 
 
 def _refuses(ours: Outcome, code: int, step: int = -1) -> bool:
