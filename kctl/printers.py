@@ -13,7 +13,6 @@ from kclient.blocking import jsonpath
 from kclient.blocking.errors import CommandError, Lacking
 from kclient.blocking.jsonpath import escaped
 from kcore import goyaml
-from kcore.meta import quantity
 from kcore.meta.objects import Obj
 from kubeling.files import read
 from kubeling.text.columns import Columns
@@ -122,6 +121,8 @@ def in_order(items: list[Obj], path: str, object_of: Callable[[Obj], Obj]) -> li
         return jsonpath.find(jsonpath.relaxed(path), object_of(item))
 
     def key(item: Obj) -> tuple[int, Any]:
+        from kcore.meta import quantity  # noqa: PLC0415 — with `decimal`, it would delay each `kctl get`
+
         found = values_of(item)
         if not found or found[0] is None:
             return 0, 0
