@@ -19,9 +19,9 @@ from kcore import KUBERNETES, __version__, imports, output
 from kcore.meta.gvk import BadNameError
 from kcore.terminal import Terminal
 from kctl.terminal import adapt_to
-from kctl.verbs.lib import kubectl_only
+from kctl.verbs.lib import completing, kubectl_only
 from kctl.verbs.lib.flags import first_word, for_click
-from kctl.verbs.lib.session import GLOBAL_OPTIONS, WORDS, Flags
+from kctl.verbs.lib.session import GLOBAL_OPTIONS, WORDS, Flags, for_completion
 from kctl.verbs.lib.suggestions import Commands, with_advice
 from kctl.verbs.lib.summaries import HELP_WITHOUT_ARGUMENTS
 
@@ -105,6 +105,7 @@ class Root(Commands):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.meta[WORDS] = tuple(args)
         if ctx.resilient_parsing:
+            ctx.meta[completing.OPEN_SESSION] = for_completion
             return super().parse_args(ctx, args)
         at = first_word(args)
         if at is not None and args[at] in (*kubectl_only.FLAGS, *kubectl_only.VERBS):  # any flag may precede these

@@ -9,8 +9,8 @@ import click
 
 from kclient.blocking.errors import CommandError
 from kcore.meta.objects import Obj
-from kctl.verbs import apply
-from kctl.verbs.lib import flags, preview, writing
+from kctl.verbs import apply, diff_manifests
+from kctl.verbs.lib import flags, writing
 from kctl.verbs.lib.history import OUTPUT, STATUS, ask, field_lines, moment, show
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import Target, choose
@@ -41,7 +41,7 @@ def command(session: Session, args: tuple[str, ...], **options: Any) -> int:
     if is_past and any(options[name] for name in ('files', 'selector', 'server_side', 'show_managed_fields')):
         raise CommandError('-f and its flags cannot be used with arguments, --from or its flags')
     if options['files']:
-        return preview.compare(session, options)
+        return diff_manifests.compare(session, options)
     if not options['start']:
         raise CommandError('`kctl diff -f FILE` compares with a file, and `kctl diff --from 10m` with the past')
     _with_past(session, args, options)

@@ -14,6 +14,7 @@ import click
 
 from kclient.blocking import manifests
 from kclient.blocking.errors import CommandError, Refused
+from kcore.env import Env
 from kcore.meta.equality import equal
 from kcore.meta.objects import Obj, uid_of
 from kctl import printers
@@ -80,7 +81,8 @@ class Editing:
         errors: list[str] = []
         while True:
             lines = '\n'.join([*HEADER, *errors, '']).split('\n') if has_comments else []
-            self._file.write_bytes(''.join(f'# {line}'.rstrip() + '\n' for line in lines).encode() + text)
+            comments = ''.join(f'# {line}'.rstrip() + '\n' for line in lines)
+            Env.real().disk.replace(self._file, comments.encode() + text, sync=False)
             exit_code = _open_editor(self._file)
             before, text = text, _LEADING_COMMENTS.sub(b'', read(self._file))
             self.has_unsaved_changes = bool(text.strip()) and (bool(errors) or text != before)

@@ -10,10 +10,10 @@ from kclient.blocking.errors import CommandError
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
 from kctl.verbs.lib import completing, streams
+from kctl.verbs.lib.containers import default_container, valid_container
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import named
 from kctl.verbs.lib.workloads import for_connections, pods_of
-from kctl.verbs.logs import default_container, valid_container
 
 
 @click.command('exec', cls=Verb, context_settings={'ignore_unknown_options': False, 'allow_interspersed_args': True})

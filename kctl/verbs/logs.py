@@ -19,6 +19,7 @@ from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
 from kcore.meta.times import parse_time
 from kctl.verbs.lib import completing
+from kctl.verbs.lib.containers import container_names, default_container, valid_container
 from kctl.verbs.lib.logsearch import Line, LogSearch, matchers_of, matching, query_of
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Target, named
@@ -236,37 +237,10 @@ def _pods(session: Session, options: dict[str, Any]) -> list[Obj]:
     return found[:1]
 
 
-def _container_names(pod: Obj) -> list[str]:
-    return [
-        c['name'] for k in ('initContainers', 'containers', 'ephemeralContainers') for c in pod['spec'].get(k) or ()
-    ]
-
-
-def default_container(pod: Obj, *, quiet: bool) -> str:
-    """The container that the pod's annotation names, otherwise the first. Source: kubectl pkg/cmd/util/podcmd."""
-    annotated = (pod['metadata'].get('annotations') or {}).get('kubectl.kubernetes.io/default-container')
-    if annotated in _container_names(pod):
-        return str(annotated)
-    names: list[str] = [c['name'] for c in pod['spec']['containers']]
-    if len(names) > 1 and not quiet:
-        warn(f'Defaulted container "{names[0]}" out of: {", ".join(names)}')
-    return names[0]
-
-
-def valid_container(pod: Obj, name: str) -> str:
-    """Return `name` if the pod has such a container, or raise CommandError."""
-    names = _container_names(pod)
-    if name not in names:
-        raise CommandError(
-            f'container {name} is not valid for pod {pod["metadata"]["name"]} out of: {", ".join(names)}'
-        )
-    return name
-
-
 def _containers(pod: Obj, options: dict[str, Any], pods: int) -> list[str]:
     if options['container']:
         return [valid_container(pod, options['container'])]
-    return _container_names(pod) if options['all_containers'] else [default_container(pod, quiet=pods > 1)]
+    return container_names(pod) if options['all_containers'] else [default_container(pod, quiet=pods > 1)]
 
 
 def _read(session: Session, pod: Obj, container: str, options: dict[str, Any], *, end: bytes) -> Iterator[bytes]:

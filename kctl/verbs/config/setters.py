@@ -49,7 +49,8 @@ def _set_files(body: Obj, files: Obj, kubeconfig: Path, *, embed: bool) -> None:
         if not name:
             continue
         body.pop(f'{field}-data', None)
-        path, folder = Path(os.path.abspath(name)), Path(os.path.abspath(kubeconfig)).parent
+        path = Path(os.path.abspath(name))
+        folder = Path(os.path.abspath(kubeconfig)).parent
         if embed:
             body[f'{field}-data'] = base64.b64encode(read(Path(name))).decode()
         else:
@@ -95,7 +96,8 @@ def set_context(session: Session, name: str, **options: Any) -> None:
 @_EMBED
 def set_cluster(session: Session, name: str, **options: Any) -> None:
     """Make or change a cluster: `config set-cluster lab --server=https://lab:6443 --certificate-authority=ca.crt`."""
-    authority, insecure = options['certificate_authority'], options['insecure_skip_tls_verify']
+    authority = options['certificate_authority']
+    insecure = options['insecure_skip_tls_verify']
     if not name:
         raise CommandError('you must specify a non-empty cluster name')
     if insecure and authority:
@@ -148,7 +150,10 @@ def set_credentials(session: Session, name: str, **options: Any) -> None:
     store = Store(session)
     with store.changing_entry('users', name) as user:
         _set_files(user, files, store.file_of('users', name), embed=options['embed_certs'])
-        user.update(dict.fromkeys(('username', 'password') if options['token'] else ('token',) if is_basic else ()))
+        if options['token']:
+            user.update(username=None, password=None)
+        elif is_basic:
+            user.update(token=None)
         user.update(_given(options, 'token', 'username', 'password'))
         if options['exec_command'] is not None:
             user['exec'] = (user.get('exec') or {}) | {'command': options['exec_command'], 'args': None}

@@ -53,7 +53,8 @@ def generic(request: Request) -> Obj:
 @click.option('--key', help='File with the key.')
 def tls(request: Request) -> Obj:
     """Create a Secret with a certificate and its key."""
-    cert, key = request.options['cert'], request.options['key']
+    cert = request.options['cert']
+    key = request.options['key']
     if not (cert and key):
         raise CommandError('key and cert must be specified')
     pair = {'tls.crt': read(Path(cert)), 'tls.key': read(Path(key))}

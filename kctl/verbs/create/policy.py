@@ -52,7 +52,8 @@ def priorityclass(request: Request) -> Obj:
 def budget(request: Request) -> Obj:
     """Create a PodDisruptionBudget: `create pdb web --selector=app=web --min-available=1`."""
     options = request.options
-    least, most = options['min_available'], options['max_unavailable']
+    least = options['min_available']
+    most = options['max_unavailable']
     if not options['selector']:
         raise CommandError('a selector must be specified')
     if least and most:

@@ -138,7 +138,8 @@ def _binding(request: Request, kind: str, name: str) -> Obj:
 @subjects.OPTIONS
 def rolebinding(request: Request) -> Obj:
     """Create a RoleBinding: `create rolebinding alice --clusterrole=edit --user=alice`."""
-    local, of_cluster = request.options['role'], request.options['clusterrole']
+    local = request.options['role']
+    of_cluster = request.options['clusterrole']
     if bool(local) == bool(of_cluster):
         raise CommandError('exactly one of clusterrole or role must be specified')
     return _binding(request, 'Role' if local else 'ClusterRole', local or of_cluster)

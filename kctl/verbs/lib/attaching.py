@@ -13,10 +13,10 @@ from kcore import imports
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, is_pod_finished, is_pod_ready, status_of
 from kctl.verbs.lib import streams
+from kctl.verbs.lib.containers import default_container
 from kctl.verbs.lib.session import Session, warn
 from kctl.verbs.lib.targets import Target
 from kctl.verbs.lib.watching import states
-from kctl.verbs.logs import default_container
 
 
 def follow(session: Session, pod: Obj, options: dict[str, Any], timeout_s: float) -> int:

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING
+from pathlib import Path
+from typing import TYPE_CHECKING, Protocol
 
 import click
 
@@ -17,11 +18,31 @@ from kcore.meta.gvk import BadNameError
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
-    from kctl.verbs.lib.session import Session
+    from kclient.blocking.discovery import Catalog
+    from kclient.blocking.http import Http
+    from kcore.meta.discovery import Known
 
 TIMEOUT = '2s'
 """How long each request may keep the prompt waiting."""
 METADATA = 'application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json'
+OPEN_SESSION = 'kctl.open_session'
+"""Key of `click.Context.meta`: the function that gives a `Session` for the context of a half-typed command."""
+
+
+class Session(Protocol):
+    """What completion needs of a command's session. The options of that session are completed here."""
+
+    @property
+    def catalog(self) -> Catalog: ...
+
+    @property
+    def http(self) -> Http: ...
+
+    def namespace_for(self, known: Known) -> str | None: ...
+
+    def kubeconfig_files(self) -> list[Path]: ...
+
+    def close(self) -> None: ...
 
 
 def files(ctx: click.Context, parameter: click.Parameter, start: str) -> list[CompletionItem]:
@@ -31,9 +52,16 @@ def files(ctx: click.Context, parameter: click.Parameter, start: str) -> list[Co
 
 
 def contexts(ctx: click.Context, parameter: click.Parameter, start: str) -> list[str]:
-    from kctl.verbs.config.store import Store  # noqa: PLC0415
+    from kclient.errors import ConfigError  # noqa: PLC0415 — only the shell's calls need these
+    from kclient.kubefile import KubeFiles  # noqa: PLC0415
+    from kcore.env import Env  # noqa: PLC0415
 
-    return _offers(ctx, start, lambda session: Store(session).entries('contexts'))
+    def find(session: Session) -> Iterable[str]:
+        return {entry.name for entry in KubeFiles(session.kubeconfig_files(), Env.real()).all('contexts')}
+
+    with suppress(ConfigError):
+        return _offers(ctx, start, find)
+    return []
 
 
 def namespaces(ctx: click.Context, parameter: click.Parameter, start: str) -> list[str]:
@@ -74,11 +102,7 @@ def _names(session: Session, kind: str) -> list[str]:
 
 
 def _offers(ctx: click.Context, start: str, find: Callable[[Session], Iterable[str]]) -> list[str]:
-    from kctl.verbs.lib.session import GLOBAL, Flags, Session  # noqa: PLC0415 — that module imports this one
-
-    outer, inner = (Flags(**{name: each.params[name] for name in GLOBAL}) for each in (ctx.find_root(), ctx))
-    inner.overrides = {'request-timeout': TIMEOUT}
-    session = Session(inner.over(outer), is_quiet=True)
+    session: Session = ctx.meta[OPEN_SESSION](ctx)
     with closing(session), suppress(CommandError, Refused, Unreachable, BadNameError):
         return sorted(word for word in find(session) if word.startswith(start))
     return []

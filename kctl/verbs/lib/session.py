@@ -280,6 +280,13 @@ def with_session(command: Callable[..., int | None]) -> Callable[..., int | None
     return decorated
 
 
+def for_completion(ctx: click.Context) -> Session:
+    """The session of a half-typed command. It is quiet, and its requests end soon."""
+    outer, inner = (Flags(**{name: each.params[name] for name in GLOBAL}) for each in (ctx.find_root(), ctx))
+    inner.overrides = {'request-timeout': completing.TIMEOUT}
+    return Session(inner.over(outer), is_quiet=True)
+
+
 def say(text: str) -> None:
     """Print a line on standard output, and flush it."""
     print(text, flush=True)

@@ -139,7 +139,8 @@ def _joined(deletions: Obj, changes: Obj, wanted: Obj, schema: Node) -> Obj:
 def _joined_items(deletions: list[Obj], changes: list[Obj], wanted: list[Obj], schema: Node) -> list[Obj]:
     by = schema.merge_key
     items = [*deletions]
-    places, wanted_places = _first_places(items, by), _first_places(wanted, by)
+    places = _first_places(items, by)
+    wanted_places = _first_places(wanted, by)
     for change in changes:
         at = places.setdefault(change[by], len(items))
         if at == len(items):

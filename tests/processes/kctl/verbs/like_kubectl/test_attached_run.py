@@ -10,6 +10,7 @@ import sys
 import pytest
 
 from kubeling.testing import Cluster
+from scripts.lab.localcluster import OFFLINE
 from tests.support.kubectl import KUBECTL
 
 ON_HOST = '--overrides={"spec":{"hostNetwork":true,"terminationGracePeriodSeconds":0}}'
@@ -24,7 +25,7 @@ def cluster():
 @pytest.fixture(params=['kctl', pytest.param('kubectl', marks=pytest.mark.needs('kubectl'))])
 def run(request, cluster, tmp_path):
     program = [KUBECTL] if request.param == 'kubectl' else [sys.executable, '-m', 'kctl']
-    env = os.environ | {'KUBECONFIG': str(cluster.kubeconfig), 'HOME': str(tmp_path)}
+    env = os.environ | OFFLINE | {'KUBECONFIG': str(cluster.kubeconfig), 'HOME': str(tmp_path)}
     with cluster.isolated() as namespace:
 
         def call(*flags, script, **how):

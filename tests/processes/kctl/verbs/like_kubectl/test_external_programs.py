@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from scripts.lab.localcluster import OFFLINE
 from tests.support.kctl.verbs.like_kubectl.files import config_map
 from tests.support.kubectl import KUBECTL
 
@@ -26,7 +27,11 @@ def run(request, space, server, tmp_path):
     program = [KUBECTL] if request.param == 'kubectl' else [sys.executable, '-m', 'kctl']
 
     def call(*args, stdin='', **variables):
-        env = os.environ | {'KUBECONFIG': str(server), 'HOME': str(tmp_path), 'TMPDIR': str(tmp_path), **variables}
+        env = (
+            os.environ
+            | OFFLINE
+            | {'KUBECONFIG': str(server), 'HOME': str(tmp_path), 'TMPDIR': str(tmp_path), **variables}
+        )
         argv = [*program, '-n', namespace, *args]
         return subprocess.run(argv, input=stdin, env=env, capture_output=True, text=True, check=False, timeout=60)
 

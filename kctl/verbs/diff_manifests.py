@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from kclient.blocking.errors import CommandError, Refused
+from kcore.env import Env
 from kcore.meta.objects import Obj, annotations_of
 from kctl import printers
 from kctl.verbs import apply
@@ -39,7 +40,8 @@ def compare(session: Session, options: dict[str, Any]) -> int:
             if (manifest['apiVersion'], manifest['kind']) == ('v1', 'Secret'):
                 pair = _masked(pair[0], pair[1], 'before'), _masked(pair[1], pair[0], 'after')
             for folder, obj in zip((live, merged), pair, strict=True):
-                Path(folder, _file_name(target)).write_text(printers.to_yaml(obj) if obj else '', 'utf-8')
+                text = printers.to_yaml(obj) if obj else ''
+                Env.real().disk.replace(Path(folder, _file_name(target)), text.encode(), sync=False)
         return _run_diff(live, merged)
 
 
