@@ -52,7 +52,7 @@ class Callers:
         """The caller; None in a store at level 1. Raises Denied for an invalid token."""
         if self._fsm.level == 1:
             return None
-        if self._fsm.auth.enabled:
+        if self._fsm.auth.accounts.enabled:
             token = _token(call)
             if token:
                 return self.verify(token)

@@ -6,8 +6,9 @@ Source: etcd's server/etcdserver/api/v3rpc/interceptor.go and grpc.go.
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Mapping
+from dataclasses import dataclass, field
 from functools import partial
 from types import CoroutineType
 from typing import Any
@@ -38,39 +39,47 @@ _OF_CORRUPT = ('Maintenance/', 'Cluster/', 'Auth/Authenticate')
 """The methods that a corrupt member still serves, so that it can be examined and replaced."""
 
 
+@dataclass(slots=True)
+class Route:
+    """A method with its handler, and the counts of its calls."""
+
+    method: Method
+    handler: Handler
+    started: int = 0
+    endings: defaultdict[Code, int] = field(default_factory=lambda: defaultdict(int))
+
+
 class Dispatcher:
     def __init__(self, api: EtcdApi, handlers: Mapping[str, Handler]) -> None:
         self._api = api
         self._member = api.member
         self._node = api.member.node
-        self._routes = {METHODS[name].path: (METHODS[name], handler) for name, handler in handlers.items()}
+        self.routes = {METHODS[name].path: Route(METHODS[name], handler) for name, handler in handlers.items()}
         self._write_bytes_max = api.member.config.max_request_bytes - ENVELOPE_BYTES
         self._led: dict[Call, None] = {}
         """The open streams whose clients require the member to have a leader."""
         self._leaderless: asyncio.TimerHandle | None = None
         self._admits_led = True
-        self.started: Counter[str] = Counter()
-        self.handled: Counter[tuple[str, Code]] = Counter()
         self._member.troubles.listeners.append(self._hindrance_changed)
         self._hindrance_changed(self._member.troubles.hindrance)
 
     def watch_figures(self) -> tuple[int, int]:
         """The number of open watch streams, and of watchers that read history."""
-        ended = sum(count for (name, _), count in self.handled.items() if name == 'Watch/Watch')
-        return self.started['Watch/Watch'] - ended, self._api.slow_watchers()
+        route = self.routes[METHODS['Watch/Watch'].path]
+        return route.started - sum(route.endings.values()), self._api.slow_watchers()
 
     def serve(self, path: bytes, call: Call) -> None:
         """Check a call, and pass it to the handler of its method. Raises GrpcError."""
-        if path not in self._routes:
+        route = self.routes.get(path)
+        if route is None:
             raise self._unknown(path)
-        method, handler = self._routes[path]
-        self.started[method.name] += 1
-        call.when_closed(partial(self._closed, method, call))
-        self._admit(method, call)
+        route.started += 1
+        call.endings = route.endings
+        self._admit(route.method, call)
         if self._api.callers.is_ahead(call):
-            self._bind_when_caught_up(method, handler, call)
+            self._bind_when_caught_up(route.method, route.handler, call)
         else:
-            self._bind(method, handler, call)
+            self._bind(route.method, route.handler, call)
 
     def _bind_when_caught_up(self, method: Method, handler: Handler, call: Call) -> None:
         """Keep the call's messages until this member knows the accounts for which its token was issued."""
@@ -135,22 +144,18 @@ class Dispatcher:
                 raise errors.NO_LEADER()
             if method.streams_responses:
                 self._led[call] = None
+                call.when_closed(partial(self._led.pop, call))
 
     def _handle(self, method: Method, handler: Handler, call: Call, message: bytes) -> None:
         if len(message) > self._write_bytes_max and method.name in _WRITES:
             raise errors.REQUEST_TOO_LARGE()
-        request = _decode(method, message)
-        if method.name == 'KV/Range' and self._node.is_learner and not request.serializable:
-            raise errors.NOT_SUPPORTED_FOR_LEARNER()
-        result = handler(call, request)
+        result = handler(call, _decode(method, message))
+        if result is None:
+            return
         if isinstance(result, CoroutineType):
             self._api.serve(call, result)
-        elif result is not None:
+        else:
             reply(call, result)
-
-    def _closed(self, method: Method, call: Call) -> None:
-        self.handled[method.name, call.code] += 1
-        self._led.pop(call, None)
 
     def _hindrance_changed(self, hindrance: str) -> None:
         if not hindrance and self._leaderless is not None:
@@ -167,7 +172,7 @@ class Dispatcher:
 
     def _unknown(self, path: bytes) -> GrpcError:
         service, _, name = path[1:200].decode(errors='replace').rpartition('/')
-        is_known = any(known.startswith(f'/{service}/'.encode()) for known in self._routes)
+        is_known = any(known.startswith(f'/{service}/'.encode()) for known in self.routes)
         text = f'unknown method {name} for service {service}' if is_known else f'unknown service {service}'
         return GrpcError(Code.UNIMPLEMENTED, text)
 

@@ -116,10 +116,12 @@ class MemberCollector:
         handled = CounterMetricFamily('grpc_server_handled', 'Calls ended', labels=(*_GRPC_LABELS, 'grpc_code'))
         dispatcher = self._dispatcher
         if dispatcher is not None:
-            for name, count in dispatcher.started.items():
-                started.add_metric(dispatcher.labels(name), count)
-            for (name, code), count in dispatcher.handled.items():
-                handled.add_metric((*dispatcher.labels(name), code.text), count)
+            for route in dispatcher.routes.values():
+                labels = dispatcher.labels(route.method.name)
+                if route.started:
+                    started.add_metric(labels, route.started)
+                for code, count in route.endings.items():
+                    handled.add_metric((*labels, code.text), count)
         return started, handled
 
     def _peers(self, status: dict[str, Any]) -> Iterable[Metric]:

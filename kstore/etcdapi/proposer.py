@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any
 
 from kcore.env import Env
-from kstore.command import COMMAND_BYTES_MAX, Action, Caller, Command, too_large
+from kstore.command import COMMAND_BYTES_MAX, Action, Caller, Command, encode_request, stamp, too_large
 from kstore.errors import OK, NoLeader, Outdated, Overloaded, ResultTooLarge, SessionExpired, Timeout
 from kstore.member.member import Member
 from kstore.member.router import SWEEP_S
@@ -89,7 +89,9 @@ class Proposer:
             acked = 1
             self._session = session
         sequence = session.sequence + 1
-        command = Command(write.action, write.arguments, session.id, sequence, acked, caller=write.caller).encode()
+        command = encode_request(session.id, sequence, acked, False, (write.action, *write.arguments))
+        if write.caller is not None:
+            command = stamp(write.caller, command)
         session.sequence = sequence
         session.unanswered[sequence] = None
         # Closures would leave a dozen objects for the garbage collector to visit, for each write under way.

@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 
+from kcore.etcd import errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
 from kcore.network.grpc.status import Code, GrpcError
@@ -17,7 +18,6 @@ from kcore.pacing import finish
 from kcore.protobuf import BYTES, message, varint
 from kcore.steps import Job, Steps
 from kstore.command import Caller
-from kstore.errors import StoreError
 from kstore.etcdapi import translation
 from kstore.etcdapi.core import EtcdApi, Parts
 from kstore.model import RangeQuery
@@ -90,13 +90,16 @@ class RangeReader:
         self.long_reads = asyncio.Semaphore(LONG_READS_MAX)
 
     def range(self, call: Call, request: pb.RangeRequest) -> None:
+        serializable = request.serializable
+        if not serializable and self._member.node.is_learner:
+            raise errors.NOT_SUPPORTED_FOR_LEARNER()
         query = translation.query(request)
         caller = self._api.caller(call)
         if is_one(query):
             read = partial(self._read_one, call, caller, query)
         else:
             read = partial(self._read, call, partial(self._range, caller, query))
-        self._when_readable(call, read, serializable=request.serializable)
+        self._when_readable(call, read, serializable=serializable)
 
     def txn(self, call: Call, asked: translation.Transaction, *, serializable: bool) -> None:
         """Serve a transaction whose operations are all ranges."""
@@ -138,17 +141,12 @@ class RangeReader:
 
         As in etcd, a serializable read sees the writes that this member has answered, unless there is no leader.
         """
-
-        def passed(error: StoreError | None) -> None:
-            if error is None or serializable:
-                call.when_writable(read)
-            else:
-                call.end(error)
-
-        if serializable and (self._store.revision >= self._api.acknowledged or not self._member.node.leader_id):
-            passed(None)
+        if not serializable:
+            self._member.barrier.read(lambda error: call.end(error) if error else call.when_writable(read))
+        elif self._store.revision < self._api.acknowledged and self._member.node.leader_id:
+            self._member.barrier.read(lambda _: call.when_writable(read))
         else:
-            self._member.barrier.read(passed)
+            call.when_writable(read)
 
     def _read_one(self, call: Call, caller: Caller | None, query: RangeQuery) -> None:
         """Answer a get of one key, which needs neither steps nor pieces."""

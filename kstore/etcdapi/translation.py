@@ -13,6 +13,7 @@ import msgpack
 from kcore.etcd import errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.status import Code, GrpcError
+from kcore.protobuf import varint
 from kstore.model import Do, PutFlag, RangeFlag, RangeQuery, SortOrder, SortTarget
 from kstore.mvcc.operations import TXN_OPS_MAX
 
@@ -25,6 +26,8 @@ _ORDERS = frozenset(SortOrder)
 _OPERANDS = dict(enumerate(('version', 'create_revision', 'mod_revision', 'value', 'lease')))
 """The field of a compare that holds the operand, by target. Targets and relations have etcd's numbers in the store."""
 _PLAIN = RangeQuery(b'')[1:]
+_FLAG_BYTES = 2
+"""The encoded size of a field that is true. No field that is set takes less."""
 
 Transaction = tuple[list[Any], list[Any], list[Any]]
 """The compares of a transaction and its two branches."""
@@ -37,6 +40,9 @@ def query(request: pb.RangeRequest) -> RangeQuery:
     key = request.key
     if not key:
         raise errors.EMPTY_KEY()
+    # The usual get sets no other field. Its encoded size shows that sooner than reading them all would.
+    if request.ByteSize() == 1 + len(varint(len(key))) + len(key) + (_FLAG_BYTES if request.serializable else 0):
+        return RangeQuery(key)
     if request.sort_target not in _TARGETS or request.sort_order not in _ORDERS:
         raise GrpcError(Code.INVALID_ARGUMENT, 'etcdserver: invalid sort option')
     return RangeQuery(

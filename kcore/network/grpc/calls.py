@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from abc import ABC, abstractmethod
-from collections import OrderedDict, deque
+from collections import OrderedDict, defaultdict, deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -51,6 +51,10 @@ class Share:
     def add(self, amount: int) -> None:
         self.used += amount
         self.budget.used += amount
+
+    def set(self, amount: int) -> None:
+        self.budget.used += amount - self.used
+        self.used = amount
 
     @property
     def is_spent(self) -> bool:
@@ -117,25 +121,28 @@ class Call(ABC):
 
     is_gateway = False
     """Whether the client speaks JSON."""
+    streams_requests = False
+    """Whether messages are passed on as they arrive. Otherwise there is exactly one, when the request has ended."""
+    code = Code.CANCELLED
+    """How the call ended, once it is closed."""
+    endings: defaultdict[Code, int] | None = None
+    """Counts the call under its `code` when it closes."""
+    _buffered = _held = 0
+    """The bytes that count against the client's `received` and `unsent`."""
+    _writers: deque[Callable[[], object]] | None = None
+    _closers: tuple[Callable[[], object], ...] = ()
+    _is_throttled = False
 
     def __init__(self, client: ClientState, exchange: Exchange, metadata: Mapping[bytes, bytes]) -> None:
         self.metadata = metadata
-        self.streams_requests = False
-        """Whether messages are passed on as they arrive. Otherwise there is exactly one, when the request has ended."""
+        """The request's headers. Calls may share them."""
         self.on_message: Callable[[bytes], None] = _ignore
         self.on_half_close: Callable[[], object] = _ignore
         """Called when the client has sent its last message."""
         self.is_closed = False
-        self.code = Code.CANCELLED
-        """How the call ended, once it is closed."""
         self._client = client
         self._exchange = exchange
         self._buffer = bytearray()
-        self._buffered = self._held = 0
-        """The bytes that count against the client's `received` and `unsent`."""
-        self._writers: deque[Callable[[], object]] | None = None
-        self._closers: list[Callable[[], object]] = []
-        self._is_throttled = False
         exchange.receiver = self
 
     # — for the handler —
@@ -189,7 +196,7 @@ class Call(ABC):
         if self.is_closed:
             callback()
         else:
-            self._closers.append(callback)
+            self._closers += (callback,)
 
     def when_writable(self, callback: Callable[[], object]) -> None:
         """Call back once the call is writable; at once if it is, and never after it has closed."""
@@ -211,7 +218,12 @@ class Call(ABC):
 
     def start(self, path: bytes) -> None:
         """Hand the call to the application."""
-        self.run(self._admit, path)
+        try:
+            if b'grpc-timeout' in self.metadata:
+                self._set_deadline(self.metadata[b'grpc-timeout'])
+            self._client.server.serve(path, self)
+        except Exception as e:
+            self.end(e)
         if self._exchange.is_received:
             self.on_end(())
 
@@ -259,14 +271,12 @@ class Call(ABC):
     def _finish(self, error: GrpcError | None) -> None:
         """End the response."""
 
-    def _admit(self, path: bytes) -> None:
-        client = self._client
-        if b'grpc-timeout' in self.metadata:
-            found = _TIMEOUT(self.metadata[b'grpc-timeout'])
-            if not found:
-                raise GrpcError(Code.INTERNAL, 'malformed grpc-timeout')
-            self.when_closed(client.loop.call_later(int(found[1]) * _UNITS[found[2]] + GRACE_S, self._expire).cancel)
-        client.server.serve(path, self)
+    def _set_deadline(self, timeout: bytes) -> None:
+        found = _TIMEOUT(timeout)
+        if not found:
+            raise GrpcError(Code.INTERNAL, 'malformed grpc-timeout')
+        timer = self._client.loop.call_later(int(found[1]) * _UNITS[found[2]] + GRACE_S, self._expire)
+        self.when_closed(timer.cancel)
 
     def _expire(self) -> None:
         self.end(GrpcError(Code.DEADLINE_EXCEEDED, 'context deadline exceeded'))
@@ -347,8 +357,14 @@ class Call(ABC):
         if self._writers:
             self._writers = None
             self._client.waiting.pop(self, None)
+        if self.endings is not None:
+            self.endings[self.code] += 1
+        if self._closers:
+            self._run_closers()
+
+    def _run_closers(self) -> None:
         closers = self._closers
-        self._closers = []
+        self._closers = ()
         for callback in closers:
             try:
                 callback()

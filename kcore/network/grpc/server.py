@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import struct
 import zlib
 from abc import abstractmethod
 from collections.abc import Sequence
 
 from kcore.network.grpc.calls import Call, ClientState, GrpcServer, Share
 from kcore.network.grpc.pings import Pings
-from kcore.network.grpc.status import CONTENT_TYPE, PREFIX, Code, GrpcError, prefixed, trailers_of
+from kcore.network.grpc.status import CONTENT_TYPE, PREFIX, PREFIX_BYTES, Code, GrpcError, prefixed, trailers_of
 from kcore.network.http2 import fields, frames
-from kcore.network.http2.fields import Field, Head
-from kcore.network.http2.frames import StreamViolation
+from kcore.network.http2.fields import Head
+from kcore.network.http2.frames import DATA, END_STREAM, StreamViolation
 from kcore.network.http2.server import ServerConnection
 from kcore.network.http2.streams import Limits, Stream
 
@@ -23,6 +24,11 @@ JOINED_BYTES_MAX = 1024 * 1024
 _GZIP = 16 + zlib.MAX_WBITS
 _HEADERS = fields.encode([(b':status', b'200'), (b'content-type', CONTENT_TYPE)])
 _OK = fields.encode([(b'grpc-status', b'0')])
+_CODE_OK = Code.OK
+_BODY_HEAD = struct.Struct('>IBIBI')
+"""The header of a DATA frame, and the prefix of the message with which the frame begins."""
+_BODY_HEAD_BYTES = _BODY_HEAD.size
+_MESSAGE_IN_FRAME_MAX = frames.FRAME_BYTES_MAX - PREFIX_BYTES
 
 
 class GrpcConnection(ServerConnection):
@@ -31,6 +37,9 @@ class GrpcConnection(ServerConnection):
         self.client = ClientState(server, transport)
         self._share = Share(server.streams)
         self._pings = Pings(server, self._output)
+        self._head: Head | None = None
+        """The head of the last call, which the next one often shares."""
+        self._metadata: dict[bytes, bytes] = {}
 
     def data_received(self, data: bytes) -> None:
         self._pings.heard_at = self._loop.time()
@@ -44,48 +53,59 @@ class GrpcConnection(ServerConnection):
         self._pings.answer(payload)
 
     def on_request(self, stream: Stream, head: Head) -> None:
-        self._count_streams()
+        self._share.set(len(self.streams))
         if self._share.is_spent:
             raise StreamViolation('the server has too many calls', frames.Code.REFUSED_STREAM)
-        metadata = dict(head.headers)
-        if head.method == b'POST' and metadata.get(b'content-type', b'').startswith(CONTENT_TYPE):
-            GrpcCall(self.client, stream, metadata).start(head.path)
-        else:
-            self.on_other_request(stream, head)
+        if head is not self._head:
+            metadata = dict(head.headers)
+            if head.method != b'POST' or not metadata.get(b'content-type', b'').startswith(CONTENT_TYPE):
+                self.on_other_request(stream, head)
+                return
+            self._head = head
+            self._metadata = metadata
+        GrpcCall(self.client, stream, self._metadata).start(head.path)
 
     @abstractmethod
     def on_other_request(self, stream: Stream, head: Head) -> None:
         """Serve a request that is not gRPC."""
 
+    def _read_body(self, number: int, data: bytes, at: int) -> int:
+        """Pass the usual request of a unary call to its handler: one plain message in one frame after the headers.
+
+        This refuses nothing. All other input goes the long way, through the stream and the call's buffer.
+        """
+        start = at + _BODY_HEAD_BYTES
+        stream = self.streams.get(number)
+        if stream is None or stream.due is not None or start > len(data):
+            return at
+        first, flags, of_stream, is_compressed, size = _BODY_HEAD.unpack_from(data, at)
+        frame_bytes = PREFIX_BYTES + size
+        if first != frame_bytes << 8 | DATA or flags != END_STREAM or of_stream != number or is_compressed:
+            return at
+        end = start + size
+        server = self.client.server
+        if end > len(data) or size > _MESSAGE_IN_FRAME_MAX or size > server.message_bytes_max:
+            return at
+        call = stream.receiver
+        if not isinstance(call, GrpcCall) or call.streams_requests or not call.writable:
+            return at
+        self._count_data(frame_bytes)
+        server.bytes_received += frame_bytes
+        stream.is_received = True
+        try:
+            call.on_message(data[start:end])
+        except Exception as e:
+            call.end(e)
+        return end
+
     def _forget(self, stream: Stream) -> None:
         super()._forget(stream)
-        self._count_streams()
-
-    def _count_streams(self) -> None:
-        self._share.add(len(self.streams) - self._share.used)
+        self._share.set(len(self.streams))
 
 
 class GrpcCall(Call):
     _exchange: Stream
     _has_begun = False
-    _is_read = False
-    """Whether the handler got the whole request from `on_data`."""
-
-    def on_data(self, data: bytes) -> None:
-        """Take a part of the request. The usual request is one plain message in one frame, which needs no buffer."""
-        server = self._client.server
-        size = len(data) - PREFIX.size
-        is_all = self._exchange.is_received and not (self._buffer or self.streams_requests)
-        if is_all and 0 <= size <= server.message_bytes_max and data.startswith(PREFIX.pack(0, size)) and self.writable:
-            self._is_read = True
-            server.bytes_received += len(data)
-            self.run(self.on_message, data[PREFIX.size :])
-        else:
-            super().on_data(data)
-
-    def on_end(self, trailers: Sequence[Field]) -> None:
-        if not self._is_read:
-            super().on_end(trailers)
 
     def send_all(self, messages: Sequence[bytes]) -> None:
         """Send the messages as one piece of the body, and copy each only once."""
@@ -99,13 +119,13 @@ class GrpcCall(Call):
     def reply(self, message: bytes) -> None:
         """Answer the call. The usual reply is short, and leaves in one piece with its headers and trailers."""
         stream = self._exchange
-        size = PREFIX.size + len(message)
+        size = PREFIX_BYTES + len(message)
         if self.is_closed or self._has_begun or not (stream.is_received and stream.has_room(size)):
             super().reply(message)
             return
         stream.respond(_HEADERS, prefixed(message), _OK)
         self._client.server.bytes_sent += size
-        self.code = Code.OK
+        self.code = _CODE_OK
         self._close()
 
     def reply_parts(self, parts: Sequence[bytes]) -> None:
@@ -119,13 +139,13 @@ class GrpcCall(Call):
 
     def _take(self) -> bytes | None:
         buffer = self._buffer
-        if len(buffer) < PREFIX.size:
+        if len(buffer) < PREFIX_BYTES:
             return None
-        stop = PREFIX.size + self._next_size()
+        stop = PREFIX_BYTES + self._next_size()
         if len(buffer) < stop:
             return None
         is_compressed = buffer[0]
-        message = bytes(buffer[PREFIX.size : stop])
+        message = bytes(buffer[PREFIX_BYTES:stop])
         del buffer[:stop]
         return self._decompressed(message) if is_compressed else message
 
@@ -153,7 +173,7 @@ class GrpcCall(Call):
         return size
 
     def _check_size(self) -> None:
-        if len(self._buffer) >= PREFIX.size and len(self._buffer) > PREFIX.size + self._next_size():
+        if len(self._buffer) >= PREFIX_BYTES and len(self._buffer) > PREFIX_BYTES + self._next_size():
             raise GrpcError(Code.INTERNAL, 'grpc: the method takes one request, but the client has sent more')
 
     def _only(self) -> bytes:

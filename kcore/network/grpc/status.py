@@ -9,6 +9,7 @@ from urllib.parse import quote, unquote
 
 PREFIX = struct.Struct('>BI')
 """What precedes each message: whether it is compressed, and its length."""
+PREFIX_BYTES = PREFIX.size
 CONTENT_TYPE = b'application/grpc'
 _UNESCAPED = bytes(range(0x20, 0x7F)).replace(b'%', b'')
 

@@ -9,7 +9,20 @@ from collections import OrderedDict
 from kcore.network.http2 import fields, frames
 from kcore.network.http2.compression import Decoder
 from kcore.network.http2.fields import Fields
-from kcore.network.http2.frames import END_STREAM, HEAD, ID_MASK, Code, StreamViolation, Violation, frame
+from kcore.network.http2.frames import (
+    DATA,
+    END_HEADERS,
+    END_STREAM,
+    FRAME_BYTES_MAX,
+    HEAD,
+    HEAD_BYTES,
+    HEADERS,
+    ID_MASK,
+    Code,
+    StreamViolation,
+    Violation,
+    frame,
+)
 from kcore.network.http2.streams import DATA_BYTES_MAX, Limits, Output, Stream
 
 HEAD_BYTES_MAX = 128 * 1024
@@ -97,12 +110,11 @@ class Connection(asyncio.Protocol, ABC):
 
     def _write_on(self) -> None:
         if self._is_backlogged:
-            self._is_backlogged = False
             self._read_on()
         self._output.pump()
 
     def _read_on(self) -> None:
-        self._is_held = False
+        self._is_held = self._is_backlogged = False
         self._parse()
 
     def _parse(self) -> None:
@@ -118,49 +130,71 @@ class Connection(asyncio.Protocol, ABC):
 
     def _read_frames(self, data: bytes) -> int:
         """Handle the frames in `data`, and return the number of bytes used. Raises Violation."""
-        at = min(len(self._expected), len(data))
-        if at:
-            if data[:at] != self._expected[:at]:
-                raise Violation('the preface is wrong')
-            self._expected = self._expected[at:]
+        at = self._read_preface(data) if self._expected else 0
+        available = len(data)
         for _ in range(FRAMES_AT_ONCE):
-            if len(data) - at < HEAD.size or self._is_closed:
+            start = at + HEAD_BYTES
+            if start > available or self._is_closed:
                 return at
             first, flags, number = HEAD.unpack_from(data, at)
-            kind = first & 0xFF
             size = first >> 8
-            if size > frames.FRAME_BYTES_MAX:
+            if size > FRAME_BYTES_MAX:
                 raise Violation('a frame is too large', Code.FRAME_SIZE_ERROR)
-            end = at + HEAD.size + size
-            if end > len(data):
+            end = start + size
+            if end > available:
                 return at
-            self._is_backlogged = self._output.backlog > HELD_BYTES_MAX
-            if self._is_backlogged or (kind == frames.HEADERS and not (self._has_turn or self.may_read())):
+            if self._output.backlog > HELD_BYTES_MAX:
+                self._is_held = self._is_backlogged = True
+                return at
+            kind = first & 0xFF
+            if kind == HEADERS and not (self._has_turn or self.may_read()):
                 self._is_held = True
                 return at
             self._has_turn = False
+            number &= ID_MASK
+            if kind > HEADERS or not number or self._block_stream or not self._has_settings:
+                self._check_frame(kind, number, size)  # all other frames would pass
             try:
-                self._on_frame(kind, flags, number & ID_MASK, data[at + HEAD.size : end])
+                if kind == HEADERS and flags == END_HEADERS:  # the frame is just a whole block, and a body follows
+                    self._on_whole_block(flags, number, data[start:end])
+                    end = self._read_body(number, data, end)
+                elif kind == DATA:
+                    self._on_data(flags, number, data[start:end])
+                else:
+                    self._on_frame(kind, flags, number, data[start:end])
             except StreamViolation as e:
-                self._refuse(number & ID_MASK, e.code)
+                self._refuse(number, e.code)
             at = end
         self._is_held = True
         self._loop.call_soon(self._read_on)
         return at
 
-    def _on_frame(self, kind: int, flags: int, number: int, payload: bytes) -> None:
-        if kind > frames.HEADERS or not number:  # DATA and HEADERS only need a stream
-            frames.check(kind, number, len(payload))
+    def _read_preface(self, data: bytes) -> int:
+        """Take what `data` has of the preface, and return its size. Raises Violation."""
+        size = min(len(self._expected), len(data))
+        if data[:size] != self._expected[:size]:
+            raise Violation('the preface is wrong')
+        self._expected = self._expected[size:]
+        return size
+
+    def _read_body(self, number: int, data: bytes, at: int) -> int:
+        """Let a subclass take the body of a stream whose headers end at `at`. Returns where the next frame begins."""
+        return at
+
+    def _check_frame(self, kind: int, number: int, size: int) -> None:
+        """Check a frame's header. Raises Violation."""
+        frames.check(kind, number, size)
         if not self._has_settings and kind != frames.SETTINGS:
             raise Violation('the first frame must have the settings')
         if self._block_stream != (number if kind == frames.CONTINUATION else 0):
             raise Violation('the frames of a block of headers must follow each other')
-        if kind == frames.HEADERS and flags & ~END_STREAM == frames.END_HEADERS:  # the frame is just a whole block
+
+    def _on_frame(self, kind: int, flags: int, number: int, payload: bytes) -> None:
+        """Handle a frame other than DATA."""
+        if kind == HEADERS and flags == END_HEADERS | END_STREAM:
             self._on_whole_block(flags, number, payload)
-        elif kind == frames.HEADERS:
+        elif kind == HEADERS:
             self._on_headers(flags, number, frames.unpadded(flags, payload))
-        elif kind == frames.DATA:
-            self._on_data(flags, number, payload)
         elif kind == frames.WINDOW_UPDATE:
             self._on_window(number, int.from_bytes(payload) & ID_MASK)
         else:
@@ -206,7 +240,7 @@ class Connection(asyncio.Protocol, ABC):
         self._block += payload
         if len(self._block) > HEAD_BYTES_MAX:
             raise Violation('the headers are too large', Code.ENHANCE_YOUR_CALM)
-        if not flags & frames.END_HEADERS:
+        if not flags & END_HEADERS:
             self.head_since = self.head_since or self._loop.time()
             return
         block = self._block
@@ -217,7 +251,7 @@ class Connection(asyncio.Protocol, ABC):
 
     def _on_whole_block(self, flags: int, number: int, block: bytes) -> None:
         self.head_since = None
-        self._on_fields(number, self._decoded.get(block) or self._decode(block), end=bool(flags & END_STREAM))
+        self._on_fields(number, self._decoded.get(block) or self._decode(block), end=flags & END_STREAM != 0)
 
     def _decode(self, block: bytes) -> Fields:
         if fields.RESIZES_THRICE(block):
@@ -236,16 +270,20 @@ class Connection(asyncio.Protocol, ABC):
 
     def _on_data(self, flags: int, number: int, payload: bytes) -> None:
         data = frames.unpadded(flags, payload)
-        self._unacknowledged += len(payload)
-        if self._unacknowledged >= CONNECTION_WINDOW // 2:
-            self._output.add(frame(frames.WINDOW_UPDATE, 0, 0, self._unacknowledged.to_bytes(4)))
-            self._unacknowledged = 0
+        self._count_data(len(payload))
         stream = self._receiving(number)
         if stream:
-            is_last = bool(flags & END_STREAM)
+            is_last = flags & END_STREAM != 0
             stream.receive(data, len(payload), is_last=is_last)
             if not (data or is_last):
                 self._output.charge(1)
+
+    def _count_data(self, size: int) -> None:
+        """Count the payload of a DATA frame, and refill the connection's window when half of it is used."""
+        self._unacknowledged += size
+        if self._unacknowledged >= CONNECTION_WINDOW // 2:
+            self._output.add(frame(frames.WINDOW_UPDATE, 0, 0, self._unacknowledged.to_bytes(4)))
+            self._unacknowledged = 0
 
     def _on_window(self, number: int, size: int) -> None:
         """Handle a WINDOW_UPDATE frame (RFC 9113, 6.9).

@@ -22,6 +22,7 @@ SETTINGS_MAX = 100
 """Most entries in one SETTINGS frame."""
 HEAD = struct.Struct('>IBI')
 """The frame header: length and type, flags, stream."""
+HEAD_BYTES = HEAD.size
 _SETTING = struct.Struct('>HI')
 _SIZES = {PRIORITY: 5, RST_STREAM: 4, PING: 8, WINDOW_UPDATE: 4}
 _OF_CONNECTION = frozenset({SETTINGS, PING, GOAWAY})

@@ -9,7 +9,17 @@ from typing import NamedTuple, Protocol
 
 from kcore.network.http2 import fields, frames
 from kcore.network.http2.fields import Field
-from kcore.network.http2.frames import DATA, FRAME_BYTES_MAX, Code, StreamViolation, frame
+from kcore.network.http2.frames import (
+    DATA,
+    END_HEADERS,
+    END_STREAM,
+    FRAME_BYTES_MAX,
+    HEAD,
+    HEADERS,
+    Code,
+    StreamViolation,
+    frame,
+)
 
 STREAM_WINDOW = 256 * 1024
 """Bytes of a request's body that the client may send ahead of the application."""
@@ -18,7 +28,7 @@ FLUSH_BYTES = 64 * 1024
 
 Less waits for the end of the event-loop iteration, so that all streams share one write. TLS would split a larger write.
 """
-DATA_BYTES_MAX = FLUSH_BYTES - frames.HEAD.size
+DATA_BYTES_MAX = FLUSH_BYTES - HEAD.size
 CREDIT_MAX = 2_000
 """The client's budget of frames that are neither a request nor its body.
 
@@ -75,25 +85,31 @@ class Output:
         """The bytes of windows, of the connection and of streams, that we have used and the peer may still return."""
         self._parts: list[bytes] = []
         self._size = 0
-        self._table_size = fields.NO_TABLE
+        self.is_new = True
+        """Whether no block of headers was encoded yet."""
 
     def add(self, data: bytes) -> None:
+        size = len(data)
         if self.is_full:
-            self.backlog += len(data)
-        if self._size + len(data) > FLUSH_BYTES:
+            self.backlog += size
+        if self._size + size > FLUSH_BYTES:
             self.flush()
         if not self._parts:
             self.loop.call_soon(self.flush)
         self._parts.append(data)
-        self._size += len(data)
+        self._size += size
         if self._size >= FLUSH_BYTES:
             self.flush()
 
     def header_frames(self, number: int, headers: Block, *, end: bool) -> bytes:
         """Encode a block of headers. Blocks must be added in the order in which they were encoded."""
-        block = self._table_size + (headers if isinstance(headers, bytes) else fields.encode(headers))
-        self._table_size = b''
-        return frames.header_frames(number, block, end=end)
+        block = headers if isinstance(headers, bytes) else fields.encode(headers)
+        return frames.header_frames(number, self.first_block(block) if self.is_new else block, end=end)
+
+    def first_block(self, block: bytes) -> bytes:
+        """Make a block of headers the connection's first."""
+        self.is_new = False
+        return fields.NO_TABLE + block
 
     def flush(self) -> None:
         parts = self._parts
@@ -122,24 +138,28 @@ class Stream:
     The names are the server's. A client sends its request in the same way, and receives the response.
     """
 
+    # Most streams never change these, and a default of the class costs them nothing.
+    was_reset = _is_answered = _is_throttled = False
+    on_drained: Callable[[], None] | None = None
+    """Called when the last of the bytes that had to wait is sent."""
+    _trailers: Block | None = None
+    """The response's trailers; None until the application has ended the response."""
+    _drained: asyncio.Event | None = None
+    _unacknowledged = 0
+    _chunks: deque[bytes | memoryview]
+    """The bytes that wait. It is only valid while some are `unsent`."""
+
     def __init__(self, output: Output, number: int, length: int | None, *, is_received: bool) -> None:
         self.number = number
         self.receiver = IGNORED
         self.is_received = is_received
         """Whether the request has ended. It is already set when the receiver gets the data of the last frame."""
-        self.is_closed = self.was_reset = self._is_answered = False
+        self.is_closed = False
         self.unsent = 0
-        self.on_drained: Callable[[], None] | None = None
-        """Called when the last of the bytes that had to wait is sent."""
+        self.due = length
+        """The bytes that the request's Content-Length still promises; None if it has none."""
         self._output = output
         self._window = output.first_window
-        self._chunks: deque[bytes | memoryview] = deque()
-        self._trailers: Block | None = None
-        """The response's trailers; None until the application has ended the response."""
-        self._drained: asyncio.Event | None = None
-        self._due = length
-        self._unacknowledged = 0
-        self._is_throttled = False
 
     # — called by the application —
 
@@ -160,6 +180,8 @@ class Stream:
         if self.has_room(size):
             self._write(data)
         else:
+            if not self.unsent:
+                self._chunks = deque()
             self._chunks.append(data)
             self.unsent += size
             output.ready[self] = None
@@ -168,29 +190,33 @@ class Stream:
     def has_room(self, size: int) -> bool:
         """Whether this much of the body can leave now, in one frame."""
         output = self._output
-        fits = size <= self._window and size <= output.window and size <= output.frame_bytes_max
-        return fits and not (self.unsent or output.is_full)
+        if self.unsent or output.is_full:
+            return False
+        return size <= self._window and size <= output.window and size <= output.frame_bytes_max
 
-    def respond(self, headers: Block, body: bytes, trailers: bytes) -> None:
-        """Send a whole response on an open stream that has room for its body. The trailers must fit into one frame."""
+    def respond(self, headers: bytes, body: bytes, trailers: bytes) -> None:
+        """Answer an ended request on an open stream that has room for the body. Each block must fit into a frame."""
         output = self._output
+        number = self.number
+        size = len(body)
         output.credit += 2
-        self._use_windows(len(body))
-        output.add(
-            output.header_frames(self.number, headers, end=False)
-            + frame(DATA, 0, self.number, body)
-            + frame(frames.HEADERS, frames.END_HEADERS | frames.END_STREAM, self.number, trailers)
-        )
-        self._finish()
+        self._use_windows(size)
+        if output.is_new:
+            headers = output.first_block(headers)
+        before_headers = HEAD.pack(len(headers) << 8 | HEADERS, END_HEADERS, number)
+        before_body = HEAD.pack(size << 8 | DATA, 0, number)
+        before_trailers = HEAD.pack(len(trailers) << 8 | HEADERS, END_HEADERS | END_STREAM, number)
+        output.add(b''.join((before_headers, headers, before_body, body, before_trailers, trailers)))
+        self._close()
 
     def end(self, data: bytes = b'', trailers: Block = ()) -> None:
         self._trailers = trailers
-        if data or self._chunks:
+        if data or self.unsent:
             self.send(data)
         elif trailers:
             self.begin(trailers, end=True)
         elif not self.is_closed:
-            self._output.add(frame(DATA, frames.END_STREAM, self.number))
+            self._output.add(frame(DATA, END_STREAM, self.number))
             self._finish()
 
     async def drain(self) -> None:
@@ -220,11 +246,11 @@ class Stream:
         self._unacknowledged += size
         if self._unacknowledged > self._output.limits.window:
             raise StreamViolation('the body passes its window', Code.FLOW_CONTROL_ERROR)
-        if self._due is not None:
-            self._due -= len(data)
-            if self._due < 0:
+        if self.due is not None:
+            self.due -= len(data)
+            if self.due < 0:
                 raise StreamViolation('the body is longer than its Content-Length')
-        self.is_received = is_last and not self._due
+        self.is_received = is_last and not self.due
         if data:
             self.receiver.on_data(data)
         if is_last:
@@ -234,7 +260,7 @@ class Stream:
 
     def receive_end(self, trailers: Sequence[Field] = ()) -> None:
         """Take the end of the request. Raises StreamViolation."""
-        if self._due:
+        if self.due:
             raise StreamViolation('the body is shorter than its Content-Length')
         self.is_received = True
         self.receiver.on_end(trailers)
@@ -246,7 +272,7 @@ class Stream:
         self._window += size
         if self._window > frames.WINDOW_MAX:
             raise StreamViolation('the window is too large', Code.FLOW_CONTROL_ERROR)
-        if self._chunks:
+        if self.unsent:
             self._output.ready[self] = None
 
     def send_frame(self) -> None:
@@ -281,7 +307,7 @@ class Stream:
     def _write(self, chunk: bytes | memoryview) -> None:
         self._use_windows(len(chunk))
         is_last = not self.unsent and self._trailers is not None
-        self._output.add(frame(DATA, frames.END_STREAM if is_last and not self._trailers else 0, self.number, chunk))
+        self._output.add(frame(DATA, END_STREAM if is_last and not self._trailers else 0, self.number, chunk))
         if is_last and self._trailers:
             self.begin(self._trailers, end=True)
         elif is_last:
@@ -289,8 +315,9 @@ class Stream:
 
     def lose(self) -> None:
         self.was_reset = True
-        self.unsent = 0
-        self._chunks.clear()
+        if self.unsent:
+            self.unsent = 0
+            self._chunks.clear()
         self._output.ready.pop(self, None)
         self._wake()
         receiver = self.receiver
