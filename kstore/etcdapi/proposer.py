@@ -90,7 +90,7 @@ class Proposer:
             self._session = session
         sequence = session.sequence + 1
         command = encode_request(session.id, sequence, acked, False, (write.action, *write.arguments))
-        if write.caller is not None:
+        if write.caller is not None and write.caller.name:  # in a session, no caller means one without a name
             command = stamp(write.caller, command)
         session.sequence = sequence
         session.unanswered[sequence] = None

@@ -29,6 +29,7 @@ WAKES_AT_ONCE = 32
 GRACE_S = 0.05
 """Added to a deadline, so that a client that is alive reports it in its own words."""
 _TIMEOUT = re.compile(rb'(\d{1,8})([HMSmun])').fullmatch
+_CANCELLED = Code.CANCELLED
 _UNITS = {b'H': 3600, b'M': 60, b'S': 1, b'm': 1e-3, b'u': 1e-6, b'n': 1e-9}
 
 
@@ -121,28 +122,28 @@ class Call(ABC):
 
     is_gateway = False
     """Whether the client speaks JSON."""
-    streams_requests = False
-    """Whether messages are passed on as they arrive. Otherwise there is exactly one, when the request has ended."""
-    code = Code.CANCELLED
-    """How the call ended, once it is closed."""
-    endings: defaultdict[Code, int] | None = None
-    """Counts the call under its `code` when it closes."""
-    _buffered = _held = 0
-    """The bytes that count against the client's `received` and `unsent`."""
-    _writers: deque[Callable[[], object]] | None = None
-    _closers: tuple[Callable[[], object], ...] = ()
-    _is_throttled = False
 
     def __init__(self, client: ClientState, exchange: Exchange, metadata: Mapping[bytes, bytes]) -> None:
         self.metadata = metadata
         """The request's headers. Calls may share them."""
+        self.streams_requests = False
+        """Whether messages are passed on as they arrive. Otherwise there is exactly one, when the request has ended."""
         self.on_message: Callable[[bytes], None] = _ignore
         self.on_half_close: Callable[[], object] = _ignore
         """Called when the client has sent its last message."""
         self.is_closed = False
+        self.code = _CANCELLED
+        """How the call ended, once it is closed."""
+        self.endings: defaultdict[Code, int] | None = None
+        """Counts the call under its `code` when it closes."""
         self._client = client
         self._exchange = exchange
         self._buffer = bytearray()
+        self._buffered = self._held = 0
+        """The bytes that count against the client's `received` and `unsent`."""
+        self._writers: deque[Callable[[], object]] | None = None
+        self._closers: tuple[Callable[[], object], ...] = ()
+        self._is_throttled = False
         exchange.receiver = self
 
     # — for the handler —

@@ -6,6 +6,7 @@ A test compares the two. The tables of the RFC are private to `hpack`, so they a
 
 from __future__ import annotations
 
+import re
 import sys
 import zlib
 from functools import cache
@@ -25,6 +26,10 @@ INTEGER_BYTES_MAX = 5
 """The most bytes of an integer after its prefix. They hold 35 bits."""
 _FIRST_DYNAMIC = 61
 """The number of fields in the static table, which the dynamic one follows."""
+_SHORT_INDEXES = re.compile(rb'[\x81-\xfe]{1,64}').match
+"""Matches a run of fields that each take one byte, because the table has them."""
+_PLACES = bytes(max(byte - 0x81, 0) for byte in range(256))
+"""For each such byte, the place of its field in our table."""
 _REVERSED = bytes(int(f'{byte:08b}'[::-1], 2) for byte in range(256))
 
 
@@ -63,8 +68,10 @@ class Decoder:
         while at < end and len(found) <= most:
             first = block[at]
             if 0x80 < first < 0xFF:
-                found.append(table[first - 0x81])
-                at += 1
+                run = _SHORT_INDEXES(block, at)
+                assert run is not None
+                found += map(table.__getitem__, run[0].translate(_PLACES))
+                at = run.end()
             elif first & 0x80:
                 index, at = _integer(block, at, 7)
                 if not index:

@@ -14,7 +14,6 @@ from kcore.network.http2.frames import (
     END_HEADERS,
     END_STREAM,
     FRAME_BYTES_MAX,
-    HEAD,
     HEAD_BYTES,
     HEADERS,
     ID_MASK,
@@ -22,6 +21,7 @@ from kcore.network.http2.frames import (
     StreamViolation,
     Violation,
     frame,
+    unpack_head,
 )
 from kcore.network.http2.streams import DATA_BYTES_MAX, Limits, Output, Stream
 
@@ -136,7 +136,7 @@ class Connection(asyncio.Protocol, ABC):
             start = at + HEAD_BYTES
             if start > available or self._is_closed:
                 return at
-            first, flags, number = HEAD.unpack_from(data, at)
+            first, flags, number = unpack_head(data, at)
             size = first >> 8
             if size > FRAME_BYTES_MAX:
                 raise Violation('a frame is too large', Code.FRAME_SIZE_ERROR)

@@ -18,6 +18,7 @@ NO_TABLE = b'\x20'
 RESIZES_THRICE = re.compile(rb'(?:[\x20-\x3e]|\x3f[\x80-\xff]*[\x00-\x7f]){3}').match
 """Matches a block with three table size updates. Two are enough, but the decoder would work through any number."""
 _PSEUDO = frozenset({b':method', b':scheme', b':authority', b':path'})
+_PARSED = _PSEUDO | {b'content-length'}
 _NAME = re.compile(rb"[-!#$%&'*+.^_`|~0-9a-z]+").fullmatch
 _METHOD = re.compile(rb"[-!#$%&'*+.^_`|~0-9a-zA-Z]+").fullmatch
 _PATH = re.compile(rb'/[^\x00-\x20\x7f]*|\*').fullmatch
@@ -57,6 +58,22 @@ def request_head(fields: Iterable[Field], checked: Container[Field] = ()) -> Hea
     if not (_METHOD(method) and _PATH(path) and pseudo.get(b':scheme')):
         raise StreamViolation('the method, the scheme or the path is invalid')
     return Head(method, pseudo.get(b':authority', b''), path, headers, length)
+
+
+def next_head(fields: Fields, last_fields: Fields, last: Head) -> Head:
+    """`request_head` for the request after `last`, which was parsed from `last_fields`. Raises StreamViolation.
+
+    Often only the plain headers differ. Go's gRPC clients change one with each deadline.
+    """
+    pseudo = len(last_fields) - len(last.headers)
+    if last.length is None and fields[:pseudo] == last_fields[:pseudo]:
+        headers = list(fields[pseudo:])
+        new = set(headers).difference(last.headers)
+        if _PARSED.isdisjoint(dict(new)):
+            for name, value in new:
+                check_field(name, value)
+            return Head(last.method, last.authority, last.path, headers, None)
+    return request_head(fields, set(last.headers))
 
 
 def check_field(name: bytes, value: bytes) -> None:

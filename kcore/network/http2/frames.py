@@ -23,6 +23,8 @@ SETTINGS_MAX = 100
 HEAD = struct.Struct('>IBI')
 """The frame header: length and type, flags, stream."""
 HEAD_BYTES = HEAD.size
+pack_head = HEAD.pack
+unpack_head = HEAD.unpack_from
 _SETTING = struct.Struct('>HI')
 _SIZES = {PRIORITY: 5, RST_STREAM: 4, PING: 8, WINDOW_UPDATE: 4}
 _OF_CONNECTION = frozenset({SETTINGS, PING, GOAWAY})
@@ -55,7 +57,7 @@ class StreamViolation(Violation):
 
 
 def frame(kind: int, flags: int, number: int, payload: bytes | memoryview = b'') -> bytes:
-    return HEAD.pack(len(payload) << 8 | kind, flags, number) + payload
+    return pack_head(len(payload) << 8 | kind, flags, number) + payload
 
 
 def check(kind: int, number: int, size: int) -> None:

@@ -22,9 +22,8 @@ class ServerConnection(Connection):
     def __init__(self, transport: asyncio.Transport, limits: Limits = DEFAULT) -> None:
         """Becomes the protocol of a transport from which nothing has been read."""
         super().__init__(limits, PREFACE)
-        self._last_fields: Fields | None = None
+        self._last: tuple[Fields, Head] | None = None
         """The last request's headers, which the next one often repeats."""
-        self._last_head = Head(b'', b'', b'', [], None)
         transport.set_protocol(self)
         self._greet(transport, b'', {frames.MAX_CONCURRENT_STREAMS: limits.streams})
 
@@ -66,10 +65,11 @@ class ServerConnection(Connection):
         self._highest = number
         if self._is_ending or len(self.streams) >= self._output.limits.streams:
             raise StreamViolation('there is no room', Code.REFUSED_STREAM)
-        if found is not self._last_fields:
-            self._last_head = fields.request_head(found, set(self._last_head.headers))
-            self._last_fields = found
-        head = self._last_head
+        if self._last is None:
+            self._last = found, fields.request_head(found)
+        elif self._last[0] is not found:
+            self._last = found, fields.next_head(found, *self._last)
+        head = self._last[1]
         if is_whole and head.length:
             raise StreamViolation('the body is shorter than its Content-Length')
         self._accepted = number

@@ -14,11 +14,11 @@ from kcore.network.http2.frames import (
     END_HEADERS,
     END_STREAM,
     FRAME_BYTES_MAX,
-    HEAD,
     HEADERS,
     Code,
     StreamViolation,
     frame,
+    pack_head,
 )
 
 STREAM_WINDOW = 256 * 1024
@@ -28,7 +28,7 @@ FLUSH_BYTES = 64 * 1024
 
 Less waits for the end of the event-loop iteration, so that all streams share one write. TLS would split a larger write.
 """
-DATA_BYTES_MAX = FLUSH_BYTES - HEAD.size
+DATA_BYTES_MAX = FLUSH_BYTES - frames.HEAD_BYTES
 CREDIT_MAX = 2_000
 """The client's budget of frames that are neither a request nor its body.
 
@@ -203,9 +203,9 @@ class Stream:
         self._use_windows(size)
         if output.is_new:
             headers = output.first_block(headers)
-        before_headers = HEAD.pack(len(headers) << 8 | HEADERS, END_HEADERS, number)
-        before_body = HEAD.pack(size << 8 | DATA, 0, number)
-        before_trailers = HEAD.pack(len(trailers) << 8 | HEADERS, END_HEADERS | END_STREAM, number)
+        before_headers = pack_head(len(headers) << 8 | HEADERS, END_HEADERS, number)
+        before_body = pack_head(size << 8 | DATA, 0, number)
+        before_trailers = pack_head(len(trailers) << 8 | HEADERS, END_HEADERS | END_STREAM, number)
         output.add(b''.join((before_headers, headers, before_body, body, before_trailers, trailers)))
         self._close()
 

@@ -12,8 +12,10 @@ from kstore.errors import Overloaded, ResultTooLarge
 from kstore.etcdapi import proposer, reader, results
 from kstore.model import Do
 from kstore.wire import failure
+from tests.support.grpc_paths import grpc_path  # noqa: F401 — fixture
 from tests.support.kstore.etcdapi.simulated import simulated
 
+pytestmark = pytest.mark.usefixtures('grpc_path')
 ALL = {'key': b'\0', 'range_end': b'\0'}
 PUT = {'request_put': {'key': b'a'}}
 

@@ -6,9 +6,12 @@ import asyncio
 
 import pytest
 
+from kcore.etcd import messages as pb
+from kcore.etcd.methods import METHODS
 from kstore.client import StoreClient
 from kstore.errors import Timeout
 from kstore.recipes import Lock, Session
+from tests.support.grpc_paths import grpc_path  # noqa: F401 — fixture
 from tests.support.kstore.etcdapi.simulated import simulated
 from tests.support.sim.kstore.locks_world import NAME, ServedLock, succeeds
 from tests.support.sim.kstore.store_world import PORT
@@ -54,6 +57,31 @@ async def test_a_write_through_the_gateway_waits_for_a_leader_only_while_its_cli
         transport.close()
     await heal(store)
     assert (store.member.store.place(b'k') is None) == leaves
+
+
+@pytest.mark.usefixtures('grpc_path')
+@simulated(3)
+async def test_a_grpc_write_waits_for_a_leader_only_until_its_reset_its_deadline_or_its_connections_end(store):
+    def put(client, key: bytes, *metadata):
+        call = client.channel.open(METHODS['KV/Put'].path, metadata)
+        call.send(pb.PutRequest(key=key).SerializeToString(), last=True)
+        return call
+
+    follower = store.follower
+    staying = await store.etcd(follower)
+    leaving = await store.etcd(follower)
+    await staying.call('KV/Put', key=b'first')
+    await without_leader(store, follower)
+    put(staying, b'awaited', (b'grpc-timeout', b'1M'))
+    put(staying, b'expired', (b'grpc-timeout', b'100m'))
+    put(staying, b'reset at once').cancel()
+    reset = put(staying, b'reset later')
+    put(leaving, b'disconnected')
+    await asyncio.sleep(0.3)
+    reset.cancel()
+    leaving.close()
+    await heal(store)
+    assert store.member.store.keys(b'a', b'z') == [b'awaited', b'first']
 
 
 @simulated(3)

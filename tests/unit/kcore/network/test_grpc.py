@@ -17,8 +17,10 @@ from kcore.network.grpc.server import GrpcConnection
 from kcore.network.grpc.status import PREFIX, Code, Ended, GrpcError, prefixed
 from kcore.network.http2 import frames
 from kcore.sim import World
+from tests.support.grpc_paths import grpc_path  # noqa: F401 — fixture
 from tests.support.wires import Wire, damaged
 
+pytestmark = pytest.mark.usefixtures('grpc_path')
 PIECE = bytes(100_000)
 
 

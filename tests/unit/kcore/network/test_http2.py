@@ -273,3 +273,22 @@ async def test_damaged_input_raises_nothing_and_leaves_no_stream_behind() -> Non
         await asyncio.sleep(0)
     assert not crashes
     assert 100 < closed < 900
+
+
+def test_a_head_that_follows_another_is_parsed_or_refused_as_it_is_alone() -> None:
+    def outcome(parse: Any, *arguments: Any) -> Head | None:
+        try:
+            return parse(*arguments)
+        except frames.StreamViolation:
+            return None
+
+    rng = random.Random(1)
+    further = [(b'a', b'1'), (b'a', b'2'), (b'A', b'1'), (b'te', b'x'), (b'content-length', b'1'), *GET[2:]]
+    last = tuple(GET), fields.request_head(GET)
+    for _ in range(500):
+        pseudo = rng.choice([GET, GET, GET[:3], [*GET[:2], (b':path', b'/other')]])
+        found = (*pseudo, *rng.choices(further, k=rng.randrange(3)))
+        head = outcome(fields.next_head, found, *last)
+        assert head == outcome(fields.request_head, found)
+        if head is not None:
+            last = found, head
