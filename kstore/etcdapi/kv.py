@@ -113,13 +113,18 @@ class KeyValues:
         guard: bytes | None = None,
     ) -> None:
         """Replicate a write, and reply with its encoded result. `size` is the estimated size of that result."""
-        self._propose(call, action, arguments, partial(call.run, self._reply, call, encode), size=size, guard=guard)
+        self._propose(call, action, arguments, partial(self._reply, call, encode), size=size, guard=guard)
 
     def _reply(self, call: Call, encode: Callable[[Any], bytes], packed: bytes) -> None:
         api = self._api
-        result = outcome(packed)
-        api.acknowledged = max(api.acknowledged, result[0])
-        call.reply(api.header_field(result[0]) + encode(result))
+        try:
+            result = outcome(packed)
+            revision = result[0]
+            if revision > api.acknowledged:  # noqa: PLR1730 — `max` is a slow call
+                api.acknowledged = revision
+            call.reply(api.header_field(revision) + encode(result))
+        except Exception as e:
+            call.end(e)
 
     def _propose(
         self, call: Call, action: Action, arguments: Sequence[Any], respond: Respond, *, size: int, guard: bytes | None

@@ -23,7 +23,7 @@ from kstore.etcdapi.core import EtcdApi, Parts
 from kstore.model import RangeQuery
 from kstore.mvcc import operations, txn
 from kstore.mvcc.reading import LONG_READS_MAX, UNLIMITED, AnswerLimits, RangeResult, Reading
-from kstore.mvcc.store import Store, is_one
+from kstore.mvcc.store import Store
 from kstore.mvcc.walk import Moment, cost_of
 
 REPLY_BYTES_MAX = 192 * 1024 * 1024
@@ -93,12 +93,12 @@ class RangeReader:
         serializable = request.serializable
         if not serializable and self._member.node.is_learner:
             raise errors.NOT_SUPPORTED_FOR_LEARNER()
-        query = translation.query(request)
-        caller = self._api.caller(call)
-        if is_one(query):
-            read = partial(self._read_one, call, caller, query)
+        key = translation.plain_key(request)
+        if key:
+            read = partial(self._read_one, call, self._api.caller(call), key)
         else:
-            read = partial(self._read, call, partial(self._range, caller, query))
+            query = translation.query(request)
+            read = partial(self._read, call, partial(self._range, self._api.caller(call), query))
         self._when_readable(call, read, serializable=serializable)
 
     def txn(self, call: Call, asked: translation.Transaction, *, serializable: bool) -> None:
@@ -148,15 +148,16 @@ class RangeReader:
         else:
             call.when_writable(read)
 
-    def _read_one(self, call: Call, caller: Caller | None, query: RangeQuery) -> None:
-        """Answer a get of one key, which needs neither steps nor pieces."""
-        self._member.fsm.auth.check_read(caller, query.key, None)
-        found = self._store.read_one(query)
+    def _read_one(self, call: Call, caller: Caller | None, key: bytes) -> None:
+        """Answer a plain get of one key, which needs neither steps nor pieces."""
+        self._member.fsm.auth.check_read(caller, key, None)
+        self._store.check_whole()
+        kv = self._store.current(key)
         response = pb.RangeResponse()
-        response.count = found.total
-        for kv in found.kvs:
+        if kv is not None:
+            response.count = 1
             translation.fill_key_value(response.kvs.add(), kv)
-        call.reply(self._api.header_field(found.revision) + response.SerializeToString())
+        call.reply(self._api.header_field() + response.SerializeToString())
 
     def _read(self, call: Call, plan: Plan) -> None:
         job = Job(plan())

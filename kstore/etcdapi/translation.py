@@ -26,8 +26,8 @@ _ORDERS = frozenset(SortOrder)
 _OPERANDS = dict(enumerate(('version', 'create_revision', 'mod_revision', 'value', 'lease')))
 """The field of a compare that holds the operand, by target. Targets and relations have etcd's numbers in the store."""
 _PLAIN = RangeQuery(b'')[1:]
-_FLAG_BYTES = 2
-"""The encoded size of a field that is true. No field that is set takes less."""
+_ONE_BYTES = 2
+"""The encoded size of a field that is 1 or true."""
 
 Transaction = tuple[list[Any], list[Any], list[Any]]
 """The compares of a transaction and its two branches."""
@@ -36,13 +36,24 @@ Transaction = tuple[list[Any], list[Any], list[Any]]
 # -- requests. All raise GrpcError -----------------------------------------------------------------------------------
 
 
+def plain_key(request: pb.RangeRequest) -> bytes:
+    """The key of a plain get of one key's newest version; empty for any other request.
+
+    The encoded size shows that no other field is set, which is cheaper than reading them all.
+    """
+    key: bytes = request.key
+    size = 1 + len(varint(len(key))) + len(key)
+    if request.serializable:
+        size += _ONE_BYTES
+    if request.limit == 1:  # as kube-apiserver asks
+        size += _ONE_BYTES
+    return key if request.ByteSize() == size else b''
+
+
 def query(request: pb.RangeRequest) -> RangeQuery:
     key = request.key
     if not key:
         raise errors.EMPTY_KEY()
-    # The usual get sets no other field. Its encoded size shows that sooner than reading them all would.
-    if request.ByteSize() == 1 + len(varint(len(key))) + len(key) + (_FLAG_BYTES if request.serializable else 0):
-        return RangeQuery(key)
     if request.sort_target not in _TARGETS or request.sort_order not in _ORDERS:
         raise GrpcError(Code.INVALID_ARGUMENT, 'etcdserver: invalid sort option')
     return RangeQuery(

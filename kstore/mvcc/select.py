@@ -14,8 +14,6 @@ _FIELDS: dict[int, slice] = {
 }
 """Where a packed place has the numbers to sort by. They are big-endian, so their bytes sort as they do."""
 _TARGETS = frozenset(SortTarget)
-_BY_KEY = int(SortTarget.KEY)
-_ASCENDING = (int(SortOrder.NONE), int(SortOrder.ASCEND))
 
 
 def key_of(kv: bytes) -> bytes:
@@ -36,7 +34,11 @@ def without_value(kv: bytes) -> bytes:
 
 def is_special(query: RangeQuery) -> bool:
     """Whether the query has a filter, or a sort other than by ascending key."""
-    return query.sort_target != _BY_KEY or query.sort_order not in _ASCENDING or has_filter(query)
+    return (
+        query.sort_target != SortTarget.KEY
+        or query.sort_order not in (SortOrder.NONE, SortOrder.ASCEND)
+        or has_filter(query)
+    )
 
 
 def has_filter(query: RangeQuery) -> bool:
