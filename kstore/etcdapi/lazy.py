@@ -33,6 +33,10 @@ class LazyFrontend:
         finally:
             server.close()
 
+    def flush(self) -> None:
+        if self._frontend is not None:
+            self._frontend.server.outbox.flush()
+
     def close(self) -> None:
         if self._frontend is not None:
             self._frontend.close()

@@ -98,6 +98,9 @@ class HttpFrontend(Protocol):
     def accept(self, transport: asyncio.Transport, first: bytes, on_lost: Callable[[Exception | None], None]) -> None:
         """Become the protocol of a connection, of which the bytes `first` have been read."""
 
+    def flush(self) -> None:
+        """Write the replies that would wait for the end of the event-loop iteration."""
+
     def close(self) -> None:
         """End all calls and connections at once."""
 

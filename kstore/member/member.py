@@ -376,6 +376,8 @@ class Member:
 
     def _changed(self, changes: Sequence[Change], revision: int) -> None:
         self.outbox.flush_answers()
+        if self.http_frontend is not None:
+            self.http_frontend.flush()  # its clients can then go on while the events are encoded
         self.hub.publish(changes, revision)
         self.outbox.flush()
 

@@ -16,6 +16,7 @@ import structlog
 from kcore.network.exchange import Exchange
 from kcore.network.grpc.status import Code, GrpcError
 from kcore.network.http2.fields import Field
+from kcore.network.http2.streams import Outbox
 
 log = structlog.get_logger('kcore.grpc')
 
@@ -80,6 +81,8 @@ class GrpcServer:
     """The silence after which a client is pinged; 0 for never."""
     ping_timeout_s: float = 20.0
     """How long a client has to answer a ping before its connection is closed."""
+    outbox: Outbox = field(default_factory=Outbox)
+    """Flushing it writes the replies of all HTTP/2 connections now."""
     bytes_received: int = 0
     bytes_sent: int = 0
 

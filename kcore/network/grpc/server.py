@@ -13,7 +13,7 @@ from kcore.network.grpc.pings import Pings
 from kcore.network.grpc.status import CONTENT_TYPE, PREFIX, PREFIX_BYTES, Code, GrpcError, prefixed, trailers_of
 from kcore.network.http2 import fields, frames
 from kcore.network.http2.fields import Head
-from kcore.network.http2.frames import DATA, END_STREAM, StreamViolation
+from kcore.network.http2.frames import DATA, END_STREAM, FRAME_BYTES_MAX, StreamViolation
 from kcore.network.http2.server import ServerConnection
 from kcore.network.http2.streams import Limits, Stream
 
@@ -28,7 +28,7 @@ _CODE_OK = Code.OK
 _BODY_HEAD = struct.Struct('>IBIBI')
 """The header of a DATA frame, and the prefix of the message with which the frame begins."""
 _BODY_HEAD_BYTES = _BODY_HEAD.size
-_MESSAGE_IN_FRAME_MAX = frames.FRAME_BYTES_MAX - PREFIX_BYTES
+_MESSAGE_IN_FRAME_MAX = FRAME_BYTES_MAX - PREFIX_BYTES
 
 
 class GrpcConnection(ServerConnection):
@@ -36,6 +36,7 @@ class GrpcConnection(ServerConnection):
         super().__init__(transport, Limits(streams_max, credits=CREDITS))
         self.client = ClientState(server, transport)
         self._share = Share(server.streams)
+        self._output.put_off = server.outbox.add
         self._pings = Pings(server, self._output)
         self._head: Head | None = None
         """The head of the last call, which the next one often shares."""
@@ -120,7 +121,8 @@ class GrpcCall(Call):
         """Answer the call. The usual reply is short, and leaves in one piece with its headers and trailers."""
         stream = self._exchange
         size = PREFIX_BYTES + len(message)
-        if self.is_closed or self._has_begun or not (stream.is_received and stream.has_room(size)):
+        is_short = size <= FRAME_BYTES_MAX and stream.has_room(size)
+        if self.is_closed or self._has_begun or not (is_short and stream.is_received):
             super().reply(message)
             return
         stream.respond(_HEADERS, prefixed(message), _OK)

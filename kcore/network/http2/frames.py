@@ -94,6 +94,18 @@ def read_settings(payload: bytes) -> dict[int, int]:
     return dict(pairs)
 
 
+def data_frames(flags: int, number: int, data: bytes | memoryview, size_max: int) -> bytes:
+    """DATA frames with payloads of at most `size_max` bytes. The last one gets the flags."""
+    if len(data) <= size_max:
+        return frame(DATA, flags, number, data)
+    rest = memoryview(data)
+    parts: list[bytes | memoryview] = []
+    while len(rest) > size_max:
+        parts += pack_head(size_max << 8 | DATA, 0, number), rest[:size_max]
+        rest = rest[size_max:]
+    return b''.join((*parts, pack_head(len(rest) << 8 | DATA, flags, number), rest))
+
+
 def header_frames(number: int, block: bytes, *, end: bool) -> bytes:
     kind = HEADERS
     flags = END_STREAM if end else 0

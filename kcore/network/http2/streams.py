@@ -29,6 +29,8 @@ FLUSH_BYTES = 64 * 1024
 Less waits for the end of the event-loop iteration, so that all streams share one write. TLS would split a larger write.
 """
 DATA_BYTES_MAX = FLUSH_BYTES - frames.HEAD_BYTES
+BURST_BYTES_MAX = FLUSH_BYTES - 4 * frames.HEAD_BYTES
+"""The most bytes of a body that leave without taking turns with other streams. Their frames fit into one write."""
 CREDIT_MAX = 2_000
 """The client's budget of frames that are neither a request nor its body.
 
@@ -63,6 +65,23 @@ class Receiver(Protocol):
         """The stream was reset, or its connection has ended."""
 
 
+class Outbox:
+    """The writes that several connections have put off until the end of the event-loop iteration."""
+
+    def __init__(self) -> None:
+        self._writes: list[Callable[[], None]] = []
+
+    def add(self, write: Callable[[], None]) -> None:
+        if not self._writes:
+            asyncio.get_running_loop().call_soon(self.flush)
+        self._writes.append(write)
+
+    def flush(self) -> None:
+        writes, self._writes = self._writes, []
+        for write in writes:
+            write()
+
+
 class Output:
     """Writes frames. Streams that have data take turns with one frame each, while window and socket have room."""
 
@@ -70,6 +89,8 @@ class Output:
 
     def __init__(self, limits: Limits, on_closed: Callable[[Stream], None]) -> None:
         self.loop = asyncio.get_running_loop()
+        self.put_off: Callable[[Callable[[], None]], object] = self.loop.call_soon
+        """Schedules a write. `Outbox.add` may replace it."""
         self.limits = limits
         self.on_closed = on_closed
         self.window = self.first_window = frames.FIRST_WINDOW
@@ -95,7 +116,7 @@ class Output:
         if self._size + size > FLUSH_BYTES:
             self.flush()
         if not self._parts:
-            self.loop.call_soon(self.flush)
+            self.put_off(self.flush)
         self._parts.append(data)
         self._size += size
         if self._size >= FLUSH_BYTES:
@@ -188,14 +209,14 @@ class Stream:
             output.pump()
 
     def has_room(self, size: int) -> bool:
-        """Whether this much of the body can leave now, in one frame."""
+        """Whether this much of the body can leave now, in one write."""
         output = self._output
         if self.unsent or output.is_full:
             return False
-        return size <= self._window and size <= output.window and size <= output.frame_bytes_max
+        return size <= self._window and size <= output.window and size <= BURST_BYTES_MAX
 
     def respond(self, headers: bytes, body: bytes, trailers: bytes) -> None:
-        """Answer an ended request on an open stream that has room for the body. Each block must fit into a frame."""
+        """Answer an ended request on an open stream that has room for the body. Each part must fit into a frame."""
         output = self._output
         number = self.number
         size = len(body)
@@ -307,7 +328,8 @@ class Stream:
     def _write(self, chunk: bytes | memoryview) -> None:
         self._use_windows(len(chunk))
         is_last = not self.unsent and self._trailers is not None
-        self._output.add(frame(DATA, END_STREAM if is_last and not self._trailers else 0, self.number, chunk))
+        flags = END_STREAM if is_last and not self._trailers else 0
+        self._output.add(frames.data_frames(flags, self.number, chunk, self._output.frame_bytes_max))
         if is_last and self._trailers:
             self.begin(self._trailers, end=True)
         elif is_last:

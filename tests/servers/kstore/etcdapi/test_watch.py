@@ -222,3 +222,19 @@ async def test_events_that_wait_for_their_streams_turn_come_before_progress_and_
     await put(etcd)
     member.hub.restart()
     assert [(r.watch_id, revisions([r])) for r in await responses(stream)] == [(0, [4]), (1, [4])]
+
+
+@simulated()
+async def test_the_replies_of_a_batch_leave_in_one_write_before_its_events_are_encoded(store, monkeypatch):
+    def note(owner, name: str) -> None:
+        function = getattr(owner, name)
+        monkeypatch.setattr(owner, name, lambda *arguments: (steps.append(name), function(*arguments)))
+
+    steps = []
+    etcd = await store.etcd()
+    await etcd.call('KV/Put', key=b'first')
+    [connection] = store.member.http_frontend._frontend.connections
+    note(connection.transport, 'write')
+    note(store.member.hub, 'publish')
+    await asyncio.gather(*(etcd.call('KV/Put', key=b'a') for _ in range(3)))
+    assert steps == ['write', 'publish']

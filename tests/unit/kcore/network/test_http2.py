@@ -135,7 +135,9 @@ async def test_frames_are_as_large_as_the_client_accepts(accepted: int, sizes: l
     await server.talk()
     server.requests[0].stream.begin(OK)
     server.requests[0].stream.end(bytes(3 * 2**14))
-    assert [len(e.data) for e in await server.talk() if isinstance(e, events.DataReceived)] == sizes
+    sent = [e for e in await server.talk() if isinstance(e, events.DataReceived)]
+    assert [len(e.data) for e in sent] == sizes
+    assert sent[-1].stream_ended
 
 
 async def test_a_throttled_body_gets_no_new_window_and_may_not_exceed_its_current_one() -> None:
