@@ -15,12 +15,14 @@ log = structlog.get_logger('kcore.grpc')
 BDP_PING = bytes([2, 4, 16, 16, 9, 14, 7, 7])
 """The ping with which grpc-go estimates the bandwidth-delay product. Source: internal/transport/bdp_estimator.go."""
 BDP_DELAY_S = 0.1
-"""How long the answer to that ping is held back.
+"""How long the answer to that ping is held back at least.
 
 The client pings whenever data arrive and its last ping is answered. With prompt answers, each reply or event would
 cost a further round trip. No call waits for the answer. The client sets its windows by the bytes that it gets
 meanwhile, so they grow in fewer and larger steps.
 """
+BDP_QUIET_DELAY_S = 1.0
+"""How long that answer is held back while the client does not have to refill a window, and so needs no larger one."""
 _TIMER_S = 0.01
 """Timers may fire this early."""
 
@@ -36,14 +38,24 @@ class Pings:
         """When the client last sent anything."""
         self._keepalive: asyncio.TimerHandle | None = None
         self._held: asyncio.TimerHandle | None = None
+        self._quiet_since: float | None = None
+        """When the held ping arrived; None once the client has refilled a window since."""
         if server.ping_interval_s:
             self._ping_when_silent()
 
     def answer(self, payload: bytes) -> None:
         if payload == BDP_PING and self._held is None:
-            self._held = self._loop.call_later(BDP_DELAY_S, self._answer_held)
+            self._held = self._loop.call_later(BDP_QUIET_DELAY_S, self._answer_held)
+            self._quiet_since = self._loop.time()
         else:
             self._output.add(frame(PING, ACK, 0, payload))
+
+    def hurry(self) -> None:
+        """Answer the held ping after the short delay, because the client has refilled a window."""
+        if self._held is not None and self._quiet_since is not None:
+            self._held.cancel()
+            self._held = self._loop.call_at(self._quiet_since + BDP_DELAY_S, self._answer_held)
+            self._quiet_since = None
 
     def close(self) -> None:
         for timer in (self._keepalive, self._held):

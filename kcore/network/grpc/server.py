@@ -53,6 +53,10 @@ class GrpcConnection(ServerConnection):
     def _on_ping(self, payload: bytes) -> None:
         self._pings.answer(payload)
 
+    def _on_window(self, number: int, size: int) -> None:
+        super()._on_window(number, size)
+        self._pings.hurry()
+
     def on_request(self, stream: Stream, head: Head) -> None:
         self._share.set(len(self.streams))
         if self._share.is_spent:

@@ -12,10 +12,11 @@ import pytest
 from kcore.network.grpc import calls
 from kcore.network.grpc.calls import MIB, Call, GrpcServer, MemoryBudget
 from kcore.network.grpc.client import WINDOW_BYTES, Channel
-from kcore.network.grpc.pings import BDP_DELAY_S, BDP_PING
+from kcore.network.grpc.pings import BDP_DELAY_S, BDP_PING, BDP_QUIET_DELAY_S
 from kcore.network.grpc.server import GrpcConnection
 from kcore.network.grpc.status import PREFIX, Code, Ended, GrpcError, prefixed
 from kcore.network.http2 import frames
+from kcore.network.http2.connection import CONNECTION_WINDOW
 from kcore.sim import World
 from tests.support.grpc_paths import grpc_path  # noqa: F401 — fixture
 from tests.support.wires import Wire, damaged
@@ -344,7 +345,7 @@ async def test_damaged_requests_and_replies_raise_nothing_and_leave_nothing_behi
 
 
 @simulated
-async def test_only_the_ping_with_which_go_measures_bandwidth_is_answered_late(app):
+async def test_only_the_ping_with_which_go_measures_bandwidth_is_answered_late_and_later_if_little_flows(app):
     def answers(payload: bytes) -> int:
         return wire.written.count(frames.frame(frames.PING, frames.ACK, 0, payload))
 
@@ -352,12 +353,13 @@ async def test_only_the_ping_with_which_go_measures_bandwidth_is_answered_late(a
     connection = Connection(wire, app.server, 100)
     connection.data_received(requests([], []))
     keepalive = bytes(8)
-    for earlier in range(2):
+    refill = frames.frame(frames.WINDOW_UPDATE, 0, 0, (1).to_bytes(4))
+    for earlier, (more, delay_s) in enumerate([(refill, BDP_DELAY_S), (b'', BDP_QUIET_DELAY_S), (refill, BDP_DELAY_S)]):
         for payload in (BDP_PING, keepalive):
-            connection.data_received(frames.frame(frames.PING, 0, 0, payload))
-        await asyncio.sleep(BDP_DELAY_S / 2)
+            connection.data_received(frames.frame(frames.PING, 0, 0, payload) + more)
+        await asyncio.sleep(0.9 * delay_s)
         assert (answers(BDP_PING), answers(keepalive)) == (earlier, earlier + 1)
-        await asyncio.sleep(BDP_DELAY_S)
+        await asyncio.sleep(0.2 * delay_s)
         assert answers(BDP_PING) == earlier + 1
 
 
@@ -383,3 +385,22 @@ async def test_a_request_of_one_frame_keeps_to_the_limit_of_messages(app):
     assert await channel.unary(b'/echo', b'four') == b'four'
     assert (app.server.bytes_received, app.server.bytes_sent, app.calls[0].code) == (9, 9, Code.OK)
     assert (await status(channel.unary(b'/echo', b'four!')))[0] == Code.RESOURCE_EXHAUSTED
+
+
+@simulated
+async def test_whole_requests_refill_the_window_of_their_connection(app):
+    channel = await app.connect()
+    request = bytes(frames.FRAME_BYTES_MAX - PREFIX.size)
+    for _ in range(CONNECTION_WINDOW // len(request)):
+        assert await channel.unary(b'/echo', request) == request
+    assert channel._output.window > CONNECTION_WINDOW // 4
+
+
+async def test_a_whole_request_keeps_to_the_limit_of_frames():
+    app = App()
+    wire = Wire()
+    headers = requests([b'/echo'], [b't'])[: -len(frames.frame(frames.DATA, 0, 1, prefixed(b'text')))]
+    body = prefixed(bytes(frames.FRAME_BYTES_MAX - PREFIX.size + 1))
+    Connection(wire, app.server, 100).data_received(headers + frames.frame(frames.DATA, frames.END_STREAM, 1, body))
+    assert b'a frame is too large' in wire.written
+    assert app.calls[0].code == Code.CANCELLED

@@ -119,7 +119,7 @@ def divided(plan: Plan, block: bytes, rng: random.Random) -> list[bytes]:
         frames.CONTINUATION, END_HEADERS, number, block[at:]
     )
     found = [rng.choice([continued, *[frames.header_frames(number, block, end=False)] * 3])]
-    pieces = cut(plan.body, rng.choice([0, 0, 1, 3]), rng)
+    pieces = cut(plan.body, rng.choice([0, 0, 1, 3]), rng) + rng.choice([[], [b'']])
     for n, piece in enumerate(pieces, 1):
         flags = END_STREAM if n == len(pieces) else 0
         padded = frame(frames.DATA, flags | frames.PADDED, number, b'\2' + piece + b'\0\0')
