@@ -44,7 +44,7 @@ class GrpcConnection(ServerConnection):
 
     def data_received(self, data: bytes) -> None:
         self._pings.heard_at = self._loop.time()
-        super().data_received(data)
+        ServerConnection.data_received(self, data)  # `super` is slow, here and in `_forget`
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._pings.close()
@@ -104,7 +104,7 @@ class GrpcConnection(ServerConnection):
         return end
 
     def _forget(self, stream: Stream) -> None:
-        super()._forget(stream)
+        ServerConnection._forget(self, stream)
         self._share.set(len(self.streams))
 
 
