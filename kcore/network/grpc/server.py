@@ -87,7 +87,7 @@ class GrpcConnection(ServerConnection):
         frame_bytes = PREFIX_BYTES + size
         if first != frame_bytes << 8 | DATA or flags != END_STREAM or of_stream != number or is_compressed:
             return at
-        end = start + size
+        end: int = start + size
         server = self.client.server
         if end > len(data) or size > _MESSAGE_IN_FRAME_MAX or size > server.message_bytes_max:
             return at
