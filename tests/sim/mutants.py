@@ -138,7 +138,7 @@ MUTANTS = (
            '        self._hub.settle(subscription.feed.scope)\n', ''),
     Mutant('a snapshot discards the events of a resting feed', 'unit tests/servers/kstore/test_connection.py', 0, 'kstore/mvcc/watch.py',
            '            self._send(feed)\n        served', '            feed.pending.clear()\n        served'),
-    Mutant('the etcd API repeats a write without a session', 'etcdapi', 38, 'kstore/etcdapi/proposer.py',
+    Mutant('the etcd API repeats a write without a session', 'etcdapi', 45, 'kstore/etcdapi/proposer.py',
            'encode_request(session.id, sequence,', 'encode_request(0, sequence,'),
     Mutant('the etcd API reads without the barrier', 'etcdapi', 2, 'kstore/etcdapi/reader.py',
            'self._member.barrier.read(lambda error: call.end(error) if error else call.when_writable(read))', 'call.when_writable(read)'),
