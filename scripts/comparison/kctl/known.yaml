@@ -14,3 +14,5 @@
   text: '^(?=.* -f )(?=.* --field-selector).*\ncode:\n.*\n  - 0\n  \+ 1\n'
 - row: 'one name is empty, or one file cannot be read'
   text: '^\S+ \w+ .*-f .*-f [\s\S]*kctl says: .*(does not exist|error parsing)'
+- row: '`set env --from`'
+  text: '^.*set env .*--from=.*\n/apis/.*:\n +"env": \[\n +\{\n  - +"name"'
