@@ -140,7 +140,7 @@ def _client_side(session: Session, writer: Writer, target: Target, wanted: Obj) 
                 return 'created', writer.send('POST', resource.path(target.namespace), threeway.without_nulls(wanted))
             except Refused as refusal:
                 raise Refused(refusal.status, target.doing('creating')) from None
-        if not attempt and LAST_APPLIED not in (live['metadata'].get('annotations') or {}):
+        if not (attempt or writer.offline) and LAST_APPLIED not in (live['metadata'].get('annotations') or {}):
             warn(f'Warning: {target.label} was not made by `apply`, so this time no field is removed from it.')
         kind, change = difference(wanted, live)
         try:
