@@ -79,12 +79,12 @@ def cases(cache: Cache, env: Env) -> dict[str, Call]:
 
     async def first_time() -> object:
         tokens._verified.clear()
-        return await accounts.identify(token, (ISSUER,))
+        return await accounts.authenticate_token(token, (ISSUER,))
 
     return {
         f'rbac {ROLES} roles': lambda: rbac.decide(reader),
         f'node {PODS} pods': lambda: node.decide(agent),
-        'token again': lambda: accounts.identify(token, (ISSUER,)),
+        'token again': lambda: accounts.authenticate_token(token, (ISSUER,)),
         'token first time': first_time,
         'priority level': classify,
     }

@@ -30,8 +30,8 @@ from kapi import requestinfo
 from kapi.admission.chain import Attributes, Chain
 from kapi.config import ApiConfig
 from kapi.server.context import Context, Reply
-from kapi.server.pipeline import PIPELINE, time_limit
-from kapi.server.respond import finish
+from kapi.server.pipeline import PIPELINE, request_timeout_s
+from kapi.server.respond import write_response
 from kapi.server.service import ApiServer
 from kapi.storage.urls import open_storage
 from kcore import tasks
@@ -163,7 +163,7 @@ async def once(server: ApiServer, raw: web.BaseRequest, samples: Samples, wanted
 
     ctx = context(server, raw)
     lap('parse')
-    with Deadline(server.deadlines, time_limit(ctx)):
+    with Deadline(server.deadlines, request_timeout_s(ctx)):
         for stage in PIPELINE:
             waiting = stage(ctx)
             if waiting is not None:
@@ -175,7 +175,7 @@ async def once(server: ApiServer, raw: web.BaseRequest, samples: Samples, wanted
     reply = ctx.reply
     assert isinstance(reply, Reply), 'an object, not a stream'
     assert reply.status == wanted, reply.body
-    await finish(ctx, reply)
+    await write_response(ctx, reply)
     lap('finish')
     samples.setdefault('total', []).append(last - begun)
 

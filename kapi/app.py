@@ -158,7 +158,7 @@ async def _keep_sealed(storage: EncryptedStorage) -> NoReturn:
 
 async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> Choice:
     config = server.config
-    low_level = Listener(server.handle, turns=server.fairness.turns)
+    low_level = Listener(server.handle, turns=server.fairness.loop_budget)
     if not aiohttp_internals.ALLOWED:
         log.info(
             'shortcuts were turned off, since they need a tested aiohttp', tested=aiohttp_internals.TESTED_RELEASES
@@ -166,7 +166,7 @@ async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> Choice
     runner = web.ServerRunner(low_level, access_log=None, shutdown_timeout=SHUTDOWN_S)
     await runner.setup()
     host, port = split_address(config.listen)
-    acceptor = ListeningSockets(low_level, tls, server.fairness.turns)
+    acceptor = ListeningSockets(low_level, tls, server.fairness.loop_budget)
     try:
         port = await acceptor.open(server.env.net, host, port, shared=config.permit_port_sharing)
         if config.common_listen:

@@ -287,7 +287,7 @@ STATUS: Mapping[type[BaseException], tuple[int, str]] = {
 }
 
 
-def known(exc: BaseException) -> bool:
+def has_own_status(exc: BaseException) -> bool:
     """Whether the exception, or one that caused it, maps to a Status of its own instead of a generic 500."""
     return _find(exc) is not None
 

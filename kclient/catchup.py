@@ -40,7 +40,7 @@ async def answer_questions(client: Client) -> NoReturn:
     while True:
         await progress.asked.wait()
         progress.asked.clear()
-        revision = progress.wanted
+        revision = progress.target_revision
         lags = await _remaining_lags(client, revision)
         body = {'revision': revision, 'lags': lags[: catchup.LAGS_MAX], 'dependencies': progress.dependencies()}
         try:

@@ -1,10 +1,12 @@
 """Leader election by a Lease object, with fencing.
 
-Theory: candidates never compare clocks of two machines. A candidate takes over once *it* has seen the same record for
-`lease_duration_s`; the leader stops `renew_deadline_s` after the *start* of its last successful renewal, by its own
+Candidates never compare the clocks of two hosts. A candidate takes over once *it* has observed the same record for
+`lease_duration_s`. The leader stops `renew_deadline_s` after the *start* of its last successful renewal, by its own
 monotonic clock. The difference is the safety margin: `lead` is cancelled, and `check` refuses writes, before another
 candidate can have taken over, even if this process was stopped (SIGSTOP) meanwhile.
-Source: client-go tools/leaderelection/leaderelection.go. Differs: `check`; `hindrance`; rejoins instead of exiting.
+
+Source: client-go tools/leaderelection/leaderelection.go. It differs in three ways: `check` fences writes, a leader
+that cannot do its work steps down (`hindrance`), and one that loses the lease campaigns again instead of exiting.
 """
 
 from __future__ import annotations
@@ -29,13 +31,13 @@ from kcore.tasks import causes, start_detached, stop
 log = structlog.get_logger('kclient.election')
 
 JITTER = 0.2
-"""Retries of a candidate are stretched by up to this share, so that candidates do not collide for ever."""
+"""A candidate's retry period is lengthened by up to this fraction, so that candidates do not collide for ever."""
 ABSTAIN_PERIODS = 3
 """For so many retry periods, a leader that has stepped down leaves the lease to the other candidates."""
 FIRST_CONTACT_S = 0.05
-"""The first pause while the API has never answered; it doubles up to the retry period.
+"""The first backoff while the API server has never responded. It doubles up to the retry period.
 
-So a starting cluster does not wait for a candidate that came just before its API server.
+So a starting cluster does not wait for a candidate that started just before its API server.
 """
 
 
@@ -57,43 +59,43 @@ class Timing:
 
 
 class Observer:
-    """What a candidate knows of the lease, and since when by its own monotonic clock. Pure."""
+    """The Lease record that a candidate last observed, and since when by its own monotonic clock. It does no I/O."""
 
     def __init__(self, identity: str, timing: Timing) -> None:
         self._identity = identity
         self._timing = timing
-        self._seen: tuple[str, str] | None = None
-        self._since = 0.0
+        self._observed_record: tuple[str, str] | None = None
+        self._observed_at = 0.0
 
     def observe(self, lease: Obj, now: float) -> None:
-        """Note a Lease as read at `now` (monotonic seconds)."""
+        """Record a Lease that was read at `now`, in monotonic seconds. An unchanged record keeps its earlier time."""
         spec = spec_of(lease)
         record = (str(spec.get('holderIdentity') or ''), str(spec.get('renewTime') or ''))
-        if record != self._seen:
-            self._seen = record
-            self._since = now
+        if record != self._observed_record:
+            self._observed_record = record
+            self._observed_at = now
 
     @property
     def holder(self) -> str:
-        return self._seen[0] if self._seen else ''
+        return self._observed_record[0] if self._observed_record else ''
 
     @property
     def expires_at(self) -> float:
         """The earliest monotonic time at which the lease can be taken from its holder."""
-        return self._since + self._timing.lease_duration_s
+        return self._observed_at + self._timing.lease_duration_s
 
     def may_take(self, lease: Obj, now: float) -> bool:
-        """Whether the lease is free, ours, or unchanged for the whole of its holder's duration."""
+        """Whether the lease is free, ours, or expired: unchanged for longer than its holder's duration and ours."""
         holder = self.holder
         if holder in ('', self._identity):
             return True
         spec = spec_of(lease)
         duration = max(float(spec.get('leaseDurationSeconds') or 0), self._timing.lease_duration_s)
-        return now - self._since > duration
+        return now - self._observed_at > duration
 
 
 def claim(lease: Obj, identity: str, timing: Timing, now: datetime) -> Obj:
-    """Pure: the Lease as `identity` writes it to take or renew it; unknown fields are kept."""
+    """The Lease that `identity` has to write to acquire or renew it. Unknown fields are kept."""
     spec = dict(spec_of(lease))
     stamp = format_micro(now)
     if spec.get('holderIdentity') != identity:
@@ -111,7 +113,7 @@ def claim(lease: Obj, identity: str, timing: Timing, now: datetime) -> Obj:
 
 
 class LeaderElector:
-    """Runs `lead` while this identity holds the lease. Renewals do not wait for the client's other requests."""
+    """Runs `lead` while this identity holds the lease. Renewals do not queue behind the client's other requests."""
 
     def __init__(
         self,
@@ -133,14 +135,16 @@ class LeaderElector:
         self._env = env
         self._observer = Observer(identity, self.timing)
         self._lease: Obj | None = None
+        """The Lease as this elector last wrote it; None if it has to be read before the next write."""
         self._valid_until = float('-inf')
-        self._met = False
+        """The renew deadline, in monotonic seconds. Until then no other candidate can hold the lease."""
+        self._has_reached_api = False
         self.transitions = 0
-        """Times that this elector became leader."""
+        """How often this elector has become the leader."""
         self.is_abstaining = False
         """Whether this elector has just stepped down, and leaves the lease to others."""
         self.may_compete: Callable[[], bool] = lambda: True
-        """Is asked before each further attempt to acquire the lease."""
+        """Is called before each further attempt to acquire the lease. False skips the attempt."""
 
     @property
     def leading(self) -> bool:
@@ -149,42 +153,46 @@ class LeaderElector:
 
     @property
     def holder(self) -> str:
-        """The last holder seen, '' when unknown."""
+        """The identity of the last observed holder; empty if it is unknown."""
         return self._observer.holder
 
     def check(self) -> float:
         """The seconds for which the lease is certainly ours, for `Client.guarded`. Raises Deposed when it is not."""
-        left = self._valid_until - self._env.clock.monotonic()
-        if left <= 0:
+        left_s = self._valid_until - self._env.clock.monotonic()
+        if left_s <= 0:
             raise Deposed(f'{self._identity} does not hold lease {self._namespace}/{self._name} for certain any more')
-        return left
+        return left_s
 
     async def run(self, lead: Callable[[], Awaitable[None]], *, hindrance: Callable[[], str] = lambda: '') -> NoReturn:
-        """Compete, lead, and on loss compete again. An exception of `lead` ends it; cancellation releases the lease.
+        """Acquire the lease, run `lead` while it is held, and campaign again when it is lost.
 
-        Only Deposed does not end it. After a pause of the process, `lead` may meet that before the loss is noticed.
-        hindrance: is called after each renewal. If it returns why `lead` cannot do its work, the leader steps down.
+        Cancellation releases the lease. An exception of `lead` ends the election, unless it is Deposed: after a pause
+        of the process, `lead` may get that from a write before the elector notices the loss.
+
+        hindrance: is called after each renewal, and returns a reason to step down, or '' if `lead` can do its work.
         """
         while True:
-            await self._win()
+            await self._acquire()
             self.transitions += 1
             log.info('leadership gained', object=f'{self._namespace}/{self._name}', identity=self._identity)
-            task = start_detached(f'leading {self._name}', self._work(lead))
+            task = start_detached(f'leading {self._name}', self._lead_until_deposed(lead))
             try:
-                hindered = await self._hold(task, hindrance)
-                self.is_abstaining = bool(hindered)
+                step_down_reason = await self._renew(task, hindrance)
+                self.is_abstaining = bool(step_down_reason)
             finally:
-                # Order matters: nothing of ours acts any more when the lease is given back.
-                await _stopped(task)
+                # In this order, so that `lead` has stopped before another candidate can acquire the lease.
+                await _cancel_and_wait(task)
                 await self._release()
             log.warning('leadership lost', object=f'{self._namespace}/{self._name}', identity=self._identity)
-            if hindered:
-                log.warning('the leader has stepped down', object=f'{self._namespace}/{self._name}', err=hindered)
+            if step_down_reason:
+                log.warning(
+                    'the leader has stepped down', object=f'{self._namespace}/{self._name}', err=step_down_reason
+                )
                 await asyncio.sleep(ABSTAIN_PERIODS * self.timing.retry_period_s)
                 self.is_abstaining = False
 
-    async def _work(self, lead: Callable[[], Awaitable[None]]) -> str:
-        """Run `lead` until it is deposed. Returns the reason as a hindrance, or '' if the lease has run out."""
+    async def _lead_until_deposed(self, lead: Callable[[], Awaitable[None]]) -> str:
+        """Run `lead` until it raises Deposed. Returns that as the reason to step down; '' if the lease has expired."""
         try:
             await lead()
         except Exception as e:
@@ -193,22 +201,22 @@ class LeaderElector:
             return str(causes(e)[0]) if self.leading else ''
         raise RuntimeError(f'the work under lease {self._name} returned')
 
-    async def _win(self) -> None:
+    async def _acquire(self) -> None:
         """Try to acquire the lease until that succeeds."""
-        meeting = Backoff(FIRST_CONTACT_S, self.timing.retry_period_s, self._env.rng, jitter=JITTER)
-        won = await self._try()
+        first_contact = Backoff(FIRST_CONTACT_S, self.timing.retry_period_s, self._env.rng, jitter=JITTER)
+        won = await self._try_acquire_or_renew()
         while not won:
-            usual = self.timing.retry_period_s * (1 + JITTER * self._env.rng.random())
+            retry_s = self.timing.retry_period_s * (1 + JITTER * self._env.rng.random())
             expires_in_s = self._observer.expires_at - self._env.clock.monotonic()
             if expires_in_s > 0:
-                usual = min(usual, expires_in_s)
-            await asyncio.sleep(usual if self._met else meeting.next())
-            won = self.may_compete() and await self._try()
+                retry_s = min(retry_s, expires_in_s)
+            await asyncio.sleep(retry_s if self._has_reached_api else first_contact.next())
+            won = self.may_compete() and await self._try_acquire_or_renew()
 
-    async def _hold(self, task: asyncio.Task[str], hindrance: Callable[[], str]) -> str:
-        """Renew until the deadline passes without success, or until there is a hindrance, which is returned.
+    async def _renew(self, task: asyncio.Task[str], hindrance: Callable[[], str]) -> str:
+        """Renew the lease until the leadership ends. Returns the reason to step down, or '' if the lease was lost.
 
-        If the work ends first, its result counts.
+        If the task of `lead` ends first, this returns its result or raises its exception.
         """
         monotonic = self._env.clock.monotonic
         retry_at = monotonic() + self.timing.retry_period_s
@@ -220,62 +228,66 @@ class LeaderElector:
             try:
                 # A renewal that hangs must not outlive the deadline; one that starts after it must not be tried.
                 async with asyncio.timeout(self._valid_until - monotonic()):
-                    renewed = await self._try()
+                    renewed = await self._try_acquire_or_renew()
             except TimeoutError:
                 break
-            if renewed and (hindered := hindrance()):
-                return hindered
-            if not renewed and self._observer.holder not in ('', self._identity):
+            if renewed and (step_down_reason := hindrance()):
+                return step_down_reason
+            if not renewed and self._observer.holder not in ('', self._identity):  # another candidate has taken it
                 self._valid_until = float('-inf')
         return ''
 
-    async def _try(self) -> bool:
-        """Take or renew once. False when another candidate holds the lease or the API cannot be reached."""
+    async def _try_acquire_or_renew(self) -> bool:
+        """Make one attempt. Returns False if another candidate holds the lease, or the request has failed."""
         try:
-            won = await self._acquire()
+            won = await self._acquire_or_renew()
         except Conflict:
             self._lease = None
-            self._met = True
+            self._has_reached_api = True
             return False
         except ClientError as e:
             self._lease = None
             log.warning('lease could not be renewed', object=f'{self._namespace}/{self._name}', err=str(e))
             return False
-        self._met = True
+        self._has_reached_api = True
         return won
 
-    async def _acquire(self) -> bool:
+    async def _acquire_or_renew(self) -> bool:
+        """Write our claim, conditional on the resourceVersion last seen. Raises Conflict and other client errors."""
         lease = self._lease
         if lease is None:
             try:
                 lease = await self._client.get(LEASES, self._name, self._namespace)
             except NotFound:
-                return await self._create()
+                return await self._create_lease()
             self._observer.observe(lease, self._env.clock.monotonic())
             if not self._observer.may_take(lease, self._env.clock.monotonic()):
                 return False
         began = self._env.clock.monotonic()
-        wanted = claim(lease, self._identity, self.timing, self._env.clock.wall())
-        self._adopt(await self._client.update(LEASES, wanted), began)
+        desired = claim(lease, self._identity, self.timing, self._env.clock.wall())
+        self._record_renewal(await self._client.update(LEASES, desired), began)
         return True
 
-    async def _create(self) -> bool:
+    async def _create_lease(self) -> bool:
         began = self._env.clock.monotonic()
         empty: Obj = {'metadata': {'name': self._name, 'namespace': self._namespace}}
         try:
-            made = await self._client.create(LEASES, claim(empty, self._identity, self.timing, self._env.clock.wall()))
+            created = await self._client.create(
+                LEASES, claim(empty, self._identity, self.timing, self._env.clock.wall())
+            )
         except AlreadyExists:
             return False
-        self._adopt(made, began)
+        self._record_renewal(created, began)
         return True
 
-    def _adopt(self, lease: Obj, began: float) -> None:
+    def _record_renewal(self, lease: Obj, began: float) -> None:
+        """Record a successful write of the lease. The renew deadline counts from `began`, before it was sent."""
         self._lease = lease
         self._observer.observe(lease, began)
         self._valid_until = began + self.timing.renew_deadline_s
 
     async def _release(self) -> None:
-        """Give the lease back so that another need not wait; best effort, within one retry period."""
+        """Release the lease, so that the next leader need not wait. It is tried once, for at most a retry period."""
         lease = self._lease
         held = self.leading
         self._valid_until = float('-inf')
@@ -290,7 +302,7 @@ class LeaderElector:
             log.info('lease could not be released', object=f'{self._namespace}/{self._name}', err=str(e))
 
 
-async def _stopped(task: asyncio.Task[str]) -> None:
-    """Cancel a task and wait for it. If it has raised, `_hold` has reported that already."""
+async def _cancel_and_wait(task: asyncio.Task[str]) -> None:
+    """Cancel a task and wait for it. If it has raised, `_renew` has reported that already."""
     if not task.done():
         await stop(task)

@@ -1,8 +1,9 @@
-"""Informers: one shared, indexed cache per (resource, namespace, selectors), kept in step by a reflector.
+"""Informers: one shared, indexed cache per (resource, namespace, selectors), which a reflector keeps current.
 
-Handlers run synchronously on the event loop right after the store changed; they must be quick (enqueue a key).
-After a relist they receive exactly the differences, deletions included, so a lost watch event is repaired there.
-A long list is applied in steps, so other tasks can see a part of a relist's differences, as in client-go.
+Handlers run synchronously on the event loop right after the store has changed, so they must be quick (enqueue a key).
+After a relist they receive exactly the differences, deletions included, which repairs a lost watch event.
+A long list is applied in steps between which other tasks run (`kcore.steps`). Those tasks can see a part of a
+relist's differences, as in client-go. Unlike client-go's informers, these have no periodic resync.
 """
 
 from __future__ import annotations
@@ -32,12 +33,12 @@ log = structlog.get_logger('kclient.informer')
 
 RELIST_BASE_S = 0.1
 RELIST_CAP_S = 5.0
-"""Longest pause between attempts to reach the API."""
+"""The longest backoff between attempts to reach the API server."""
 INITIAL_EVENTS_S = 60.0
-"""The time limit of a streamed list, after which pages are requested. Some servers never mark the list's end."""
+"""The timeout of a streamed list (WatchList), after which pages are requested. Some servers never mark its end."""
 HEALTHY_S = 1.0
 """How long a watch without events must last to count as successful."""
-OBJECT_ROWS = 32
+OBJECT_STEP_COST = 32
 """The cost of caching or delivering one object, in the unit of `kcore.steps`."""
 UNSHARED_OBJECTS = 100
 """The first objects of a list share no parts with each other. For so few, comparing them costs more than it saves."""
@@ -45,7 +46,7 @@ UNSHARED_OBJECTS = 100
 Handler = Callable[[Obj | None, Obj | None], None]
 """A callback for a change, as (old, new). `old` is None for a new object, and `new` is None for a deleted one."""
 Transform = Callable[[Obj], None]
-"""Changes an object before it is kept, to make it smaller; it must keep name, namespace, uid and resourceVersion."""
+"""Changes an object before it is cached, to make it smaller. It must keep name, namespace, uid and resourceVersion."""
 
 
 def by_owner_uid(obj: Obj) -> Iterable[str]:
@@ -67,7 +68,10 @@ def strip_managed_fields(obj: Obj) -> None:
 
 
 class Informer:
-    """Keeps `store` equal to what the API holds. `run` it in a task; `synced` returns after the first full list."""
+    """A cache of one resource: `store` follows the API server through list and watch.
+
+    Run `run` in a task. `synced` returns after the first complete list.
+    """
 
     def __init__(
         self,
@@ -84,7 +88,7 @@ class Informer:
         self.resource = r
         self.store = Store(indexers or {})
         self._transform = transform
-        self._latest = dict[str, Any]()
+        self._last_object = dict[str, Any]()
         self._metadata_only = metadata_only
         self._client = client
         self._namespace = namespace
@@ -92,10 +96,12 @@ class Informer:
         self._field_selector = field_selector
         self._handlers: list[Handler] = []
         self._staged: dict[str, Obj] | None = None
+        """The objects of the list that is being received, by key; None between lists."""
         self._synced = asyncio.Event()
         self._position = Position(r)
+        """How far the handlers have got, for the catch-up protocol of `kclient.progress`."""
         self.resource_version = ''
-        """Revision of the latest complete list."""
+        """The resourceVersion of the latest complete list."""
         self.is_dropped = False
         """Whether its `InformerSet` has stopped and forgotten it."""
         self.is_unserved = False
@@ -104,17 +110,20 @@ class Informer:
         """The revision up to which the cache has every change of this resource."""
 
     def on_change(self, handler: Handler) -> None:
-        """Call `handler(old, new)` on every change; known objects are delivered at once as new."""
+        """Add a handler, which is called as `handler(old, new)`. The cached objects are delivered at once as new."""
         self._handlers.append(handler)
         for obj in self.store.list():
             _notify((handler,), None, obj)
 
     def on_later_change(self, handler: Handler) -> None:
-        """Like `on_change`, but known objects are not delivered."""
+        """Like `on_change`, but the cached objects are not delivered."""
         self._handlers.append(handler)
 
     def subscribing(self, handler: Handler) -> Steps[None]:
-        """Like `on_change`, but in steps. An object that changes before its turn is delivered as it is then."""
+        """Like `on_change`, but in steps, so that a large cache does not block the event loop.
+
+        An object that changes before it is delivered is delivered once, in its new state.
+        """
         if not self.store:
             self._handlers.append(handler)
             return
@@ -131,54 +140,56 @@ class Informer:
             obj = self.store.get(key)
             if obj is not None:
                 _notify((handler,), None, obj)
-            yield OBJECT_ROWS
+            yield OBJECT_STEP_COST
         self._handlers[position] = handler
 
     @property
     def has_synced(self) -> bool:
+        """Whether the first complete list is in the store."""
         return self._synced.is_set()
 
     async def synced(self) -> None:
+        """Wait until the first complete list is in the store."""
         await self._synced.wait()
 
     async def run(self) -> NoReturn:
-        """List, watch, for ever; failures are retried with pauses of 0.1 s up to 5 s."""
+        """List and watch until cancelled. Failures are retried with a backoff of 0.1 s to 5 s."""
         with self._client.progress.following(self._position):
-            await self._reflect()
+            await self._list_and_watch()
 
-    async def _reflect(self) -> NoReturn:
-        machine = Reflector()
+    async def _list_and_watch(self) -> NoReturn:
+        reflector = Reflector()
         backoff = Backoff(RELIST_BASE_S, RELIST_CAP_S, self._client.env.rng)
         while True:
             began = self._client.env.clock.monotonic()
-            wanted = self._client.progress.wanted
-            progressed = absent = False
+            target_revision = self._client.progress.target_revision
+            progressed = is_unserved = False
             try:
-                progressed = await self._step(machine)
+                progressed = await self._request_once(reflector)
             except ClientError as e:
-                absent = self.resource.optional and isinstance(e, NotFound)
-                if absent:
+                is_unserved = self.resource.optional and isinstance(e, NotFound)
+                if is_unserved:
                     self.apply((Begin(), Commit('')))
-                    self._position.revision = wanted
-                gone = absent or isinstance(e, Expired)
-                machine.feed(Lost(gone=gone))
+                    self._position.revision = target_revision
+                gone = is_unserved or isinstance(e, Expired)
+                reflector.feed(Lost(gone=gone))
                 if not (gone or isinstance(e, TooManyRequests)):
                     self._client.failing_since.setdefault(self.resource, self._client.env.clock.monotonic())
-                say = log.debug if gone else log.warning
-                say('list or watch failed', kind=self.resource.qualified, err=f'{type(e).__name__}: {e}')
-            # A server that ends every call at once without news must not be asked in a tight loop.
+                log_failure = log.debug if gone else log.warning
+                log_failure('list or watch failed', kind=self.resource.qualified, err=f'{type(e).__name__}: {e}')
+            # A server that ends every request at once and without events must not be asked in a tight loop.
             if progressed or self._client.env.clock.monotonic() - began >= HEALTHY_S:
                 backoff.reset()
-            elif absent:
+            elif is_unserved:  # a catch-up request ends the backoff, since the resource may be served by now
                 with contextlib.suppress(TimeoutError):
                     async with routine.timeout(backoff.next()):
-                        await self._client.progress.wants_more_than(wanted)
+                        await self._client.progress.wait_for_target_beyond(target_revision)
             else:
                 await asyncio.sleep(backoff.next())
 
-    async def _step(self, machine: Reflector) -> bool:
+    async def _request_once(self, reflector: Reflector) -> bool:
         """Make the reflector's next request. Returns whether that made progress."""
-        call = machine.next_call()
+        call = reflector.next_call()
         if isinstance(call, List):
             page = await self._client.list(
                 self.resource,
@@ -190,44 +201,47 @@ class Informer:
                 metadata_only=self._metadata_only,
             )
             self._client.failing_since.pop(self.resource, None)
-            await paced(self._applying(machine.feed(page)))
+            await paced(self._apply_in_steps(reflector.feed(page)))
             return True
         try:
-            return await self._follow(machine, call)
+            return await self._watch(reflector, call)
         except (BadRequest, Invalid):
             if not isinstance(call, Stream):
                 raise
-            machine.feed(Refused())
+            reflector.feed(Refused())
             return True
 
-    async def _follow(self, machine: Reflector, call: Stream | Watch) -> bool:
-        """Follow a watch until it ends. Returns whether it delivered anything."""
-        streams = isinstance(call, Stream)
+    async def _watch(self, reflector: Reflector, call: Stream | Watch) -> bool:
+        """Apply a watch's events until it ends. Returns whether it delivered any but an error."""
+        is_streamed_list = isinstance(call, Stream)
         events = self._client.watch(
             self.resource,
             self._namespace,
             resource_version='' if isinstance(call, Stream) else call.resource_version,
             label_selector=self._label_selector,
             field_selector=self._field_selector,
-            initial_events=streams,
+            initial_events=is_streamed_list,
             metadata_only=self._metadata_only,
         )
         progressed = False
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(INITIAL_EVENTS_S if streams else None) as patience, contextlib.aclosing(events):
+            async with (
+                asyncio.timeout(INITIAL_EVENTS_S if is_streamed_list else None) as list_timeout,
+                contextlib.aclosing(events),
+            ):
                 async for event in events:
-                    ops = machine.feed(event)
-                    if machine.in_step and patience.when() is not None:  # the event ends the streamed list
-                        patience.reschedule(None)
-                        await paced(self._applying(ops))
+                    ops = reflector.feed(event)
+                    if reflector.in_step and list_timeout.when() is not None:  # the event ends the streamed list
+                        list_timeout.reschedule(None)
+                        await paced(self._apply_in_steps(ops))
                     else:
                         self.apply(ops)
-                    if event.type == 'BOOKMARK' and machine.in_step:
-                        self._client.progress.note_bookmark(self._position, event.object)
+                    if event.type == 'BOOKMARK' and reflector.in_step:
+                        self._client.progress.record_bookmark(self._position, event.object)
                     progressed = progressed or event.type != 'ERROR'
                     if event.type == 'ERROR':
                         break
-        machine.feed(Lost())
+        reflector.feed(Lost())
         return progressed
 
     def apply(self, ops: Iterable[StoreOp]) -> None:
@@ -236,61 +250,66 @@ class Informer:
             match op:
                 case Put(object=obj):
                     key = key_of(obj)
-                    obj = self._condensed(key, obj)
+                    obj = self._transform_and_share(key, obj)
                     if self._staged is not None:
                         self._staged[key] = obj
                     else:
                         self._put(key, obj)
-                        self._see(obj['metadata'].get('resourceVersion'))
+                        self._advance_seen_revision(obj['metadata'].get('resourceVersion'))
                 case Begin():
                     self._staged = {}
                 case Delete(object=obj) if self._staged is not None:
                     self._staged.pop(key_of(obj), None)
                 case Delete(object=obj):
                     self._remove(key_of(obj))
-                    self._see(obj['metadata'].get('resourceVersion'))
+                    self._advance_seen_revision(obj['metadata'].get('resourceVersion'))
                 case Commit(resource_version=rv):
-                    at_once(self._commit(rv))
+                    at_once(self._commit_list(rv))
 
-    def _applying(self, ops: Iterable[StoreOp]) -> Steps[None]:
+    def _apply_in_steps(self, ops: Iterable[StoreOp]) -> Steps[None]:
         """Like `apply`, but in steps."""
         for op in ops:
             if isinstance(op, Commit):
-                yield from self._commit(op.resource_version)
+                yield from self._commit_list(op.resource_version)
             else:
                 self.apply((op,))
-                yield OBJECT_ROWS
+                yield OBJECT_STEP_COST
 
-    def _condensed(self, key: str, obj: Obj) -> Obj:
-        """Transform an object, and share its equal parts with its last version, or else with the object before it."""
+    def _transform_and_share(self, key: str, obj: Obj) -> Obj:
+        """Transform an object, and save memory by sharing its equal parts with another.
+
+        That is its cached version, or else the object that was received before it.
+        """
         if self._transform is not None:
             self._transform(obj)
         known = self.store.get(key)
         if known is None and self._staged is not None and len(self._staged) < UNSHARED_OBJECTS:
-            self._latest = obj
+            self._last_object = obj
         else:
-            self._latest = share(obj, known if known is not None else self._latest)
-        return self._latest
+            self._last_object = share(obj, known if known is not None else self._last_object)
+        return self._last_object
 
-    def _commit(self, resource_version: str) -> Steps[None]:
+    def _commit_list(self, resource_version: str) -> Steps[None]:
+        """Replace the store's content with the staged list, and call the handlers with the differences."""
         staged = self._staged or {}
         self._staged = None
         self.is_unserved = not resource_version
         for key in sorted(self.store.keys() - staged.keys()):
             self._remove(key)
-            yield OBJECT_ROWS
+            yield OBJECT_STEP_COST
         for key, obj in staged.items():
             self._put(key, obj)
-            yield OBJECT_ROWS
+            yield OBJECT_STEP_COST
         self.resource_version = resource_version
-        self._see(resource_version)
+        self._advance_seen_revision(resource_version)
         self._synced.set()
 
-    def _see(self, revision: str | None) -> None:
+    def _advance_seen_revision(self, revision: str | None) -> None:
         if revision and revision.isdigit():
             self.seen_revision = max(self.seen_revision, int(revision))
 
     def _put(self, key: str, obj: Obj) -> None:
+        """Add or update an object in the store and call the handlers, unless its resourceVersion is the cached one."""
         known = self.store.get(key)
         if known is not None:
             before = known['metadata']
@@ -317,7 +336,7 @@ def _notify(handlers: Iterable[Handler], old: Obj | None, new: Obj | None) -> No
 
 
 class InformerSet:
-    """Shared informers: asking twice for the same (resource, namespace, selectors) gives the same one.
+    """Shared informers, like client-go's SharedInformerFactory: one for each (resource, namespace, selectors).
 
     `transform` applies to all of them.
     """
@@ -339,7 +358,7 @@ class InformerSet:
         indexers: Mapping[str, IndexFn] | None = None,
         metadata_only: bool = False,
     ) -> Informer:
-        """An informer; it runs from `start` on, or at once when the set was started already.
+        """Get or create a shared informer. It runs from `start` on, or at once if the set has been started.
 
         metadata_only: its objects may be without spec and status (PartialObjectMetadata). An existing informer of whole
         objects is reused.
@@ -359,16 +378,16 @@ class InformerSet:
             )
             self._informers[identity] = informer
             if self._group is not None:
-                self._run(self._group, informer)
+                self._start_informer(self._group, informer)
         for name, fn in (indexers or {}).items():
             informer.store.add_indexer(name, fn)
         return informer
 
     def start(self, group: asyncio.TaskGroup) -> None:
-        """Run every informer as a restarting task of `group`."""
+        """Run every informer as a task of `group`, which is restarted if it crashes."""
         self._group = group
         for informer in self._informers.values():
-            self._run(group, informer)
+            self._start_informer(group, informer)
 
     async def synced(self) -> None:
         """Wait until all informers so far have listed once, except those of optional resources."""
@@ -379,7 +398,7 @@ class InformerSet:
     def __iter__(self) -> Iterator[Informer]:
         return iter([*self._informers.values()])
 
-    def _run(self, group: asyncio.TaskGroup, informer: Informer) -> None:
+    def _start_informer(self, group: asyncio.TaskGroup, informer: Informer) -> None:
         name = f'informer {informer.resource.qualified}'
         self._tasks[informer] = start_restarting(group, name, informer.run, self._client.env)
 

@@ -50,7 +50,7 @@ class Progress:
 
     def __init__(self, component: str = '') -> None:
         self.component = component
-        self.wanted = 0
+        self.target_revision = 0
         """The revision that the latest catch-up question asks about."""
         self.asked = asyncio.Event()
         """Set while a catch-up question of an API server is unanswered."""
@@ -85,7 +85,7 @@ class Progress:
         finally:
             self._positions.discard(position)
 
-    def note_bookmark(self, position: Position, bookmark: Obj) -> None:
+    def record_bookmark(self, position: Position, bookmark: Obj) -> None:
         """Move an informer's position to a bookmark, and take the bookmark's question if it is new."""
         version = str(bookmark['metadata']['resourceVersion'])
         if version.isdecimal():
@@ -94,14 +94,14 @@ class Progress:
         revision = question.partition('/')[2]
         if revision.isdecimal() and question not in self._questions:
             self._questions.append(question)
-            self.wanted = int(revision)
+            self.target_revision = int(revision)
             self.asked.set()
             self._next_question.set()
             self._next_question = asyncio.Event()
 
-    async def wants_more_than(self, revision: int) -> None:
+    async def wait_for_target_beyond(self, revision: int) -> None:
         """Wait until an API server asks the component to catch up beyond `revision`."""
-        while self.wanted <= revision:
+        while self.target_revision <= revision:
             await self._next_question.wait()
 
     def lags(self, revision: int) -> list[str]:

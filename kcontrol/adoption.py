@@ -9,7 +9,7 @@ from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, deleting, finalizers_of, owner_ref
 
 
-async def carry_out(
+async def adopt_and_release(
     c: Ctx, claim: Claim, owner: Obj, owner_resource: Resource, resource: Resource, *, finalizer: str = ''
 ) -> list[Obj]:
     """Write adoptions and releases. Returns all that `owner` has now, adopted objects as the server returned them.

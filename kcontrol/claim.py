@@ -1,6 +1,6 @@
 """Which dependents a controller counts as its own: adopt matching orphans, release those that match no more.
 
-Pure; `adoption.carry_out` does the writing. Source: pkg/controller/controller_ref_manager.go.
+Pure; `adoption.adopt_and_release` does the writing. Source: pkg/controller/controller_ref_manager.go.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 from kclient.confirm import confirm_spec
 from kclient.errors import AlreadyExists, NotFound
-from kcontrol.adoption import carry_out
+from kcontrol.adoption import adopt_and_release
 from kcontrol.claim import plan_claim
 from kcontrol.controller import Ctx
 from kcontrol.kinds import CONTROLLERREVISIONS
@@ -21,7 +21,7 @@ async def sync_revisions(c: Ctx, owner: Obj, resource: Resource) -> tuple[list[O
     Returns None if the name was taken and the pass must start over.
     """
     candidates = [*c.owned(CONTROLLERREVISIONS, owner), *c.orphans(CONTROLLERREVISIONS, namespace_of(owner))]
-    held = await carry_out(c, plan_claim(owner, candidates), owner, resource, CONTROLLERREVISIONS)
+    held = await adopt_and_release(c, plan_claim(owner, candidates), owner, resource, CONTROLLERREVISIONS)
     found = equal_to(owner, held)
     number = next_number(held)
     if found is None:

@@ -38,7 +38,7 @@ class Words:
 PLAIN = Words()
 
 
-class Failed(Exception):
+class PodWritesFailed(Exception):
     """Some pod writes failed.
 
     `reason` is that of the owner's ReplicaFailure condition, and `done` counts the successes.
@@ -52,7 +52,7 @@ class Failed(Exception):
 
 
 async def create_pods(c: Ctx, owner: Obj, pods: Sequence[Obj], words: Words = PLAIN) -> list[Obj]:
-    """Create pods in growing batches (slow start). Raises Failed after the batch in which a creation failed."""
+    """Create pods in growing batches (slow start). Raises PodWritesFailed after the first batch with a failure."""
     made: list[Obj] = []
 
     async def create(pod: Obj) -> None:
@@ -68,7 +68,7 @@ async def create_pods(c: Ctx, owner: Obj, pods: Sequence[Obj], words: Words = PL
             # A namespace that goes away takes the owner with it: nothing to report, nothing to retry.
             if all(e.has_cause('NamespaceTerminating') for e in errors):
                 return made
-            raise Failed('FailedCreate', errors[0], len(made))
+            raise PodWritesFailed('FailedCreate', errors[0], len(made))
         size = min(size * 2, PARALLEL_MAX)
     return made
 
@@ -92,7 +92,7 @@ async def delete_pods(
     """Delete pods of an owner of the kind `resource`, unless the pod or the owner's spec has changed meanwhile.
 
     is_final: the caller has already confirmed the deletions and acted on them, so they are made in any case.
-    Raises Conflict if the owner has changed, and Failed when a deletion failed.
+    Raises Conflict if the owner has changed, and PodWritesFailed when a deletion failed.
     """
     if pods and not is_final:
         await confirm_spec(c.client, resource, owner)
@@ -101,7 +101,7 @@ async def delete_pods(
         batch = pods[at : at + PARALLEL_MAX]
         errors += await _all([partial(_delete, c, owner, pod, words, conditional=not is_final) for pod in batch])
     if errors:
-        raise Failed('FailedDelete', errors[0])
+        raise PodWritesFailed('FailedDelete', errors[0])
 
 
 async def _delete(c: Ctx, owner: Obj, pod: Obj, words: Words, *, conditional: bool) -> None:

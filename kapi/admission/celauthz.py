@@ -36,7 +36,7 @@ class Decisions:
     def names(self) -> dict[str, Check]:
         """The `authorizer` variables for expressions."""
         a = self._a
-        r = self._a.asked.resource
+        r = self._a.request_kind.resource
         own = ResourceCheck(
             self._decide,
             group=r.group,

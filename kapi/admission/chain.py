@@ -30,14 +30,16 @@ log = structlog.get_logger('kapi.admission')
 Operation = Literal['CREATE', 'UPDATE', 'DELETE', 'CONNECT']
 OPERATIONS: tuple[Operation, ...] = ('CREATE', 'UPDATE', 'DELETE', 'CONNECT')
 Phase = Literal['mutate', 'validate']
-Concern = Literal['always', 'if configured', 'never']
-Effect = Literal['none', 'refusal', 'change']
-_CONTROL = re.compile('[\x00-\x1f\x7f-\x9f]')
+Handling = Literal['always', 'if configured', 'never']
+"""When a plugin is called. 'if configured' means only while the cluster has an object of its `configuration`."""
+MutationEffect = Literal['none', 'refusal', 'change']
+"""The most that mutating admission may do to an update: nothing, refuse it, or change its object."""
+_CONTROL_CHARACTER = re.compile('[\x00-\x1f\x7f-\x9f]')
 
 
 @dataclass(slots=True)
 class Attributes:
-    """One write as admission sees it. `obj` may be changed in place by `mutate`; None for a deletion."""
+    """One write as admission sees it. `mutate` may change `obj` in place. For a deletion, `obj` is None."""
 
     operation: Operation
     kind: Kind
@@ -47,23 +49,23 @@ class Attributes:
     old: Obj | None
     user: User
     subresource: str = ''
-    shown: Resource | None = None
+    subresource_type: Resource | None = None
     """The type of the request's body, if that differs from `kind`: a Scale or an Eviction."""
-    requested: Kind | None = None
-    """The version that the client used, if `kind` is another version of the same resource."""
+    converted_from: Kind | None = None
+    """The kind that the client used, if `kind` is another version of the same resource."""
     dry_run: bool = False
     request_options: WriteOptions | DeleteOptions | None = None
     warnings: list[str] = field(default_factory=list)
     annotations: dict[str, str] = field(default_factory=dict)
     """Annotations for the audit log."""
-    undo: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
+    rollbacks: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
     """Callbacks that run if the write fails after admission, for example to release a quota reservation."""
     needs_defaults: bool = False
     """Whether a plugin may have added fields that are not yet defaulted or normalised."""
-    sent_name: str | None = None
+    request_name: str | None = None
     """The name in the request, if it may differ from the object's. A deletecollection and a generateName send none."""
     reinvocation: Reinvocation | None = None
-    """It is set once a mutating webhook or policy has matched the write."""
+    """The state of reinvocation. It is set once a mutating webhook or policy has matched the write."""
     is_patched: bool = False
     """Whether a webhook or policy has patched the object."""
     named_in_url: bool = True
@@ -76,21 +78,21 @@ class Attributes:
 
     @property
     def review_name(self) -> str:
-        """The name that admission decides by. A create without one gets the object's, once that has one."""
-        if self.sent_name is None or (not self.sent_name and self.operation == 'CREATE'):
+        """The name in an AdmissionReview. A create without one gets the object's, once that has one."""
+        if self.request_name is None or (not self.request_name and self.operation == 'CREATE'):
             return self.name
-        return self.sent_name
+        return self.request_name
 
     @property
     def review_namespace(self) -> str:
-        """The namespace that webhooks and policies get. That of a Namespace is its name in the request."""
+        """The namespace in an AdmissionReview. That of a Namespace is its name in the request."""
         if not self.is_for('', 'namespaces', self.subresource):
             return self.namespace
-        return self.name if self.sent_name is None else self.sent_name
+        return self.name if self.request_name is None else self.request_name
 
     def warn(self, text: str) -> None:
         """Add the warning of a webhook or policy, unless it has a character that a header cannot carry."""
-        if not _CONTROL.search(text):
+        if not _CONTROL_CHARACTER.search(text):
             self.warnings.append(text)
 
     def annotate(self, key: str, value: str) -> None:
@@ -98,12 +100,12 @@ class Attributes:
         if not names.label_key(key):
             self.annotations.setdefault(key, value)
 
-    async def failed(self) -> None:
-        """Run the `undo` callbacks, because the write has failed."""
-        while self.undo:
-            undo = self.undo.pop()
+    async def roll_back(self) -> None:
+        """Run the `rollbacks` in reverse order, because the write has failed."""
+        while self.rollbacks:
+            rollback = self.rollbacks.pop()
             try:
-                await undo()
+                await rollback()
             except StorageError as e:
                 log.warning('a reservation was not given back; it ends by itself', err=str(e), name=self.name)
 
@@ -113,14 +115,14 @@ class Attributes:
         return admission_options(self.operation, self.request_options) if self.request_options else {}
 
     @property
-    def body(self) -> Resource:
+    def object_type(self) -> Resource:
         """The group, version and kind of `obj`."""
-        return self.shown or self.kind.resource
+        return self.subresource_type or self.kind.resource
 
     @property
-    def asked(self) -> Kind:
-        """The kind that the request's URL names."""
-        return self.requested or self.kind
+    def request_kind(self) -> Kind:
+        """The kind that the request's URL names, as `requestKind` in an AdmissionReview."""
+        return self.converted_from or self.kind
 
     def forbidden(self, why: str, **details: Any) -> Forbidden:
         """The 403 error for this write. An object that has no name yet is called by its `generateName`."""
@@ -128,6 +130,7 @@ class Attributes:
         return Forbidden.on(self.kind.resource, name, why, **details)
 
     def is_for(self, group: str, plural: str, subresource: str = '') -> bool:
+        """Whether the write is to exactly this resource and subresource."""
         r = self.kind.resource
         return r.plural == plural and r.group == group and self.subresource == subresource
 
@@ -137,29 +140,29 @@ class Plugin:
 
     name: str
     gate = ''
-    """The plugin runs only while this gate is open."""
+    """The plugin runs only while this feature gate is enabled."""
     operations: frozenset[Operation]
-    about: frozenset[tuple[str, str]] | None = None
+    resources: frozenset[tuple[str, str]] | None = None
     """The group and plural of each resource that the plugin handles; None for all."""
     subresources: frozenset[str] | None = None
     """The subresources that the plugin handles, where '' is the resource itself; None for all."""
     configuration: ResourceCache | None = None
-    """The objects that configure the plugin. It is not called while the cluster has none."""
+    """The objects that configure the plugin, such as LimitRanges. It is not called while the cluster has none."""
     keeps_defaults = False
     """True if the fields that `mutate` adds need no defaulting."""
     mutates_last = False
     """True if `mutate` does the work of upstream's registry, and so must follow all webhooks and policies."""
 
-    def concerns(self, phase: Phase, a: Attributes) -> Concern:
-        """Whether the plugin takes part in this phase of a write.
+    def handles(self, phase: Phase, a: Attributes) -> Handling:
+        """Whether the plugin is called in this phase of a write.
 
-        The answer is cached by operation, resource and subresource, so it may depend on nothing else.
+        The result is cached by operation, resource and subresource, so it may depend on nothing else.
         """
         r = a.kind.resource
         if (
             getattr(type(self), phase) is getattr(Plugin, phase)
             or a.operation not in self.operations
-            or (self.about is not None and (r.group, r.plural) not in self.about)
+            or (self.resources is not None and (r.group, r.plural) not in self.resources)
             or (self.subresources is not None and a.subresource not in self.subresources)
         ):
             return 'never'
@@ -170,7 +173,10 @@ class Plugin:
         return True
 
     def may_refuse(self, a: Attributes) -> bool:
-        """Whether `mutate` must see this update although it changes nothing. The object may then lack its defaults."""
+        """Whether `mutate` may refuse this update, and so must be called although it changes nothing.
+
+        The object may then lack its defaults.
+        """
         return False
 
     async def mutate(self, a: Attributes) -> None:
@@ -180,8 +186,8 @@ class Plugin:
         """Raise an error to refuse the write. This never changes `a.obj`."""
 
 
-class Reviewer(Plugin):
-    """The base class of the plugins that run webhooks or policies."""
+class DynamicPlugin(Plugin):
+    """The base class of dynamic admission: the plugins that run webhooks or admission policies."""
 
     keeps_defaults = True  # `mutation.adopt` fills them in after each patch
 
@@ -194,7 +200,10 @@ class Reviewer(Plugin):
 
 
 async def look_up(cache: Cache, key: str) -> Obj | None:
-    """Find a stored object, even one that another API server created a moment ago."""
+    """Get an object from the watch cache, even one that another API server created a moment ago.
+
+    Only a miss waits for the cache to catch up with the store.
+    """
     entry = cache.peek(key)
     if entry is None:
         await cache.fresh()
@@ -202,8 +211,8 @@ async def look_up(cache: Cache, key: str) -> Obj | None:
     return entry.obj if entry is not None else None
 
 
-Steps = list[tuple[Plugin, ResourceCache | None]]
-"""Plugins in order, each with the resource whose absence skips it."""
+PluginCalls = list[tuple[Plugin, ResourceCache | None]]
+"""Plugins in order, each with the configuration without which it is skipped; None if it is always called."""
 
 
 class Chain:
@@ -211,35 +220,36 @@ class Chain:
 
     def __init__(self, plugins: Sequence[Plugin]) -> None:
         self._plugins = plugins
-        self._reviewers = [(p, p.configuration) for p in plugins if isinstance(p, Reviewer)]
-        self._known = Memo[tuple[str, ...], Steps]()
+        self._dynamic_plugins = [(p, p.configuration) for p in plugins if isinstance(p, DynamicPlugin)]
+        self._cached_calls = Memo[tuple[str, ...], PluginCalls]()
 
-    def _steps(self, phase: Phase, a: Attributes) -> Steps:
+    def _calls(self, phase: Phase, a: Attributes) -> PluginCalls:
+        """The plugins that handle this phase of a write, in the order in which they are called."""
         r = a.kind.resource
         key = phase, a.operation, r.group, r.plural, a.subresource
-        steps = self._known.get(key)
-        if steps is None:
-            steps = self._known.keep(key, [])
+        calls = self._cached_calls.get(key)
+        if calls is None:
+            calls = self._cached_calls.keep(key, [])
             for plugin in self._plugins:
-                concern = plugin.concerns(phase, a)
-                if concern != 'never':
-                    steps.append((plugin, None if concern == 'always' else plugin.configuration))
+                handling = plugin.handles(phase, a)
+                if handling != 'never':
+                    calls.append((plugin, None if handling == 'always' else plugin.configuration))
             if phase == 'mutate':
-                steps.sort(key=lambda step: step[0].mutates_last)
-        return steps
+                calls.sort(key=lambda call: call[0].mutates_last)
+        return calls
 
-    def is_reviewed(self, a: Attributes) -> bool:
+    def matches_dynamic_plugin(self, a: Attributes) -> bool:
         """Whether a webhook or policy may see the write. If not, steps that only they could notice are left out."""
-        for plugin, needed in self._reviewers:  # noqa: SIM110 — every deletion and binding would pay for a generator
-            if (needed is None or needed.entries) and plugin.matches(a):
+        for plugin, configuration in self._dynamic_plugins:  # every deletion and binding would pay for a generator
+            if (configuration is None or configuration.entries) and plugin.matches(a):
                 return True
         return False
 
-    def effect(self, a: Attributes) -> Effect:
+    def mutation_effect(self, a: Attributes) -> MutationEffect:
         """The most that `mutate` may do to an update."""
-        effect: Effect = 'none'
-        for plugin, needed in self._steps('mutate', a):  # a generator would cost 1 % of a patch
-            if needed is None or needed.entries:
+        effect: MutationEffect = 'none'
+        for plugin, configuration in self._calls('mutate', a):  # a generator would cost 1 % of a patch
+            if configuration is None or configuration.entries:
                 if plugin.may_change(a):
                     return 'change'
                 if plugin.may_refuse(a):
@@ -247,8 +257,9 @@ class Chain:
         return effect
 
     async def mutate(self, a: Attributes) -> None:
-        for plugin, needed in self._steps('mutate', a):
-            if needed is None or needed.entries:
+        """Run the mutating plugins, and once more if a webhook or policy has caused a reinvocation."""
+        for plugin, configuration in self._calls('mutate', a):
+            if configuration is None or configuration.entries:
                 await plugin.mutate(a)
                 if not plugin.keeps_defaults:
                     a.needs_defaults = True
@@ -257,10 +268,11 @@ class Chain:
             await self.mutate(a)
 
     async def validate(self, a: Attributes) -> None:
+        """Run the validating plugins. If one raises, roll back what earlier ones have reserved."""
         try:
-            for plugin, needed in self._steps('validate', a):
-                if needed is None or needed.entries:
+            for plugin, configuration in self._calls('validate', a):
+                if configuration is None or configuration.entries:
                     await plugin.validate(a)
         except BaseException:
-            await a.failed()
+            await a.roll_back()
             raise

@@ -89,11 +89,11 @@ class WriteMatcher:
         The request's own version is preferred to the first equivalent one that a rule names.
         """
         rules = rules or ()
-        if any(_rule_matches(rule, a, a.asked.resource) for rule in rules):
-            return a.asked
+        if any(_rule_matches(rule, a, a.request_kind.resource) for rule in rules):
+            return a.request_kind
         if policy == 'Exact':
             return None
-        others = self._equivalents(a.asked)
+        others = self._equivalents(a.request_kind)
         return next((kind for rule in rules for kind in others if _rule_matches(rule, a, kind.resource)), None)
 
     def namespace(self, name: str) -> Obj | None:
@@ -121,7 +121,7 @@ class WriteMatcher:
         Returns None if it does not match. An absent constraint matches everything.
         """
         if match is None:
-            return a.asked
+            return a.request_kind
         policy = match.get('matchPolicy')
         try:
             if not self.selected(a, match):
@@ -131,7 +131,7 @@ class WriteMatcher:
         if self.chosen(match.get('excludeResourceRules'), a, policy):
             return None
         rules = match.get('resourceRules')
-        return self.chosen(rules, a, policy) if rules else a.asked
+        return self.chosen(rules, a, policy) if rules else a.request_kind
 
 
 def _object(a: Attributes, selector: Obj | None) -> bool:
@@ -149,12 +149,12 @@ def cel_request(a: Attributes) -> Obj:
     Empty texts are absent, as from Go.
     """
     r = a.kind.resource
-    asked = a.asked.resource
+    asked = a.request_kind.resource
     request = {
-        'kind': _kind(a.body),
+        'kind': _kind(a.object_type),
         'resource': _resource_of(r),
         'subResource': a.subresource,
-        'requestKind': _kind(a.shown or asked),
+        'requestKind': _kind(a.subresource_type or asked),
         'requestResource': _resource_of(asked),
         'requestSubResource': a.subresource,
         'name': a.review_name,
@@ -172,7 +172,7 @@ def condition_names(a: Attributes) -> Obj:
     return {
         'object': a.obj,
         'oldObject': a.old,
-        'request': cel_request(a) | {'resource': _resource_of(a.asked.resource)},
+        'request': cel_request(a) | {'resource': _resource_of(a.request_kind.resource)},
     }
 
 

@@ -44,7 +44,7 @@ def begin(a: Attributes) -> Reinvocation:
     """
     if a.reinvocation is None:
         a.reinvocation = Reinvocation()
-        if a.obj is not None and a.shown is None:
+        if a.obj is not None and a.subresource_type is None:
             a.kind.strategy.default_status(a.obj)
             normalise(a.kind, a.obj, a.old)
     return a.reinvocation
@@ -55,17 +55,17 @@ def decoded(seen: Attributes, patched: Obj, conform: Conform, validation: Valida
     try:
         as_object(patched)
         if seen.kind.edition:
-            return _custom(seen.body, patched, conform)
+            return _custom(seen.object_type, patched, conform)
         _check_type(seen, patched)
         if seen.operation == 'CONNECT':
             return _options(_OPTIONS[seen.subresource], patched, validation)
-        return conform(seen.body, patched, validation)[0]
+        return conform(seen.object_type, patched, validation)[0]
     except gostruct.Mismatch as e:
-        raise InternalError(f'cannot decode the {seen.body.kind}: {e}') from None
+        raise InternalError(f'cannot decode the {seen.object_type.kind}: {e}') from None
     except DecodeError as e:
         raise InternalError(f"couldn't get version/kind; {e}") from None
     except BadRequest as e:
-        raise InternalError(str(e).rpartition(f'cannot be handled as a {seen.body.kind}: ')[2]) from None
+        raise InternalError(str(e).rpartition(f'cannot be handled as a {seen.object_type.kind}: ')[2]) from None
 
 
 async def adopt(a: Attributes, seen: Attributes, obj: Obj) -> None:
@@ -75,7 +75,7 @@ async def adopt(a: Attributes, seen: Attributes, obj: Obj) -> None:
     seen.obj.clear()
     seen.obj.update(obj)
     a.is_patched = begin(a).is_unconverted = True
-    if a.shown is not None:
+    if a.subresource_type is not None:
         return
     if seen is a or a.kind.edition:
         seen.kind.strategy.default_patched(seen.obj)
@@ -98,15 +98,15 @@ def end(a: Attributes, plugin: str, conform: Conform) -> None:
 
 
 def _convert(a: Attributes, obj: Obj, conform: Conform) -> None:
-    if a.kind.edition and a.shown is None:
+    if a.kind.edition and a.subresource_type is None:
         check_version(obj, a.kind)
         return
     _check_type(a, obj)
-    obj.update(apiVersion=a.body.api_version, kind=a.body.kind)
-    if a.shown is None:
+    obj.update(apiVersion=a.object_type.api_version, kind=a.object_type.kind)
+    if a.subresource_type is None:
         a.kind.strategy.default(obj)
     elif a.kind.edition:
-        conform(a.body, obj, 'Ignore')  # it prunes the Scale in place
+        conform(a.object_type, obj, 'Ignore')  # it prunes the Scale in place
 
 
 def is_changed(a: Attributes, seen: Attributes, obj: Obj) -> bool:
@@ -133,7 +133,7 @@ def _options(types: Obj, obj: Obj, validation: Validation) -> Obj:
 
 def _check_type(seen: Attributes, obj: Obj) -> None:
     """Raise InternalError if a patched built-in object names a type that cannot be converted to its own."""
-    r = seen.body
+    r = seen.object_type
     api_version = obj.get('apiVersion') or r.api_version
     kind = obj.get('kind') or r.kind
     if (api_version, kind) != (r.api_version, r.kind):

@@ -191,4 +191,4 @@ def refusal(a: Attributes, messages: list[str]) -> Forbidden:
     """The error from which the denials of policies are made. It has a cause for each message."""
     metadata = (a.obj or {}).get('metadata') or {}
     name = a.review_name or metadata.get('name') or metadata.get('generateName') or 'Unknown'
-    return Forbidden.on(a.asked.resource, name, messages[0], causes=[{'message': text} for text in messages])
+    return Forbidden.on(a.request_kind.resource, name, messages[0], causes=[{'message': text} for text in messages])

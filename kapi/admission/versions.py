@@ -22,11 +22,11 @@ async def seen_as(a: Attributes, kind: Kind) -> Attributes:
     """
     if _version(kind) == _version(a.kind):
         return a
-    if a.shown is not None:  # a Scale, an Eviction: its type has no other version
-        return replace(a, kind=kind, requested=a.asked)
+    if a.subresource_type is not None:  # a Scale, an Eviction: its type has no other version
+        return replace(a, kind=kind, converted_from=a.request_kind)
     obj = await _converted(a.obj, a.kind, kind)
     old = await _converted(a.old, a.kind, kind)
-    return replace(a, kind=kind, requested=a.asked, obj=obj, old=old)
+    return replace(a, kind=kind, converted_from=a.request_kind, obj=obj, old=old)
 
 
 async def take_over(a: Attributes, seen: Attributes) -> None:

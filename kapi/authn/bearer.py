@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Sequence
 
-from kapi.authn.identity import BadToken, Identified, TokenAuthenticator
+from kapi.authn.identity import BadToken, TokenAuthenticator, TokenInfo
 from kapi.authn.jws import from_base64url
 from kcore.env import Clock
 from kcore.network.served_request import HttpRequest
@@ -25,11 +25,11 @@ class TokenUnion:
     def __init__(self, authenticators: Sequence[TokenAuthenticator]) -> None:
         self._authenticators = tuple(authenticators)
 
-    async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
+    async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenInfo | None:
         errors = []
         for authenticator in self._authenticators:
             try:
-                found = await authenticator.identify(token, audiences)
+                found = await authenticator.authenticate_token(token, audiences)
             except BadToken as e:
                 errors.append(str(e))
                 continue
@@ -48,15 +48,15 @@ class TokenCache:
         self._clock = clock
         self._accepted_s = accepted_s
         self._unknown_s = unknown_s
-        self._results: dict[bytes, tuple[float, Identified | None]] = {}
+        self._results: dict[bytes, tuple[float, TokenInfo | None]] = {}
         """Each result with its expiry. The keys are hashes, so that no token outlasts its request in memory."""
 
-    async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
+    async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenInfo | None:
         key = hashlib.sha256(repr((token, *audiences)).encode()).digest()
         cached = self._results.get(key)
         if cached is not None and cached[0] > self._clock.monotonic():
             return cached[1]
-        found = await self._inner.identify(token, audiences)
+        found = await self._inner.authenticate_token(token, audiences)
         self._results.pop(key, None)
         ttl_s = self._unknown_s if found is None else self._accepted_s
         if ttl_s:

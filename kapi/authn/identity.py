@@ -12,7 +12,7 @@ class BadToken(Exception):
     """An authenticator recognises a token as invalid. The text is for the log and for TokenReview."""
 
 
-class Identified(NamedTuple):
+class TokenInfo(NamedTuple):
     """The user of a token, and those of the requested audiences for which it is valid."""
 
     user: User
@@ -23,7 +23,7 @@ class Identified(NamedTuple):
 
 
 class TokenAuthenticator(Protocol):
-    async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
+    async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenInfo | None:
         """The token's user; None if this authenticator does not recognise the token. Raises BadToken."""
 
 
@@ -41,10 +41,10 @@ class ForApiAudiences:
         self._source = source
         self._api_audiences = api_audiences
 
-    async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
+    async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenInfo | None:
         shared = intersection(audiences, self._api_audiences)
         user = await self._source.user_of(token) if shared else None
-        return None if user is None else Identified(user, shared)
+        return None if user is None else TokenInfo(user, shared)
 
 
 def intersection(audiences: Iterable[str], others: Iterable[str]) -> tuple[str, ...]:

@@ -13,7 +13,7 @@ import structlog
 
 from kapi.authn.bearer import header_token, websocket_token
 from kapi.authn.configuration import Anonymous
-from kapi.authn.identity import BadToken, Identified, TokenAuthenticator
+from kapi.authn.identity import BadToken, TokenAuthenticator, TokenInfo
 from kapi.authn.user import ANONYMOUS, User
 from kapi.authn.x509 import Certificates
 from kapi.errors import Unauthorized
@@ -24,7 +24,7 @@ log = structlog.get_logger('kapi.authn')
 INVALID_TOKEN = 'invalid bearer token'  # noqa: S105 — a message
 
 
-class Incoming(Protocol):
+class AuthnRequest(Protocol):
     """A request, with the warnings for its response and the annotations for its audit event."""
 
     raw: HttpRequest
@@ -34,6 +34,8 @@ class Incoming(Protocol):
 
 
 class Authenticators:
+    """The union authenticator: it tries the client certificate, then the bearer tokens, then anonymous access."""
+
     def __init__(
         self, certificates: Certificates, tokens: TokenAuthenticator, audiences: Sequence[str], anonymous: Anonymous
     ) -> None:
@@ -42,8 +44,8 @@ class Authenticators:
         self._audiences = audiences
         self._anonymous = anonymous
 
-    async def authenticate(self, request: Incoming) -> User:
-        """The request's user. Raises Unauthorized."""
+    async def authenticate(self, request: AuthnRequest) -> User:
+        """The request's user. A token's warnings and audit annotations are added to `request`. Raises Unauthorized."""
         has_failed = False
         try:
             user = self._certificates.user_of(request.raw)
@@ -51,11 +53,11 @@ class Authenticators:
                 return user
         except Unauthorized:
             has_failed = True
-        for find_token in (_from_header, _from_subprotocol):
+        for find_token in (_token_from_header, _token_from_subprotocol):
             try:
                 token = find_token(request)
                 if token:
-                    found = await self._identify(token, self._audiences)
+                    found = await self._authenticate_token(token, self._audiences)
                     request.warnings += found.warnings
                     request.annotations.update(found.annotations)
                     return found.user
@@ -67,20 +69,22 @@ class Authenticators:
             raise Unauthorized
         return ANONYMOUS
 
-    async def review(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        """The result of a TokenReview. Raises BadToken.
+    async def review_token(self, token: str, audiences: Sequence[str]) -> TokenInfo | None:
+        """Authenticate the token of a TokenReview. Returns None if it is absent and anonymous access is off.
 
         Upstream puts the token into the header of a request without a path. So one that begins with a space is absent.
+        Raises BadToken.
         """
         audiences = audiences or self._audiences
         token = header_token(f'Bearer {token}', [])
         if token:
-            return await self._identify(token, audiences)
-        return Identified(ANONYMOUS, tuple(audiences)) if self._anonymous.allows('') else None
+            return await self._authenticate_token(token, audiences)
+        return TokenInfo(ANONYMOUS, tuple(audiences)) if self._anonymous.allows('') else None
 
-    async def _identify(self, token: str, audiences: Sequence[str]) -> Identified:
+    async def _authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenInfo:
+        """Ask the token authenticators. Raises BadToken with upstream's message, also if none knows the token."""
         try:
-            found = await self._tokens.identify(token, audiences)
+            found = await self._tokens.authenticate_token(token, audiences)
         except BadToken as e:
             raise BadToken(f'[{INVALID_TOKEN}, {e}]') from None
         if found is None:
@@ -88,9 +92,11 @@ class Authenticators:
         return found
 
 
-def _from_header(request: Incoming) -> str:
+def _token_from_header(request: AuthnRequest) -> str:
+    """The bearer token in the Authorization header; empty if there is none."""
     return header_token(request.raw.headers.get('Authorization', ''), request.warnings)
 
 
-def _from_subprotocol(request: Incoming) -> str:
+def _token_from_subprotocol(request: AuthnRequest) -> str:
+    """The bearer token in a WebSocket subprotocol, where browsers put it; empty if there is none."""
     return websocket_token(request.raw)

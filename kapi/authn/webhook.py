@@ -9,7 +9,7 @@ from typing import Any
 
 import structlog
 
-from kapi.authn.identity import BadToken, Identified, intersection
+from kapi.authn.identity import BadToken, TokenInfo, intersection
 from kapi.authn.remote import TIMEOUT_S, RemoteClient, RemoteError
 from kapi.authn.user import User, authenticated
 from kcore import gostruct
@@ -57,7 +57,7 @@ class WebhookTokens:
         self._api_audiences = api_audiences
         self._metadata = {} if gates.is_open('empty creationTimestamp is omitted') else {'creationTimestamp': None}
 
-    async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
+    async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenInfo | None:
         try:
             async with asyncio.timeout(TIMEOUT_S):  # upstream's cache of tokens limits all attempts together
                 status = await self._review(token, audiences)
@@ -70,7 +70,7 @@ class WebhookTokens:
             return None
         if status.authenticated:
             user = status.user
-            return Identified(authenticated(User(user.username, user.groups, user.uid, user.extra)), shared)
+            return TokenInfo(authenticated(User(user.username, user.groups, user.uid, user.extra)), shared)
         if status.error:
             raise BadToken(status.error)
         return None

@@ -1,4 +1,7 @@
-"""Asks the authorizers in order. The first that has an opinion decides; if none has, the request is denied."""
+"""The union authorizer: asks the authorizers in order. The first that allows or denies a request decides.
+
+If none has an opinion, the request is forbidden. Upstream's counterpart is apiserver pkg/authorization/union.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,10 @@ from kcore.meta.gvk import Resource
 
 
 class AccessRequest(NamedTuple):
-    """What to authorize: may `user` do `verb` on this resource? `path` is set for requests without a resource."""
+    """What to authorize, as upstream's `authorizer.Attributes`: may `user` do `verb` on this resource?
+
+    `path` is set for a non-resource request, such as one for `/healthz`.
+    """
 
     user: User
     verb: str
@@ -30,16 +36,22 @@ class AccessRequest(NamedTuple):
 
     @property
     def is_resource(self) -> bool:
-        """Whether this is about a resource. A review may ask about an empty path, or an empty resource of a version."""
+        """Whether this is a resource request.
+
+        A SubjectAccessReview may ask about an empty path, or about an empty resource of a version.
+        """
         return not self.path and bool(self.resource or self.version)
 
     @property
     def full_resource(self) -> str:
+        """The resource with its subresource, as RBAC rules write it: `pods/log`."""
         return f'{self.resource}/{self.subresource}' if self.subresource else self.resource
 
 
 @dataclass(frozen=True, slots=True)
 class Decision:
+    """An authorizer's decision. Only 'no opinion' passes the request on to the next authorizer."""
+
     verdict: Literal['allow', 'deny', 'no opinion']
     reason: str = ''
     error: str = ''
@@ -51,27 +63,32 @@ NO_OPINION = Decision('no opinion')
 
 
 class Authorizer(Protocol):
+    """One authorization mode, such as Node, RBAC or Webhook."""
+
     async def decide(self, a: AccessRequest) -> Decision: ...
 
 
 class Authorizers:
+    """The configured authorizers, in order."""
+
     def __init__(self, authorizers: Sequence[Authorizer]) -> None:
         self.authorizers = tuple(authorizers)
 
     async def decide(self, a: AccessRequest) -> Decision:
-        remarks: list[Decision] = []
+        """The first decision to allow or deny; otherwise 'no opinion', with the reasons and errors of all."""
+        undecided: list[Decision] = []
         for authorizer in self.authorizers:
             decision = await authorizer.decide(a)
             if decision.verdict != 'no opinion':
                 return decision
             if decision is not NO_OPINION:
-                remarks.append(decision)
-        reasons = '\n'.join(remark.reason for remark in remarks if remark.reason)
-        return Decision('no opinion', reasons, aggregate(remark.error for remark in remarks if remark.error))
+                undecided.append(decision)
+        reasons = '\n'.join(d.reason for d in undecided if d.reason)
+        return Decision('no opinion', reasons, aggregate(d.error for d in undecided if d.error))
 
 
 def aggregate(errors: Iterable[str]) -> str:
-    """Several errors as one text, as upstream joins them."""
+    """Join errors into one text without duplicates, as upstream's `Aggregate` does."""
     distinct = dict.fromkeys(errors)
     listed = ', '.join(distinct)
     return f'[{listed}]' if len(distinct) > 1 else listed

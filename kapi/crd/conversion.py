@@ -87,16 +87,16 @@ class VersionView:
         """The entry in this version, when that is already known or needs no webhook."""
         return entry.served_as(self._key) or entry.served_as(self._review_key) or self._without_webhook(entry)
 
-    async def served(self, entries: Sequence[Entry], *, anew: bool = False) -> list[Entry]:
+    async def served(self, entries: Sequence[Entry], *, bypass_cache: bool = False) -> list[Entry]:
         """The entries converted to this version. Raises InternalError when the webhook fails.
 
-        With `anew`, no earlier result of the webhook is used.
+        With `bypass_cache`, no earlier result of the webhook is used.
         """
         found = {entry: entry.served_as(self._key) for entry in entries}
         missing = [entry for entry, served in found.items() if served is None]
         if missing:
             found.update(zip(missing, await mapped(self.seen, missing, weight=WEIGHT), strict=True))
-            missing = [e for e in missing if found[e] is None or (anew and e.served_as(self._review_key))]
+            missing = [e for e in missing if found[e] is None or (bypass_cache and e.served_as(self._review_key))]
         for batch in _batches(missing):
             found.update(zip(batch, await self._by_webhook(batch), strict=True))
         return [served for served in map(found.get, entries) if served is not None]

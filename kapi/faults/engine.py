@@ -72,7 +72,7 @@ class Faults:
                 if rule.conflict:
                     await rewrite()
 
-    async def before_answer(self, request: Request, new_name: str, writes: list[Request]) -> None:
+    async def before_response(self, request: Request, new_name: str, writes: list[Request]) -> None:
         """Inject the faults that follow a successful request. `writes` has an item for each object that it changed."""
         for rule in self._for_requests(applied=True):
             for candidate in writes if rule.effective else [_named(rule, request, new_name)]:

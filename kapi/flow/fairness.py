@@ -15,7 +15,7 @@ from kapi.authn.user import User
 from kapi.flow import work
 from kapi.flow.defaults import LEVELS, MANDATORY, SCHEMAS
 from kapi.flow.demand import Claim, Demand, share_out
-from kapi.flow.levels import Level, Refused
+from kapi.flow.levels import FlowControlRefusal, Level
 from kapi.flow.matching import flow_of, matches, names_user
 from kapi.flow.stats import Stats
 from kapi.flow.turns import LoopBudget
@@ -88,8 +88,8 @@ class Fairness:
         self._level_cache = cache.resource(LEVEL_PREFIX)
         self._seats = seats
         self._monotonic = monotonic
-        self.turns = LoopBudget(lambda: cache.notified)
-        cache.batches.backlog = self.turns.backlog
+        self.loop_budget = LoopBudget(lambda: cache.notified)
+        cache.batches.backlog = self.loop_budget.backlog
         self.stats: dict[tuple[str, str], Stats] = {}
         """The metrics for each FlowSchema and priority level."""
         self.levels: dict[str, Level] = {}
@@ -100,7 +100,7 @@ class Fairness:
         self._schemas_by_user: Memo[tuple[str, tuple[str, ...]], list[Obj]] = Memo()
 
     async def enter(self, ticket: Ticket, width: int) -> Seat:
-        """Wait until the request has its seats and may start in an event-loop turn. Raises Refused."""
+        """Wait until the request has its seats and may start in an event-loop turn. Raises FlowControlRefusal."""
         level = ticket.level
         stats = ticket.stats
         begun = self._monotonic()
@@ -108,7 +108,7 @@ class Fairness:
             if level.enter(ticket.flow, width, begun):
                 stats.waits.add_least(0.0)
                 return Seat(ticket, width, self._monotonic, begun)
-        except Refused as e:
+        except FlowControlRefusal as e:
             stats.refused[e.reason] += 1
             raise
         stats.waiting += 1
@@ -116,7 +116,7 @@ class Fairness:
         try:
             await level.wait(ticket.flow, width, begun)
         except BaseException as e:
-            stats.refused[e.reason if isinstance(e, Refused) else 'cancelled'] += 1
+            stats.refused[e.reason if isinstance(e, FlowControlRefusal) else 'cancelled'] += 1
             stats.lost_waits.add(self._monotonic() - begun)
             raise
         finally:
@@ -183,7 +183,7 @@ class Fairness:
 
     def _level(self, name: str, obj: Obj, total: int) -> Level:
         spec = obj['spec']
-        level = self.levels.get(name) or Level(name, self.turns, Demand(self._monotonic))
+        level = self.levels.get(name) or Level(name, self.loop_budget, Demand(self._monotonic))
         level.uid = obj['metadata'].get('uid', '')
         level.exempt = spec.get('type') == 'Exempt'
         level.nominal = -(-self._seats * _share(obj, 'nominalConcurrencyShares') // total)
@@ -226,7 +226,7 @@ class Fairness:
         for level, limit in zip(levels, seats, strict=True):
             level.limit = round(limit)
             if level.ready():
-                self.turns.join(level)
+                self.loop_budget.join(level)
 
 
 def level_of(schema: Obj) -> str:

@@ -7,7 +7,7 @@ health), so that a flood of ordinary requests never looks like dead nodes or los
 from __future__ import annotations
 
 from kapi.authn.user import MASTERS, User
-from kapi.flow.levels import Refused
+from kapi.flow.levels import FlowControlRefusal
 from kapi.requestinfo import RequestInfo
 from kcore.contracts.users import NODES_GROUP
 
@@ -37,10 +37,10 @@ class InFlight:
         self.counts = {'readOnly': 0, 'mutating': 0}
 
     def enter(self, info: RequestInfo) -> str:
-        """Admit a request, and return the name of its counter for `leave`. Raises Refused."""
+        """Admit a request, and return the name of its counter for `leave`. Raises FlowControlRefusal."""
         kind = 'readOnly' if info.verb in _READS else 'mutating'
         if 0 < self.limits[kind] <= self.counts[kind]:
-            raise Refused('concurrency-limit', f'the limit is {self.limits[kind]} {kind} requests at once')
+            raise FlowControlRefusal('concurrency-limit', f'the limit is {self.limits[kind]} {kind} requests at once')
         self.counts[kind] += 1
         return kind
 

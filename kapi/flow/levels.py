@@ -86,12 +86,12 @@ class Level:
     def enter(self, flow: str, width: int, now: float) -> bool:
         """Take seats at once if they and a place in this turn are free, and return whether that worked.
 
-        Raises Refused if no seat is free and the level has no queues.
+        Raises FlowControlRefusal if no seat is free and the level has no queues.
         """
         if not self.exempt:
             if not self.queue_count:
                 if not self._fits(width):
-                    raise Refused(
+                    raise FlowControlRefusal(
                         'concurrency-limit', f'all {self.limit} seats of priority level {self.name} are taken'
                     )
             elif not self._fits(width) or not self._may_begin(flow):
@@ -113,10 +113,10 @@ class Level:
         return True
 
     async def wait(self, flow: str, width: int, now: float) -> None:
-        """Take seats when they are free and it is this request's turn. Raises Refused."""
+        """Take seats when they are free and it is this request's turn. Raises FlowControlRefusal."""
         index, length = self._shortest(flow)
         if length >= self.length_max:
-            raise Refused(
+            raise FlowControlRefusal(
                 'queue-full', f'the queues of priority level {self.name} hold {self.length_max} requests each'
             )
         request = Waiting(flow, width, self.turns.loop.create_future(), index, now)
@@ -140,7 +140,7 @@ class Level:
                 self._forget()
                 self.demand.note(self.busy + self.waiting_seats)
             if isinstance(e, TimeoutError):
-                raise Refused(
+                raise FlowControlRefusal(
                     'time-out', f'priority level {self.name} had no seat for {QUEUE_WAIT_S_MAX:g} s'
                 ) from None
             raise
@@ -230,7 +230,7 @@ class Level:
                 yield index, place, request
 
 
-class Refused(TooManyRequests):
+class FlowControlRefusal(TooManyRequests):
     """The server is full. `reason` is upstream's metric label; `limit` explains the refusal to the client."""
 
     def __init__(self, reason: str, limit: str) -> None:

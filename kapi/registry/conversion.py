@@ -24,8 +24,8 @@ class Conversion(Protocol):
     def seen(self, entry: Entry) -> Entry | None:
         """The entry in this version; None when a webhook must be called first."""
 
-    async def served(self, entries: Sequence[Entry], *, anew: bool = False) -> list[Entry]:
-        """The entries in this version; with `anew`, not from earlier results of a webhook. Raises InternalError."""
+    async def served(self, entries: Sequence[Entry], *, bypass_cache: bool = False) -> list[Entry]:
+        """The entries in this version. `bypass_cache` ignores earlier results of a webhook. Raises InternalError."""
 
     async def converted(self, obj: Obj, api_version: str) -> Obj:
         """An object of this version in another one. Raises InternalError."""

@@ -77,7 +77,7 @@ async def list_objects(cache: Cache, kind: Kind, namespace: str, options: ListOp
     asked = _Range(cache.resource(prefix), scope, narrowed, selection)
     if kind.conversion is None:
         return await _listed(cache, asked, options)
-    convert = partial(kind.conversion.served, anew=_upstream_reads_etcd(kind, options))
+    convert = partial(kind.conversion.served, bypass_cache=_upstream_reads_etcd(kind, options))
     if selection.asks:
         return await _listed(cache, replace(asked, convert_first=convert), options)
     listed = await _listed(cache, asked, options)

@@ -5,11 +5,12 @@ A write takes upstream's steps in upstream's order:
 1. The object as the client sent it gets its defaults and its managed fields.
 2. Mutating admission runs, twice if a webhook or policy changes the object (`kapi.admission.reinvocation`).
 3. The namespace and the resourceVersion are checked. What the request may not write is dropped, such as the status.
-4. The server sets its own fields: a new object's name and uid, the kind's `prepare`, the generation.
-5. The object is validated, gets its addresses, and passes validating admission.
+4. The server sets its own fields: a new object's name and uid, the strategy's `prepare`, the generation.
+5. The object is validated. A Service gets its cluster IPs and node ports. Validating admission runs.
 6. A patched custom resource is pruned, and the object is stored.
 
-An update that no plugin may change takes step 1 after step 3. The result is the same, and dropped parts cost nothing.
+An update that no admission plugin may change takes step 1 after step 3. The result is the same, and the dropped parts
+cost nothing.
 Source: apiserver pkg/registry/generic/registry/store.go, pkg/registry/rest/{create,update,delete}.go.
 """
 
@@ -28,21 +29,26 @@ from kcore.meta.objects import Obj
 
 
 class Registry(Writer):
-    """Reads and writes the objects of all kinds, over one watch cache."""
+    """Reads and writes the objects of all kinds, over one watch cache.
+
+    A `Kind` describes a resource and has its strategy, a `Write` holds a request's user and options, and an `Entry` is
+    one version of an object in the cache.
+    """
 
     async def get(
-        self, kind: Kind, namespace: str, name: str, *, any_version: bool = False, is_fresh: bool = False
+        self, kind: Kind, namespace: str, name: str, *, any_version: bool = False, is_cache_fresh: bool = False
     ) -> Entry:
-        """Read one object, linearizably unless `any_version` is set. Raises NotFound.
+        """Read one object from the watch cache, by default with a consistent (linearizable) read. Raises NotFound.
 
-        `is_fresh` says that the cache has caught up with the store since the request came.
+        any_version: the cache may be stale, as for `resourceVersion=0`.
+        is_cache_fresh: the cache has already caught up with the store since the request arrived.
         """
-        if not (any_version or is_fresh):
+        if not (any_version or is_cache_fresh):
             await self.cache.fresh()
         entry = self.cache.peek(self.key(kind, namespace, name))
         if entry is None:
             raise NotFound.of(kind.resource, name)
-        return await converted(kind, entry, anew=not any_version)
+        return await converted(kind, entry, bypass_cache=not any_version)
 
     async def create(self, kind: Kind, namespace: str, obj: Obj, write: Write) -> Entry:
         """Store a new object, changing `obj` in place.
@@ -52,7 +58,7 @@ class Registry(Writer):
         return await create(self, kind, namespace, obj, write)
 
     async def update(self, kind: Kind, namespace: str, name: str, transform: Transform, write: Write) -> Entry:
-        """Change the stored object by `transform`.
+        """Replace the stored object with what `transform` makes of it. PUT, PATCH and apply all go through this.
 
         Raises NotFound, Conflict, InvalidObject, and the errors of `transform` and admission.
         """
@@ -61,8 +67,8 @@ class Registry(Writer):
     async def delete(
         self, kind: Kind, namespace: str, name: str, options: DeleteOptions, write: Write
     ) -> tuple[Entry, bool]:
-        """Remove an object, or mark it for deletion.
+        """Remove an object, or set its deletionTimestamp if it has finalizers or a grace period.
 
-        Returns the object and whether it is gone. Raises NotFound, Conflict, StorageUnavailable.
+        Returns the object and whether it was removed. Raises NotFound, Conflict, StorageUnavailable.
         """
         return await delete(self, kind, (namespace, name), options, write)

@@ -40,7 +40,7 @@ def count_long_running(ctx: Context) -> None:
         ctx.on_exit.append(partial(add, -1))
 
 
-def account(ctx: Context, code: int, seconds: float, *, terminated: bool) -> None:
+def record_metrics(ctx: Context, code: int, seconds: float, *, terminated: bool) -> None:
     """Record a finished request. `terminated` means that flow control or the deadline ended it."""
     info = ctx.info
     metrics = ctx.server.metrics

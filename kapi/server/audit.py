@@ -74,7 +74,7 @@ def started(ctx: Context, code: int) -> None:
         _write(ctx, 'ResponseStarted')
 
 
-def left(ctx: Context) -> None:
+def client_disconnected(ctx: Context) -> None:
     """Log that the client closed the connection. A response that had begun keeps its code."""
     if ctx.audit_event is not None:
         status = {'metadata': {}, 'code': HTTPStatus.OK, 'status': 'Success', 'message': 'Connection closed early'}
@@ -82,7 +82,7 @@ def left(ctx: Context) -> None:
         _write(ctx, 'ResponseComplete')
 
 
-def answered(ctx: Context, reply: Reply | web.StreamResponse, *, crashed: bool = False) -> None:
+def response_complete(ctx: Context, reply: Reply | web.StreamResponse, *, crashed: bool = False) -> None:
     event = ctx.audit_event
     if event is None:
         return

@@ -16,7 +16,7 @@ DECISION = 'authorization.k8s.io/decision'
 REASON = 'authorization.k8s.io/reason'
 
 
-class NoDecision(Exception):
+class AuthorizationError(Exception):
     """A request could not be authorized. As upstream, the response is a 500 in plain text, not a Status."""
 
     def reply(self, ctx: Context) -> Reply:
@@ -34,7 +34,7 @@ async def _impersonate(ctx: Context) -> None:
     wanted = _wanted_user(ctx)
     if not wanted.name:
         if wanted.groups or wanted.extra or wanted.uid:
-            error = BadRequest if gates.is_open('impersonation without a user is a bad request') else NoDecision
+            error = BadRequest if gates.is_open('impersonation without a user is a bad request') else AuthorizationError
             raise error('requested impersonation without impersonating a user')
         return
     modes = gates.is_open('ConstrainedImpersonation')
@@ -51,14 +51,14 @@ def _wanted_user(ctx: Context) -> User:
 
 
 async def authorize(ctx: Context) -> None:
-    """Check that the user may make the request, and note it for the audit log. Raises Forbidden, NoDecision."""
+    """Check that the user may make the request, and note it for the audit log. Raises Forbidden, AuthorizationError."""
     for question in _questions(ctx):
         decision = await ctx.server.authz.decide(question)
         if decision.verdict == 'allow':
             continue
         if decision.error:
             ctx.annotations[REASON] = 'internal error'
-            raise NoDecision(decision.error)
+            raise AuthorizationError(decision.error)
         ctx.annotations[DECISION] = 'forbid'
         ctx.annotations[REASON] = decision.reason
         raise forbidden(question, decision.reason)

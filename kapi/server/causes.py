@@ -19,7 +19,7 @@ CAUSES_MAX = 10
 _WRITES = frozenset({'create', 'update', 'patch', 'delete', 'deletecollection'})
 
 
-def attribute(ctx: Context) -> None:
+def attribute_write(ctx: Context) -> None:
     """Note the user and cause of a write for the history.
 
     This stage runs after authorization. Source of the header `Kubectl-Command`: KEP-859.
@@ -51,18 +51,18 @@ def attribute(ctx: Context) -> None:
     ctx.verdicts = verdicts
 
 
-def forget(ctx: Context) -> None:
+def clear_attribution(ctx: Context) -> None:
     """Clear the write's attribution, because the connection's next request runs in the same task."""
     if ctx.info.verb in _WRITES:
         REQUEST.set(OWN_WRITE)
 
 
-def accepted(ctx: Context) -> None:
+def record_scheduler_verdicts(ctx: Context) -> None:
     if ctx.verdicts:
         _remark(ctx, 'verdicts', ctx.verdicts.encode())
 
 
-def refused(ctx: Context, error: ApiError) -> None:
+def record_refusal(ctx: Context, error: ApiError) -> None:
     """Record the refusal of an authorized write in the history, unless it is one of the races that clients retry."""
     if ctx.kind is None or ctx.info.verb not in _WRITES or ctx.info.long_running:
         return

@@ -15,13 +15,13 @@ from kcore.network.served_request import HttpRequest
 
 log = structlog.get_logger('kapi.listener')
 
-Answer = web.StreamResponse | bytes
+WireResponse = web.StreamResponse | bytes
 """A handler's result.
 
 Bytes are a whole response for a `Connection`, which then stays open. On HTTP/2 they are empty, because the
 response has been sent.
 """
-Serve = Callable[[HttpRequest], Awaitable[Answer]]
+Serve = Callable[[HttpRequest], Awaitable[WireResponse]]
 
 HELD_BYTES_MAX = 64 * 1024
 """The most unparsed bytes that are held for a request. Beyond this, the socket is not read."""
@@ -108,7 +108,7 @@ class Connection(BoundedConnection):
     def _parse(self, data: bytes) -> None:
         super().data_received(data)
 
-    async def serve(self, request: web.BaseRequest) -> Answer:
+    async def serve(self, request: web.BaseRequest) -> WireResponse:
         """Run the server's handler for a request of this connection."""
         self.head_since = None
         self.begin_request(request)

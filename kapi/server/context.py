@@ -76,7 +76,7 @@ class Context:
     `Write.empties` shares it, because a patch is decoded during the write.
     """
     reply: Reply | web.StreamResponse | None = None
-    answer_headers: dict[str, str] = field(default_factory=dict)
+    response_headers: dict[str, str] = field(default_factory=dict)
     annotations: dict[str, str] = field(default_factory=dict)
     """Annotations for the audit log."""
     audit_event: Obj | None = None
@@ -85,7 +85,7 @@ class Context:
     """The request's body as it came, if the audit log wants it."""
     audit_reply: Reply | None = None
     """The reply in JSON, if the audit log wants it and could not read the one that is sent."""
-    admitted: bool = False
+    passed_flow_control: bool = False
     """Whether the request has passed authentication and flow control."""
     is_cache_fresh: bool = False
     """Whether the cache is known to have every write that was answered before the request came."""

@@ -32,13 +32,13 @@ def before_request(ctx: Context) -> Awaitable[None] | None:
     return faults.before_request(ctx.request)
 
 
-def before_answer(ctx: Context) -> Awaitable[None] | None:
+def before_response(ctx: Context) -> Awaitable[None] | None:
     """Apply the fault rules that let the request be carried out first."""
     if not ctx.server.faults.rules or not isinstance(ctx.reply, Reply):
         return None
     gate = BEFORE_WRITE.get()
     writes = list(gate.writes.values()) if isinstance(gate, _WriteGate) else []
-    return ctx.server.faults.before_answer(ctx.request, ctx.new_name, writes)
+    return ctx.server.faults.before_response(ctx.request, ctx.new_name, writes)
 
 
 def in_the_past(ctx: Context, kind: Kind, options: ListOptions) -> ListOptions:

@@ -32,7 +32,7 @@ A handler may outlive its stream, so resets must not make room for ever more of 
 """
 LINGER_S = 10.0
 """The rest of a refused body is discarded for this long. Some clients read no response before they have sent all."""
-UNKNOWN = 'unknown'
+UNCLASSIFIED_FLOW = 'unknown'
 """The flow of a connection until its first request is classified."""
 
 
@@ -54,7 +54,7 @@ class Http2Connection(ServerConnection):
     def __init__(self, transport: asyncio.Transport, shared: Shared) -> None:
         super().__init__(transport)
         self.shared = shared
-        self.flow = UNKNOWN
+        self.flow = UNCLASSIFIED_FLOW
         """The flow of the last request; empty for exempt flows."""
         self.handlers: dict[StreamRequest, asyncio.Task[None]] = {}
         self.idle_since = self._loop.time()

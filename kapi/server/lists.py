@@ -40,7 +40,7 @@ class Slices:
     """Paces the rendering of many objects for one response. Each slice also waits for its turn in flow control."""
 
     def __init__(self, ctx: Context) -> None:
-        self._pieces = ctx.server.fairness.turns.pieces
+        self._pieces = ctx.server.fairness.loop_budget.pieces
         self._factor = ENCODING_FACTORS.get(ctx.form.media, 1)
         self._pacer = Pacer()
         self._cost = 0

@@ -1,7 +1,9 @@
-"""The stages of a request, in order: read `PIPELINE` from top to bottom.
+"""The API server's handler chain: `PIPELINE` lists the stages of a request in order.
 
-A stage is a function of the context; one that has to wait returns an awaitable. It refuses by raising, and leaves
-what must be undone at the end in `ctx.on_exit`. `serve` turns whatever is raised into a Status.
+A stage is a function of the request's `Context`. One that has to wait returns an awaitable. It refuses the request by
+raising, and adds its clean-up to `ctx.on_exit`. `serve` turns whatever is raised into an error response.
+Admission is no stage: it runs in the handler that `dispatch` calls (see `kapi.registry.store`).
+Upstream's counterpart is DefaultBuildHandlerChain in apiserver pkg/server/config.go.
 """
 
 from __future__ import annotations
@@ -15,19 +17,19 @@ import structlog
 
 from kapi import requestinfo
 from kapi.authn.user import MASTERS
-from kapi.errors import ApiError, BadRequest, DeadlineExceeded, Unauthorized, UnknownPath, known
+from kapi.errors import ApiError, BadRequest, DeadlineExceeded, Unauthorized, UnknownPath, has_own_status
 from kapi.flow import inflight, work
-from kapi.flow.levels import Refused
+from kapi.flow.levels import FlowControlRefusal
 from kapi.registry.catalog import key_prefix
 from kapi.registry.options import text
 from kapi.server import audit, browsers, causes, faults, siblings
-from kapi.server.accounting import account, count_long_running
-from kapi.server.authorization import NoDecision, authorize, impersonate
-from kapi.server.connection import Answer
+from kapi.server.accounting import count_long_running, record_metrics
+from kapi.server.authorization import AuthorizationError, authorize, impersonate
+from kapi.server.connection import WireResponse
 from kapi.server.context import Context, Reply
 from kapi.server.dispatch import dispatch
-from kapi.server.http2 import UNKNOWN, connection_of, when_abandoned
-from kapi.server.respond import choose_form, error_reply, finish, not_found_text
+from kapi.server.http2 import UNCLASSIFIED_FLOW, connection_of, when_abandoned
+from kapi.server.respond import choose_form, error_reply, not_found_text, write_response
 from kcore.loop_delay import serves_requests
 from kcore.meta.times import parse_duration
 from kcore.network.deadlines import Deadline
@@ -35,28 +37,29 @@ from kcore.network.deadlines import Deadline
 log = structlog.get_logger('kapi.request')
 
 Stage = Callable[[Context], Awaitable[None] | None]
-REFUSED = 'refused'
+REFUSED_FLOW = 'refused'
 """The flow-control flow of connections without a known user. It limits how many of their requests are parsed."""
-ABANDONED_S = 0.1
-"""How long a write may go on after its client has left, which is enough to finish one on a healthy store.
+DISCONNECT_GRACE_S = 0.1
+"""How long a write may go on after its client has disconnected, which is enough to finish one on a healthy store.
 
 One that still waits, for a leader or a webhook, could later undo the client's next write. kube-apiserver ends it too.
 """
-_WIDE = frozenset({'list', 'watch', 'deletecollection'})
+_MULTI_SEAT_VERBS = frozenset({'list', 'watch', 'deletecollection'})
+"""The verbs whose requests can take more than one seat, because they may read many objects."""
 
 
-def time_limit(ctx: Context) -> float:
-    """The request's deadline in seconds, which `timeout=` may shorten. Watches and streams have none."""
+def request_timeout_s(ctx: Context) -> float:
+    """The request's timeout, which `timeout=` may shorten. Long-running requests, such as watches, have none."""
     if ctx.info.long_running:
         return math.inf
     limit = ctx.server.config.request_timeout_s
-    asked = text(ctx.info.query, 'timeout') if ctx.info.query else None
-    if asked:
-        limit = min(limit, go_duration(asked) or limit)
+    requested = text(ctx.info.query, 'timeout') if ctx.info.query else None
+    if requested:
+        limit = min(limit, _parse_timeout(requested) or limit)
     return limit
 
 
-def go_duration(value: str) -> float:
+def _parse_timeout(value: str) -> float:
     """Parse a Go duration such as `32s`, `1m30s` or `500ms` into seconds. Raises BadRequest."""
     try:
         seconds = parse_duration(value).total_seconds()
@@ -66,9 +69,9 @@ def go_duration(value: str) -> float:
 
 
 async def authenticate(ctx: Context) -> None:
-    """Identify the user by client certificate, then by token.
+    """Set `ctx.user` from the client certificate or a bearer token. Raises Unauthorized.
 
-    A request without credentials is anonymous. Raises Unauthorized.
+    A request without credentials is anonymous.
     """
     try:
         ctx.user = await ctx.server.authn.authenticate(ctx)
@@ -78,26 +81,31 @@ async def authenticate(ctx: Context) -> None:
 
 
 def same_origin(ctx: Context) -> None:
-    """Raises Forbidden when a foreign web page uses the browser's client certificate."""
+    """Guard against cross-site requests. Raises Forbidden if a foreign page uses the browser's client certificate."""
     browsers.check_origin(ctx.raw)
 
 
 async def fairness(ctx: Context) -> None:
-    """Wait for a seat of the request's priority level; a watch keeps it until it has begun. Raises Refused."""
+    """API Priority and Fairness: wait for a seat of the request's priority level. Raises FlowControlRefusal.
+
+    A watch keeps its seat only until it has begun. Other long-running requests take none.
+    """
     info = ctx.info
-    fair = ctx.server.fairness
+    flow_control = ctx.server.fairness
     if not info.long_running or info.verb == 'watch':
-        ticket = fair.classify(info, ctx.user)
-        fair.turns.note_request(ticket.flow)
-        ctx.answer_headers |= ticket.headers
+        ticket = flow_control.classify(info, ctx.user)
+        flow_control.loop_budget.note_request(ticket.flow)
+        ctx.response_headers |= ticket.headers
         connection = connection_of(ctx.raw)
         if connection:
-            # Probes are exempt for all users, so they may begin at any time, but are not all read at once.
+            # The flow limits how fast the connection's next requests are parsed. Only system:masters has no limit:
+            # health probes need no seat, whoever sends them, but must not all be parsed at once.
             connection.flow = '' if MASTERS in ctx.user.groups else ticket.flow
         if not inflight.exempt(info, ctx.user):
-            ctx.seat = await fair.enter(ticket, _width(ctx, ticket.level.width_max) if info.verb in _WIDE else 1)
+            seats = _seats(ctx, ticket.level.width_max) if info.verb in _MULTI_SEAT_VERBS else 1
+            ctx.seat = await flow_control.enter(ticket, seats)
             ctx.on_exit.append(ctx.seat.leave)
-    ctx.admitted = True
+    ctx.passed_flow_control = True
 
 
 def in_flight_limit(ctx: Context) -> None:
@@ -107,20 +115,23 @@ def in_flight_limit(ctx: Context) -> None:
         ctx.on_exit.append(partial(in_flight.leave, in_flight.enter(ctx.info)))
 
 
-def _width(ctx: Context, most: int) -> int:
-    """The number of seats that the request takes, at most `most`."""
+def _seats(ctx: Context, seats_max: int) -> int:
+    """The number of seats that the request takes, at most `seats_max`."""
     info = ctx.info
     server = ctx.server
-    if most == 1:
+    if seats_max == 1:
         return 1
     kind = server.catalog.find(info.group, info.version, info.plural)
     if kind is None:
         return 1
-    return work.width(info, len(server.cache.resource(key_prefix(kind.storage or kind.resource)).keys), most)
+    return work.width(info, len(server.cache.resource(key_prefix(kind.storage or kind.resource)).keys), seats_max)
 
 
 def negotiate(ctx: Context) -> None:
-    """Decide which server serves the request, and in which form. Raises NotAcceptable."""
+    """Find the aggregated API server for the path, or else negotiate the response's media type.
+
+    Raises NotAcceptable.
+    """
     ctx.remote = ctx.server.aggregator.remote_of(ctx.info.path)
     if ctx.remote is None and ctx.info.is_resource and ctx.info.subresource not in requestinfo.LONG_SUBRESOURCES:
         choose_form(ctx)
@@ -136,72 +147,73 @@ PIPELINE: tuple[Stage, ...] = (
     fairness,
     in_flight_limit,
     authorize,
-    causes.attribute,
+    causes.attribute_write,
     negotiate,
     count_long_running,
     dispatch,
-    faults.before_answer,
+    faults.before_response,
 )
 
 
 async def run_stages(ctx: Context) -> None:
+    """Run `PIPELINE` within the request's timeout, and then the stages' clean-ups. Raises DeadlineExceeded."""
     try:
-        deadline = Deadline(ctx.server.deadlines, time_limit(ctx))
+        deadline = Deadline(ctx.server.deadlines, request_timeout_s(ctx))
         with deadline:
             if ctx.raw.method != 'GET' and not ctx.info.long_running:
-                when_abandoned(ctx.raw, partial(ctx.server.deadlines.move, deadline, ABANDONED_S))
+                when_abandoned(ctx.raw, partial(ctx.server.deadlines.move, deadline, DISCONNECT_GRACE_S))
             for stage in PIPELINE:
-                waiting = stage(ctx)
-                if waiting is not None:
-                    await waiting
+                awaitable = stage(ctx)
+                if awaitable is not None:
+                    await awaitable
     except TimeoutError as e:
         raise DeadlineExceeded from e
     finally:
-        for undo in ctx.on_exit:
-            undo()
+        for clean_up in ctx.on_exit:
+            clean_up()
 
 
 @serves_requests(lambda ctx: f'{ctx.raw.method} {ctx.info.path:.200}')
-async def serve(ctx: Context) -> Answer:
-    """Answer one request, whatever happens."""
+async def serve(ctx: Context) -> WireResponse:
+    """Serve one request: run its stages, record its metrics and its audit event, and respond, also to an error."""
     clock = ctx.server.env.clock
-    begun = clock.monotonic()
+    started_at = clock.monotonic()
     crashed = terminated = False
     try:
         await run_stages(ctx)
         reply = ctx.reply
         assert reply is not None, 'dispatch leaves a reply'
-        causes.accepted(ctx)
+        causes.record_scheduler_verdicts(ctx)
     except UnknownPath:
         reply = not_found_text()
-    except NoDecision as e:
+    except AuthorizationError as e:
         reply = e.reply(ctx)
     except ApiError as e:
-        terminated = isinstance(e, Refused | DeadlineExceeded)
-        causes.refused(ctx, e)
+        terminated = isinstance(e, FlowControlRefusal | DeadlineExceeded)
+        causes.record_refusal(ctx, e)
         reply = error_reply(e)
     except (ConnectionResetError, asyncio.CancelledError):
-        audit.left(ctx)
-        raise  # the client left
+        audit.client_disconnected(ctx)
+        raise  # the client has disconnected
     except Exception as e:
-        crashed = not known(e)
+        crashed = not has_own_status(e)
         if crashed:
             log.error('request crashed', path=ctx.info.path, method=ctx.raw.method, exc_info=e)
         reply = error_reply(e)
     finally:
-        causes.forget(ctx)
-    account(ctx, reply.status, clock.monotonic() - begun, terminated=terminated)
-    audit.answered(ctx, reply, crashed=crashed)
-    if ctx.server.on_answer is not None:
-        ctx.server.on_answer(reply.status, reply.body if isinstance(reply, Reply) else None, ctx.warnings)
-    if not ctx.admitted:
-        await _refuse(ctx)
-    return await finish(ctx, reply) if isinstance(reply, Reply) else reply
+        causes.clear_attribution(ctx)
+    record_metrics(ctx, reply.status, clock.monotonic() - started_at, terminated=terminated)
+    audit.response_complete(ctx, reply, crashed=crashed)
+    if ctx.server.on_response is not None:
+        ctx.server.on_response(reply.status, reply.body if isinstance(reply, Reply) else None, ctx.warnings)
+    if not ctx.passed_flow_control:
+        await _delay_refusal(ctx)
+    return await write_response(ctx, reply) if isinstance(reply, Reply) else reply
 
 
-async def _refuse(ctx: Context) -> None:
+async def _delay_refusal(ctx: Context) -> None:
     """Let other requests run before a refusal is sent, because the client may retry at once."""
     connection = connection_of(ctx.raw)
-    if connection and connection.flow in {'', UNKNOWN}:
-        connection.flow = REFUSED
-    await ctx.server.fairness.turns.refusals.turn()
+    if connection and connection.flow in {'', UNCLASSIFIED_FLOW}:
+        connection.flow = REFUSED_FLOW
+    await ctx.server.fairness.loop_budget.refusals.turn()

@@ -13,11 +13,11 @@ import aiohttp
 import structlog
 from aiohttp import web
 
-from kapi.server.connection import Answer, Connection
+from kapi.server.connection import Connection, WireResponse
 
 log = structlog.get_logger('kapi.listener')
 
-_ServeHttp1 = Callable[[web.BaseRequest], Awaitable[Answer]]
+_ServeHttp1 = Callable[[web.BaseRequest], Awaitable[WireResponse]]
 
 
 class QuickConnection(Connection):
@@ -85,7 +85,7 @@ class QuickConnection(Connection):
             if self._handler_waiter is not None and not self._handler_waiter.done():
                 self._handler_waiter.set_result(None)
 
-    async def _answer(self, serve: _ServeHttp1, request: web.BaseRequest) -> Answer:
+    async def _answer(self, serve: _ServeHttp1, request: web.BaseRequest) -> WireResponse:
         try:
             return await serve(request)
         except web.HTTPException as e:

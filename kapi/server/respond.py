@@ -21,7 +21,7 @@ from kapi.registry.kind import Kind
 from kapi.registry.options import flag, text
 from kapi.schemas import protoencode
 from kapi.server import websockets
-from kapi.server.connection import Answer, Connection
+from kapi.server.connection import Connection, WireResponse
 from kapi.server.context import Context, Parts, Reply
 from kapi.server.negotiation import JSON, PARTIAL, PARTIAL_LIST, PROTOBUF, YAML, Form, Protobuf, error_form, negotiate
 from kapi.server.streamed import Streamed
@@ -156,7 +156,7 @@ def served_obj(kind: Kind, entry: Entry) -> Obj:
 
 
 def error_reply(exc: BaseException) -> Reply:
-    """A Status in JSON; `finish` gives it the form that the client asked for."""
+    """A Status in JSON; `write_response` gives it the form that the client asked for."""
     body = to_status(exc)
     return Reply(orjson.dumps(body) + b'\n', body['code'], headers=headers_of(exc))
 
@@ -188,7 +188,7 @@ def _warning(message: str) -> str:
     return f'299 - "{escaped}"'
 
 
-async def finish(ctx: Context, reply: Reply) -> Answer:
+async def write_response(ctx: Context, reply: Reply) -> WireResponse:
     """The HTTP response, compressed off the loop when it is large and the client takes gzip."""
     if reply.rv > ctx.server.cache.revision and isinstance(ctx.raw, StreamRequest):  # client-go chooses HTTP/2
         await _after_watchers(ctx, reply.rv)
@@ -251,7 +251,7 @@ def _usual(ctx: Context, reply: Reply, body: bytes) -> bytes | None:
         if not (isinstance(raw.protocol, Connection) and raw.keep_alive):
             return None
         more = ''
-        for name, value in ctx.answer_headers.items():
+        for name, value in ctx.response_headers.items():
             more += f'{name}: {value}\r\n'
         return (
             f'{start}Audit-Id: {ctx.audit_id}\r\nCache-Control: no-cache, private\r\n{more}Content-Length: {len(body)}'
@@ -263,7 +263,7 @@ def _usual(ctx: Context, reply: Reply, body: bytes) -> bytes | None:
             (b'content-type', reply.content_type.encode()),
             (b'audit-id', ctx.audit_id.strip().encode()),
             (b'cache-control', b'no-cache, private'),
-            *[(name.lower().encode(), value.encode()) for name, value in ctx.answer_headers.items()],
+            *[(name.lower().encode(), value.encode()) for name, value in ctx.response_headers.items()],
             (b'content-length', b'%d' % len(body)),
             (b'date', http_date().encode()),
         ]
@@ -285,12 +285,12 @@ async def _send(ctx: Context, reply: Reply, body: Parts, *, zipped: bool) -> web
         await response.prepare(ctx.raw)
         if ctx.raw.method == 'HEAD':
             return response
-        await server.fairness.turns.pieces.turn()
+        await server.fairness.loop_budget.pieces.turn()
         async for chunk in body.chunks:
             async with asyncio.timeout(server.config.request_timeout_s):
                 await response.write(await server.env.disk.offload(squeeze.compress, chunk) if squeeze else chunk)
             del chunk  # not held while waiting
-            await server.fairness.turns.pieces.turn()
+            await server.fairness.loop_budget.pieces.turn()
         await response.write_eof(squeeze.flush() if squeeze else b'')
     except (ConnectionResetError, TimeoutError):
         if ctx.raw.transport is not None:
@@ -303,7 +303,7 @@ def _head(ctx: Context, reply: Reply, response: web.StreamResponse, *, zipped: b
     headers['Content-Type'] = reply.content_type
     headers['Audit-Id'] = ctx.audit_id
     headers['Cache-Control'] = 'no-cache, private'
-    for name, value in (*ctx.answer_headers.items(), *reply.headers.items()):
+    for name, value in (*ctx.response_headers.items(), *reply.headers.items()):
         headers[name] = value
     for value in warning_headers(ctx.warnings):
         headers.add('Warning', value)

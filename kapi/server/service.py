@@ -45,7 +45,7 @@ from kapi.registry.own import OwnWrites
 from kapi.registry.store import Registry
 from kapi.release import apis, record
 from kapi.release.clients import DeprecatedUses
-from kapi.server.connection import Answer
+from kapi.server.connection import WireResponse
 from kapi.server.context import Context, Reply
 from kapi.server.discovery import Discovery
 from kapi.server.helm import HelmClients
@@ -54,7 +54,7 @@ from kapi.server.metrics import Metrics, StateCollector
 from kapi.server.openapi import OpenApi
 from kapi.server.pipeline import serve
 from kapi.server.podnetwork import NamedPods
-from kapi.server.respond import error_reply, finish
+from kapi.server.respond import error_reply, write_response
 from kapi.server.routes import subresources_of
 from kapi.server.schemas import Schemas
 from kapi.server.services import Services
@@ -206,26 +206,26 @@ class ApiServer(Services):
                 await self._addons.install()
         self._bootstrapped = True
 
-    async def handle(self, request: HttpRequest) -> Answer:
+    async def handle(self, request: HttpRequest) -> WireResponse:
         try:
             info = requestinfo.of(request.method, request.raw_path)
         except ValueError as e:
             refusal = error_reply(BadRequest(str(e)))
             return web.Response(status=refusal.status, body=refusal.body, content_type=refusal.content_type)
         if ui.serves(info.path):
-            await self.fairness.turns.refusals.turn()  # no flow control applies, so other requests go first
+            await self.fairness.loop_budget.refusals.turn()  # no flow control applies, so other requests go first
             return ui.respond(request, info.path)
         audit_id = request.headers.get('Audit-Id') or self.env.new_uid()
         if not ''.join(request.headers.values()).isascii():
             broken = _not_utf8(request)
             if broken:
-                return await finish(Context(self, request, info, self.env.new_uid()), broken)
+                return await write_response(Context(self, request, info, self.env.new_uid()), broken)
         return await serve(Context(self, request, info, audit_id[:128]))
 
     async def close(self, *, keep_storage: bool = False) -> None:
         await self.figures.close()
         self.deadlines.close()
-        self.fairness.turns.deadlines.close()
+        self.fairness.loop_budget.deadlines.close()
         await self.kubelets.close()
         await self.transport.close()
         await self.authentication.close()

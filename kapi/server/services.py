@@ -96,7 +96,7 @@ class Services:
     relay: Relay
     on_request: Callable[[Request], None] | None = None
     """Called for each authenticated request, before authorization."""
-    on_answer: Callable[[int, object, list[str]], None] | None = None
+    on_response: Callable[[int, object, list[str]], None] | None = None
     """Called in the task of each request, with the status, the body and the warnings of its answer."""
 
     # other servers

@@ -26,7 +26,7 @@ class Gates:
     """
 
     minor: int
-    """The minor release. It selects data files and is shown to people; behaviour depends on `is_open` alone."""
+    """The minor release. It selects data files and is shown to people; behaviour depends on `is_enabled` alone."""
     changed: frozenset[str] = frozenset()
     """The gates that differ from the release's defaults."""
     _states: dict[str, bool] = field(init=False, repr=False, compare=False)
@@ -36,9 +36,12 @@ class Gates:
         states = {name: _default(gate, self.minor) != (name in self.changed) for name, gate in rows}
         object.__setattr__(self, '_states', states)
 
-    def is_open(self, name: str) -> bool:
-        """Whether a gate or rule of the table holds. Raises KeyError for a name that the table lacks."""
+    def is_enabled(self, name: str) -> bool:
+        """Whether a gate or rule of the table is enabled. Raises KeyError for a name that the table lacks."""
         return self._states[name]
+
+    is_open = is_enabled
+    """The older name. A module that is imported late must use it, since its `Gates` may be an earlier release's."""
 
     def __hash__(self) -> int:
         return self.minor  # it is the key of caches that each write asks, and a process has few
@@ -54,7 +57,7 @@ class Gates:
     @property
     def settings(self) -> tuple[str, ...]:
         """The values of `--feature-gates` that give these gates."""
-        return tuple(f'{name}={str(self.is_open(name)).lower()}' for name in sorted(self.changed))
+        return tuple(f'{name}={str(self.is_enabled(name)).lower()}' for name in sorted(self.changed))
 
     @property
     def text(self) -> str:

@@ -214,7 +214,7 @@ class AgentParts:
             self._statuses,
             self._mirrors,
             workers=self._workers,
-            refusal=self._eviction.verdict,
+            refusal=self._eviction.refusal,
             shows_components=config.components_dir is not None,
         )
         stats = StatsHandlers(config, env, self._workers, self._collector, host)

@@ -14,7 +14,7 @@ import structlog
 from knode.node.config import NodeConfig, shutdown_phases
 from knode.node.keeper import NodeKeeper
 from knode.pods.manager import PodManager
-from knode.pods.model import Verdict
+from knode.pods.model import PodFailure
 from knode.pods.resources import SYSTEM_CRITICAL_PRIORITY
 
 log = structlog.get_logger('knode.shutdown')
@@ -55,6 +55,6 @@ async def shut_down(keeper: NodeKeeper, manager: PodManager, phases: Mapping[int
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(AVOIDED_S):
                     await keeper.avoided.wait()
-            await manager.terminate(Verdict(REASON, MESSAGE, None, DISRUPTION), phases)
+            await manager.terminate(PodFailure(REASON, MESSAGE, None, DISRUPTION), phases)
     except TimeoutError:
         log.warning('node shutdown was cut short: not every pod has ended, or the API was out of reach')

@@ -16,9 +16,9 @@ from kcore.env import Env
 from kcore.meta.objects import Obj, annotations_of, get_path, status_of
 from kcore.meta.times import parse_time
 from knode.pods import impossible
-from knode.pods.model import BACKOFF_CAP_S, SIGNAL_GRACE_S, WHERE, Checks, Kind, Start, Stop
+from knode.pods.model import BACKOFF_CAP_S, SIGNAL_GRACE_S, WHERE, ContainerKind, ProbeResults, Start, Stop
 from knode.pods.plan import BACKOFF_BASE_S
-from knode.pods.restarts import RESTARTING
+from knode.pods.restarts import RESTARTING_ALL
 from knode.pods.sizes import size_facts
 from knode.runtime import scripts
 from knode.runtime.driver import NS, ContainerSpec, Record
@@ -30,7 +30,7 @@ _NO_PROCESS = ContainerSpec(id='', name='', attempt=0, argv=(), env={}, cwd='', 
 
 
 class Container:
-    def __init__(self, pod: Obj, spec: Obj, kind: Kind, env: Env, changed: Callable[[], None]) -> None:
+    def __init__(self, pod: Obj, spec: Obj, kind: ContainerKind, env: Env, changed: Callable[[], None]) -> None:
         """Create the container in the state that the pod's status reports."""
         self._spec = spec
         self._kind = kind
@@ -127,8 +127,8 @@ class Container:
         """Restore the last two attempts from the status. The back-off is estimated from the number of restarts."""
         restarts = known.get('restartCount', 0)
         backoff_s = min(BACKOFF_BASE_S * 2 ** min(restarts - 1, 10), BACKOFF_CAP_S) if restarts else 0.0
-        is_outdated = get_path(known, 'state.waiting.reason') == RESTARTING
-        facts = self._facts(pod_spec, known, backoff_s, -1 if is_outdated else 0)
+        is_from_earlier_round = get_path(known, 'state.waiting.reason') == RESTARTING_ALL
+        facts = self._facts(pod_spec, known, backoff_s, -1 if is_from_earlier_round else 0)
         for path in ('lastState.terminated', 'state.terminated', 'state.running'):
             state = get_path(known, path)
             if state:
@@ -149,7 +149,7 @@ class Container:
 
     # --- probes and hooks
 
-    def checks(self, now: float) -> Checks:
+    def probe_results(self, now: float) -> ProbeResults:
         """The probe results of the running attempt."""
         assert self._attempt is not None
         live = self._attempt.passes('livenessProbe')
@@ -158,7 +158,7 @@ class Container:
         ready = self._attempt.passes('readinessProbe') and now >= self._first_probe_at('readinessProbe')
         fails_at = self._fails_at()
         failed = 'failed its probe' if fails_at is not None and now >= fails_at else ''
-        return Checks(self._passed_startup and not self.in_post_start(now), ready, failed)
+        return ProbeResults(self._passed_startup and not self.in_post_start(now), ready, failed)
 
     def in_post_start(self, now: float) -> bool:
         """Whether the attempt's postStart hook is under way, or has failed."""

@@ -16,16 +16,16 @@ from kcore.meta.times import format_time, parse_time
 from knode.fleet.container import SANDBOX, Container
 from knode.node.addresses import AddressPool
 from knode.pods import impossible, sizes
-from knode.pods.deadline import EXCEEDED
+from knode.pods.deadline import DEADLINE_EXCEEDED
 from knode.pods.model import (
     CREATING,
     Action,
     CloseSandbox,
     OpenSandbox,
+    PodFailure,
     Resize,
     Start,
     Stop,
-    Verdict,
     View,
     Wait,
     containers_of,
@@ -33,7 +33,7 @@ from knode.pods.model import (
 )
 from knode.pods.plan import decide
 from knode.pods.restarts import with_round
-from knode.pods.status import TERMINAL, Place, status
+from knode.pods.status import TERMINAL_PHASES, Place, status
 from knode.pods.statuses import Statuses
 
 
@@ -60,7 +60,7 @@ class Life:
         self._address: str = known.get('podIP', '')
         self._sandbox = SANDBOX if self._address else ''
         self._start_time: str = known.get('startTime') or format_time(site.env.clock.wall())
-        self._verdict: Verdict | None = None
+        self._failure: PodFailure | None = None
         self._ending_at: float | None = None
         self._reported: Mapping[str, Any] | None = None
         self._done = False
@@ -73,20 +73,20 @@ class Life:
 
     @property
     def holds_resources(self) -> bool:
-        return not self._ended and (self._verdict is None or bool(self._sandbox))
+        return not self._ended and (self._failure is None or bool(self._sandbox))
 
     @property
     def _ended(self) -> bool:
-        return self._reported is not None and self._reported['phase'] in TERMINAL
+        return self._reported is not None and self._reported['phase'] in TERMINAL_PHASES
 
-    def refuse(self, verdict: Verdict) -> None:
-        self._verdict = replace(verdict, refused=True)
+    def refuse(self, failure: PodFailure) -> None:
+        self._failure = replace(failure, refused=True)
 
     def update(self, pod: Obj) -> None:
         before = self.pod
         self.pod = pod
         if is_pod_finished(pod) and not self._ended:
-            self._verdict = Verdict(pod['status'].get('reason', ''), pod['status'].get('message', ''))
+            self._failure = PodFailure(pod['status'].get('reason', ''), pod['status'].get('message', ''))
         elif _inputs(before) == _inputs(pod):
             return
         self._follow_spec()
@@ -119,11 +119,11 @@ class Life:
         now = self._site.env.clock.wall().timestamp()
         deadline = self._deadline()
         if deadline is not None and deadline <= now:
-            self._verdict = EXCEEDED
+            self._failure = DEADLINE_EXCEEDED
         while True:
             view = self._view(now)
             decision = decide(view)
-            if decision.restarts and self._reported != status(view, self._place()):
+            if decision.restarts_a_container and self._reported != status(view, self._place()):
                 self._report(view, done=False)
                 self._wake(0.001)  # the sender takes this status before the next one replaces it
                 return
@@ -143,7 +143,7 @@ class Life:
 
     def _deadline(self) -> float | None:
         limit = self.pod['spec'].get('activeDeadlineSeconds')
-        if limit is None or self._verdict is not None or self._ended:
+        if limit is None or self._failure is not None or self._ended:
             return None
         return parse_time(self._start_time).timestamp() + float(limit)
 
@@ -156,10 +156,10 @@ class Life:
             now,
             self._sandbox,
             deletion_grace_s(self.pod),
-            self._verdict,
+            self._failure,
             waits=self._waits,
-            checks={key: container.checks(now) for key, container in running.items()},
-            hooked=frozenset(key for key, container in running.items() if container.in_post_start(now)),
+            probe_results={key: container.probe_results(now) for key, container in running.items()},
+            awaiting_post_start=frozenset(key for key, container in running.items() if container.in_post_start(now)),
         )
         if sizes.is_resizing(view):
             used = {r.name: self._containers[r.name].memory_bytes for r in view.running()}
@@ -182,7 +182,7 @@ class Life:
                     return False
                 self._containers[action.record.name].resize(view.spec)
             case Stop():
-                if self._ending_at is None and (view.grace_s is not None or view.verdict is not None):
+                if self._ending_at is None and (view.grace_s is not None or view.failure is not None):
                     self._ending_at = view.now  # the containers of an ending pod share one grace period
                 self._containers[action.record.name].stop(action, self._ending_at or view.now, view.now)
                 return False

@@ -24,7 +24,7 @@ from knode.fleet.life import Life, Site
 from knode.fleet.objects import UNREACHABLE, host_ips, state_of
 from knode.node.addresses import AddressPool
 from knode.pods.admission import judge
-from knode.pods.model import Verdict
+from knode.pods.model import PodFailure
 from knode.pods.statuses import Statuses
 
 log = structlog.get_logger('knode.fleet')
@@ -47,21 +47,21 @@ class _Node:
             life.update(pod)
             self._site.statuses.observe(None, pod)
         elif not is_pod_finished(pod):
-            verdict = None if _was_admitted(pod) else self._refusal(pod, confirmed or self.obj)
-            if verdict and confirmed is None:
+            refusal = None if _was_admitted(pod) else self._refusal(pod, confirmed or self.obj)
+            if refusal and confirmed is None:
                 self._unfit.add(key_of(pod))
                 return
             life = self._lives[uid_of(pod)] = Life(self._site, pod)
-            if verdict:
-                life.refuse(verdict)
+            if refusal:
+                life.refuse(refusal)
         elif deleting(pod):
             self._site.statuses.finish_unknown(pod)
 
-    def _refusal(self, pod: Obj, node: Obj) -> Verdict | None:
+    def _refusal(self, pod: Obj, node: Obj) -> PodFailure | None:
         """Why a pod is refused. A critical pod that does not fit is refused too: only the scheduler preempts."""
         others = (other.pod for other in self._lives.values() if other.holds_resources)
         found = judge(pod, others, status_of(node).get('allocatable') or {}, node, self._site.gates)
-        return found.verdict or next((shortage.verdict for shortage in found.shortages), None)
+        return found.refusal or next((shortage.refusal for shortage in found.shortages), None)
 
     def remove(self, pod: Obj) -> None:
         life = self._lives.pop(uid_of(pod), None)

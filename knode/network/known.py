@@ -93,12 +93,12 @@ class _Mirror(Informer):
     async def follow(self) -> None:
         await self.source.synced()
         if not self.live.is_set():
-            await paced(self._applying(_replacing(self.source.store.list())))
+            await paced(self._apply_in_steps(_replacing(self.source.store.list())))
             self.fill(self.source.store.list())  # the handlers get only what has changed during the pauses
             self.source.on_later_change(lambda old, new: self.apply([Delete(old or {}) if new is None else Put(new)]))
             self.live.set()
 
-    def _condensed(self, key: str, obj: Obj) -> Obj:
+    def _transform_and_share(self, key: str, obj: Obj) -> Obj:
         """Return the object unchanged, since the mirror shares its objects with the source informer."""
         return obj
 

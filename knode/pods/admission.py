@@ -17,14 +17,14 @@ from kcore.meta.selectors import selects_node
 from kcore.meta.tolerations import tolerated
 from knode.node.status import is_extended
 from knode.pods.isolation import forbidden_sysctl
-from knode.pods.model import Verdict, containers_of
+from knode.pods.model import PodFailure, containers_of
 from knode.pods.resources import amount, is_critical, qos_class, requests
 from knode.pods.static.manifest import is_static
 
 PREFIX = 'Pod was rejected: '
 OS_LABEL = 'kubernetes.io/os'
 PODS = 'pods'
-PREEMPTED = Verdict(
+PREEMPTED = PodFailure(
     'Preempting',
     'Preempted in order to admit critical pod',
     None,
@@ -54,15 +54,15 @@ class Shortage:
         )
 
     @property
-    def verdict(self) -> Verdict:
-        return Verdict(f'OutOf{self.name}', PREFIX + self.text)
+    def refusal(self) -> PodFailure:
+        return PodFailure(f'OutOf{self.name}', PREFIX + self.text)
 
 
 @dataclass(frozen=True, slots=True)
 class Judgement:
-    """The result of admission. A pod with neither a verdict nor shortages is admitted."""
+    """The result of admission. A pod with neither a refusal nor shortages is admitted."""
 
-    verdict: Verdict | None = None
+    refusal: PodFailure | None = None
     shortages: tuple[Shortage, ...] = ()
     """The resources that a critical pod lacks until other pods have been preempted."""
 
@@ -80,33 +80,33 @@ def judge(
     unfit = _selected(pod, node) or _ports(pod, others) or _tainted(pod, node)
     if is_critical(pod):
         return Judgement(unfit, () if unfit else shortages)
-    return Judgement(shortages[0].verdict if shortages else unfit)
+    return Judgement(shortages[0].refusal if shortages else unfit)
 
 
-def _system(pod: Obj) -> Verdict | None:
+def _system(pod: Obj) -> PodFailure | None:
     here = platform.system().lower()
     if (pod['metadata'].get('labels') or {}).get(OS_LABEL, here) != here:
         text = f"Failed to admit pod as the `{OS_LABEL}` label doesn't match node label"
-        return Verdict('PodOSSelectorNodeLabelDoesNotMatch', PREFIX + text)
+        return PodFailure('PodOSSelectorNodeLabelDoesNotMatch', PREFIX + text)
     if (pod['spec'].get('os') or {}).get('name', here) != here:
-        return Verdict('PodOSNotSupported', f"{PREFIX}Failed to admit pod as the OS field doesn't match node OS")
+        return PodFailure('PodOSNotSupported', f"{PREFIX}Failed to admit pod as the OS field doesn't match node OS")
     return None
 
 
-def _groups(pod: Obj, node: Obj | None) -> Verdict | None:
+def _groups(pod: Obj, node: Obj | None) -> PodFailure | None:
     wanted = (pod['spec'].get('securityContext') or {}).get('supplementalGroupsPolicy')
     can = node is None or (status_of(node).get('features') or {}).get('supplementalGroupsPolicy')
     if wanted == 'Strict' and not can:
         text = 'SupplementalGroupsPolicy=Strict is not supported in this node'
-        return Verdict('SupplementalGroupsPolicyNotSupported', PREFIX + text)
+        return PodFailure('SupplementalGroupsPolicyNotSupported', PREFIX + text)
     return None
 
 
-def _predicate(name: str, why: str) -> Verdict:
-    return Verdict(name, f'{PREFIX}Predicate {name} failed: {why}')
+def _predicate(name: str, why: str) -> PodFailure:
+    return PodFailure(name, f'{PREFIX}Predicate {name} failed: {why}')
 
 
-def _selected(pod: Obj, node: Obj | None) -> Verdict | None:
+def _selected(pod: Obj, node: Obj | None) -> PodFailure | None:
     if node is None:
         return None
     labels = node['metadata'].get('labels') or {}
@@ -123,7 +123,7 @@ def _has_affinity(pod: Obj, labels: Mapping[str, str], name: str) -> bool:
     return required is None or selects_node(required, name, labels)
 
 
-def _ports(pod: Obj, others: Iterable[Obj]) -> Verdict | None:
+def _ports(pod: Obj, others: Iterable[Obj]) -> PodFailure | None:
     mine: dict[tuple[str, int], set[str]] = {}
     for ip, protocol, number in _host_ports(pod):
         mine.setdefault((protocol, number), set()).add(ip)
@@ -145,7 +145,7 @@ def _host_ports(pod: Obj) -> set[tuple[str, str, int]]:
     }
 
 
-def _tainted(pod: Obj, node: Obj | None) -> Verdict | None:
+def _tainted(pod: Obj, node: Obj | None) -> PodFailure | None:
     """Refuse a pod for a NoExecute taint that it does not tolerate. Other taints are the scheduler's concern."""
     for taint in (spec_of(node or {}).get('taints') or ()) if not is_static(pod) else ():
         if taint.get('effect') == 'NoExecute' and not tolerated(pod, taint):
@@ -234,11 +234,11 @@ def _nearest(pods: Iterable[Obj], needs: Mapping[str, int]) -> list[Obj]:
     return chosen
 
 
-def cannot_preempt(shortages: Iterable[Shortage]) -> Verdict:
-    """The verdict for a critical pod for which preemption cannot free enough resources."""
+def cannot_preempt(shortages: Iterable[Shortage]) -> PodFailure:
+    """The refusal of a critical pod for which preemption cannot free enough resources."""
     needs = ''.join(f'(res: {s.name}, q: {s.missing}), ' for s in shortages)
     text = (
         'Unexpected error while attempting to recover from admission failure: preemption: error finding a set of pods '
         f'to preempt: no set of running pods found to reclaim resources: [{needs}]'
     )
-    return Verdict('UnexpectedAdmissionError', PREFIX + text)
+    return PodFailure('UnexpectedAdmissionError', PREFIX + text)

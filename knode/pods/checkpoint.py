@@ -16,7 +16,7 @@ from kcore.env import Env
 from kcore.meta.objects import Obj
 from kcore.statefile import Damaged, seal, unseal
 from knode.images.layers.removal import remove_tree
-from knode.pods.model import Verdict
+from knode.pods.model import PodFailure
 from knode.pods.prepared_claims import Claim
 from knode.runtime.driver import Handle
 
@@ -34,7 +34,7 @@ class Checkpoint:
     address: str = ''
     start_time: str = ''
     handle: Handle | None = None
-    verdict: Verdict | None = None
+    failure: PodFailure | None = None
     level: str = ''
     """The Pod Security level that the pod's namespace enforced when it was last read; empty: not known."""
     claims: tuple[Claim, ...] = ()
@@ -54,7 +54,7 @@ class Checkpoint:
                 'address': self.address,
                 'start_time': self.start_time,
                 'handle': self.handle.to_json() if self.handle else None,
-                'verdict': astuple(self.verdict) if self.verdict else None,
+                'verdict': astuple(self.failure) if self.failure else None,
                 'level': self.level,
                 'claims': self.claims,
                 'volume_groups': self.volume_groups,
@@ -71,7 +71,7 @@ class Checkpoint:
             raw['address'],
             raw['start_time'],
             handle,
-            Verdict(*raw['verdict']) if raw['verdict'] else None,
+            PodFailure(*raw['verdict']) if raw['verdict'] else None,
             raw.get('level', ''),
             claims=tuple(raw.get('claims', ())),
             volume_groups=tuple(raw.get('volume_groups', ())),
@@ -90,7 +90,7 @@ class Checkpoints:
 
     async def save(self, checkpoint: Checkpoint) -> None:
         directory = self.directory(checkpoint.uid)
-        if checkpoint.verdict is None:
+        if checkpoint.failure is None:
             self._write(directory, checkpoint.to_json(), sync=False)
         else:
             await self._env.disk.offload(lambda: self._write(directory, checkpoint.to_json(), sync=True))

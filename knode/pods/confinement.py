@@ -46,7 +46,7 @@ class Confinement:
         self._exempt = is_static(state.pod) or host.default_driver.capabilities.simulated
         """Whether the pod is exempt: the administrator writes static pods, and a simulated machine runs nothing."""
 
-    async def read_level(self) -> None:
+    async def read_pod_security_level(self) -> None:
         state = self._state
         is_trusted = self._host.default_driver.capabilities.is_traced and self._host.trust_traced_pods
         level = 'privileged' if self._exempt or is_trusted else await self._enforced()

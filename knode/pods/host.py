@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 
 STARTS_AT_ONCE = 8
 START_PATIENCE_S = 0.5
-"""How long a starting pod may hold one of the `STARTS_AT_ONCE` turns, which let a burst's first pods start soon."""
+"""How long a starting pod may hold one of the `STARTS_AT_ONCE` slots, which let a burst's first pods start soon."""
 
 USUAL_HANDLER = 'runc'
 """The name of containerd's default runtime. A RuntimeClass names it to add only overhead or scheduling rules."""
@@ -136,7 +136,7 @@ class Host:
     claims: Claims = field(default_factory=Claims)
     states: Callable[[], Iterable[PodState]] = tuple
     """The states of all the node's pods."""
-    turns: Turns = field(default_factory=lambda: Turns(STARTS_AT_ONCE, START_PATIENCE_S))
+    start_slots: Turns = field(default_factory=lambda: Turns(STARTS_AT_ONCE, START_PATIENCE_S))
     release: Release = field(default_factory=Release)
     max_restart_period_s: float = BACKOFF_CAP_S
     restart_without_api: bool = False

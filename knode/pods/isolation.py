@@ -11,7 +11,7 @@ from kcore.contracts.programs import NETWORK, is_machine_program
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 from knode.node.errors import ShimError
-from knode.pods.model import Verdict, containers_of
+from knode.pods.model import PodFailure, containers_of
 
 Network = Literal['auto', 'own', 'host', 'private']
 SAFE_SYSCTLS = frozenset({
@@ -53,12 +53,12 @@ def sysctls(pod: Obj) -> dict[str, str]:
     return {s['name'].replace('/', '.'): s.get('value', '') for s in listed}
 
 
-def forbidden_sysctl(pod: Obj, gates: Gates) -> Verdict | None:
+def forbidden_sysctl(pod: Obj, gates: Gates) -> PodFailure | None:
     later = gates.is_open('tcp_slow_start_after_idle and tcp_notsent_lowat are safe')
     for name in sysctls(pod):
         is_safe = name in SAFE_SYSCTLS or (later and name in LATER_SYSCTLS)
         field, word = ('hostNetwork', 'net') if name.startswith('net.') else ('hostIPC', 'ipc')
         if not is_safe or pod['spec'].get(field):
             why = f'not allowed with host {word} enabled' if is_safe else 'not allowlisted'
-            return Verdict('SysctlForbidden', f'Pod was rejected: forbidden sysctl: "{name}" {why}')
+            return PodFailure('SysctlForbidden', f'Pod was rejected: forbidden sysctl: "{name}" {why}')
     return None

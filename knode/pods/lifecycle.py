@@ -19,13 +19,23 @@ from kcore.tasks import start
 from knode.node.errors import ShimError
 from knode.pods.hooks import HookFailed, Which, run_hook
 from knode.pods.host import Host
-from knode.pods.model import MINIMUM_GRACE_S, SIGNAL_GRACE_S, WHERE, Checks, Kind, Start, Stop, View, containers_of
+from knode.pods.model import (
+    MINIMUM_GRACE_S,
+    SIGNAL_GRACE_S,
+    WHERE,
+    ContainerKind,
+    ProbeResults,
+    Start,
+    Stop,
+    View,
+    containers_of,
+)
 from knode.pods.state import PodState
 from knode.runtime.driver import Record
 
 log = structlog.get_logger('knode.lifecycle')
 
-NOT_YET = Checks(started=False, ready=False)
+NOT_YET = ProbeResults(started=False, ready=False)
 
 
 class Lifecycle:
@@ -43,14 +53,14 @@ class Lifecycle:
         self._stops: dict[str, float] = {}
         """When a container is killed (wall seconds), by its id."""
         self._ending_at: float | None = None
-        self._by_name: tuple[Obj, dict[str, tuple[Obj, Kind]]] = {}, {}
+        self._by_name: tuple[Obj, dict[str, tuple[Obj, ContainerKind]]] = {}, {}
         """A cache of the containers by name, with the pod spec that it was built from."""
 
-    def hooked(self) -> frozenset[str]:
+    def in_post_start(self) -> frozenset[str]:
         """Ids of containers whose postStart hook is under way."""
         return frozenset(self._starting)
 
-    def checks(self) -> dict[str, Checks]:
+    def probe_results(self) -> dict[str, ProbeResults]:
         return dict.fromkeys(self._starting, NOT_YET)
 
     def adjust(self, view: View) -> None:
@@ -88,7 +98,7 @@ class Lifecycle:
             del self._starting[record.id]
             self._wake()
 
-    def _emit(self, level: str, reason: str, message: str, name: str, kind: Kind) -> None:
+    def _emit(self, level: str, reason: str, message: str, name: str, kind: ContainerKind) -> None:
         self._host.emit(self._state.pod, level, reason, message, container=name, where=WHERE[kind])
 
     # --- end
@@ -120,7 +130,7 @@ class Lifecycle:
         assert self.group is not None
         start(self.group, f'stop {record.name}', self._stop_gracefully(action, found, deadline))
 
-    def _announced(self, action: Stop) -> tuple[Obj, Kind] | None:
+    def _announced(self, action: Stop) -> tuple[Obj, ContainerKind] | None:
         """Emit the event that the container is being stopped, and return its spec."""
         spec = self._state.pod['spec']
         if self._by_name[0] is not spec:
@@ -140,7 +150,7 @@ class Lifecycle:
             hook = start(self.group, f'preStop {record.name}', self._pre_stop(found, record, deadline))
             self._held[record.id] = hook
 
-    async def _stop_gracefully(self, action: Stop, found: tuple[Obj, Kind] | None, deadline: float) -> None:
+    async def _stop_gracefully(self, action: Stop, found: tuple[Obj, ContainerKind] | None, deadline: float) -> None:
         record = action.record
         handle = self._state.handle
         if handle is None:
@@ -159,7 +169,7 @@ class Lifecycle:
             log.info('container was gone before it could be stopped', container=record.name, err=str(e))
             self._wake()
 
-    async def _pre_stop(self, found: tuple[Obj, Kind], record: Record, deadline: float) -> None:
+    async def _pre_stop(self, found: tuple[Obj, ContainerKind], record: Record, deadline: float) -> None:
         container, kind = found
         try:
             async with asyncio.timeout(max(0.0, deadline - self._now())):

@@ -16,7 +16,7 @@ log = structlog.get_logger('knode.pods')
 
 def collect_log(host: Host, state: PodState, path: str) -> None:
     if host.logs is not None and not state.driver.capabilities.simulated:
-        host.logs.follow(Path(path), lambda: state.wanted)
+        host.logs.follow(Path(path), lambda: state.desired)
 
 
 async def finish_logs(host: Host, directory: Path) -> None:

@@ -27,7 +27,7 @@ from kcore.tasks import start
 from knode.pods.admission import PREEMPTED, PREFIX, Judgement, cannot_preempt, judge, victims
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.host import Host
-from knode.pods.model import Verdict
+from knode.pods.model import PodFailure
 from knode.pods.resize import objection
 from knode.pods.resources import priority
 from knode.pods.salvage import Salvage
@@ -47,7 +47,7 @@ COLLECT_AFTER = 50
 A worker and its parts form reference cycles, and Python would collect them only once in millions of objects, keeping
 hundreds of pods in memory.
 """
-SHUT = Verdict('NodeShutdown', 'Pod was rejected as the node is shutting down.')
+SHUT = PodFailure('NodeShutdown', 'Pod was rejected as the node is shutting down.')
 
 
 class PodManager:
@@ -61,7 +61,7 @@ class PodManager:
         mirrors: Mirrors,
         *,
         workers: Workers,
-        refusal: Callable[[Obj], Verdict | None],
+        refusal: Callable[[Obj], PodFailure | None],
         shows_components: bool = False,
     ) -> None:
         """refusal: returns why the node, in its present condition, does not admit a pod.
@@ -132,7 +132,7 @@ class PodManager:
             if uid in listed:
                 worker.state.witness(listed[uid])
             elif not is_static(worker.state.pod):
-                worker.remove()
+                worker.on_removed_from_api()
 
     def _reclaim(self, pods: Iterable[Obj]) -> None:
         """Give the pods that were here their directories and addresses back, before any new pod is admitted."""
@@ -163,9 +163,9 @@ class PodManager:
         """The ids of the images in use; None until the pods of the previous agent are recovered."""
         if not self._adopted.is_set() or self._salvage.is_waiting or self._is_taking_over:
             return None
-        return self._workers.images_in_use().union(*(worker.images() for worker in self._workers.values()))
+        return self._workers.images_in_use().union(*(worker.image_ids() for worker in self._workers.values()))
 
-    async def terminate(self, verdict: Verdict, phases: Mapping[int, float]) -> None:
+    async def terminate(self, failure: PodFailure, phases: Mapping[int, float]) -> None:
         """Terminate every pod and return once the API has each final status.
 
         phases: the most seconds that pods get, by their minimum priority. The least important pods go first. A pod
@@ -181,7 +181,7 @@ class PodManager:
             part = [w for w in living if max(bisect_right(limits, priority(w.state.pod)) - 1, 0) == index]
             for worker in part:
                 grace = float(worker.state.pod['spec'].get('terminationGracePeriodSeconds', 30))
-                worker.end(replace(verdict, grace_s=min(grace, phases[least])))
+                worker.end(replace(failure, grace_s=min(grace, phases[least])))
             for worker in part:
                 await worker.until_ended()
         await self._statuses.sent({w.state.uid for w in living})
@@ -195,7 +195,7 @@ class PodManager:
             worker = self._workers[old_uid]
             if old['metadata'].get('deletionTimestamp'):
                 worker.update(old)
-            worker.remove()
+            worker.on_removed_from_api()
             self._resize_others()
         if new is None:
             return
@@ -265,7 +265,7 @@ class PodManager:
     def _carry_out(self, pod: Obj, found: Judgement) -> None:
         """Admit the pod, refuse it, or preempt others for it."""
         if not found.shortages:
-            self._take(pod, found.verdict)
+            self._take(pod, found.refusal)
             return
         holders = {uid: w for uid, w in self._workers.items() if _counts(w.state)}
         chosen = victims(pod, [w.state.pod for w in holders.values()], found.shortages)
@@ -281,9 +281,9 @@ class PodManager:
         )
 
     def _judge(self, pod: Obj, node: Obj | None) -> Judgement:
-        verdict = SHUT if self._closing else self._refusal(pod)
-        if verdict is not None:
-            return Judgement(verdict)
+        failure = SHUT if self._closing else self._refusal(pod)
+        if failure is not None:
+            return Judgement(failure)
         return judge(pod, self._holders(), self._host.allocatable, node, self._host.gates)
 
     def _holders(self, but: PodState | None = None) -> list[Obj]:
@@ -296,7 +296,7 @@ class PodManager:
         resizer = worker.resizer
         if not resizer.is_asked:
             return
-        pending = objection(state.wanted, self._holders(but=state), self._host.allocatable, self._host.node())
+        pending = objection(state.desired, self._holders(but=state), self._host.allocatable, self._host.node())
         if pending is not None:
             resizer.defer(pending)
         else:
@@ -309,13 +309,13 @@ class PodManager:
         for worker in sorted(waiting, key=lambda w: w.resizer.rank):
             self._resize(worker)
 
-    def _take(self, pod: Obj, verdict: Verdict | None) -> None:
+    def _take(self, pod: Obj, failure: PodFailure | None) -> None:
         worker = self._begin(Checkpoint(pod=pod), adopted=False)
         self._host.metrics.pod_seen(len(pod['spec']['containers']))
-        if verdict is not None:
-            self._host.metrics.pod_rejected(verdict.reason)
-            worker.refuse(verdict)
-            self._host.emit(pod, 'Warning', verdict.reason, verdict.message.removeprefix(PREFIX))
+        if failure is not None:
+            self._host.metrics.pod_rejected(failure.reason)
+            worker.refuse(failure)
+            self._host.emit(pod, 'Warning', failure.reason, failure.message.removeprefix(PREFIX))
 
     async def _preempt(self, pod: Obj, chosen: Sequence[PodWorker], lacking: str) -> None:
         """Preempt the chosen pods, then admit the critical pod if it is still wanted. lacking: the scarce resource."""
@@ -323,7 +323,7 @@ class PodManager:
         for worker in chosen:
             log.warning('pod preempted', object=worker.state.key, critical=key_of(pod))
             self._host.metrics.preempted(lacking)
-            worker.fail(PREEMPTED)
+            worker.end_with_event(PREEMPTED)
         for worker in chosen:
             await worker.until_ended()
         self._awaiting.discard(uid)
@@ -352,7 +352,7 @@ class PodManager:
             worker.release()
             if is_static(state.pod):
                 self._mirrors.drop(state.pod)
-                if worker.gone:
+                if worker.is_cleaned_up:
                     self.static.follow()
             self._resize_others()
             self._gone += 1

@@ -9,7 +9,7 @@ from prometheus_client import Counter, Gauge, Histogram
 
 from kcore.env import Clock
 from kcore.metrics import CollectorRegistry
-from knode.pods.model import Kind
+from knode.pods.model import ContainerKind
 
 START_S = (0.5, 1, 2, 3, 4, 5, 6, 8, 10, 20, 30, 45, 60, 120, 180, 240, 300, 360, 480, 600, 900, 1200, 1800, 2700, 3600)
 """Histogram buckets for the time that a pod takes to start."""
@@ -34,7 +34,7 @@ IMAGE_SIZES = (
     (102400 * MB, 'GT100GB'),
 )
 """The lower bound in bytes of each class of image sizes, with its label."""
-CONTAINER_TYPES: dict[Kind, str] = {
+CONTAINER_TYPES: dict[ContainerKind, str] = {
     'init': 'init_container',
     'sidecar': 'init_container',
     'main': 'container',
@@ -217,7 +217,7 @@ class KubeletMetrics:
         if failed:
             self._pod_errors.inc()
 
-    def container_started(self, kind: Kind, error: str = '') -> None:
+    def container_started(self, kind: ContainerKind, error: str = '') -> None:
         """Count a container's start. error: the reason of a failure, as the container's status names it."""
         self._containers.labels(CONTAINER_TYPES[kind]).inc()
         if error:

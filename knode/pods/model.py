@@ -9,7 +9,7 @@ from typing import Any, Literal
 from kcore.meta.objects import Obj
 from knode.runtime.driver import Record
 
-Kind = Literal['init', 'sidecar', 'main', 'ephemeral']
+ContainerKind = Literal['init', 'sidecar', 'main', 'ephemeral']
 
 WHERE: Mapping[str, str] = {
     'init': 'initContainers',
@@ -40,7 +40,7 @@ class Wait:
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class PodFailure:
     """Why the node ends a pod, as in an eviction. The pod's phase is Failed, whatever its containers' exit codes."""
 
     reason: str
@@ -64,12 +64,12 @@ class Pending:
 
 
 @dataclass(frozen=True, slots=True)
-class Checks:
+class ProbeResults:
     """The probe results of one running container."""
 
     started: bool = True
     ready: bool = True
-    failed: str = ''
+    restart_reason: str = ''
     """Why the container must be restarted; empty if it need not be."""
 
 
@@ -87,11 +87,11 @@ class View:
     """Identity of the living sandbox; empty: there is none."""
     grace_s: float | None = None
     """The containers' grace period if the pod has to end; None otherwise."""
-    verdict: Verdict | None = None
+    failure: PodFailure | None = None
     waits: Mapping[str, Wait] = field(default_factory=dict)
-    checks: Mapping[str, Checks] = field(default_factory=dict)
+    probe_results: Mapping[str, ProbeResults] = field(default_factory=dict)
     """The probe results by container id. A container without an entry has no probes."""
-    hooked: frozenset[str] = frozenset()
+    awaiting_post_start: frozenset[str] = frozenset()
     """Ids of containers whose postStart hook is under way or has failed. They do not count as running."""
     pending: Pending | None = None
     """Why a requested resize was not granted."""
@@ -118,8 +118,8 @@ class View:
         records = self.records.get(name)
         return records[-1] if records else None
 
-    def check(self, record: Record | None) -> Checks:
-        return self.checks.get(record.id, Checks()) if record else Checks(started=False, ready=False)
+    def probe_results_of(self, record: Record | None) -> ProbeResults:
+        return self.probe_results.get(record.id, ProbeResults()) if record else ProbeResults(started=False, ready=False)
 
     def running(self) -> list[Record]:
         return [r for records in self.records.values() for r in records if r.running]
@@ -134,9 +134,9 @@ def deletion_grace_s(pod: Obj) -> float | None:
     return max(float(pod['spec'].get('terminationGracePeriodSeconds', 30) if grace is None else grace), MINIMUM_GRACE_S)
 
 
-def containers_of(spec: Obj) -> list[tuple[Obj, Kind]]:
+def containers_of(spec: Obj) -> list[tuple[Obj, ContainerKind]]:
     """Every container with its kind, in the order of starting."""
-    found: list[tuple[Obj, Kind]] = [
+    found: list[tuple[Obj, ContainerKind]] = [
         (c, 'sidecar' if c.get('restartPolicy') == 'Always' else 'init') for c in spec.get('initContainers') or ()
     ]
     found += [(c, 'main') for c in spec.get('containers') or ()]
@@ -159,7 +159,7 @@ class Start:
     """The action that starts an attempt of a container."""
 
     container: Obj
-    kind: Kind
+    kind: ContainerKind
     attempt: int
     backoff_s: float
     """The back-off to wait after this attempt ends, before the next one."""
@@ -211,6 +211,6 @@ class Decision:
     """The pod had to end and nothing of it runs any more."""
 
     @property
-    def restarts(self) -> bool:
+    def restarts_a_container(self) -> bool:
         """Whether a container is restarted. Its exit is then reported first, since the next attempt would hide it."""
         return any(isinstance(action, Start) and action.attempt for action in self.actions)

@@ -15,7 +15,7 @@ from knode.runtime.driver import NS
 from knode.runtime.facts import NOTICE_S
 
 
-def notice_times(view: View) -> dict[str, float]:
+def shown_running_at(view: View) -> dict[str, float]:
     """The wall time at which each container that has just started will count as running, by its id."""
     # An exit is reported at once. Like a kubelet's look, that report shows all containers that were started before.
     last_exit_ns = max((r.finished_ns for attempts in view.records.values() for r in attempts), default=0)
@@ -38,6 +38,6 @@ def until_relist_s(view: View) -> float:
 
 def unnoticed(view: View) -> frozenset[str]:
     """The ids of the containers that do not count as running yet, because of their age or their postStart hook."""
-    if view.grace_s is not None or view.verdict is not None:
+    if view.grace_s is not None or view.failure is not None:
         return frozenset()
-    return view.hooked.union(notice_times(view))
+    return view.awaiting_post_start.union(shown_running_at(view))

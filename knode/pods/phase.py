@@ -21,7 +21,7 @@ Source: kubelet_pods.go getPhase, status_manager.go TerminatePod.
 from __future__ import annotations
 
 from knode.pods.model import View, containers_of
-from knode.pods.restarts import has_failed_init, restarts
+from knode.pods.restarts import has_failed_init, will_restart
 
 
 def phase(view: View) -> str:
@@ -41,7 +41,7 @@ def phase_of_containers(view: View) -> str:
 
 def _by_containers(view: View) -> str:
     """The phase by the table above, whose first matching row counts."""
-    was_ended_by_node = view.verdict is not None and not view.running()
+    was_ended_by_node = view.failure is not None and not view.running()
     if was_ended_by_node or has_failed_init(view):
         return 'Failed'
     started = [(c, r) for c in view.spec['containers'] if (r := view.latest(c['name']))]
@@ -49,7 +49,7 @@ def _by_containers(view: View) -> str:
     if len(started) < len(view.spec['containers']) or _initializes_again(view):
         return 'Pending'
     may_restart = view.grace_s is None  # a deleted pod is terminal whatever its restart policy
-    if any(r.running or (may_restart and restarts(view, c, 'main', r)) for c, r in started):
+    if any(r.running or (may_restart and will_restart(view, c, 'main', r)) for c, r in started):
         return 'Running'
     return 'Failed' if any(r.exit_code for _, r in started) else 'Succeeded'
 

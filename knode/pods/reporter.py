@@ -11,10 +11,10 @@ from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import format_time, parse_time
 from knode.pods.host import Host
 from knode.pods.messages import termination_message
-from knode.pods.model import WHERE, Kind, View, containers_of
+from knode.pods.model import WHERE, ContainerKind, View, containers_of
 from knode.pods.state import PodState
 from knode.pods.static.manifest import is_static
-from knode.pods.status import TERMINAL, Place, before_the_end, status
+from knode.pods.status import TERMINAL_PHASES, Place, before_the_end, status
 from knode.runtime.facts import Facts
 from knode.runtime.tracer.filesystem.layers import UNKNOWN_OWNER
 
@@ -22,12 +22,12 @@ from knode.runtime.tracer.filesystem.layers import UNKNOWN_OWNER
 class Reporter:
     """Reports the status of one pod, and the events that follow from its containers' records."""
 
-    def __init__(self, host: Host, state: PodState, freed: Callable[[], None]) -> None:
-        """freed:  called when the pod has ended."""
+    def __init__(self, host: Host, state: PodState, on_ended: Callable[[], None]) -> None:
+        """on_ended:  called when the pod has ended."""
         self._host = host
         self._env = host.env
         self._state = state
-        self._freed = freed
+        self._on_ended = on_ended
         self.begun = asyncio.Event()
         """Set when this worker's first status has been queued for the API."""
         self._seen_at = None if state.handle else self._env.clock.monotonic()
@@ -55,11 +55,11 @@ class Reporter:
         self._announce_shortfalls(view)
         finished = done and not state.removed
         if now != state.reported or finished:
-            freed = now['phase'] in TERMINAL and not state.ended
+            has_just_ended = now['phase'] in TERMINAL_PHASES and not state.ended
             state.reported = now
             self._host.statuses.push(state.pod, now, finished=finished)
-            if freed:
-                self._freed()
+            if has_just_ended:
+                self._on_ended()
         self.begun.set()
 
     async def delay_end(self, view: View) -> None:
@@ -68,12 +68,12 @@ class Reporter:
         if state.ending or state.ended or state.reported is None:
             return
         final = status(view, self._place(view))
-        if final['phase'] in TERMINAL:
+        if final['phase'] in TERMINAL_PHASES:
             state.reported = before_the_end(state.reported, final)
             self._host.statuses.push(state.pod, state.reported, finished=False)
             await asyncio.sleep(TERMINAL_PHASE.seconds)
 
-    def observe(self, pod: Obj, pulls_s: float) -> None:
+    def record_startup_latency(self, pod: Obj, pulls_s: float) -> None:
         """Measure how long the pod took until the API shows that all of it runs.
 
         pulls_s:  seconds that its images took so far.
@@ -110,7 +110,7 @@ class Reporter:
         found = {(r.id, reason, text): r for r in records for reason, text in _shortfalls(r.facts)}
         for (container_id, reason, text), r in found.items():
             if (container_id, reason, text) not in self._announced:
-                where = WHERE[cast('Kind', r.facts.kind)]
+                where = WHERE[cast('ContainerKind', r.facts.kind)]
                 self._host.emit(self._state.pod, 'Warning', reason, text, container=r.name, where=where)
         self._announced = set(found)
 

@@ -56,19 +56,19 @@ class Resizer:
     def is_asked(self) -> bool:
         """Whether the pod keeps running and wants other resources than it was granted."""
         state = self._state
-        return is_resized(state.wanted, state.pod) and state.holds_resources and not state.ending
+        return is_resized(state.desired, state.pod) and state.holds_resources and not state.ending
 
     @property
     def rank(self) -> tuple[bool, int, bool, float]:
         """The order of waiting resizes: those that request no more, then by priority, QoS class and waiting time."""
         pod = self._state.pod
-        asked = requests(self._state.wanted)
+        asked = requests(self._state.desired)
         grows = any(asked.get(name, 0) > requests(pod).get(name, 0) for name in COMPUTE)
         return grows, -priority(pod), qos_class(pod['spec']) != 'Guaranteed', self._pending_since
 
     def update(self, pod: Obj) -> None:
         """Take the API's new version of the pod, except for its resources."""
-        self._state.wanted = pod
+        self._state.desired = pod
         self._state.take(held(pod, self._state.pod))
         if not self.is_asked:
             self.pending = None
@@ -78,14 +78,14 @@ class Resizer:
         self.pending = None
         self.error = ''
         self._under_way = True
-        self._state.take(self._state.wanted)
+        self._state.take(self._state.desired)
         self.generation = generation_of(self._state.pod)
         self._emit('Normal', 'Started', self._state.pod, self.generation)
         self._wake()
 
     def defer(self, pending: Pending) -> None:
         """Record why the resize is not granted. The pod keeps its resources."""
-        wanted = self._state.wanted
+        wanted = self._state.desired
         if self.pending is None:
             self._pending_since = self._host.env.clock.monotonic()
         mark = (pending.reason, generation_of(wanted))
@@ -127,7 +127,7 @@ class Resizer:
             await state.annotate(action.record, sizes.size_facts(pod['spec'], c))
         self.error = ''
 
-    def settle(self, view: View) -> None:
+    def announce_if_complete(self, view: View) -> None:
         """Announce the end of a granted resize."""
         if self._under_way and not sizes.is_resizing(view):
             self._under_way = False
@@ -206,4 +206,4 @@ def objection(wanted: Obj, others: Iterable[Obj], allocatable: Mapping[str, str]
     found = judge(wanted, others, allocatable, node)
     if found.shortages:
         return Pending('Deferred', found.shortages[0].text)
-    return Pending('Deferred', found.verdict.message.removeprefix(PREFIX)) if found.verdict is not None else None
+    return Pending('Deferred', found.refusal.message.removeprefix(PREFIX)) if found.refusal is not None else None

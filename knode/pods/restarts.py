@@ -15,10 +15,10 @@ from dataclasses import replace
 
 from kcore.meta.objects import Obj
 from kcore.meta.restarts import RESTART_ALL, can_restart_all, rule_action, should_restart
-from knode.pods.model import Kind, View, containers_of
+from knode.pods.model import ContainerKind, View, containers_of
 from knode.runtime.driver import Record
 
-RESTARTING = 'RestartingAllContainers'
+RESTARTING_ALL = 'RestartingAllContainers'
 """The reason in the status of a container that is stopped, or waits, because all of its pod's containers restart."""
 ROUND_PAUSE_S = 1.0
 """The least time from the exit that ends a round to the next start. There is no other back-off between rounds."""
@@ -36,34 +36,34 @@ def with_round(view: View) -> View:
     return replace(view, round=number, paused_until=ended_at + ROUND_PAUSE_S if is_recent else None)
 
 
-def _ends_round(view: View, c: Obj, kind: Kind, r: Record) -> bool:
+def _ends_round(view: View, c: Obj, kind: ContainerKind, r: Record) -> bool:
     if not r.finished_ns or r.facts.replaced or rule_action(c, r.exit_code) != RESTART_ALL:
         return False
     # The sidecars of a finished pod are stopped, and their exit codes must not revive it.
     return kind != 'sidecar' or not _is_over(view, lambda other: other.finished_ns <= r.finished_ns)
 
 
-def is_outdated(view: View, record: Record) -> bool:
+def is_from_earlier_round(view: View, record: Record) -> bool:
     return record.facts.round < view.round and record.facts.kind != 'ephemeral'
 
 
-def is_restarting(view: View) -> bool:
+def is_restarting_all(view: View) -> bool:
     """Whether the pod is in the middle of a restart of all its containers."""
-    return view.paused_until is not None or any(is_outdated(view, r) for r in view.running())
+    return view.paused_until is not None or any(is_from_earlier_round(view, r) for r in view.running())
 
 
-def restarts(view: View, c: Obj, kind: Kind, record: Record) -> bool:
+def will_restart(view: View, c: Obj, kind: ContainerKind, record: Record) -> bool:
     """Whether a finished attempt is followed by another."""
     if kind == 'ephemeral':
         return False
-    if record.facts.replaced or record.facts.reason == RESTARTING or is_outdated(view, record):
+    if record.facts.replaced or record.facts.reason == RESTARTING_ALL or is_from_earlier_round(view, record):
         return True
     if kind == 'init' and not record.exit_code:
         return False
     return should_restart(view.spec, c, record.exit_code)
 
 
-def finished(view: View) -> bool:
+def is_finished(view: View) -> bool:
     """Whether no container of the pod runs again. Sidecars do not count."""
     return _is_over(view, lambda _: True)
 
@@ -79,7 +79,7 @@ def _is_over(view: View, counts: Callable[[Record], bool]) -> bool:
     return has_failed_init(view, counts) or all(r is not None and counts(r) for r in ends)
 
 
-def _final(view: View, c: Obj, kind: Kind) -> Record | None:
+def _final(view: View, c: Obj, kind: ContainerKind) -> Record | None:
     """The container's last attempt, if it has ended and no other follows."""
     r = view.latest(c['name'])
-    return r if r is not None and r.finished_ns and not restarts(view, c, kind, r) else None
+    return r if r is not None and r.finished_ns and not will_restart(view, c, kind, r) else None

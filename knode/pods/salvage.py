@@ -21,7 +21,7 @@ from knode.node.linux import loopback
 from knode.pods.checkpoint import FILE, Checkpoint
 from knode.pods.host import Host
 from knode.pods.logs import remove_logs
-from knode.pods.model import Verdict
+from knode.pods.model import PodFailure
 from knode.runtime.driver import Handle
 from knode.runtime.remains import end_all
 from knode.runtime.shim.contract import SOCKET_FILE
@@ -30,7 +30,9 @@ from knode.runtime.shim_client import ShimConnection
 
 log = structlog.get_logger('knode.checkpoint')
 
-RECORDS_LOST = Verdict('RecordsLost', "The node's record of the pod is damaged, and its containers must not run twice")
+RECORDS_LOST = PodFailure(
+    'RecordsLost', "The node's record of the pod is damaged, and its containers must not run twice"
+)
 
 
 class Salvage:
@@ -79,12 +81,12 @@ class Salvage:
             own_network = _has_own_network(shim, address)
             handle = Handle('process', uid, str(directory), shim['pid'], ticks, address, own_network)
         self._host.emit(pod, 'Warning', 'CheckpointDamaged', "The node's state of the pod was damaged, and is rebuilt")
-        verdict = None
+        failure = None
         if status.get('phase') == 'Failed':
-            verdict = Verdict(status.get('reason', ''), status.get('message', ''))
+            failure = PodFailure(status.get('reason', ''), status.get('message', ''))
         elif shim is None and self._is_lost(directory) and _may_have_run_unreported(pod):
-            verdict = RECORDS_LOST
-        return Checkpoint(pod, address if handle else '', status.get('startTime', ''), handle, verdict)
+            failure = RECORDS_LOST
+        return Checkpoint(pod, address if handle else '', status.get('startTime', ''), handle, failure)
 
     async def remove_unclaimed(self, but: Set[str] = frozenset()) -> None:
         """Remove the directories that no pod has claimed, except those of these uids."""

@@ -20,7 +20,7 @@ from knode.runtime.driver import Record
 LISTS = ('initContainers', 'containers')
 
 
-def resized(spec: Obj, c: Obj, r: Record) -> set[str]:
+def resized_resources(spec: Obj, c: Obj, r: Record) -> set[str]:
     """The names of the resources in which an attempt's requests or limits differ from those of its container."""
     if not is_resized(spec, c, r):
         return set()

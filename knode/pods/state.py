@@ -11,9 +11,9 @@ from typing import Any
 from kcore.meta.objects import Obj, is_pod_ready, status_of
 from knode.node.errors import NetworkError
 from knode.pods.checkpoint import Checkpoint
-from knode.pods.model import MINIMUM_GRACE_S, Verdict, Wait, deletion_grace_s
+from knode.pods.model import MINIMUM_GRACE_S, PodFailure, Wait, deletion_grace_s
 from knode.pods.paths import Paths
-from knode.pods.status import TERMINAL, conditions_of_others
+from knode.pods.status import TERMINAL_PHASES, conditions_of_others
 from knode.pods.witnessed import with_witnessed, witnessed
 from knode.runtime.driver import Handle, Record, RuntimeDriver
 
@@ -27,13 +27,13 @@ class PodState:
     paths: Paths
     driver: RuntimeDriver
     """The pod's runtime driver. It is the node's default until the sandbox opens and the RuntimeClass is read."""
-    wanted: Obj
+    desired: Obj
     """The pod as the API has it. It may ask for more resources than the node has granted."""
     unlisted: bool = False
     """Whether only a checkpoint says that the pod exists, because the API has not listed the node's pods yet."""
     removed: bool = False
     """Whether the pod is gone from the API."""
-    retired: bool = False
+    manifest_removed: bool = False
     """Whether this is a static pod whose manifest is gone."""
     unsaved: bool = False
     """Whether the checkpoint has changed since it was written."""
@@ -45,7 +45,7 @@ class PodState:
     """The names of the ReadWriteOncePod claims that the pod has taken for its start."""
     reported: Mapping[str, Any] | None = None
     """The latest status; None: no status has been computed yet."""
-    outlived: frozenset[str] = frozenset()
+    exempt_from_backoff: frozenset[str] = frozenset()
     """Ids of containers whose sandbox was dead when the agent started. As after a kubelet's start, none backs off."""
     broken_sandbox: str = ''
     """The identity of a sandbox that has to be replaced, because its files in memory were deleted."""
@@ -107,27 +107,27 @@ class PodState:
 
     @property
     def grace_s(self) -> float | None:
-        """The containers' grace period; None if the pod does not have to end, or a verdict ends it."""
+        """The containers' grace period; None if the pod does not have to end, or only its `failure` ends it."""
         seconds = deletion_grace_s(self.pod)
         if seconds is not None:
             return MINIMUM_GRACE_S if self.removed else seconds
         if self.removed:
-            return MINIMUM_GRACE_S if self.checkpoint.verdict is None else 0.0
+            return MINIMUM_GRACE_S if self.checkpoint.failure is None else 0.0
         return None
 
     @property
     def ending(self) -> bool:
         """Whether the pod's containers have to end, for whatever reason."""
-        return self.grace_s is not None or self.checkpoint.verdict is not None
+        return self.grace_s is not None or self.checkpoint.failure is not None
 
     @property
     def ended(self) -> bool:
         """Whether the pod's reported phase is Failed or Succeeded."""
-        return (self.reported or {}).get('phase') in TERMINAL
+        return (self.reported or {}).get('phase') in TERMINAL_PHASES
 
     @property
     def holds_resources(self) -> bool:
-        return not self.ended and (self.checkpoint.verdict is None or bool(self.sandbox))
+        return not self.ended and (self.checkpoint.failure is None or bool(self.sandbox))
 
     @property
     def status(self) -> Mapping[str, Any]:
@@ -140,7 +140,7 @@ class PodState:
         """The attempts of each container by name, oldest first."""
         found: dict[str, list[Record]] = {}
         for record in self.driver.observe(self.handle) if self.handle is not None else ():
-            forgiven = record.id in self.outlived
+            forgiven = record.id in self.exempt_from_backoff
             found.setdefault(record.name, []).append(
                 replace(record, facts=replace(record.facts, backoff_s=0.0)) if forgiven else record
             )
@@ -160,10 +160,10 @@ class PodState:
         self.unsaved |= self.handle is not None and changed
         self.checkpoint = replace(self.checkpoint, pod=pod)
 
-    def end(self, verdict: Verdict) -> None:
+    def end(self, failure: PodFailure) -> None:
         """Fail the pod (eviction, deadline, refused admission), so that no later agent starts it again."""
-        if self.checkpoint.verdict is None:
-            self.checkpoint = replace(self.checkpoint, verdict=verdict)
+        if self.checkpoint.failure is None:
+            self.checkpoint = replace(self.checkpoint, failure=failure)
             self.unsaved = True
 
     async def connect(self, port: int, *, client: str = '') -> socket.socket:

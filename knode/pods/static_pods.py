@@ -47,7 +47,7 @@ class StaticPods:
         for key, worker in workers.items():
             is_known = self.all_read.is_set() or worker.state.uid in self._described or key in names
             if is_known and worker.state.uid not in self._wanted:
-                worker.retire()
+                worker.on_manifest_removed()
         for uid, pod in self._wanted.items():
             if uid not in self._workers and key_of(pod) not in workers:
                 self._admit(pod)

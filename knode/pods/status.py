@@ -12,16 +12,16 @@ from kcore.meta.objects import Obj, status_of
 from kcore.meta.restarts import can_restart_all, should_restart
 from kcore.meta.times import format_duration, format_time
 from knode.pods import sizes
-from knode.pods.model import CREATING, Checks, Kind, Verdict, View, Wait, containers_of
+from knode.pods.model import CREATING, ContainerKind, PodFailure, ProbeResults, View, Wait, containers_of
 from knode.pods.noticing import unnoticed
 from knode.pods.phase import phase, phase_of_containers
-from knode.pods.plan import EXIT_SHOWN_S, backs_off
+from knode.pods.plan import EXIT_SHOWN_S, is_in_crash_loop_backoff
 from knode.pods.resources import qos_class
-from knode.pods.restarts import RESTARTING, is_outdated, is_restarting, restarts
+from knode.pods.restarts import RESTARTING_ALL, is_from_earlier_round, is_restarting_all, will_restart
 from knode.runtime.driver import NS, Record
 
 RUNTIME = 'process'
-TERMINAL = frozenset({'Succeeded', 'Failed'})
+TERMINAL_PHASES = frozenset({'Succeeded', 'Failed'})
 
 
 NOT_FOUND = {
@@ -50,12 +50,12 @@ class Place:
 
 def status(view: View, place: Place) -> dict[str, Any]:
     """The whole status; conditions of other writers are kept from the pod."""
-    if view.verdict is not None and view.verdict.refused:
-        return _refused(view, place, view.verdict)
+    if view.failure is not None and view.failure.refused:
+        return _refused(view, place, view.failure)
     view = _bridged(_noticed(view), place.reported or {})
     old: Obj = status_of(view.pod)
     now_phase = phase(view)
-    has_ended = now_phase in TERMINAL
+    has_ended = now_phase in TERMINAL_PHASES
     if has_ended:  # nothing will start any more, so no container shows an obstacle
         view = replace(view, waits={})
     lists: dict[str, list[dict[str, Any]]] = {'init': [], 'main': [], 'ephemeral': []}
@@ -63,7 +63,7 @@ def status(view: View, place: Place) -> dict[str, Any]:
         lists['init' if kind == 'sidecar' else kind].append(_container(view, place, c, kind))
     if has_ended:
         _end_unstarted(view, lists)
-    failure = view.verdict if now_phase == 'Failed' else None  # a reason such as Evicted comes only with the phase
+    failure = view.failure if now_phase == 'Failed' else None  # a reason such as Evicted comes only with the phase
     result: dict[str, Any] = {
         'phase': now_phase,
         'conditions': _conditions(view, place, phase_of_containers(view), lists),
@@ -114,13 +114,13 @@ def _by_name(statuses: list[dict[str, Any]]) -> list[dict[str, Any]]:
     return sorted(statuses, key=lambda shown: shown['name'])
 
 
-def _refused(view: View, place: Place, verdict: Verdict) -> dict[str, Any]:
+def _refused(view: View, place: Place, failure: PodFailure) -> dict[str, Any]:
     """The status of a pod that the node has not admitted. It has no conditions. Source: rejectPod."""
     old = status_of(view.pod)
     result: dict[str, Any] = {
         'phase': 'Failed',
-        'reason': verdict.reason,
-        'message': verdict.message,
+        'reason': failure.reason,
+        'message': failure.message,
         'startTime': old.get('startTime') or (place.reported or {}).get('startTime') or place.start_time,
         'qosClass': old.get('qosClass') or qos_class(view.spec),
     }
@@ -168,19 +168,21 @@ def _bridged(view: View, reported: Mapping[str, Any]) -> View:
 
     A kubelet replaces it in one step.
     """
-    if view.grace_s is not None or view.verdict is not None:
+    if view.grace_s is not None or view.failure is not None:
         return view
     for shown in reported.get('containerStatuses') or ():
         r = view.latest(shown['name'])
         if r and r.facts.replaced and view.now < r.finished_s + EXIT_SHOWN_S and 'running' in shown['state']:
             records = {**view.records, r.name: [*view.records[r.name][:-1], replace(r, finished_ns=0)]}
             view = replace(
-                view, records=records, checks={**view.checks, r.id: Checks(shown['started'], shown['ready'])}
+                view,
+                records=records,
+                probe_results={**view.probe_results, r.id: ProbeResults(shown['started'], shown['ready'])},
             )
     return view
 
 
-def _container(view: View, place: Place, c: Obj, kind: Kind) -> dict[str, Any]:
+def _container(view: View, place: Place, c: Obj, kind: ContainerKind) -> dict[str, Any]:
     """The status of one container. Source: convertToAPIContainerStatuses."""
     records = view.records.get(c['name'], ())
     latest = records[-1] if records else None
@@ -208,18 +210,18 @@ def _container(view: View, place: Place, c: Obj, kind: Kind) -> dict[str, Any]:
     return result
 
 
-def _started_and_ready(view: View, kind: Kind, latest: Record | None) -> tuple[bool, bool]:
+def _started_and_ready(view: View, kind: ContainerKind, latest: Record | None) -> tuple[bool, bool]:
     """Whether a container has passed its startup probe, and its readiness probe. Source: prober, UpdatePodStatus."""
     if latest is None:
         return False, False
     if kind == 'init':  # it has no probes, and is ready once it has succeeded
         return latest.running, bool(latest.finished_ns) and latest.exit_code == 0
-    checks = view.check(latest)
-    started = latest.running and checks.started
-    return started, started and checks.ready
+    results = view.probe_results_of(latest)
+    started = latest.running and results.started
+    return started, started and results.ready
 
 
-def _resources(c: Obj, kind: Kind, latest: Record) -> dict[str, Any]:
+def _resources(c: Obj, kind: ContainerKind, latest: Record) -> dict[str, Any]:
     """The resources that a container really has, and the requests that the node has granted. A resize parts them."""
     allocated = c.get('resources') or {}
     is_ended_init = kind == 'init' and not latest.running  # no process is left that a resize would have to reach
@@ -265,7 +267,7 @@ def _mount(m: Obj, latest: Record | None) -> dict[str, Any]:
 
 
 def _states(
-    view: View, place: Place, c: Obj, kind: Kind, *, latest: Record | None, previous: Record | None
+    view: View, place: Place, c: Obj, kind: ContainerKind, *, latest: Record | None, previous: Record | None
 ) -> tuple[dict[str, Any], dict[str, Any]]:
     """A container's `state` and `lastState`. While it waits for a restart, its latest exit is the last state."""
     last = {'terminated': _terminated(place, previous)} if previous else {}
@@ -279,12 +281,14 @@ def _states(
     has_completed_retry = kind == 'init' and not latest.exit_code and not view.round
     if view.grace_s is not None or has_completed_retry:
         return ended, {}  # a kubelet has removed the earlier attempt by now
-    is_final = view.verdict is not None or not restarts(view, c, kind, latest)
+    is_final = view.failure is not None or not will_restart(view, c, kind, latest)
     if is_final:
         return ended, last
-    if is_outdated(view, latest):
-        return {'waiting': {'reason': RESTARTING, 'message': 'All containers of the pod are restarted in place'}}, ended
-    if backs_off(latest, view.now):
+    if is_from_earlier_round(view, latest):
+        return {
+            'waiting': {'reason': RESTARTING_ALL, 'message': 'All containers of the pod are restarted in place'}
+        }, ended
+    if is_in_crash_loop_backoff(latest, view.now):
         return {'waiting': {'reason': 'CrashLoopBackOff', 'message': backoff_message(view.pod, latest)}}, ended
     if latest.reason == 'StartError':
         return {'waiting': {'reason': 'RunContainerError', 'message': latest.message}}, ended
@@ -345,7 +349,7 @@ RESIZES = frozenset({'PodResizePending', 'PodResizeInProgress'})
 
 
 def _sandbox_ready(view: View, gates: Gates) -> tuple[bool, str, str]:
-    is_ready = bool(view.sandbox) and phase(view) not in TERMINAL
+    is_ready = bool(view.sandbox) and phase(view) not in TERMINAL_PHASES
     if is_ready or not gates.is_open('a pod without a sandbox has the reason PodSandboxNotReady'):
         return is_ready, '', ''
     had_one = view.sandbox or any(view.latest(c['name']) for c, _ in containers_of(view.spec))
@@ -360,7 +364,7 @@ def _conditions(
     previous |= {c['type']: c for c in (place.reported or {}).get('conditions') or () if c['type'] in OWN_CONDITIONS}
     stamp = format_time(datetime.fromtimestamp(view.now, UTC))
     # A pod that the node ends is unready at once, so that Services drop it while its containers stop.
-    containers_ready = _containers_ready(view, 'Failed' if view.verdict else now_phase, lists)
+    containers_ready = _containers_ready(view, 'Failed' if view.failure else now_phase, lists)
     found = {  # in the kubelet's order, because scripts read them by index
         'PodReadyToStartContainers': _sandbox_ready(view, place.gates),
         'Initialized': _initialized(view, now_phase, lists['init']),
@@ -368,9 +372,9 @@ def _conditions(
         'ContainersReady': containers_ready,
         'PodScheduled': (True, '', ''),
     }
-    if view.verdict is not None and view.verdict.disruption:
-        text = view.verdict.disruption_message or view.verdict.message
-        found['DisruptionTarget'] = (True, view.verdict.disruption, text)
+    if view.failure is not None and view.failure.disruption:
+        text = view.failure.disruption_message or view.failure.message
+        found['DisruptionTarget'] = (True, view.failure.disruption, text)
     found |= _resizes(view)
     if can_restart_all(view.spec):
         found['AllContainersRestarting'] = _restarting(view, now_phase)
@@ -402,9 +406,9 @@ def _resizes(view: View) -> dict[str, tuple[bool, str, str]]:
 
 
 def _restarting(view: View, now_phase: str) -> tuple[bool, str, str]:
-    if now_phase in TERMINAL:
+    if now_phase in TERMINAL_PHASES:
         return False, 'PodCompleted' if now_phase == 'Succeeded' else 'PodFailed', ''
-    if is_restarting(view) and view.grace_s is None and view.verdict is None:
+    if is_restarting_all(view) and view.grace_s is None and view.failure is None:
         return True, 'RestartAllContainersStarted', 'container exited with restart policy rule'
     return False, '', ''
 

@@ -25,7 +25,7 @@ from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, status_of, uid_of
 from kcore.tasks import start_restarting
 from knode.pods.metrics import KubeletMetrics
-from knode.pods.status import TERMINAL, before_the_end, conditions_of_others, obsolete
+from knode.pods.status import TERMINAL_PHASES, before_the_end, conditions_of_others, obsolete
 
 log = structlog.get_logger('knode.statuses')
 
@@ -258,7 +258,7 @@ def _is_starting(status: Mapping[str, Any]) -> bool:
 
 def _ends_pod(pod: Obj, previous: Mapping[str, Any], status: Mapping[str, Any]) -> bool:
     """Whether `status` is the first terminal one of a pod that nobody else has ended or deleted."""
-    is_first = status.get('phase') in TERMINAL and previous.get('phase') in {'Pending', 'Running'}
+    is_first = status.get('phase') in TERMINAL_PHASES and previous.get('phase') in {'Pending', 'Running'}
     return is_first and not deleting(pod) and not is_pod_finished(pod)
 
 
@@ -286,7 +286,7 @@ def _revision(pod: Obj) -> int:
 def _ended_by_others(pod: Obj, reported: _Reported) -> bool:
     """Whether another writer has made the pod terminal. Its worker then ends it, and writes the final status."""
     phase = status_of(pod).get('phase')
-    return phase in TERMINAL and reported.status.get('phase') not in TERMINAL
+    return phase in TERMINAL_PHASES and reported.status.get('phase') not in TERMINAL_PHASES
 
 
 def _has_status(pod: Obj, status: Mapping[str, Any]) -> bool:

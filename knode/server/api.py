@@ -218,7 +218,7 @@ class NodeServer:
         options = log_options(request.query, self._env)
         record = find_record(worker.state, where['container'], previous=_flag(request.query, 'previous'))
         changed = asyncio.Event()
-        worker.listeners.add(changed)
+        worker.sync_listeners.add(changed)
 
         def ended() -> bool:
             return request.transport is None or _ended(worker.state, record)
@@ -226,7 +226,7 @@ class NodeServer:
         try:
             return await _send(request, read_log(Path(record.log), options, ended, changed))
         finally:
-            worker.listeners.discard(changed)
+            worker.sync_listeners.discard(changed)
 
     def _component_log(self, request: web.Request) -> AsyncGenerator[bytes]:
         namespace, name, container = (request.match_info[key] for key in ('namespace', 'pod', 'container'))

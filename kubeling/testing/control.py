@@ -8,7 +8,7 @@ from contextlib import closing
 
 from kapi.app import tls_context
 from kapi.loops import endpoints
-from kapi.server.connection import Answer
+from kapi.server.connection import WireResponse
 from kapi.server.listener import Listener
 from kapi.server.service import ApiServer
 from kapi.storage.cache import Cache
@@ -86,7 +86,7 @@ class Api(Machine):
             await cancel(*self._handlers)
             await listener.shutdown(0)
 
-    async def _handle(self, request: HttpRequest) -> Answer:
+    async def _handle(self, request: HttpRequest) -> WireResponse:
         self._handlers[request.task] = None
         try:
             address = self.agents.get(request.headers.get('User-Agent', ''))
@@ -96,7 +96,7 @@ class Api(Machine):
         finally:
             del self._handlers[request.task]
 
-    async def _handle_agent(self, request: HttpRequest, address: str) -> Answer:
+    async def _handle_agent(self, request: HttpRequest, address: str) -> WireResponse:
         """Applies the faults of the simulated network to a real connection."""
         switch = self._world.switch
         timer: asyncio.TimerHandle

@@ -250,7 +250,7 @@ class Cluster(Access):
         if saved:
             self._journal.seen.update(saved.seen)
         server.on_request = self._journal.note_request
-        server.on_answer = self._journal.note_answer
+        server.on_response = self._journal.note_answer
         server.faults.exempt.append(lambda request: request.user == TESTER)
 
     async def _take_identity(self) -> None:

@@ -45,7 +45,7 @@ def test_each_row_is_asked_for_or_is_plainly_always_open_and_each_question_has_a
     rows = GATES | RULES
     roles = ''.join(path.read_text() for path in (ROOT / 'kapi/authz/roles').glob('*.yaml'))
     assert [n for n, gate in rows.items() if gate != Gate(0) and repr(n) not in source and f': {n}' not in roles] == []
-    assert {*re.findall(r"\bgates\.is_open\('([^']+)'\)", source)} <= rows.keys()
+    assert {*re.findall(r"\bgates\.is_(?:enabled|open)\('([^']+)'\)", source)} <= rows.keys()
 
 
 def test_no_rule_is_settable_or_always_open() -> None:

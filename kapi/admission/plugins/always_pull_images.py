@@ -13,7 +13,7 @@ from kcore.meta.objects import Obj, spec_of
 class AlwaysPullImages(Plugin):
     name = 'AlwaysPullImages'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    about = frozenset({('', 'pods')})
+    resources = frozenset({('', 'pods')})
     subresources = frozenset({'', 'ephemeralcontainers'})
     keeps_defaults = True
 

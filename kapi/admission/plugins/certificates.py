@@ -26,7 +26,7 @@ API_CLIENT_SIGNER = 'kubernetes.io/kube-apiserver-client'
 class CertificateRequests(Plugin):
     name = 'CertificateRequests'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    about = frozenset({(GROUP, PLURAL)})
+    resources = frozenset({(GROUP, PLURAL)})
     mutates_last = True
 
     async def mutate(self, a: Attributes) -> None:
@@ -72,7 +72,7 @@ async def may_for_signer(authz: Authorizers, user: User, verb: str, signer: str)
 
 class _SignerPermission(Plugin):
     operations: frozenset[Operation] = frozenset({'UPDATE'})
-    about = frozenset({(GROUP, PLURAL)})
+    resources = frozenset({(GROUP, PLURAL)})
 
     def __init__(self, authz: Authorizers) -> None:
         self._authz = authz
@@ -105,7 +105,7 @@ class CertificateSigning(_SignerPermission):
 class CertificateSubjectRestriction(Plugin):
     name = 'CertificateSubjectRestriction'
     operations: frozenset[Operation] = frozenset({'CREATE'})
-    about = frozenset({(GROUP, PLURAL)})
+    resources = frozenset({(GROUP, PLURAL)})
 
     async def validate(self, a: Attributes) -> None:
         spec = spec_of(a.obj or {})

@@ -18,7 +18,7 @@ from kcore.meta.objects import Obj, annotations_of, get_path
 class ClaimResize(Plugin):
     name = 'PersistentVolumeClaimResize'
     operations: frozenset[Operation] = frozenset({'UPDATE'})
-    about = frozenset({('', 'persistentvolumeclaims')})
+    resources = frozenset({('', 'persistentvolumeclaims')})
 
     def __init__(self, cache: Cache) -> None:
         self._cache = cache

@@ -48,7 +48,7 @@ class _DefaultClass(Plugin):
 
 class DefaultStorageClass(_DefaultClass):
     name = 'DefaultStorageClass'
-    about = frozenset({('', 'persistentvolumeclaims')})
+    resources = frozenset({('', 'persistentvolumeclaims')})
     classes = '/registry/storage.k8s.io/storageclasses/'
     marks = ('storageclass.kubernetes.io/is-default-class', 'storageclass.beta.kubernetes.io/is-default-class')
     field = 'storageClassName'
@@ -57,7 +57,7 @@ class DefaultStorageClass(_DefaultClass):
 
 class DefaultIngressClass(_DefaultClass):
     name = 'DefaultIngressClass'
-    about = frozenset({('networking.k8s.io', 'ingresses')})
+    resources = frozenset({('networking.k8s.io', 'ingresses')})
     classes = '/registry/networking.k8s.io/ingressclasses/'
     marks = ('ingressclass.kubernetes.io/is-default-class',)
     field = 'ingressClassName'

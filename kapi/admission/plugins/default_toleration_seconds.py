@@ -12,7 +12,7 @@ KEYS = ('node.kubernetes.io/not-ready', 'node.kubernetes.io/unreachable')
 class DefaultTolerationSeconds(Plugin):
     name = 'DefaultTolerationSeconds'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    about = frozenset({('', 'pods')})
+    resources = frozenset({('', 'pods')})
     subresources = frozenset({''})
     keeps_defaults = True
 

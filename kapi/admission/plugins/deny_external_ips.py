@@ -13,7 +13,7 @@ from kcore.meta.objects import spec_of
 class DenyServiceExternalIPs(Plugin):
     name = 'DenyServiceExternalIPs'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    about = frozenset({('', 'services')})
+    resources = frozenset({('', 'services')})
     subresources = frozenset({''})
 
     async def validate(self, a: Attributes) -> None:

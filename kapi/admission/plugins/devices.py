@@ -38,7 +38,7 @@ class DeviceTaintTimes(Plugin):
 
     name = 'DeviceTaintTimes'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    about = frozenset({(GROUP, RESOURCESLICES.plural), (GROUP, DEVICETAINTRULES.plural)})
+    resources = frozenset({(GROUP, RESOURCESLICES.plural), (GROUP, DEVICETAINTRULES.plural)})
     subresources = frozenset({''})
 
     def __init__(self, env: Env) -> None:
@@ -66,7 +66,7 @@ class DeviceRights(Plugin):
 
     name = 'DeviceRights'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    about = frozenset({(GROUP, RESOURCECLAIMS.plural), (GROUP, RESOURCECLAIMTEMPLATES.plural)})
+    resources = frozenset({(GROUP, RESOURCECLAIMS.plural), (GROUP, RESOURCECLAIMTEMPLATES.plural)})
 
     def __init__(self, cache: Cache, authz: union.Authorizers, gates: Gates) -> None:
         self._cache = cache

@@ -16,7 +16,7 @@ from kcore.meta.objects import spec_of
 class FaultRuleCheck(Plugin):
     name = 'FaultRules'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    about = frozenset({(FAULTRULES.group, FAULTRULES.plural)})
+    resources = frozenset({(FAULTRULES.group, FAULTRULES.plural)})
 
     def __init__(self, cache: Cache, kinds: Iterable[Kind]) -> None:
         self._cache = cache

@@ -28,7 +28,7 @@ class Mark:
     """The resources that the function handles: `pods`, `deployments.apps`, `pods/status`, or `*`."""
     operations: tuple[Operation, ...]
 
-    def concerns(self, a: Attributes) -> bool:
+    def handles(self, a: Attributes) -> bool:
         name = a.kind.resource.qualified + (f'/{a.subresource}' if a.subresource else '')
         return a.operation in self.operations and (name in self.resources or '*' in self.resources)
 
@@ -62,7 +62,7 @@ class InProcess(Plugin):
     def __init__(self, functions: Iterable[Function]) -> None:
         self._functions = [(getattr(f, _MARK), f) for f in functions]
         if not self._functions:
-            self.about = frozenset()
+            self.resources = frozenset()
 
     @staticmethod
     def load(modules: Iterable[str]) -> InProcess:
@@ -88,5 +88,5 @@ class InProcess(Plugin):
 
     async def _run(self, phase: str, a: Attributes) -> None:
         for mark, function in self._functions:
-            if mark.phase == phase and mark.concerns(a):
+            if mark.phase == phase and mark.handles(a):
                 await function(a)

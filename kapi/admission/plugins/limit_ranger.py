@@ -22,7 +22,7 @@ ANNOTATION = 'kubernetes.io/limit-ranger'
 class LimitRanger(Plugin):
     name = 'LimitRanger'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    about = frozenset({('', 'pods'), ('', 'persistentvolumeclaims')})
+    resources = frozenset({('', 'pods'), ('', 'persistentvolumeclaims')})
     subresources = frozenset({'', 'resize'})
     keeps_defaults = True
 

@@ -17,7 +17,7 @@ from kcore.meta.objects import spec_of
 class MachinePrograms(Plugin):
     name = 'MachinePrograms'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    about = frozenset({('', 'pods'), *TEMPLATES})
+    resources = frozenset({('', 'pods'), *TEMPLATES})
     subresources = frozenset({'', 'ephemeralcontainers'})
 
     async def validate(self, a: Attributes) -> None:

@@ -12,7 +12,7 @@ from typing import Any
 
 from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
-from kapi.admission.chain import Attributes, Operation, Reviewer
+from kapi.admission.chain import Attributes, DynamicPlugin, Operation
 from kapi.admission.matching import WriteMatcher
 from kapi.admission.mutation import adopt, begin, decoded, end
 from kapi.admission.plugins.owner_references import Find
@@ -37,7 +37,7 @@ class NotApplicable(CelError):
     """The result of a mutation cannot be applied to the object; the text is for the client."""
 
 
-class MutatingPolicies(Reviewer):
+class MutatingPolicies(DynamicPlugin):
     name = 'MutatingAdmissionPolicy'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE', 'CONNECT'})
 
@@ -129,12 +129,13 @@ class MutatingPolicies(Reviewer):
     def _applied(self, a: Attributes, wanted: Any) -> Obj:
         if not isinstance(wanted, dict):
             raise NotApplicable('ApplyConfiguration must be an object')
-        wanted |= {'apiVersion': a.body.api_version, 'kind': a.body.kind}
-        node = self._node(a.body)
+        wanted |= {'apiVersion': a.object_type.api_version, 'kind': a.object_type.kind}
+        node = self._node(a.object_type)
         some_keys = a.kind.strategy.gates.is_open('applied list items need only some of their keys')
         errors = misfits(wanted, node, some_keys=some_keys)
-        if a.shown is not None and a.shown.kind != 'Binding':  # upstream looks in the OpenAPI of the body's own group
-            errors = [f'no corresponding type for {a.shown.group}/{a.shown.version}, Kind={a.shown.kind}']
+        body = a.subresource_type
+        if body is not None and body.kind != 'Binding':  # upstream looks in the OpenAPI of the body's own group
+            errors = [f'no corresponding type for {body.group}/{body.version}, Kind={body.kind}']
         if errors:
             raise NotApplicable(f'failed to convert patch object to typed object: {joined(errors)}')
         if a.kind.edition:  # a custom resource still has what an earlier patch added against its schema

@@ -26,7 +26,7 @@ SIGNER_VERB = 'request-serviceaccounts-podcertificate-signer'
 class ClusterTrustBundleAttest(Plugin):
     name = 'ClusterTrustBundleAttest'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    about = frozenset({(GROUP, BUNDLES.plural)})
+    resources = frozenset({(GROUP, BUNDLES.plural)})
 
     def __init__(self, authz: Authorizers) -> None:
         self._authz = authz
@@ -45,7 +45,7 @@ class PodCertificateSigning(Plugin):
 
     name = 'PodCertificateSigning'
     operations: frozenset[Operation] = frozenset({'UPDATE'})
-    about = frozenset({(GROUP, REQUESTS.plural)})
+    resources = frozenset({(GROUP, REQUESTS.plural)})
     subresources = frozenset({'status'})
 
     def __init__(self, authz: Authorizers, env: Env) -> None:

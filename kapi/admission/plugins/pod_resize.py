@@ -15,7 +15,7 @@ from kcore.meta.podresources import in_integers, pod_total
 
 class _Resize(Plugin):
     operations: frozenset[Operation] = frozenset({'UPDATE'})
-    about = frozenset({('', 'pods')})
+    resources = frozenset({('', 'pods')})
     subresources = frozenset({'resize'})
 
     def __init__(self, cache: Cache, gates: Gates) -> None:

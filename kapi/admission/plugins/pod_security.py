@@ -46,7 +46,7 @@ PODS_MAX = 3_000
 class PodSecurity(Plugin):
     name = 'PodSecurity'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    about = frozenset({('', 'namespaces'), ('', 'pods'), *TEMPLATES})
+    resources = frozenset({('', 'namespaces'), ('', 'pods'), *TEMPLATES})
     subresources = frozenset({'', 'ephemeralcontainers', 'resize'})
 
     def __init__(self, cache: Cache, gates: Gates, settings: PodSecuritySettings) -> None:

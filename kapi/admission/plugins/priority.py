@@ -5,7 +5,7 @@ Source: plugin/pkg/admission/priority/admission.go.
 
 from __future__ import annotations
 
-from kapi.admission.chain import Attributes, Concern, Operation, Phase, Plugin, look_up
+from kapi.admission.chain import Attributes, Handling, Operation, Phase, Plugin, look_up
 from kapi.storage.cache import Cache
 from kcore.meta.objects import Obj, name_of, spec_of
 
@@ -16,7 +16,7 @@ _COMPUTED = {'priority': 'integer value of priority', 'preemptionPolicy': 'strin
 class Priority(Plugin):
     name = 'Priority'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    about = frozenset({('', 'pods'), ('scheduling.k8s.io', 'priorityclasses')})
+    resources = frozenset({('', 'pods'), ('scheduling.k8s.io', 'priorityclasses')})
     subresources = frozenset({''})
     keeps_defaults = True
 
@@ -26,9 +26,9 @@ class Priority(Plugin):
         self._global: Obj | None = None
         self._changes = -1
 
-    def concerns(self, phase: Phase, a: Attributes) -> Concern:
+    def handles(self, phase: Phase, a: Attributes) -> Handling:
         """The plugin mutates pods and validates PriorityClasses."""
-        return super().concerns(phase, a) if (phase == 'mutate') == a.is_for('', 'pods') else 'never'
+        return super().handles(phase, a) if (phase == 'mutate') == a.is_for('', 'pods') else 'never'
 
     def may_change(self, a: Attributes) -> bool:
         return not spec_of(a.obj or {}).keys() >= _COMPUTED.keys()

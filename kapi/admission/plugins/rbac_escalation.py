@@ -27,7 +27,7 @@ COLLECTED = frozenset({'ownerReferences', 'finalizers', 'managedFields', 'resour
 class RbacEscalation(Plugin):
     name = 'RbacEscalation'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    about = frozenset((GROUP, plural) for plural in ROLES | BINDINGS)
+    resources = frozenset((GROUP, plural) for plural in ROLES | BINDINGS)
     keeps_defaults = True
     mutates_last = True  # Upstream checks the final object, but before it is validated.
 

@@ -65,7 +65,7 @@ class ResourceQuota(Plugin):
             except Exceeded as e:
                 raise a.forbidden(str(e)) from None
             if reservation is not None:
-                a.undo.append(partial(self._ledger.give_back, key, reservation))
+                a.rollbacks.append(partial(self._ledger.give_back, key, reservation))
 
 
 def _may_change_usage(old: Obj | None, pod: Obj, subresource: str) -> bool:

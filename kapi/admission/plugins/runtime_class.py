@@ -17,7 +17,7 @@ MERGED_MAX = 200
 class RuntimeClass(Plugin):
     name = 'RuntimeClass'
     operations: frozenset[Operation] = frozenset({'CREATE'})
-    about = frozenset({('', 'pods')})
+    resources = frozenset({('', 'pods')})
     subresources = frozenset({''})
     keeps_defaults = True
 

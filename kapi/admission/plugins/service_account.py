@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 import orjson
 
-from kapi.admission.chain import Attributes, Concern, Operation, Phase, Plugin, look_up
+from kapi.admission.chain import Attributes, Handling, Operation, Phase, Plugin, look_up
 from kapi.registry.metadata import generated_name
 from kapi.storage.cache import Cache
 from kcore.env import Env
@@ -47,7 +47,7 @@ ENFORCE_SECRETS = 'kubernetes.io/enforce-mountable-secrets'
 class ServiceAccount(Plugin):
     name = 'ServiceAccount'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    about = frozenset({('', 'pods')})
+    resources = frozenset({('', 'pods')})
     subresources = frozenset({'', 'ephemeralcontainers'})
     keeps_defaults = True
 
@@ -55,11 +55,11 @@ class ServiceAccount(Plugin):
         self._cache = cache
         self._env = env
 
-    def concerns(self, phase: Phase, a: Attributes) -> Concern:
+    def handles(self, phase: Phase, a: Attributes) -> Handling:
         """The plugin skips updates, except that it validates those that add ephemeral containers."""
         if a.operation == 'UPDATE' and (phase == 'mutate' or not a.subresource):
             return 'never'
-        return super().concerns(phase, a)
+        return super().handles(phase, a)
 
     async def mutate(self, a: Attributes) -> None:
         if a.obj is None:

@@ -17,7 +17,7 @@ _FINALIZERS = {
 class StorageProtection(Plugin):
     name = 'StorageObjectInUseProtection'
     operations: frozenset[Operation] = frozenset({'CREATE'})
-    about = frozenset(_FINALIZERS)
+    resources = frozenset(_FINALIZERS)
     subresources = frozenset({''})
     keeps_defaults = True
 

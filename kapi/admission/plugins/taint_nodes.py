@@ -11,7 +11,7 @@ NOT_READY = {'key': 'node.kubernetes.io/not-ready', 'effect': 'NoSchedule'}
 class TaintNodesByCondition(Plugin):
     name = 'TaintNodesByCondition'
     operations: frozenset[Operation] = frozenset({'CREATE'})
-    about = frozenset({('', 'nodes')})
+    resources = frozenset({('', 'nodes')})
 
     async def mutate(self, a: Attributes) -> None:
         if not a.is_for('', 'nodes') or a.obj is None or a.user.name == simulation.USER:

@@ -18,7 +18,7 @@ from kcore.meta.objects import annotations_of, uid_of
 class TokenSecret(Plugin):
     name = 'TokenSecret'
     operations: frozenset[Operation] = frozenset({'UPDATE'})
-    about = frozenset({('', 'secrets')})
+    resources = frozenset({('', 'secrets')})
     keeps_defaults = True
 
     def __init__(self, cache: Cache, tokens: Tokens) -> None:

@@ -16,7 +16,7 @@ class PodTopologyLabels(Plugin):
     name = 'PodTopologyLabels'
     gate = 'PodTopologyLabelsAdmission'
     operations: frozenset[Operation] = frozenset({'CREATE'})
-    about = frozenset({('', 'pods')})
+    resources = frozenset({('', 'pods')})
     subresources = frozenset({'', 'binding'})
     keeps_defaults = True
 

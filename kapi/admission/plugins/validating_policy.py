@@ -13,7 +13,7 @@ import orjson
 
 from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
-from kapi.admission.chain import Attributes, Concern, Operation, Phase, Reviewer
+from kapi.admission.chain import Attributes, DynamicPlugin, Handling, Operation, Phase
 from kapi.admission.matching import CONFIGURATION_GROUP, WriteMatcher
 from kapi.admission.plugins.owner_references import Find
 from kapi.admission.policies import BoundPolicy, Policies, PolicyError, refusal
@@ -45,7 +45,7 @@ class Broken:
     """The position of the expression in the policy's validations."""
 
 
-class ValidatingPolicies(Reviewer):
+class ValidatingPolicies(DynamicPlugin):
     name = 'ValidatingAdmissionPolicy'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE', 'DELETE', 'CONNECT'})
 
@@ -65,10 +65,10 @@ class ValidatingPolicies(Reviewer):
         self._policies = Policies(cache, find, self.name, selection)
         self.configuration = self._policies.configuration
 
-    def concerns(self, phase: Phase, a: Attributes) -> Concern:
+    def handles(self, phase: Phase, a: Attributes) -> Handling:
         if phase == 'mutate':
             return 'always' if a.is_for(CONFIGURATION_GROUP, 'validatingadmissionpolicies', 'status') else 'never'
-        return super().concerns(phase, a)
+        return super().handles(phase, a)
 
     def matches(self, a: Attributes) -> bool:
         return self._policies.matches(a)

@@ -17,7 +17,7 @@ import structlog
 from kapi.admission import mutation
 from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
-from kapi.admission.chain import OPERATIONS, Attributes, Reviewer
+from kapi.admission.chain import OPERATIONS, Attributes, DynamicPlugin
 from kapi.admission.matching import CONFIGURATION_GROUP, WriteMatcher, cel_request, condition_names, exempt
 from kapi.admission.versions import seen_as
 from kapi.admission.webhooks.client import WebhookClient
@@ -53,7 +53,7 @@ class Hook:
         return self.spec.get('failurePolicy') == 'Ignore'
 
 
-class _Webhooks(Reviewer):
+class _Webhooks(DynamicPlugin):
     """The base of both webhook plugins: selects the webhooks that match a write, and calls one."""
 
     operations = frozenset(OPERATIONS)
@@ -105,7 +105,7 @@ class _Webhooks(Reviewer):
         except CelError as e:
             if hook.may_fail:
                 return False
-            raise Forbidden.on(seen.asked.resource, seen.review_name, str(e)) from None
+            raise Forbidden.on(seen.request_kind.resource, seen.review_name, str(e)) from None
 
     async def call(self, hook: Hook, a: Attributes, *, mutating: bool) -> Response:
         """Call a webhook, and return its response if it allows the write. Raises CallFailed, Denied."""

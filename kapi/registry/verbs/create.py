@@ -39,7 +39,7 @@ async def create(writer: Writer, kind: Kind, namespace: str, obj: Obj, write: Wr
         refuse(kind, obj, metadata.wrong_kind(kind, obj))
     if kind.has_status and not kind.strategy.status_on_create:
         obj.pop('status', None)
-    attributes.sent_name = attributes.name
+    attributes.request_name = attributes.name
     base = obj['metadata'].get('generateName')
     if obj['metadata'].get('name') or not base:
         return await _create_once(writer, attributes, obj, write)

@@ -90,8 +90,8 @@ async def _delete_once(
         attributes = attributes_of('DELETE', kind, meta.get('namespace', ''), write, obj=None, old=old)
         attributes.request_options = options
         if write.selects is not None:
-            attributes.sent_name = ''
-        if writer.admission.is_reviewed(attributes):
+            attributes.request_name = ''
+        if writer.admission.matches_dynamic_plugin(attributes):
             reviewed = attributes
             if write.selects is None:
                 attributes.request_options = deletion.completed(kind, old, options)

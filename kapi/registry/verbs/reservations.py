@@ -55,7 +55,7 @@ class Reservations:
     async def give_back(self) -> None:
         """Give everything back, because the attempt is known to have failed."""
         claims, self._claims = self._claims, []
-        await self._attributes.failed()
+        await self._attributes.roll_back()
         if self._hooks and self._attributes.obj:
             await self._hooks.release(claims, self._attributes.obj)
 

@@ -89,9 +89,9 @@ class Writer:
             return await self.env.disk.offload(list, errors)
 
 
-async def converted(kind: Kind, entry: Entry, *, anew: bool = True) -> Entry:
-    """The entry converted to the version of `kind`. Without `anew`, an earlier result of a webhook will do."""
-    return entry if kind.conversion is None else (await kind.conversion.served([entry], anew=anew))[0]
+async def converted(kind: Kind, entry: Entry, *, bypass_cache: bool = True) -> Entry:
+    """The entry converted to the version of `kind`. Without `bypass_cache`, an earlier result of a webhook will do."""
+    return entry if kind.conversion is None else (await kind.conversion.served([entry], bypass_cache=bypass_cache))[0]
 
 
 async def mutate(admission: Chain, attributes: Attributes, obj: Obj, write: Write) -> None:
@@ -117,7 +117,7 @@ def attributes_of(
         warnings=write.warnings,
         annotations=write.annotations,
         request_options=write.options,
-        requested=write.asked,
+        converted_from=write.asked,
     )
 
 

@@ -111,7 +111,7 @@ async def _updated(
     metadata.place(kind, new, namespace)
     metadata.check_name(new, name)
     attributes = attributes_of('UPDATE', kind, namespace, write, obj=new, old=old)
-    effect = 'none' if write.admitted else writer.admission.effect(attributes)
+    effect = 'none' if write.admitted else writer.admission.mutation_effect(attributes)
     if effect == 'change':
         new = await _mutated(writer, attributes, new, old, write)
     elif effect == 'refusal':

@@ -48,7 +48,7 @@ async def mutate_new(ctx: Context, kind: Kind, body: Kind, obj: Obj, options: Wr
     """
     name = metadata.place(body, obj, ctx.info.namespace).get('name', '')
     attributes = attributes_of(ctx, kind, body.resource, obj, name=ctx.info.name or name, options=options)
-    if ctx.server.admission.is_reviewed(attributes):
+    if ctx.server.admission.matches_dynamic_plugin(attributes):
         normalise(body.under(ctx.server.gates), obj)
         if 'managedFields' not in obj['metadata']:
             await ctx.server.registry.ownership.record(body, obj, None, ctx.write(options))

@@ -25,7 +25,7 @@ async def get(ctx: Context, kind: Kind) -> Reply:
             raise BadRequest(f'resourceVersion: Invalid value: "{version}": invalid syntax')
         await settle(ctx.server.cache, ListOptions(resource_version=version))
     entry = await ctx.server.registry.get(
-        kind, namespace_of(ctx, kind), ctx.info.name, any_version=bool(version), is_fresh=ctx.is_cache_fresh
+        kind, namespace_of(ctx, kind), ctx.info.name, any_version=bool(version), is_cache_fresh=ctx.is_cache_fresh
     )
     return entry_reply(ctx, kind, entry)
 

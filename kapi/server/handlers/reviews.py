@@ -33,7 +33,7 @@ async def token(ctx: Context, review: Obj) -> Reply:
     review['status'] = {'user': {}, **review.get('status', {})}
     review['status'].pop('authenticated', None)
     try:
-        found = await ctx.server.authn.review(spec['token'], spec.get('audiences') or ())
+        found = await ctx.server.authn.review_token(spec['token'], spec.get('audiences') or ())
     except BadToken as e:
         found = None
         review['status']['error'] = str(e)

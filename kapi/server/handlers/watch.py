@@ -103,7 +103,7 @@ def _opened(ctx: Context, options: ListOptions, watcher: Watcher | None) -> Sink
         return Lines(ctx.raw, on_left=watcher.wake if watcher is not None else None)
     media = JSON if ctx.form.media == JSON else f'{PROTOBUF};stream=watch'
     headers = {'Content-Type': media, 'Audit-Id': ctx.audit_id, 'Cache-Control': 'no-cache, private'}
-    headers |= ctx.answer_headers
+    headers |= ctx.response_headers
     is_list = options.initial_events and options.bookmarks
     zipped = is_list and takes_gzip(ctx) and ctx.server.gates.is_open('WatchListCompression')
     response = GzipStream(ctx.server.env, headers) if zipped else Streamed(headers=headers)
@@ -257,7 +257,7 @@ class _Stream:
         return self.response.write(frames)
 
     async def _write_initial(self, initial: list[Entry]) -> None:
-        pieces = self.ctx.server.fairness.turns.pieces
+        pieces = self.ctx.server.fairness.loop_budget.pieces
         chunk: list[bytes] = []
         size = 0
         slices = Slices(self.ctx)

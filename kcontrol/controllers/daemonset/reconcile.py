@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from kcontrol.adoption import carry_out
+from kcontrol.adoption import adopt_and_release
 from kcontrol.claim import plan_claim, selector_of
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.daemonset.placement import node_of, pod_for
 from kcontrol.controllers.daemonset.plan import plan, plan_status
 from kcontrol.history import forget_old, sync_revisions
 from kcontrol.kinds import CONTROLLERREVISIONS, DAEMONSETS
-from kcontrol.pods import Failed, create_pods, delete_pods
+from kcontrol.pods import PodWritesFailed, create_pods, delete_pods
 from kcontrol.revisions import HASH_LABEL, hash_of
 from kcore.backoff import Backoff
 from kcore.meta.gvk import NODES, PODS
@@ -58,7 +58,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         return Result(0)
     revisions, newest = found
     candidates = [*c.owned(PODS, ds), *c.orphans(PODS, namespace_of(ds))]
-    pods = await carry_out(c, plan_claim(ds, candidates), ds, DAEMONSETS, PODS)
+    pods = await adopt_and_release(c, plan_claim(ds, candidates), ds, DAEMONSETS, PODS)
     nodes = c.list(NODES)
     mark = hash_of(newest)
     c.pace(key, len(nodes) + len(candidates))
@@ -67,11 +67,11 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     for pod in (p for p in step.delete if status_of(p).get('phase') == 'Succeeded'):
         text = f'Found succeeded daemon pod {key_of(pod)} on node {node_of(pod)}, will try to delete it'
         c.event(ds, 'Normal', 'SucceededDaemonPod', text)
-    failed: Failed | None = None
+    failed: PodWritesFailed | None = None
     try:
         await delete_pods(c, DAEMONSETS, ds, [*step.delete, *due])
         await create_pods(c, ds, [pod_for(ds, node, mark) for node in step.create])
-    except Failed as e:
+    except PodWritesFailed as e:
         failed = e
     await c.patch_status(DAEMONSETS, ds, plan_status(ds, nodes, pods, mark, c.now()))
     if failed is not None:

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from kclient.confirm import confirm_spec
 from kclient.errors import AlreadyExists, ApiError, NotFound
-from kcontrol.adoption import carry_out
+from kcontrol.adoption import adopt_and_release
 from kcontrol.claim import plan_claim, selector_of
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.deployment import history, rollout
@@ -41,7 +41,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         )
         return None
     candidates = [*c.owned(REPLICASETS, d), *c.orphans(REPLICASETS, namespace_of(d))]
-    sets = await carry_out(c, plan_claim(d, candidates), d, DEPLOYMENTS, REPLICASETS)
+    sets = await adopt_and_release(c, plan_claim(d, candidates), d, DEPLOYMENTS, REPLICASETS)
     view = DeploymentView(d, tuple(sets))
     view = DeploymentView(d, tuple(sets), _old_pods_left(c, view.old), c.gates)
     step = plan(view)

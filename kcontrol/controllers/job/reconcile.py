@@ -7,7 +7,7 @@ from datetime import datetime
 from types import MappingProxyType
 
 from kclient.confirm import confirm
-from kcontrol.adoption import carry_out
+from kcontrol.adoption import adopt_and_release
 from kcontrol.claim import plan_claim
 from kcontrol.controller import Ctx, Result, controller
 from kcontrol.controllers.job.backoff import ended_at, last_success
@@ -24,7 +24,7 @@ from kcontrol.figures import (
     TTL_DELETION_S,
 )
 from kcontrol.kinds import JOBS
-from kcontrol.pods import Failed, create_pods, delete_pods
+from kcontrol.pods import PodWritesFailed, create_pods, delete_pods
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, deleting, name_of, namespace_of, owner_ref, status_of, uid_of
 from kcore.meta.times import parse_time
@@ -60,7 +60,7 @@ async def _sync(c: Ctx, key: str, job: Obj) -> Result | None:
     if not c.caught_up(key, PODS):
         return Result(CATCH_UP_S)
     candidates = [*c.owned(PODS, job), *c.orphans(PODS, namespace_of(job))]
-    pods = await carry_out(c, plan_claim(job, candidates), job, JOBS, PODS, finalizer=FINALIZER)
+    pods = await adopt_and_release(c, plan_claim(job, candidates), job, JOBS, PODS, finalizer=FINALIZER)
     c.pace(key, len(candidates), weight=2)
     step = plan(job, pods, c.now(), _lost(c, key, job, pods), c.gates)
     recheck_s = step.recheck_s if finished(job) is None else _ttl_left_s(c, job)
@@ -80,7 +80,7 @@ async def _sync(c: Ctx, key: str, job: Obj) -> Result | None:
         await delete_pods(c, JOBS, job, step.delete, is_final=True)  # without the finalizer, they count no more
         if step.create:
             await _create(c, job, step)
-    except Failed as e:
+    except PodWritesFailed as e:
         raise e.cause from e
     return Result(recheck_s) if recheck_s is not None else None
 
@@ -119,12 +119,12 @@ async def _expire(c: Ctx, job: Obj) -> Result | None:
 
 
 async def _create(c: Ctx, job: Obj, step: JobPlan) -> None:
-    """Create the pods of a pass, and count them in the metrics. Raises Failed."""
+    """Create the pods of a pass, and count them in the metrics. Raises PodWritesFailed."""
     reason = _why_now(job, step.status)
     made = 0
     try:
         made = len(await create_pods(c, job, [new_pod(job, index, step.annotations) for index in step.create]))
-    except Failed as e:
+    except PodWritesFailed as e:
         made = e.done
         c.figures.count(JOB_PODS_CREATED, reason, 'failed', by=len(step.create) - made)
         raise

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from kclient.confirm import confirm_spec, read
 from kclient.errors import AlreadyExists, ApiError, NotFound
-from kcontrol.adoption import carry_out
+from kcontrol.adoption import adopt_and_release
 from kcontrol.claim import plan_claim, selector_of
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.statefulset.identity import (
@@ -37,7 +37,7 @@ from kcontrol.controllers.statefulset.plan import (
 )
 from kcontrol.history import forget_old, sync_revisions
 from kcontrol.kinds import CONTROLLERREVISIONS, STATEFULSETS
-from kcontrol.pods import Failed, Words, create_pods, delete_pods
+from kcontrol.pods import PodWritesFailed, Words, create_pods, delete_pods
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PODS
 from kcore.meta.objects import Obj, deleting, get_path, key_of, labels_of, name_of, namespace_of, status_of
 from kcore.pacing import Pacer
@@ -82,20 +82,20 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     by_name = {name_of(r): r for r in revisions}
     orphans = (pod for pod in c.orphans(PODS, namespace_of(owner)) if ordinal_of(owner, pod) is not None)
     candidates = [*c.owned(PODS, owner), *orphans]
-    pods = await carry_out(c, plan_claim(owner, candidates), owner, STATEFULSETS, PODS)
+    pods = await adopt_and_release(c, plan_claim(owner, candidates), owner, STATEFULSETS, PODS)
     current = str(status_of(owner).get('currentRevision') or '')
     current = current if current in by_name else name_of(newest)
     view = view_of(owner, current, name_of(newest), pods, c.now(), gates=c.gates)
     step = plan(view)
     if owner['spec'].get('podManagementPolicy') == 'Parallel':  # otherwise each pod needs a pass of its own
         c.pace(key, len(candidates), weight=2)
-    failed: Failed | None = None
+    failed: PodWritesFailed | None = None
     try:
         await _tend(c, view, {name_of(pod) for pod in step.delete})
         await delete_pods(c, STATEFULSETS, owner, step.delete, _words(c, owner))
         made = await _prepare(c, owner, step.create, by_name.get(current, newest), newest)
         await create_pods(c, owner, made, _words(c, owner))
-    except Failed as e:
+    except PodWritesFailed as e:
         failed = e
     await c.patch_status(STATEFULSETS, owner, plan_status(view))
     if failed is not None:
@@ -148,7 +148,7 @@ async def _claim(c: Ctx, owner: Obj, name: str, *, from_server: bool) -> Obj | N
 
 
 async def _create_claims(c: Ctx, owner: Obj, ordinal: int, *, from_server: bool = False) -> bool:
-    """Create an ordinal's claims. Returns False while an old claim of it is being deleted. Raises Failed."""
+    """Create an ordinal's claims. Returns False while an old claim of it is being deleted. Raises PodWritesFailed."""
     create = _verb(c, 'create')
     pod = f'Pod {name_of(owner)}-{ordinal} in StatefulSet {name_of(owner)}'
     for claim in claims_for(owner, ordinal):
@@ -175,7 +175,7 @@ async def _create_claims(c: Ctx, owner: Obj, ordinal: int, *, from_server: bool 
                 f'{create} {pod} failed error: failed to create PVC {name_of(claim)}: {e}',
             ):
                 c.event(owner, 'Warning', 'FailedCreate', text)
-            raise Failed('FailedCreate', e) from e
+            raise PodWritesFailed('FailedCreate', e) from e
         c.event(owner, 'Normal', 'SuccessfulCreate', f'{create} Claim {name_of(claim)} {pod} success')
     return True
 

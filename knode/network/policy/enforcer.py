@@ -204,7 +204,7 @@ class Enforcer:
         found: dict[str, Obj] = {}
         for state in self._workers.states():
             pod = self._pods.store.get(state.key)
-            pod = pod if pod is not None and uid_of(pod) == state.uid else state.wanted
+            pod = pod if pod is not None and uid_of(pod) == state.uid else state.desired
             if state.address and not spec_of(pod).get('hostNetwork'):
                 found |= dict.fromkeys(self._pool.addresses_of(state.address), pod)
         return found

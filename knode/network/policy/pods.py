@@ -10,7 +10,7 @@ from kcore.meta.objects import Obj
 
 
 class LocalPod(Protocol):
-    wanted: Obj
+    desired: Obj
     removed: bool
 
     @property

@@ -24,7 +24,7 @@ from knode.pods import leftovers
 from knode.pods.eviction import neighbours
 from knode.pods.eviction.plan import EvictionState, EvictionStep, Used, message, over_own_limit, ranked, refusal, step
 from knode.pods.metrics import KubeletMetrics
-from knode.pods.model import Verdict, containers_of
+from knode.pods.model import PodFailure, containers_of
 from knode.pods.resources import limit
 from knode.pods.stats.collector import Collector
 from knode.pods.stats.model import Snapshot
@@ -184,19 +184,19 @@ class EvictionManager:
         age = self._env.clock.wall() - snapshot.agent.at if snapshot is not None else timedelta()
         self._metrics.evicted(signal, age.total_seconds())
         log.warning('pod evicted', object=worker.state.key, why=text.strip())
-        worker.fail(Verdict(EVICTED, text, grace_s, DISRUPTION))
+        worker.end_with_event(PodFailure(EVICTED, text, grace_s, DISRUPTION))
 
-    def verdict(self, pod: Obj) -> Verdict | None:
+    def refusal(self, pod: Obj) -> PodFailure | None:
         """The refusal of a newly bound pod because of node pressure; None if the pod is admitted."""
         text = refusal(pod, sorted(self.conditions))
-        return Verdict(EVICTED, f'Pod was rejected: {text}') if text else None
+        return PodFailure(EVICTED, f'Pod was rejected: {text}') if text else None
 
     async def _measure(self, *, all_files: bool) -> _Seen:
         """Measure the signals and the living pods. all_files: also walk the files of pods without a limit on them."""
         snapshot = self._collector.snapshot
         assert snapshot is not None
         listed = (w for w in self._workers() if not w.state.unlisted)
-        living = {w.state.uid: w for w in listed if w.state.holds_resources and w.state.checkpoint.verdict is None}
+        living = {w.state.uid: w for w in listed if w.state.holds_resources and w.state.checkpoint.failure is None}
         return await self._env.disk.offload(lambda: self._see(snapshot, living, all_files=all_files))
 
     # --- looking; blocking

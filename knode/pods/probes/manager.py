@@ -1,6 +1,6 @@
-"""A pod's probes: one task per probe of each running container, and the verdict that the plan reads.
+"""A pod's probes: one task per probe of each running container, and the results that the plan reads.
 
-A verdict changes after `failureThreshold` failures or `successThreshold` successes in a row; liveness and readiness
+A result changes after `failureThreshold` failures or `successThreshold` successes in a row; liveness and readiness
 wait for the startup probe. A probe that cannot be made (no such command, no such port) says nothing about the
 container: it is reported, and not counted. Once a container is condemned, or its pod ends, only readiness is still
 probed. A container that was ready when the agent went away stays so until its probe says otherwise.
@@ -26,7 +26,7 @@ from knode.pods import impossible
 from knode.pods.execute import capture
 from knode.pods.expand import expand_words
 from knode.pods.host import Host
-from knode.pods.model import WHERE, Checks, View, containers_of
+from knode.pods.model import WHERE, ProbeResults, View, containers_of
 from knode.pods.noticing import unnoticed
 from knode.pods.ports import port_number
 from knode.pods.probes import schedule
@@ -64,14 +64,16 @@ class Prober:
         self._first_start_ns = 0
         """When the pod's first container was started, and with it the tickers of all probes."""
 
-    def checks(self) -> dict[str, Checks]:
-        found = {i: Checks(s.started, s.ready, s.failed) for i, s in self._states.items()}
+    def probe_results(self) -> dict[str, ProbeResults]:
+        found = {i: ProbeResults(s.started, s.ready, s.failed) for i, s in self._states.items()}
         if self._pod.driver.capabilities.simulated:  # scripted readiness needs no probe
             records = self._pod.records()
             for c, _ in containers_of(self._pod.pod['spec']):
                 for r in () if 'readinessProbe' in c else records.get(c['name'], ()):
                     if r.running and self._scripted('readinessProbe', r) != (True, ''):
-                        found[r.id] = replace(found.get(r.id) or Checks('startupProbe' not in c, False), ready=False)
+                        found[r.id] = replace(
+                            found.get(r.id) or ProbeResults('startupProbe' not in c, False), ready=False
+                        )
         return found
 
     def adjust(self, view: View) -> None:
@@ -83,7 +85,7 @@ class Prober:
                 running[r.id] = (c, r)
         for container_id in sorted(self._states.keys() - running.keys()):
             self._cancel(self._states.pop(container_id))
-        ending = view.grace_s is not None or view.verdict is not None
+        ending = view.grace_s is not None or view.failure is not None
         if running and not self._first_start_ns:
             self._first_start_ns = min(r.started_ns for rs in view.records.values() for r in rs if r.started_ns)
         hidden = unnoticed(view)
@@ -116,7 +118,7 @@ class Prober:
         return any(s.get('containerID', '').endswith(r.id) and s.get(what) for s in statuses)
 
     async def _probe(self, key: str, c: Obj, r: Record, state: _State) -> None:
-        """Run one probe of a container at its times, and turn the results into verdicts."""
+        """Run one probe of a container at its times, and apply its thresholds to the outcomes."""
         probe = c[key]
         period_s = float(probe.get('periodSeconds') or 10)
         clock = self._host.env.clock
@@ -137,7 +139,7 @@ class Prober:
                 good, bad = (good + 1, 0) if ok else (0, bad + 1)
                 is_steady = good >= (probe.get('successThreshold') or 1) or bad >= (probe.get('failureThreshold') or 3)
                 if is_steady:
-                    await self._verdict(key, r, state, passed=ok)
+                    await self._record_result(key, r, state, passed=ok)
             if self._is_over(key, state):
                 return
             if is_first_sync and not state.ready:
@@ -205,7 +207,7 @@ class Prober:
         meta = self._pod.pod['metadata']
         return r.name, meta['name'], meta['namespace'], self._pod.uid
 
-    async def _verdict(self, key: str, r: Record, state: _State, *, passed: bool) -> None:
+    async def _record_result(self, key: str, r: Record, state: _State, *, passed: bool) -> None:
         before = (state.started, state.ready, state.failed)
         if key == 'readinessProbe':
             state.ready = passed

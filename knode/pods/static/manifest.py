@@ -145,7 +145,7 @@ def mirror_of(pod: Obj, node: Obj) -> dict[str, Any]:
     }
 
 
-def retired(pod: Obj, now: datetime) -> Obj:
+def marked_deleted(pod: Obj, now: datetime) -> Obj:
     """The pod marked as deleted with its own grace period, for when its manifest is gone."""
     grace = int(pod['spec'].get('terminationGracePeriodSeconds', 30))
     meta = {**pod['metadata'], 'deletionTimestamp': format_time(now), 'deletionGracePeriodSeconds': grace}

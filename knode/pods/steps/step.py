@@ -12,7 +12,7 @@ from typing import Protocol
 
 from kcore.meta.objects import Obj
 from knode.images.catalogue import Image
-from knode.pods.model import Kind
+from knode.pods.model import ContainerKind
 from knode.pods.state import PodState
 from knode.runtime.driver import ContainerSpec
 
@@ -23,7 +23,7 @@ class Container:
 
     spec: Obj
     """The container's entry in the pod spec."""
-    kind: Kind
+    kind: ContainerKind
     image: Image
     volume_images: Mapping[str, Image] = field(default_factory=dict)
     """The images of the `image` volumes that the container mounts, by volume name."""

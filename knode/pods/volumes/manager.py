@@ -24,7 +24,7 @@ from kcore.meta.restarts import restart_policy
 from knode.node.errors import ClaimError, NodeError, VolumeAffinityError, VolumeError, os_text
 from knode.pods.csi.errors import AttachLimitError
 from knode.pods.host import Host
-from knode.pods.model import Verdict
+from knode.pods.model import PodFailure
 from knode.pods.state import PodState
 from knode.pods.volumes import claims, held, nesting, sharing
 from knode.pods.volumes.certificates import PodCertificates
@@ -108,7 +108,7 @@ class Volumes:
             reason = 'VolumeAttachmentLimitExceeded'
             text = f'Node has reached its volume attachment limit, rejecting pod. unattached volumes=[{name}]'
             self._host.emit(self._state.pod, 'Warning', reason, text)
-            self._state.end(Verdict(reason, f'Pod was rejected: {text}'))
+            self._state.end(PodFailure(reason, f'Pod was rejected: {text}'))
 
     def _back_off(self) -> None:
         if not self.back_off_s():  # an early attempt, as after a change of the pod, does not prolong the pause

@@ -158,7 +158,7 @@ def with_webhook(handle, ask, **options):
 
 async def user_name(remote) -> str:
     try:
-        return (await WebhookTokens(remote, 'v1', ['api'], DEFAULT).identify('t', ['api'])).user.name
+        return (await WebhookTokens(remote, 'v1', ['api'], DEFAULT).authenticate_token('t', ['api'])).user.name
     except BadToken as e:
         return str(e)
 

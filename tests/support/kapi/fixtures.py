@@ -126,10 +126,10 @@ async def serving(authority: Authority, storage: Any = None, **settings: Any) ->
     await server.cache.start()
     follower = tasks.start_detached('cache', server.cache.run())
     await server.bootstrap()
-    listener = Listener(server.handle, turns=server.fairness.turns)
+    listener = Listener(server.handle, turns=server.fairness.loop_budget)
     runner = web.ServerRunner(listener, access_log=None, shutdown_timeout=0.1)
     await runner.setup()
-    acceptor = ListeningSockets(listener, tls_context(config, env), server.fairness.turns)
+    acceptor = ListeningSockets(listener, tls_context(config, env), server.fairness.loop_budget)
     base = f'https://127.0.0.1:{await acceptor.open(env.net, "127.0.0.1", 0)}'
     accepting = tasks.start_detached('acceptor', acceptor.run())
     await asyncio.sleep(0)  # from here on, the task closes the socket

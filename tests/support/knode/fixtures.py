@@ -90,7 +90,7 @@ def make_state(tmp_path: Path, make_pod: Callable[..., dict[str, Any]]) -> Calla
         known = {'observe': lambda handle: records, 'alive': lambda handle: True, 'stats': lambda handle: {}}
         stub = SimpleNamespace(capabilities=can or Capabilities(), **{**known, **driver})
         checkpoint = Checkpoint(pod, '127.0.0.1', '2026-01-02T00:00:00Z', handle, level='privileged')
-        return PodState(checkpoint, Paths(Path(handle.directory)), stub, wanted=pod)  # type: ignore[arg-type]
+        return PodState(checkpoint, Paths(Path(handle.directory)), stub, desired=pod)  # type: ignore[arg-type]
 
     return make
 

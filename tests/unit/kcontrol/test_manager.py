@@ -102,7 +102,7 @@ async def test_a_leader_that_is_about_to_step_down_does_not_compete_for_the_othe
     client = Client(ClientConfig(('http://127.0.0.1:1',)), env, user_agent='x')
     held = manager._elector(client, MANAGER_LEASE)
     other = manager._elector(client, SCHEDULER_LEASE)
-    held._adopt({'spec': {}}, env.clock.monotonic())
+    held._record_renewal({'spec': {}}, env.clock.monotonic())
     client.failing_since[PODS] = env.clock.monotonic() - 1
     assert other.may_compete()
     client.failing_since[PODS] = env.clock.monotonic() - (BLIND_S_MAX - 1)

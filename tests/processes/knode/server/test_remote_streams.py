@@ -96,7 +96,7 @@ async def node(rig: Any, make_pod: Any) -> AsyncIterator[SimpleNamespace]:
     checkpoint = Checkpoint(
         pod, '127.0.0.1', '2026-01-02T00:00:00Z', replace(handle, address='127.0.0.1'), level='privileged'
     )
-    state = PodState(checkpoint, Paths(rig.root / handle.uid), rig.driver, wanted=pod)
+    state = PodState(checkpoint, Paths(rig.root / handle.uid), rig.driver, desired=pod)
     workers = Workers(u1=SimpleNamespace(state=state))
     config = NodeConfig(name='n', kubeconfig='/dev/null', data_dir='/', listen='127.0.0.1:0')
     routes = {'add_routes': lambda router: None, 'configz': mock.AsyncMock()}

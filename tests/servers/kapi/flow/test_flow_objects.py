@@ -193,7 +193,7 @@ async def test_debug_dumps_show_levels_queues_and_waiting_requests(world: Any, a
 
 async def test_refusals_wait_for_a_place_in_a_turn(world: Any, api: Any) -> None:
     """A flood of bad credentials must not get more places in a turn than other clients."""
-    turns = world.server.fairness.turns
+    turns = world.server.fairness.loop_budget
     asked = 0
     turn = turns.refusals.turn
 
@@ -214,7 +214,7 @@ async def test_refusals_wait_for_a_place_in_a_turn(world: Any, api: Any) -> None
 
 async def test_anonymous_health_checks_are_read_under_the_limit_of_their_flow_and_all_answered(world: Any) -> None:
     seen: list[str] = []
-    reads = world.server.fairness.turns.reads
+    reads = world.server.fairness.loop_budget.reads
     may = reads.may
 
     def asked(flow: str) -> bool:

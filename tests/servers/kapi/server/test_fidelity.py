@@ -213,7 +213,7 @@ async def test_a_watch_whose_timeout_passes_during_a_write_still_ends(env):
     kind = next(k for k in KINDS if k.resource.plural == 'configmaps')
     obj = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'metadata': {'name': 'a'}}
     metrics = Metrics(DEFAULT)
-    fairness = SimpleNamespace(turns=SimpleNamespace(pieces=None))  # nothing is written in pieces here
+    fairness = SimpleNamespace(loop_budget=SimpleNamespace(pieces=None))  # nothing is written in pieces here
     server = SimpleNamespace(
         env=env,
         metrics=metrics,

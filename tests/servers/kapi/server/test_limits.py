@@ -119,16 +119,16 @@ async def test_a_client_that_stops_reading_a_list_is_disconnected_with_most_of_i
     rows = []
     row = table.row
     finished = asyncio.Event()
-    finish = pipeline.finish
+    write_response = pipeline.write_response
 
     async def impatient(ctx: Any, reply: Any) -> Any:
         ctx.server.config = ctx.server.config.model_copy(update={'request_timeout_s': 0.05})
-        response = await finish(ctx, reply)
+        response = await write_response(ctx, reply)
         finished.set()
         return response
 
     monkeypatch.setattr(table, 'row', lambda *arguments: rows.append(1) or row(*arguments))
-    monkeypatch.setattr(pipeline, 'finish', impatient)
+    monkeypatch.setattr(pipeline, 'write_response', impatient)
     async with serve() as world:
         names = await store_maps(world, 200, 200_000)
         _, writer = await asyncio.open_connection('127.0.0.1', world.base.rpartition(':')[2], ssl=client_tls(authority))

@@ -195,7 +195,7 @@ async def test_each_chunk_of_a_long_response_takes_a_place_in_a_flow_control_tur
 ) -> None:
     for n in range(12):
         await api.post(CM, {'metadata': {'name': f'big-{n:02}'}, 'data': {'x': 'y' * 100_000}})
-    pieces = world.server.fairness.turns.pieces
+    pieces = world.server.fairness.loop_budget.pieces
     places = 0
     turn = pieces.turn
 

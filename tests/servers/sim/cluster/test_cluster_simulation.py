@@ -70,14 +70,14 @@ def test_a_server_that_is_cut_from_the_store_ends_and_refuses_watches_until_it_i
 def test_a_leader_that_cannot_watch_pods_steps_down(monkeypatch):
     async def scenario(cluster):
         blind = [manager.address for manager in leaders(cluster)]
-        step = Informer._step
+        step = Informer._request_once
 
         async def refuse(informer, reflector):
             if HOST.get() in blind and informer.resource == PODS:
                 raise Unavailable(failure(503, 'ServiceUnavailable', 'the test refuses it'))
             return await step(informer, reflector)
 
-        monkeypatch.setattr(Informer, '_step', refuse)
+        monkeypatch.setattr(Informer, '_request_once', refuse)
         for address in blind:
             cluster.world.net.break_connections(address)
         await cluster.expect_new_pod(BLIND_S_MAX + 8)

@@ -40,12 +40,12 @@ class Validating(Noting):
 
 
 class OfPods(Validating):
-    about = frozenset({('', 'pods')})
+    resources = frozenset({('', 'pods')})
     operations = frozenset({'CREATE'})
 
 
 class OfSecrets(Validating):
-    about = frozenset({('', 'secrets')})
+    resources = frozenset({('', 'secrets')})
 
 
 class Refusing(Plugin):
@@ -86,7 +86,7 @@ async def test_a_reservation_is_released_when_a_later_plugin_refuses():
             async def undo() -> None:
                 given_back.append(self.name)
 
-            a.undo.append(undo)
+            a.rollbacks.append(undo)
 
     with pytest.raises(Forbidden):
         await ask(Chain((Reserving('quota', []), Refusing())), write('CREATE', 'pods'))

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from kapi.flow.demand import Demand
-from kapi.flow.levels import Level, Refused, dealt
+from kapi.flow.levels import FlowControlRefusal, Level, dealt
 from kapi.flow.turns import (
     COMPANY_TURNS,
     MANY_WATCHERS,
@@ -243,7 +243,7 @@ async def test_full_queues_refuse_requests_and_no_seat_is_ever_lost(turns: LoopB
     await asyncio.sleep(0)
     await enter(lv, 'a')
     waiting = await start(lv, 'a')
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(FlowControlRefusal) as refused:
         await enter(lv, 'a')
     assert refused.value.reason == 'queue-full'
     await cancel(waiting)

@@ -60,7 +60,7 @@ async def test_saved_objects_serve_until_the_api_answers_and_replaces_them(agent
 
 
 async def test_a_long_list_is_mirrored_and_saved_in_steps_and_no_change_meanwhile_is_lost(agent, tmp_path, monkeypatch):
-    mirrored = calls_by_iteration(monkeypatch, known._Mirror, '_condensed')
+    mirrored = calls_by_iteration(monkeypatch, known._Mirror, '_transform_and_share')
     encoded = calls_by_iteration(monkeypatch, orjson, 'Fragment')
     source, mirror = await agent()
     source.apply([Begin(), *(Put(pod(f'p{n}')) for n in range(1_000)), Commit('1')])

@@ -10,7 +10,7 @@ import orjson
 import pytest
 
 from knode.pods.checkpoint import FILE
-from knode.pods.model import Verdict
+from knode.pods.model import PodFailure
 from knode.pods.static.manifest import mirror_of, static_pod
 from tests.support.rig import VirtualNode
 
@@ -175,7 +175,7 @@ def test_a_shutdown_before_the_first_list_fails_only_the_pods_that_run(node):
         await asyncio.sleep(5)
         async with node.agent_away():
             pass
-        await node.manager.terminate(Verdict('Terminated', 'over'), {0: 20.0})
+        await node.manager.terminate(PodFailure('Terminated', 'over'), {0: 20.0})
         assert running(node) == []
 
     node.run(script)

@@ -52,7 +52,7 @@ def node(env, tmp_path):
         handle = Handle('process', 'u', '', 1, 1, own_network=own_network)
         state = PodState(Checkpoint(pod, handle=handle, level=saved), Paths(tmp_path), driver, pod)
         confinement = Confinement(host, state)
-        await confinement.read_level()
+        await confinement.read_pod_security_level()
         return confinement
 
     return make

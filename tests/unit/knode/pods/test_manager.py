@@ -9,7 +9,7 @@ import pytest
 
 from kcore.meta.times import format_time
 from kcore.metrics import render
-from knode.pods.model import Verdict
+from knode.pods.model import PodFailure
 from tests.support.rig import VirtualNode
 
 CRITICAL = {'priority': 2_000_000_000, 'priorityClassName': 'system-cluster-critical'}
@@ -24,7 +24,7 @@ def node(tmp_path):
     return VirtualNode(tmp_path)
 
 
-OVER = Verdict('Terminated', 'over', None, 'TerminationByKubelet')
+OVER = PodFailure('Terminated', 'over', None, 'TerminationByKubelet')
 
 
 def asks(cpu):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from knode.pods.model import Checks, CloseSandbox, OpenSandbox, Resize, Start, Stop, Verdict, Wait
-from knode.pods.plan import decide, finished, next_backoff, resume_at
+from knode.pods.model import CloseSandbox, OpenSandbox, PodFailure, ProbeResults, Resize, Start, Stop, Wait
+from knode.pods.plan import backoff_ends_at, decide, is_finished, next_backoff
 
 NOW = 1_800_000_000.0
 
@@ -39,7 +39,7 @@ def test_the_restart_policy_decides_whether_ended_containers_restart(
 ):
     view = make_view(make_pod(restartPolicy=policy), make_record(ended=code))
     assert bool(names(decide(view))) is again
-    assert finished(view) is not again
+    assert is_finished(view) is not again
 
 
 def test_the_pause_before_a_restart_doubles_up_to_five_minutes(make_record):
@@ -54,7 +54,7 @@ def test_the_pause_before_a_restart_doubles_up_to_five_minutes(make_record):
 
 def test_a_run_of_ten_minutes_resets_the_back_off(make_record):
     record = make_record(ended=1, backoff_s=300.0, ran=600.0)
-    assert resume_at(record) == 0.0
+    assert backoff_ends_at(record) == 0.0
     assert next_backoff(record) == 10.0
 
 
@@ -76,7 +76,7 @@ def test_init_containers_run_one_after_another_before_the_others(make_pod, make_
 def test_a_failed_init_container_ends_a_pod_that_never_restarts(make_pod, make_view, make_record):
     pod = make_pod(initContainers=[{'name': 'i', 'image': 'x'}], restartPolicy='Never')
     view = make_view(pod, make_record('i', ended=1))
-    assert finished(view)
+    assert is_finished(view)
     assert decide(view).actions == (CloseSandbox(),)
 
 
@@ -84,8 +84,8 @@ def test_a_sidecar_delays_the_main_containers_only_until_it_has_started(make_pod
     pod = make_pod(initContainers=[{'name': 's', 'image': 'busybox', 'restartPolicy': 'Always'}])
     assert names(decide(make_view(pod))) == ['s']
     running = make_record('s')
-    waiting = {running.id: Checks(started=False, ready=False)}
-    assert names(decide(make_view(pod, running, checks=waiting))) == []
+    waiting = {running.id: ProbeResults(started=False, ready=False)}
+    assert names(decide(make_view(pod, running, probe_results=waiting))) == []
     assert names(decide(make_view(pod, running))) == ['c']
 
 
@@ -122,8 +122,8 @@ def test_a_deleted_pod_has_its_containers_stopped_and_its_sandbox_closed(make_po
     assert decide(make_view(pod, make_record(ended=0), grace_s=7.0, sandbox='')).done
 
 
-def test_a_verdict_such_as_eviction_stops_the_containers_but_keeps_the_pod(make_pod, make_view, make_record):
-    view = make_view(make_pod(), make_record(ended=0), verdict=Verdict('Evicted', 'x'), sandbox='')
+def test_a_failure_such_as_eviction_stops_the_containers_but_keeps_the_pod(make_pod, make_view, make_record):
+    view = make_view(make_pod(), make_record(ended=0), failure=PodFailure('Evicted', 'x'), sandbox='')
     decision = decide(view)
     assert decision.actions == ()
     assert not decision.done
@@ -131,7 +131,9 @@ def test_a_verdict_such_as_eviction_stops_the_containers_but_keeps_the_pod(make_
 
 def test_a_container_that_failed_its_probe_is_stopped(make_pod, make_view, make_record):
     record = make_record()
-    (stop,) = decide(make_view(make_pod(), record, checks={record.id: Checks(failed='why')})).actions
+    (stop,) = decide(
+        make_view(make_pod(), record, probe_results={record.id: ProbeResults(restart_reason='why')})
+    ).actions
     assert stop.message == 'why'
 
 
@@ -160,7 +162,7 @@ def test_containers_wait_for_the_post_start_hook_of_the_one_before(make_pod, mak
     pod = make_pod(containers=[{'name': 'a', 'image': 'busybox', 'lifecycle': hook}, {'name': 'b', 'image': 'busybox'}])
     assert names(decide(make_view(pod))) == ['a']
     first = make_record('a')
-    assert names(decide(make_view(pod, first, hooked=frozenset({first.id})))) == []
+    assert names(decide(make_view(pod, first, awaiting_post_start=frozenset({first.id})))) == []
     assert names(decide(make_view(pod, first))) == ['b']
     assert names(decide(make_view(pod, waits={'a': Wait('ErrImagePull', '', NOW + 3)}))) == ['b'], 'a hook never begun'
 
@@ -198,5 +200,5 @@ def test_a_probes_grace_period_does_not_hold_if_the_pod_ends(make_pod, make_view
     container = {'name': 'c', 'image': 'busybox', 'livenessProbe': {'terminationGracePeriodSeconds': 2}}
     record = make_record()
     pod = make_pod(containers=[container], restartPolicy=policy)
-    [stop] = decide(make_view(pod, record, checks={record.id: Checks(failed='dead')})).actions
+    [stop] = decide(make_view(pod, record, probe_results={record.id: ProbeResults(restart_reason='dead')})).actions
     assert stop.grace_s == grace_s

@@ -65,8 +65,8 @@ class Subject:
         assert (kind, reason, container, where) == ('Warning', 'Unhealthy', 'c', 'containers')
         self.events.append((self.age, message))
 
-    def checks(self):
-        return self.prober.checks()[self.record.id]
+    def probe_results(self):
+        return self.prober.probe_results()[self.record.id]
 
     def run(self, script) -> None:
         async def main() -> None:
@@ -116,7 +116,7 @@ def test_liveness_is_not_probed_again_after_it_has_failed(subject):
 
     async def script():
         await asyncio.sleep(60)
-        assert s.checks().failed == 'Container c failed liveness probe, will be restarted'
+        assert s.probe_results().restart_reason == 'Container c failed liveness probe, will be restarted'
 
     s.run(script)
     assert s.asked == [(t, 'alive') for t in (6.0, 8.0, 10.0)]
@@ -134,8 +134,8 @@ def test_a_terminating_pod_is_probed_only_for_readiness(subject):
         await asyncio.sleep(5)
         s.ending = True
         await asyncio.sleep(5)
-        assert not s.checks().failed
-        assert not s.checks().ready
+        assert not s.probe_results().restart_reason
+        assert not s.probe_results().ready
 
     s.run(script)
     assert [t for t, name in s.asked if name == 'alive'] == [2.0, 4.0]
@@ -156,8 +156,8 @@ def test_a_probe_that_cannot_be_run_is_reported_and_not_counted(subject, broken,
 
     async def script():
         await asyncio.sleep(9.5)
-        assert not s.checks().failed
-        assert not s.checks().ready
+        assert not s.probe_results().restart_reason
+        assert not s.probe_results().ready
 
     s.run(script)
     said = {message for _, message in s.events}
@@ -173,9 +173,9 @@ def test_the_startup_probe_delays_the_other_probes(subject):
     s.answer = lambda argv: 1 if argv == ['up'] and s.age < 6 else 0
 
     async def script():
-        assert not s.checks().started
+        assert not s.probe_results().started
         await asyncio.sleep(17)
-        assert s.checks().started
+        assert s.probe_results().started
 
     s.run(script)
     assert s.asked == [(3.0, 'up'), (6.0, 'up'), (10.0, 'alive')]
@@ -190,7 +190,7 @@ def test_readiness_changes_only_at_the_success_or_failure_threshold(subject):
     async def script():
         for _ in answers:
             await asyncio.sleep(0.5)
-            seen.append(s.checks().ready)
+            seen.append(s.probe_results().ready)
             await asyncio.sleep(0.5)
 
     s.run(script)
@@ -207,7 +207,7 @@ def test_an_exec_probe_that_times_out_fails(subject):
 
     async def script():
         await asyncio.sleep(13)
-        assert s.checks().failed
+        assert s.probe_results().restart_reason
 
     s.run(script)
     assert s.events == [(12.0, 'Liveness probe failed: command timed out: "slow" timed out after 2s')]
@@ -271,7 +271,7 @@ def test_a_pod_that_never_restarts_does_not_announce_a_restart(subject):
 
     async def script():
         await asyncio.sleep(11)
-        assert s.checks().failed == 'Container c failed liveness probe'
+        assert s.probe_results().restart_reason == 'Container c failed liveness probe'
 
     s.run(script)
 
@@ -310,7 +310,7 @@ def test_a_warning_of_a_probe_is_reported_and_the_container_is_ready(subject, mo
 
     async def script():
         await asyncio.sleep(5)
-        assert s.checks().ready
+        assert s.probe_results().ready
 
     monkeypatch.setattr('knode.pods.probes.manager.http_get', redirected)
     s.run(script)

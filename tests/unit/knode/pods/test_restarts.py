@@ -11,7 +11,7 @@ from kcore.features.gates import gates_of
 from knode.pods.model import Start, Stop
 from knode.pods.phase import phase
 from knode.pods.plan import decide
-from knode.pods.restarts import RESTARTING, with_round
+from knode.pods.restarts import RESTARTING_ALL, with_round
 from tests.support.rig import VirtualNode
 
 ALL = 'RestartAllContainers'
@@ -75,7 +75,7 @@ def test_the_records_alone_tell_a_new_agent_how_far_a_restart_of_all_containers_
         return with_round(make_view(pod, *first, *records))
 
     [stop] = decide(after(make_record('b'))).actions
-    assert stop == Stop(make_record('b'), 0.0, 'killing', prestop=False, reason=RESTARTING)
+    assert stop == Stop(make_record('b'), 0.0, 'killing', prestop=False, reason=RESTARTING_ALL)
     first.append(make_record('b', ended=137))
     assert (phase(after()), started(after())) == ('Running', ['i'])
     again = make_record('i', 1, facts={'round': 1})
@@ -115,7 +115,7 @@ def test_a_sidecars_exit_restarts_all_containers_in_the_same_sandbox(tmp_path):
     status = node.status('p')
     shown = [*status['initContainerStatuses'], *status['containerStatuses']]
     ends = [(s['restartCount'], s['lastState']['terminated']['reason']) for s in shown]
-    assert ends == [(1, 'Completed'), (1, 'Error'), (1, RESTARTING)]
+    assert ends == [(1, 'Completed'), (1, 'Error'), (1, RESTARTING_ALL)]
     assert len({s['podIP'] for *_, s in node.told}) == 1
     assert {condition(s, 'Initialized') for at, _, s in node.told if at > 3} == {('True', None)}
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from knode.pods.model import Checks, Verdict, Wait
+from knode.pods.model import PodFailure, ProbeResults, Wait
 from knode.pods.phase import phase
 from knode.pods.status import Place, qos_class, status
 
@@ -49,8 +49,8 @@ def test_a_pod_has_not_ended_as_long_as_a_sidecar_runs(make_pod, make_view, make
     assert phase(make_view(pod, make_record('s', ended=143), make_record('i', ended=1))) == 'Failed'
 
 
-def test_a_verdict_makes_the_pod_failed_with_its_reason(make_pod, make_view, make_record):
-    view = make_view(make_pod(), make_record(ended=0), verdict=Verdict('DeadlineExceeded', 'too long'))
+def test_a_failure_makes_the_pod_failed_with_its_reason(make_pod, make_view, make_record):
+    view = make_view(make_pod(), make_record(ended=0), failure=PodFailure('DeadlineExceeded', 'too long'))
     got = status(view, PLACE)
     assert (got['phase'], got['reason'], got['message']) == ('Failed', 'DeadlineExceeded', 'too long')
 
@@ -68,7 +68,7 @@ def test_a_running_pod_is_ready_and_has_its_addresses(make_pod, make_view, make_
 
 def test_an_unready_container_is_named(make_pod, make_view, make_record):
     record = make_record()
-    got = status(make_view(make_pod(), record, checks={record.id: Checks(ready=False)}), PLACE)
+    got = status(make_view(make_pod(), record, probe_results={record.id: ProbeResults(ready=False)}), PLACE)
     assert condition(got, 'Ready')['message'] == 'containers with unready status: [c]'
     assert condition(got, 'Ready')['reason'] == 'ContainersNotReady'
 
@@ -138,7 +138,7 @@ def test_a_container_whose_post_start_hook_has_not_passed_is_not_shown_before_it
     running = make_record()
     ended = make_record(ended=143)
     shown = [
-        status(make_view(make_pod(), r, hooked=frozenset({r.id})), PLACE)['containerStatuses'][0]['state']
+        status(make_view(make_pod(), r, awaiting_post_start=frozenset({r.id})), PLACE)['containerStatuses'][0]['state']
         for r in (running, ended)
     ]
     assert [list(s) for s in shown] == [['waiting'], ['terminated']]
@@ -189,7 +189,9 @@ def test_an_unready_sidecar_holds_the_pod_back(make_pod, make_view, make_record)
     side = make_record('side')
     init = make_record('init', ended=0)
     inits = [{'name': 'side', 'image': 'x', 'restartPolicy': 'Always'}, {'name': 'init', 'image': 'x'}]
-    view = make_view(make_pod(initContainers=inits), side, init, make_record(), checks={side.id: Checks(ready=False)})
+    view = make_view(
+        make_pod(initContainers=inits), side, init, make_record(), probe_results={side.id: ProbeResults(ready=False)}
+    )
     got = status(view, PLACE)
     assert condition(got, 'ContainersReady')['message'] == 'containers with unready status: [side]'
     assert condition(got, 'Ready')['status'] == 'False'
@@ -209,24 +211,24 @@ def test_quality_of_service_follows_requests_and_limits(resources, expected):
     assert qos_class({'containers': [{'name': 'c', 'resources': resources}]}) == expected
 
 
-def test_a_pod_with_a_verdict_becomes_unready_and_fails_when_nothing_runs(make_pod, make_view, make_record):
-    verdict = Verdict('Terminated', 'over', disruption='TerminationByKubelet')
-    held = status(make_view(make_pod(), make_record(), verdict=verdict), PLACE)
+def test_a_pod_with_a_failure_becomes_unready_and_fails_when_nothing_runs(make_pod, make_view, make_record):
+    failure = PodFailure('Terminated', 'over', disruption='TerminationByKubelet')
+    held = status(make_view(make_pod(), make_record(), failure=failure), PLACE)
     assert (held['phase'], held['reason'], condition(held, 'Ready')['status']) == ('Running', None, 'False')
-    gone = status(make_view(make_pod(), make_record(ended=0), verdict=verdict), PLACE)
+    gone = status(make_view(make_pod(), make_record(ended=0), failure=failure), PLACE)
     assert (gone['phase'], gone['reason']) == ('Failed', 'Terminated')
 
 
 def test_the_last_reported_status_wins_over_a_lagging_copy_in_the_api(make_pod, make_view, make_record):
-    verdict = Verdict('Terminated', 'over', disruption='TerminationByKubelet')
+    failure = PodFailure('Terminated', 'over', disruption='TerminationByKubelet')
     record = make_record(ended=0)
-    first = status(make_view(make_pod(), record, verdict=verdict), PLACE)
-    told = status(make_view(make_pod(), record, verdict=verdict, now=1_800_000_100.0), PLACE)
+    first = status(make_view(make_pod(), record, failure=failure), PLACE)
+    told = status(make_view(make_pod(), record, failure=failure, now=1_800_000_100.0), PLACE)
     assert told != first
     place = Place(PLACE.pod_ips, PLACE.host_ips, PLACE.start_time, {}, told)
     lagging = make_pod() | {'status': first}
     assert (
-        status(make_view(lagging, record, verdict=verdict, now=1_800_000_200.0), place)['conditions']
+        status(make_view(lagging, record, failure=failure, now=1_800_000_200.0), place)['conditions']
         == told['conditions']
     )
 
@@ -254,8 +256,8 @@ def test_a_container_status_shows_its_mounts_resources_and_user(make_pod, make_v
 
 
 def test_the_status_of_a_refused_pod_lists_no_containers(make_pod, make_view):
-    verdict = Verdict('OutOfcpu', 'Pod was rejected: full', refused=True)
-    got = status(make_view(make_pod(initContainers=[{'name': 'i', 'image': 'x'}]), sandbox='', verdict=verdict), PLACE)
+    failure = PodFailure('OutOfcpu', 'Pod was rejected: full', refused=True)
+    got = status(make_view(make_pod(initContainers=[{'name': 'i', 'image': 'x'}]), sandbox='', failure=failure), PLACE)
     assert (got['phase'], got['reason']) == ('Failed', 'OutOfcpu')
     assert not {'containerStatuses', 'initContainerStatuses'} & got.keys()
 
@@ -264,7 +266,7 @@ def test_a_never_started_container_of_a_failed_pod_counts_as_failed_if_its_turn_
     make_pod, make_view, make_record
 ):
     def state(*records, **spec):
-        view = make_view(make_pod(**spec), *records, sandbox='', verdict=Verdict('Evicted', 'low'))
+        view = make_view(make_pod(**spec), *records, sandbox='', failure=PodFailure('Evicted', 'low'))
         return status(view, PLACE)['containerStatuses'][0]['state']
 
     assert state()['terminated']['reason'] == 'ContainerStatusUnknown'
@@ -283,7 +285,7 @@ def test_a_container_that_will_be_replaced_is_not_reported_as_terminated(make_po
 def test_a_new_image_changes_no_status_unless_the_restart_takes_long(make_pod, make_record, make_view, ready):
     running = make_record()
     changed = make_pod(containers=[{'name': 'c', 'image': 'new'}])
-    before = status(make_view(make_pod(), running, checks={running.id: Checks(ready=ready)}), PLACE)
+    before = status(make_view(make_pod(), running, probe_results={running.id: ProbeResults(ready=ready)}), PLACE)
     stopped = make_record(ended=143, facts={'replaced': True})
     place = replace(PLACE, reported=before)
     assert status(make_view(changed, stopped), place) == before

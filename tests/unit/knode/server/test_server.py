@@ -42,7 +42,7 @@ async def urls(env, make_pod, make_record, make_state, tmp_path):
     pod = make_pod(containers=[{'name': 'c', 'image': 'x'}, {'name': 'd', 'image': 'x'}])
     state = make_state(pod, record, alive)
     state.reported = {'phase': 'Running'}
-    workers = Workers(u1=SimpleNamespace(state=state, listeners=set()))
+    workers = Workers(u1=SimpleNamespace(state=state, sync_listeners=set()))
     collector = Collector(config, env, workers.states)
     await collector.sample()
     stats = StatsHandlers(

@@ -24,6 +24,7 @@ from knode.pods.csi import protocol
 from knode.pods.csi.errors import CsiError
 from knode.pods.csi.protocol import EXPAND_VOLUME, STAGE_UNSTAGE, encode
 from knode.pods.csi.volumes import CsiVolumes
+from knode.pods.memory_volumes import Memory
 from knode.pods.objects import ApiObjects
 from knode.pods.volumes.expansion import NOT_REQUIRED
 from knode.pods.volumes.manager import Volumes
@@ -57,6 +58,7 @@ class Node:
             node_name='n',
             sync_frequency_s=60.0,
             is_paced=False,
+            memory=Memory(),
             emit=lambda obj, level, reason, text: self.events.append((obj['metadata']['name'], reason)),
         )
         self.volumes = Volumes(host, state)
@@ -199,14 +201,14 @@ async def test_a_pod_fails_after_two_minutes_on_a_node_that_can_attach_no_more(n
     status = {'attached': False, 'attachError': {'message': 'full', 'errorCode': 8}}
     await client.patch(VOLUMEATTACHMENTS, name, {'status': status}, subresource='status')
     node.volumes_max = 3
-    verdicts = []
+    failures = []
     for _ in range(2):
         attempt = start_detached('set up', failure_of(node.volumes.set_up(node.state.pod)))
         await node.cluster.clock.advance(120)
         assert 'full' in await attempt
-        verdicts.append(node.state.checkpoint.verdict)
-    assert verdicts[0] is None
-    assert verdicts[1].reason == 'VolumeAttachmentLimitExceeded'
+        failures.append(node.state.checkpoint.failure)
+    assert failures[0] is None
+    assert failures[1].reason == 'VolumeAttachmentLimitExceeded'
     assert (await client.get(CSINODES, 'n'))['spec']['drivers'][0]['allocatable'] == {'count': 3}
 
 
