@@ -21,13 +21,10 @@ from pathlib import Path
 
 from kclient.api import Client
 from kclient.errors import ApiError, NotFound
-from kclient.kubeconfig import load
-from kcore.env import Env
 from kcore.meta.objects import condition_is
-from kubeling.cluster.pki.credentials import Leaf
 from kubeling.cluster.plan import MANAGER, SCHEDULER
 from scripts.comparison.scenarios import play, stage
-from scripts.comparison.scenarios.metrics import APISERVICES, serving
+from scripts.comparison.scenarios.metrics import APISERVICES, connected
 from scripts.comparison.sides import add_api_processes, both
 from scripts.lab import guard
 from scripts.lab.upstream import START_S, SetupError, Side, signing_flags, start_manager, start_scheduler
@@ -107,7 +104,6 @@ def _start(side: Side) -> None:
 
 
 async def _churn(sides: Sequence[Side], chosen: Sequence[play.Scenario], seconds: float, tally: Tally) -> None:
-    env = Env.real()
     numbers = itertools.count()
 
     async def work(due: Iterator[int]) -> None:
@@ -120,21 +116,16 @@ async def _churn(sides: Sequence[Side], chosen: Sequence[play.Scenario], seconds
             elif there:
                 tally.stalled[scenario.name, 'there', there] += 1
 
-    async with contextlib.AsyncExitStack() as stack:
-        clients = [Client(load(side.kubeconfig, env), env, user_agent='twin') for side in sides]
+    async with connected(sides) as clients:
+        clusters = [play.Side(client) for client in clients]
         for side, client in zip(sides, clients, strict=True):
-            client.release.set(side.gates)
-        clusters = [play.Side(await stack.enter_async_context(client)) for client in clients]
-        for side, cluster in zip(sides, clusters, strict=True):
-            await stack.enter_async_context(serving(cluster.client, *side.authority.ensure(Leaf('metrics', 'metrics'))))
-        for side, cluster in zip(sides, clusters, strict=True):
-            await _metrics_are_available(cluster.client)
+            await _metrics_are_available(client)
             _start(side)
-        await stack.enter_async_context(stage.running(clusters))
-        await asyncio.gather(*(stage.add_nodes(cluster, stage.SHARED) for cluster in clusters))
-        end = time.monotonic() + seconds
-        due = itertools.takewhile(lambda _: time.monotonic() < end, numbers)
-        await asyncio.gather(*(work(due) for _ in range(AT_ONCE)))
+        async with stage.running(clusters):
+            await asyncio.gather(*(stage.add_nodes(cluster, stage.SHARED) for cluster in clusters))
+            end = time.monotonic() + seconds
+            due = itertools.takewhile(lambda _: time.monotonic() < end, numbers)
+            await asyncio.gather(*(work(due) for _ in range(AT_ONCE)))
 
 
 async def _metrics_are_available(client: Client) -> None:

@@ -97,6 +97,13 @@ def add_api_processes(parser: argparse.ArgumentParser) -> None:
 
 
 @contextlib.contextmanager
+def new_side(name: str, programs: Path | None) -> Iterator[Side]:
+    """Yield a side in a temporary directory. Its processes are ended before the directory is removed."""
+    with tempfile.TemporaryDirectory(prefix='kubeling-twin-') as folder, contextlib.ExitStack() as stack:
+        yield Side(name, Path(folder), stack, programs)
+
+
+@contextlib.contextmanager
 def both(
     programs: Path | None = None,
     existing: Path | None = None,
@@ -114,10 +121,7 @@ def both(
     Ours serves the real one's release, which is its own or the `release` that it emulates. `gates` are set on both.
     To `calibrate` the comparison, a second real server takes the place of ours.
     """
-    with contextlib.ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix='kubeling-twin-')))
-        real = Side('real', folder, stack, programs)
-        ours = Side('ours', folder, stack, programs)
+    with new_side('real', programs) as real, new_side('ours', programs) as ours:
         real.service_cidr = ours.service_cidr = services
         if existing:
             real.kubeconfig = existing

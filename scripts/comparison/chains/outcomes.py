@@ -6,11 +6,10 @@ import json
 import lzma
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from kcore.meta.objects import Obj
-from scripts.lab.upstream import SetupError
+from scripts.comparison.recordings import ControlPlaneRecording
 
 
 @dataclass(frozen=True)
@@ -48,31 +47,22 @@ def by_seed(outcomes: Iterable[Outcome]) -> dict[int, list[Outcome]]:
 
 
 @dataclass
-class Recording:
+class Recording(ControlPlaneRecording):
     """The outcomes of a real server."""
 
-    version: str
-    """Such as `1.34.3`."""
+    CONTENTS = 'responses'
+
     outcomes: dict[int, list[Outcome]] = field(default_factory=dict)
     """The outcomes of each seed's cases, in their order."""
 
     @classmethod
-    def load(cls, file: Path) -> Recording:
-        try:
-            stored = json.loads(lzma.decompress(file.read_bytes()))
-            return cls(stored['version'], by_seed(Outcome(**fields) for fields in stored['outcomes']))
-        except (OSError, ValueError, TypeError, KeyError, lzma.LZMAError) as error:
-            raise SetupError(f'{file} has no recorded responses: {error}') from error
+    def decode(cls, data: bytes) -> Self:
+        stored = json.loads(lzma.decompress(data))
+        return cls(stored['version'], by_seed(Outcome(**fields) for fields in stored['outcomes']))
 
-    def save(self, file: Path) -> None:
+    def encode(self) -> bytes:
         outcomes = [vars(outcome) for seed in sorted(self.outcomes) for outcome in self.outcomes[seed]]
-        draft = file.with_name(f'{file.name}.new')
-        draft.write_bytes(lzma.compress(json.dumps({'version': self.version, 'outcomes': outcomes}).encode()))
-        draft.replace(file)
-
-    @property
-    def release(self) -> str:
-        return self.version.rpartition('.')[0]
+        return lzma.compress(json.dumps({'version': self.version, 'outcomes': outcomes}).encode())
 
     def lacks(self, others: dict[int, list[Outcome]]) -> list[int]:
         """The seeds of another server's outcomes that are not recorded, or that drew other cases then."""

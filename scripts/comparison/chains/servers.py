@@ -12,7 +12,6 @@ from __future__ import annotations
 import contextlib
 import json
 import sys
-import tempfile
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -25,6 +24,7 @@ from kubeling.cluster.plan import TOKEN_KEY
 from kubeling.cluster.upstream.commands import arguments
 from scripts.comparison.chains.provider import Provider, providing
 from scripts.comparison.masks import Mask
+from scripts.comparison.sides import new_side
 from scripts.lab.upstream import SetupError, Side, start_etcd
 from scripts.lab.waiting import until_sync
 
@@ -46,11 +46,9 @@ class Program:
     @contextlib.contextmanager
     def server(self) -> Iterator[Server]:
         """A new server that is not started yet. Its provider runs already."""
-        with contextlib.ExitStack() as stack:
-            folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix='kubeling-twin-')))
-            side = Side('real' if self.real else 'ours', folder, stack, self.real)
+        with new_side('real' if self.real else 'ours', self.real) as side, providing(side.authority) as provider:
             side.gates = gates_of(self.release, ())
-            yield Server(self, side, stack.enter_context(providing(side.authority)))
+            yield Server(self, side, provider)
 
 
 class Server:

@@ -7,14 +7,13 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from kubeling.cluster.upstream.programs import version_of
 from scripts.comparison.arguments import as_seeds
 from scripts.comparison.chains.outcomes import Outcome, Recording, by_seed
 from scripts.comparison.chains.report import report
 from scripts.comparison.chains.servers import Program
 from scripts.comparison.chains.verdicts import Listed, Verdict, judge_each
 from scripts.lab import guard
-from scripts.lab.upstream import SetupError, program
+from scripts.lab.upstream import SetupError
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +38,7 @@ class Suite:
         The seeds default to the recorded ones. The real `programs` add what the recording lacks.
         To `calibrate` the comparison, a second real server takes the place of ours.
         """
-        recording = _opened(file, programs)
+        recording = Recording.open(file, programs)
         seeds = [*dict.fromkeys(seeds or recording.outcomes)]
         if not seeds:
             raise SetupError(f'{file} has no seeds yet; pass --seeds')
@@ -71,13 +70,3 @@ class Suite:
         verdicts, version = self.compare(args.answers, seeds, args.bin, calibrate=args.calibrate)
         print(*self.report(verdicts, version, in_full=args.full), sep='\n')
         return int(any(verdict.unlisted for verdict in verdicts))
-
-
-def _opened(file: Path, programs: Path | None) -> Recording:
-    if programs is None:
-        return Recording.load(file)
-    version = version_of(program('kube-apiserver', programs))
-    recording = Recording.load(file) if file.exists() else Recording(version)
-    if recording.version != version:
-        raise SetupError(f'{file} has the responses of {recording.version}; name another with --answers')
-    return recording

@@ -6,10 +6,11 @@ import json
 import lzma
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
+from typing import Self
 
 from scripts.comparison.generated.player import Run
 from scripts.comparison.generated.steps import Case
-from scripts.lab.upstream import SetupError
+from scripts.comparison.recordings import ControlPlaneRecording
 
 RECORDED = Path(__file__).with_name('answers.json.xz')
 RECORDED_SEEDS = (8, 28, 43, 47, 49, 129, 189, 193, 204, 290, 1390, *range(1000, 1200))
@@ -17,26 +18,15 @@ RECORDED_SEEDS = (8, 28, 43, 47, 49, 129, 189, 193, 204, 290, 1390, *range(1000,
 
 
 @dataclass
-class Answers:
-    version: str
-    """The version of the real programs, such as `1.34.3`."""
+class Answers(ControlPlaneRecording):
     by_fingerprint: dict[str, list[Run]] = field(default_factory=dict)
 
     @classmethod
-    def load(cls, file: Path = RECORDED) -> Answers:
-        try:
-            return cls(**json.loads(lzma.decompress(file.read_bytes())))
-        except (OSError, ValueError, TypeError, lzma.LZMAError) as error:
-            raise SetupError(f'{file} has no recorded answers: {error}') from error
+    def decode(cls, data: bytes) -> Self:
+        return cls(**json.loads(lzma.decompress(data)))
 
-    def save(self, file: Path) -> None:
-        draft = file.with_name(f'{file.name}.new')
-        draft.write_bytes(lzma.compress(json.dumps(asdict(self), indent=1).encode()))
-        draft.replace(file)
-
-    @property
-    def release(self) -> str:
-        return self.version.rpartition('.')[0]
+    def encode(self) -> bytes:
+        return lzma.compress(json.dumps(asdict(self), indent=1).encode())
 
     def runs(self, case: Case) -> list[Run]:
         """The real runs of a case. There are none if its steps have changed since."""

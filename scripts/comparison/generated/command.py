@@ -7,7 +7,6 @@ import textwrap
 from collections.abc import Sequence
 from pathlib import Path
 
-from kubeling.cluster.upstream.programs import version_of
 from scripts.comparison.arguments import as_pattern, as_seeds
 from scripts.comparison.generated.answers import RECORDED, RECORDED_SEEDS, Answers
 from scripts.comparison.generated.generator import case_of
@@ -17,7 +16,7 @@ from scripts.comparison.generated.verdict import Difference, judge
 from scripts.comparison.generated.written import WRITTEN
 from scripts.comparison.tally import print_agreement
 from scripts.lab import guard
-from scripts.lab.upstream import SetupError, program
+from scripts.lab.upstream import SetupError
 
 REPEATS = 5
 """Further real runs of a case that differs. Upstream chooses at random among nodes, pods and claims."""
@@ -36,7 +35,7 @@ def main(arguments: list[str]) -> int:
     cases = [case for case in cases if args.only.search(case.name)]
     if not cases:
         raise SetupError('no case matches')
-    answers = _opened(args.answers, args.bin)
+    answers = Answers.open(args.answers, args.bin)
 
     def record(wanted: Sequence[Case]) -> None:
         if wanted and args.bin:
@@ -56,16 +55,6 @@ def main(arguments: list[str]) -> int:
     record([one.case for one in differences() if not one.row and len(answers.runs(one.case)) == 1] * REPEATS)
     _report(len(cases), differences(), answers.version)
     return int(not all(one.row for one in differences()))
-
-
-def _opened(file: Path, programs: Path | None) -> Answers:
-    if programs is None:
-        return Answers.load(file)
-    version = version_of(program('kube-apiserver', programs))
-    answers = Answers.load(file) if file.exists() else Answers(version)
-    if answers.version != version:
-        raise SetupError(f'{file} has the answers of {answers.version}; name another with --answers')
-    return answers
 
 
 def _report(cases: int, differences: Sequence[Difference], version: str) -> None:

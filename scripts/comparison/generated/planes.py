@@ -3,22 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
 from kclient.api import Client
-from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
 from kubeling.testing import Cluster
 from kubeling.testing.runner import run
+from scripts.comparison.clients import connect
 from scripts.comparison.generated.player import Run, play
 from scripts.comparison.generated.steps import Case
 from scripts.comparison.scenarios.metrics import serving
+from scripts.comparison.sides import new_side
 from scripts.lab.upstream import Side, start_api_server, start_etcd, start_manager, start_scheduler
 
 REAL_QUIET_S = 3.5
@@ -31,12 +31,10 @@ NODE_GRACE_S = 86_400
 
 def on_real(cases: Sequence[Case], programs: Path | None) -> list[Run]:
     async def main(side: Side) -> list[Run]:
-        env = Env.real()
-        async with Client(load(side.kubeconfig, env), env, user_agent='twin') as client:
+        async with connect(side.kubeconfig) as client:
             return await _with_metrics(client, cases, REAL_QUIET_S)
 
-    with tempfile.TemporaryDirectory(prefix='kubeling-twin-') as folder, contextlib.ExitStack() as stack:
-        side = Side('real', Path(folder), stack, programs)
+    with new_side('real', programs) as side:
         start_api_server(side, start_etcd(side, '--unsafe-no-fsync'))
         side.wait_until_ready()
         common = ('--leader-elect=false', '--kube-api-qps=1000')

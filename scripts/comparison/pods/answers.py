@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import gzip
 import json
-import zlib
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
+from typing import Self
 
 from kcore.meta.objects import Obj
 from scripts.comparison.pods.observations import Observations
 from scripts.comparison.pods.scenario import Scenario
-from scripts.lab.upstream import SetupError
+from scripts.comparison.recordings import RecordingFile
 
 RECORDED = Path(__file__).with_name('answers.json.gz')
 
 
 @dataclass
-class Answers:
+class Answers(RecordingFile):
     kubelet: str
     """The kubelet's version, such as `v1.33.4`."""
     runtime: str
@@ -25,16 +25,11 @@ class Answers:
     """For each name, the `fingerprint` that the scenario had, and its `runs`."""
 
     @classmethod
-    def load(cls, file: Path = RECORDED) -> Answers:
-        try:
-            return cls(**json.loads(gzip.decompress(file.read_bytes())))
-        except (OSError, EOFError, ValueError, TypeError, zlib.error) as error:
-            raise SetupError(f'{file} has no recorded answers: {error}') from error
+    def decode(cls, data: bytes) -> Self:
+        return cls(**json.loads(gzip.decompress(data)))
 
-    def save(self, file: Path) -> None:
-        draft = file.with_name(f'{file.name}.new')
-        draft.write_bytes(gzip.compress(json.dumps(asdict(self), indent=1, sort_keys=True).encode(), mtime=0))
-        draft.replace(file)
+    def encode(self) -> bytes:
+        return gzip.compress(json.dumps(asdict(self), indent=1, sort_keys=True).encode(), mtime=0)
 
     @property
     def release(self) -> str:

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from scripts.comparison.pods import images
-from scripts.comparison.pods.answers import Answers
+from scripts.comparison.pods.answers import RECORDED, Answers
 from scripts.comparison.pods.scenario import written
 from scripts.comparison.pods.stage import Stage, our_cluster
 from scripts.comparison.pods.verdicts import Difference, judge
@@ -70,7 +70,7 @@ def plant(fault: Fault, into: Path) -> None:
 
 
 def _unknown_differences(faults: Sequence[Fault], checkout: Path, registry: str) -> list[Difference]:
-    answers = Answers.load()
+    answers = Answers.load(RECORDED)
     scenarios = [scenario for scenario in written() if any(fault.scenario == scenario.name for fault in faults)]
     with our_cluster('namespaces', answers.release, checkout) as kubeconfig:
         ours = Stage(kubeconfig, registry).observe(scenarios)

@@ -12,11 +12,10 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from kclient.api import Client
-from kclient.errors import ApiError, ClientError, NotFound
-from kclient.kubeconfig import load
-from kcore.env import Env
+from kclient.errors import ApiError, NotFound
 from kcore.meta.gvk import EVENTS, NAMESPACES, NODES, PODS, Resource
 from kcore.meta.objects import Obj, condition_is, name_of, namespace_of
+from scripts.comparison.clients import cluster_errors, connect
 from scripts.comparison.pods import images
 from scripts.comparison.pods.observations import Observations, observe
 from scripts.comparison.pods.play import Play, Transcript, Venue
@@ -71,12 +70,12 @@ class Stage:
         self._prefix = f'twin-{secrets.token_hex(3)}'
         self._plays: dict[str, Play] = {}
         """All plays so far, by their namespaces."""
-        with self._explained():
+        with cluster_errors(self._kubeconfig):
             self.node: Obj = asyncio.run(self._choose_node())
 
     def perform(self, scenarios: Sequence[Scenario]) -> dict[str, list[Transcript]]:
         """Play the scenarios. Returns a transcript for each try of each."""
-        with self._explained():
+        with cluster_errors(self._kubeconfig):
             return asyncio.run(self._perform(scenarios)) if scenarios else {}
 
     def observe(self, scenarios: Sequence[Scenario]) -> dict[str, Observations]:
@@ -86,35 +85,24 @@ class Stage:
 
     def clear(self) -> None:
         """Delete the namespaces of all plays. That keeps a cluster busy, so it is not done between plays."""
-        with self._explained():
+        with cluster_errors(self._kubeconfig):
             asyncio.run(self._clear())
 
-    @contextlib.contextmanager
-    def _explained(self) -> Iterator[None]:
-        try:
-            yield
-        except* (ClientError, SetupError) as errors:
-            raise SetupError(f'the cluster of {self._kubeconfig}: {errors.exceptions[0]}') from errors
-
-    def _connect(self) -> Client:
-        env = Env.real()
-        return Client(load(self._kubeconfig, env), env, user_agent='twin')
-
     async def _choose_node(self) -> Obj:
-        async with self._connect() as client:
+        async with connect(self._kubeconfig) as client:
             ready = [node for node in await client.list(NODES) if condition_is(node, 'Ready')]
         if not ready:
             raise SetupError('no node is Ready')
         return min(ready, key=lambda node: len(node['spec'].get('taints', ())))
 
     async def _clear(self) -> None:
-        async with self._connect() as client:
+        async with connect(self._kubeconfig) as client:
             for namespace in self._plays:
                 with contextlib.suppress(NotFound):
                     await client.delete(NAMESPACES, namespace)
 
     async def _perform(self, scenarios: Sequence[Scenario]) -> dict[str, list[Transcript]]:
-        async with self._connect() as client, asyncio.TaskGroup() as group:
+        async with connect(self._kubeconfig) as client, asyncio.TaskGroup() as group:
             venue = Venue(client, name_of(self.node), self._registry, self._simulated)
             watches = []
             for resource in (PODS, EVENTS):

@@ -14,10 +14,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from kclient.api import Client
-from kclient.errors import ClientError, NotFound
-from kclient.kubeconfig import load
-from kcore.env import Env
+from kclient.errors import NotFound
 from kcore.meta.gvk import PODS
+from scripts.comparison.clients import cluster_errors, connect
 from scripts.comparison.pods import images
 from scripts.comparison.pods.stage import KINDS_OF_PODS, our_cluster
 from scripts.comparison.pods.verdicts import SIGNIFICANCE, fisher
@@ -25,7 +24,6 @@ from scripts.comparison.races import control_plane, node
 from scripts.comparison.races.attempt import LIMIT_S, Attempt, Race
 from scripts.lab import guard
 from scripts.lab.systems import require_linux
-from scripts.lab.upstream import SetupError
 from tests.support.registry.server import RegistryServer
 
 RACES = (*node.RACES, *control_plane.RACES)
@@ -65,11 +63,8 @@ def main(arguments: list[str]) -> int:
 
 
 def _measure(kubeconfig: Path, races: Sequence[Race]) -> Seconds:
-    try:
-        with RegistryServer(images.content()) as registry:
-            return asyncio.run(_play(kubeconfig, races, f'{registry.address}/twin/plain:1'))
-    except* (ClientError, SetupError) as errors:
-        raise SetupError(f'the cluster of {kubeconfig}: {errors.exceptions[0]}') from errors
+    with cluster_errors(kubeconfig), RegistryServer(images.content()) as registry:
+        return asyncio.run(_play(kubeconfig, races, f'{registry.address}/twin/plain:1'))
 
 
 async def _play(kubeconfig: Path, races: Sequence[Race], image: str) -> Seconds:
@@ -88,8 +83,7 @@ async def _play(kubeconfig: Path, races: Sequence[Race], image: str) -> Seconds:
             with contextlib.suppress(NotFound):
                 await client.delete(PODS, attempt.name, attempt.name)  # a node has room for only 110
 
-    env = Env.real()
-    async with Client(load(kubeconfig, env), env, user_agent='twin') as client:
+    async with connect(kubeconfig) as client:
         async with asyncio.TaskGroup() as group:
             for race in races:
                 first_turn = random.random()

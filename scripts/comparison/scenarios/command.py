@@ -8,14 +8,9 @@ import json
 import re
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import AsyncExitStack
 from pathlib import Path
 
-from kclient.api import Client
-from kclient.kubeconfig import load
-from kcore.env import Env
-from kubeling.cluster.pki.credentials import Leaf
-from scripts.comparison.scenarios.metrics import serving
+from scripts.comparison.scenarios.metrics import connected
 from scripts.comparison.scenarios.play import SCENARIOS, Scenario
 from scripts.comparison.scenarios.record import Pair, differences, pairs
 from scripts.comparison.scenarios.stage import Outcome, perform
@@ -87,20 +82,16 @@ def _start_ours(side: Side) -> None:
 
 
 async def _perform(sides: Sequence[Side], scenarios: Sequence[Scenario], finished: list[Outcome]) -> list[Outcome]:
-    env = Env.real()
-    async with AsyncExitStack() as stack:
-        clients = [Client(load(side.kubeconfig, env), env, user_agent='twin') for side in sides]
-        for side, client in zip(sides, clients, strict=True):
-            client.release.set(side.gates)
-            await stack.enter_async_context(client)
-            await stack.enter_async_context(serving(client, *side.authority.ensure(Leaf('metrics', 'metrics'))))
+    async with connected(sides) as clients:
         performance = asyncio.ensure_future(perform(clients, scenarios, finished))
-        stack.callback(performance.cancel)
-        while not performance.done():
-            await asyncio.wait([performance], timeout=1)
-            for side in sides:
-                side.check()
-        return performance.result()
+        try:
+            while not performance.done():
+                await asyncio.wait([performance], timeout=1)
+                for side in sides:
+                    side.check()
+            return performance.result()
+        finally:
+            performance.cancel()
 
 
 def _distinct(outcomes: Sequence[Outcome]) -> Iterator[tuple[str, Pair]]:

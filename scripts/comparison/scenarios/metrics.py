@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import ssl
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
 from aiohttp import web
@@ -13,6 +13,9 @@ from kclient.api import Client
 from kcore.meta.gvk import PODS, SERVICES, Resource
 from kcore.meta.objects import Obj, name_of
 from kcore.meta.times import format_time
+from kubeling.cluster.pki.credentials import Leaf
+from scripts.comparison.clients import connect
+from scripts.lab.upstream import Side
 
 APISERVICES = Resource('apiregistration.k8s.io', 'v1', 'apiservices', 'APIService', namespaced=False)
 VERSIONS = {'custom.metrics.k8s.io': 'v1beta2', 'external.metrics.k8s.io': 'v1beta1'}
@@ -54,6 +57,18 @@ async def serving(client: Client, certificate: Path, key: Path) -> AsyncIterator
             if connection.transport:  # an orderly end of TLS would outlast the event loop
                 connection.transport.abort()
         await runner.cleanup()
+
+
+@contextlib.asynccontextmanager
+async def connected(sides: Sequence[Side]) -> AsyncIterator[list[Client]]:
+    """Yield a client for each side, while each side has a server of metrics."""
+    async with contextlib.AsyncExitStack() as stack:
+        clients = [connect(side.kubeconfig) for side in sides]
+        for side, client in zip(sides, clients, strict=True):
+            client.release.set(side.gates)
+            await stack.enter_async_context(client)
+            await stack.enter_async_context(serving(client, *side.authority.ensure(Leaf('metrics', 'metrics'))))
+        yield clients
 
 
 async def _answer(client: Client, path: list[str], selector: str) -> Obj | None:

@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 
 from scripts.comparison.pods import images
-from scripts.comparison.pods.answers import Answers
+from scripts.comparison.pods.answers import RECORDED, Answers
 from scripts.comparison.pods.command import RECORDED_SEEDS
 from scripts.comparison.pods.generator import generated
 from scripts.comparison.pods.scenario import written
@@ -26,7 +26,7 @@ pytestmark = pytest.mark.needs('linux', 'busybox')
 )
 def test_pods_differ_from_a_real_kubelets_only_in_known_ways(pods, stride):
     """To save time, the other kinds of pods play only a part of the scenarios. `./scripts/twin pods` plays all."""
-    answers = Answers.load()
+    answers = Answers.load(RECORDED)
     simulated = pods == 'simulated'
     steady = [s for s in (*written(), *map(generated, RECORDED_SEEDS)) if not s.depends]
     scenarios = [s for s in steady if s.simulated or not simulated][::stride]

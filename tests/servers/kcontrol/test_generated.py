@@ -1,6 +1,6 @@
 """Our controllers beside the recorded answers of the real ones. `./scripts/twin controllers` plays more seeds."""
 
-from scripts.comparison.generated.answers import RECORDED_SEEDS, Answers
+from scripts.comparison.generated.answers import RECORDED, RECORDED_SEEDS, Answers
 from scripts.comparison.generated.generator import case_of
 from scripts.comparison.generated.planes import on_ours
 from scripts.comparison.generated.verdict import KNOWN, judge
@@ -11,7 +11,7 @@ CASES = [*WRITTEN, *map(case_of, RECORDED_SEEDS[:61])]
 
 
 def test_the_controllers_differ_from_the_real_ones_only_as_listed():
-    answers = Answers.load()
+    answers = Answers.load(RECORDED)
     assert [case.name for case in CASES if not answers.runs(case)] == []
     runs = zip(CASES, on_ours(CASES, answers.release), strict=True)
     differences = filter(None, (judge(case, answers.runs(case), run) for case, run in runs))

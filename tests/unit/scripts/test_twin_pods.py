@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from scripts.comparison.pods.answers import Answers
+from scripts.comparison.pods.answers import RECORDED, Answers
 from scripts.comparison.pods.command import REAL_RUNS, RECORDED_SEEDS
 from scripts.comparison.pods.generator import generated
 from scripts.comparison.pods.planted import FAULTS
@@ -15,7 +15,7 @@ from tests.support.paths import ROOT
 
 
 def test_every_scenario_has_two_real_runs_that_reached_their_end():
-    answers = Answers.load()
+    answers = Answers.load(RECORDED)
     for scenario in (*written(), *map(generated, RECORDED_SEEDS)):
         runs = answers.runs(scenario)
         assert len(runs) >= REAL_RUNS, f'{scenario.name}: run ./scripts/twin pods --real KUBECONFIG --record'
