@@ -128,7 +128,6 @@ def test_a_script_that_needs_linux_says_so_in_one_line(mac):
         'scripts.chaos_runs --machines 3',
         'scripts.churn_run',
         'scripts.compatibility',
-        'scripts.conformance --runtime oci',
         'scripts.etcd_clients',
         'scripts.everyday_run',
         'scripts.soak_run',

@@ -22,7 +22,7 @@ WITHIN_S = 90.0
 PATIENTLY = {'within_s': WITHIN_S, 'every_s': 0.2}
 """Slower polling options for `until`, because many scenarios ask one API server at once."""
 WITH_IMAGES = os.environ.get('CONFORMANCE_RUNTIME') == 'oci'
-"""Set by `scripts/conformance.py --runtime oci`: pods run images of a registry, and no stand-ins."""
+"""Whether pods run images of a registry on loopback, and no stand-ins."""
 
 
 class World:

@@ -1,4 +1,4 @@
 """Upstream's conformance tests of the node whose containers can be plain processes, on a cluster of real processes.
 
-Bodies are our own: what a test of upstream demands, said shorter. `scripts/conformance.py` counts the markers.
+Bodies are our own: what a test of upstream demands, said shorter.
 """

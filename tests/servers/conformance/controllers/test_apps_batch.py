@@ -1,6 +1,6 @@
 """Upstream's conformance tests of Jobs, CronJobs and disruption budgets, on the real API server.
 
-Bodies are our own: what a test of upstream demands, said shorter. `scripts/conformance.py` counts the markers.
+Bodies are our own: what a test of upstream demands, said shorter.
 """
 # ruff: noqa: E501, PLR0917 — upstream's names are kept whole; fixtures are parameters
 

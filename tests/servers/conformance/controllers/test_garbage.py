@@ -1,6 +1,6 @@
 """Upstream's conformance tests of the garbage collector and of the manager of NoExecute taints, on the real API server.
 
-Bodies are our own: what a test of upstream demands, said shorter. `scripts/conformance.py` counts the markers.
+Bodies are our own: what a test of upstream demands, said shorter.
 """
 # ruff: noqa: E501, PLR0917 — upstream's names are kept whole; fixtures are parameters
 

@@ -1,6 +1,6 @@
 """Upstream's conformance tests of pods and RuntimeClasses that need no process of their own.
 
-Bodies are our own: what a test of upstream demands, said shorter. `scripts/conformance.py` counts the markers.
+Bodies are our own: what a test of upstream demands, said shorter.
 """
 # ruff: noqa: E501 — upstream's names are kept whole
 

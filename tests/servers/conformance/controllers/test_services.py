@@ -1,6 +1,6 @@
 """Upstream's conformance tests of Endpoints and EndpointSlices, on the real API server with a pretended node agent.
 
-Bodies are our own: what a test of upstream demands, said shorter. `scripts/conformance.py` counts the markers.
+Bodies are our own: what a test of upstream demands, said shorter.
 """
 # ruff: noqa: E501 — upstream's names are kept whole
 
