@@ -1,4 +1,4 @@
-"""The files and functions that ARCHITECTURE.md names exist."""
+"""The files and functions that ARCHITECTURE.md and its second page name exist."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ import pytest
 
 from tests.support.paths import ROOT
 
-TEXT = (ROOT / 'ARCHITECTURE.md').read_text()
+CORE = (ROOT / 'ARCHITECTURE.md').read_text()
+INTERNALS = (ROOT / 'docs/develop/internals.md').read_text()
 
 
 def defined(scope: ast.Module | ast.ClassDef) -> Iterator[str]:
@@ -38,7 +39,7 @@ def missing(text: str) -> Iterator[str]:
 
 
 def test_every_named_file_and_function_exists() -> None:
-    assert not list(missing(TEXT))
+    assert not list(missing(CORE + INTERNALS))
 
 
 @pytest.mark.parametrize('name', ['kstore/gone.py', 'kstore/command.py: encode', 'kstore/command.py: Action.encode'])
@@ -46,10 +47,13 @@ def test_a_wrong_name_in_the_document_is_found(name: str) -> None:
     assert list(missing(f'`{name}` and `kstore/command.py: Command.encode`')) == [name]
 
 
-def test_each_step_of_a_documented_path_names_a_function() -> None:
-    paths = [section for section in TEXT.split('\n## ') if re.search(r'\n1\. `\S+\.py: ', section)]
+@pytest.mark.parametrize(
+    ('text', 'place'),
+    [pytest.param(CORE, r'\.py`', id='a file'), pytest.param(INTERNALS, r'\.py:\s+[\w.]+`', id='a function')],
+)
+def test_each_step_of_a_documented_path_names_its_place(text: str, place: str) -> None:
+    paths = [section for section in text.split('\n## ') if re.search(rf'\n1\. `\S+{place}', section)]
     assert paths
     for section in paths:
-        stations = re.split(r'\n\d+\. ', section)[1:]
-        assert stations
-        assert not [station for station in stations if not re.search(r'\.py:\s+[\w.]+`', station)]
+        steps = re.split(r'\n\d+\. ', section)[1:]
+        assert [step for step in steps if not re.search(place, step)] == []

@@ -10,5 +10,5 @@ Each line imports only later ones. All stand on `kcore.tracing`.
 - `pid_namespace` says which process is a container's process 1.
 - `loader` puts a program into a process, and `filesystem` is the model of a container's files.
 
-ARCHITECTURE.md follows an `open` through these parts, and CONTRIBUTING.md shows how to serve one more call.
+docs/develop/internals.md follows an `open` through these parts, and CONTRIBUTING.md shows how to serve one more call.
 """
