@@ -334,6 +334,8 @@ class RaftCore:
         if not work and soft is shown:
             self._settled = True
             return None
+        assert log.offset <= log.applied <= log.committed <= log.last, 'only committed entries are applied'
+        assert log.applied <= log.stable <= log.last, 'only entries on disk are applied'
         must_sync = bool(entries) or terms or self._snapshot is not None
         state = HardState(self.term, self.vote, log.committed) if must_sync else None
         self._written_state = (self.term, self.vote)
@@ -473,13 +475,14 @@ class RaftCore:
         self.ballot.votes[self.id] = True
 
     def become_leader(self) -> None:
+        assert self.vote == self.id, 'only a candidate of this term can win it'
         self._enter(Role.LEADER, self.term, self.id)
         self.ballot.decided_term = self.term
         self.leading = Leading(self)
         self.leading.put(EntryKind.NORMAL, b'')  # entries of older terms commit only under one of its own
 
     def _enter(self, role: Role, term: int, leader: int) -> None:
-        assert term >= self.term
+        assert term >= self.term, 'the term never decreases'
         self._settled = False
         if term != self.term:
             self.term = term

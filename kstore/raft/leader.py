@@ -226,6 +226,7 @@ class Leading:
 
     def _send_heartbeat(self, follower: int, pr: Progress) -> None:
         core = self._core
+        assert pr.match < pr.next <= core.log.last + 1, "a follower's progress lies within the leader's log"
         pr.sent_round = self._round
         commit = min(pr.match, self._core.log.committed)  # beyond `match`, its log may differ from ours
         heartbeat = Heartbeat(

@@ -194,6 +194,7 @@ class RaftLog:
 
     def restore(self, meta: SnapshotMeta) -> None:
         """Start over behind a snapshot; it counts as applied, and as stable once its write is confirmed."""
+        assert meta.index > self.committed, 'the commit index never decreases'
         self._entries.clear()
         self.bytes = 0
         self.offset = meta.index
