@@ -40,6 +40,22 @@ class Action(IntEnum):
 
 
 _ACTIONS = {int(action): action for action in Action}
+_ARGUMENT_COUNTS = {
+    Action.TXN: {3},
+    Action.PUT: {2, 3, 4},
+    Action.DELETE: {1, 2, 3},
+    Action.COMPACT: {1},
+    Action.GRANT: {2},
+    Action.REVOKE: {1},
+    Action.EXPIRE: {1},
+    Action.CHECKPOINT: {1},
+    Action.NOTHING: {0},
+    Action.MEMBER: {2},
+    Action.UPGRADE: {1},
+    Action.AUTH: {1, 2, 3, 4, 5},
+    Action.ALARM: {3},
+    Action.DESCRIBE: {2},
+}
 
 
 class Caller(NamedTuple):
@@ -70,6 +86,11 @@ class Command:
         data = pack((self.client, self.sequence, self.acked, self.retry, self.action, *self.arguments))
         return data if self.caller is None else stamp(self.caller, data)
 
+    def check_argument_count(self) -> None:
+        """Raise BadRequest if the action takes more or fewer arguments. Its handler checks their types."""
+        if len(self.arguments) not in _ARGUMENT_COUNTS[self.action]:
+            raise BadRequest(f'malformed command: {self.action.name} does not take {len(self.arguments)} arguments')
+
     @staticmethod
     def decode(data: bytes) -> Command:
         """Parse an encoded command. Raises ProtocolError, BadRequest. The state machine checks the arguments."""
@@ -84,6 +105,8 @@ class Command:
         except (ValueError, TypeError, LookupError):
             raise BadRequest('malformed command') from None
         if not (type(client) is type(sequence) is type(acked) is int and 0 <= client < 1 << 64 and sequence >= 0):
+            raise BadRequest('malformed command')
+        if caller is not None and type(caller.name) is not str:
             raise BadRequest('malformed command')
         return Command(action, arguments, client, sequence, acked, retry, caller)
 

@@ -27,8 +27,8 @@ INT_MAX = (1 << 63) - 1
 _PUT, _DELETE, _RANGE, _TXN = map(int, Do)  # a look-up in an enum takes 0.1 µs, and `&` on a flag ten times that
 PREV_KV, IGNORE_VALUE, IGNORE_LEASE = map(int, PutFlag)
 _VALUE = int(Target.VALUE)
-_TARGETS = frozenset(Target)
-_RELATIONS = frozenset(Relation)
+_TARGETS = tuple(map(int, Target))  # a look-up in a set raises TypeError if a client sends a list
+_RELATIONS = tuple(map(int, Relation))
 _DUPLICATE = 'duplicate key given in txn request'
 
 

@@ -208,7 +208,7 @@ class Auth:
 
     def change(self, verb: Any, *arguments: Any) -> None:
         """Apply the arguments of `Action.AUTH`. Raises BadRequest, Denied."""
-        method, *types = _CHANGES.get(verb, (None,))
+        method, *types = _CHANGES.get(verb, (None,)) if isinstance(verb, str) else (None,)
         if method is None or len(arguments) != len(types) or not all(map(isinstance, arguments, types)):
             raise BadRequest('malformed change of auth')
         method(self, *arguments)

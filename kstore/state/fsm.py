@@ -145,6 +145,9 @@ class StoreFsm:
         """Apply a command, and return its result; None if it has paused.
 
         The session of a paused command may be saved, because `begin` is idempotent.
+
+        A client's command reaches the log unchecked, and is applied again after each restart. So a handler must refuse
+        arguments of any type with a StoreError. Every other exception is a bug, and ends the member.
         """
         try:
             command = Command.decode(data)
@@ -156,8 +159,8 @@ class StoreFsm:
                     return known
         except StoreError as e:
             return wire.failure(e)
-        before = len(self.writes.changes)
         try:
+            command.check_argument_count()
             if self.auth.accounts.enabled and (command.client or command.caller):
                 self.auth.check_command(command)
             body = self._handlers[command.action](*command.arguments)
@@ -165,10 +168,6 @@ class StoreFsm:
             raise  # of this member alone, so it is no result
         except StoreError as e:
             return self.sessions.record(command, wire.failure(e))
-        except TypeError as e:  # the wrong number of arguments, which python finds before the handler starts
-            if len(self.writes.changes) != before:
-                raise
-            return self.sessions.record(command, wire.failure(BadRequest(f'malformed command: {e}')))
         if isinstance(body, bytes):
             return self.sessions.record(command, b'\x00' + body)
         job = Job(self._long_command(command, body))
@@ -225,11 +224,12 @@ class StoreFsm:
             command = Command.decode(data)
             if command.retry or command.action != Action.TXN:
                 return None
+            command.check_argument_count()
             transaction = operations.parse(*command.arguments, level=self.level)
             self.auth.check_txn(command.caller, transaction)
             with contextlib.closing(Job(txn.refusal(self.store, transaction))) as job:
                 return wire.success(job.result) if job.advance() and job.result is not None else None
-        except (StoreError, TypeError):
+        except StoreError:
             return None  # applying the command reports the error
 
     def _compact(self, revision: Any) -> bytes:
@@ -274,7 +274,10 @@ class StoreFsm:
         return [member for member, address in self.members().items() if address]
 
     def _upgrade(self, members: Any) -> bytes:
-        if any(member not in members for member in self.added_members()):
+        added = self.added_members()
+        if added and not isinstance(members, list):
+            raise BadRequest('members must be a list')
+        if any(member not in members for member in added):
             raise Refused('a member was added meanwhile')
         self.raise_level()
         return pack([self.store.revision])

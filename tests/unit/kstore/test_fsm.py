@@ -6,21 +6,22 @@ import asyncio
 import errno
 import gc
 import itertools
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from kstore.command import Action, Command
+from kstore.command import STAMPED, Action, Caller, Command
 from kstore.engine.layers import Table
-from kstore.errors import BadRequest, LeaseExists, LeaseNotFound, SessionExpired, Stopped, TooLarge
-from kstore.model import RangeQuery
+from kstore.errors import OK, BadRequest, LeaseExists, LeaseNotFound, SessionExpired, Stopped, TooLarge
+from kstore.model import Do, RangeQuery, Relation, Target
 from kstore.mvcc import txn
 from kstore.mvcc.store import Change
 from kstore.raft.messages import ConfState, Entry, EntryKind, SnapshotMeta
 from kstore.state import session
+from kstore.state.auth import READ_WRITE
 from kstore.wire import frame, pack
 from tests.support.kstore.machine import Machine
 
@@ -286,3 +287,94 @@ def test_a_large_write_leaves_no_object_for_each_key_to_be_collected_and_freed_a
     assert len(stored) == 500
     assert list(fsm.writes.changes) == stored
     assert fsm.writes.changes[-2:] == stored[-2:]
+
+
+@pytest.mark.parametrize('command', [(Action.PUT, b'a', b''), (Action.GRANT, 7, 60), (Action.MEMBER, 2, 'b:1')])
+def test_a_type_error_from_a_bug_is_not_taken_for_a_malformed_command(
+    command: tuple[Any, ...], monkeypatch: pytest.MonkeyPatch
+):
+    machine = Machine()
+    monkeypatch.setattr(machine.fsm.engine, 'put', None)
+    with pytest.raises(TypeError, match='not callable'):
+        machine.do(*command, client=1)
+
+
+def test_a_type_error_from_a_bug_is_not_hidden_by_the_early_result_of_a_transaction(monkeypatch: pytest.MonkeyPatch):
+    machine = Machine()
+    monkeypatch.setattr(machine.fsm.engine, 'get', None)
+    with pytest.raises(TypeError, match='not callable'):
+        machine.fsm.refusal(Command(Action.TXN, ([[b'a', None, Target.MOD, Relation.EQUAL, 5]], [], [])).encode())
+
+
+WELL_FORMED: dict[Action, list[Any]] = {
+    Action.TXN: [
+        [[b'a', b'c', Target.MOD, Relation.LESS, 99]],
+        [[Do.PUT, b'a', b'v', 7, 1], [Do.DELETE, b'b', b'c', 1], [Do.RANGE, b'a', b'c', 0, 0], [Do.TXN, [], [], []]],
+        [[Do.RANGE, b'a']],
+    ],
+    Action.PUT: [b'a', b'v', 7, 1],
+    Action.DELETE: [b'a', b'c', 1],
+    Action.COMPACT: [2],
+    Action.GRANT: [8, 60],
+    Action.REVOKE: [7],
+    Action.EXPIRE: [[7]],
+    Action.CHECKPOINT: [[[7, 30]]],
+    Action.NOTHING: [],
+    Action.MEMBER: [3, 'c:1'],
+    Action.UPGRADE: [[300]],
+    Action.AUTH: ['grant permission', 'all', 0, b'a', b'c'],
+    Action.ALARM: [1, 'NOSPACE', True],
+    Action.DESCRIBE: [1, {'name': 'a'}],
+}
+"""The arguments of one command of each action that `populated` applies."""
+ODD_VALUES = (None, True, -1, 2.5, 'a', b'a', [], [[]], {}, {'a': 1})
+
+
+def populated(*, with_auth: bool) -> Machine:
+    machine = Machine()
+    machine.fsm.raise_level()
+    setup: list[tuple[Any, ...]] = [
+        (Action.GRANT, 7, 60),
+        (Action.PUT, b'a', b'', 7),
+        (Action.MEMBER, 300, 'b:1'),
+        (Action.AUTH, 'add role', 'all'),
+        (Action.AUTH, 'grant permission', 'all', READ_WRITE, b'a', b'z'),
+        (Action.AUTH, 'add user', 'ann', None),
+        (Action.AUTH, 'grant role', 'ann', 'all'),
+        (Action.AUTH, 'add user', 'root', None),
+        (Action.AUTH, 'grant role', 'root', 'root'),
+        (Action.AUTH, 'enable' if with_auth else 'disable'),
+    ]
+    assert {machine.do(*command)[0] for command in setup} == {OK}
+    return machine
+
+
+def damaged(values: list[Any]) -> Iterator[list[Any]]:
+    """Each list that differs from `values` in one place, at any depth: an odd value, too few values, or one more."""
+    yield [*values, 0]
+    for at, value in enumerate(values):
+        yield values[:at]
+        for other in (*ODD_VALUES, *(damaged(value) if isinstance(value, list) else ())):
+            yield [*values[:at], other, *values[at + 1 :]]
+
+
+@pytest.mark.parametrize('action', Action)
+@pytest.mark.parametrize('caller', [None, Caller('ann')])
+def test_arguments_of_any_number_and_type_get_a_result_and_a_refusal_changes_no_key(
+    action: Action, caller: Caller | None
+):
+    arguments = WELL_FORMED[action]
+    assert populated(with_auth=False).do(action, *arguments)[0] == OK
+    assert populated(with_auth=False).do(action, *arguments, 0)[0] == BadRequest.code
+    for bad in damaged(arguments):
+        machine = populated(with_auth=caller is not None)
+        before = machine.state()
+        data = Command(action, bad, caller=caller).encode()
+        machine.fsm.refusal(data)
+        code, _ = machine.raw(data)
+        assert code == OK or machine.state() == before, bad
+
+
+def test_a_caller_whose_name_is_no_string_is_malformed():
+    data = STAMPED + pack([['ann'], 0]) + Command(Action.PUT, (b'a', b'')).encode()
+    assert populated(with_auth=True).raw(data)[0] == BadRequest.code
