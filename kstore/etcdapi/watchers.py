@@ -24,7 +24,7 @@ from kstore.etcdapi.translation import fill_key_value
 from kstore.model import WatchFlag
 from kstore.mvcc.encoding import FRAGMENT_BYTES, Encoding, Fragments, Scope
 from kstore.mvcc.store import Change, Store
-from kstore.mvcc.watch import WATCH_ROWS, Backlog
+from kstore.mvcc.watch import WATCH_ROWS, HistoryCursor
 
 _PREV_KV = int(WatchFlag.PREV_KV)
 STREAM_WEIGHT = 1.5
@@ -156,7 +156,7 @@ class Watcher:
         """Whether no event was sent in the current interval of progress notifications."""
         self.behind = 0
         """The first revision that must be read from history; 0 while the feed serves this watcher."""
-        self.backlog = Backlog()
+        self.cursor = HistoryCursor()
         self.on_settled: Callable[[], None] = lambda: None
         """Called when the watcher has caught up, or when it was closed because its next revision is compacted."""
         self.compacted = 0
@@ -179,7 +179,7 @@ class Watcher:
         """Send the events that the feed still holds. Returns whether the client has all up to the present."""
         group = self.group
         if group.feed.pending:
-            self._watchers.hub.settle(self.scope)
+            self._watchers.hub.flush(self.scope)
         if group.batches:
             group.flush()
         return not self.behind
@@ -189,7 +189,7 @@ class Watcher:
 
 
 class Group:
-    """The watchers of one stream that cover the same keys with the same flags. Flush it after each `Hub.settle`."""
+    """The watchers of one stream that cover the same keys with the same flags. Flush it after `WatchHub.flush`."""
 
     def __init__(self, all_watchers: Watchers, outlet: ResponseSink, scope: Scope) -> None:
         self._all = all_watchers
@@ -197,7 +197,7 @@ class Group:
         self.batches: list[tuple[EventBatch, int]] = []
         """The batches that wait for `flush`, each with its first revision."""
         self.watchers: dict[Watcher, None] = {}
-        self.feed = all_watchers.hub.join(scope, self)
+        self.feed = all_watchers.hub.subscribe(scope, self)
 
     @property
     def weight(self) -> float:
@@ -269,7 +269,7 @@ class Watchers:
         return Scope(key, end, flags, self._encoding)
 
     def add(self, watcher: Watcher) -> Group:
-        self.hub.settle(watcher.scope)
+        self.hub.flush(watcher.scope)
         place = watcher.outlet, watcher.scope
         group = self._groups.get(place)
         if group is None or len(group.watchers) >= GROUP_WATCHERS_MAX:
@@ -291,7 +291,7 @@ class Watchers:
             group = watcher.group
             del group.watchers[watcher]
             if not group.watchers:
-                self.hub.leave(group.feed, group)
+                self.hub.unsubscribe(group.feed, group)
                 place = watcher.outlet, watcher.scope
                 if self._groups.get(place) is group:
                     del self._groups[place]
@@ -376,7 +376,7 @@ class Watchers:
         if watcher.behind <= self.hub.published:
             self.catch_up(watcher)
         else:
-            self.hub.settle(watcher.scope)  # history has covered the pending events
+            self.hub.flush(watcher.scope)  # history has covered the pending events
             watcher.group.flush()
             watcher.behind = 0
             watcher.on_settled()
@@ -387,9 +387,9 @@ class Watchers:
         place = watcher.scope, watcher.behind, self._store.compacted
         if place in self._slices:
             return self._slices[place]
-        events, last = self.hub.history(watcher.scope, watcher.behind, watcher.backlog)
+        events, last = self.hub.read_history(watcher.scope, watcher.behind, watcher.cursor)
         found = EventBatch(self._api, events, last) if events else None, last
-        if not watcher.backlog.revision:
+        if not watcher.cursor.revision:
             self._slices[place] = found
             if len(self._slices) > SLICES_KEPT:
                 del self._slices[next(iter(self._slices))]

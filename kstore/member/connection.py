@@ -20,7 +20,7 @@ from kstore.member.tickets import Cancellations
 from kstore.member.watching import Pumps, Watches
 from kstore.mvcc.encoding import Scope
 from kstore.mvcc.store import Store
-from kstore.mvcc.watch import Hub
+from kstore.mvcc.watch import WatchHub
 from kstore.wire import (
     FRAME_BYTES_MAX,
     HELLO_BYTES_MAX,
@@ -108,7 +108,7 @@ class HttpFrontend(Protocol):
 class Handler(Protocol):
     """The interface that a connection needs of its member."""
 
-    hub: Hub
+    hub: WatchHub
     store: Store
     outbox: Outbox
     pumps: Pumps

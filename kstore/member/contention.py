@@ -80,7 +80,7 @@ class Contention:
         line = self._lines.get(key)
         if line is None:
             line = self._lines[key] = _Line(key)
-        elif line.busy or self._fsm.refusal(ticket.body) is not None:
+        elif line.busy or self._fsm.failed_txn_result(ticket.body) is not None:
             line.held.append(ticket)
             line.arrived += 1
             self._count += 1
@@ -138,7 +138,7 @@ class Contention:
             if ticket.gave_up():
                 self._tickets.drop(ticket)
                 continue
-            refusal = self._fsm.refusal(ticket.body)
+            refusal = self._fsm.failed_txn_result(ticket.body)
             if refusal is None:
                 self._swap(line, ticket)
             else:

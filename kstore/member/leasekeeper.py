@@ -27,7 +27,7 @@ from kstore.member.barrier import ReadBarrier
 from kstore.member.proof import PROOF_S, LeadershipProof
 from kstore.member.revocations import Revocations
 from kstore.member.tickets import Ticket, Tickets
-from kstore.mvcc.lease import CHECKPOINT_BATCH_MAX, LeaseClock
+from kstore.mvcc.lease import CHECKPOINT_BATCH_MAX, LeaseDeadlines
 from kstore.replication.node import Node
 from kstore.state.fsm import StoreFsm
 from kstore.wire import ITEMS_MAX, Op, pack, success
@@ -62,7 +62,7 @@ class LeaseKeeper:
         self._proof = proof
         self._clock = clock
         self._revocations = Revocations(node)
-        self._leases = LeaseClock(fsm.store.leases)
+        self._leases = LeaseDeadlines(fsm.store.leases)
         self._leading = 0
         """The term that this member leads.
 
@@ -83,7 +83,7 @@ class LeaseKeeper:
         self._started = asyncio.Event()
         """Set when the clock of a lease starts."""
         fsm.lease_commands.on_granted = self._granted
-        fsm.lease_commands.on_revoked = lambda lease_id, _: self._leases.forget(lease_id)
+        fsm.lease_commands.on_revoked = lambda lease_id, _: self._leases.remove(lease_id)
 
     def leadership(self, leader: int, term: int, member: int) -> None:
         """Start or stop the lease clocks after a change of leader."""
@@ -132,7 +132,7 @@ class LeaseKeeper:
         if is_simple and now < self._proof.until:
             self._renew(ticket, True)
             return
-        self._leases.hold(ticket.body, now)
+        self._leases.suspend_expiry(ticket.body, now)
         if is_simple:
             self._proof.ask(partial(self._renew, ticket))
         else:
@@ -186,8 +186,8 @@ class LeaseKeeper:
         ttl_s = self._leases.renew(lease_id, now)
         if not (is_proved and self._term):
             self._tickets.retry(ticket, uncertain=False)
-        elif ttl_s and self._leases.needs_withdrawal(lease_id):
-            self._leases.hold(lease_id, now)
+        elif ttl_s and self._leases.has_checkpoint(lease_id):
+            self._leases.suspend_expiry(lease_id, now)
             self._late.append(ticket)
             self._withdraw()
         else:
@@ -214,18 +214,18 @@ class LeaseKeeper:
     def _granted(self, lease_id: int) -> None:
         lease = self._fsm.store.leases.get(lease_id)
         if self._term and lease is not None:
-            self._leases.granted(lease, self._clock.monotonic())
+            self._leases.start(lease, self._clock.monotonic())
             self._started.set()
 
     async def run(self) -> NoReturn:
         """Expire and checkpoint until cancelled; does nothing while another member leads."""
         while True:
-            await paced(self._leases.tidy(self._clock.monotonic()))
+            await paced(self._leases.collect_expired(self._clock.monotonic()))
             due = self._leases.next_deadline()
             until = self._checkpoint_at if due is None else min(due, self._checkpoint_at)
             await asyncio.sleep(max(LEASE_TICK_S, until - self._clock.monotonic()))
             now = self._clock.monotonic()
-            await paced(self._leases.tidy(now))
+            await paced(self._leases.collect_expired(now))
             look = now >= self._checkpoint_at
             if look:
                 self._checkpoint_at = now + CHECKPOINT_S
@@ -236,9 +236,9 @@ class LeaseKeeper:
                 self._barrier.read(self._expire)
             elif look:
                 self._started.clear()
-                duties = await paced(self._leases.survey(now))
-                self._checkpoint(duties.checkpoints)
-                idle_s = duties.earliest - self._clock.monotonic() - CHECKPOINT_S
+                scan = await paced(self._leases.scan(now))
+                self._checkpoint(scan.due_checkpoints)
+                idle_s = scan.next_due_at - self._clock.monotonic() - CHECKPOINT_S
                 if idle_s > 0:
                     await set_within(self._started, min(idle_s, IDLE_S_MAX))
 
@@ -262,12 +262,12 @@ class LeaseKeeper:
         due = self._leases.checkpoints(lease_ids, self._clock.monotonic())
         if due:
             self._proposed = True
-            self._leases.on_the_way = {lease_id for lease_id, _ in due}
+            self._leases.proposed_checkpoints = {lease_id for lease_id, _ in due}
             self._propose(Action.CHECKPOINT, due)
 
     def _propose(self, action: Action, arguments: Sequence[Any]) -> None:
         def done(_: Any) -> None:
-            self._leases.on_the_way = set()
+            self._leases.proposed_checkpoints = set()
             self._proposed = False  # applied, or leadership moved: either way look again
 
         self._node.propose(Command(action, [arguments]).encode(), done)

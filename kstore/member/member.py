@@ -47,7 +47,7 @@ from kstore.member.usage import Usage
 from kstore.member.verify import Hasher, Verifier
 from kstore.member.watching import Pumps
 from kstore.mvcc.store import Change
-from kstore.mvcc.watch import Hub
+from kstore.mvcc.watch import WatchHub
 from kstore.raft.messages import Message
 from kstore.replication.node import Node
 from kstore.replication.peers import Peers
@@ -77,7 +77,7 @@ class Member:
         self.started_at = clock.wall().timestamp()
         self.fsm = StoreFsm(engine)
         self.store = self.fsm.store
-        self.hub = Hub(self.store, asyncio.get_running_loop().call_later)
+        self.hub = WatchHub(self.store, asyncio.get_running_loop().call_later)
         self._hello = Hello(Role.CLIENT, cluster_id(config.cluster), config.id)
         self.leader_known = asyncio.Event()
         """Set once this member has known a leader."""
@@ -164,9 +164,9 @@ class Member:
     def _listen(self) -> None:
         """Subscribe to the events of the parts."""
         self.fsm.on_changes = self._changed
-        self.fsm.writes.prepare = self.hub.prepare
+        self.fsm.writes.prepare = self.hub.prepare_large_write
         self.fsm.on_restore = self._restored
-        self.fsm.on_member = self._address_changed
+        self.fsm.on_address_change = self._address_changed
         self.fsm.auth.on_enabled = lambda: self.access.check_peers(self.connections)
         self.peers.on_up = self._peer_up
         self.peers.on_down = self._peer_down
@@ -319,7 +319,7 @@ class Member:
 
     def peer_read(self, peer: int, *, in_frame: bool) -> None:
         if in_frame:
-            self.node.hear(peer)
+            self.node.report_traffic(peer)
         self.node.received()
 
     # -- status --------------------------------------------------------------------------------------------------
@@ -390,11 +390,11 @@ class Member:
 
     async def _progress(self) -> NoReturn:
         unreported = asyncio.Event()
-        self.hub.on_unreported = unreported.set
+        self.hub.on_progress_due = unreported.set
         while True:
             await asyncio.sleep(PROGRESS_S)
             unreported.clear()
-            await paced(self.hub.progress())
+            await paced(self.hub.notify_progress())
             await set_within(unreported, PROGRESS_REPEAT_S - PROGRESS_S)
 
 

@@ -68,7 +68,7 @@ class LeadershipProof:
     def _count(self, member: int, term: int, number: int) -> None:
         if self._rounds and self._node.is_leader and term == self._node.term:
             self._confirmed[member] = number
-            agreed = quorum.agreed(self._node.status().conf, lambda voter: self._confirmed.get(voter, 0))
+            agreed = quorum.highest_agreed(self._node.status().conf, lambda voter: self._confirmed.get(voter, 0))
             self._end_rounds(agreed, is_proved=True)
 
     def _end_rounds(self, last: int, *, is_proved: bool) -> None:

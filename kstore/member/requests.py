@@ -22,7 +22,7 @@ from kstore.model import RangeFlag
 from kstore.mvcc import operations
 from kstore.mvcc.encoding import Scope
 from kstore.mvcc.store import Store
-from kstore.mvcc.watch import Hub
+from kstore.mvcc.watch import WatchHub
 from kstore.wire import WRITE, Op, failure, pack, success
 
 
@@ -33,7 +33,7 @@ class Requests:
     store: Store
     access: Access
     ranges: RangeReads
-    hub: Hub
+    hub: WatchHub
     router: Router
     barrier: ReadBarrier
     verifier: Verifier

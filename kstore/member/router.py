@@ -110,7 +110,7 @@ class Router:
                         self._serve_item(peer, item, self._lease_links)
             case _:
                 if self._node.is_leader:
-                    self._node.hear(peer)  # its answers to heartbeats may wait behind many of these
+                    self._node.report_traffic(peer)  # its answers to heartbeats may wait behind many of these
                 for item in items:
                     self._serve_item(peer, item, self._peers)
 

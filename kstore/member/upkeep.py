@@ -56,7 +56,7 @@ class Flusher:
         self.commits = Buckets(DISK_BUCKETS_S)
         """A histogram of the time that a flush takes."""
         fsm.on_applied = self._applied
-        fsm.on_full = self._flush_now.set
+        fsm.on_flush_needed = self._flush_now.set
 
     def defragment(self, respond: Respond) -> None:
         """Shrink the file after the next flush, and answer with its size before and after."""

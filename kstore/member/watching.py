@@ -20,7 +20,7 @@ from kcore.steps import Steps
 from kstore.errors import BadRequest, Compacted, Overloaded, StoreError, to_wire
 from kstore.mvcc.encoding import Scope, encode_frames, feed_head, history_head, progress_frame
 from kstore.mvcc.store import Store
-from kstore.mvcc.watch import WATCH_ROWS, Backlog, Hub
+from kstore.mvcc.watch import WATCH_ROWS, HistoryCursor, WatchHub
 from kstore.wire import Stream, frame, pack
 
 WATCHES_MAX = 10_000
@@ -43,7 +43,7 @@ class Outlet(Protocol):
 class Pumps:
     """Lets the connections of a member read history in turns. Together they get one slice in each loop iteration."""
 
-    def __init__(self, hub: Hub) -> None:
+    def __init__(self, hub: WatchHub) -> None:
         self._hub = hub
         self._waiting: deque[Callable[[], None]] = deque()
         self._is_scheduled = False
@@ -75,22 +75,22 @@ class Watch:
     scope: Scope
     position: int
     """Next revision to send, while catching up."""
-    backlog: Backlog = field(default_factory=Backlog)
+    cursor: HistoryCursor = field(default_factory=HistoryCursor)
 
 
 class Subscription:
     """A connection's subscription to a shared feed of watch events."""
 
-    __slots__ = ('_outlet', 'backlog', 'behind', 'feed', 'watches')
+    __slots__ = ('_outlet', 'behind', 'cursor', 'feed', 'watches')
     weight = 1.0
 
-    def __init__(self, hub: Hub, scope: Scope, outlet: Outlet) -> None:
+    def __init__(self, hub: WatchHub, scope: Scope, outlet: Outlet) -> None:
         self._outlet = outlet
         self.watches: set[int] = set()
         self.behind = 0
         """The first revision that was not sent to this subscription; 0 while it is up to date."""
-        self.backlog = Backlog()
-        self.feed = hub.join(scope, self)
+        self.cursor = HistoryCursor()
+        self.feed = hub.subscribe(scope, self)
 
     def deliver(self, frames: bytes, first: int) -> None:
         """Send a feed's frames, or note where the subscription fell behind if the connection is full."""
@@ -105,7 +105,7 @@ class Subscription:
 class Watches:
     """All watches of one connection."""
 
-    def __init__(self, hub: Hub, store: Store, outlet: Outlet) -> None:
+    def __init__(self, hub: WatchHub, store: Store, outlet: Outlet) -> None:
         self._hub = hub
         self._store = store
         self._outlet = outlet
@@ -160,7 +160,7 @@ class Watches:
         subscription = self._fed.get(watch_id)
         if subscription is None:
             return
-        self._hub.settle(subscription.feed.scope)
+        self._hub.flush(subscription.feed.scope)
         if not subscription.behind:
             self._outlet.send(progress_frame(subscription.feed.id, self._hub.published))
 
@@ -175,7 +175,7 @@ class Watches:
     def _leave_feeds(self) -> Steps[None]:
         while self._subscriptions:
             _, subscription = self._subscriptions.popitem()
-            self._hub.leave(subscription.feed, subscription)
+            self._hub.unsubscribe(subscription.feed, subscription)
             yield WATCH_ROWS
 
     def restart(self, published: int) -> None:
@@ -219,24 +219,24 @@ class Watches:
     def _pump_subscription(self, subscription: Subscription) -> None:
         feed = subscription.feed
         try:
-            last = self._send(feed_head(feed.id), feed.scope, subscription.behind, subscription.backlog)
+            last = self._send(feed_head(feed.id), feed.scope, subscription.behind, subscription.cursor)
         except Compacted as e:
             for watch_id in tuple(subscription.watches):
                 self.remove(watch_id)
                 self._cancel(watch_id, e)
             return
         if last >= self._hub.published:
-            self._hub.settle(feed.scope)  # history has covered the pending events
+            self._hub.flush(feed.scope)  # history has covered the pending events
         subscription.behind = 0 if last >= self._hub.published else last + 1
 
     def _pump_watch(self, watch: Watch) -> None:
-        self._hub.settle(watch.scope)
+        self._hub.flush(watch.scope)
         subscription = self._subscriptions.get(watch.scope)
         if subscription is not None and subscription.behind:
             return  # the subscription first: both must reach the present in the same iteration
         try:
             if watch.position <= self._hub.published:
-                watch.position = self._send(history_head(watch.id), watch.scope, watch.position, watch.backlog) + 1
+                watch.position = self._send(history_head(watch.id), watch.scope, watch.position, watch.cursor) + 1
         except Compacted as e:
             self.remove(watch.id)
             self._cancel(watch.id, e)
@@ -251,9 +251,9 @@ class Watches:
         note = [0, int(Stream.CAUGHT_UP), watch.id, subscription.feed.id, self._hub.published]
         self._outlet.send(frame(pack(note)))
 
-    def _send(self, head: bytes, scope: Scope, start: int, backlog: Backlog) -> int:
+    def _send(self, head: bytes, scope: Scope, start: int, cursor: HistoryCursor) -> int:
         """One slice of history; returns its last revision."""
-        events, last = self._hub.history(scope, start, backlog)
+        events, last = self._hub.read_history(scope, start, cursor)
         if events:
             self._outlet.send(encode_frames(head, events, last))
         return last
@@ -263,5 +263,5 @@ class Watches:
         self._outlet.send(frame(pack([0, int(Stream.CANCELLED), watch_id, code, body])))
 
     def _unsubscribe(self, subscription: Subscription) -> None:
-        self._hub.leave(subscription.feed, subscription)
+        self._hub.unsubscribe(subscription.feed, subscription)
         del self._subscriptions[subscription.feed.scope]

@@ -23,7 +23,7 @@ from kstore.engine.layers import Records, Table, Tables
 from kstore.errors import Compacted, FutureRevision, Stopped
 from kstore.model import NO_END, KeyValue, RangeQuery, prefix_end
 from kstore.mvcc import select
-from kstore.mvcc.lease import Lease, LeaseBook
+from kstore.mvcc.lease import Lease, LeaseTable
 from kstore.mvcc.reading import COUNT_ONLY, FRAME, KEYS_ONLY, AnswerLimits, RangeResult, Reading
 from kstore.mvcc.records import HEAD, LOG_KEY, NOWHERE, PLACE, Place
 from kstore.mvcc.walk import BATCH_ROWS, Moment, Walk
@@ -93,9 +93,9 @@ class Store:
         """The revisions that reads under way need. See `holding`."""
         self.load(at_once(self.stored_leases()))
 
-    def stored_leases(self) -> Steps[LeaseBook]:
+    def stored_leases(self) -> Steps[LeaseTable]:
         """Read the leases and their keys from the tables, which must not change meanwhile."""
-        book = LeaseBook()
+        book = LeaseTable()
         for lease in leases_in(self.engine.scan(Table.LEASES)):
             book.grant(*lease)
             yield 3
@@ -104,7 +104,7 @@ class Store:
             yield 2
         return book
 
-    def load(self, leases: LeaseBook) -> None:
+    def load(self, leases: LeaseTable) -> None:
         """Read the counters again and take the `stored_leases`, after a start or a restored snapshot."""
         self.revision = _counter(self.engine, b'revision', 1)
         """The revision of the newest write; an empty store is at 1."""

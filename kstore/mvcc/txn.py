@@ -131,7 +131,7 @@ def execute(transaction: Txn, store: Store, changes: Changes) -> Steps[bytes]:
     return (yield from _execute_branch(store, branch, changes))
 
 
-def refusal(store: Store, transaction: Txn) -> Steps[bytes | None]:
+def result_if_compares_fail(store: Store, transaction: Txn) -> Steps[bytes | None]:
     """What `execute` would return if the compares fail and the transaction then only reads; else None."""
     if not all(isinstance(op, RangeQuery) for op in transaction.failure):
         return None
@@ -259,7 +259,7 @@ def _run(store: Store, steps: Sequence[Step], revision: int, changes: Changes, f
     return results
 
 
-def swap(store: Store, compares: Any, success: Any, failure: Any, level: int = LEVEL) -> Change | None:
+def compare_and_swap(store: Store, compares: Any, success: Any, failure: Any, level: int = LEVEL) -> Change | None:
     """Apply a winning compare-and-swap of one key, which is nearly every write of an API server.
 
     Returns None and changes nothing for any other transaction. Raises what parsing the transaction would raise.

@@ -1,12 +1,13 @@
-"""Distributes changes to watches. Watches of the same scope share a feed, whose events are encoded once.
+"""Distributes changes to watches, like etcd's watchable store. Synced watches share events that are encoded once.
 
-A *feed* is a range of keys with flags, in one protocol's encoding. Every such watch, on any connection, is served by
-the same feed once it has caught up with the present: the events of a batch are encoded once, as a whole frame, and
-delivering them costs a listener one append of shared bytes. Watches in the past read `history` until they reach the
-present.
+A watch's *scope* is its key range, its flags and its protocol's encoding. A watch is *synced* once it has all events up
+to the current revision. The synced watches of one scope, on all connections, share a *feed*. The feed encodes a batch
+of events once, as a whole frame, and a *listener* appends those shared bytes to its connection. An *unsynced* watch
+calls `read_history` until it is synced. The connections keep those watches: see `kstore.member.watching` and
+`kstore.etcdapi.watchers`.
 
 Each listener costs a system call per frame, however many events the frame holds. After sending, a feed therefore
-waits for a batching delay, and sends the events of that time as one frame. After a single event the delay is only as
+waits for a *batching delay*, and sends the events of that time as one frame. After a single event the delay is only as
 long as the sending takes, so events wait for little but each other. It grows with the square root of the events in the
 frame, which makes it proportional to their rate. An event that comes after the delay leaves at once.
 """
@@ -29,17 +30,17 @@ from kstore.mvcc.store import Change, Store
 
 HISTORY_RECORDS = 1_000
 HISTORY_BYTES = 4 * 1024 * 1024
-"""Log records, and their bytes, read for one watch per event-loop iteration. A revision is sent only as a whole."""
+"""The limits of a *slice*: the history that one watch reads in one loop iteration. A revision is sent only whole."""
 WATCH_ROWS = 10
 """What it costs to add, notify or remove one watch: see `kcore.steps`."""
 DELAY_PER_LISTENER_S = 0.000025
 """About what it takes to send one frame to a listener of weight 1."""
 DELAY_S_MIN = 0.001
-"""The shortest pause of a feed between two frames. A pause below the timers' resolution is skipped."""
+"""The shortest batching delay. One below the timers' resolution is skipped."""
 DELAY_S_MAX = 0.03
-"""The longest pause of a feed between two frames."""
+"""The longest batching delay."""
 PENDING_BYTES_MAX = 256 * 1024
-"""A pausing feed sends early once its pending events have this size."""
+"""A feed sends before the end of its batching delay once its pending events have this size."""
 PREPARE_PASSES = 3
 """How often a large write looks for new feeds to encode its events for. The limit ends it while watches keep coming."""
 
@@ -52,40 +53,46 @@ class Listener(Protocol):
         """The cost of sending a frame to this listener, for server and client, relative to the native protocol."""
 
     def deliver(self, frames: Any, first: int, /) -> None:
-        """Append shared frames whose oldest revision is `first`; must not block, may choose to read history later."""
+        """Append shared frames to the connection, without blocking. `first` is their oldest revision.
+
+        A listener whose connection is full may drop them, and read history from `first` later.
+        """
 
 
 @dataclass(eq=False, slots=True)
 class Feed:
-    """The stream of encoded events that all up-to-date watches of one scope share."""
+    """The stream of encoded events that all synced watches of one scope share."""
 
     id: int
     scope: Scope
     listeners: dict[Listener, None] = field(default_factory=dict)
     pending: list[bytes] = field(default_factory=list)
-    """Packed events that are published but not sent."""
+    """Encoded events that are published but not sent."""
     pending_bytes: int = 0
-    first: int = 0
-    """Revision of the oldest pending event."""
+    first_revision: int = 0
+    """The revision of the oldest pending event."""
     batching: bool = False
-    progress: int = 0
-    """Newest revision sent to the listeners."""
+    """Whether a batching delay is running."""
+    sent_revision: int = 0
+    """The revision up to which the last frame went; -1 if none was sent since `notify_progress`."""
 
 
 @dataclass(slots=True)
-class Backlog:
-    """A watch's state between slices of history, such as the part of a long revision that it has read."""
+class HistoryCursor:
+    """An unsynced watch's state between two slices of history."""
 
     revision: int = 0
-    sub: int = 0
+    """The revision of which the last slice held only a part; 0 if there is none."""
+    sub_revision: int = 0
     """The sub-revision at which reading continues."""
     events: list[bytes] = field(default_factory=list)
+    """The encoded events of that part."""
     follows_key: bool = True
-    """False once the watch's single key has had too many changes for one slice. The watch then reads the log."""
+    """Whether a watch of one key reads that key's versions. If they exceed a slice, it reads the log of all keys."""
 
 
-class Hub:
-    """Distributes a member's changes to its feeds, each of which serves all watches of one scope."""
+class WatchHub:
+    """Distributes a member's changes to its feeds, each of which serves all synced watches of one scope."""
 
     def __init__(self, store: Store, call_later: Callable[..., object]) -> None:
         self._call_later = call_later
@@ -93,25 +100,25 @@ class Hub:
         self._index = LogIndex(store, call_later)
         self._feeds: dict[Scope, Feed] = {}
         self._next_id = 1
-        self._exact: dict[bytes, list[Feed]] = {}
-        self._ranges = Intervals[Feed]()
-        """The feeds of more than one key."""
+        self._key_feeds: dict[bytes, list[Feed]] = {}
+        self._range_feeds = Intervals[Feed]()
         self._prepared: tuple[Runs, dict[Scope, Fragments]] | None = None
-        self._reporting: dict[Feed, None] = {}
-        """The feeds that asked for progress notices."""
-        self.on_unreported: Callable[[], None] = lambda: None
-        """Called when a feed that wants progress notices may no longer know the current revision."""
+        """What `prepare_large_write` has made for the next `publish`: its changes, and their events by scope."""
+        self._progress_feeds: dict[Feed, None] = {}
+        """The feeds whose watches asked for progress notifications."""
+        self.on_progress_due: Callable[[], None] = lambda: None
+        """Called when a feed that wants progress notifications may no longer know the current revision."""
         self.published = store.revision
-        """Everything up to this revision has been given to the feeds."""
+        """The revision up to which all changes have been given to the feeds."""
         self.history_records = HISTORY_RECORDS
         self.history_cost = 0
         """A running total of the work spent on reading history, in records, by which callers bound an iteration."""
         self.delay_per_listener_s = DELAY_PER_LISTENER_S
         self.delay_s_max = DELAY_S_MAX
         self.watches = 0
-        """Open watches of all connections."""
+        """The number of open watches, on all connections."""
         self.events = 0
-        """Events handed to listeners, for metrics."""
+        """The number of events delivered to listeners, for metrics."""
         self.on_restart: Callable[[int], None] = lambda served: None
         """Called after a snapshot replaced the state, with the last revision served.
 
@@ -121,54 +128,57 @@ class Hub:
     def __len__(self) -> int:
         return len(self._feeds)
 
-    def join(self, scope: Scope, listener: Listener) -> Feed:
+    def subscribe(self, scope: Scope, listener: Listener) -> Feed:
         """Subscribe a listener to a scope.
 
-        It gets everything after `published`, provided that `settle` was called first.
+        It gets everything after `published`, provided that `flush` was called first.
         """
         feed = self._feeds.get(scope)
         if feed is None:
             feed = self._feeds[scope] = Feed(self._next_id, scope)
             self._next_id += 1
             if scope.end is None:
-                self._exact.setdefault(scope.key, []).append(feed)
+                self._key_feeds.setdefault(scope.key, []).append(feed)
             else:
-                self._ranges.add(feed, scope.key, scope.end)
+                self._range_feeds.add(feed, scope.key, scope.end)
         feed.listeners[listener] = None
         if scope.flags & WatchFlag.PROGRESS:
-            self._reporting[feed] = None
-            self.on_unreported()
+            self._progress_feeds[feed] = None
+            self.on_progress_due()
         return feed
 
-    def leave(self, feed: Feed, listener: Listener) -> None:
+    def unsubscribe(self, feed: Feed, listener: Listener) -> None:
         del feed.listeners[listener]
         if feed.listeners:
             return
         del self._feeds[feed.scope]
-        self._reporting.pop(feed, None)
+        self._progress_feeds.pop(feed, None)
         if feed.scope.end is not None:
-            self._ranges.remove(feed)
+            self._range_feeds.remove(feed)
         else:
-            others = [other for other in self._exact.pop(feed.scope.key) if other is not feed]
+            others = [other for other in self._key_feeds.pop(feed.scope.key) if other is not feed]
             if others:
-                self._exact[feed.scope.key] = others
+                self._key_feeds[feed.scope.key] = others
 
     def feeds_of(self, key: bytes) -> Sequence[Feed]:
-        return [*self._exact.get(key, ()), *self._ranges.containing(key)]
+        return [*self._key_feeds.get(key, ()), *self._range_feeds.containing(key)]
 
-    def prepare(self, draft: Store, changes: Sequence[Change]) -> Steps[None]:
-        """Encode the events of a large write before it is committed. The next `publish` must have just these."""
+    def prepare_large_write(self, draft: Store, changes: Sequence[Change]) -> Steps[None]:
+        """Encode the events of a large write in steps, before it takes effect. The next `publish` must have just these.
+
+        draft: the store as it will be after the write.
+        """
         runs = yield from Runs.of(changes)
         found: dict[Scope, Fragments] = {}
         if len(changes) < len(runs) * len(self._feeds):  # it is cheaper to look up the keys than to ask each feed
-            found = dict.fromkeys((yield from self._untouched(changes)), Fragments())
+            found = dict.fromkeys((yield from self._untouched_scopes(changes)), Fragments())
         for _ in range(PREPARE_PASSES):
             for scope in tuple(self._feeds):
                 if scope in self._feeds and scope not in found:
                     found[scope] = yield from fragments_for(scope, draft, runs)
         self._prepared = runs, found
 
-    def _untouched(self, changes: Sequence[Change]) -> Steps[list[Scope]]:
+    def _untouched_scopes(self, changes: Sequence[Change]) -> Steps[list[Scope]]:
         """The scopes that contain none of the changed keys."""
         feeds = dict.fromkeys(self._feeds.values())
         for change in changes:
@@ -176,22 +186,23 @@ class Hub:
             for feed in touched:
                 feeds.pop(feed, None)
             yield 2 + len(touched)
-        return [feed.scope for feed in feeds if feed.listeners]  # one that has left meanwhile has missed look-ups
+        return [feed.scope for feed in feeds if feed.listeners]  # one that was dropped meanwhile has missed look-ups
 
     def _publish_prepared(self, runs: Runs, found: dict[Scope, Fragments], revision: int) -> None:
+        """Send a large write's events after all pending ones. Those of a feed that is new since are encoded now."""
         self._prepared = None
         for feed in tuple(self._feeds.values()):
             self._send(feed)
         self.published = revision
-        self.on_unreported()
+        self.on_progress_due()
         for scope, feed in tuple(self._feeds.items()):
             fragments = found.get(scope) or at_once(fragments_for(scope, self._store, runs))
             if fragments.count:
-                feed.first = fragments.first
+                feed.first_revision = fragments.first
                 self._deliver(feed, scope.encoding.large_batch(feed.id, fragments, revision), fragments.count)
 
     def publish(self, changes: Sequence[Change], revision: int) -> None:
-        """Give each feed its part of `changes` (whole revisions, in order)."""
+        """Give each feed its part of `changes`, which are the whole revisions up to `revision`, in order."""
         if self._prepared is not None:
             self._publish_prepared(*self._prepared, revision)
             return
@@ -205,22 +216,22 @@ class Hub:
                 if feed.scope.wants(change):
                     encoding = feed.scope.encoding
                     flags = feed.scope.flags & PREV_KV
-                    form = encoding, flags
-                    event = encoded[form] = encoded.get(form) or encoding.event(self._store, change, flags)
+                    variant = encoding, flags
+                    event = encoded[variant] = encoded.get(variant) or encoding.event(self._store, change, flags)
                     if not feed.pending:
-                        feed.first = change.revision
+                        feed.first_revision = change.revision
                     feed.pending.append(event)
                     feed.pending_bytes += len(event)
                     touched[feed] = None
-        if not self._reporting.keys() <= touched.keys():
-            self.on_unreported()
+        if not self._progress_feeds.keys() <= touched.keys():
+            self.on_progress_due()
         for feed in touched:
             if not feed.batching:
                 self._send_and_delay(feed)
             elif feed.pending_bytes >= PENDING_BYTES_MAX:
                 self._send(feed)
 
-    def settle(self, scope: Scope) -> None:
+    def flush(self, scope: Scope) -> None:
         """Send the pending events of `scope` now, so that its listeners have everything up to `published`."""
         feed = self._feeds.get(scope)
         if feed is not None:
@@ -235,11 +246,12 @@ class Hub:
             self._send(feed)
         served = self.published
         self.published = self._store.revision
-        self.on_unreported()
+        self.on_progress_due()
         self.on_restart(served)
         return served
 
     def _send_and_delay(self, feed: Feed) -> None:
+        """Send a feed's pending events, and start the batching delay that fits their number."""
         sending_s = sum([listener.weight for listener in feed.listeners]) * self.delay_per_listener_s
         batch_delay_s = min(sending_s * math.sqrt(len(feed.pending)), self.delay_s_max)
         feed.batching = batch_delay_s >= DELAY_S_MIN
@@ -256,62 +268,62 @@ class Hub:
         self._deliver(feed, feed.scope.encoding.batch(feed.id, events, self.published), len(events))
 
     def _deliver(self, feed: Feed, frames: Any, events: int) -> None:
-        feed.progress = self.published
+        feed.sent_revision = self.published
         self.events += events * len(feed.listeners)
         for listener in tuple(feed.listeners):
-            listener.deliver(frames, feed.first)
+            listener.deliver(frames, feed.first_revision)
 
-    def progress(self) -> Steps[None]:
-        """Send the current revision to the feeds that asked for progress and were idle since the last call."""
-        for feed in tuple(self._reporting):
+    def notify_progress(self) -> Steps[None]:
+        """Send a progress notification to the feeds that asked for them and were idle since the last call."""
+        for feed in tuple(self._progress_feeds):
             if not feed.pending:
-                if feed.progress < self.published:
-                    note = progress_frame(feed.id, self.published)
+                if feed.sent_revision < self.published:
+                    notification = progress_frame(feed.id, self.published)
                     for listener in tuple(feed.listeners):
-                        listener.deliver(note, self.published + 1)
-                feed.progress = -1  # idle: one notice per interval
+                        listener.deliver(notification, self.published + 1)
+                feed.sent_revision = -1  # idle: one notification per interval
             yield 2 + len(feed.listeners)
 
-    def history(self, scope: Scope, start: int, backlog: Backlog) -> tuple[list[bytes], int]:
-        """Read one slice of the log from `start` on. Returns the events of whole revisions, and the last of those.
+    def read_history(self, scope: Scope, start: int, cursor: HistoryCursor) -> tuple[list[bytes], int]:
+        """Read one slice of history from revision `start` on. Raises Compacted when `start` is too old.
 
-        If the slice ends within `start`, that is the revision before it, and the next call goes on from `backlog`.
-        Raises Compacted when `start` is too old.
+        Returns the events of whole revisions, and the revision up to which they are complete. If the slice ends within
+        `start`, that is the revision before it, and the next call goes on from `cursor`.
         """
         store = self._store
         if start < store.compacted:
             raise Compacted(f'revision {start} has been compacted', store.compacted)
-        events, sub = (backlog.events, backlog.sub) if backlog.revision == start else ([], 0)
-        backlog.revision = 0
-        backlog.events = []
+        events, sub_revision = (cursor.events, cursor.sub_revision) if cursor.revision == start else ([], 0)
+        cursor.revision = 0
+        cursor.events = []
         self.history_cost += SCAN_RECORDS
-        if scope.end is None and not sub and backlog.follows_key:
+        if scope.end is None and not sub_revision and cursor.follows_key:
             # The key's own versions spare each resuming watcher a pass over the writes of all other keys.
             changes = self._changes_of(scope.key, start)
             if changes is not None:
                 wanted = filter(scope.wants, changes)
                 return [scope.encoding.past_event(store, change, scope.flags) for change in wanted], store.revision
-            backlog.follows_key = False
-        changes, (unfinished, next_sub) = self._slice(scope, (start, sub))
+            cursor.follows_key = False
+        changes, (unfinished, next_sub_revision) = self._read_log_slice(scope, (start, sub_revision))
         last = unfinished - 1
-        if sub:  # a long revision is sent by itself
+        if sub_revision:  # a long revision is sent by itself
             last = min(last, start)
-        sent_up_to = max(last, start)  # the events of an unfinished `start` wait in the backlog
+        sent_up_to = max(last, start)  # the events of an unfinished `start` wait in the cursor
         wanted = filter(scope.wants, [change for change in changes if change.revision <= sent_up_to])
         events += [scope.encoding.past_event(store, change, scope.flags) for change in wanted]
         if last >= start:
             return events, last
-        backlog.revision = start
-        backlog.sub = next_sub
-        backlog.events = events
+        cursor.revision = start
+        cursor.sub_revision = next_sub_revision
+        cursor.events = events
         return [], last
 
-    def _slice(self, scope: Scope, position: Position) -> tuple[list[Change], Position]:
+    def _read_log_slice(self, scope: Scope, position: Position) -> tuple[list[Change], Position]:
         """The next changes of a scope that can be read in one iteration, and the position after them."""
         changes: list[Change] = []
-        enough = self.history_cost + self.history_records
+        cost_limit = self.history_cost + self.history_records
         size = 0
-        while position[0] <= self._store.revision and self.history_cost < enough and size < HISTORY_BYTES:
+        while position[0] <= self._store.revision and self.history_cost < cost_limit and size < HISTORY_BYTES:
             found, position, cost = self._index.read(scope, position, self.history_records, HISTORY_BYTES)
             changes += found
             size += sum([len(change.record) for change in found])

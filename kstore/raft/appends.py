@@ -9,7 +9,7 @@ from typing import Protocol
 from kstore.raft.config import RaftConfig
 from kstore.raft.log import RaftLog
 from kstore.raft.messages import NOTICE, Entry, Message, MessageType, data_bytes
-from kstore.raft.progress import Progress, State
+from kstore.raft.progress import Progress, ProgressState
 
 COMMITS_HELD_MAX = 8
 """A follower without watches learns of commits in steps of this many entries, which it applies together."""
@@ -26,28 +26,28 @@ class Backlog(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Appends:
+class AppendSender:
     """The sender of one leader's appends."""
 
     config: RaftConfig
     log: RaftLog
     term: int
-    post: Callable[[Message], None]
-    founded_with: Callable[[int], bool]
-    """Whether a member can start from the log's first entry: see `RaftCore.founded_with`."""
+    send: Callable[[Message], None]
+    is_initial_member: Callable[[int], bool]
+    """Whether a member can start from the log's first entry: see `RaftCore.is_initial_member`."""
     backlog: Backlog | None
 
-    def feed(self, follower: int, pr: Progress, *, announce: bool) -> None:
-        """Send the entries that the follower lacks. announce: send a new commit index even without entries."""
+    def send_appends(self, follower: int, pr: Progress, *, send_commit: bool) -> None:
+        """Send the entries that the follower lacks. send_commit: send a new commit index even without entries."""
         log = self.log
         while pr.next <= log.last and not pr.paused:
-            held = not (pr.has_watches or announce) and log.committed - pr.sent_commit < COMMITS_HELD_MAX
+            held = not (pr.has_watches or send_commit) and log.committed - pr.sent_commit < COMMITS_HELD_MAX
             if not self._append(follower, pr, with_entries=True, held=held):
                 return
-        if pr.state is not State.REPLICATE:
+        if pr.state is not ProgressState.REPLICATE:
             if not pr.paused:
                 self._append(follower, pr)  # a probe is needed also where there is no entry to send
-        elif announce and pr.sent_commit < min(log.committed, pr.next - 1):
+        elif send_commit and pr.sent_commit < min(log.committed, pr.next - 1):
             self._append(follower, pr, hint=NOTICE)
 
     def check_for_loss(self, follower: int, pr: Progress) -> None:
@@ -67,7 +67,7 @@ class Appends:
         """
         log = self.log
         previous = pr.next - 1
-        if previous >= log.offset and (previous or self.founded_with(follower)):
+        if previous >= log.offset and (previous or self.is_initial_member(follower)):
             previous_term = log.term(previous)
             entries = tuple(log.slice(pr.next, log.last, self.config.append_bytes_max)) if with_entries else ()
         elif self.backlog is not None and self.backlog.covers(previous):
@@ -78,11 +78,11 @@ class Appends:
             entries = tuple(following) if with_entries else ()
         else:
             pr.become_snapshot(log.applied)
-            self.post(Message(MessageType.SNAPSHOT, follower, self.config.id, self.term, index=log.applied))
+            self.send(Message(MessageType.SNAPSHOT, follower, self.config.id, self.term, index=log.applied))
             return False
         commit = pr.sent_commit if held else log.committed
         position = previous, previous_term, commit
-        self.post(
+        self.send(
             Message(MessageType.APPEND, follower, self.config.id, self.term, *position, hint=hint, entries=entries)
         )
         last = previous + len(entries)

@@ -13,7 +13,7 @@ from kstore.raft.config import RaftConfig
 from kstore.raft.messages import Heartbeat
 
 
-class Contact:
+class LeaderContact:
     """A follower's election timer, and what it knows of its link to the leader."""
 
     def __init__(self, config: RaftConfig) -> None:

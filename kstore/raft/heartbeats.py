@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 
 from kstore.raft.config import TIMEOUT_ROUND_TRIPS, RaftConfig
-from kstore.raft.progress import Progress, State
+from kstore.raft.progress import Progress, ProgressState
 
 BUSY_ELECTIONS = 2
 """The recent load, in election timeouts, up to which a leader may pause its heartbeats."""
@@ -20,7 +20,7 @@ BUSY_ELECTIONS_MAX = 5
 """The cap on a leader's measure of recent load, in election timeouts. `wake` sets the measure to it."""
 
 
-class Heartbeats:
+class HeartbeatTimer:
     """The timing of one leader's heartbeats."""
 
     def __init__(self, config: RaftConfig, is_idle: Callable[[], bool]) -> None:
@@ -42,7 +42,7 @@ class Heartbeats:
 
     @property
     def checked(self) -> bool:
-        """Whether `Leading.is_active` is up to date. It is not while heartbeats are paused."""
+        """Whether `LeaderState.is_active` is up to date. It is not while heartbeats are paused."""
         return self.now >= self._checked_at and not self.quiescent
 
     def tick(self) -> None:
@@ -52,7 +52,7 @@ class Heartbeats:
         if not self.quiescent or self.ticks_left <= 0:
             self.now += 1
 
-    def plan(self, followers: Collection[Progress], last: int, starvation: float) -> None:
+    def schedule_next(self, followers: Collection[Progress], last: int, starvation: float) -> None:
         """Choose the pause after the heartbeat that is sent now, and the round trips that it reports.
 
         last:       the index of the leader's last entry.
@@ -79,9 +79,9 @@ class Heartbeats:
         if self._busy > BUSY_ELECTIONS * self._config.election_ticks or not followers or not self._is_idle():
             return False
         all_answered = all(pr.heard_at >= self._sent_at for pr in followers)
-        return all_answered and all(pr.state is State.REPLICATE and not pr.inflights for pr in followers)
+        return all_answered and all(pr.state is ProgressState.REPLICATE and not pr.inflights for pr in followers)
 
-    def wrote(self) -> None:
+    def count_entry(self) -> None:
         if self._busy == self._busy_max:
             return  # so busy a leader is not quiescent
         self._busy = min(self._busy + self._config.entry_ticks, self._busy_max)

@@ -20,10 +20,7 @@ from kstore.raft.messages import Entry, SnapshotMeta, data_bytes
 
 
 class RaftLog:
-    """A member's Raft log in memory.
-
-    Invariants: offset <= applied <= min(committed, stable); committed <= last; stable <= handed <= last.
-    """
+    """A member's Raft log in memory. `RaftCore.ready` asserts the order of its indices."""
 
     __slots__ = (
         '_entries',
@@ -47,8 +44,14 @@ class RaftLog:
             if entry.index != at:
                 raise LogCorrupt(f'log entry {at} is missing: found {entry.index} in its place')
         self.last = offset + len(self._entries)
-        self.stable = self.handed = self.last
-        self.committed = self.applied = offset
+        self.handed = self.last
+        """The last index that was given out for writing. Invariant: stable <= handed <= last."""
+        self.stable = self.last
+        """The last index that the disk has confirmed. It decreases only when a conflicting suffix is cut."""
+        self.committed = offset
+        """Invariant: committed <= last. It never decreases until a restart, and no entry up to it is cut."""
+        self.applied = offset
+        """The last index given to the state machine. Invariant: offset <= applied <= min(committed, stable)."""
         self.epoch = 0
         self.bytes = data_bytes(self._entries)
         """The size of the entries' data in memory."""

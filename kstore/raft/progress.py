@@ -1,4 +1,4 @@
-"""What the leader knows about one follower's log, and how fast it may feed it.
+"""What the leader knows about one follower's log, and how fast it may send entries.
 
 Three states. *Probe*: the leader does not know where the logs part; one append with entries at a time.
 *Replicate*: the logs are known to agree up to `match`; appends are pipelined and `next` runs ahead optimistically, up
@@ -18,8 +18,8 @@ TRANSFER_BYTES = 64 << 10
 """The bytes in flight that delay a heartbeat by 0.1 s on a link of 5 Mbit/s."""
 
 
-class State(Enum):
-    """How the leader feeds a follower."""
+class ProgressState(Enum):
+    """How the leader replicates to a follower."""
 
     PROBE = 'probe'
     REPLICATE = 'replicate'
@@ -66,7 +66,7 @@ class Inflights:
 
 
 class Progress:
-    """One follower as the leader sees it. Invariant: match < next."""
+    """One follower as the leader sees it."""
 
     __slots__ = (
         'acked_round',
@@ -88,10 +88,10 @@ class Progress:
 
     def __init__(self, match: int, next_: int, inflights: Inflights, *, now: int, round_trip: int) -> None:
         self.match = match
-        """Highest index known to be on the follower's disk."""
+        """The highest index known to be on the follower's disk. Invariant: it never decreases."""
         self.next = next_
-        """Index of the next entry to send."""
-        self.state = State.PROBE
+        """The index of the next entry to send. Invariant: match < next <= the leader's last index + 1."""
+        self.state = ProgressState.PROBE
         self.heard_at = now
         """When the follower was last heard. A new one counts as alive, or adding it could depose the leader."""
         self.last_round_trip = round_trip
@@ -119,29 +119,29 @@ class Progress:
     @property
     def paused(self) -> bool:
         """Whether appends with entries must wait."""
-        if self.state is State.REPLICATE:
+        if self.state is ProgressState.REPLICATE:
             return self.inflights.full
-        return self.state is State.SNAPSHOT or bool(self.inflights)
+        return self.state is ProgressState.SNAPSHOT or bool(self.inflights)
 
     @property
     def position(self) -> int:
         """The index from which the follower is expected to go on."""
-        return self.next - 1 if self.state is State.PROBE else max(self.match, self.snapshot)
+        return self.next - 1 if self.state is ProgressState.PROBE else max(self.match, self.snapshot)
 
-    def measured(self, round_trip: int) -> None:
+    def record_round_trip(self, round_trip: int) -> None:
         """Record a heartbeat's round trip, unless it has grown only because the heartbeat waited behind a transfer."""
-        in_transfer = self.state is State.SNAPSHOT or self.inflights.bytes > TRANSFER_BYTES
+        in_transfer = self.state is ProgressState.SNAPSHOT or self.inflights.bytes > TRANSFER_BYTES
         if round_trip < self.last_round_trip or not in_transfer:
             self.last_round_trip = round_trip
 
     def become_probe(self) -> None:
         # After a snapshot the follower holds at least what the snapshot held, if it was accepted at all.
-        self.next = max(self.match, self.snapshot if self.state is State.SNAPSHOT else 0) + 1
-        self._reset(State.PROBE)
+        self.next = max(self.match, self.snapshot if self.state is ProgressState.SNAPSHOT else 0) + 1
+        self._reset(ProgressState.PROBE)
 
     def become_replicate(self) -> None:
         self.next = self.match + 1
-        self._reset(State.REPLICATE)
+        self._reset(ProgressState.REPLICATE)
 
     def end_probe(self, *, is_on_its_way: bool) -> None:
         """Begin to replicate, because an acknowledgement has shown where the logs agree.
@@ -155,11 +155,11 @@ class Progress:
             self.sent(last, size)
 
     def become_snapshot(self, index: int) -> None:
-        self._reset(State.SNAPSHOT)
+        self._reset(ProgressState.SNAPSHOT)
         self.snapshot = index
         self.is_catching_up = True
 
-    def _reset(self, state: State) -> None:
+    def _reset(self, state: ProgressState) -> None:
         self.state = state
         self.snapshot = 0
         self.sent_commit = min(self.sent_commit, self.match)
@@ -167,7 +167,7 @@ class Progress:
 
     def sent(self, last: int, size: int) -> None:
         """Record an append with `size` bytes of payload and the last entry `last` (`next - 1` if it was empty)."""
-        if self.state is State.PROBE:
+        if self.state is ProgressState.PROBE:
             self.await_probe(last, size)
         elif last >= self.next:
             self.next = last + 1
@@ -191,12 +191,12 @@ class Progress:
 
         Returns False for a stale answer.
         """
-        if self.state is State.REPLICATE:
+        if self.state is ProgressState.REPLICATE:
             if index <= self.match:
                 return False
             self.become_probe()
             return True
-        if self.state is State.SNAPSHOT or index != self.next - 1:
+        if self.state is ProgressState.SNAPSHOT or index != self.next - 1:
             return False  # an answer to an older probe
         self.next = max(min(index, hint + 1), self.match + 1)
         self.inflights.clear()

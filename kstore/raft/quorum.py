@@ -16,7 +16,7 @@ EVERYTHING = sys.maxsize
 """The index that an empty half of a joint membership counts as having agreed to."""
 
 
-class Vote(Enum):
+class VoteResult(Enum):
     """The outcome of an election so far."""
 
     PENDING = 'pending'
@@ -24,7 +24,7 @@ class Vote(Enum):
     LOST = 'lost'
 
 
-def agreed(conf: ConfState, value: Callable[[int], int]) -> int:
+def highest_agreed(conf: ConfState, value: Callable[[int], int]) -> int:
     """The largest number that a quorum of `conf` has reached or passed, where `value(id)` is what one member reached.
 
     With match indices this is the commit index; with acknowledged read rounds, the newest confirmed round.
@@ -40,25 +40,25 @@ def _agreed_by_half(voters: Sequence[int], value: Callable[[int], int]) -> int:
     return ordered[(len(ordered) - 1) // 2]
 
 
-def vote_result(conf: ConfState, votes: Mapping[int, bool]) -> Vote:
+def vote_result(conf: ConfState, votes: Mapping[int, bool]) -> VoteResult:
     """The outcome of an election from the `votes` so far. A missing voter may still answer either way."""
     halves = (_vote_of_half(conf.voters, votes), _vote_of_half(conf.outgoing, votes))
-    if Vote.LOST in halves:
-        return Vote.LOST
-    return Vote.PENDING if Vote.PENDING in halves else Vote.WON
+    if VoteResult.LOST in halves:
+        return VoteResult.LOST
+    return VoteResult.PENDING if VoteResult.PENDING in halves else VoteResult.WON
 
 
-def _vote_of_half(voters: Sequence[int], votes: Mapping[int, bool]) -> Vote:
+def _vote_of_half(voters: Sequence[int], votes: Mapping[int, bool]) -> VoteResult:
     if not voters:
-        return Vote.WON
+        return VoteResult.WON
     needed = len(voters) // 2 + 1
     granted = sum(1 for v in voters if votes.get(v) is True)
     refused = sum(1 for v in voters if votes.get(v) is False)
     if granted >= needed:
-        return Vote.WON
-    return Vote.PENDING if granted + (len(voters) - granted - refused) >= needed else Vote.LOST
+        return VoteResult.WON
+    return VoteResult.PENDING if granted + (len(voters) - granted - refused) >= needed else VoteResult.LOST
 
 
 def has_quorum(conf: ConfState, present: Callable[[int], bool]) -> bool:
     """Whether the members that satisfy `present` are a quorum."""
-    return vote_result(conf, {i: present(i) for i in {*conf.voters, *conf.outgoing}}) is Vote.WON
+    return vote_result(conf, {i: present(i) for i in {*conf.voters, *conf.outgoing}}) is VoteResult.WON

@@ -1,4 +1,4 @@
-"""Chooses the followers that the leader feeds in batches, because its quorum is complete without them.
+"""Chooses the followers that get their entries in batches, because its quorum is complete without them.
 
 The choice affects only when messages are sent, never which answers count. See docs/decisions/0011.
 """
@@ -13,7 +13,7 @@ from kstore.raft.progress import Progress
 LARGE_ENTRY_BYTES = 256 << 10
 
 
-class HeadStart:
+class QuorumHeadStart:
     """Lets the quorum have the leader's link to itself for a large entry, which halves the wait on a slow link.
 
     The standbys get no entries until that one is committed, or until the quorum has stopped receiving for `ticks`.
@@ -33,7 +33,7 @@ class HeadStart:
     def extend(self, now: int) -> None:
         self._ends_at = now + self._ticks
 
-    def holds(self, committed: int, now: int) -> bool:
+    def delays_standbys(self, committed: int, now: int) -> bool:
         return committed < self._index and now < self._ends_at
 
 

@@ -137,8 +137,8 @@ class LogWriter:
             self._release(core, self.unsynced.popleft())
 
     def _release(self, core: RaftCore, rd: Ready) -> None:
-        if rd.send_durable:
-            self._traffic.send(core, rd.send_durable)
+        if rd.send_after_sync:
+            self._traffic.send(core, rd.send_after_sync)
         core.advance()
 
     def _received(self) -> SnapshotMeta | None:
@@ -184,7 +184,7 @@ class LogWriter:
         """A follower that is ahead of this leader, and whose syncs take far less than `sync_s`; else NO_ONE."""
         if core.leading is None:
             return NO_ONE
-        return core.leading.ahead(sync_ticks_max=sync_s / self._config.tick_s / QUICKER)
+        return core.leading.voter_ahead(sync_ticks_max=sync_s / self._config.tick_s / QUICKER)
 
     @property
     def waited_s(self) -> float:
@@ -201,13 +201,13 @@ class LogWriter:
         """Give up leadership if the disk is full, or if it hangs or stays slow while another disk is quick.
 
         Where all disks are slow, some follower is always ahead for a moment, and leadership would go round and round.
-        A leader also hands over if its followers' disks hang or are full: see `Leading.successor_if_stalled`.
+        A leader also hands over if its followers' disks hang or are full: see `LeaderState.successor_if_stalled`.
         """
         if core.leading is None or core.leading.transferee != NO_ONE:
             return
         waited_s = self.waited_s
         if self.disk_full:
-            target = core.leading.ahead()
+            target = core.leading.voter_ahead()
         elif waited_s > self._slow_s and self._slower_s + waited_s > LASTING_S:
             target = self._quicker(core, waited_s)
         else:

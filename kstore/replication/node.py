@@ -22,7 +22,7 @@ from kcore.env import Env
 from kstore.raft import quorum, roles
 from kstore.raft.confchange import ConfChange
 from kstore.raft.config import RaftConfig
-from kstore.raft.core import RaftCore, Ready, Stored
+from kstore.raft.core import RaftCore, Ready, StoredState
 from kstore.raft.errors import LeadershipLost, ProposalDropped, RaftError, ReadDropped
 from kstore.raft.log import RaftLog
 from kstore.raft.messages import NO_ONE, Message, MessageType
@@ -81,7 +81,7 @@ class Node:
         """Called whenever time has passed for Raft, which is every few seconds during quiescence."""
         self.started = asyncio.Event()
         """Set once the log is read."""
-        self._stored: Stored | None = None
+        self._stored: StoredState | None = None
         self._core: RaftCore | None = None
         self._timers: Timers | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -93,7 +93,7 @@ class Node:
         self._leader_and_term = (NO_ONE, 0)
         self._listeners: list[Callable[[int, int], None]] = []
 
-    async def recover(self) -> Stored:
+    async def recover(self) -> StoredState:
         """Read the log and check that the state fits it, unless that is done. Raises LogCorrupt, OSError."""
         self._stored = self._stored or await recover(self.config, self.writer.wal, self._snapshots, self._fsm)
         return self._stored
@@ -112,7 +112,7 @@ class Node:
             core.has_watches = self.has_watches
             core.may_quiesce = self.may_quiesce
             core.sync_ticks = self.writer.sync_ticks
-            core.starvation = self._starvation.share
+            core.cpu_starvation = self._starvation.share
             core.backlog = self._backlog
             self._timers = Timers(core, self.config.tick_s, partial(self._tick, core), self._iterate)
             self._timers.arm()
@@ -245,11 +245,11 @@ class Node:
             self._inbox.append(message)
             self._schedule()
 
-    def hear(self, peer: int) -> None:
-        """Report that a transfer from a peer goes on: see `RaftCore.hear`."""
+    def report_traffic(self, peer: int) -> None:
+        """Report that a transfer from a peer goes on: see `RaftCore.report_traffic`."""
         if self._core is not None and self._timers is not None:
             self._timers.catch_up()
-            self._core.hear(peer)
+            self._core.report_traffic(peer)
             self._schedule()
 
     def received(self) -> None:
@@ -304,7 +304,7 @@ class Node:
     def peer_found(self) -> None:
         """Report that a link came up, so that members which start together need not wait a whole timeout to elect."""
         if self._core is not None and self._core.leader == NO_ONE and self._core.term == self._first_term:
-            self._core.hasten()
+            self._core.shorten_election_timeout()
         self.wake()
 
     def transfer_leader(self, target: int) -> None:

@@ -7,7 +7,7 @@ import asyncio
 import structlog
 
 from kcore.env import is_full
-from kstore.raft.core import Stored
+from kstore.raft.core import StoredState
 from kstore.raft.errors import LogCorrupt
 from kstore.raft.messages import ConfState, SnapshotMeta
 from kstore.replication.ports import FULL_RETRY_S, Fsm, NodeConfig
@@ -17,7 +17,7 @@ from kstore.replication.wal import Recovered, Wal
 log = structlog.get_logger('kstore.node')
 
 
-async def recover(config: NodeConfig, wal: Wal, files: SnapshotFiles, fsm: Fsm) -> Stored:
+async def recover(config: NodeConfig, wal: Wal, files: SnapshotFiles, fsm: Fsm) -> StoredState:
     """Open `wal` and return what the Raft core starts from. Raises LogCorrupt, OSError."""
     found = await files.disk.offload(wal.open, ConfState(tuple(sorted(config.voters))))
     found = await _finish_install(found, wal, files, fsm)
@@ -34,7 +34,7 @@ async def recover(config: NodeConfig, wal: Wal, files: SnapshotFiles, fsm: Fsm) 
             'so they are missing or older than the log'
         )
     log.info('log recovered', term=found.hard_state.term, index=last, first=found.snapshot.index + 1, cut=found.cut)
-    return Stored(found.hard_state, found.snapshot, found.entries, fsm.applied_index)
+    return StoredState(found.hard_state, found.snapshot, found.entries, fsm.applied_index)
 
 
 async def _finish_install(found: Recovered, wal: Wal, files: SnapshotFiles, fsm: Fsm) -> Recovered:

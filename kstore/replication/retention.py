@@ -54,7 +54,7 @@ class Retention:
     def _oldest_needed(self, core: RaftCore) -> int:
         if core.leading is None:
             return core.log.last
-        return core.leading.oldest_needed(kept_after=self._backlog.offset or core.log.offset)
+        return core.leading.oldest_needed_index(kept_after=self._backlog.offset or core.log.offset)
 
     def _trim_backlog(self, core: RaftCore) -> None:
         self._backlog.drop(self._oldest_needed(core))

@@ -1,7 +1,7 @@
 """Measures how much a member waits for a processor, so that a busy machine causes no elections.
 
 A starved leader sends its heartbeats late, and an election would only bring another starved member. So the leader
-stretches the election timeout as a long link does: see `Heartbeats.plan`.
+stretches the election timeout as a long link does: see `HeartbeatTimer.schedule_next`.
 """
 
 from __future__ import annotations

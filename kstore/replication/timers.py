@@ -1,8 +1,8 @@
 """The timers of a node: Raft's ticks, and the flush of messages that the leader has deferred.
 
-A member sleeps through the ticks in which nothing can happen (`roles.slack`), and counts them when it next wakes up.
-Each heartbeat moves a follower's timer, so that the timer never fires while the leader lives. A stalled process counts
-only the ticks that it meant to sleep through: a stall of the whole machine therefore causes no election.
+A member sleeps through the ticks in which nothing can happen (`roles.ticks_until_due`), and counts them when it next
+wakes up. Each heartbeat moves a follower's timer, so that the timer never fires while the leader lives. A stalled
+process counts only the ticks that it meant to sleep through: a stall of the whole machine therefore causes no election.
 """
 
 from __future__ import annotations
@@ -51,15 +51,15 @@ class Timers:
 
     def arm(self) -> None:
         core = self._core
-        slack = roles.slack(core)
+        slack = roles.ticks_until_due(core)
         if slack != self._planned:
             self._planned = slack
             if self._ticker is not None:
                 self._ticker.cancel()
             due = self._counted_at + slack * self._tick_s
             self._ticker = self._loop.call_at(due, self._ticked, context=self._context)
-        awaited = None if core.leading is None else core.leading.awaited
-        if core.leading is not None and core.leading.deferred:
+        awaited = None if core.leading is None else core.leading.oldest_without_quorum
+        if core.leading is not None and core.leading.has_deferred:
             self._plan_flush(committed=awaited is None)
         if awaited != self._awaited:
             self._awaited = awaited

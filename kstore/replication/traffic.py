@@ -112,13 +112,13 @@ class Traffic:
                 continue  # it cannot be stored; the leader sends it again
             if m.type == MessageType.SNAPSHOT:
                 if m.snapshot is not None and m.term == core.term:
-                    core.hear(m.frm)
+                    core.report_traffic(m.frm)
                     with contextlib.suppress(asyncio.QueueFull):
                         self._chunks.put_nowait(m)
             elif m.type == MessageType.SNAPSHOT_RESP:
                 sender = self._senders.get(m.frm)
                 if sender is not None:
-                    core.hear(m.frm)
+                    core.report_traffic(m.frm)
                     sender.answer(m)
             else:
                 core.step(m)

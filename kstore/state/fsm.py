@@ -1,10 +1,14 @@
-"""The replicated state machine: one packed command in, one packed result out, the same on every member.
+"""The replicated state machine: it applies committed commands, with the same results on every member.
 
-`kstore.command` defines commands. A result is a packed code and a packed body. The same bytes go into the reply frame,
-into the session for a retry, and to a forwarding member. Nothing here reads a clock or draws a random number.
+`kstore.command` defines commands. A result is a code and a body, both packed as msgpack. The same bytes go into the
+response, into the client's session for a retry, and to a forwarding member. Nothing here reads a clock or draws a
+random number.
 
-Durability: the log makes an entry durable; the tables follow with `flush`, which writes them together with the index
-they stand for (see kstore.engine.layers). The snapshot is those tables as a stream of framed records.
+A *long write*, such as the deletion of a range, pauses between iterations of the event loop (`kstore.state.writes`).
+The store's *level* is the set of commands that all members support, like etcd's cluster version.
+
+The Raft log makes an entry durable. The tables follow with `flush`, which writes them together with the applied index,
+like etcd's consistent index (see kstore.engine.layers). A snapshot is those tables as a stream of framed records.
 """
 
 from __future__ import annotations
@@ -32,20 +36,20 @@ from kstore.state.writes import LongWrites
 from kstore.wire import LEVEL, pack
 
 ALARMS_MAX = 256
-"""Alarms raised by hand; one more is refused."""
+"""The most alarms that clients may have raised at a time."""
 SNAPSHOT_CHUNK_BYTES = 512 * 1024
-SNAPSHOT_TURN_BYTES = 128 * 1024
+SNAPSHOT_BYTES_PER_ITERATION = 128 * 1024
 """The part of a snapshot that is made in one iteration of the event loop. It may be 5,000 small rows."""
 SNAPSHOT_MAGIC = 'kstore-snapshot'
 SNAPSHOT_VERSIONS = range(1, LEVEL + 1)
 """A snapshot's version is the level of its store."""
-_LEVEL = b'level'
-_ALARMS = b'alarms'
-_PROFILE = b'member/'
-_PROFILES_END = b'member0'
-_REPLICATED = (b'revision', b'compacted', b'swept', _LEVEL, _ALARMS, _PROFILE, auth.PREFIX)
+_LEVEL_KEY = b'level'
+_ALARMS_KEY = b'alarms'
+_PROFILE_PREFIX = b'member/'
+_PROFILE_PREFIX_END = b'member0'
+_REPLICATED_PREFIXES = (b'revision', b'compacted', b'swept', _LEVEL_KEY, _ALARMS_KEY, _PROFILE_PREFIX, auth.PREFIX)
 """The key prefixes of the rows of `Table.META` that belong in a snapshot."""
-_OF_LEVEL_1 = int(Action.UPGRADE)
+_LAST_ACTION_OF_LEVEL_1 = int(Action.UPGRADE)
 """The highest action that a store applies at level 1."""
 
 
@@ -59,18 +63,18 @@ class StoreFsm:
         self.auth = auth.Auth(self.store)
         self.writes = LongWrites(engine, self.store)
         self.lease_commands = LeaseCommands(self.store, self.writes, level=lambda: self.level)
-        self._load()
+        self._load_level_and_alarms()
         self._applied = engine.durable_index
         self.on_changes: Callable[[Sequence[Change], int], None] = lambda changes, revision: None
-        """Called by `publish` with the changes and the store's revision: watches."""
+        """Called by `publish` with the changes and the store's revision, for the watches."""
         self.on_applied: Callable[[], None] = lambda: None
         """Called when something was applied that the tables do not have yet."""
-        self.on_full: Callable[[], None] = lambda: None
-        """Called when the recent writes in memory ask for a flush."""
+        self.on_flush_needed: Callable[[], None] = lambda: None
+        """Called when the unflushed writes have filled their memory."""
         self.on_restore: Callable[[], None] = lambda: None
-        """Called when the whole state was replaced: watches start over from history."""
-        self.on_member: Callable[[], None] = lambda: None
-        """Called when `members` changed."""
+        """Called when a snapshot has replaced the whole state, so that watches catch up from history."""
+        self.on_address_change: Callable[[], None] = lambda: None
+        """Called when the address of a member has changed: see `members`."""
         self._handlers: dict[int, Callable[..., bytes | Steps[bytes]]] = {
             Action.TXN: self._txn,
             Action.PUT: self._put,
@@ -80,24 +84,24 @@ class StoreFsm:
             Action.REVOKE: self.lease_commands.revoke,
             Action.EXPIRE: self.lease_commands.expire,
             Action.CHECKPOINT: self.lease_commands.checkpoint,
-            Action.NOTHING: self._nothing,
-            Action.MEMBER: self._member,
+            Action.NOTHING: self._no_op,
+            Action.MEMBER: self._set_address,
             Action.UPGRADE: self._upgrade,
-            Action.AUTH: self._auth,
-            Action.ALARM: self._alarm,
-            Action.DESCRIBE: self._describe,
+            Action.AUTH: self._change_auth,
+            Action.ALARM: self._set_alarm,
+            Action.DESCRIBE: self._update_profile,
         }
-        self._paused: Job[bytes] | None = None
+        self._paused_write: Job[bytes] | None = None
         """The paused job of a long write, which belongs to the entry after `applied_index`."""
-        self.turn_rows: int | None = None
-        """The work, in rows, after which a long write pauses; None for the default."""
+        self.rows_per_iteration: int | None = None
+        """The work after which a long write pauses, in the rows of `kcore.steps`; None for the default."""
         self.chunk_bytes = SNAPSHOT_CHUNK_BYTES
 
-    def _load(self) -> None:
-        self.level: int = wire.unpack(self.engine.get(Table.META, _LEVEL) or pack(1))
+    def _load_level_and_alarms(self) -> None:
+        self.level: int = wire.unpack(self.engine.get(Table.META, _LEVEL_KEY) or pack(1))
         """Which commands this store accepts: see `kstore.wire.LEVEL`."""
-        self.alarms = {(m, kind) for m, kind in wire.unpack(self.engine.get(Table.META, _ALARMS) or pack([]))}
-        """The member and the kind of each alarm that was raised by hand."""
+        self.alarms = {(m, kind) for m, kind in wire.unpack(self.engine.get(Table.META, _ALARMS_KEY) or pack([]))}
+        """The member and the kind of each alarm that a client has raised."""
 
     @property
     def applied_index(self) -> int:
@@ -105,12 +109,13 @@ class StoreFsm:
 
     @property
     def durable_index(self) -> int:
+        """The last entry whose effects the tables have on disk. A restart applies the log from the next one."""
         return self.engine.durable_index
 
     @property
     def is_paused(self) -> bool:
         """Whether a long write has begun and not ended."""
-        return self._paused is not None
+        return self._paused_write is not None
 
     def apply(self, entries: Sequence[Entry]) -> list[bytes | None]:
         """Apply committed entries in order, and return their packed results; None for an entry that is no command.
@@ -118,20 +123,20 @@ class StoreFsm:
         It stops early at a long write: see `Fsm.apply`.
         """
         results: list[bytes | None] = []
-        if self._paused is None:
+        if self._paused_write is None:
             for _, index, kind, data in entries:
-                result = None if kind or not data else self._command(data, index)
+                result = None if kind or not data else self._apply_command(data, index)
                 if result is None and self.is_paused:
                     break
                 results.append(result)
-        elif self._paused.advance(self.turn_rows):
-            results.append(self._paused.result)
-            self._paused = None
+        elif self._paused_write.advance(self.rows_per_iteration):
+            results.append(self._paused_write.result)
+            self._paused_write = None
         if results:
             self._applied = entries[len(results) - 1].index
             self.on_applied()
         if self.engine.full:
-            self.on_full()
+            self.on_flush_needed()
         return results
 
     def publish(self) -> None:
@@ -141,8 +146,8 @@ class StoreFsm:
             self.writes.changes = []
             self.on_changes(changes, self.store.revision)
 
-    def _command(self, data: bytes, index: int) -> bytes | None:
-        """Apply a command, and return its result; None if it has paused.
+    def _apply_command(self, data: bytes, index: int) -> bytes | None:
+        """Apply a command, and return its result; None if it is a long write that has paused.
 
         The session of a paused command may be saved, because `begin` is idempotent.
 
@@ -151,12 +156,12 @@ class StoreFsm:
         """
         try:
             command = Command.decode(data)
-            if self.level == 1 and (command.action > _OF_LEVEL_1 or command.caller):
-                raise Outdated('the store did not accept this command yet: send it again')  # as in 0.2.0, unrecorded
+            if self.level == 1 and (command.action > _LAST_ACTION_OF_LEVEL_1 or command.caller):
+                raise Outdated('the store did not accept this command yet: send it again')  # as in 0.2.0, in no session
             if command.client:
-                known = self.sessions.begin(command, index, self.level)
-                if known is not None:
-                    return known
+                earlier_result = self.sessions.begin(command, index, self.level)
+                if earlier_result is not None:
+                    return earlier_result
         except StoreError as e:
             return wire.failure(e)
         try:
@@ -165,18 +170,19 @@ class StoreFsm:
                 self.auth.check_command(command)
             body = self._handlers[command.action](*command.arguments)
         except Corrupt:
-            raise  # of this member alone, so it is no result
+            raise  # the damage is of this member alone, so it must not become a replicated result
         except StoreError as e:
             return self.sessions.record(command, wire.failure(e))
         if isinstance(body, bytes):
             return self.sessions.record(command, b'\x00' + body)
-        job = Job(self._long_command(command, body))
-        if job.advance(self.turn_rows):
+        job = Job(self._apply_long_write(command, body))
+        if job.advance(self.rows_per_iteration):
             return job.result
-        self._paused = job
+        self._paused_write = job
         return None
 
-    def _long_command(self, command: Command, body: Steps[bytes]) -> Steps[bytes]:
+    def _apply_long_write(self, command: Command, body: Steps[bytes]) -> Steps[bytes]:
+        """Run the steps of a long write, and record its result in the client's session."""
         try:
             result = wire.success((yield from body))
         except Corrupt:
@@ -206,7 +212,7 @@ class StoreFsm:
         return at_once(txn.delete(operation, self.store, self.writes.changes))
 
     def _txn(self, compares: Any, success: Any, failure: Any) -> bytes | Steps[bytes]:
-        change = txn.swap(self.store, compares, success, failure, self.level)
+        change = txn.compare_and_swap(self.store, compares, success, failure, self.level)
         if change is not None:
             self.writes.changes.append(change)
             return pack((change.revision, True, ((change.revision, None),)))
@@ -215,10 +221,11 @@ class StoreFsm:
             return self.writes.run(partial(txn.execute, transaction))
         return at_once(txn.execute(transaction, self.store, self.writes.changes))
 
-    def refusal(self, data: bytes) -> bytes | None:
+    def failed_txn_result(self, data: bytes) -> bytes | None:
         """The result of a transaction whose compares fail in the current state and which then only reads; else None.
 
-        Only for a first try with short reads, and only after a read round: see kstore.member.contention.
+        It lets the leader respond to a lost compare-and-swap without a log entry, after a ReadIndex: see
+        kstore.member.contention. A retry gets None, and so does a transaction whose reads would have to pause.
         """
         try:
             command = Command.decode(data)
@@ -227,7 +234,7 @@ class StoreFsm:
             command.check_argument_count()
             transaction = operations.parse(*command.arguments, level=self.level)
             self.auth.check_txn(command.caller, transaction)
-            with contextlib.closing(Job(txn.refusal(self.store, transaction))) as job:
+            with contextlib.closing(Job(txn.result_if_compares_fail(self.store, transaction))) as job:
                 return wire.success(job.result) if job.advance() and job.result is not None else None
         except StoreError:
             return None  # applying the command reports the error
@@ -236,30 +243,30 @@ class StoreFsm:
         self.store.compact(operations.check_int(revision, 'revision'))
         return pack([self.store.revision])
 
-    def _nothing(self) -> bytes:
+    def _no_op(self) -> bytes:
         return pack([self.store.revision])
 
-    def _member(self, member: Any, address: Any) -> bytes:
+    def _set_address(self, member: Any, address: Any) -> bytes:
         if operations.check_int(member, 'member') >= 1 << 31 or not member or not isinstance(address, str):
             raise BadRequest('a member is a number from 1 to 2^31-1 and an address')
         self.engine.put(Table.MEMBERS, member.to_bytes(8, 'big'), address.encode())
-        self.on_member()
+        self.on_address_change()
         return pack([self.store.revision])
 
     def members(self) -> dict[int, str]:
-        """Addresses that were changed since the cluster was founded; empty ones are of members that are gone."""
+        """The members' addresses that were set since the cluster was founded. That of a removed member is empty."""
         return {int.from_bytes(k, 'big'): v.decode() for k, v in self.engine.scan(Table.MEMBERS)}
 
-    def _describe(self, member: Any, fields: Any) -> bytes:
-        key = _PROFILE + operations.check_int(member, 'member').to_bytes(8, 'big')
+    def _update_profile(self, member: Any, fields: Any) -> bytes:
+        key = _PROFILE_PREFIX + operations.check_int(member, 'member').to_bytes(8, 'big')
         if not isinstance(fields, dict):
             raise BadRequest('a profile must be a map')
         self.engine.put(Table.META, key, pack(self.profiles().get(member, {}) | fields))
         return pack([self.store.revision])
 
     def profiles(self) -> dict[int, dict[str, Any]]:
-        """What etcd's API tells about members: `name`, `peer_urls`, `client_urls`, and whether added as a `voter`."""
-        rows = self.engine.scan(Table.META, _PROFILE, _PROFILES_END)
+        """The members' attributes in etcd's API: `name`, `peer_urls`, `client_urls`, and whether added as `voter`."""
+        rows = self.engine.scan(Table.META, _PROFILE_PREFIX, _PROFILE_PREFIX_END)
         return {int.from_bytes(key[-8:], 'big'): wire.unpack(row) for key, row in rows}
 
     def forget_members(self) -> None:
@@ -267,13 +274,14 @@ class StoreFsm:
         for member in self.members():
             self.engine.delete(Table.MEMBERS, member.to_bytes(8, 'big'))
         for member in self.profiles():
-            self.engine.delete(Table.META, _PROFILE + member.to_bytes(8, 'big'))
+            self.engine.delete(Table.META, _PROFILE_PREFIX + member.to_bytes(8, 'big'))
 
     def added_members(self) -> list[int]:
         """The members that were added, or are being added. An address is replicated before its member joins."""
         return [member for member, address in self.members().items() if address]
 
     def _upgrade(self, members: Any) -> bytes:
+        """Raise the level, unless a member was added that is not among the `members` known to support it."""
         added = self.added_members()
         if added and not isinstance(members, list):
             raise BadRequest('members must be a list')
@@ -284,19 +292,19 @@ class StoreFsm:
 
     def raise_level(self) -> None:
         self.level = LEVEL
-        self.engine.put(Table.META, _LEVEL, pack(LEVEL))
+        self.engine.put(Table.META, _LEVEL_KEY, pack(LEVEL))
 
-    def _auth(self, *change: Any) -> bytes:
+    def _change_auth(self, *change: Any) -> bytes:
         self.auth.change(*change)
         return pack([self.store.revision])
 
-    def _alarm(self, member: Any, kind: Any, raised: Any) -> bytes:
+    def _set_alarm(self, member: Any, kind: Any, raised: Any) -> bytes:
         if type(member) is not int or kind not in ('NOSPACE', 'CORRUPT'):
             raise BadRequest('an alarm is a member, and NOSPACE or CORRUPT')
         if raised and len(self.alarms) >= ALARMS_MAX:
             raise TooLarge(f'more than {ALARMS_MAX} alarms')
         (self.alarms.add if raised else self.alarms.discard)((member, kind))
-        self.engine.put(Table.META, _ALARMS, pack(sorted(self.alarms)))
+        self.engine.put(Table.META, _ALARMS_KEY, pack(sorted(self.alarms)))
         return pack([self.store.revision])
 
     # -- durability ----------------------------------------------------------------------------------------------
@@ -304,10 +312,11 @@ class StoreFsm:
     async def flush(self) -> None:
         """Make everything applied so far durable in the tables. Raises OSError when the disk refuses."""
         async with self.engine.lock:
-            self._save()
+            self._save_to_engine()
             await self.engine.flush(self._applied)
 
-    def _save(self) -> None:
+    def _save_to_engine(self) -> None:
+        """Put the state that is kept in Python objects into the tables, for a flush or a snapshot."""
         self.store.save()
         self.sessions.save()
 
@@ -317,8 +326,8 @@ class StoreFsm:
         Raises Stopped while a snapshot is being installed.
         """
         self.store.check_whole()
-        self._save()
-        return _stream(self.engine.view(), self.level, self._applied, self.chunk_bytes)
+        self._save_to_engine()
+        return _snapshot_chunks(self.engine.view(), self.level, self._applied, self.chunk_bytes)
 
     async def restore(self, meta: SnapshotMeta, chunks: AsyncIterable[bytes]) -> None:
         """Replace the whole state by a snapshot, durably (see `Fsm.restore`)."""
@@ -331,22 +340,22 @@ class StoreFsm:
             self.store.load(leases)
             self.sessions.load()
             self.auth.load()
-            self._load()
+            self._load_level_and_alarms()
         self.on_restore()
 
     def close(self) -> None:
         self.engine.close()
 
 
-async def _stream(view: EngineView, level: int, index: int, chunk_bytes: int) -> AsyncIterator[bytes]:
-    """Pieces of `_frames`, cut to size, and a trailer with the CRC-32 of all before it."""
-    crc = unpaused = 0
+async def _snapshot_chunks(view: EngineView, level: int, index: int, chunk_bytes: int) -> AsyncIterator[bytes]:
+    """Cut a snapshot's frames into chunks of `chunk_bytes`, and end them with a frame that has their CRC-32."""
+    crc = bytes_since_pause = 0
     pending = b''
     try:
-        for frame in _frames(view, level, index, min(chunk_bytes, SNAPSHOT_TURN_BYTES)):
-            unpaused += len(frame)
-            if unpaused >= SNAPSHOT_TURN_BYTES:
-                unpaused = 0
+        for frame in _snapshot_frames(view, level, index, min(chunk_bytes, SNAPSHOT_BYTES_PER_ITERATION)):
+            bytes_since_pause += len(frame)
+            if bytes_since_pause >= SNAPSHOT_BYTES_PER_ITERATION:
+                bytes_since_pause = 0
                 await asyncio.sleep(0)
             crc = zlib.crc32(frame, crc)
             pending += frame
@@ -358,14 +367,14 @@ async def _stream(view: EngineView, level: int, index: int, chunk_bytes: int) ->
         view.close()
 
 
-def _frames(view: EngineView, level: int, index: int, chunk_bytes: int) -> Iterator[bytes]:
-    """A header and frames `[table, [key, value, ...]]`."""
+def _snapshot_frames(view: EngineView, level: int, index: int, chunk_bytes: int) -> Iterator[bytes]:
+    """A snapshot's header, and then its rows in frames of the form `[table, [key, value, ...]]`."""
     yield wire.frame(pack([SNAPSHOT_MAGIC, level, index]))
     for table in Table:
         batch: list[bytes] = []
         size = 0
         for key, value in view.scan(table):
-            if table is Table.META and not key.startswith(_REPLICATED):
+            if table is Table.META and not key.startswith(_REPLICATED_PREFIXES):
                 continue
             batch += (key, value)
             size += len(key) + len(value)
@@ -378,28 +387,28 @@ def _frames(view: EngineView, level: int, index: int, chunk_bytes: int) -> Itera
 
 
 async def load_snapshot(engine: Engine, chunks: AsyncIterable[bytes], index: int) -> None:
-    """Fill an empty engine, durably, as the state after entry `index`.
+    """Durably fill an empty engine from the snapshot of the state after entry `index`.
 
-    Raises ValueError (ProtocolError, Corrupt as its cause) when the chunks are no whole snapshot.
+    Raises ValueError if the chunks are not that whole snapshot. Its cause may be ProtocolError or Corrupt.
     """
     reader = wire.FrameReader()
     crc = 0
-    header = False
-    complete = False
+    has_header = False
+    is_complete = False
     try:
         async for chunk in chunks:
             for payload in reader.feed(chunk):
                 value = wire.unpack(payload)
-                if not header:
+                if not has_header:
                     if value[0] != SNAPSHOT_MAGIC or value[1] not in SNAPSHOT_VERSIONS:
                         raise Corrupt('not a snapshot of this version')
                     if value[2] != index:
                         raise Corrupt(f'it is the state after entry {value[2]}, not {index}')
-                    header = True
-                elif complete:
+                    has_header = True
+                elif is_complete:
                     raise Corrupt('it goes on after its end')
                 elif value[0] == -1:
-                    complete = value[1] == crc
+                    is_complete = value[1] == crc
                 else:
                     table = Table(value[0])
                     batch = value[1]
@@ -410,6 +419,6 @@ async def load_snapshot(engine: Engine, chunks: AsyncIterable[bytes], index: int
                 await engine.flush(0)
     except (StoreError, TypeError, IndexError, ValueError) as e:
         raise ValueError(f'bad snapshot: {e}') from e
-    if not complete or reader.pending:
+    if not is_complete or reader.pending:
         raise ValueError('bad snapshot: incomplete, or its checksum does not match')
     await engine.flush(index)

@@ -32,7 +32,7 @@ class LongWrites:
         """The changes that are applied and not published yet."""
         self.large_keys = LARGE_WRITE_KEYS
         self.prepare: Callable[[Store, Sequence[Change]], Steps[None]] | None = None
-        """Gets the draft and the changes of a large write just before its commit: see `Hub.prepare`."""
+        """Gets the draft and the changes of a large write before its commit: see `WatchHub.prepare_large_write`."""
 
     def run(self, write: Callable[[Store, Changes], Steps[T]]) -> Steps[T]:
         """Run a write atomically. It gets the store to change, and a list for its changes."""

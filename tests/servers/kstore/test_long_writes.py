@@ -56,10 +56,10 @@ def draw(rng: random.Random, revision: int) -> tuple[Action, list[Any]]:
     return rng.choice(choices)
 
 
-def start(image: Image, turn_rows: int | None) -> StoreFsm:
+def start(image: Image, rows_per_iteration: int | None) -> StoreFsm:
     fsm = StoreFsm(Engine(MemoryBackend(image)))
     fsm.raise_level()
-    fsm.turn_rows = turn_rows
+    fsm.rows_per_iteration = rows_per_iteration
     return fsm
 
 

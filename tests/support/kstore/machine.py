@@ -30,6 +30,6 @@ class Machine:
         return None if result is None else split_result(result)
 
     def state(self) -> list[tuple[int, bytes, bytes]]:
-        self.fsm._save()
+        self.fsm._save_to_engine()
         scan = self.fsm.engine.scan
         return [(t, k, v) for t in Table if t is not Table.META for k, v in scan(t)]

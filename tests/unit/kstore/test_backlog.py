@@ -10,7 +10,7 @@ import pytest
 from kcore import tasks
 from kcore.sim import World
 from kstore.raft.config import RaftConfig
-from kstore.raft.core import RaftCore, Stored
+from kstore.raft.core import RaftCore, StoredState
 from kstore.raft.messages import ConfState, HardState, Message, MessageType, SnapshotMeta
 from kstore.replication import retention
 from kstore.replication.backlog import BacklogFiles
@@ -25,7 +25,7 @@ class Leader:
     def __init__(self, disk):
         self.disk = disk
         self.backlog = BacklogFiles(DIRECTORY, disk)
-        stored = Stored(HardState(0, 0, 0), SnapshotMeta(0, 0, ConfState((1,), (), (2,))), ())
+        stored = StoredState(HardState(0, 0, 0), SnapshotMeta(0, 0, ConfState((1,), (), (2,))), ())
         self.core = RaftCore(RaftConfig(1), stored, random.Random(1))
         self.core.backlog = self.backlog
         self.wal = SimpleNamespace(crowded=False)

@@ -28,7 +28,7 @@ class Leader:
         self.again: list[Ticket] = []
         self.drops = False
 
-    def refusal(self, body: bytes) -> bytes | None:
+    def failed_txn_result(self, body: bytes) -> bytes | None:
         return None if int(body) == self.revision else LOST
 
     def propose(self, ticket: Ticket, after: Callable[[], None] = lambda: None) -> None:

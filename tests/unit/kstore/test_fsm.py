@@ -266,7 +266,7 @@ def test_the_compare_and_swap_shortcut_has_the_result_and_effect_of_the_general_
         return found
 
     fast = outcomes()
-    monkeypatch.setattr(txn, 'swap', lambda *_: None)
+    monkeypatch.setattr(txn, 'compare_and_swap', lambda *_: None)
     assert fast == outcomes()
 
 
@@ -303,7 +303,9 @@ def test_a_type_error_from_a_bug_is_not_hidden_by_the_early_result_of_a_transact
     machine = Machine()
     monkeypatch.setattr(machine.fsm.engine, 'get', None)
     with pytest.raises(TypeError, match='not callable'):
-        machine.fsm.refusal(Command(Action.TXN, ([[b'a', None, Target.MOD, Relation.EQUAL, 5]], [], [])).encode())
+        machine.fsm.failed_txn_result(
+            Command(Action.TXN, ([[b'a', None, Target.MOD, Relation.EQUAL, 5]], [], [])).encode()
+        )
 
 
 WELL_FORMED: dict[Action, list[Any]] = {
@@ -370,7 +372,7 @@ def test_arguments_of_any_number_and_type_get_a_result_and_a_refusal_changes_no_
         machine = populated(with_auth=caller is not None)
         before = machine.state()
         data = Command(action, bad, caller=caller).encode()
-        machine.fsm.refusal(data)
+        machine.fsm.failed_txn_result(data)
         code, _ = machine.raw(data)
         assert code == OK or machine.state() == before, bad
 

@@ -9,7 +9,7 @@ from kstore.engine.memory import Image, MemoryBackend
 from kstore.model import NO_END
 from kstore.mvcc.encoding import Scope, encode_event
 from kstore.mvcc.store import Store
-from kstore.mvcc.watch import Backlog, Hub
+from kstore.mvcc.watch import HistoryCursor, WatchHub
 
 
 @pytest.fixture
@@ -26,9 +26,9 @@ class Listener:
 
 def resume(hub, scope, start):
     events = []
-    backlog = Backlog()
+    cursor = HistoryCursor()
     while start <= hub.published:
-        more, last = hub.history(scope, start, backlog)
+        more, last = hub.read_history(scope, start, cursor)
         events += more
         start = last + 1
     return events
@@ -38,7 +38,7 @@ def test_a_watch_of_one_key_resumes_without_reading_other_keys(store):
     for number in range(3_000):
         store.revision += 1
         store.put(b'%d' % (number % 1_000), b'', 0, store.revision, 0)
-    hub = Hub(store, lambda *_: None)
+    hub = WatchHub(store, lambda *_: None)
     assert len(resume(hub, Scope(b'7', None, 0), 1)) == 3
     assert hub.history_cost < 100
 
@@ -48,7 +48,7 @@ def test_watches_of_ranges_that_resume_share_one_pass_over_the_log(store):
         store.revision += 1
         store.put(b'%d/' % (number % 1_000), b'', 0, store.revision, 0)
     timers = []
-    hub = Hub(store, lambda _, callback: timers.append(callback))
+    hub = WatchHub(store, lambda _, callback: timers.append(callback))
     for number in range(100):
         assert len(resume(hub, Scope(b'%d/' % number, b'%d0' % number, 0), 1 + number % 2)) == 3
     assert hub.history_cost < 3_000 + 100 * 100
@@ -62,7 +62,7 @@ def test_a_full_index_of_the_log_does_not_grow(store, monkeypatch):
     for _ in range(100):
         store.revision += 1
         store.put(b'a', b'', 0, store.revision, 0)
-    hub = Hub(store, lambda *_: None)
+    hub = WatchHub(store, lambda *_: None)
     hub.history_records = 5
     for _ in range(2):
         assert len(resume(hub, Scope(b'a', b'b', 0), 1)) == 100
@@ -73,7 +73,7 @@ def test_a_full_index_of_the_log_does_not_grow(store, monkeypatch):
 def test_a_resumed_watch_gets_the_events_of_a_plain_scan(store, seed):
     rng = random.Random(seed)
     keys = [b'a', b'b', b'c']
-    hub = Hub(store, lambda *_: None)
+    hub = WatchHub(store, lambda *_: None)
     for _ in range(100):
         store.revision += 1
         for sub, key in enumerate(rng.choices(keys, k=rng.randint(1, 3))):
@@ -94,12 +94,12 @@ def test_a_resumed_watch_gets_the_events_of_a_plain_scan(store, seed):
 
 
 def test_a_large_write_does_not_ask_each_watch_about_each_of_its_revisions(store):
-    hub = Hub(store, lambda *_: None)
-    feeds = [hub.join(Scope(b'%d/' % number, b'%d0' % number, 0), Listener()) for number in range(300)]
+    hub = WatchHub(store, lambda *_: None)
+    feeds = [hub.subscribe(Scope(b'%d/' % number, b'%d0' % number, 0), Listener()) for number in range(300)]
     changes = [store.put(b'7/%d' % revision, b'', 0, revision, 0) for revision in range(2, 302)]
-    assert sum(hub.prepare(store, changes)) < 20_000
+    assert sum(hub.prepare_large_write(store, changes)) < 20_000
     hub.publish(changes, 301)
-    assert [feed.id for feed in feeds if feed.progress] == [feeds[7].id]
+    assert [feed.id for feed in feeds if feed.sent_revision] == [feeds[7].id]
     assert hub.events == 300
 
 
@@ -115,13 +115,13 @@ def test_a_passing_watch_of_a_range_is_compared_with_few_others(store):
             comparisons.append(other)
             return super().__le__(other)
 
-    hub = Hub(store, lambda *_: None)
+    hub = WatchHub(store, lambda *_: None)
     for number in range(1_000):
-        hub.join(Scope(Key(b'%d/' % number), Key(b'%d0' % number), 0), None)
+        hub.subscribe(Scope(Key(b'%d/' % number), Key(b'%d0' % number), 0), None)
     comparisons.clear()
     assert len(hub.feeds_of(b'7/x')) == 1
-    feed = hub.join(Scope(b'z', NO_END, 0), None)
+    feed = hub.subscribe(Scope(b'z', NO_END, 0), None)
     assert hub.feeds_of(b'zz') == [feed]
-    hub.leave(feed, None)
+    hub.unsubscribe(feed, None)
     assert not hub.feeds_of(b'zz')
     assert len(comparisons) < 200

@@ -19,7 +19,7 @@ from kstore.mvcc import operations, txn
 from kstore.mvcc.encoding import Scope
 from kstore.mvcc.reading import RANGE_KEYS_MAX, AnswerLimits
 from kstore.mvcc.store import Change, Store
-from kstore.mvcc.watch import Backlog, Hub
+from kstore.mvcc.watch import HistoryCursor, WatchHub
 from kstore.wire import ITEMS_MAX, unpack
 
 KEYS = [b'a', b'b', b'ba', b'c', b'd']
@@ -396,22 +396,22 @@ def test_history_is_read_in_slices_of_bytes_and_whole_revisions(store: Store, mo
     monkeypatch.setattr('kstore.mvcc.watch.HISTORY_BYTES', 2_500)
     for _ in range(5):
         put(store, b'/a', bytes(1_000))
-    hub = Hub(store, lambda *_: None)
+    hub = WatchHub(store, lambda *_: None)
     for start, revisions in ((2, [2, 3, 4]), (5, [5, 6])):
-        events, last = hub.history(Scope(b'/', b'0', 0), start, Backlog())
+        events, last = hub.read_history(Scope(b'/', b'0', 0), start, HistoryCursor())
         assert ([KeyValue(*unpack(event)[1]).mod_revision for event in events], last) == (revisions, revisions[-1])
 
 
 def test_a_key_is_given_to_exactly_the_feeds_that_cover_it(store: Store):
     rng = random.Random(1)
-    hub = Hub(store, lambda *_: None)
+    hub = WatchHub(store, lambda *_: None)
     feeds = {}
     keys = [bytes([n]) for n in range(12)]
     for _ in range(300):
         if feeds and rng.random() < 0.45:
-            hub.leave(feeds.pop(rng.choice(list(feeds))), None)
+            hub.unsubscribe(feeds.pop(rng.choice(list(feeds))), None)
         else:
             scope = Scope(rng.choice(keys), rng.choice([None, None, *keys]), rng.randrange(2))
-            feeds[scope] = hub.join(scope, None)
+            feeds[scope] = hub.subscribe(scope, None)
         for key in keys:
             assert sorted(f.id for f in hub.feeds_of(key)) == sorted(f.id for s, f in feeds.items() if s.covers(key))

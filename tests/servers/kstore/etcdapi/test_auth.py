@@ -214,10 +214,10 @@ async def test_a_write_is_checked_against_the_accounts_at_the_time_that_it_is_ap
     fsm = machine.fsm
     root = Caller('root', machine.fsm.auth.user('root').since)
     swap = Command(Action.TXN, [[[b'a', None, 2, 0, 9]], [[1, b'a']], [[3, b'a']]], client=1, caller=root).encode()
-    assert fsm.refusal(swap) is not None
+    assert fsm.failed_txn_result(swap) is not None
     before = await _dated_hash(fsm.store, fsm.auth, 1)
     machine.do(Action.AUTH, 'set password', 'root', b'new')
-    assert fsm.refusal(swap) is None, 'a lost swap would show the value'
+    assert fsm.failed_txn_result(swap) is None, 'a lost swap would show the value'
     assert machine.raw(swap) == (Denied.code, ['invalid auth token', []])
     assert machine.do(Action.PUT, b'a', b'', client=2) == (Denied.code, ['user name is empty', []])
     assert (await _dated_hash(fsm.store, fsm.auth, 1))[1] != before[1]

@@ -11,8 +11,8 @@ from kcore.network.grpc.status import GrpcError
 from kstore.etcdapi.watchers import Watcher
 from kstore.member.watching import Subscription
 from kstore.mvcc import encoding
-from kstore.mvcc.lease import LeaseBook
-from kstore.mvcc.watch import Hub
+from kstore.mvcc.lease import LeaseTable
+from kstore.mvcc.watch import WatchHub
 from kstore.state.auth import Auth
 from tests.support.kstore.etcdapi.auth import BOTH, perm
 from tests.support.kstore.etcdapi.simulated import simulated
@@ -68,7 +68,7 @@ async def test_the_watchers_of_a_stream_are_notified_and_closed_in_steps(store, 
     sent = Calls(monkeypatch, Call, 'send')
     assert {(await stream.read()).watch_id for _ in range(MANY)} == set(range(MANY))
     sent.check_spread()
-    left = Calls(monkeypatch, Hub, 'leave')
+    left = Calls(monkeypatch, WatchHub, 'unsubscribe')
     stream.cancel()
     await asyncio.sleep(1)
     left.check_spread()
@@ -85,7 +85,7 @@ async def test_the_watches_of_a_native_connection_are_notified_and_closed_in_ste
     await native.put(b'other', b'')
     await asyncio.sleep(2)
     notified.check_spread()
-    left = Calls(monkeypatch, Hub, 'leave')
+    left = Calls(monkeypatch, WatchHub, 'unsubscribe')
     await native.close()
     await asyncio.sleep(1)
     left.check_spread()
@@ -139,7 +139,7 @@ async def test_the_keys_of_a_lease_are_sorted_and_restored_in_steps(store, monke
     await put_leased(await store.etcd(), keys)
     assert list((await (await store.native()).lease_ttl(1)).keys) == sorted(keys)
     await asyncio.sleep(15)
-    attached = Calls(monkeypatch, LeaseBook, 'attach')
+    attached = Calls(monkeypatch, LeaseTable, 'attach')
     store.world.net.break_connections(behind.host.name)  # they still hold the entries
     store.world.net.heal()
     await asyncio.sleep(5)

@@ -173,7 +173,7 @@ async def test_a_long_write_and_its_events_leave_room_for_other_work(store, monk
 def slow_down(member) -> None:
     """Let a deletion of all keys take many election timeouts."""
     member.node.config = replace(member.node.config, apply_pause_s=0.1)
-    member.fsm.turn_rows = 400
+    member.fsm.rows_per_iteration = 400
 
 
 async def begin_deletion(member, etcd) -> asyncio.Task[pb.DeleteRangeResponse]:
@@ -219,7 +219,7 @@ async def test_a_snapshot_waits_for_a_long_write(store, slow_one):
         await fall_behind()
     slow = store.member if slow_one == 'sender' else behind.member
     slow_down(slow)
-    slow.fsm.turn_rows = 150
+    slow.fsm.rows_per_iteration = 150
     deletion = await begin_deletion(slow, etcd)
     if slow_one == 'receiver':
         await fall_behind()

@@ -157,7 +157,7 @@ async def test_a_lease_is_renewed_while_a_long_write_is_applied(store: Any) -> N
     client = await store.native()
     await asyncio.gather(*(client.put(b'k%d' % n, b'') for n in range(50)))
     lease = await client.lease_grant(TTL_S)
-    store.member.fsm.turn_rows = 1
+    store.member.fsm.rows_per_iteration = 1
     store.member.node.config = replace(store.member.node.config, apply_pause_s=0.2)
     store.member.router.submit(Op.WRITE, Command(Action.DELETE, [b'k', b'l']).encode(), lambda _: None)
     for _ in range(4):

@@ -19,7 +19,7 @@ from collections import deque
 from kstore.raft import confchange
 from kstore.raft.confchange import ConfChange, Transition
 from kstore.raft.config import RaftConfig
-from kstore.raft.core import RaftCore, Ready, Stored
+from kstore.raft.core import RaftCore, Ready, StoredState
 from kstore.raft.errors import RaftError
 from kstore.raft.messages import (
     NOTICE,
@@ -76,7 +76,7 @@ class Scenario:
 
     def __init__(self) -> None:
         self.cores: dict[int, RaftCore] = {}
-        self.stores: dict[int, Stored] = {}
+        self.stores: dict[int, StoredState] = {}
         self.open: dict[int, deque[Ready]] = {}
         self.network: list[Message] = []
         self.cut: set[tuple[int, int]] = set()
@@ -102,7 +102,7 @@ class Scenario:
         learners = tuple(int(i) for i in b.options.get('learners', '').split(',') if i)
         conf = ConfState(tuple(range(1, int(b.words[0]) + 1)), (), learners)
         for i in confchange.members(conf):
-            self.add(i, Stored(HardState(0, 0, 0), SnapshotMeta(0, 0, conf), ()))
+            self.add(i, StoredState(HardState(0, 0, 0), SnapshotMeta(0, 0, conf), ()))
 
     def do_add_node(self, b: Block) -> None:
         """Add a member that knows no others yet, or one with a log given as `terms=1,1,4,4`."""
@@ -110,9 +110,9 @@ class Scenario:
         log = tuple(Entry(t, n, 0, b'%d/%d' % (t, n)) for n, t in enumerate(terms, 1))
         voters = tuple(int(i) for i in b.options.get('voters', '').split(',') if i)
         state = HardState(int(b.options.get('term', terms[-1] if terms else 0)), 0, 0)
-        self.add(int(b.words[0]), Stored(state, SnapshotMeta(0, 0, ConfState(voters)), log))
+        self.add(int(b.words[0]), StoredState(state, SnapshotMeta(0, 0, ConfState(voters)), log))
 
-    def add(self, i: int, stored: Stored) -> None:
+    def add(self, i: int, stored: StoredState) -> None:
         o = self.options
         config = RaftConfig(
             i,
@@ -253,8 +253,8 @@ class Scenario:
             if rd.entries:
                 log = (*(e for e in log if e.index < rd.entries[0].index), *rd.entries)
             applied = max(old.applied, snapshot.index, rd.committed[-1].index if rd.committed else 0)
-            self.stores[i] = Stored(rd.hard_state or old.hard_state, snapshot, log, applied)
-            self.post(rd.send_durable)
+            self.stores[i] = StoredState(rd.hard_state or old.hard_state, snapshot, log, applied)
+            self.post(rd.send_after_sync)
             self.cores[i].advance()
         return moved
 

@@ -16,7 +16,7 @@ from typing import Any
 from kstore.raft import confchange, quorum
 from kstore.raft.confchange import ConfChange, Op, Transition
 from kstore.raft.config import RaftConfig
-from kstore.raft.core import RaftCore, Ready, Role, Stored
+from kstore.raft.core import RaftCore, Ready, Role, StoredState
 from kstore.raft.errors import RaftError
 from kstore.raft.messages import ConfState, Entry, HardState, Message, MessageType, SnapshotMeta
 
@@ -159,7 +159,7 @@ class Member:
 
     def start(self) -> None:
         d = self.disk
-        stored = Stored(d.hard_state, d.snapshot, tuple(d.entries), d.applied)
+        stored = StoredState(d.hard_state, d.snapshot, tuple(d.entries), d.applied)
         config = RaftConfig(self.id, **self.world.limits, **self.world.options)
         self.core = RaftCore(config, stored, self.world.rng)
         self.core.has_watches = lambda: self.id % 2 == 0
@@ -232,7 +232,7 @@ class Member:
         for _ in range(min(n, len(self.open))):
             rd = self.open.popleft()
             self.write(rd)
-            self.world.send(rd.send_durable)
+            self.world.send(rd.send_after_sync)
             self.core.advance()
 
 

@@ -179,7 +179,7 @@ class StoreWorld:
         member.node.config = replace(member.node.config, log_keep_entries=machine.keep_entries)
         if self.apply_pause_s:
             member.node.config = replace(member.node.config, apply_pause_s=self.apply_pause_s)
-            member.fsm.turn_rows = 3 * machine.id  # members must agree wherever each of them pauses
+            member.fsm.rows_per_iteration = 3 * machine.id  # members must agree wherever each of them pauses
             member.fsm.writes.large_keys = machine.id % 3
         if self.sleepy:
             member.node._raft_config = replace(member.node._raft_config, entry_ticks=0)

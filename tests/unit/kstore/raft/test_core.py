@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from kstore.raft.confchange import ConfChange, Op
 from kstore.raft.config import RaftConfig
-from kstore.raft.core import RaftCore, Stored
+from kstore.raft.core import RaftCore, StoredState
 from kstore.raft.errors import LogCorrupt, NotLeader
 from kstore.raft.messages import (
     ConfState,
@@ -22,14 +22,14 @@ from kstore.raft.messages import (
     MessageType,
     SnapshotMeta,
 )
-from kstore.raft.roles import ATTEMPTS_OPEN, Role, campaign, slack
+from kstore.raft.roles import RECENT_PRE_VOTES, Role, campaign, ticks_until_due
 
 CONF = ConfState((1, 2, 3))
 
 
 def core(entries: int = 10, offset: int = 0, applied: int = 8) -> RaftCore:
     log = [Entry(1, i, 0, b'%d' % i) for i in range(offset + 1, entries + 1)]
-    stored = Stored(HardState(1, 0, applied), SnapshotMeta(offset, 1 if offset else 0, CONF), log, applied)
+    stored = StoredState(HardState(1, 0, applied), SnapshotMeta(offset, 1 if offset else 0, CONF), log, applied)
     return RaftCore(RaftConfig(1), stored, random.Random(1))
 
 
@@ -39,7 +39,7 @@ def test_a_late_snapshot_does_not_replace_a_longer_log() -> None:
     rd = c.ready()
     assert rd is not None
     assert rd.snapshot is None
-    assert rd.send_durable[0].index == 8
+    assert rd.send_after_sync[0].index == 8
     assert (c.log.offset, c.log.last) == (6, 10)
 
 
@@ -57,7 +57,7 @@ def test_a_heartbeat_beyond_the_log_means_that_entries_were_lost() -> None:
 def test_a_hole_in_the_stored_log_is_refused() -> None:
     log = [Entry(1, 1, 0, b''), Entry(1, 3, 0, b'')]
     with pytest.raises(LogCorrupt, match='entry 2 is missing'):
-        RaftCore(RaftConfig(1), Stored(HardState(1, 0, 0), SnapshotMeta(0, 0, CONF), log), random.Random(1))
+        RaftCore(RaftConfig(1), StoredState(HardState(1, 0, 0), SnapshotMeta(0, 0, CONF), log), random.Random(1))
 
 
 @pytest.mark.parametrize(
@@ -70,7 +70,7 @@ def test_a_hole_in_the_stored_log_is_refused() -> None:
     ],
 )
 def test_a_sole_voter_campaigns_at_once(conf: ConfState, at_once: bool) -> None:
-    c = RaftCore(RaftConfig(1), Stored(HardState(1, 0, 0), SnapshotMeta(0, 0, conf), []), random.Random(1))
+    c = RaftCore(RaftConfig(1), StoredState(HardState(1, 0, 0), SnapshotMeta(0, 0, conf), []), random.Random(1))
     c.tick()
     assert (c.term > 1) == at_once
 
@@ -81,8 +81,8 @@ def test_a_refused_vote_tells_the_last_voter_that_the_other_voter_was_removed(pr
     """Member 1 committed the removal of 2 and crashed. Member 2 has a longer log, and has compacted its removal."""
     removal = Entry(1, 1, EntryKind.CONF_CHANGE, ConfChange(((Op.REMOVE, 2),)).encode())
     stored = (
-        Stored(HardState(term, 0, 0), SnapshotMeta(0, 0, ConfState((1, 2))), [removal]),
-        Stored(
+        StoredState(HardState(term, 0, 0), SnapshotMeta(0, 0, ConfState((1, 2))), [removal]),
+        StoredState(
             HardState(their_term, 0, 1), SnapshotMeta(1, their_term, ConfState((1,))), [Entry(their_term, 2, 0, b'')]
         ),
     )
@@ -92,7 +92,7 @@ def test_a_refused_vote_tells_the_last_voter_that_the_other_voter_was_removed(pr
             c.tick()
             while rd := c.ready():
                 c.advance()
-                for m in (*rd.send_now, *rd.send_durable):
+                for m in (*rd.send_now, *rd.send_after_sync):
                     cores[m.to].step(m)
     assert (cores[1].leader == 1) == leads
 
@@ -139,13 +139,13 @@ def test_extreme_numbers_in_a_well_formed_message_never_crash_a_follower(
 
 @pytest.mark.parametrize(('conf', 'wake_ups'), [(ConfState((1,)), 1), (ConfState((1,), (), (2,)), 96)])
 def test_a_leader_sleeps_until_its_next_heartbeat(conf: ConfState, wake_ups: int) -> None:
-    c = RaftCore(RaftConfig(1), Stored(HardState(1, 0, 0), SnapshotMeta(0, 0, conf), []), random.Random(1))
-    assert slack(c) == 1, 'it does not lead yet'
+    c = RaftCore(RaftConfig(1), StoredState(HardState(1, 0, 0), SnapshotMeta(0, 0, conf), []), random.Random(1))
+    assert ticks_until_due(c) == 1, 'it does not lead yet'
     c.tick()
     settle(c)
     slept = 0
     for _ in range(wake_ups):
-        for _ in range(slack(c)):
+        for _ in range(ticks_until_due(c)):
             assert c.ready() is None, 'nothing is due before the last tick'
             c.tick()
             slept += 1
@@ -182,7 +182,7 @@ def test_a_member_yields_to_a_rival_again_after_it_has_heard_a_leader() -> None:
     c.step(Message(MessageType.HEARTBEAT, 1, 2, 1))
     campaign(c)
     c.step(of_a_rival)
-    c.step(Message(MessageType.PRE_VOTE_RESP, 1, 3, 2, hint=c.ballot.attempt))
+    c.step(Message(MessageType.PRE_VOTE_RESP, 1, 3, 2, hint=c.election.pre_vote_attempt))
     assert c.term == 1
 
 
@@ -215,7 +215,7 @@ def test_a_voter_supports_no_further_election_until_its_timeout() -> None:
 
 
 @pytest.mark.parametrize(
-    ('later_attempts', 'role'), [(ATTEMPTS_OPEN - 1, Role.CANDIDATE), (ATTEMPTS_OPEN, Role.PRE_CANDIDATE)]
+    ('later_attempts', 'role'), [(RECENT_PRE_VOTES - 1, Role.CANDIDATE), (RECENT_PRE_VOTES, Role.PRE_CANDIDATE)]
 )
 def test_a_granted_pre_vote_counts_after_a_long_link_but_not_after_a_partition(later_attempts, role) -> None:
     c = core()
@@ -243,7 +243,7 @@ def test_a_member_that_grants_a_pre_vote_waits_for_the_rivals_fsync_within_a_bou
     [((2,), (3,), 2), ((2,), (), 0), ((2, 4), (3,), 0), ((2,), (3, 4, 5), 0), ((), (3, 4), 0)],
 )
 def test_a_leader_hands_over_for_stalled_followers_only_if_another_quorum_is_possible(storing, stalled, successor):
-    stored = Stored(HardState(1, 1, 0), SnapshotMeta(0, 0, ConfState((1, 2, 3, 4, 5))), [])
+    stored = StoredState(HardState(1, 1, 0), SnapshotMeta(0, 0, ConfState((1, 2, 3, 4, 5))), [])
     c = RaftCore(RaftConfig(1, check_quorum=False), stored, random.Random(1))
     c.become_leader()
     time_out(c)

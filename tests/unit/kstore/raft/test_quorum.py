@@ -8,7 +8,7 @@ import pytest
 
 from kstore.raft import quorum
 from kstore.raft.messages import ConfState
-from kstore.raft.quorum import Vote
+from kstore.raft.quorum import VoteResult
 
 
 def majorities(voters: tuple[int, ...]) -> list[set[int]]:
@@ -26,7 +26,7 @@ def agreed_by_force(conf: ConfState, reached: dict[int, int]) -> int:
     return max(n for n in range(5) if half(conf.voters, n) and half(conf.outgoing, n))
 
 
-def vote_by_force(conf: ConfState, votes: dict[int, bool]) -> Vote:
+def vote_by_force(conf: ConfState, votes: dict[int, bool]) -> VoteResult:
     """Won if every way the missing voters may still vote wins; lost if none does."""
 
     def wins(complete: dict[int, bool]) -> bool:
@@ -36,7 +36,7 @@ def vote_by_force(conf: ConfState, votes: dict[int, bool]) -> Vote:
     outcomes = {
         wins({**votes, **dict(zip(missing, rest, strict=True))}) for rest in product((True, False), repeat=len(missing))
     }
-    return Vote.WON if outcomes == {True} else Vote.LOST if outcomes == {False} else Vote.PENDING
+    return VoteResult.WON if outcomes == {True} else VoteResult.LOST if outcomes == {False} else VoteResult.PENDING
 
 
 HALVES = [tuple(range(1, n + 1)) for n in range(6)]
@@ -53,7 +53,7 @@ def test_agreed_index_is_what_some_majority_reached(voters: tuple[int, ...]) -> 
     conf = ConfState(voters)
     for values in product(range(4), repeat=len(voters)):
         reached = dict(zip(voters, values, strict=True))
-        assert quorum.agreed(conf, reached.__getitem__) == agreed_by_force(conf, reached)
+        assert quorum.highest_agreed(conf, reached.__getitem__) == agreed_by_force(conf, reached)
 
 
 @pytest.mark.parametrize(('new', 'old'), JOINT)
@@ -62,7 +62,7 @@ def test_agreed_index_of_a_joint_membership_needs_both_majorities(new: tuple[int
     everyone = sorted({*new, *old})
     for values in product(range(3), repeat=len(everyone)):
         reached = dict(zip(everyone, values, strict=True))
-        assert quorum.agreed(conf, reached.__getitem__) == agreed_by_force(conf, reached)
+        assert quorum.highest_agreed(conf, reached.__getitem__) == agreed_by_force(conf, reached)
 
 
 @pytest.mark.parametrize(('new', 'old'), [(v, ()) for v in HALVES[1:]] + JOINT)
@@ -75,8 +75,8 @@ def test_an_election_is_decided_when_no_missing_vote_can_change_it(new: tuple[in
 
 
 def test_an_empty_membership_agrees_to_everything() -> None:
-    assert quorum.agreed(ConfState(()), lambda _: 0) == quorum.EVERYTHING
-    assert quorum.vote_result(ConfState(()), {}) is Vote.WON
+    assert quorum.highest_agreed(ConfState(()), lambda _: 0) == quorum.EVERYTHING
+    assert quorum.vote_result(ConfState(()), {}) is VoteResult.WON
 
 
 def test_a_present_majority_is_a_quorum_and_half_is_not() -> None:
