@@ -193,7 +193,7 @@ class Format:
             self._template = self._template if '{' in self._template else f'{{{self._template}}}'
             jsonpath.render(self._template, {})  # a mistake shows before anything is changed
         self._columns = _columns(self._template) if self.name == 'custom-columns' else []
-        self._headers = headers
+        self._headers = headers or name.lower() == 'custom-columns-file'  # kubectl always prints a file's headers
         self._widths = Columns()
 
     def _read(self, text: str) -> None:
