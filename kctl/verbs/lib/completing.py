@@ -26,10 +26,10 @@ TIMEOUT = '2s'
 """How long each request may keep the prompt waiting."""
 METADATA = 'application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json'
 OPEN_SESSION = 'kctl.open_session'
-"""Key of `click.Context.meta`: the function that gives a `Session` for the context of a half-typed command."""
+"""Key of `click.Context.meta`: the function that opens a `CompletionSession` for a half-typed command."""
 
 
-class Session(Protocol):
+class CompletionSession(Protocol):
     """What completion needs of a command's session. The options of that session are completed here."""
 
     @property
@@ -56,7 +56,7 @@ def contexts(ctx: click.Context, parameter: click.Parameter, start: str) -> list
     from kclient.kubefile import KubeFiles  # noqa: PLC0415
     from kcore.env import Env  # noqa: PLC0415
 
-    def find(session: Session) -> Iterable[str]:
+    def find(session: CompletionSession) -> Iterable[str]:
         return {entry.name for entry in KubeFiles(session.kubeconfig_files(), Env.real()).all('contexts')}
 
     with suppress(ConfigError):
@@ -72,7 +72,7 @@ def objects(ctx: click.Context, parameter: click.Parameter, start: str) -> list[
     """Kinds for the first argument, and then the names of that kind. After `KIND/`, that kind's names."""
     typed: Sequence[str] = ctx.params.get('args') or ()
 
-    def find(session: Session) -> Iterable[str]:
+    def find(session: CompletionSession) -> Iterable[str]:
         if '/' in start:
             return _slashed(session, start)
         if typed and '/' not in typed[0]:
@@ -90,19 +90,19 @@ def pods(ctx: click.Context, parameter: click.Parameter, start: str) -> list[str
     return _offers(ctx, start, lambda session: _slashed(session, start) if '/' in start else _names(session, 'pods'))
 
 
-def _slashed(session: Session, start: str) -> list[str]:
+def _slashed(session: CompletionSession, start: str) -> list[str]:
     kind = start.partition('/')[0]
     return [f'{kind}/{name}' for name in _names(session, kind)]
 
 
-def _names(session: Session, kind: str) -> list[str]:
+def _names(session: CompletionSession, kind: str) -> list[str]:
     known = session.catalog.find(kind)
     listed = session.http.get(known.resource.path(session.namespace_for(known)), accept=METADATA)
     return [item['metadata']['name'] for item in listed.get('items') or ()]
 
 
-def _offers(ctx: click.Context, start: str, find: Callable[[Session], Iterable[str]]) -> list[str]:
-    session: Session = ctx.meta[OPEN_SESSION](ctx)
+def _offers(ctx: click.Context, start: str, find: Callable[[CompletionSession], Iterable[str]]) -> list[str]:
+    session: CompletionSession = ctx.meta[OPEN_SESSION](ctx)
     with closing(session), suppress(CommandError, Refused, Unreachable, BadNameError):
         return sorted(word for word in find(session) if word.startswith(start))
     return []
