@@ -9,7 +9,7 @@ import pytest
 from kapi.authn.identity import BadToken
 from kapi.authn.jws import Jws
 from kapi.authn.provider import FETCH_BURST, Provider
-from kapi.authn.remote import Fetched
+from kcore.network.calls import Reply
 from tests.support.kapi import logins
 
 
@@ -23,7 +23,7 @@ async def test_forged_tokens_cause_few_fetches_and_a_new_key_is_still_found(cach
 
     async def get(path):
         paths.append(path)
-        return Fetched(orjson.dumps(issuer.routes()[path]({})), {'Cache-Control': cache_control})
+        return Reply(200, {'Cache-Control': cache_control}, orjson.dumps(issuer.routes()[path]({})))
 
     clock = SimpleNamespace(monotonic=lambda: 0, wall=lambda: datetime.now(UTC))
     provider = Provider('', SimpleNamespace(get=get), clock)

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from scripts.lab.localcluster import OFFLINE
+from tests.support.hush import hushed
 from tests.support.kctl.verbs.like_kubectl.files import config_map
 from tests.support.kubectl import KUBECTL
 
@@ -56,8 +57,10 @@ def test_diff_shows_what_apply_would_change_and_changes_nothing(run, space):
 
 
 def test_diff_masks_the_values_of_a_secret(run, space):
-    space('create', 'secret', 'generic', 's', '--from-literal=same=1', '--from-literal=other=2')
-    secret = 'apiVersion: v1\nkind: Secret\nmetadata: {name: s}\nstringData: {same: "1", other: "3", more: "4"}'
+    same, old, new, more = map(hushed, '1234')
+    space('create', 'secret', 'generic', 's', f'--from-literal=same={same}', f'--from-literal=other={old}')
+    values = {'same': same, 'other': new, 'more': more}
+    secret = json.dumps({'apiVersion': 'v1', 'kind': 'Secret', 'metadata': {'name': 's'}, 'stringData': values})
     expected = [('-', "other: '*** (before)'"), ('+', "more: '***'"), ('+', "other: '*** (after)'")]
     assert changes(run('diff', '-f', '-', stdin=secret)) == (1, expected)
 
