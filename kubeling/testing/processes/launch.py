@@ -9,8 +9,8 @@ from dataclasses import dataclass, fields
 from typing import Any
 
 from kapi.backends import Endpoint, EndpointUnknown
-from kcore.meta.objects import Obj, annotations_of, is_pod_ready, labels_of, name_of, spec_of, uid_of
-from kcore.meta.selectors import LabelSelector, from_label_selector, from_labels
+from kcore.meta.objects import Obj, annotations_of, controller_of, is_pod_ready, labels_of, name_of, spec_of, uid_of
+from kcore.meta.selectors import from_labels
 from kcore.meta.times import parse_time
 from knode.runtime.driver import ContainerSpec
 from kubeling.cluster.access.environment import variables
@@ -49,15 +49,22 @@ class _Pods:
         self._cluster = cluster
         self._options = options
         self._parts = cluster._parts
-        self._name = name_of(owner) if owner['kind'] == 'Pod' else ''
-        if not (self._name or {'selector', 'template'} <= spec_of(owner).keys()):
+        self._kind: str = owner['kind']
+        self._name = name_of(owner)
+        if not (self._kind == 'Pod' or {'selector', 'template'} <= spec_of(owner).keys()):
             raise UsageError(f'as_pod takes a pod, or a workload such as a Deployment, not {options.as_pod!r}')
-        self._selector = LabelSelector() if self._name else from_label_selector(owner['spec']['selector'])
         self.namespace: str = owner['metadata']['namespace']
 
     def all(self) -> list[Obj]:
-        selected = (pod for pod in self._parts.stored('pods', self.namespace) if self._selector.matches(labels_of(pod)))
-        return [pod for pod in selected if self._name in {'', name_of(pod)}]
+        """The pod, or those that the workload controls. Its selector can also match an operator's own children."""
+        pods = self._parts.stored('pods', self.namespace)
+        if self._kind == 'Pod':
+            return [pod for pod in pods if name_of(pod) == self._name]
+        workload = self._kind, self._name
+        replica_sets = self._parts.stored('apps/replicasets', self.namespace)
+        controllers = {('ReplicaSet', name_of(one)) for one in replica_sets if _controller(one) == workload}
+        controllers.add(workload)
+        return [pod for pod in pods if _controller(pod) in controllers]
 
     def container(self, pod: Obj) -> Obj:
         containers: dict[str, Obj] = {container['name']: container for container in pod['spec']['containers']}
@@ -185,6 +192,12 @@ class Launch:
         if self.options.pod_args:
             plan.argv.extend(identity.arguments(pods.container(pod), spec))
         return Start(plan, _user(pods.namespace, account), pod)
+
+
+def _controller(obj: Obj) -> tuple[str, str] | None:
+    """The kind and name of an object's controller. Unlike its uid, they stay when a test creates it again."""
+    reference = controller_of(obj)
+    return (reference['kind'], reference['name']) if reference else None
 
 
 def _user(namespace: str, account: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -197,3 +198,26 @@ async def test_a_pod_that_cannot_start_is_explained(cluster):
     with pytest.raises(UsageError, match=r'(?s)has no running pod.*secret "tls" not found'):
         async with cluster.run(['true'], **AS_POD):
             pytest.fail('the block ran')
+
+
+async def test_a_newer_pod_of_another_workload_with_the_same_labels_is_not_taken_for_its_pod(cluster):
+    stranger = """
+        apiVersion: apps/v1
+        kind: StatefulSet
+        metadata: {name: session}
+        spec:
+          selector: {matchLabels: {app: manager, part: session}}
+          template:
+            metadata: {labels: {app: manager, part: session}}
+            spec: {containers: [{name: session, image: session}]}
+    """
+    await install(cluster)
+    async with cluster.run(['sleep', '1000'], **AS_POD) as process:
+        await cluster.eventually('deployment/manager', 'Available', namespace='system')
+        await cluster.apply(textwrap.dedent(stranger), namespace='system')
+        await cluster.eventually('pod/session-0', 'Ready', namespace='system')
+        await process.restart()
+        assert process.user == 'system:serviceaccount:system:robot'
+    async with cluster.run(['true'], as_pod='statefulset/session', namespace='system') as process:
+        await process.wait()
+    assert process.pod['metadata']['name'] == 'session-0'
