@@ -14,6 +14,8 @@ ROOT = 'root'
 USERS = ('ann', 'bob', 'cy')
 ROLES = ('one', 'two', 'three')
 KEYS = [b'p', b'q', b'q/1', b'q/2', b'r', b's', b't']
+PERMISSIONS_MAX = 12
+"""Go's sort is stable up to this length. The order in a larger role is a listed divergence."""
 
 Request = tuple[str, str, Fields]
 """Who asks, the method, and the request."""
@@ -22,13 +24,15 @@ Request = tuple[str, str, Fields]
 class Accounts:
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
+        self._granted: dict[str, list[Fields]] = {role: [] for role in ROLES}
+        """The ranges that each role may have. A range can occur several times, as in etcd."""
 
     def setup(self) -> list[Request]:
         """The requests that end with auth enabled. Each user's password is its name."""
         steps: list[tuple[str, Fields]] = [('UserAdd', {'name': name, 'password': name}) for name in (ROOT, *USERS)]
         steps += [('RoleAdd', {'name': name}) for name in (ROOT, *ROLES)]
         steps += [('UserGrantRole', {'user': user, 'role': role}) for user, role in zip(USERS, ROLES, strict=True)]
-        steps += [('RoleGrantPermission', self._permission()) for _ in range(9)]
+        steps += [self._grant(self._permission()) for _ in range(9)]
         steps += [('UserGrantRole', {'user': ROOT, 'role': ROOT}), ('AuthEnable', {})]
         return [('', f'Auth/{method}', fields) for method, fields in steps]
 
@@ -36,6 +40,10 @@ class Accounts:
         rng = self._rng
         if rng.random() < 0.2:
             method, fields = self._administration()
+            if method == 'RoleGrantPermission':
+                method, fields = self._grant(fields)
+                if method == 'RoleRevokePermission':
+                    return ROOT, f'Auth/{method}', fields  # it must succeed, or the role would stay full
             return ROOT if rng.random() < 0.9 else rng.choice(USERS), f'Auth/{method}', fields
         choices = [
             ('KV/Range', self._span()),
@@ -52,6 +60,17 @@ class Accounts:
 
     def _permission(self) -> Fields:
         return {'name': self._rng.choice(ROLES), 'perm': self._span() | {'permType': self._rng.choice([0, 1, 2, 2])}}
+
+    def _grant(self, permission: Fields) -> tuple[str, Fields]:
+        """The request that grants a permission. If the role may be full, the request that revokes its oldest range."""
+        role = permission['name']
+        granted = self._granted[role]
+        if len(granted) < PERMISSIONS_MAX:
+            granted.append({field: permission['perm'][field] for field in ('key', 'range_end')})
+            return 'RoleGrantPermission', permission
+        oldest = granted[0]
+        self._granted[role] = [span for span in granted if span != oldest]
+        return 'RoleRevokePermission', oldest | {'role': role}
 
     def _operation(self) -> Fields:
         put = {'key': self._rng.choice(KEYS)}
