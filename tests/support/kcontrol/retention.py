@@ -1,10 +1,13 @@
-"""No leak: the controllers and the scheduler keep nothing of a workload that has been deleted."""
+"""A program that creates and deletes three batches of workloads, and writes what the manager keeps to a JSON file."""
 
 from __future__ import annotations
 
 import asyncio
 import gc
+import json
+import sys
 from collections import Counter, deque
+from pathlib import Path
 
 from kcontrol.controllers.gc import reconcile as collector
 from kcontrol.kinds import JOBS, STATEFULSETS
@@ -61,9 +64,9 @@ async def live_and_end(api, name, propagation):
         await api.delete(resource, obj['metadata']['name'], 'default', propagation=propagation)
 
 
-def test_the_manager_keeps_nothing_of_deleted_workloads(monkeypatch):
-    monkeypatch.setattr(collector, 'ABSENT_MAX', 1)  # this cache is full at once
-    monkeypatch.setattr(cycle, 'WRITERS', 1)  # each idle writer still has its last pod
+def counts_after_each_batch():
+    collector.ABSENT_MAX = 1  # this cache is full at once
+    cycle.WRITERS = 1  # each idle writer still has its last pod
     counts = []
 
     @with_fleet(everything=True)
@@ -75,5 +78,8 @@ def test_the_manager_keeps_nothing_of_deleted_workloads(monkeypatch):
             counts.append(census())
 
     scenario()
-    first, second, third = counts
-    assert {name: [one[name] for one in counts] for name in third if first[name] < second[name] < third[name]} == {}
+    return counts
+
+
+if __name__ == '__main__':
+    Path(sys.argv[1]).write_text(json.dumps(counts_after_each_batch()))
