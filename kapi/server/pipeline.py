@@ -98,8 +98,9 @@ async def fairness(ctx: Context) -> None:
         ctx.response_headers |= ticket.headers
         connection = connection_of(ctx.raw)
         if connection:
-            # The flow limits how fast the connection's next requests are parsed. Only system:masters has no limit:
-            # health probes need no seat, whoever sends them, but must not all be parsed at once.
+            # The flow limits how fast the connection's next requests are parsed. Only system:masters is exempt.
+            # Any client's health probes skip the queues below, so without this limit a flood of them would
+            # occupy the event loop.
             connection.flow = '' if MASTERS in ctx.user.groups else ticket.flow
         if not inflight.exempt(info, ctx.user):
             seats = _seats(ctx, ticket.level.width_max) if info.verb in _MULTI_SEAT_VERBS else 1

@@ -36,7 +36,11 @@ def vote_by_force(conf: ConfState, votes: dict[int, bool]) -> VoteResult:
     outcomes = {
         wins({**votes, **dict(zip(missing, rest, strict=True))}) for rest in product((True, False), repeat=len(missing))
     }
-    return VoteResult.WON if outcomes == {True} else VoteResult.LOST if outcomes == {False} else VoteResult.PENDING
+    if outcomes == {True}:
+        return VoteResult.WON
+    if outcomes == {False}:
+        return VoteResult.LOST
+    return VoteResult.PENDING
 
 
 HALVES = [tuple(range(1, n + 1)) for n in range(6)]
