@@ -10,7 +10,8 @@ Raft messages only with peers that it has dialled and vetted. It refuses a peer 
 A conflict or an accusation does not say whose directory is the wrong one, so no single peer decides:
 
 - A member that has a working leader goes on, and records the peer as a stray.
-- Any other member stops if the remaining peers are no quorum, or if it is accused and its log is empty.
+- Any other member stops if the remaining peers are no quorum, or if it is accused and its log is empty. It vets those
+  peers again until it has a leader.
 - Otherwise an accused member links only to peers that are themselves at odds with a third member. So an old copy of one
   directory finds no quorum, but a majority that one old directory accuses elects a leader.
 
@@ -50,6 +51,9 @@ ANNOUNCE_S = 1.0
 """A member announces its mark in each new term, and otherwise after so many entries and seconds."""
 SAVE_S = 5.0
 """The pause between two writes of the file. A mark of a new term is written at once."""
+VET_AGAIN_FIRST_S = 1.0
+VET_AGAIN_MAX_S = 32.0
+"""The pause before a member in a dispute vets its other peers again. It doubles, since a dial delays an election."""
 PADDED_BYTES = 448
 """The least length of the file's text. With its checksum it fits one sector."""
 
@@ -76,6 +80,8 @@ class HistoryCheck:
         """The peers whose last answer in this run had a conflict or an accusation."""
         self.vetted: set[int] = set()
         """The peers whose Raft messages this member accepts."""
+        self._vetted_at = 0.0
+        self._vet_again_after_s = VET_AGAIN_FIRST_S
         self._verdict = ''
         """Why this member must stop."""
         self._announced = Mark()
@@ -139,6 +145,7 @@ class HistoryCheck:
         if self._accusations and not theirs.disputes:
             raise ProtocolError(f'{min(self._accusations.values())}. {self._config.advice}')
         self.vetted.add(peer)
+        self._vetted_at = self._now()
 
     def _check_origin(self, peer: int, theirs: object) -> None:
         ours = self._origin()
@@ -199,15 +206,28 @@ class HistoryCheck:
         else:
             self._stop(evidence)
 
+    def _undecided(self) -> set[int]:
+        """The peers that are at odds with this member, and that no leader has overruled."""
+        return (self._refused | self._accusations.keys()) - self._strays
+
     def _overrule_if_led(self) -> None:
         """Record the peers that are at odds with this member as strays, if a quorum commits without them."""
         node = self._node
-        undecided = (self._refused | self._accusations.keys()) - self._strays
+        undecided = self._undecided()
         has_leader = node.is_leader or (node.hears_leader and node.leader_id in self.vetted)
         if undecided and has_leader and node.log.term(node.applied_index) == node.term:
             self._strays |= undecided
             self._accusations.clear()
             self._save_soon()
+
+    def _vet_again_while_undecided(self) -> None:
+        """Repeat the vetting of the other peers, which may have committed the other history since they answered."""
+        if not self._undecided():
+            self._vet_again_after_s = VET_AGAIN_FIRST_S
+        elif self.vetted and self._now() >= self._vetted_at + self._vet_again_after_s:
+            self._vet_again_after_s = min(2 * self._vet_again_after_s, VET_AGAIN_MAX_S)
+            for other in sorted(self.vetted):
+                self._vet_again(other)
 
     def _vet_again(self, peer: int) -> None:
         self.vetted.discard(peer)
@@ -240,6 +260,7 @@ class HistoryCheck:
         """Do what is due after time has passed for the node."""
         if self._refused or self._accusations:
             self._overrule_if_led()
+            self._vet_again_while_undecided()
         applied = self._node.applied_index
         has_advanced = applied >= self._announced.index + ANNOUNCE_ENTRIES
         in_new_term = self._node.log.term(applied) > self._announced.term

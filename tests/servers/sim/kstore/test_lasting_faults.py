@@ -5,6 +5,7 @@ import pytest
 from tests.support.sim.kstore import amnesia_world, liveness_world, restore_world, snapshot_world, stall_world
 
 SPLIT_VOTES = (3419, 3724, 8410707)
+THIRD_MEMBER_DIVERGES_AFTER_ITS_VETTING = (7024, 7040, 7045)
 SECOND_FROZEN_ENDPOINT = 8410265
 
 
@@ -13,7 +14,7 @@ def test_the_store_makes_progress_while_faults_last(seed):
     assert liveness_world.simulate(seed).ledger.revision > 20
 
 
-@pytest.mark.parametrize('seed', range(12))
+@pytest.mark.parametrize('seed', [*range(12), *THIRD_MEMBER_DIVERGES_AFTER_ITS_VETTING])
 def test_a_lost_directory_never_goes_unnoticed_with_its_writes(seed):
     assert len(amnesia_world.simulate(seed).acknowledged) >= 8
 
