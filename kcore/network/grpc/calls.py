@@ -222,7 +222,7 @@ class Call(ABC):
 
     def start(self, path: bytes) -> None:
         """Hand the call to the application."""
-        try:
+        try:  # as in `run`, whose call would cost each request
             if b'grpc-timeout' in self.metadata:
                 self._set_deadline(self.metadata[b'grpc-timeout'])
             self._client.server.serve(path, self)
