@@ -25,7 +25,7 @@ from kcore.backoff import Backoff
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, key_of
 from kcore.meta.sharing import share
-from kcore.pacing import paced
+from kcore.pacing import run_in_slices
 from kcore.steps import Steps, at_once
 from kcore.tasks import start_restarting, stop
 
@@ -201,7 +201,7 @@ class Informer:
                 metadata_only=self._metadata_only,
             )
             self._client.failing_since.pop(self.resource, None)
-            await paced(self._apply_in_steps(reflector.feed(page)))
+            await run_in_slices(self._apply_in_steps(reflector.feed(page)))
             return True
         try:
             return await self._watch(reflector, call)
@@ -233,7 +233,7 @@ class Informer:
                     ops = reflector.feed(event)
                     if reflector.in_step and list_timeout.when() is not None:  # the event ends the streamed list
                         list_timeout.reschedule(None)
-                        await paced(self._apply_in_steps(ops))
+                        await run_in_slices(self._apply_in_steps(ops))
                     else:
                         self.apply(ops)
                     if event.type == 'BOOKMARK' and reflector.in_step:

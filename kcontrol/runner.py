@@ -35,7 +35,7 @@ from kcore.contracts.pace import AUTOSCALER, JOB, KUBERNETES
 from kcore.env import Env
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, Resource
 from kcore.meta.objects import Obj, key_of, status_of
-from kcore.pacing import Pacer, SharedPacer, paced
+from kcore.pacing import Pacer, SharedPacer, run_in_slices
 from kcore.steps import Steps
 from kcore.tasks import start, start_essential, start_restarting
 
@@ -139,7 +139,7 @@ class Runner:
                 start_restarting(group, 'progress', partial(answer_questions, self._client), self._env)
                 with self._client.progress.working('start'):
                     await self._informers.synced()
-                    await paced(self._feed_all())
+                    await run_in_slices(self._feed_all())
                 self.metrics.watch_volumes(self._volumes)
                 log.info('caches synced', kinds=len(list(self._informers)))
                 for declared, ctx in self._running:

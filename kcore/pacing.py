@@ -59,7 +59,7 @@ async def finish(job: Job[T]) -> T:
     return job.result
 
 
-async def paced(steps: Steps[T]) -> T:
+async def run_in_slices(steps: Steps[T]) -> T:
     """Do the work. Short work is done without a pause."""
     return await finish(Job(steps))
 

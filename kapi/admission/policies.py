@@ -19,7 +19,7 @@ from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
 from kapi.storage.cache import Cache
 from kapi.storage.delayed import DelayedCopy
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kcore.meta.gvk import CRDS
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.selectors import from_label_selector
@@ -164,7 +164,7 @@ class Policies:
                 f'paramKind kind `{found.resource.kind}` not yet synced to use for admission: {e}'
             ) from None
 
-    def _referenced(self, a: Attributes, found: Kind, ref: Obj) -> list[Entry]:
+    def _referenced(self, a: Attributes, found: Kind, ref: Obj) -> list[CacheEntry]:
         prefix = key_prefix(found.storage or found.resource)
         if found.resource.namespaced:
             namespace = ref.get('namespace') or a.review_namespace  # by default each namespace has its own

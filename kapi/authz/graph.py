@@ -11,7 +11,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator
 
 from kapi.storage.cache import Cache
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kapi.storage.follower import Follower
 from kcore.contracts.localvolumes import LOCALVOLUMES
 from kcore.meta.objects import Obj, annotations_of, spec_of, status_of
@@ -62,7 +62,7 @@ class _Index:
         self.follower.catch_up_at_once()
         return self._targets.get(source, ())
 
-    def _put(self, key: str, entry: Entry | None) -> None:
+    def _put(self, key: str, entry: CacheEntry | None) -> None:
         new = tuple(self._edges_of(entry.glance())) if entry is not None else ()
         old = self._by_key.get(key, ())
         if new == old:

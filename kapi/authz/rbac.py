@@ -17,7 +17,7 @@ from kapi.authz.rules import PolicyRule, RuleList, rule_of
 from kapi.authz.union import NO_OPINION, AccessRequest, Decision, aggregate
 from kapi.memo import Memo
 from kapi.storage.cache import Cache
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kapi.storage.follower import Follower
 from kcore.meta.objects import Obj
 from kcore.meta.selectors import from_label_selector
@@ -180,7 +180,7 @@ class Rbac:
             self._verdicts.clear()
             self._seen = changes
 
-    def _binding_changed(self, key: str, entry: Entry | None) -> None:
+    def _binding_changed(self, key: str, entry: CacheEntry | None) -> None:
         for place in self._places.pop(key, ()):
             del self._grants[place][key]
             if not self._grants[place]:
@@ -196,7 +196,7 @@ class Rbac:
             places.add(place)
             self._grants.setdefault(place, {}).setdefault(key, Grant(role, binding, subject, position))
 
-    def _role_changed(self, key: str, _entry: Entry | None) -> None:
+    def _role_changed(self, key: str, _entry: CacheEntry | None) -> None:
         self._rules.pop(key, None)
         while self._aggregated and key.startswith(CLUSTER_ROLES):
             self._rules.pop(self._aggregated.pop(), None)

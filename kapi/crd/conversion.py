@@ -15,7 +15,7 @@ from typing import Protocol
 
 from kapi.registry.encoding import unstored
 from kapi.schemas.structural import Structural
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kapi.storage.scans import cost_of, mapped
 from kcore.meta.objects import Obj
 
@@ -42,9 +42,9 @@ class Renaming:
         return [{**o, 'apiVersion': api_version} for o in objects]
 
 
-def _batches(entries: Sequence[Entry]) -> Iterator[list[Entry]]:
+def _batches(entries: Sequence[CacheEntry]) -> Iterator[list[CacheEntry]]:
     """Divide entries among ConversionReviews."""
-    batch: list[Entry] = []
+    batch: list[CacheEntry] = []
     cost = 0
     for entry in entries:
         if batch and cost + cost_of(entry) > REVIEW_ROWS_MAX:
@@ -83,11 +83,11 @@ class VersionView:
         """Whether every entry can be shown in this version without a webhook call."""
         return isinstance(self._converter, Renaming)
 
-    def seen(self, entry: Entry) -> Entry | None:
+    def seen(self, entry: CacheEntry) -> CacheEntry | None:
         """The entry in this version, when that is already known or needs no webhook."""
         return entry.served_as(self._key) or entry.served_as(self._review_key) or self._without_webhook(entry)
 
-    async def served(self, entries: Sequence[Entry], *, bypass_cache: bool = False) -> list[Entry]:
+    async def served(self, entries: Sequence[CacheEntry], *, bypass_cache: bool = False) -> list[CacheEntry]:
         """The entries converted to this version. Raises InternalError when the webhook fails.
 
         With `bypass_cache`, no earlier result of the webhook is used.
@@ -101,7 +101,7 @@ class VersionView:
             found.update(zip(batch, await self._by_webhook(batch), strict=True))
         return [served for served in map(found.get, entries) if served is not None]
 
-    def _without_webhook(self, entry: Entry) -> Entry | None:
+    def _without_webhook(self, entry: CacheEntry) -> CacheEntry | None:
         """Convert the entry and keep the result; None if that takes the webhook."""
         stored = entry.glance() if entry.rv else entry.decoded
         settled = self._settled(stored)
@@ -115,11 +115,11 @@ class VersionView:
         entry.keep_served(self._key, made)
         return made
 
-    async def _by_webhook(self, entries: Sequence[Entry]) -> list[Entry]:
+    async def _by_webhook(self, entries: Sequence[CacheEntry]) -> list[CacheEntry]:
         objects = await mapped(lambda entry: self._settled(entry.decoded), entries, weight=WEIGHT)
         converted = dict(zip(entries, await self._converter.convert(objects, self._api_version), strict=True))
 
-        def take(entry: Entry) -> Entry:
+        def take(entry: CacheEntry) -> CacheEntry:
             made = self._entry_of(entry, self._pruned(converted[entry]))
             if entry.served_as(self._review_key) is None:
                 entry.keep_served(self._review_key, made)
@@ -156,8 +156,8 @@ class VersionView:
         schema = self._schemas.get(obj['apiVersion'])
         return schema.settled(obj) if schema is not None else obj
 
-    def _entry_of(self, entry: Entry, obj: Obj) -> Entry:
+    def _entry_of(self, entry: CacheEntry, obj: Obj) -> CacheEntry:
         """An entry for `obj`, which is the form of `entry` in this version."""
-        made = Entry(entry.key, unstored(obj, 'selfLink' if entry.rv else 'resourceVersion'), entry.rv)
+        made = CacheEntry(entry.key, unstored(obj, 'selfLink' if entry.rv else 'resourceVersion'), entry.rv)
         made.keep_served(self._key, made)
         return made

@@ -23,7 +23,7 @@ from kapi.registry.catalog import Catalog, key_prefix
 from kapi.registry.conversion import Definition
 from kapi.server.schemas import Schemas
 from kapi.storage.cache import Cache
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kapi.storage.follower import Follower
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import Gap
@@ -109,7 +109,7 @@ class Registrar:
                 return [manager_warning(live, entry)]
         return []
 
-    def _changed(self, key: str, entry: Entry | None) -> None:
+    def _changed(self, key: str, entry: CacheEntry | None) -> None:
         if entry is not None:
             self._take(key, entry.obj, self._known.get(key))
         elif key in self._known:

@@ -20,7 +20,7 @@ from kapi.history.records import MILESTONE, Record, Type
 from kapi.history.segment import Span
 from kapi.storage.base import Event
 from kapi.storage.encryption import PREFIXES as SEALED
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 
 log = structlog.get_logger('kapi.history')
 
@@ -33,7 +33,7 @@ OBJECT_BYTES_MIN = 32 * 1024
 class Snapshot(NamedTuple):
     """A copy of all objects, with which a segment starts."""
 
-    entries: Sequence[Entry]
+    entries: Sequence[CacheEntry]
     rv: int
     gap: str
 

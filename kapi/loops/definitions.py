@@ -23,7 +23,7 @@ from kapi.registry.kind import Kind
 from kapi.registry.own import OwnWrites
 from kapi.registry.write import STATUS
 from kapi.storage.base import StorageError
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kcore import tasks
 from kcore.meta.objects import Obj, condition_is, deleting, finalizers_of, name_of, set_condition, uid_of
 from kcore.pacing import Pacer
@@ -97,7 +97,7 @@ class DefinitionLoop:
                 self._done[key] = entry.rv
         return again
 
-    async def _settle(self, entry: Entry) -> None:
+    async def _settle(self, entry: CacheEntry) -> None:
         def settle(crd: Obj) -> bool:
             entries = self._own.cache.resource(PREFIX).entries
             suffix = f'.{crd["spec"]["group"]}'  # a definition's name ends with its group
@@ -107,21 +107,21 @@ class DefinitionLoop:
         if settle(STATUS.draft(entry.obj)):
             await self._own.change_status(KIND, entry.obj, settle)
 
-    def _install(self, group: asyncio.TaskGroup, entry: Entry) -> None:
+    def _install(self, group: asyncio.TaskGroup, entry: CacheEntry) -> None:
         crd = entry.obj
         uid = uid_of(entry.obj)
         if condition_is(crd, 'NamesAccepted') and not condition_is(crd, 'Established') and uid not in self._installing:
             self._installing.add(uid)
             tasks.start(group, f'establish {entry.key}', self._establish(entry))
 
-    async def _establish(self, entry: Entry) -> None:
+    async def _establish(self, entry: CacheEntry) -> None:
         await asyncio.sleep(ESTABLISH_S)
         self._due.add(uid_of(entry.obj))
         await _until_done('establish', entry.obj, partial(self._settle, entry))
 
     # — deletion —
 
-    def _empty(self, group: asyncio.TaskGroup, key: str, entry: Entry) -> None:
+    def _empty(self, group: asyncio.TaskGroup, key: str, entry: CacheEntry) -> None:
         if uid_of(entry.obj) in self._emptying or FINALIZER not in finalizers_of(entry.obj):
             return
         self._emptying.add(uid_of(entry.obj))

@@ -19,7 +19,7 @@ from kapi.loops.triggers import every
 from kapi.registry.addresses import ALLOCATOR, CIDRS, IPS, MANAGED_BY, RANGES, SHOWN_IPS, ServiceAddresses, shown_key
 from kapi.registry.own import OwnWrites
 from kapi.storage.base import KeyMissing, Versioned
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kapi.storage.follower import Follower
 from kcore.meta.objects import Obj, key_of
 from kcore.meta.times import format_time
@@ -76,7 +76,7 @@ class AddressRepair:
     async def run_once(self) -> None:
         """Compare and repair the addresses that have changed or did not match. Raises StorageError."""
         pacer = Pacer()
-        orphans: list[Entry] = []
+        orphans: list[CacheEntry] = []
         await self._catch_up()
         for key in list(self._suspects):
             await pacer.spend(COMPARE_ROWS)
@@ -91,7 +91,7 @@ class AddressRepair:
         for follower in self._followers:
             await follower.catch_up()
 
-    def _service_changed(self, key: str, entry: Entry | None) -> None:
+    def _service_changed(self, key: str, entry: CacheEntry | None) -> None:
         for claim in self._held.pop(key, ()):
             self._suspects[claim] = None
             del self._users[claim][key]
@@ -103,14 +103,14 @@ class AddressRepair:
                 self._suspects[claim] = None
                 self._users.setdefault(claim, {})[key] = None
 
-    def _claim_changed(self, key: str, _entry: Entry | None) -> None:
+    def _claim_changed(self, key: str, _entry: CacheEntry | None) -> None:
         """Note the change of a claim, or of the IPAddress that shows it."""
         self._suspects[_claim_key(key)] = None
 
-    def _range_changed(self, _key: str, _entry: Entry | None) -> None:
+    def _range_changed(self, _key: str, _entry: CacheEntry | None) -> None:
         self._suspects.update(dict.fromkeys(self._users))
 
-    async def _repair(self, key: str) -> list[Entry]:
+    async def _repair(self, key: str) -> list[CacheEntry]:
         """Compare and repair the address of one claim. If no Service has it, returns the claim and its IPAddress."""
         cache = self._own.cache
         addresses = self._addresses
@@ -141,7 +141,7 @@ class AddressRepair:
             await self._report(key, other, 'AlreadyAllocated', 'is assigned to several services; recreate this one')
         return []
 
-    async def _release(self, orphans: list[Entry]) -> None:
+    async def _release(self, orphans: list[CacheEntry]) -> None:
         now = self._own.clock.monotonic()
         self._since = {(e.key, e.rv): self._since.get((e.key, e.rv), now) for e in orphans}
         overdue = [orphan for orphan in orphans if now - self._since[orphan.key, orphan.rv] >= ORPHAN_S]

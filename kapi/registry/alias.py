@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from kapi.registry.encoding import unstored
 from kapi.registry.kind import Kind
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kcore.meta.objects import Obj
 
 
@@ -25,7 +25,7 @@ def to_served(kind: Kind, obj: Obj) -> Obj:
     return obj if kind.alias is None else kind.alias.to_served(obj)
 
 
-def served_entry(kind: Kind, entry: Entry) -> Entry:
+def served_entry(kind: Kind, entry: CacheEntry) -> CacheEntry:
     """The cache entry converted to the group and version of `kind`."""
     alias = kind.alias
     if kind.conversion is not None:
@@ -35,7 +35,7 @@ def served_entry(kind: Kind, entry: Entry) -> Entry:
     version = kind.resource.api_version
     served = entry.served_as(version)
     if served is None:
-        served = Entry(
+        served = CacheEntry(
             entry.key,
             unstored(
                 alias.to_served(entry.obj if entry.rv else entry.decoded), 'selfLink' if entry.rv else 'resourceVersion'

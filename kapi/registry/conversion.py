@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from kapi.schemas.structural import Structural
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kcore.meta.objects import Obj
 
 
@@ -21,10 +21,10 @@ class Conversion(Protocol):
     def simple(self) -> bool:
         """Whether `seen` can convert every entry without a webhook."""
 
-    def seen(self, entry: Entry) -> Entry | None:
+    def seen(self, entry: CacheEntry) -> CacheEntry | None:
         """The entry in this version; None when a webhook must be called first."""
 
-    async def served(self, entries: Sequence[Entry], *, bypass_cache: bool = False) -> list[Entry]:
+    async def served(self, entries: Sequence[CacheEntry], *, bypass_cache: bool = False) -> list[CacheEntry]:
         """The entries in this version. `bypass_cache` ignores earlier results of a webhook. Raises InternalError."""
 
     async def converted(self, obj: Obj, api_version: str) -> Obj:

@@ -21,7 +21,7 @@ from kapi.registry.options import ListOptions
 from kapi.registry.selection import Selection, select
 from kapi.storage.base import Compacted, FutureRevision
 from kapi.storage.cache import Cache
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kapi.storage.resource import ResourceCache
 from kapi.storage.scans import ENTRY_ROWS, cost_of, selected
 from kapi.storage.watchers import Matches
@@ -42,7 +42,7 @@ EXPIRED_CONTINUE = (
 
 @dataclass(frozen=True, slots=True)
 class Listed:
-    entries: Sequence[Entry]
+    entries: Sequence[CacheEntry]
     rv: int
     continue_: str = ''
     remaining: int | None = None
@@ -55,7 +55,7 @@ class _Range:
     narrowed: str
     """The key prefix to read, or the one key that the field selector names."""
     selection: Selection
-    convert_first: Callable[[Sequence[Entry]], Awaitable[list[Entry]]] | None = None
+    convert_first: Callable[[Sequence[CacheEntry]], Awaitable[list[CacheEntry]]] | None = None
     """The conversion of the candidates, if the selection needs their converted form."""
 
 
@@ -147,7 +147,7 @@ async def _cached(asked: _Range, rv: int, *, after: str, limit: int) -> Listed:
     matches = asked.selection.matches
     keys = resource.candidates(asked.narrowed, asked.selection.filter, after)
     entries = resource.entries
-    earlier: dict[str, Entry | None] = {}
+    earlier: dict[str, CacheEntry | None] = {}
     for event in resource.history.since(rv, asked.narrowed):
         if event.entry.key > after:
             earlier.setdefault(event.entry.key, event.prev)
@@ -164,13 +164,13 @@ async def _cached(asked: _Range, rv: int, *, after: str, limit: int) -> Listed:
     return Listed(picked, rv)
 
 
-async def _picked(asked: _Range, matches: Matches, candidates: list[Entry], limit: int) -> list[Entry]:
+async def _picked(asked: _Range, matches: Matches, candidates: list[CacheEntry], limit: int) -> list[CacheEntry]:
     """The first `limit` candidates that match. A page converts few more of them than it needs."""
     if asked.convert_first is None:
         return await selected(matches, candidates, limit)
     if not limit:
         return await selected(matches, await asked.convert_first(candidates))
-    picked: list[Entry] = []
+    picked: list[CacheEntry] = []
     step = limit * PAGE_READ_FACTOR
     for start in range(0, len(candidates), step):
         converted = await asked.convert_first(candidates[start : start + step])
@@ -184,12 +184,12 @@ async def _stored(cache: Cache, asked: _Range, rv: int, *, after: str, limit: in
     """A page at exactly `rv`, read from the store's history."""
     scope = asked.scope
     selection = asked.selection
-    picked: list[Entry] = []
+    picked: list[CacheEntry] = []
     step = limit if selection.matches is None else limit * PAGE_READ_FACTOR
     pacer = Pacer()
     while True:
         page = await cache.storage.list(scope, rv=rv, limit=step, after=after)
-        entries: Iterable[Entry] = map(cache.entry_of, page.items)
+        entries: Iterable[CacheEntry] = map(cache.entry_of, page.items)
         if asked.convert_first is not None:
             entries = await asked.convert_first([*entries])
         for i, entry in enumerate(entries):

@@ -10,7 +10,7 @@ from kapi.errors import BadRequest
 from kapi.registry.conversion import Conversion
 from kapi.registry.kind import Kind, TextOf
 from kapi.registry.options import ListOptions
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kapi.storage.resource import NODE_NAME
 from kapi.storage.watchers import Filter, Matches
 from kcore.meta.selectors import FieldSelector, LabelSelector, SelectorError, parse_field_selector, parse_label_selector
@@ -123,7 +123,7 @@ def _matches(labels: LabelSelector, fields: FieldSelector, paths: Mapping[str, s
     any_labels = labels.empty
     wanted = [(paths[r.field], r.value, r.op == '=') for r in fields.requirements]
 
-    def matches(entry: Entry) -> bool:
+    def matches(entry: CacheEntry) -> bool:
         for path, value, equal in wanted:
             if (entry.field(path) == value) != equal:
                 return False

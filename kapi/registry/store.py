@@ -24,20 +24,20 @@ from kapi.registry.verbs.delete import delete
 from kapi.registry.verbs.steps import Writer, converted
 from kapi.registry.verbs.update import Transform, update
 from kapi.registry.write import Write
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kcore.meta.objects import Obj
 
 
 class Registry(Writer):
     """Reads and writes the objects of all kinds, over one watch cache.
 
-    A `Kind` describes a resource and has its strategy, a `Write` holds a request's user and options, and an `Entry` is
-    one version of an object in the cache.
+    A `Kind` describes a resource and has its strategy, a `Write` holds a request's user and options, and a
+    `CacheEntry` is one version of an object in the cache.
     """
 
     async def get(
         self, kind: Kind, namespace: str, name: str, *, any_version: bool = False, is_cache_fresh: bool = False
-    ) -> Entry:
+    ) -> CacheEntry:
         """Read one object from the watch cache, by default with a consistent (linearizable) read. Raises NotFound.
 
         any_version: the cache may be stale, as for `resourceVersion=0`.
@@ -50,14 +50,14 @@ class Registry(Writer):
             raise NotFound.of(kind.resource, name)
         return await converted(kind, entry, bypass_cache=not any_version)
 
-    async def create(self, kind: Kind, namespace: str, obj: Obj, write: Write) -> Entry:
+    async def create(self, kind: Kind, namespace: str, obj: Obj, write: Write) -> CacheEntry:
         """Store a new object, changing `obj` in place.
 
         Raises AlreadyExists, InvalidObject, and what admission raises.
         """
         return await create(self, kind, namespace, obj, write)
 
-    async def update(self, kind: Kind, namespace: str, name: str, transform: Transform, write: Write) -> Entry:
+    async def update(self, kind: Kind, namespace: str, name: str, transform: Transform, write: Write) -> CacheEntry:
         """Replace the stored object with what `transform` makes of it. PUT, PATCH and apply all go through this.
 
         Raises NotFound, Conflict, InvalidObject, and the errors of `transform` and admission.
@@ -66,7 +66,7 @@ class Registry(Writer):
 
     async def delete(
         self, kind: Kind, namespace: str, name: str, options: DeleteOptions, write: Write
-    ) -> tuple[Entry, bool]:
+    ) -> tuple[CacheEntry, bool]:
         """Remove an object, or set its deletionTimestamp if it has finalizers or a grace period.
 
         Returns the object and whether it was removed. Raises NotFound, Conflict, StorageUnavailable.

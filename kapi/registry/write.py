@@ -19,7 +19,7 @@ from kapi.registry.normal import Path, keep_amounts, normalise
 from kapi.registry.options import WriteOptions
 from kapi.registry.strategy import Invalid
 from kapi.storage.codec import clone
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kcore.features.gates import Gates
 from kcore.meta.fields import Endpoint
 from kcore.meta.objects import Obj
@@ -164,7 +164,7 @@ class Write:
     """
     needs_pruning: bool = False
     """Whether the object can have parts that are dropped only when it is stored, as in an applied embedded object."""
-    selects: Callable[[Entry], bool] | None = None
+    selects: Callable[[CacheEntry], bool] | None = None
     """Only in a deletecollection: whether the request applies to the stored version of a listed object."""
 
     def in_view(self, errors: Iterable[Invalid], new: Obj, old: Obj | None) -> Iterable[Invalid]:

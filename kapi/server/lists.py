@@ -21,12 +21,12 @@ from kapi.schemas import protoencode
 from kapi.server.context import Context, Parts, Reply
 from kapi.server.negotiation import JSON, PARTIAL, PARTIAL_LIST, PROTOBUF, YAML
 from kapi.server.respond import PRETTY_BYTES_MAX, dump, protobuf_message, protobuf_view, shown, wants_indentation
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kapi.storage.scans import ENTRY_ROWS, cost_of, mapped
 from kcore.meta.objects import Obj
 from kcore.pacing import Pacer
 
-T = TypeVar('T', bound=Entry | Obj)
+T = TypeVar('T', bound=CacheEntry | Obj)
 
 SLICE_ROWS = 200
 """The cost of the rendering that one place in the event loop's budget allows, in the unit of `kcore.steps`."""
@@ -45,9 +45,9 @@ class Slices:
         self._pacer = Pacer()
         self._cost = 0
 
-    async def spend(self, item: Entry | Obj) -> None:
+    async def spend(self, item: CacheEntry | Obj) -> None:
         """Count the rendering of an entry or of a small computed object, and wait if that ends a slice."""
-        self._cost += self._factor * (cost_of(item) if isinstance(item, Entry) else ENTRY_ROWS)
+        self._cost += self._factor * (cost_of(item) if isinstance(item, CacheEntry) else ENTRY_ROWS)
         if self._cost >= SLICE_ROWS:
             await self._pacer.spend(self._cost)  # flow control may grant several slices in one iteration
             await self._pieces.turn()
@@ -69,7 +69,7 @@ async def list_reply(ctx: Context, kind: Kind, listed: Listed) -> Reply:
         messages = await _encoded(ctx, entries, lambda entry: protobuf_message(kind, entry, ctx.form), known)
         return _protobuf_reply(ctx, kind, messages, meta)
     if ctx.form.media != JSON or ctx.form.transform:
-        return await _reply(ctx, kind, entries, Entry.glance, meta)
+        return await _reply(ctx, kind, entries, CacheEntry.glance, meta)
     items = [entry.known_raw for entry in entries]  # shared with the cache
     if not all(items):
         items = await mapped(lambda entry: entry.raw, entries)
@@ -239,7 +239,7 @@ def _fragments(ctx: Context, empty: Obj, items: Iterable[Obj]) -> Iterator[bytes
 class _Rendering:
     """Collects the fragments of some items into chunks, and lets other requests run in between."""
 
-    def __init__(self, ctx: Context, fragments: Iterator[bytes], items: Iterable[Entry | Obj]) -> None:
+    def __init__(self, ctx: Context, fragments: Iterator[bytes], items: Iterable[CacheEntry | Obj]) -> None:
         self._slices = Slices(ctx)
         self._fragments = zip_longest(fragments, items)
         self._buffer = bytearray()

@@ -18,7 +18,7 @@ from kapi.server.discovery import Advertised, groups_of
 from kapi.server.openapipaths import Paths, discovery_path
 from kapi.server.schemas import Schemas
 from kcore.meta.objects import Obj
-from kcore.pacing import paced
+from kcore.pacing import run_in_slices
 from kcore.steps import PAUSE, Steps, at_once
 
 ENCODED_ROW_BYTES = 512
@@ -65,7 +65,7 @@ class OpenApi:
 
     async def index(self) -> bytes:
         async with self._v3_lock:
-            digests = await paced(self._digests())
+            digests = await run_in_slices(self._digests())
         paths = {name: {'serverRelativeURL': f'/openapi/v3/{name}?hash={digest}'} for name, digest in digests.items()}
         for remote in self._aggregator.remotes():
             if remote.openapi_url:
@@ -75,7 +75,7 @@ class OpenApi:
     async def v3(self, name: str) -> tuple[bytes, str] | None:
         """The OpenAPI v3 document of a name such as `api/v1` or `apis/apps/v1`, and its hash."""
         async with self._v3_lock:
-            return await paced(self._document(name))
+            return await run_in_slices(self._document(name))
 
     def document(self, name: str) -> tuple[bytes, str] | None:
         """Like `v3`, for a caller that cannot wait."""
@@ -115,7 +115,7 @@ class OpenApi:
         async with cache.lock:  # concurrent requests share one build
             generation = self._catalog.generation
             if cache.generation != generation:
-                cache.document = await paced(self._build_v2(cache, protobuf=protobuf))
+                cache.document = await run_in_slices(self._build_v2(cache, protobuf=protobuf))
                 cache.generation = generation
             return cache.document
 

@@ -26,7 +26,7 @@ from kapi.server.context import Context, Parts, Reply
 from kapi.server.negotiation import JSON, PARTIAL, PARTIAL_LIST, PROTOBUF, YAML, Form, Protobuf, error_form, negotiate
 from kapi.server.streamed import Streamed
 from kapi.storage.base import FutureRevision
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kcore import goyaml
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
@@ -103,7 +103,7 @@ def protobuf_view(form: Form) -> str:
     return 'protobuf/metadata' if form.transform else 'protobuf'
 
 
-def protobuf_message(kind: Kind, entry: Entry, form: Form) -> bytes:
+def protobuf_message(kind: Kind, entry: CacheEntry, form: Form) -> bytes:
     """A served entry in protobuf, without the envelope. It is encoded once for all gets, lists and watches."""
     name = protobuf_view(form)
     return entry.view(
@@ -111,7 +111,7 @@ def protobuf_message(kind: Kind, entry: Entry, form: Form) -> bytes:
     )
 
 
-def protobuf_body(kind: Kind, entry: Entry, form: Form) -> bytes:
+def protobuf_body(kind: Kind, entry: CacheEntry, form: Form) -> bytes:
     named = (form.meta_version, PARTIAL) if form.transform else (kind.resource.api_version, kind.resource.kind)
     return protoencode.enveloped(*named, protobuf_message(kind, entry, form))
 
@@ -135,7 +135,7 @@ def obj_reply(ctx: Context, kind: Kind, obj: Obj, status: int = 200) -> Reply:
     return Reply(dump(in_form(ctx, kind, obj), form, ctx.server.gates), status, form.content_type)
 
 
-def entry_reply(ctx: Context, kind: Kind, entry: Entry, status: int = 200) -> Reply:
+def entry_reply(ctx: Context, kind: Kind, entry: CacheEntry, status: int = 200) -> Reply:
     form = ctx.form
     entry = served_entry(kind, entry)
     if form.media == JSON and not form.transform:
@@ -145,13 +145,13 @@ def entry_reply(ctx: Context, kind: Kind, entry: Entry, status: int = 200) -> Re
     return obj_reply(ctx, kind, served_obj(kind, entry), status)
 
 
-def _served(kind: Kind, entry: Entry) -> bytes:
+def _served(kind: Kind, entry: CacheEntry) -> bytes:
     if entry.rv == 0:  # a dry-run create: nothing was written, so there is no version
         return entry.value
     return entry.raw
 
 
-def served_obj(kind: Kind, entry: Entry) -> Obj:
+def served_obj(kind: Kind, entry: CacheEntry) -> Obj:
     return entry.glance() if entry.rv else entry.decoded
 
 

@@ -17,7 +17,7 @@ from kapi.server.context import Context
 from kapi.server.lists import CHUNK_BYTES
 from kapi.server.negotiation import PARTIAL, PROTOBUF, Form
 from kapi.server.respond import dump, protobuf_body, shown
-from kapi.storage.entries import Entry, Render, frame
+from kapi.storage.entries import CacheEntry, Render, frame
 from kapi.storage.watchers import Deliveries, Delivery
 from kcore.meta.objects import Obj
 
@@ -37,7 +37,7 @@ class View:
     columns: list[Obj] | None = None
     """The column definitions of a view of Tables. Only the first event of a watch has them."""
 
-    def event(self, kind: str, entry: Entry) -> bytes:
+    def event(self, kind: str, entry: CacheEntry) -> bytes:
         return self.frame(kind, entry.raw if self.render is None else self.render(entry))
 
     def with_columns(self, frames: bytes) -> bytes:
@@ -91,7 +91,7 @@ def view_of(ctx: Context, kind: Kind) -> View:
         include = table.check_include(text(ctx.info.query, 'includeObject'))
         now = ctx.server.env.clock.wall
 
-        def rows(entry: Entry) -> bytes:
+        def rows(entry: CacheEntry) -> bytes:
             meta = {'resourceVersion': str(entry.rv)}
             obj = served_entry(kind, entry).glance()
             whole = table.table(kind, [obj], now(), include=include, meta=meta, version=form.version)

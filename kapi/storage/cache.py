@@ -34,7 +34,7 @@ from kapi.storage.base import (
     Versioned,
 )
 from kapi.storage.batching import WriteBatches
-from kapi.storage.entries import CacheEvent, Entry
+from kapi.storage.entries import CacheEntry, CacheEvent
 from kapi.storage.history import HISTORY_BYTES_MAX, Total, WatchHistory, trim
 from kapi.storage.resource import ResourceCache
 from kapi.storage.watchers import Filter, Watcher, wake
@@ -155,12 +155,12 @@ class Cache:
 
     async def load(self) -> None:
         """Load all objects from a storage that has been started."""
-        fresh: dict[str, dict[str, Entry]] = {}
+        fresh: dict[str, dict[str, CacheEntry]] = {}
         page = await self.storage.list(REGISTRY, limit=LOAD_PAGE_KEYS)
         rv = page.rv
         while True:
             for item in page.items:
-                fresh.setdefault(resource_prefix(item.key), {})[item.key] = Entry(item.key, item.value, item.rv)
+                fresh.setdefault(resource_prefix(item.key), {})[item.key] = CacheEntry(item.key, item.value, item.rv)
             if not page.remaining:
                 break
             page = await self.storage.list(REGISTRY, rv=rv, limit=LOAD_PAGE_KEYS, after=page.items[-1].key)
@@ -282,12 +282,12 @@ class Cache:
             raise KeyMissing(key)
         return entry.versioned
 
-    def peek(self, key: str) -> Entry | None:
+    def peek(self, key: str) -> CacheEntry | None:
         """The cached entry of a key, without waiting for the cache to catch up with the store."""
         cache = self._resources.get(resource_prefix(key))
         return cache.entries.get(key) if cache is not None else None
 
-    def entry_of(self, stored: Versioned) -> Entry:
+    def entry_of(self, stored: Versioned) -> CacheEntry:
         """The cache entry for a value that was just read or written.
 
         The cache shares it, even if its event is yet to come.
@@ -298,7 +298,7 @@ class Cache:
         is_coming = stored.rv > self.revision
         entry = (resource.coming if is_coming else resource.entries).get(stored.key)
         if entry is None or entry.rv != stored.rv or entry.value != stored.value:
-            entry = Entry(stored.key, stored.value, stored.rv)
+            entry = CacheEntry(stored.key, stored.value, stored.rv)
             if is_coming:
                 resource.coming[stored.key] = entry
         return entry
@@ -401,7 +401,7 @@ class Cache:
             self.unsubscribe(own, prefix, watcher)
 
 
-def _versioned(entry: Entry | None) -> Versioned | None:
+def _versioned(entry: CacheEntry | None) -> Versioned | None:
     return None if entry is None else entry.versioned
 
 

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 
 from kapi.storage.base import Event
 from kapi.storage.cache import Cache, Observer, resource_prefix
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kapi.storage.resource import ResourceCache
 from kcore.contracts.pace import Delay
 from kcore.env import Clock
@@ -32,7 +32,7 @@ class DelayedCopy(Observer):
     def resource(self, prefix: str) -> ResourceCache:
         return self._copies[prefix]
 
-    def peek(self, key: str) -> Entry | None:
+    def peek(self, key: str) -> CacheEntry | None:
         return self._copies[resource_prefix(key)].entries.get(key)
 
     def reloaded(self) -> None:

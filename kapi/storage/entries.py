@@ -1,4 +1,4 @@
-"""The contents of the watch cache: an `Entry` for each version of an object, and a `CacheEvent` for each change."""
+"""The contents of the watch cache: a `CacheEntry` for each version of an object, and a `CacheEvent` for each change."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from kcore.meta.objects import Obj, get_path
 EventType = Literal['ADDED', 'MODIFIED', 'DELETED']
 VIEWS_MAX = 16
 """The most converted forms that are cached of one custom resource."""
-Render = Callable[['Entry'], bytes]
+Render = Callable[['CacheEntry'], bytes]
 """A function that renders an entry in another form, for example as a Table row."""
 FieldPath = str | Callable[[Obj], str]
 """A dotted path, or a function that computes the field."""
 
 
-class Entry:
+class CacheEntry:
     """One version of one object. It holds one text, the stored or the served one, and other forms on demand."""
 
     __slots__ = ('_fields', '_labels', '_obj', '_served', '_value', '_views', 'key', 'known_raw', 'rv', 'size')
@@ -38,7 +38,7 @@ class Entry:
         self._fields: dict[FieldPath, str] | None = None
         self._obj: Obj | None = None
         self._views: dict[str, bytes] | None = None
-        self._served: dict[object, Entry | None] | None = None
+        self._served: dict[object, CacheEntry | None] | None = None
         """The converted entry for each view.
 
         None stands for this entry itself, because a reference cycle would keep it in memory until the garbage collector
@@ -125,12 +125,12 @@ class Entry:
             found = views[name] = render(self)
         return found
 
-    def served_as(self, view: object) -> Entry | None:
+    def served_as(self, view: object) -> CacheEntry | None:
         """The converted entry that `keep_served` stored for this view, if any."""
         served = self._served
         return None if served is None or view not in served else served[view] or self
 
-    def keep_served(self, view: object, entry: Entry) -> None:
+    def keep_served(self, view: object, entry: CacheEntry) -> None:
         """Remember how this entry looks in another version.
 
         A view that is a dead weak reference is forgotten, and so is the oldest beyond VIEWS_MAX.
@@ -153,7 +153,7 @@ class Entry:
 
 
 @lru_cache(2)
-def _decode_recent(entry: Entry) -> Obj:
+def _decode_recent(entry: CacheEntry) -> Obj:
     """Decode an entry through a small cache, because selectors read several fields of the two versions of an event."""
     obj: Obj = orjson.loads(entry.raw)
     return obj
@@ -164,22 +164,22 @@ class CacheEvent:
 
     __slots__ = ('_gone', 'entry', 'prev', 'rv', 'size', 'type')
 
-    def __init__(self, kind: EventType, entry: Entry, prev: Entry | None) -> None:
+    def __init__(self, kind: EventType, entry: CacheEntry, prev: CacheEntry | None) -> None:
         self.type = kind
         self.entry = entry
         self.prev = prev
         self.rv = entry.rv
         self.size = entry.size + (prev.size if prev is not None else 0)
         """The stored size in bytes of the new and the previous version together."""
-        self._gone: Entry | None = None
+        self._gone: CacheEntry | None = None
 
     @property
-    def gone(self) -> Entry:
+    def gone(self) -> CacheEntry:
         """The previous version under this event's revision: what a watcher sees when an object leaves its selector."""
         if self.type == 'DELETED' or self.prev is None:
             return self.entry
         if self._gone is None:
-            self._gone = Entry(self.prev.key, self.prev.value, self.rv)
+            self._gone = CacheEntry(self.prev.key, self.prev.value, self.rv)
         return self._gone
 
 

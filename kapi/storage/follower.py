@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kapi.storage.resource import ResourceCache
 from kapi.storage.scans import ENTRY_ROWS, cost_of
-from kcore.pacing import paced
+from kcore.pacing import run_in_slices
 from kcore.steps import Steps, at_once
 
 APPLY_ROWS = 16
@@ -20,7 +20,7 @@ class Follower:
     The function gets the key and the current entry, or None for a deleted object. Versions in between are skipped.
     """
 
-    def __init__(self, resource: ResourceCache, apply: Callable[[str, Entry | None], None]) -> None:
+    def __init__(self, resource: ResourceCache, apply: Callable[[str, CacheEntry | None], None]) -> None:
         self._resource = resource
         self._apply = apply
         self._loads = -1
@@ -38,7 +38,7 @@ class Follower:
     async def catch_up(self) -> None:
         """Report all changes, with pauses if there are many. The derived data is current until the next `await`."""
         if self.is_behind:
-            await paced(self._steps())
+            await run_in_slices(self._steps())
 
     def catch_up_at_once(self) -> None:
         """Report all changes without a pause. It suits a caller that cannot wait, if another has caught up lately."""

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from kapi.storage.base import Event
-from kapi.storage.entries import CacheEvent, Entry
+from kapi.storage.entries import CacheEntry, CacheEvent
 from kapi.storage.history import WatchHistory
 from kapi.storage.scans import mapped
 from kapi.storage.watchers import Filter, Hub
@@ -23,8 +23,8 @@ class ResourceCache:
 
     def __init__(self, prefix: str, history: WatchHistory) -> None:
         self.prefix = prefix
-        self.entries: dict[str, Entry] = {}
-        self.coming: dict[str, Entry] = {}
+        self.entries: dict[str, CacheEntry] = {}
+        self.coming: dict[str, CacheEntry] = {}
         """Entries of versions that the store has, and whose events have not arrived yet."""
         self.keys: list[str] = []
         self.hub = Hub()
@@ -45,7 +45,7 @@ class ResourceCache:
         lo = bisect_right(self.keys, after) if after > prefix else bisect_left(self.keys, prefix)
         return self.keys[lo : bisect_left(self.keys, prefix + _LAST)]
 
-    def select(self, prefix: str) -> Iterator[Entry]:
+    def select(self, prefix: str) -> Iterator[CacheEntry]:
         entries = self.entries
         return (entries[k] for k in self.range(prefix))
 
@@ -66,7 +66,7 @@ class ResourceCache:
                 self._by_node[entry.field(NODE_NAME)].add(key)
         return sorted(key for key in self._by_node.get(only.value, ()) if key.startswith(scope) and key > after)
 
-    def replace(self, entries: dict[str, Entry]) -> None:
+    def replace(self, entries: dict[str, CacheEntry]) -> None:
         self.entries = entries
         self.keys = sorted(entries)
         self._by_node = None
@@ -82,11 +82,11 @@ class ResourceCache:
                 return 0
             del self.entries[event.key]
             del self.keys[bisect_left(self.keys, event.key)]
-            change = CacheEvent('DELETED', Entry(event.key, event.value or prev.value, event.rv), prev)
+            change = CacheEvent('DELETED', CacheEntry(event.key, event.value or prev.value, event.rv), prev)
         else:
             entry = self.coming.pop(event.key, None)
             if entry is None or entry.rv != event.rv or entry.value != event.value:
-                entry = Entry(event.key, event.value, event.rv)
+                entry = CacheEntry(event.key, event.value, event.rv)
             if prev is None:
                 insort(self.keys, event.key)
             self.entries[event.key] = entry

@@ -9,8 +9,8 @@ from collections.abc import Callable, Sequence
 from typing import TypeVar
 
 from kapi.storage.base import Versioned
-from kapi.storage.entries import Entry
-from kcore.pacing import paced
+from kapi.storage.entries import CacheEntry
+from kcore.pacing import run_in_slices
 from kcore.steps import ROW_BYTES as COPIED_ROW_BYTES
 from kcore.steps import Steps
 
@@ -21,12 +21,12 @@ ROW_BYTES = 128
 """The bytes of an entry that add one to its cost."""
 
 
-def cost_of(entry: Entry) -> int:
+def cost_of(entry: CacheEntry) -> int:
     """The cost of decoding an entry and doing some light work with it."""
     return ENTRY_ROWS + entry.size // ROW_BYTES
 
 
-async def mapped(function: Callable[[Entry], T], entries: Sequence[Entry], *, weight: int = 1) -> list[T]:
+async def mapped(function: Callable[[CacheEntry], T], entries: Sequence[CacheEntry], *, weight: int = 1) -> list[T]:
     """The result of the function for each entry. The function is called in the order of the entries.
 
     weight: what one call costs, as a multiple of `cost_of` its entry.
@@ -39,7 +39,7 @@ async def mapped(function: Callable[[Entry], T], entries: Sequence[Entry], *, we
             yield weight * cost_of(entry)
         return results
 
-    return await paced(steps())
+    return await run_in_slices(steps())
 
 
 async def rewritten(function: Callable[[Versioned], Versioned], items: Sequence[Versioned]) -> list[Versioned]:
@@ -52,13 +52,15 @@ async def rewritten(function: Callable[[Versioned], Versioned], items: Sequence[
             yield ENTRY_ROWS + len(item.value) // COPIED_ROW_BYTES
         return results
 
-    return await paced(steps())
+    return await run_in_slices(steps())
 
 
-async def selected(matches: Callable[[Entry], bool], entries: Sequence[Entry], limit: int = 0) -> list[Entry]:
+async def selected(
+    matches: Callable[[CacheEntry], bool], entries: Sequence[CacheEntry], limit: int = 0
+) -> list[CacheEntry]:
     """The first `limit` entries that match, or all of them if the limit is 0."""
 
-    def steps() -> Steps[list[Entry]]:
+    def steps() -> Steps[list[CacheEntry]]:
         found = []
         for entry in entries:
             if matches(entry):
@@ -68,4 +70,4 @@ async def selected(matches: Callable[[Entry], bool], entries: Sequence[Entry], l
             yield cost_of(entry)
         return found
 
-    return await paced(steps())
+    return await run_in_slices(steps())

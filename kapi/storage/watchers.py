@@ -20,7 +20,7 @@ from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from kapi.storage.entries import CacheEvent, Entry, EventType, FieldPath
+from kapi.storage.entries import CacheEntry, CacheEvent, EventType, FieldPath
 from kapi.storage.scans import cost_of
 from kcore.pacing import Pacer
 
@@ -40,7 +40,7 @@ GATHER_S_MAX = 0.025
 With 500 watchers and ten writers, the wait saves a fifth of the server's time and shortens the slowest deliveries.
 """
 
-Matches = Callable[[Entry], bool]
+Matches = Callable[[CacheEntry], bool]
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class Delivery:
     event: CacheEvent
 
     @property
-    def entry(self) -> Entry:
+    def entry(self) -> CacheEntry:
         return self.event.gone if self.type == 'DELETED' else self.event.entry
 
 

@@ -37,7 +37,7 @@ from knode.node.config import NodeConfig
 from knode.node.keeper import NodeKeeper
 from knode.pods.devices.claims import Claims
 from knode.pods.eviction.manager import EvictionManager
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.manager import PodManager
 from knode.pods.memory_volumes import Memory
 from knode.pods.metrics import KubeletMetrics
@@ -168,7 +168,7 @@ class AgentParts:
         cluster_dns, name_server = self._network.name_server() if self._network else ('', '')
         self._csi = _csi_volumes(config, client, platform)
         claims, self._device_tasks = self._open_devices(client, platform)
-        host = Host(
+        host = NodeServices(
             env,
             config.name,
             self._keeper.address,

@@ -24,7 +24,7 @@ from knode.pods.hooks import HookFailed, run_hook
 from knode.pods.model import SIGNAL_GRACE_S, containers_of
 from knode.pods.paths import Paths
 from knode.pods.state import PodState
-from knode.runtime.driver import Record
+from knode.runtime.driver import ContainerRecord
 from knode.runtime.process import ProcessDriver
 
 log = structlog.get_logger('kctl.termination')
@@ -67,7 +67,7 @@ class Termination:
                     after = tuple(started) if kind == 'sidecar' else ()
                     started.append(start(group, f'stop {record.name}', self._stop(c, record, after)))
 
-    async def _stop(self, container: Obj, record: Record, after: tuple[asyncio.Task[None], ...]) -> None:
+    async def _stop(self, container: Obj, record: ContainerRecord, after: tuple[asyncio.Task[None], ...]) -> None:
         try:
             if not record.stopping:
                 await run_hook(self._env, self._state, container, record, 'preStop', gates=self._gates)
@@ -80,7 +80,7 @@ class Termination:
             self._changed.clear()
             await self._changed.wait()
 
-    def _running(self) -> dict[str, Record]:
+    def _running(self) -> dict[str, ContainerRecord]:
         records = self._driver.observe(self._handle) if self._driver.alive(self._handle) else ()
         return {record.name: record for record in records if record.running}
 

@@ -21,7 +21,7 @@ from knode.pods.plan import BACKOFF_BASE_S
 from knode.pods.restarts import RESTARTING_ALL
 from knode.pods.sizes import size_facts
 from knode.runtime import scripts
-from knode.runtime.driver import NS, ContainerSpec, Record
+from knode.runtime.driver import NS, ContainerRecord, ContainerSpec
 from knode.runtime.facts import Facts
 from knode.runtime.simulated_container import Attempt, State, launched
 
@@ -38,7 +38,7 @@ class Container:
         self._changed = changed
         self._script = scripts.for_start(annotations_of(pod), spec['name'], kind)
         self._attempt: Attempt | None = None
-        self._previous: tuple[Record, ...] = ()
+        self._previous: tuple[ContainerRecord, ...] = ()
         self._passed_startup = False
         self._start_at: float | None = None
         self._signal_at: float | None = None
@@ -48,7 +48,7 @@ class Container:
             if known['name'] == spec['name']:
                 self._resume(pod['spec'], known)
 
-    def records(self) -> tuple[Record, ...]:
+    def records(self) -> tuple[ContainerRecord, ...]:
         return (*self._previous, self._attempt.state.record) if self._attempt else ()
 
     @property
@@ -79,7 +79,7 @@ class Container:
             return False
         facts = self._facts(pod_spec, self._spec, action.backoff_s, action.round)
         facts = replace(facts, post_start_error=impossible.hook_error(self._spec, 'postStart'))
-        record = Record(self._env.new_uid().replace('-', ''), self._spec['name'], action.attempt, facts=facts)
+        record = ContainerRecord(self._env.new_uid().replace('-', ''), self._spec['name'], action.attempt, facts=facts)
         why = impossible.start_error(pod_spec, self._spec, env={}, files={})
         self._begin(launched(record, {'start-error': why} if why else self._script, int(now * NS)))
         return True
@@ -106,7 +106,7 @@ class Container:
         self._note(reason='OOMKilled')
         self._attempt.stop(0.0, kill=True)
 
-    def _begin(self, record: Record) -> None:
+    def _begin(self, record: ContainerRecord) -> None:
         self._previous = self.records()[-1:]
         self._start_at = self._signal_at = self._failing_since = None
         self._passed_startup = 'startupProbe' not in self._spec
@@ -133,7 +133,7 @@ class Container:
             state = get_path(known, path)
             if state:
                 key = (state.get('containerID') or known.get('containerID', '')).rpartition('/')[2]
-                record = Record(
+                record = ContainerRecord(
                     key,
                     known['name'],
                     restarts,

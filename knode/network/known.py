@@ -20,7 +20,7 @@ from kclient.informer import IndexFn, Informer
 from kclient.reflector import Begin, Commit, Delete, Put, StoreOp
 from kcore.meta.addresses import pod_ips
 from kcore.meta.objects import Obj, is_pod_ready, spec_of, status_of
-from kcore.pacing import Pacer, paced
+from kcore.pacing import Pacer, run_in_slices
 from kcore.statefile import Damaged, read_state, seal
 from kcore.tasks import start
 
@@ -93,7 +93,7 @@ class _Mirror(Informer):
     async def follow(self) -> None:
         await self.source.synced()
         if not self.live.is_set():
-            await paced(self._apply_in_steps(_replacing(self.source.store.list())))
+            await run_in_slices(self._apply_in_steps(_replacing(self.source.store.list())))
             self.fill(self.source.store.list())  # the handlers get only what has changed during the pauses
             self.source.on_later_change(lambda old, new: self.apply([Delete(old or {}) if new is None else Put(new)]))
             self.live.set()

@@ -27,7 +27,7 @@ from knode.images.reference import parse
 from knode.images.registry.hosts import is_local
 from knode.node.errors import ContainerConfigError, ImageError, RunError, SecurityLevelUnknown, os_text
 from knode.pods import security
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.static.manifest import is_static
 
@@ -40,7 +40,7 @@ RESTART_PATIENCE_S = 2.0
 class Confinement:
     """Keeps one pod from the machine's files, processes and network where its namespace or the node forbids them."""
 
-    def __init__(self, host: Host, state: PodState) -> None:
+    def __init__(self, host: NodeServices, state: PodState) -> None:
         self._host = host
         self._state = state
         self._exempt = is_static(state.pod) or host.default_driver.capabilities.simulated

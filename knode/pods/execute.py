@@ -6,13 +6,15 @@ import asyncio
 import os
 from collections.abc import Sequence
 
-from knode.runtime.driver import Handle, Record, RuntimeDriver, Streams
+from knode.runtime.driver import ContainerRecord, Handle, RuntimeDriver, Streams
 
 OUTPUT_BYTES_MAX = 10 * 1024
 """Most bytes kept of a probe's or hook's output. The rest is read and dropped."""
 
 
-async def capture(driver: RuntimeDriver, handle: Handle, record: Record, argv: Sequence[str]) -> tuple[int, str]:
+async def capture(
+    driver: RuntimeDriver, handle: Handle, record: ContainerRecord, argv: Sequence[str]
+) -> tuple[int, str]:
     """Run a command, and return its exit code and the start of its output. Raises ShimError. Cancelling kills it."""
     loop = asyncio.get_running_loop()
     read, write = os.pipe()

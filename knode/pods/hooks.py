@@ -20,7 +20,7 @@ from knode.pods.ports import port_number
 from knode.pods.probes.checks import NoResponse, PlainResponse, request
 from knode.pods.probes.network import toward
 from knode.pods.state import PodState
-from knode.runtime.driver import Record
+from knode.runtime.driver import ContainerRecord
 
 Which = Literal['postStart', 'preStop']
 
@@ -33,7 +33,7 @@ async def run_hook(
     env: Env,
     state: PodState,
     container: Obj,
-    record: Record,
+    record: ContainerRecord,
     which: Which,
     *,
     gates: Gates,
@@ -74,7 +74,7 @@ async def _get(env: Env, get: Obj, host: str, port: int, gates: Gates) -> None:
         await request(env, {**get, 'scheme': 'HTTP', 'httpHeaders': headers}, host, port, None, agent=agent)
 
 
-async def _exec(state: PodState, argv: list[str], record: Record, where: str) -> None:
+async def _exec(state: PodState, argv: list[str], record: ContainerRecord, where: str) -> None:
     if state.handle is None:
         raise ShimError('the pod sandbox is gone')
     code, output = await capture(state.driver, state.handle, record, argv)

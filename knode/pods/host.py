@@ -84,7 +84,7 @@ class StatusSink(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Host:
+class NodeServices:
     """The services and settings that a node gives to its pod workers."""
 
     env: Env

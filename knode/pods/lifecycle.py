@@ -18,7 +18,7 @@ from kcore.meta.objects import Obj
 from kcore.tasks import start
 from knode.node.errors import ShimError
 from knode.pods.hooks import HookFailed, Which, run_hook
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.model import (
     MINIMUM_GRACE_S,
     SIGNAL_GRACE_S,
@@ -31,7 +31,7 @@ from knode.pods.model import (
     containers_of,
 )
 from knode.pods.state import PodState
-from knode.runtime.driver import Record
+from knode.runtime.driver import ContainerRecord
 
 log = structlog.get_logger('knode.lifecycle')
 
@@ -41,7 +41,7 @@ NOT_YET = ProbeResults(started=False, ready=False)
 class Lifecycle:
     """Runs the hooks of one pod's containers, and stops the containers."""
 
-    def __init__(self, host: Host, state: PodState, wake: Callable[[], None]) -> None:
+    def __init__(self, host: NodeServices, state: PodState, wake: Callable[[], None]) -> None:
         self._host = host
         self._state = state
         self._wake = wake
@@ -76,17 +76,17 @@ class Lifecycle:
 
     # --- start
 
-    def started(self, action: Start, record: Record) -> None:
+    def started(self, action: Start, record: ContainerRecord) -> None:
         if (action.container.get('lifecycle') or {}).get('postStart'):
             assert self.group is not None
             hook = self._post_start(action, record)
             self._starting[record.id] = start(self.group, f'postStart {record.name}', hook)
 
-    async def _hook(self, container: Obj, record: Record, which: Which) -> None:
+    async def _hook(self, container: Obj, record: ContainerRecord, which: Which) -> None:
         host = self._host
         await run_hook(host.env, self._state, container, record, which, gates=host.gates, node=host.node_network)
 
-    async def _post_start(self, action: Start, record: Record) -> None:
+    async def _post_start(self, action: Start, record: ContainerRecord) -> None:
         try:
             await self._hook(action.container, record, 'postStart')
         except HookFailed as e:
@@ -169,7 +169,7 @@ class Lifecycle:
             log.info('container was gone before it could be stopped', container=record.name, err=str(e))
             self._wake()
 
-    async def _pre_stop(self, found: tuple[Obj, ContainerKind], record: Record, deadline: float) -> None:
+    async def _pre_stop(self, found: tuple[Obj, ContainerKind], record: ContainerRecord, deadline: float) -> None:
         container, kind = found
         try:
             async with asyncio.timeout(max(0.0, deadline - self._now())):

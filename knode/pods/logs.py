@@ -7,25 +7,25 @@ from pathlib import Path
 
 import structlog
 
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.state import PodState
-from knode.runtime.driver import Record
+from knode.runtime.driver import ContainerRecord
 
 log = structlog.get_logger('knode.pods')
 
 
-def collect_log(host: Host, state: PodState, path: str) -> None:
+def collect_log(host: NodeServices, state: PodState, path: str) -> None:
     if host.logs is not None and not state.driver.capabilities.simulated:
         host.logs.follow(Path(path), lambda: state.desired)
 
 
-async def finish_logs(host: Host, directory: Path) -> None:
+async def finish_logs(host: NodeServices, directory: Path) -> None:
     """Let the log store read to the end the logs in the directory of a pod, or of one container."""
     if host.logs is not None:
         await host.logs.finish(directory)
 
 
-def link_log(host: Host, state: PodState, record: Record) -> None:
+def link_log(host: NodeServices, state: PodState, record: ContainerRecord) -> None:
     if host.log_directory is not None:
         try:
             host.log_directory.add(state.pod, record.id, Path(record.log))
@@ -33,7 +33,7 @@ def link_log(host: Host, state: PodState, record: Record) -> None:
             log.warning('log not linked', container=record.name, err=str(e))
 
 
-async def remove_logs(host: Host, uids: Collection[str]) -> None:
+async def remove_logs(host: NodeServices, uids: Collection[str]) -> None:
     if host.log_directory is not None and uids:
         try:
             await host.env.disk.offload(host.log_directory.remove, uids)

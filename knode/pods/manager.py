@@ -26,7 +26,7 @@ from kcore.meta.objects import Obj, annotations_of, deleting, is_pod_finished, k
 from kcore.tasks import start
 from knode.pods.admission import PREEMPTED, PREFIX, Judgement, cannot_preempt, judge, victims
 from knode.pods.checkpoint import Checkpoint
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.model import PodFailure
 from knode.pods.resize import objection
 from knode.pods.resources import priority
@@ -55,7 +55,7 @@ class PodManager:
 
     def __init__(
         self,
-        host: Host,
+        host: NodeServices,
         informer: Informer,
         statuses: Statuses,
         mirrors: Mirrors,

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from kcore.meta.objects import Obj
-from knode.runtime.driver import Record
+from knode.runtime.driver import ContainerRecord
 
 ContainerKind = Literal['init', 'sidecar', 'main', 'ephemeral']
 
@@ -79,7 +79,7 @@ class View:
 
     pod: Obj
     """The pod as the API has it, but with the resources that the node has granted."""
-    records: Mapping[str, Sequence[Record]]
+    records: Mapping[str, Sequence[ContainerRecord]]
     """The attempts of each container by name, oldest first."""
     now: float
     """The current time in wall seconds."""
@@ -114,14 +114,14 @@ class View:
         spec: Obj = self.pod['spec']
         return spec
 
-    def latest(self, name: str) -> Record | None:
+    def latest(self, name: str) -> ContainerRecord | None:
         records = self.records.get(name)
         return records[-1] if records else None
 
-    def probe_results_of(self, record: Record | None) -> ProbeResults:
+    def probe_results_of(self, record: ContainerRecord | None) -> ProbeResults:
         return self.probe_results.get(record.id, ProbeResults()) if record else ProbeResults(started=False, ready=False)
 
-    def running(self) -> list[Record]:
+    def running(self) -> list[ContainerRecord]:
         return [r for records in self.records.values() for r in records if r.running]
 
 
@@ -170,7 +170,7 @@ class Start:
 class Stop:
     """The action that stops a running container."""
 
-    record: Record
+    record: ContainerRecord
     grace_s: float
     message: str
     """The Killing event's text."""
@@ -193,7 +193,7 @@ class Stop:
 class Resize:
     """Change the limits of a running container."""
 
-    record: Record
+    record: ContainerRecord
     container: Obj
 
 

@@ -1,8 +1,8 @@
 """Decides a pod's next actions, as a pure function of a `View`: its spec and its observed containers.
 
-Each attempt (run) of a container has a `Record`, which lasts as long as the pod's directory. The plan has no other
-memory, so a restarted agent decides as one that never stopped. A round is the time between two restarts of all of a
-pod's containers (see `knode.pods.restarts`).
+Each attempt (run) of a container has a `ContainerRecord`, which lasts as long as the pod's directory. The plan has
+no other memory, so a restarted agent decides as one that never stopped. A round is the time between two restarts of
+all of a pod's containers (see `knode.pods.restarts`).
 
 The first restart of a container is immediate. The back-off then doubles with each attempt from 10 s to 300 s, and is
 reset by a reboot or a run of ten minutes. Init containers run one after another in each new sandbox. Sidecars are init
@@ -35,7 +35,7 @@ from knode.pods.model import (
 from knode.pods.noticing import shown_running_at
 from knode.pods.restarts import RESTARTING_ALL, is_finished, is_from_earlier_round, is_restarting_all, will_restart
 from knode.pods.sizes import is_resized, resized_resources
-from knode.runtime.driver import Record
+from knode.runtime.driver import ContainerRecord
 
 BACKOFF_BASE_S = 10.0
 BACKOFF_RESET_S = 600.0
@@ -115,19 +115,19 @@ def _termination_grace_s(view: View) -> float:
     return float(view.spec.get('terminationGracePeriodSeconds', 30))
 
 
-def backoff_ends_at(record: Record) -> float:
+def backoff_ends_at(record: ContainerRecord) -> float:
     """The wall time before which a finished container is not started again."""
     if record.ran_s >= BACKOFF_RESET_S:
         return 0.0
     return record.finished_s + record.facts.backoff_s
 
 
-def is_in_crash_loop_backoff(record: Record, now: float) -> bool:
+def is_in_crash_loop_backoff(record: ContainerRecord, now: float) -> bool:
     """Whether the status of a finished container says CrashLoopBackOff. It does so until the next attempt."""
     return backoff_ends_at(record) > record.finished_s and now >= record.finished_s + EXIT_SHOWN_S
 
 
-def next_backoff(record: Record | None, cap_s: float = BACKOFF_CAP_S) -> float:
+def next_backoff(record: ContainerRecord | None, cap_s: float = BACKOFF_CAP_S) -> float:
     """The back-off that follows when the attempt after `record` ends."""
     if record is None:
         return 0.0
@@ -163,7 +163,7 @@ def _starts_and_wake_times(view: View) -> tuple[list[Action], list[float]]:
     return starts, wake_times
 
 
-def _is_done(view: View, container: Obj, kind: ContainerKind, record: Record | None) -> bool:
+def _is_done(view: View, container: Obj, kind: ContainerKind, record: ContainerRecord | None) -> bool:
     """Whether a container needs no further attempt.
 
     An init container must succeed once in each sandbox and round. For any other, the restart policy decides.
@@ -175,7 +175,7 @@ def _is_done(view: View, container: Obj, kind: ContainerKind, record: Record | N
     return not will_restart(view, container, kind, record)
 
 
-def _blocks_later_containers(view: View, kind: ContainerKind, record: Record) -> bool:
+def _blocks_later_containers(view: View, kind: ContainerKind, record: ContainerRecord) -> bool:
     """Whether the later containers wait for this running one: for its exit, its startup probe or its postStart hook."""
     is_starting_sidecar = kind == 'sidecar' and not view.probe_results_of(record).started
     return kind == 'init' or is_starting_sidecar or record.id in view.awaiting_post_start
@@ -187,7 +187,7 @@ def _needs_init(view: View) -> bool:
     return not any(r is not None and _is_of_this_sandbox_and_round(view, r) for r in mains)
 
 
-def _is_of_this_sandbox_and_round(view: View, record: Record) -> bool:
+def _is_of_this_sandbox_and_round(view: View, record: ContainerRecord) -> bool:
     return record.facts.sandbox == view.sandbox and not is_from_earlier_round(view, record)
 
 
@@ -246,7 +246,7 @@ def _stops_and_resizes(view: View) -> list[Action]:
     return stops
 
 
-def _stop_for_probe(view: View, c: Obj, kind: ContainerKind, record: Record, pod_grace_s: float) -> Stop:
+def _stop_for_probe(view: View, c: Obj, kind: ContainerKind, record: ContainerRecord, pod_grace_s: float) -> Stop:
     """The stop of a container that has failed its liveness or startup probe."""
     results = view.probe_results_of(record)
     is_last_attempt = restart_policy(view.spec, c) == 'Never'

@@ -26,7 +26,7 @@ from knode.images.registry.keyring import Keyring, of_secrets
 from knode.images.store import Pull, Secrets
 from knode.node.errors import ImageError, InvalidImageName, RegistryRefused
 from knode.pods.confinement import Confinement
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.model import CREATING, WHERE, Start, Wait, containers_of
 from knode.pods.state import PodState
 
@@ -67,7 +67,9 @@ class _ImageRequest(NamedTuple):
 class Pulls:
     """Gets the images of one pod, by their pull policies."""
 
-    def __init__(self, host: Host, state: PodState, pulled: Callable[[str], None], confinement: Confinement) -> None:
+    def __init__(
+        self, host: NodeServices, state: PodState, pulled: Callable[[str], None], confinement: Confinement
+    ) -> None:
         """pulled: called with a container's name when a pull that it waits for has ended."""
         self._host = host
         self._state = state

@@ -9,7 +9,7 @@ from typing import Any, cast
 from kcore.contracts.pace import TERMINAL_PHASE
 from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import format_time, parse_time
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.messages import termination_message
 from knode.pods.model import WHERE, ContainerKind, View, containers_of
 from knode.pods.state import PodState
@@ -22,7 +22,7 @@ from knode.runtime.tracer.filesystem.layers import UNKNOWN_OWNER
 class Reporter:
     """Reports the status of one pod, and the events that follow from its containers' records."""
 
-    def __init__(self, host: Host, state: PodState, on_ended: Callable[[], None]) -> None:
+    def __init__(self, host: NodeServices, state: PodState, on_ended: Callable[[], None]) -> None:
         """on_ended:  called when the pod has ended."""
         self._host = host
         self._env = host.env

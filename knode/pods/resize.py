@@ -20,12 +20,12 @@ from knode.node.errors import ShimError
 from knode.pods import sizes
 from knode.pods.admission import PREFIX, judge
 from knode.pods.gaps import gaps_of
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.model import Pending, Resize, View, containers_of
 from knode.pods.resources import COMPUTE, amount, limits_of, pod_limits, priority, qos_class, requests
 from knode.pods.state import PodState
 from knode.pods.static.manifest import is_mirror, is_static
-from knode.runtime.driver import Handle, Record
+from knode.runtime.driver import ContainerRecord, Handle
 
 log = structlog.get_logger('knode.resize')
 
@@ -36,7 +36,7 @@ RETRY_S = 5.0
 class Resizer:
     """Handles the in-place resizes of one pod."""
 
-    def __init__(self, host: Host, state: PodState, wake: Callable[[], None]) -> None:
+    def __init__(self, host: NodeServices, state: PodState, wake: Callable[[], None]) -> None:
         self._host = host
         self._state = state
         self._wake = wake
@@ -133,7 +133,7 @@ class Resizer:
             self._under_way = False
             self._emit('Normal', 'Completed', view.pod, self.generation)
 
-    def _usage(self, handle: Handle, running: Iterable[Record]) -> dict[str, int]:
+    def _usage(self, handle: Handle, running: Iterable[ContainerRecord]) -> dict[str, int]:
         """Bytes by container name, counted as by the kernel or the watchdog that enforces the limit. Blocks."""
         driver = self._state.driver
         by_kernel = driver.stats(handle) if 'memory' in driver.capabilities.controllers else {}

@@ -16,7 +16,7 @@ from dataclasses import replace
 from kcore.meta.objects import Obj
 from kcore.meta.restarts import RESTART_ALL, can_restart_all, rule_action, should_restart
 from knode.pods.model import ContainerKind, View, containers_of
-from knode.runtime.driver import Record
+from knode.runtime.driver import ContainerRecord
 
 RESTARTING_ALL = 'RestartingAllContainers'
 """The reason in the status of a container that is stopped, or waits, because all of its pod's containers restart."""
@@ -36,14 +36,14 @@ def with_round(view: View) -> View:
     return replace(view, round=number, paused_until=ended_at + ROUND_PAUSE_S if is_recent else None)
 
 
-def _ends_round(view: View, c: Obj, kind: ContainerKind, r: Record) -> bool:
+def _ends_round(view: View, c: Obj, kind: ContainerKind, r: ContainerRecord) -> bool:
     if not r.finished_ns or r.facts.replaced or rule_action(c, r.exit_code) != RESTART_ALL:
         return False
     # The sidecars of a finished pod are stopped, and their exit codes must not revive it.
     return kind != 'sidecar' or not _is_over(view, lambda other: other.finished_ns <= r.finished_ns)
 
 
-def is_from_earlier_round(view: View, record: Record) -> bool:
+def is_from_earlier_round(view: View, record: ContainerRecord) -> bool:
     return record.facts.round < view.round and record.facts.kind != 'ephemeral'
 
 
@@ -52,7 +52,7 @@ def is_restarting_all(view: View) -> bool:
     return view.paused_until is not None or any(is_from_earlier_round(view, r) for r in view.running())
 
 
-def will_restart(view: View, c: Obj, kind: ContainerKind, record: Record) -> bool:
+def will_restart(view: View, c: Obj, kind: ContainerKind, record: ContainerRecord) -> bool:
     """Whether a finished attempt is followed by another."""
     if kind == 'ephemeral':
         return False
@@ -68,18 +68,18 @@ def is_finished(view: View) -> bool:
     return _is_over(view, lambda _: True)
 
 
-def has_failed_init(view: View, counts: Callable[[Record], bool] = lambda _: True) -> bool:
+def has_failed_init(view: View, counts: Callable[[ContainerRecord], bool] = lambda _: True) -> bool:
     """Whether an init container has failed for good."""
     ends = (_final(view, c, kind) for c, kind in containers_of(view.spec) if kind == 'init')
     return any(r is not None and r.exit_code and counts(r) for r in ends)
 
 
-def _is_over(view: View, counts: Callable[[Record], bool]) -> bool:
+def _is_over(view: View, counts: Callable[[ContainerRecord], bool]) -> bool:
     ends = (_final(view, c, 'main') for c in view.spec['containers'])
     return has_failed_init(view, counts) or all(r is not None and counts(r) for r in ends)
 
 
-def _final(view: View, c: Obj, kind: ContainerKind) -> Record | None:
+def _final(view: View, c: Obj, kind: ContainerKind) -> ContainerRecord | None:
     """The container's last attempt, if it has ended and no other follows."""
     r = view.latest(c['name'])
     return r if r is not None and r.finished_ns and not will_restart(view, c, kind, r) else None

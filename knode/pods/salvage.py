@@ -19,7 +19,7 @@ from knode.node.errors import ShimError
 from knode.node.linux import host as machine
 from knode.node.linux import loopback
 from knode.pods.checkpoint import FILE, Checkpoint
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.logs import remove_logs
 from knode.pods.model import PodFailure
 from knode.runtime.driver import Handle
@@ -38,7 +38,7 @@ RECORDS_LOST = PodFailure(
 class Salvage:
     """Rebuilds or removes the pod directories that have no usable checkpoint."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: NodeServices) -> None:
         self._host = host
         self._shims: dict[str, State | None] = {}
         """The shim's state for each waiting directory, by pod uid; None if no state is left."""

@@ -9,7 +9,7 @@ from kcore.meta.devices import uses_claims
 from kcore.meta.times import format_time
 from knode.node.errors import DeviceError, NoAddress, ShimError, VolumeError
 from knode.pods import impossible, isolation
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.pulls import Pulls
 from knode.pods.state import PodState
 from knode.pods.volumes import etc, held, sharing
@@ -23,7 +23,7 @@ class Sandboxes:
     """Opens and closes the sandbox of one pod."""
 
     def __init__(
-        self, host: Host, state: PodState, volumes: Volumes, pulls: Pulls, changed: Callable[[], None]
+        self, host: NodeServices, state: PodState, volumes: Volumes, pulls: Pulls, changed: Callable[[], None]
     ) -> None:
         self._host = host
         self._state = state

@@ -15,12 +15,12 @@ from kcore.meta.objects import Obj
 from kcore.meta.podresources import Side, exactly, pod_total
 from knode.pods.model import View, containers_of
 from knode.pods.resources import COMPUTE, limit
-from knode.runtime.driver import Record
+from knode.runtime.driver import ContainerRecord
 
 LISTS = ('initContainers', 'containers')
 
 
-def resized_resources(spec: Obj, c: Obj, r: Record) -> set[str]:
+def resized_resources(spec: Obj, c: Obj, r: ContainerRecord) -> set[str]:
     """The names of the resources in which an attempt's requests or limits differ from those of its container."""
     if not is_resized(spec, c, r):
         return set()
@@ -29,7 +29,7 @@ def resized_resources(spec: Obj, c: Obj, r: Record) -> set[str]:
     return {name for (_, name), _ in given.items() ^ wanted.items()}
 
 
-def is_resized(spec: Obj, c: Obj, r: Record) -> bool:
+def is_resized(spec: Obj, c: Obj, r: ContainerRecord) -> bool:
     """Whether the resources of the container or of its pod have changed since the attempt got them."""
     given = r.facts.resources, r.facts.pod_resources or {}
     return given[0] is not None and given != (c.get('resources') or {}, spec.get('resources') or {})
@@ -50,7 +50,7 @@ def _amounts(of_pod: Mapping[str, Any] | None, own: Mapping[str, Any] | None) ->
     return inherited | {(s, name): a for s in ('requests', 'limits') for name, a in ((own or {}).get(s) or {}).items()}
 
 
-def actuated(spec: Obj, running: Iterable[Record]) -> Obj:
+def actuated(spec: Obj, running: Iterable[ContainerRecord]) -> Obj:
     """The pod's spec with the resources that its running containers have."""
     known = {r.name: r.facts for r in running if r.facts.resources is not None and r.facts.kind != 'ephemeral'}
     of_pod = spec.get('resources') or None
@@ -62,7 +62,9 @@ def actuated(spec: Obj, running: Iterable[Record]) -> Obj:
     return {**spec, **lists, 'resources': next(earlier, of_pod)}
 
 
-def suspects(spec: Obj, running: Mapping[str, Record], used: Mapping[str, int]) -> list[tuple[Record, int]]:
+def suspects(
+    spec: Obj, running: Mapping[str, ContainerRecord], used: Mapping[str, int]
+) -> list[tuple[ContainerRecord, int]]:
     """Containers that seem to exceed a memory limit, with that limit. For a pod's limit, it is the largest one.
 
     running:  by container name.
@@ -83,7 +85,7 @@ def suspects(spec: Obj, running: Mapping[str, Record], used: Mapping[str, int]) 
     return found
 
 
-def lowered_limits(spec: Obj, running: list[Record]) -> dict[str, int]:
+def lowered_limits(spec: Obj, running: list[ContainerRecord]) -> dict[str, int]:
     """The memory limits that a resize adds or lowers, by container name. That of the pod has the empty name."""
     before = dict(_memory_limits(actuated(spec, running)))
     return {name: most for name, most in _memory_limits(spec) if most and not 0 < before[name] <= most}

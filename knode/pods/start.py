@@ -10,14 +10,14 @@ from knode.node.errors import ContainerConfigError, NodeError, RunError, Securit
 from knode.pods import impossible
 from knode.pods.confinement import Confinement
 from knode.pods.gaps import gaps_of
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.logs import collect_log, finish_logs, link_log
 from knode.pods.model import WHERE, Start, Wait
 from knode.pods.pulls import Pulls
 from knode.pods.state import PodState
 from knode.pods.steps.order import steps
 from knode.pods.steps.step import Container, Note
-from knode.runtime.driver import ContainerSpec, Record
+from knode.runtime.driver import ContainerRecord, ContainerSpec
 from knode.runtime.facts import Facts
 from knode.runtime.shim.contract import MARK
 
@@ -30,7 +30,7 @@ API_RETRY_S = 0.1
 class Starter:
     """Starts the containers of one pod."""
 
-    def __init__(self, host: Host, state: PodState, pulls: Pulls, confinement: Confinement) -> None:
+    def __init__(self, host: NodeServices, state: PodState, pulls: Pulls, confinement: Confinement) -> None:
         self._host = host
         self._state = state
         self._pulls = pulls
@@ -39,7 +39,7 @@ class Starter:
         self._api_pauses_s: dict[str, float] = {}
         """The next pause of each container that waits for the API."""
 
-    async def start(self, action: Start) -> Record | None:
+    async def start(self, action: Start) -> ContainerRecord | None:
         """Start a container and return the attempt, which may have failed; None if it waits (see `PodState.waits`)."""
         state = self._state
         name = action.container['name']
@@ -117,7 +117,7 @@ class Starter:
         self._wait(name, reason, str(error), pause_s)
         self._emit(action, 'Warning', 'Failed', f'Error: {error}')
 
-    def _announce(self, action: Start, record: Record) -> None:
+    def _announce(self, action: Start, record: ContainerRecord) -> None:
         name = action.container['name']
         self._host.metrics.container_started(action.kind, '' if record.started_ns else 'RunContainerError')
         nameless = self._host.gates.is_open('events of a start do not name the container')

@@ -15,7 +15,7 @@ from knode.pods.model import MINIMUM_GRACE_S, PodFailure, Wait, deletion_grace_s
 from knode.pods.paths import Paths
 from knode.pods.status import TERMINAL_PHASES, conditions_of_others
 from knode.pods.witnessed import with_witnessed, witnessed
-from knode.runtime.driver import Handle, Record, RuntimeDriver
+from knode.runtime.driver import ContainerRecord, Handle, RuntimeDriver
 
 
 @dataclass(slots=True)
@@ -49,7 +49,7 @@ class PodState:
     """Ids of containers whose sandbox was dead when the agent started. As after a kubelet's start, none backs off."""
     broken_sandbox: str = ''
     """The identity of a sandbox that has to be replaced, because its files in memory were deleted."""
-    _witnessed: tuple[Record, ...] = field(init=False)
+    _witnessed: tuple[ContainerRecord, ...] = field(init=False)
 
     def __post_init__(self) -> None:
         self._witnessed = tuple(witnessed(self.pod, self.paths))
@@ -136,9 +136,9 @@ class PodState:
         others = conditions_of_others(self.pod, own)
         return {**own, 'conditions': [*others, *(own.get('conditions') or ())]} if others else own
 
-    def records(self) -> dict[str, list[Record]]:
+    def records(self) -> dict[str, list[ContainerRecord]]:
         """The attempts of each container by name, oldest first."""
-        found: dict[str, list[Record]] = {}
+        found: dict[str, list[ContainerRecord]] = {}
         for record in self.driver.observe(self.handle) if self.handle is not None else ():
             forgiven = record.id in self.exempt_from_backoff
             found.setdefault(record.name, []).append(
@@ -175,7 +175,7 @@ class PodState:
         except NetworkError as e:
             raise OSError(errno.ENETUNREACH, str(e)) from e
 
-    async def annotate(self, record: Record, changes: Mapping[str, Any]) -> None:
+    async def annotate(self, record: ContainerRecord, changes: Mapping[str, Any]) -> None:
         """Change the facts in an attempt's record, where the next agent finds them. Raises ShimError."""
         if self.handle is not None:
             await self.driver.annotate(self.handle, record.id, changes)

@@ -18,7 +18,7 @@ from knode.pods.phase import phase, phase_of_containers
 from knode.pods.plan import EXIT_SHOWN_S, is_in_crash_loop_backoff
 from knode.pods.resources import qos_class
 from knode.pods.restarts import RESTARTING_ALL, is_from_earlier_round, is_restarting_all, will_restart
-from knode.runtime.driver import NS, Record
+from knode.runtime.driver import NS, ContainerRecord
 
 RUNTIME = 'process'
 TERMINAL_PHASES = frozenset({'Succeeded', 'Failed'})
@@ -210,7 +210,7 @@ def _container(view: View, place: Place, c: Obj, kind: ContainerKind) -> dict[st
     return result
 
 
-def _started_and_ready(view: View, kind: ContainerKind, latest: Record | None) -> tuple[bool, bool]:
+def _started_and_ready(view: View, kind: ContainerKind, latest: ContainerRecord | None) -> tuple[bool, bool]:
     """Whether a container has passed its startup probe, and its readiness probe. Source: prober, UpdatePodStatus."""
     if latest is None:
         return False, False
@@ -221,7 +221,7 @@ def _started_and_ready(view: View, kind: ContainerKind, latest: Record | None) -
     return started, started and results.ready
 
 
-def _resources(c: Obj, kind: ContainerKind, latest: Record) -> dict[str, Any]:
+def _resources(c: Obj, kind: ContainerKind, latest: ContainerRecord) -> dict[str, Any]:
     """The resources that a container really has, and the requests that the node has granted. A resize parts them."""
     allocated = c.get('resources') or {}
     is_ended_init = kind == 'init' and not latest.running  # no process is left that a resize would have to reach
@@ -257,7 +257,7 @@ def _has_initialized(view: View) -> bool:
     return record.exit_code == 0 and not record.stopping
 
 
-def _mount(m: Obj, latest: Record | None) -> dict[str, Any]:
+def _mount(m: Obj, latest: ContainerRecord | None) -> dict[str, Any]:
     found = {'name': m['name'], 'mountPath': m['mountPath']}
     if not m.get('readOnly'):
         return found
@@ -267,7 +267,13 @@ def _mount(m: Obj, latest: Record | None) -> dict[str, Any]:
 
 
 def _states(
-    view: View, place: Place, c: Obj, kind: ContainerKind, *, latest: Record | None, previous: Record | None
+    view: View,
+    place: Place,
+    c: Obj,
+    kind: ContainerKind,
+    *,
+    latest: ContainerRecord | None,
+    previous: ContainerRecord | None,
 ) -> tuple[dict[str, Any], dict[str, Any]]:
     """A container's `state` and `lastState`. While it waits for a restart, its latest exit is the last state."""
     last = {'terminated': _terminated(place, previous)} if previous else {}
@@ -300,7 +306,7 @@ def _states(
     return ended, last
 
 
-def backoff_message(pod: Obj, record: Record) -> str:
+def backoff_message(pod: Obj, record: ContainerRecord) -> str:
     meta = pod['metadata']
     pause = format_duration(record.facts.backoff_s)
     pod_name = f'{meta["name"]}_{meta["namespace"]}({meta["uid"]})'
@@ -315,7 +321,7 @@ def _waiting(view: View, wait: Wait) -> dict[str, Any]:
     return {'waiting': waiting}
 
 
-def _terminated(place: Place, r: Record) -> dict[str, Any]:
+def _terminated(place: Place, r: ContainerRecord) -> dict[str, Any]:
     result: dict[str, Any] = {
         'exitCode': r.exit_code,
         'reason': r.facts.reason or r.reason,

@@ -21,7 +21,7 @@ from knode.pods.model import containers_of
 from knode.pods.resources import limit
 from knode.pods.sizes import suspects
 from knode.pods.state import PodState
-from knode.runtime.driver import Handle, Record, RuntimeDriver, Stats
+from knode.runtime.driver import ContainerRecord, Handle, RuntimeDriver, Stats
 
 log = structlog.get_logger('knode.watchdog')
 
@@ -38,7 +38,7 @@ class _Watched:
     pod: Obj
     driver: RuntimeDriver
     handle: Handle
-    running: Mapping[str, Record]
+    running: Mapping[str, ContainerRecord]
 
 
 class Watchdog:
@@ -80,7 +80,7 @@ def _watched(state: PodState) -> _Watched | None:
     return _Watched(state.pod, state.driver, handle, running) if running else None
 
 
-def _over(watched: Iterable[_Watched]) -> list[tuple[_Watched, Record, int, int]]:
+def _over(watched: Iterable[_Watched]) -> list[tuple[_Watched, ContainerRecord, int, int]]:
     """The containers that still exceed their limit when shared memory is counted once. Blocks on the process table."""
     found = []
     for w in watched:

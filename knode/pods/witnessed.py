@@ -14,7 +14,7 @@ from dataclasses import replace
 from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import parse_time
 from knode.pods.paths import Paths
-from knode.runtime.driver import NS, UNSEEN_REASON, Record
+from knode.runtime.driver import NS, UNSEEN_REASON, ContainerRecord
 from knode.runtime.facts import Facts
 
 LISTS = ('initContainerStatuses', 'containerStatuses', 'ephemeralContainerStatuses')
@@ -25,7 +25,7 @@ UNKNOWN = {
 }
 
 
-def witnessed(pod: Obj, paths: Paths) -> Iterator[Record]:
+def witnessed(pod: Obj, paths: Paths) -> Iterator[ContainerRecord]:
     """The latest attempt of each container according to the pod's status. All of them count as ended."""
     for s in (s for key in LISTS for s in status_of(pod).get(key) or () if s.get('containerID')):
         state = s.get('state') or {}
@@ -36,7 +36,7 @@ def witnessed(pod: Obj, paths: Paths) -> Iterator[Record]:
         else:
             end = state.get('terminated') or (s.get('lastState') or {}).get('terminated') or UNKNOWN
         started_ns = _ns(end.get('startedAt'))
-        yield Record(
+        yield ContainerRecord(
             s['containerID'].rpartition('/')[2],
             name,
             attempt,
@@ -50,14 +50,14 @@ def witnessed(pod: Obj, paths: Paths) -> Iterator[Record]:
         )
 
 
-def with_witnessed(attempts: list[Record], told: Record) -> list[Record]:
+def with_witnessed(attempts: list[ContainerRecord], told: ContainerRecord) -> list[ContainerRecord]:
     """A container's last two attempts, taken from the node's records and from the pod's status."""
     if any(r.attempt == told.attempt or (r.running and r.attempt < told.attempt) for r in attempts):
         return [_with_reported_end(r, told) for r in attempts]
     return sorted([*attempts, told], key=lambda r: r.attempt)[-2:]
 
 
-def _with_reported_end(record: Record, told: Record) -> Record:
+def _with_reported_end(record: ContainerRecord, told: ContainerRecord) -> ContainerRecord:
     """A record that says only "killed" or "unknown", with the end that the pod's status has for the same container.
 
     The node knows no more after a reboot: the control group that showed an OOM kill is gone, and a power cut may have

@@ -27,7 +27,7 @@ from knode.pods import leftovers
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.confinement import Confinement
 from knode.pods.deadline import DEADLINE_EXCEEDED, active_deadline, is_past_active_deadline
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.lifecycle import Lifecycle
 from knode.pods.logs import collect_log, finish_logs, remove_logs
 from knode.pods.model import (
@@ -64,7 +64,9 @@ log = structlog.get_logger('knode.worker')
 class PodWorker:
     """Runs one pod, from its admission until nothing of it is left on the node."""
 
-    def __init__(self, host: Host, checkpoint: Checkpoint, on_ended: Callable[[], None], *, adopted: bool) -> None:
+    def __init__(
+        self, host: NodeServices, checkpoint: Checkpoint, on_ended: Callable[[], None], *, adopted: bool
+    ) -> None:
         """Make the worker. It does nothing until `run`.
 
         host: the services and settings that the node's workers share.

@@ -88,7 +88,7 @@ class Handle:
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class ContainerRecord:
     """One attempt to run one container. Times are nanoseconds since 1970; 0: has not happened."""
 
     id: str
@@ -114,7 +114,7 @@ class Record:
         return _shallow(self, 'facts') | {'meta': self.facts.to_json()}
 
     @classmethod
-    def from_json(cls, data: Mapping[str, Any]) -> Record:
+    def from_json(cls, data: Mapping[str, Any]) -> ContainerRecord:
         return cls(**{k: v for k, v in data.items() if k != 'meta'}, facts=Facts.from_json(data['meta']))
 
     @property
@@ -263,7 +263,7 @@ class ContainerSpec:
         return _shallow(self, 'facts') | {'meta': self.facts.to_json()}
 
 
-def _shallow(data: Record | ContainerSpec, *without: str) -> dict[str, Any]:
+def _shallow(data: ContainerRecord | ContainerSpec, *without: str) -> dict[str, Any]:
     """A dataclass's fields as a shallow dict. The encoder takes nested dataclasses, and a deep copy is expensive."""
     return {f.name: getattr(data, f.name) for f in fields(data) if f.name not in without}
 
@@ -349,10 +349,10 @@ class RuntimeDriver(Protocol):
 
     def alive(self, handle: Handle) -> bool: ...
 
-    def observe(self, handle: Handle) -> tuple[Record, ...]:
+    def observe(self, handle: Handle) -> tuple[ContainerRecord, ...]:
         """The sandbox's records, oldest attempt first; the last known ones if the sandbox is gone."""
 
-    async def start(self, handle: Handle, spec: ContainerSpec) -> Record:
+    async def start(self, handle: Handle, spec: ContainerSpec) -> ContainerRecord:
         """Record an attempt, then start it. A failure to start is returned as a record with the reason StartError."""
 
     async def stop(self, handle: Handle, container_id: str, *, grace_s: float) -> None:

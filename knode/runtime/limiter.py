@@ -8,7 +8,7 @@ from typing import Any
 
 from knode.runtime import limit_files, usage
 from knode.runtime.cgroups import Cgroups
-from knode.runtime.driver import ContainerSpec, Handle, Limits, Record, Stats
+from knode.runtime.driver import ContainerRecord, ContainerSpec, Handle, Limits, Stats
 from knode.runtime.facts import Facts
 
 
@@ -39,14 +39,14 @@ class Limiter:
         )
         return facts, {'cgroups': entries, 'cgroup_view': view}
 
-    def resize(self, handle: Handle, record: Record, limits: Limits) -> dict[str, Any]:
+    def resize(self, handle: Handle, record: ContainerRecord, limits: Limits) -> dict[str, Any]:
         """Change a running container's limits, and return the changes of its facts. Raises OSError."""
         self.groups.limit(record.facts.cgroups, limits)
         if record.facts.limit_files:
             limit_files.resize(_directory(handle, record.name), limits)
         return {'limits': _stored(limits)} if record.facts.limits else {}
 
-    def restore(self, handle: Handle, records: Iterable[Record]) -> None:
+    def restore(self, handle: Handle, records: Iterable[ContainerRecord]) -> None:
         """Set the limits of running containers again. A unit that restarts turns its controllers off."""
         stored = {
             r.id: Limits(*r.facts.limits)
@@ -62,7 +62,7 @@ class Limiter:
             )
             self.groups.make(handle.uid, container_id, current)
 
-    def measure(self, handle: Handle, running: Mapping[str, Record]) -> dict[str, Stats]:
+    def measure(self, handle: Handle, running: Mapping[str, ContainerRecord]) -> dict[str, Stats]:
         """The usage of these containers by id, which is also written to their plain files. Blocks."""
         found = {i: stats for i, r in running.items() if (stats := self.groups.stats(r.facts.cgroups))}
         others = {i: r for i, r in running.items() if i not in found}

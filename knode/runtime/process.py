@@ -35,10 +35,10 @@ from knode.runtime.driver import (
     UNSEEN_REASON,
     Attachment,
     Capabilities,
+    ContainerRecord,
     ContainerSpec,
     Handle,
     Limits,
-    Record,
     Sandbox,
     Stats,
     Streams,
@@ -76,7 +76,7 @@ class _Pod:
         self.handle = handle
         self.changed = changed
         self.cgroups = cgroups
-        self.records: dict[str, Record] = {}
+        self.records: dict[str, ContainerRecord] = {}
         self.connection: ShimConnection | None = None
         self.protocol = 1
         self.lost = asyncio.Event()
@@ -91,8 +91,8 @@ class _Pod:
         self.lost.set()
         self.changed()
 
-    def take(self, data: Mapping[str, Any]) -> Record:
-        record = Record.from_json(data)
+    def take(self, data: Mapping[str, Any]) -> ContainerRecord:
+        record = ContainerRecord.from_json(data)
         if record.signal == signal.SIGKILL and self.cgroups.oom_killed(record.facts.cgroups):
             record = replace(record, reason='OOMKilled')
         if record.reason == 'StartError':
@@ -277,7 +277,7 @@ class ProcessDriver:
         pod = self._pods.get(handle.uid)
         return pod is not None and pod.connection is not None and pod.handle == handle
 
-    def observe(self, handle: Handle) -> tuple[Record, ...]:
+    def observe(self, handle: Handle) -> tuple[ContainerRecord, ...]:
         pod = self._pods.get(handle.uid)
         return tuple(sorted([*pod.records.values()], key=lambda r: r.attempt)) if pod else ()
 
@@ -287,7 +287,7 @@ class ProcessDriver:
             raise ShimGone('the pod sandbox is gone')
         return pod
 
-    async def start(self, handle: Handle, spec: ContainerSpec) -> Record:
+    async def start(self, handle: Handle, spec: ContainerSpec) -> ContainerRecord:
         pod = self._pod(handle)
         own_mounts = bool(spec.root) or self.capabilities.has_mounts
         facts, limited = self._limiter.prepare(handle, spec, own_mounts=own_mounts)

@@ -13,7 +13,7 @@ from typing import Any
 
 from knode.node.errors import RunError
 from knode.node.linux import host
-from knode.runtime.driver import ContainerSpec, Record
+from knode.runtime.driver import ContainerRecord, ContainerSpec
 from knode.runtime.shim.contract import MARK
 
 
@@ -38,7 +38,7 @@ def start_spec(spec: ContainerSpec, cgroups: Sequence[str]) -> dict[str, Any]:
     return replace(spec, facts=facts).to_json() | {'cgroups': cgroups, 'hostname': spec.env.get('HOSTNAME', '')}
 
 
-def exec_spec(record: Record, argv: Sequence[str]) -> dict[str, Any]:
+def exec_spec(record: ContainerRecord, argv: Sequence[str]) -> dict[str, Any]:
     """The exec request for an old shim, with the container's settings. Those outlive an agent in /proc."""
     pairs = (p.partition(b'=') for p in host.environ(record.pid).split(b'\0') if p)
     facts = record.facts

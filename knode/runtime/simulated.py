@@ -27,10 +27,10 @@ from knode.runtime.driver import (
     UNSEEN_REASON,
     Attachment,
     Capabilities,
+    ContainerRecord,
     ContainerSpec,
     Handle,
     Limits,
-    Record,
     Sandbox,
     Stats,
     Streams,
@@ -146,7 +146,7 @@ class SimulatedDriver:
         states = (attempt.state for attempt in self._attempts(uid).values())
         return next((state.spec for state in states if state.spec.name == name and state.record.running), None)
 
-    def observe(self, handle: Handle) -> tuple[Record, ...]:
+    def observe(self, handle: Handle) -> tuple[ContainerRecord, ...]:
         return tuple(sorted((a.state.record for a in self._attempts(handle.uid).values()), key=lambda r: r.attempt))
 
     def _pod(self, handle: Handle) -> _Pod:
@@ -175,9 +175,11 @@ class SimulatedDriver:
         attempt = self._attempts(uid).get(container_id)
         return attempt is not None and attempt.passes(probe)
 
-    async def start(self, handle: Handle, spec: ContainerSpec) -> Record:
+    async def start(self, handle: Handle, spec: ContainerSpec) -> ContainerRecord:
         pod = self._pod(handle)
-        record = Record(spec.id, spec.name, spec.attempt, created_ns=self._now(), log=spec.log, facts=spec.facts)
+        record = ContainerRecord(
+            spec.id, spec.name, spec.attempt, created_ns=self._now(), log=spec.log, facts=spec.facts
+        )
         script = scripts.for_start(pod.sandbox.annotations, spec.name, spec.facts.kind, self._program(spec))
         if spec.start_error:
             script['start-error'] = spec.start_error

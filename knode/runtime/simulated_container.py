@@ -16,7 +16,7 @@ from typing import Any
 from kcore import routine, tasks
 from kcore.env import Clock
 from knode.runtime import scripts
-from knode.runtime.driver import NS, ContainerSpec, Record, Sandbox, Stats
+from knode.runtime.driver import NS, ContainerRecord, ContainerSpec, Sandbox, Stats
 from knode.runtime.facts import NOTICE_S
 
 
@@ -25,7 +25,7 @@ class State:
     """The state of an attempt, as a snapshot keeps it. Fields are replaced, never changed in place."""
 
     spec: ContainerSpec
-    record: Record
+    record: ContainerRecord
     script: dict[str, Any]
     own: dict[str, Any] = field(default_factory=dict)
     """The script settings that the container's function has changed. They override the script."""
@@ -37,8 +37,8 @@ class State:
 
 
 def launched(
-    record: Record, script: Mapping[str, Any], now_ns: int, pid: int = 0, *, has_function: bool = False
-) -> Record:
+    record: ContainerRecord, script: Mapping[str, Any], now_ns: int, pid: int = 0, *, has_function: bool = False
+) -> ContainerRecord:
     """A container's record after its start, which the script may make fail."""
     problem = script.get('start-error')
     if problem:

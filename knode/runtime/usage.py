@@ -11,7 +11,7 @@ import os
 from collections.abc import Iterator, Mapping
 
 from knode.node.linux import host
-from knode.runtime.driver import NS, Record, Stats
+from knode.runtime.driver import NS, ContainerRecord, Stats
 from knode.runtime.shim.contract import MARK
 
 _TICK_NS = NS // os.sysconf('SC_CLK_TCK')
@@ -20,7 +20,7 @@ _LEAST_CPU_NS = _TICK_NS // 2
 _PAGE_BYTES = os.sysconf('SC_PAGE_SIZE')
 
 
-def by_container(shim: int, running: Mapping[str, Record]) -> dict[str, Stats]:
+def by_container(shim: int, running: Mapping[str, ContainerRecord]) -> dict[str, Stats]:
     """The resource usage of each container, by container id.
 
     shim:     pid of the pod's shim.
@@ -29,7 +29,7 @@ def by_container(shim: int, running: Mapping[str, Record]) -> dict[str, Stats]:
     return {i: _sum(pids) for i, pids in _roots(shim, running).items()}
 
 
-def shared_once(shim: int, running: Mapping[str, Record]) -> int:
+def shared_once(shim: int, running: Mapping[str, ContainerRecord]) -> int:
     """Bytes of memory of these containers together, each page divided among those that share it. Slow."""
     roots = [pid for pids in _roots(shim, running).values() for pid in pids]
     return sum(_proportional_bytes(member) for pid in roots for member in _family(pid))
@@ -44,7 +44,7 @@ def _proportional_bytes(pid: int) -> int:
     return 1024 * next((int(line.split()[1]) for line in lines if line.startswith(b'Pss:')), 0)
 
 
-def _roots(shim: int, running: Mapping[str, Record]) -> dict[str, list[int]]:
+def _roots(shim: int, running: Mapping[str, ContainerRecord]) -> dict[str, list[int]]:
     """The top processes of each container, by container id: those whose parent is outside the container."""
     families = {i: [r.pid, *(host.children(r.keeper) if r.keeper else ())] for i, r in running.items()}
     known = {pid for r in running.values() for pid in (r.pid, r.keeper)}
@@ -55,7 +55,7 @@ def _roots(shim: int, running: Mapping[str, Record]) -> dict[str, list[int]]:
     return families
 
 
-def _marked(pid: int, running: Mapping[str, Record]) -> str:
+def _marked(pid: int, running: Mapping[str, ContainerRecord]) -> str:
     environ = b'\0' + host.environ(pid)
     return next((i for i in running if f'\0{MARK}={i}\0'.encode() in environ), '')
 

@@ -37,7 +37,7 @@ from knode.pods.state import PodState
 from knode.pods.stats.network import SOCKETS_MAX, listening
 from knode.pods.witnessed import LISTS
 from knode.pods.workers import Workers
-from knode.runtime.driver import Record
+from knode.runtime.driver import ContainerRecord
 from knode.server.access import Access
 from knode.server.nodelogs import NodeLogs
 from knode.server.stats import StatsHandlers
@@ -280,7 +280,7 @@ async def _errors(request: web.Request, handler: Handler) -> web.StreamResponse:
         return web.Response(status=403, text=str(e), headers=CIMultiDict(e.headers))
 
 
-def _ended(state: PodState, record: Record) -> bool:
+def _ended(state: PodState, record: ContainerRecord) -> bool:
     return not any(r.id == record.id and r.running for rs in state.records().values() for r in rs)
 
 
@@ -314,7 +314,7 @@ def log_options(query: Mapping[str, str], env: Env) -> LogOptions:
     )
 
 
-def find_record(state: PodState, container: str, *, previous: bool) -> Record:
+def find_record(state: PodState, container: str, *, previous: bool) -> ContainerRecord:
     """The attempt whose log is asked for. Raises BadRequestError, NotFoundError in kubelet's words."""
     name = state.pod['metadata']['name']
     if container not in {c['name'] for c, _ in containers_of(state.pod['spec'])}:

@@ -14,7 +14,7 @@ from kcore.meta import quantity
 from kcore.meta.objects import Obj
 from kcore.metrics import CONTENT_TYPE, CollectorRegistry, describe_process, scrape
 from knode.node.config import NodeConfig, shutdown_phases
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.static.manifest import is_static
 from knode.pods.stats.collector import Collector
@@ -28,7 +28,9 @@ CADVISOR = '/metrics/cadvisor'
 
 
 class StatsHandlers:
-    def __init__(self, config: NodeConfig, env: Env, workers: Workers, collector: Collector, host: Host) -> None:
+    def __init__(
+        self, config: NodeConfig, env: Env, workers: Workers, collector: Collector, host: NodeServices
+    ) -> None:
         self._config = config
         self._workers = workers
         self._collector = collector

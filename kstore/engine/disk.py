@@ -33,7 +33,7 @@ from weakref import WeakSet
 import lmdb
 import structlog
 
-from kcore.pacing import paced
+from kcore.pacing import run_in_slices
 from kcore.steps import ROW_BYTES, Steps
 from kstore.engine import files, rows
 from kstore.engine.files import DATA, DRAFT
@@ -153,7 +153,7 @@ class LmdbBackend:
     async def scrub(self) -> None:
         """Verify all rows, also those that are never read. Raises OSError when its view is revoked."""
         with contextlib.closing(self.view()) as view:
-            await paced(_read_all(view))
+            await run_in_slices(_read_all(view))
 
     async def write(self, layers: Sequence[Layer], applied: int) -> None:
         async def change(txn: lmdb.Transaction, before: Summary) -> Summary:

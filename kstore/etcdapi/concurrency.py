@@ -25,7 +25,7 @@ from kcore.etcd import errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
 from kcore.network.grpc.status import Code, GrpcError
-from kcore.pacing import paced
+from kcore.pacing import run_in_slices
 from kstore.command import Action, Caller
 from kstore.errors import OK, LeaseNotFound, StoreError, Timeout
 from kstore.etcdapi import translation
@@ -264,7 +264,7 @@ class Concurrency:
         prefix = name + b'/'
         query = RangeQuery(prefix, prefix_end(prefix), 1, 0, 0, SortTarget.CREATE, order, max_create=created_max)
         self._member.fsm.auth.check_read(caller, query.key, query.end)
-        found = await paced(self._member.store.reading(query))
+        found = await run_in_slices(self._member.store.reading(query))
         return KeyValue(*msgpack.unpackb(found.kvs[0])) if found.kvs else None, found.revision
 
     @contextlib.contextmanager

@@ -10,7 +10,7 @@ from typing import Any
 from kcore.etcd import errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
-from kcore.pacing import paced
+from kcore.pacing import run_in_slices
 from kstore.command import Action
 from kstore.errors import ResultTooLarge, StoreError
 from kstore.etcdapi import translation
@@ -88,7 +88,7 @@ class KeyValues:
                 if self._store.revision < result[0]:
                     await api.up_to_date()
                 async with self._reader.long_reads:
-                    return [api.header_field(result[0]), *await paced(deferred.response(result))]
+                    return [api.header_field(result[0]), *await run_in_slices(deferred.response(result))]
             except StoreError as e:  # its own status would tell the client that nothing was written
                 raise ResultTooLarge(f'the transaction was applied at revision {result[0]}, but not read: {e}') from e
 
@@ -117,7 +117,7 @@ class KeyValues:
 
     def _reply(self, call: Call, encode: Callable[[Any], bytes], packed: bytes) -> None:
         api = self._api
-        try:
+        try:  # as in `Call.run`, whose call would cost each reply
             result = outcome(packed)
             revision = result[0]
             if revision > api.acknowledged:  # noqa: PLR1730 — `max` is a slow call

@@ -9,7 +9,7 @@ from operator import attrgetter
 from kcore.etcd import errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
-from kcore.pacing import paced
+from kcore.pacing import run_in_slices
 from kcore.steps import Steps
 from kstore.command import Action, Caller
 from kstore.errors import LeaseExists
@@ -66,7 +66,7 @@ class Leases:
             if request.keys:
                 await self._api.up_to_date()
                 await call.drain()
-                await paced(self._add_keys(response, caller))
+                await run_in_slices(self._add_keys(response, caller))
         return response
 
     def _add_keys(self, response: pb.LeaseTimeToLiveResponse, caller: Caller | None) -> Steps[None]:
@@ -82,7 +82,7 @@ class Leases:
         await call.drain()
         caller = self._api.caller(call)
         self._auth.check_known(caller)
-        return await paced(self._list(caller))
+        return await run_in_slices(self._list(caller))
 
     def _list(self, caller: Caller | None) -> Steps[pb.LeaseLeasesResponse]:
         response = pb.LeaseLeasesResponse(header=self._api.header())

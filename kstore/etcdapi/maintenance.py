@@ -16,7 +16,7 @@ from google_crc32c import extend as crc32c
 from kcore.etcd import VERSION, errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
-from kcore.pacing import paced
+from kcore.pacing import run_in_slices
 from kcore.steps import Steps
 from kstore.command import Action
 from kstore.errors import Overloaded, Refused
@@ -152,7 +152,9 @@ class Maintenance:
         with self._contents() as contents, store.holding(store.compacted):
             revision = max(request.revision, 0) or contents.revision
             compacted = contents.compacted
-            is_empty = await paced(self._is_empty(revision))  # etcd then counts all that the compaction has left
+            is_empty = await run_in_slices(
+                self._is_empty(revision)
+            )  # etcd then counts all that the compaction has left
             crc = crc32c(0, b'key')
             current_at = compacted if is_empty else revision
             unpaused = 0
@@ -160,7 +162,7 @@ class Maintenance:
                 if version.kv.mod_revision > revision:
                     break
                 row = b''.join(rows.version_row(version))
-                if version.kv.mod_revision > compacted or await paced(self._is_current(version.kv, current_at)):
+                if version.kv.mod_revision > compacted or await run_in_slices(self._is_current(version.kv, current_at)):
                     crc = crc32c(crc, row)
                 unpaused = unpaused + len(row)
                 if unpaused >= CHUNK_BYTES:

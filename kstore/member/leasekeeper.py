@@ -18,7 +18,7 @@ from functools import partial
 from typing import Any, NoReturn
 
 from kcore.env import Clock
-from kcore.pacing import begin, paced
+from kcore.pacing import begin, run_in_slices
 from kcore.steps import Steps
 from kcore.tasks import set_within
 from kstore.command import Action, Command
@@ -220,12 +220,12 @@ class LeaseKeeper:
     async def run(self) -> NoReturn:
         """Expire and checkpoint until cancelled; does nothing while another member leads."""
         while True:
-            await paced(self._leases.collect_expired(self._clock.monotonic()))
+            await run_in_slices(self._leases.collect_expired(self._clock.monotonic()))
             due = self._leases.next_deadline()
             until = self._checkpoint_at if due is None else min(due, self._checkpoint_at)
             await asyncio.sleep(max(LEASE_TICK_S, until - self._clock.monotonic()))
             now = self._clock.monotonic()
-            await paced(self._leases.collect_expired(now))
+            await run_in_slices(self._leases.collect_expired(now))
             look = now >= self._checkpoint_at
             if look:
                 self._checkpoint_at = now + CHECKPOINT_S
@@ -236,7 +236,7 @@ class LeaseKeeper:
                 self._barrier.read(self._expire)
             elif look:
                 self._started.clear()
-                scan = await paced(self._leases.scan(now))
+                scan = await run_in_slices(self._leases.scan(now))
                 self._checkpoint(scan.due_checkpoints)
                 idle_s = scan.next_due_at - self._clock.monotonic() - CHECKPOINT_S
                 if idle_s > 0:

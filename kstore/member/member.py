@@ -16,7 +16,7 @@ import structlog
 from kcore.env import Env
 from kcore.ip import is_loopback, split_address
 from kcore.network.tls import ClientTls
-from kcore.pacing import paced
+from kcore.pacing import run_in_slices
 from kcore.settings import is_address
 from kcore.tasks import set_within, start, start_essential
 from kstore import __version__
@@ -394,7 +394,7 @@ class Member:
         while True:
             await asyncio.sleep(PROGRESS_S)
             unreported.clear()
-            await paced(self.hub.notify_progress())
+            await run_in_slices(self.hub.notify_progress())
             await set_within(unreported, PROGRESS_REPEAT_S - PROGRESS_S)
 
 

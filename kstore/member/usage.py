@@ -11,7 +11,7 @@ from typing import NamedTuple
 import structlog
 
 from kcore.env import Clock
-from kcore.pacing import paced
+from kcore.pacing import run_in_slices
 from kcore.tasks import start_detached
 from kstore.errors import Overloaded, StoreError
 from kstore.model import prefix_end
@@ -90,7 +90,7 @@ async def count(store: Store, prefix: bytes, depth: int) -> list[Use]:
     """Usage below `prefix`, the biggest first. Raises Stopped."""
     tally = _Tally(depth)
     with store.walking(prefix or b'\0', prefix_end(prefix), store.revision) as walk:
-        await paced(walk.each(tally.add))
+        await run_in_slices(walk.each(tally.add))
     return tally.biggest()
 
 

@@ -15,7 +15,7 @@ from typing import Any, NoReturn
 
 import structlog
 
-from kcore.pacing import paced
+from kcore.pacing import run_in_slices
 from kcore.tasks import start_detached
 from kstore.errors import Corrupt, Overloaded, StoreError
 from kstore.member.router import Router
@@ -45,7 +45,7 @@ async def content_hash(store: Store, revision: int) -> int:
         return True
 
     with store.walking(b'\0', NO_END, revision) as walk:
-        await paced(walk.each(add))
+        await run_in_slices(walk.each(add))
     return crc
 
 

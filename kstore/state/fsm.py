@@ -20,7 +20,7 @@ from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterator, Se
 from functools import partial
 from typing import Any
 
-from kcore.pacing import paced
+from kcore.pacing import run_in_slices
 from kcore.steps import Job, Steps, at_once
 from kstore import wire
 from kstore.command import Action, Command
@@ -335,7 +335,7 @@ class StoreFsm:
             self.store.whole = False
             await self.engine.clear()
             await load_snapshot(self.engine, chunks, meta.index)
-            leases = await paced(self.store.stored_leases())
+            leases = await run_in_slices(self.store.stored_leases())
             self._applied = meta.index
             self.store.load(leases)
             self.sessions.load()

@@ -21,7 +21,7 @@ from kcore.tasks import start_detached, stop
 from knode.images.store import ImageStore
 from knode.node.addresses import AddressPool
 from knode.pods.checkpoint import Checkpoints
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.manager import PodManager
 from knode.pods.workers import Workers
 from knode.runtime.simulated import SimulatedDriver
@@ -66,7 +66,7 @@ class VirtualNode:
             token=_nothing,
             services=lambda namespace, own_network: (),
         )
-        self.host = Host(
+        self.host = NodeServices(
             self.env,
             'n',
             '127.0.0.1',

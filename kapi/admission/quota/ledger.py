@@ -41,7 +41,7 @@ from kcore.meta.quota import (
     pending_of,
     sum_up,
 )
-from kcore.pacing import paced
+from kcore.pacing import run_in_slices
 
 QUOTAS = '/registry/resourcequotas/'
 UNDER_WAY_S = 75.0
@@ -121,7 +121,7 @@ class Ledger:
             await self._cache.reach(current.rv)
             quota = decode(current.value, current.rv)
             for resource in kinds_of(spec_of(quota).get('hard') or ()):
-                await paced(self._tallies.counting(quota, resource))  # `_enter` cannot pause
+                await run_in_slices(self._tallies.counting(quota, resource))  # `_enter` cannot pause
             entered = self._enter(quota, change)
             return encode(quota)
 

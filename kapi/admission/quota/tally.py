@@ -9,7 +9,7 @@ import orjson
 
 from kapi.registry.catalog import key_prefix
 from kapi.storage.cache import Cache
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kapi.storage.scans import cost_of
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, namespace_of, spec_of
@@ -41,7 +41,7 @@ class _Tally:
     """The value of `ResourceCache.loads` when the objects were counted."""
     revision: int = 0
     used: Amounts = field(default_factory=dict)
-    outdated: dict[str, Entry | None] = field(default_factory=dict)
+    outdated: dict[str, CacheEntry | None] = field(default_factory=dict)
     """The keys that have changed up to `revision`, each with the version that `used` still counts, if any."""
 
     def add(self, amounts: Amounts, sign: int) -> None:

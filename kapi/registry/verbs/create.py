@@ -15,14 +15,14 @@ from kapi.registry.verbs.steps import Writer, attributes_of, complete, converted
 from kapi.registry.write import Write
 from kapi.storage.base import KeyExists
 from kapi.storage.codec import copies
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kcore.meta.objects import Obj
 
 GENERATE_ATTEMPTS_MAX = 8
 """How many names are tried for a `generateName` before the answer is 409."""
 
 
-async def create(writer: Writer, kind: Kind, namespace: str, obj: Obj, write: Write) -> Entry:
+async def create(writer: Writer, kind: Kind, namespace: str, obj: Obj, write: Write) -> CacheEntry:
     """Carry out `Registry.create`."""
     kind = kind.under(writer.gates)
     metadata.wipe(metadata.place(kind, obj, namespace))
@@ -54,7 +54,7 @@ async def create(writer: Writer, kind: Kind, namespace: str, obj: Obj, write: Wr
     raise AssertionError('unreachable')
 
 
-async def _create_once(writer: Writer, attributes: Attributes, obj: Obj, write: Write) -> Entry:
+async def _create_once(writer: Writer, attributes: Attributes, obj: Obj, write: Write) -> CacheEntry:
     kind = attributes.kind
     namespace = attributes.namespace
     strategy = attributes.kind.strategy
@@ -85,7 +85,7 @@ async def _create_once(writer: Writer, attributes: Attributes, obj: Obj, write: 
             await writer.cache.fresh()
             if writer.cache.peek(key) is not None:
                 raise KeyExists(key)
-            return await converted(kind, Entry(key, await rehearsed(kind, obj, 'resourceVersion'), 0))
+            return await converted(kind, CacheEntry(key, await rehearsed(kind, obj, 'resourceVersion'), 0))
         metadata.check_no_version(obj['metadata'])
         value = await encoded(kind, obj, write)
         reserved.is_sent = True

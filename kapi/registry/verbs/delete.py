@@ -19,7 +19,7 @@ from kapi.registry.verbs.steps import (
 from kapi.registry.write import Write
 from kapi.storage.base import KeyMissing, StorageUnavailable, Versioned
 from kapi.storage.codec import decode, encode
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kcore.meta.objects import is_pod_finished
 
 DELETE_ATTEMPTS_MAX = 20
@@ -28,7 +28,7 @@ DELETE_ATTEMPTS_MAX = 20
 
 async def delete(
     writer: Writer, kind: Kind, place: tuple[str, str], options: DeleteOptions, write: Write
-) -> tuple[Entry, bool]:
+) -> tuple[CacheEntry, bool]:
     """Carry out `Registry.delete` for the object at `place` (namespace, name)."""
     namespace, name = place
     key = writer.key(kind, namespace, name)
@@ -69,7 +69,7 @@ async def delete(
 
 async def _delete_once(
     writer: Writer, kind: Kind, current: Versioned, options: DeleteOptions, write: Write
-) -> tuple[Entry, bool, Attributes | None]:
+) -> tuple[CacheEntry, bool, Attributes | None]:
     """Delete this version of an object. Returns what `delete` does, and the admission that is still to pass.
 
     Upstream first marks a pod that has no grace period, then removes it, and runs admission before both steps.
@@ -107,10 +107,10 @@ async def _delete_once(
             rv = (await writer.cache.delete(key, check=unmoved(rv), origin=current)).rv
             await writer.released(kind, old)
         last = encode(marked) if meta.get('deletionGracePeriodSeconds') else current.value
-        return await converted(kind, Entry(key, last, rv)), True, None
+        return await converted(kind, CacheEntry(key, last, rv)), True, None
     value = encode(marked)
     if options.dry_run:
-        return await converted(kind, Entry(key, value, current.rv)), gone, None
+        return await converted(kind, CacheEntry(key, value, current.rv)), gone, None
 
     async def change(now: Versioned) -> bytes:
         if now.rv != current.rv:
@@ -119,7 +119,7 @@ async def _delete_once(
 
     # If the value is unchanged, this writes nothing, but confirms with the store that `current` is the latest version.
     stored = await writer.cache.update(key, change, origin=current)
-    entry = await converted(kind, Entry(key, stored.value, stored.rv))
+    entry = await converted(kind, CacheEntry(key, stored.value, stored.rv))
     if gone and reviewed is not None:
         return entry, gone, replace(reviewed, old=entry.obj, reinvocation=None)
     if gone:
@@ -132,10 +132,10 @@ async def _admit(writer: Writer, attributes: Attributes) -> None:
     await writer.admission.validate(attributes)
 
 
-async def _discard(writer: Writer, marked: Entry) -> Entry:
+async def _discard(writer: Writer, marked: CacheEntry) -> CacheEntry:
     """Remove a pod that has just been marked, and has nothing to wait for. The result has the removal's version."""
     try:
         gone = await writer.cache.delete(marked.key, check=unmoved(marked.rv), origin=marked.versioned)
     except (KeyMissing, Moved):  # an update or a deletion in between has removed it
         return marked
-    return Entry(marked.key, marked.value, gone.rv)
+    return CacheEntry(marked.key, marked.value, gone.rv)

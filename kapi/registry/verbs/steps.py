@@ -21,7 +21,7 @@ from kapi.registry.write import Write
 from kapi.storage.base import Versioned
 from kapi.storage.cache import Cache
 from kapi.storage.codec import clone, decode
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kcore.env import Env
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -89,7 +89,7 @@ class Writer:
             return await self.env.disk.offload(list, errors)
 
 
-async def converted(kind: Kind, entry: Entry, *, bypass_cache: bool = True) -> Entry:
+async def converted(kind: Kind, entry: CacheEntry, *, bypass_cache: bool = True) -> CacheEntry:
     """The entry converted to the version of `kind`. Without `bypass_cache`, an earlier result of a webhook will do."""
     return entry if kind.conversion is None else (await kind.conversion.served([entry], bypass_cache=bypass_cache))[0]
 

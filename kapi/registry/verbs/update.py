@@ -18,7 +18,7 @@ from kapi.registry.verbs.steps import Moved, Writer, attributes_of, complete, co
 from kapi.registry.write import Write
 from kapi.storage.base import KeyMissing, RevisionConflict, Versioned
 from kapi.storage.codec import clone, encode
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kcore.meta.fields import differ_only_in_time
 from kcore.meta.objects import Obj
 
@@ -36,7 +36,7 @@ class _Finished(Exception):
         self.result = result
 
 
-async def update(writer: Writer, kind: Kind, place: tuple[str, str], transform: Transform, write: Write) -> Entry:
+async def update(writer: Writer, kind: Kind, place: tuple[str, str], transform: Transform, write: Write) -> CacheEntry:
     """Carry out `Registry.update` for the object at `place` (namespace, name)."""
     namespace, name = place
     key = writer.key(kind, namespace, name)
@@ -95,10 +95,10 @@ async def update(writer: Writer, kind: Kind, place: tuple[str, str], transform: 
 
 async def _store_update(
     writer: Writer, key: str, change: Callable[[Versioned], Awaitable[bytes]], kind: Kind, write: Write
-) -> Entry:
+) -> CacheEntry:
     if write.options.dry_run:
         current = await writer.cache.get(key)
-        return Entry(key, await change(current), current.rv)
+        return CacheEntry(key, await change(current), current.rv)
     ttl_s = writer.ttl_s.get(kind.resource.qualified, 0)
     return writer.cache.entry_of(await writer.cache.update(key, change, ttl_s=ttl_s))
 
@@ -168,11 +168,11 @@ async def _mutated(writer: Writer, attributes: Attributes, sent: Obj, old: Obj, 
     return new
 
 
-async def _remove(writer: Writer, kind: Kind, key: str, done: _Finished, write: Write) -> Entry | None:
+async def _remove(writer: Writer, kind: Kind, key: str, done: _Finished, write: Write) -> CacheEntry | None:
     """Remove an object whose deletion an update has completed; None if it has changed, and needs a new attempt."""
     value = encode(done.result)
     if write.options.dry_run:
-        return Entry(key, value, done.current.rv)
+        return CacheEntry(key, value, done.current.rv)
     try:
         await writer.cache.delete(key, check=unmoved(done.current.rv), origin=done.current)
     except Moved:
@@ -180,4 +180,4 @@ async def _remove(writer: Writer, kind: Kind, key: str, done: _Finished, write: 
     except KeyMissing as e:
         raise NotFound.of(kind.resource, key.rpartition('/')[2]) from e
     await writer.released(kind, done.old)
-    return Entry(key, value, done.current.rv)  # as upstream, not the version of the removal
+    return CacheEntry(key, value, done.current.rv)  # as upstream, not the version of the removal

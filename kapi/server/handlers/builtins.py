@@ -18,7 +18,7 @@ from kapi.registry.options import DeleteOptions, WriteOptions
 from kapi.registry.write import Write
 from kapi.server.context import Context
 from kapi.storage.codec import clone, encode
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kcore.meta.objects import Obj, annotations_of, key_of, name_of, namespace_of, uid_of
 
 
@@ -32,7 +32,7 @@ async def yields(ctx: Context, kind: Kind, namespace: str, name: str) -> bool:
     return (await ctx.server.authz.decide(question)).verdict == 'allow'
 
 
-async def displace(ctx: Context, kind: Kind, namespace: str, obj: Obj, write: Write) -> Entry:
+async def displace(ctx: Context, kind: Kind, namespace: str, obj: Obj, write: Write) -> CacheEntry:
     """Overwrite a built-in object with a new one. Raises AlreadyExists if a user has changed it meanwhile."""
     wipe(place(kind, obj, namespace))
     if not write.options.dry_run:
@@ -46,12 +46,12 @@ async def displace(ctx: Context, kind: Kind, namespace: str, obj: Obj, write: Wr
         return in_place_of(old, obj)
 
     entry = await ctx.server.registry.update(kind, namespace, name_of(obj), transform, write)
-    return Entry(entry.key, encode(entry.obj), 0) if write.options.dry_run else entry
+    return CacheEntry(entry.key, encode(entry.obj), 0) if write.options.dry_run else entry
 
 
 async def delete(
     ctx: Context, kind: Kind, where: tuple[str, str], options: DeleteOptions, write: Write
-) -> tuple[Entry, bool]:
+) -> tuple[CacheEntry, bool]:
     """Delete an object, or restore the built-in object that it has replaced. `where` is the namespace and the name."""
     registry = ctx.server.registry
     stored = await _built_in_or_replacement(ctx, kind, *where) if where[0] in addons.NAMESPACES else None

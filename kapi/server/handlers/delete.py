@@ -25,7 +25,7 @@ from kapi.server.lists import list_reply
 from kapi.server.negotiation import PROTOBUF, body_media
 from kapi.server.respond import entry_reply
 from kapi.storage.encryption import EncryptedStorage
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kapi.storage.scans import cost_of
 from kapi.storage.watchers import Matches
 from kcore.meta.objects import Obj, uid_of
@@ -114,7 +114,7 @@ async def delete_collection(ctx: Context, kind: Kind) -> Reply:
     return await list_reply(ctx, kind, listed)
 
 
-def _is_still_selected(listed: Entry, matches: Matches | None, stored: Entry) -> bool:
+def _is_still_selected(listed: CacheEntry, matches: Matches | None, stored: CacheEntry) -> bool:
     """Whether `stored` is the listed object, and the request's selectors still match it."""
     if stored.rv == listed.rv:
         return True

@@ -13,7 +13,7 @@ from kapi.server.context import Context, Reply
 from kapi.server.lists import objects_reply
 from kapi.server.respond import obj_reply
 from kapi.storage.codec import encode
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kcore.meta.gvk import LEASES
 from kcore.meta.objects import Obj, name_of
 from kcore.meta.times import parse_time
@@ -29,7 +29,7 @@ async def get(ctx: Context, kind: Kind) -> Reply:
 
 async def list_(ctx: Context, kind: Kind) -> Reply:
     matches = select(kind, list_options(ctx.info.query)).matches
-    found = [obj for obj in await _objects(ctx, kind) if matches is None or matches(Entry('', encode(obj), 1))]
+    found = [obj for obj in await _objects(ctx, kind) if matches is None or matches(CacheEntry('', encode(obj), 1))]
     return await objects_reply(ctx, kind, sorted(found, key=name_of))
 
 

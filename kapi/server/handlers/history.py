@@ -25,7 +25,7 @@ from kapi.server.context import Context, Reply
 from kapi.server.lists import in_chunks, list_reply
 from kapi.server.respond import entry_reply
 from kapi.storage.encryption import PREFIXES as SEALED
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kapi.storage.scans import mapped
 from kcore.meta.gvk import NODES, Resource
 from kcore.meta.objects import Obj
@@ -218,18 +218,18 @@ async def _timeline(ctx: Context) -> Obj:
         reader = _reader(ctx)
 
 
-async def _past_entries(ctx: Context, reader: Reader, ref: Ref, at: int) -> list[Entry]:
+async def _past_entries(ctx: Context, reader: Reader, ref: Ref, at: int) -> list[CacheEntry]:
     """The objects of a get or list at a past time. Raises Expired."""
     qualified = ref.resource.qualified
     records = await reader.state([ref], at)
-    entries: list[Entry] = []
+    entries: list[CacheEntry] = []
     pacer = Pacer()
     for key in sorted(records):
         value = reader.history.opened(records[key])
         if value is None:
             raise Expired(f'the key that encrypted this version of {qualified} is gone')
         if value:
-            entries.append(Entry(key, value, records[key].rv))
+            entries.append(CacheEntry(key, value, records[key].rv))
         await pacer.spend(1 + len(value) // ROW_BYTES)
     unrecorded = len(records) - len(entries)
     if unrecorded and ref.name:

@@ -29,7 +29,7 @@ from kapi.server.handlers.patch import APPLY, media_of, read_patch
 from kapi.server.handlers.update import IGNORES_UID
 from kapi.server.respond import obj_reply, served_obj
 from kapi.storage.codec import clone
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kcore.meta.objects import Obj, name_of, uid_of
 
 
@@ -37,7 +37,7 @@ async def serve(scale: Scale, ctx: Context, kind: Kind) -> Reply:
     return await {'get': get, 'update': update, 'patch': patch}[ctx.info.verb](ctx, kind, scale)
 
 
-def _reply(ctx: Context, kind: Kind, scale: Scale, entry: Entry) -> Reply:
+def _reply(ctx: Context, kind: Kind, scale: Scale, entry: CacheEntry) -> Reply:
     shown = scale_of(kind, scale, served_obj(kind, entry))
     check_readable(scale, shown)
     return obj_reply(ctx, CUSTOM_SCALES if kind.edition else SCALES, shown)

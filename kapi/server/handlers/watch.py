@@ -37,7 +37,7 @@ from kapi.server.streamed import Streamed
 from kapi.server.watchviews import WITHOUT_COLUMNS, View, notice, view_of
 from kapi.server.websockets import Lines, Messages, Sink
 from kapi.storage.base import Compacted
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kapi.storage.scans import selected
 from kapi.storage.watchers import Deliveries, Delivery, Ended, Matches, Overflow, Watcher, replay
 from kcore import routine
@@ -116,7 +116,7 @@ def _opened(ctx: Context, options: ListOptions, watcher: Watcher | None) -> Sink
 
 def _subscribe(
     ctx: Context, options: ListOptions, selection: Selection, prefix: str, scope: str
-) -> tuple[Watcher | None, list[Entry], bytes | None]:
+) -> tuple[Watcher | None, list[CacheEntry], bytes | None]:
     """Subscribe, and return the watcher, the candidates for the initial events, and the frame of a failure.
 
     There is no await here, so that no change falls between the snapshot and the subscription.
@@ -130,7 +130,7 @@ def _subscribe(
     except Compacted as e:
         status = to_status(Expired(f'too old resource version: {start} ({e.oldest})'))
         return None, [], notice(ctx, 'ERROR', status)
-    initial: list[Entry] = []
+    initial: list[CacheEntry] = []
     if wants_state:
         resource = cache.resource(prefix)
         initial = [resource.entries[key] for key in resource.candidates(scope, only)]
@@ -138,7 +138,9 @@ def _subscribe(
     return watcher, initial, None
 
 
-async def _initial_objects(conversion: Conversion | None, selection: Selection, entries: list[Entry]) -> list[Entry]:
+async def _initial_objects(
+    conversion: Conversion | None, selection: Selection, entries: list[CacheEntry]
+) -> list[CacheEntry]:
     """The selected entries in the watch's version. Some selectors need the converted form, and so come last."""
     matches = selection.matches
     if matches is not None and not selection.asks:
@@ -182,7 +184,7 @@ class _Stream:
         self._labels = kind.resource.group, kind.resource.version, kind.resource.kind
         self._webhook = None if kind.conversion is None or kind.conversion.simple else kind.conversion
 
-    async def run(self, initial: list[Entry]) -> None:
+    async def run(self, initial: list[CacheEntry]) -> None:
         """Send events until the watch times out, or its watcher is ended.
 
         Raises ConnectionResetError if the client leaves, and Overflow if it is too slow.
@@ -256,7 +258,7 @@ class _Stream:
             frames = self.view.with_columns(frames)
         return self.response.write(frames)
 
-    async def _write_initial(self, initial: list[Entry]) -> None:
+    async def _write_initial(self, initial: list[CacheEntry]) -> None:
         pieces = self.ctx.server.fairness.loop_budget.pieces
         chunk: list[bytes] = []
         size = 0

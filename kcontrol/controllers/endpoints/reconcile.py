@@ -12,7 +12,7 @@ from kcontrol.controllers.endpoints.plan import OVER_CAPACITY, ours, plan
 from kcontrol.controllers.endpoints.trigger import TRIGGER_TIME, forget_triggers, trigger_time
 from kcore.meta.gvk import ENDPOINTS, PODS, SERVICES
 from kcore.meta.objects import Obj, annotations_of, key_of, labels_of, name_of, namespace_of, spec_of
-from kcore.pacing import paced
+from kcore.pacing import run_in_slices
 
 
 def of_endpoints(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
@@ -57,7 +57,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         return None
     pods = pods_of(c, service)
     c.pace(key, len(pods), weight=5)
-    wanted = await paced(plan(service, pods))
+    wanted = await run_in_slices(plan(service, pods))
     triggered = trigger_time(c, service, pods)
     if held is None:
         if triggered:

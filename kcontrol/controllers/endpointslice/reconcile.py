@@ -21,7 +21,7 @@ from kcontrol.figures import (
 )
 from kcore.meta.gvk import ENDPOINTSLICES, NODES, PODS, SERVICES
 from kcore.meta.objects import Obj, labels_of, name_of, namespace_of, spec_of
-from kcore.pacing import paced
+from kcore.pacing import run_in_slices
 
 CATCH_UP_S = 5.0
 """A fallback delay until the next pass. The event that shows our own write usually starts it much earlier."""
@@ -61,7 +61,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     hosts = {spec_of(pod).get('nodeName') or '' for pod in pods}
     zones = {name: labels_of(nodes.get(name) or {}).get(ZONE, '') for name in hosts}
     there = _slices(c, service)
-    step = await paced(plan(service, pods, there, zones))
+    step = await run_in_slices(plan(service, pods, there, zones))
     triggered = trigger_time(c, service, pods)
     try:
         for piece in step.create:

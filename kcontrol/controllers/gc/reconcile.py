@@ -25,7 +25,7 @@ from kcore import routine
 from kcore.contracts.pace import KUBERNETES, NEW_KIND
 from kcore.meta.gvk import CRDS, Resource
 from kcore.meta.objects import Obj, uid_of
-from kcore.pacing import Pacer, paced
+from kcore.pacing import Pacer, run_in_slices
 from kcore.steps import Steps
 from kcore.tasks import start_essential, start_restarting
 
@@ -89,7 +89,7 @@ class Collector:
             self._c.figures.count(GC_SYNC_ERRORS)
             raise
         served = {r for r in self._found.with_verbs(*VERBS) if r.qualified not in IGNORED}
-        await paced(self._watch_all(sorted(served - self._watched.keys(), key=str)))
+        await run_in_slices(self._watch_all(sorted(served - self._watched.keys(), key=str)))
         if self._found.failed:
             self._c.figures.count(GC_SYNC_ERRORS)
         silent = {version.rpartition('/')[0] for version in self._found.failed}

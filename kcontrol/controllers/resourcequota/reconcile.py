@@ -19,7 +19,7 @@ from kcore.meta.objects import Obj, annotations_of, is_pod_finished, key_of, nam
 from kcore.meta.podresources import long_running
 from kcore.meta.quota import DEVICE_CLAIMS, PENDING, ExtendedDevices, limits_extended
 from kcore.meta.times import parse_time
-from kcore.pacing import paced
+from kcore.pacing import run_in_slices
 
 RECOUNT_S = 300.0
 """A quota is reconciled again after this, regardless of events."""
@@ -85,7 +85,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     if count is None or not count.is_for(quota, informers):
         count = counts[key] = Count(quota, informers)
     extended = await _extended(c, count, namespace_of(quota)) if by_claims and DEVICE_CLAIMS in informers else None
-    await paced(count.update(extended))
+    await run_in_slices(count.update(extended))
     # The pass costs the same for any number of objects. The shortest interval merges the writes of a busy namespace.
     c.pace(key, min(len(count.usage), PACED_FROM))
     status = {'hard': dict(hard), 'used': count.usage.used()}

@@ -25,7 +25,7 @@ from knode.node.errors import ContainerConfigError, ProbeError, ShimError
 from knode.pods import impossible
 from knode.pods.execute import capture
 from knode.pods.expand import expand_words
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.model import WHERE, ProbeResults, View, containers_of
 from knode.pods.noticing import unnoticed
 from knode.pods.ports import port_number
@@ -33,7 +33,7 @@ from knode.pods.probes import schedule
 from knode.pods.probes.checks import Outcome, http_get, tcp_connect
 from knode.pods.probes.network import toward
 from knode.pods.state import PodState
-from knode.runtime.driver import NS, Record
+from knode.runtime.driver import NS, ContainerRecord
 
 log = structlog.get_logger('knode.probes')
 
@@ -42,7 +42,7 @@ KINDS = {'startupProbe': 'Startup', 'livenessProbe': 'Liveness', 'readinessProbe
 
 @dataclass(slots=True)
 class _State:
-    record: Record
+    record: ContainerRecord
     started: bool
     ready: bool
     failed: str = ''
@@ -56,7 +56,7 @@ class _State:
 class Prober:
     """Runs the probes of one pod's containers, and keeps their results."""
 
-    def __init__(self, host: Host, pod: PodState, changed: Callable[[], None]) -> None:
+    def __init__(self, host: NodeServices, pod: PodState, changed: Callable[[], None]) -> None:
         self._host = host
         self._pod = pod
         self._changed = changed
@@ -78,7 +78,7 @@ class Prober:
 
     def adjust(self, view: View) -> None:
         """Start the probes of running containers, and stop all others."""
-        running: dict[str, tuple[Obj, Record]] = {}
+        running: dict[str, tuple[Obj, ContainerRecord]] = {}
         for c, kind in containers_of(view.spec):
             r = view.latest(c['name'])
             if kind in {'main', 'sidecar'} and r is not None and r.running and any(k in c for k in KINDS):
@@ -97,7 +97,7 @@ class Prober:
             if container_id not in hidden:
                 self._states[container_id].noticed.set()
 
-    def _begin(self, c: Obj, r: Record) -> None:
+    def _begin(self, c: Obj, r: ContainerRecord) -> None:
         ready = 'readinessProbe' not in c or self._was(r, 'ready')
         state = _State(r, 'startupProbe' not in c or self._was(r, 'started'), ready)
         self._states[r.id] = state
@@ -109,7 +109,7 @@ class Prober:
             if key in c and not (key == 'startupProbe' and state.started):
                 state.tasks.append(start_detached(f'{key} {r.name}', self._probe(key, c, r, state)))
 
-    def _was(self, r: Record, what: Literal['ready', 'started']) -> bool:
+    def _was(self, r: ContainerRecord, what: Literal['ready', 'started']) -> bool:
         """The last known probe result of this attempt of the container."""
         known = r.facts.ready if what == 'ready' else r.facts.started
         if known is not None:
@@ -117,7 +117,7 @@ class Prober:
         statuses: Any = status_of(self._pod.pod).get('containerStatuses') or ()
         return any(s.get('containerID', '').endswith(r.id) and s.get(what) for s in statuses)
 
-    async def _probe(self, key: str, c: Obj, r: Record, state: _State) -> None:
+    async def _probe(self, key: str, c: Obj, r: ContainerRecord, state: _State) -> None:
         """Run one probe of a container at its times, and apply its thresholds to the outcomes."""
         probe = c[key]
         period_s = float(probe.get('periodSeconds') or 10)
@@ -153,7 +153,7 @@ class Prober:
         """Whether first probes come as late as a kubelet's. In a simulated pod no program races with them."""
         return self._host.is_paced or not self._pod.driver.capabilities.simulated
 
-    def _first_pause_s(self, key: str, probe: Obj, r: Record, period_s: float) -> float:
+    def _first_pause_s(self, key: str, probe: Obj, r: ContainerRecord, period_s: float) -> float:
         """The time from now to a probe's first run."""
         now = self._host.env.clock.wall().timestamp()
         # Both starts lie in the future if the clock has been set back.
@@ -165,7 +165,7 @@ class Prober:
             return schedule.first_readiness_run(now, delayed_until, period_s) - now
         return schedule.first_run(now, delayed_until, origin, period_s) - now
 
-    async def _result(self, key: str, c: Obj, r: Record) -> bool | None:
+    async def _result(self, key: str, c: Obj, r: ContainerRecord) -> bool | None:
         """Run a probe, emit its event, and return whether it passed; None if it says nothing about the container."""
         clock = self._host.env.clock
         begun = clock.monotonic()
@@ -186,7 +186,7 @@ class Prober:
             self._emit(c, f'{KINDS[key]} probe warning: {text}', reason='ProbeWarning')
         return ok
 
-    def _scripted(self, key: str, r: Record) -> Outcome | None:
+    def _scripted(self, key: str, r: ContainerRecord) -> Outcome | None:
         """The scripted probe result of a simulated container; None for a real container."""
         passed = self._pod.driver.probe_result(self._pod.uid, r.id, key)
         if passed is None:
@@ -203,11 +203,11 @@ class Prober:
         where = next((WHERE[kind] for known, kind in containers_of(self._pod.pod['spec']) if known is c), 'containers')
         self._host.emit(self._pod.pod, 'Warning', reason, message, container=c['name'], where=where)
 
-    def _identity(self, r: Record) -> tuple[str, str, str, str]:
+    def _identity(self, r: ContainerRecord) -> tuple[str, str, str, str]:
         meta = self._pod.pod['metadata']
         return r.name, meta['name'], meta['namespace'], self._pod.uid
 
-    async def _record_result(self, key: str, r: Record, state: _State, *, passed: bool) -> None:
+    async def _record_result(self, key: str, r: ContainerRecord, state: _State, *, passed: bool) -> None:
         before = (state.started, state.ready, state.failed)
         if key == 'readinessProbe':
             state.ready = passed
@@ -223,14 +223,14 @@ class Prober:
             self._changed()
             await self._remember(r, state)
 
-    async def _remember(self, r: Record, state: _State) -> None:
+    async def _remember(self, r: ContainerRecord, state: _State) -> None:
         """Save the probe results in the container's record, so that it stays ready when the agent restarts."""
         try:
             await self._pod.annotate(r, {'ready': state.ready, 'started': state.started})
         except ShimError as e:
             log.info('probe verdict not kept', container=r.name, err=str(e))
 
-    async def _once(self, probe: Obj, c: Obj, r: Record) -> Outcome:
+    async def _once(self, probe: Obj, c: Obj, r: ContainerRecord) -> Outcome:
         """Run a probe once. Raises ProbeError if the probe could not be run."""
         timeout_s = float(probe.get('timeoutSeconds') or 1)
         address = self._pod.address
@@ -266,7 +266,7 @@ class Prober:
             raise ProbeError(f'{type(e).__name__}: {e}') from e
         raise ProbeError(f'missing probe handler for {c["name"]}')
 
-    async def _exec(self, argv: list[str], r: Record, timeout_s: float) -> Outcome:
+    async def _exec(self, argv: list[str], r: ContainerRecord, timeout_s: float) -> Outcome:
         handle = self._pod.handle
         if handle is None:
             raise ProbeError('container not running')

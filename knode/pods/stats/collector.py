@@ -22,7 +22,7 @@ from knode.node.config import NodeConfig
 from knode.pods.state import PodState
 from knode.pods.stats.model import NS, ContainerUse, Meter, PodUse, Reading, Snapshot, Use, together
 from knode.runtime import usage
-from knode.runtime.driver import Handle, Record, RuntimeDriver, Stats
+from knode.runtime.driver import ContainerRecord, Handle, RuntimeDriver, Stats
 
 ReadHost = Callable[[Clock], tuple[Reading, Reading]]
 """Returns the usage of the machine and of the agent."""
@@ -40,7 +40,7 @@ class _Target:
     start_time: str
     driver: RuntimeDriver
     handle: Handle
-    records: Mapping[str, Record]
+    records: Mapping[str, ContainerRecord]
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from kcore.meta.objects import Obj, get_path
 from knode.node.errors import ContainerConfigError, os_text
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
 from knode.pods.volumes import sharing
@@ -20,7 +20,7 @@ NO_MOUNTS = Note('MountPathUnavailable', "this node mounts nothing: block device
 class BlockDevices:
     """The step that gives a container the devices of its claims with `volumeMode: Block`."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: NodeServices) -> None:
         self._host = host
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:

@@ -14,7 +14,7 @@ from knode.node.errors import RunError
 from knode.pods.envfiles import read_files
 from knode.pods.environment import environment, references
 from knode.pods.expand import expand_words
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
 from knode.runtime.driver import ContainerSpec
@@ -23,7 +23,7 @@ from knode.runtime.driver import ContainerSpec
 class Command:
     """The step that sets a container's variables and command."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: NodeServices) -> None:
         self._host = host
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from kcore.meta.devices import claim_names, uses_claims
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.prepared_claims import environment, of_container
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
@@ -15,7 +15,7 @@ from knode.runtime.driver import ContainerSpec, Mount
 class Devices:
     """The step that gives a container its allocated devices."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: NodeServices) -> None:
         self._host = host
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:

@@ -9,7 +9,7 @@ from kcore.contracts.programs import is_stand_in
 from knode.images.catalogue import DEFAULT_PATH, host_environment
 from knode.images.layers.removal import remove_tree
 from knode.node.errors import RunError
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
 from knode.runtime.driver import ContainerSpec, Mount, Root
@@ -18,7 +18,7 @@ from knode.runtime.driver import ContainerSpec, Mount, Root
 class FromImage:
     """The step that applies the image's files and configuration."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: NodeServices) -> None:
         self._disk = host.env.disk
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from kcore.meta.objects import Obj
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.resources import IMAGE_RLIMITS, limits_of, memory_limit, oom_score, pod_limits, qos_class, rlimits
 from knode.pods.sizes import actuated, size_facts
 from knode.pods.state import PodState
@@ -16,7 +16,7 @@ from knode.runtime.driver import ContainerSpec, Limits
 class ResourceLimits:
     """The step that sets a container's resource limits."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: NodeServices) -> None:
         self._host = host
         self._qos = ''
         """The pod's QoS class. It never changes, and computing it reads every container."""

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from knode.node.linux.host import replace_file
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
 from knode.pods.volumes import etc, held
@@ -23,7 +23,7 @@ NO_CLUSTER_DNS = Note(
 class Names:
     """The step that writes a container's files for name resolution."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: NodeServices) -> None:
         self._host = host
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:

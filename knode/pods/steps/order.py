@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.steps.block_devices import BlockDevices
 from knode.pods.steps.command import Command
 from knode.pods.steps.devices import Devices
@@ -27,7 +27,7 @@ from knode.pods.steps.var_run import var_run
 from knode.pods.steps.volumes import Mounts
 
 
-def steps(host: Host) -> tuple[Step, ...]:
+def steps(host: NodeServices) -> tuple[Step, ...]:
     return (
         FromImage(host),
         privileges,

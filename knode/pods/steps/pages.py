@@ -7,7 +7,7 @@ from pathlib import Path, PurePosixPath
 
 from knode.images.layers.removal import remove_tree
 from knode.node.linux.host import replace_file
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
 from knode.runtime.driver import ContainerSpec, Mount
@@ -16,7 +16,7 @@ from knode.runtime.driver import ContainerSpec, Mount
 class Pages:
     """The step that mounts the default page of a web server's stand-in."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: NodeServices) -> None:
         self._disk = host.env.disk
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
 from knode.pods.volumes import held
@@ -16,7 +16,7 @@ SHM = '/dev/shm'  # noqa: S108 — a mount path
 class SharedMemory:
     """The step that mounts the pod's /dev/shm."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: NodeServices) -> None:
         self._host = host
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:

@@ -10,7 +10,7 @@ from kcore.contracts.programs import is_stand_in
 from knode.images.catalogue import is_server
 from knode.images.layers.removal import remove_tree
 from knode.node.errors import RunError, os_text
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
 from knode.runtime.driver import ContainerSpec, Layer, Mount
@@ -23,7 +23,7 @@ _PROBES = ('livenessProbe', 'readinessProbe', 'startupProbe')
 class StandIn:
     """The step that announces a stand-in, and keeps its writes from the machine."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: NodeServices) -> None:
         self._host = host
         self._users_home = os.path.expanduser('~')
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 import socket
 from dataclasses import replace
 
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
 from knode.pods.volumes import etc
 from knode.runtime.driver import ContainerSpec
 
 
-async def surroundings(host: Host, state: PodState, container: Container, spec: ContainerSpec) -> Described:
+async def surroundings(host: NodeServices, state: PodState, container: Container, spec: ContainerSpec) -> Described:
     hostname = etc.hostname(state.pod, own_network=state.own_network, domain=host.cluster_domain)
     env = {'HOSTNAME': hostname or socket.gethostname(), 'POD_IP': state.address}
     addresses = host.pod_ips(state.address)

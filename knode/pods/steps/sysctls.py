@@ -16,7 +16,7 @@ from pathlib import Path
 
 from knode.node.linux.host import replace_file
 from knode.node.linux.userns import Ids
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.security import merged
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
@@ -37,7 +37,7 @@ _NUMBER = re.compile(rb'\s*(\d{1,20})\s')
 class Sysctls:
     """The step that lets a privileged init container write sysctls without changing the machine."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: NodeServices) -> None:
         self._disk = host.env.disk
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:

@@ -14,7 +14,7 @@ from kcore.meta.objects import Obj
 from knode.logs.directory import OWN, VAR_LOG
 from knode.node.errors import ContainerConfigError, os_text
 from knode.pods.expand import expand, names
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
 from knode.pods.volumes import claims, mount_options
@@ -37,7 +37,7 @@ NO_MOUNTS = Note(
 class Mounts:
     """The step that mounts the pod's volumes in a container."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: NodeServices) -> None:
         self._host = host
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:

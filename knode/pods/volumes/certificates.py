@@ -24,7 +24,7 @@ from kcore.meta.times import parse_time
 from kcore.network import pem
 from kcore.tasks import start_detached
 from knode.node.errors import VolumeError
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 
 log = structlog.get_logger('knode.volumes')
 
@@ -62,7 +62,7 @@ class _Source:
 class PodCertificates:
     """Obtains and renews the certificates of one pod."""
 
-    def __init__(self, host: Host, changed: Callable[[], None]) -> None:
+    def __init__(self, host: NodeServices, changed: Callable[[], None]) -> None:
         """changed:  called when a source has a new certificate."""
         self._host = host
         self._changed = changed

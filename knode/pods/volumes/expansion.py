@@ -21,7 +21,7 @@ from kcore.meta.times import format_time
 from knode.localvolumes import disks
 from knode.node.errors import ClaimError, NodeError, VolumeError
 from knode.pods.csi.errors import CsiError, NotExpandable
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.volumes import claims, local
 from knode.pods.volumes.claims import Bound
@@ -91,7 +91,7 @@ def _finished(claim: Obj, size: str) -> Obj:
 class Expansions:
     """Expands the CSI and `local` volumes of one pod."""
 
-    def __init__(self, host: Host, state: PodState) -> None:
+    def __init__(self, host: NodeServices, state: PodState) -> None:
         self._host = host
         self._state = state
         self._sizes: dict[str, int] = {}

@@ -11,7 +11,7 @@ import os
 from pathlib import Path
 
 from knode.images.layers.removal import remove_tree
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 
 KINDS = frozenset(('secret', 'downwardAPI', 'projected'))
@@ -40,11 +40,11 @@ def lost_volumes(state: PodState) -> set[str]:
     return {path.name for path in paths if path.is_symlink() and not path.exists()}
 
 
-def is_possible(host: Host, state: PodState) -> bool:
+def is_possible(host: NodeServices, state: PodState) -> bool:
     return state.driver.capabilities.isolates_fs and not host.memory.declined
 
 
-def mount_points(host: Host, state: PodState) -> dict[str, int]:
+def mount_points(host: NodeServices, state: PodState) -> dict[str, int]:
     """Create, empty, the directories that a new sandbox has to hold in memory. Raises OSError.
 
     Returns the size limit of each, or 0 for none.
@@ -81,7 +81,7 @@ def reach(state: PodState, path: Path) -> Path | None:
         return None
 
 
-def own_directory(host: Host, state: PodState) -> tuple[Path, Path]:
+def own_directory(host: NodeServices, state: PodState) -> tuple[Path, Path]:
     """The directory for a pod's files outside volumes: its path for the agent to write, and for containers to mount."""
     inside = reach(state, state.paths.root / OWN)
     if inside:

@@ -13,14 +13,14 @@ from pathlib import Path
 from kcore.meta.objects import Obj, name_of
 from knode.localvolumes.disks import Disk
 from knode.node.errors import VolumeError
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.volumes.filesystems import WHO_CAN, can_mount
 
 MISSING = "It is a path of the node's own root directory; --mount MACHINE_PATH:NODE_PATH adds one of the machine"
 
 
-async def find(host: Host, persistent: Obj) -> tuple[Path, os.stat_result]:
+async def find(host: NodeServices, persistent: Obj) -> tuple[Path, os.stat_result]:
     """The path by which a pod's volume leads to a `local` volume, and the file there. Raises NodeError, OSError."""
     path = persistent['spec']['local']['path']
     root = host.node_root

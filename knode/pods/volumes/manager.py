@@ -23,7 +23,7 @@ from kcore.meta.objects import Obj
 from kcore.meta.restarts import restart_policy
 from knode.node.errors import ClaimError, NodeError, VolumeAffinityError, VolumeError, os_text
 from knode.pods.csi.errors import AttachLimitError
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.model import PodFailure
 from knode.pods.state import PodState
 from knode.pods.volumes import claims, held, nesting, sharing
@@ -49,7 +49,7 @@ ATTACH_LIMIT_S = 123.0
 class Volumes:
     """Sets up, refreshes and removes the volumes of one pod."""
 
-    def __init__(self, host: Host, state: PodState, wake: Callable[[], None] = lambda: None) -> None:
+    def __init__(self, host: NodeServices, state: PodState, wake: Callable[[], None] = lambda: None) -> None:
         """wake:  called when a volume that could not be set up may be possible now, or the sandbox is broken."""
         self._host = host
         self._state = state

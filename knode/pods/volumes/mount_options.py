@@ -12,7 +12,7 @@ from pathlib import Path
 
 from kcore.env import Disk
 from kcore.meta.objects import Obj
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.runtime.driver import Mount
 
@@ -28,7 +28,7 @@ def options_of(persistent: Obj) -> set[str]:
     return set(','.join(persistent['spec'].get('mountOptions') or ()).split(','))
 
 
-def keep(host: Host, state: PodState, volume: str, options: Collection[str]) -> None:
+def keep(host: NodeServices, state: PodState, volume: str, options: Collection[str]) -> None:
     """Store the options for a pod's volume, and warn of those that this node cannot apply. Raises OSError."""
     disk = host.env.disk
     for option in APPLIED:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
 
@@ -18,12 +18,12 @@ def left_out(state: PodState) -> set[str]:
     return {name for name in names if not os.path.lexists(state.paths.volumes / name)}
 
 
-def in_node(host: Host, state: PodState, name: str) -> str:
+def in_node(host: NodeServices, state: PodState, name: str) -> str:
     """The path of a volume in the node's root directory; empty if it lies elsewhere."""
     return host.node_root.inside(state.paths.volumes / name) if host.node_root is not None else ''
 
 
-def node_namespace(host: Host, state: PodState) -> int:
+def node_namespace(host: NodeServices, state: PodState) -> int:
     """The mount namespace of the node's root directory if a volume or a device of the pod lies in it; else -1."""
     used = any(in_node(host, state, volume['name']) for volume in state.pod['spec'].get('volumes') or ())
     used |= bool(left_out(state))  # an ephemeral container may need them
@@ -31,7 +31,7 @@ def node_namespace(host: Host, state: PodState) -> int:
     return host.node_root.namespace if host.node_root is not None and used else -1
 
 
-def shared(host: Host, state: PodState) -> list[str]:
+def shared(host: NodeServices, state: PodState) -> list[str]:
     """The volumes outside the node's root directory in which a container's mounts reach the pod's other containers."""
     if not state.driver.capabilities.isolates_fs:
         return []

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from kcore.ages import SKEW_S
 from kcore.meta.objects import Obj
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 
 TOKEN_AGE = 0.8
 """The part of its lifetime after which a token is renewed."""
@@ -40,7 +40,7 @@ def _renew_in_s(expires_s: int, issuer_ahead_s: float) -> float:
 class Tokens:
     """Caches and renews the service account tokens of one pod."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: NodeServices) -> None:
         self._host = host
         self._tokens: dict[tuple[str, int], _Token] = {}
 

@@ -7,6 +7,7 @@ import contextlib
 import os
 from collections.abc import Awaitable, Callable
 from functools import partial
+from typing import TYPE_CHECKING
 
 import structlog
 from aiohttp import web
@@ -17,7 +18,7 @@ from knode.node.errors import BadRequestError, NodeError, NotFoundError, ShimErr
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.pods.workers import Workers
-from knode.runtime.driver import Handle, Record, Streams
+from knode.runtime.driver import Handle, Streams
 from knode.server.streams import portchannels, portforward
 from knode.server.streams.channels import OFFER, V5, Channels
 from knode.server.streams.podports import PodPorts, relay
@@ -25,6 +26,9 @@ from knode.server.streams.portforward import TUNNELLED
 from knode.server.streams.remote import STDERR, STDOUT, RemoteStreams, exit_status, failure
 from knode.server.streams.spdy_remote import SpdyStreams
 from knode.server.streams.upgraded import asks_for_spdy
+
+if TYPE_CHECKING:  # a running agent of 0.6.0 may import this module late, and its driver lacks the name
+    from knode.runtime.driver import ContainerRecord
 
 log = structlog.get_logger('knode.streams')
 
@@ -62,7 +66,7 @@ class StreamHandlers:
             raise NotFoundError(f'pod does not exist: {where["pod"]}_{where["namespace"]}')
         return worker.state
 
-    def _target(self, request: web.Request) -> tuple[PodState, Handle, Record]:
+    def _target(self, request: web.Request) -> tuple[PodState, Handle, ContainerRecord]:
         where = request.match_info
         state = self._pod(request)
         records = state.records().get(where['container']) or []
@@ -123,7 +127,9 @@ class StreamHandlers:
         return streams.response
 
 
-async def _exec(streams: RemoteStreams, state: PodState, handle: Handle, record: Record, argv: list[str]) -> None:
+async def _exec(
+    streams: RemoteStreams, state: PodState, handle: Handle, record: ContainerRecord, argv: list[str]
+) -> None:
     """Run a command to its end, whether or not its client stays.
 
     Source: containerd internal/cri/server/container_execsync.go.
@@ -144,7 +150,7 @@ async def _exec(streams: RemoteStreams, state: PodState, handle: Handle, record:
     await streams.finish(outcome)
 
 
-async def _attach(streams: RemoteStreams, state: PodState, handle: Handle, record: Record) -> None:
+async def _attach(streams: RemoteStreams, state: PodState, handle: Handle, record: ContainerRecord) -> None:
     """Attach a client. The end of its input detaches it, or ends the container's (`stdinOnce` without a terminal).
 
     Source: containerd internal/cri/io/container_io.go, Attach.

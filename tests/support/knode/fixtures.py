@@ -16,7 +16,7 @@ from knode.pods.checkpoint import Checkpoint
 from knode.pods.model import View
 from knode.pods.paths import Paths
 from knode.pods.state import PodState
-from knode.runtime.driver import NS, Capabilities, ContainerSpec, Handle, Record, Sandbox
+from knode.runtime.driver import NS, Capabilities, ContainerRecord, ContainerSpec, Handle, Sandbox
 from knode.runtime.facts import Facts
 from knode.runtime.process import ProcessDriver
 from knode.runtime.shim.contract import MARK
@@ -41,17 +41,17 @@ def make_pod() -> Callable[..., dict[str, Any]]:
 
 
 @pytest.fixture
-def make_record() -> Callable[..., Record]:
+def make_record() -> Callable[..., ContainerRecord]:
     """A builder of records: running, or `ended=code`. `age` is the time since the end, and `ran` the duration."""
 
-    def make(name: str = 'c', attempt: int = 0, **given: Any) -> Record:
+    def make(name: str = 'c', attempt: int = 0, **given: Any) -> ContainerRecord:
         age = given.pop('age', 0.0)
         ran = given.pop('ran', 1.0)
         code = given.pop('ended', None)
         facts = {'sandbox': 's', 'backoff_s': given.pop('backoff_s', 0.0), 'image': 'busybox'} | given.pop('facts', {})
         end = int((NOW - age) * NS) if code is not None else 0
         start = end - int(ran * NS) if end else int((NOW - ran) * NS)
-        return Record(
+        return ContainerRecord(
             f'{name}{attempt}',
             name,
             attempt,
@@ -69,8 +69,8 @@ def make_record() -> Callable[..., Record]:
 
 @pytest.fixture
 def make_view() -> Callable[..., View]:
-    def make(pod: dict[str, Any], *records: Record, **given: Any) -> View:
-        by_name: dict[str, list[Record]] = {}
+    def make(pod: dict[str, Any], *records: ContainerRecord, **given: Any) -> View:
+        by_name: dict[str, list[ContainerRecord]] = {}
         for r in records:
             by_name.setdefault(r.name, []).append(r)
         return View(pod, by_name, given.pop('now', NOW), given.pop('sandbox', 's'), **given)
@@ -83,7 +83,7 @@ def make_state(tmp_path: Path, make_pod: Callable[..., dict[str, Any]]) -> Calla
     """A pod in `tmp_path/pods/u1`. can: capabilities of its driver, which observes `records`."""
 
     def make(
-        pod: dict[str, Any] | None = None, *records: Record, can: Capabilities | None = None, **driver: Any
+        pod: dict[str, Any] | None = None, *records: ContainerRecord, can: Capabilities | None = None, **driver: Any
     ) -> PodState:
         pod = pod or make_pod()
         handle = Handle('process', 'u1', str(tmp_path / 'pods' / 'u1'), 1, 2)
@@ -113,7 +113,7 @@ class Rig:
         directory.mkdir(parents=True, exist_ok=True)
         return await self.driver.open(Sandbox(uid, 'default', 'p', str(directory)), self.changed)
 
-    async def start(self, handle: Handle, *argv: str, **more: Any) -> Record:
+    async def start(self, handle: Handle, *argv: str, **more: Any) -> ContainerRecord:
         self.serial += 1
         number = self.serial
         # Unique on the machine, as in production: leftovers are found by this mark, also by a test run beside this one.
@@ -130,7 +130,7 @@ class Rig:
         )
         return await self.driver.start(handle, spec)
 
-    def record(self, handle: Handle, container_id: str) -> Record:
+    def record(self, handle: Handle, container_id: str) -> ContainerRecord:
         return next(r for r in self.driver.observe(handle) if r.id == container_id)
 
 

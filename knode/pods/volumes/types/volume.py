@@ -10,7 +10,7 @@ from pathlib import Path
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from knode.node.linux.userns import Ids
-from knode.pods.host import Host
+from knode.pods.host import NodeServices
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.pods.volumes.certificates import PodCertificates
@@ -29,7 +29,7 @@ def named_in(pod: Obj, *fields: str) -> set[str]:
 class Volume:
     """One volume of a pod, with the services that its set-up function may use."""
 
-    host: Host
+    host: NodeServices
     state: PodState
     pod: Obj
     spec: Obj

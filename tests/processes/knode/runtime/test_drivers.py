@@ -11,7 +11,7 @@ import pytest
 
 from kcore.env import Env
 from knode.node.errors import ShimError
-from knode.runtime.driver import ContainerSpec, Handle, Limits, Record, RuntimeDriver, Sandbox, features
+from knode.runtime.driver import ContainerRecord, ContainerSpec, Handle, Limits, RuntimeDriver, Sandbox, features
 from knode.runtime.facts import Facts
 from knode.runtime.process import ProcessDriver
 from knode.runtime.registry import make_drivers
@@ -47,7 +47,7 @@ class Subject:
         self.opened.append(handle)
         return handle
 
-    async def start(self, handle: Handle, name: str, attempt: int = 0) -> Record:
+    async def start(self, handle: Handle, name: str, attempt: int = 0) -> ContainerRecord:
         container_id = f'{self._root.name}-{handle.uid}-{name}-{attempt}'
         spec = ContainerSpec(
             container_id,
@@ -64,10 +64,10 @@ class Subject:
             await until(Path(record.log).exists)  # it is deaf from its first word on
         return record
 
-    def record(self, handle: Handle, container_id: str) -> Record:
+    def record(self, handle: Handle, container_id: str) -> ContainerRecord:
         return next(r for r in self.driver.observe(handle) if r.id == container_id)
 
-    async def ended(self, handle: Handle, container_id: str) -> Record:
+    async def ended(self, handle: Handle, container_id: str) -> ContainerRecord:
         """Wait for a container's end. Only the driver's notices wake it, so a driver that gives none fails here."""
         async with asyncio.timeout(WITHIN_S):
             while not self.record(handle, container_id).finished_ns:

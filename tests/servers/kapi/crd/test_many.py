@@ -10,7 +10,7 @@ from kapi.crd import openapi
 from kapi.crd.conversion import VersionView
 from kapi.server import openapiv2
 from kapi.server.openapi import OpenApi
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from tests.support.kapi.crd.fixtures import CRDS, definition
 from tests.support.kapi.iterations import calls_by_iteration
 
@@ -90,5 +90,5 @@ async def test_the_first_list_after_an_edit_pauses_and_frees_the_earlier_forms(c
             converted = calls_by_iteration(patch, VersionView, '_settled')
             assert [item['spec']['n'] for item in (await custom.api.get(custom.path)).json['items']] == [value] * 12
         assert max(map(len, converted)) == 1
-        copies.append(sum(type(one) is Entry and one.key.endswith('/x5') for one in gc.get_objects()))
+        copies.append(sum(type(one) is CacheEntry and one.key.endswith('/x5') for one in gc.get_objects()))
     assert copies[-1] <= copies[1]

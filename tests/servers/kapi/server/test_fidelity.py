@@ -19,7 +19,7 @@ from kapi.server.metrics import Metrics
 from kapi.server.negotiation import Form
 from kapi.server.watchviews import View
 from kapi.storage.codec import encode
-from kapi.storage.entries import CacheEvent, Entry
+from kapi.storage.entries import CacheEntry, CacheEvent
 from kapi.storage.watchers import Watcher
 from kcore.features.gates import DEFAULT
 from kcore.meta.objects import Obj
@@ -232,7 +232,7 @@ async def test_a_watch_whose_timeout_passes_during_a_write_still_ends(env):
         request=None,
         headers={},
     )
-    watcher = Watcher(None, [CacheEvent('ADDED', Entry('/registry/configmaps/default/a', encode(obj), 8), None)])
+    watcher = Watcher(None, [CacheEvent('ADDED', CacheEntry('/registry/configmaps/default/a', encode(obj), 8), None)])
     sink = _SlowSink()
     options = ListOptions(watch=True, bookmarks=True, timeout_s=1)
     stream = watches._Stream(ctx, kind, options, view=View(None), watcher=watcher, response=sink)

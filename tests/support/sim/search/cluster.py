@@ -44,7 +44,7 @@ from kcore.sim import World
 from knode.agent import simulated_machine
 from knode.agent.core import Agent
 from knode.pods.metrics import KubeletMetrics
-from knode.runtime.driver import ContainerSpec, Handle, Record
+from knode.runtime.driver import ContainerRecord, ContainerSpec, Handle
 from knode.runtime.simulated import SimulatedDriver
 from kubeling.testing import site as users
 from kubeling.testing.journal import CHATTER, parse_key
@@ -326,7 +326,7 @@ class _Driver(SimulatedDriver):
         super().__init__(env)
         self._started = started
 
-    async def start(self, handle: Handle, spec: ContainerSpec) -> Record:
+    async def start(self, handle: Handle, spec: ContainerSpec) -> ContainerRecord:
         record = await super().start(handle, spec)
         state = self._attempts(handle.uid)[spec.id].state
         self._started(handle.uid, self._pods[handle.uid].sandbox.address, lambda: state.record.running)

@@ -4,7 +4,7 @@ import asyncio
 import random
 
 from kapi.storage.base import Event
-from kapi.storage.entries import Entry
+from kapi.storage.entries import CacheEntry
 from kapi.storage.follower import Follower
 from kapi.storage.history import Total, WatchHistory
 from kapi.storage.resource import ResourceCache
@@ -37,7 +37,7 @@ async def test_a_copy_equals_the_resource_after_each_catch_up(monkeypatch):
         key = PREFIX + rng.choice('abcdefgh')
         resource.apply(Event(key, rv, b'{}', None, deleted=rng.random() < 0.3))
         if rng.random() < 0.02:  # a restored backup has other contents under the same revisions
-            resource.replace({k: Entry(k, b'[]', e.rv) for k, e in resource.entries.items() if k != key})
+            resource.replace({k: CacheEntry(k, b'[]', e.rv) for k, e in resource.entries.items() if k != key})
         if rng.random() < 0.2:
             checks.append(tasks.start_detached('check', check()))
         while rng.random() < 0.6:

@@ -10,7 +10,7 @@ import pytest
 
 from kapi.storage.base import Batch, Event
 from kapi.storage.cache import Cache
-from kapi.storage.entries import CacheEvent, Entry
+from kapi.storage.entries import CacheEntry, CacheEvent
 from kapi.storage.watchers import SMALL_GROUP, Delivery, Ended, Overflow, Watcher
 from kcore.env import Env
 from tests.support.memory import allocations
@@ -80,7 +80,7 @@ def test_an_old_version_keeps_only_one_copy_of_its_text(cache: Cache) -> None:
     assert old.obj['metadata'] == {'name': 'one', 'resourceVersion': '1'}
 
 
-class Tracked(Entry):
+class Tracked(CacheEntry):
     __slots__ = ('__weakref__',)
 
 
@@ -104,7 +104,7 @@ async def test_a_watcher_is_cut_off_when_its_buffered_events_are_too_large(monke
     watcher = Watcher(None)
 
     def deliver(rv):
-        entry = Entry(PODS, value('a', 10 * KIB), rv)
+        entry = CacheEntry(PODS, value('a', 10 * KIB), rv)
         watcher.deliver((Delivery('ADDED', CacheEvent('ADDED', entry, None)),), entry.size)
 
     for _ in range(3):  # what was taken counts no more

@@ -11,7 +11,7 @@ from kcore.meta.gvk import PODS
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.model import View
 from knode.pods.plan import decide
-from knode.runtime.driver import Record
+from knode.runtime.driver import ContainerRecord
 from knode.runtime.shim.state import latest
 from knode.runtime.shim_v1 import exec_spec
 from tests.support.paths import TESTS
@@ -26,7 +26,7 @@ def checkpoint():
 
 @pytest.fixture
 def records():
-    return [Record.from_json(r) for r in latest((FILES / 'shim.json').read_bytes())['containers']]
+    return [ContainerRecord.from_json(r) for r in latest((FILES / 'shim.json').read_bytes())['containers']]
 
 
 @pytest.mark.parametrize('normalised', [False, True])
@@ -54,6 +54,6 @@ def test_an_exec_in_a_container_of_an_older_release_gets_its_user_and_mounts(rec
 def test_the_records_of_an_older_release_survive_a_round_trip(records):
     raw = latest((FILES / 'shim.json').read_bytes())['containers']
     for record, before in zip(records, raw, strict=True):
-        assert Record.from_json(record.to_json()) == record
+        assert ContainerRecord.from_json(record.to_json()) == record
         assert record.facts.ready is before['meta'].get('ready')
         assert record.facts.backoff_s == before['meta']['backoff_s']

@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from knode.pods.witnessed import with_witnessed
-from knode.runtime.driver import Record
+from knode.runtime.driver import ContainerRecord
 
-KILLED = Record('a', 'c', 0, started_ns=1, finished_ns=9, exit_code=137, signal=9, reason='Error')
+KILLED = ContainerRecord('a', 'c', 0, started_ns=1, finished_ns=9, exit_code=137, signal=9, reason='Error')
 """What the process driver makes of a container whose shim was killed."""
 UNSEEN = replace(KILLED, exit_code=255, signal=0, reason='Unknown')
 """What it makes of a container after a reboot."""
@@ -18,7 +18,7 @@ UNSEEN = replace(KILLED, exit_code=255, signal=0, reason='Unknown')
 @pytest.mark.parametrize(('reason', 'code'), [('OOMKilled', 137), ('Completed', 0), ('Error', 2)])
 @pytest.mark.parametrize('own', [KILLED, UNSEEN])
 def test_an_end_that_the_api_has_outlasts_a_reboot(own, reason, code):
-    [record] = with_witnessed([own], Record('a', 'c', 0, finished_ns=5, exit_code=code, reason=reason))
+    [record] = with_witnessed([own], ContainerRecord('a', 'c', 0, finished_ns=5, exit_code=code, reason=reason))
     assert (record.reason, record.exit_code) == (reason, code)
 
 

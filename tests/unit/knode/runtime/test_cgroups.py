@@ -9,7 +9,7 @@ import pytest
 
 from knode.runtime import capabilities, cgroups
 from knode.runtime.cgroups import Cgroups, Hierarchies, delegated, files, mounted
-from knode.runtime.driver import Handle, Limits, Record
+from knode.runtime.driver import ContainerRecord, Handle, Limits
 from knode.runtime.facts import Facts
 from knode.runtime.limiter import Limiter
 
@@ -94,7 +94,7 @@ def test_a_pods_cgroup_gets_its_totals_and_keeps_them_when_the_agent_restarts(
         ('resized', Limits(pod_cpu_milli=700, pod_memory_bytes=8192, pod_cpu_request_milli=500)),
     ):
         facts = Facts(cgroups=groups.make('u1', name, Limits()), limits=(0,))
-        record = Record(name, name, 0, started_ns=1, facts=facts)
+        record = ContainerRecord(name, name, 0, started_ns=1, facts=facts)
         changes = limiter.resize(handle, record, limits)
         records.insert(0, dataclasses.replace(record, facts=dataclasses.replace(facts, **changes)))
     assert {name: (pod / name).read_text() for name in expected} == expected

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from knode.node.linux import host
 from knode.runtime import usage
-from knode.runtime.driver import NS, Record
+from knode.runtime.driver import NS, ContainerRecord
 
 
 def test_a_container_that_ran_for_less_than_a_tick_has_some_cpu_time(monkeypatch):
@@ -12,5 +12,5 @@ def test_a_container_that_ran_for_less_than_a_tick_has_some_cpu_time(monkeypatch
     monkeypatch.setattr(host, 'read_file', {'/proc/7/stat': stat}.get)
     monkeypatch.setattr(host, 'children', lambda _pid: [])
     monkeypatch.setattr(host, 'all_children', lambda _pid: [])
-    found = usage.by_container(1, {'c': Record(id='c', name='c', attempt=0, pid=7)})
+    found = usage.by_container(1, {'c': ContainerRecord(id='c', name='c', attempt=0, pid=7)})
     assert 0 < found['c'].cpu_ns < NS / 100
