@@ -18,7 +18,8 @@ PREFIX = 'recycler-for-'
 KEY_PREFIX = f'{NAMESPACE}/{PREFIX}'
 FOR_CLAIM = 'storage.kubeling.dev/recycles-claim'
 """Annotation of the pod: the uid of the claim whose data it deletes."""
-SCRIPT = 'find /scrub -mindepth 1 -delete && test -z "$(ls -A /scrub)"'
+SCRIPT = 'find /scrub -mindepth 1 -maxdepth 1 -exec rm -rf {} + && test -z "$(ls -A /scrub)"'
+"""Empties the volume. Debian's BusyBox, which an offline cluster may have as this image, lacks `find -delete`."""
 DEADLINE_MIN_S = 300
 DEADLINE_S_PER_GI = 30
 
