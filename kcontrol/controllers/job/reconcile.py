@@ -91,7 +91,9 @@ def _lost(c: Ctx, key: str, job: Obj, pods: Sequence[Obj]) -> list[datetime]:
     They are kept in memory, since the pods are gone.
     """
     memory: dict[str, dict[tuple[str, str], datetime]] = c.state.setdefault('lost', {})
-    lost = {(uid_of(job), uid_of(p)): ended_at(p) for p in pods if deleting(p) and tracked(p) and failed(job, p)}
+    deleted = (p for p in pods if deleting(p) and tracked(p) and failed(job, p))
+    # The API server stamps a deletion. If its clock is ahead, the back-off would last until ours gets there.
+    lost = {(uid_of(job), uid_of(p)): min(ended_at(p), c.now()) for p in deleted}
     lost = lost | memory.pop(key, {})
     if lost:
         success = last_success(pods)
