@@ -118,13 +118,15 @@ async def test_a_client_that_stops_reading_a_list_is_disconnected_with_most_of_i
 ) -> None:
     rows = []
     row = table.row
-    finished = asyncio.Event()
+    finished = asyncio.get_running_loop().create_future()
     write_response = pipeline.write_response
 
     async def impatient(ctx: Any, reply: Any) -> Any:
+        if (ctx.raw.path, ctx.raw.headers.get('Accept')) != (MAPS, TABLE):  # another test's client may retry this port
+            return await write_response(ctx, reply)
         ctx.server.config = ctx.server.config.model_copy(update={'request_timeout_s': 0.05})
         response = await write_response(ctx, reply)
-        finished.set()
+        finished.set_result(reply.status)
         return response
 
     monkeypatch.setattr(table, 'row', lambda *arguments: rows.append(1) or row(*arguments))
@@ -133,8 +135,9 @@ async def test_a_client_that_stops_reading_a_list_is_disconnected_with_most_of_i
         names = await store_maps(world, 200, 200_000)
         _, writer = await asyncio.open_connection('127.0.0.1', world.base.rpartition(':')[2], ssl=client_tls(authority))
         writer.write(f'GET {MAPS} HTTP/1.1\r\nHost: x\r\nAccept: {TABLE}\r\n\r\n'.encode())
-        await finished.wait()
+        status = await finished
         writer.transport.abort()
+    assert status == 200
     assert 0 < len(rows) < len(names) / 2
 
 
