@@ -9,6 +9,8 @@ from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import structlog
+
 import knode.agent.network  # noqa: F401 — the supervisor imports it for all agents, before an upgrade can replace it
 from kclient import kubeconfig
 from kclient.api import Client
@@ -36,6 +38,7 @@ from knode.node.machine import describe, short_hash
 from knode.node.release import remember
 from knode.pods.checkpoint import Checkpoints
 from knode.pods.metrics import KubeletMetrics
+from knode.pods.stats.network import addresses_with_sockets
 from knode.runtime import delegation
 from knode.runtime.cgroups import Cgroups
 from knode.runtime.choice import Choice, choose_for_node
@@ -45,6 +48,8 @@ from knode.runtime.registry import make_drivers
 
 if TYPE_CHECKING:
     from knode.agent.join import Credentials  # takes `cryptography` in, which an agent with credentials has no use for
+
+log = structlog.get_logger('knode.agent')
 
 TRIAL_END_S = 3.0
 """How long an interrupted agent waits for its trial of the sandbox."""
@@ -153,9 +158,23 @@ def _control_groups(config: NodeConfig, env: Env) -> Cgroups | None:
     return None
 
 
+def _postpone_used_addresses(pool: AddressPool, address_map: AddressMap) -> None:
+    """Keep new pods from the sockets that the pods of an earlier agent, or of an earlier cluster, have left.
+
+    A pod without a network namespace leaves its connections on the machine. In TIME_WAIT, they keep their ports for a
+    minute.
+    """
+    try:
+        pool.postpone(map(address_map.pod_at, addresses_with_sockets()))
+    except PermissionError as error:
+        log.warning('new pods may get addresses whose ports are still in use', err=str(error))
+
+
 def _this_machine(config: NodeConfig, env: Env, client: Client) -> Platform:
     pool = address_pool(config)
     networks = _pod_networks(config, env, client, pool)
+    address_map = networks.map if isinstance(networks, TracedNetwork) else AddressMap()
+    _postpone_used_addresses(pool, address_map)
     drivers = make_drivers(env, _control_groups(config, env), networks, traced=config.is_traced)
     machine = describe(config, env)
     logs = LogDirectory(config.data_dir / 'log')
@@ -177,6 +196,6 @@ def _this_machine(config: NodeConfig, env: Env, client: Client) -> Platform:
         log_directory=logs,
         node_root=root,
         networks=networks,
-        address_map=networks.map if isinstance(networks, TracedNetwork) else AddressMap(),
+        address_map=address_map,
         image_routes=lambda in_use: ImageHandlers(images, in_use).routes(),
     )

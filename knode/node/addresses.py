@@ -31,6 +31,7 @@ class AddressPool:
         self._taken: set[str] = set()
         self._reserved: dict[str, str] = {}
         """The addresses that the API records for pods that have none here yet, by uid."""
+        self._postponed: set[str] = set()
         self._next = 0
         self._changed = asyncio.Event()
 
@@ -109,6 +110,10 @@ class AddressPool:
         if address and uid not in self._by_uid:
             self._reserved[uid] = address
 
+    def postpone(self, addresses: Iterable[str]) -> None:
+        """Pass over each of these addresses once, because a pod of an earlier agent has just used it."""
+        self._postponed.update(addresses)
+
     def take(self, uid: str) -> str:
         """Assign an address to the pod, or return the one it has.
 
@@ -128,14 +133,17 @@ class AddressPool:
             return recorded
         for offset in self._search(count):
             address = str(first + offset)
-            if address not in self._taken and address not in others:
+            if address in self._postponed:
+                self._postponed.remove(address)
+            elif address not in self._taken and address not in others:
                 self._next = (offset + 1) % count
                 self.adopt(uid, address)
                 return address
         raise NoAddress(f'no address left in {self.cidr}')
 
     def _search(self, count: int) -> Iterable[int]:
-        return ((self._next + i) % count for i in range(max(count, 0)))
+        """The offsets in the order of their use. The second round finds those that the first has passed over."""
+        return ((self._next + i) % count for i in range(2 * max(count, 0)))
 
     def release(self, uid: str) -> None:
         self._reserved.pop(uid, None)

@@ -90,6 +90,13 @@ class AddressMap:
                 return _text(private + offset)
         return address
 
+    def pod_at(self, address: str) -> str:
+        """The address of the pod that would have a socket at an address of the machine, also as its localhost."""
+        if owner_of(address) in {BALANCERS, NODES}:  # the inverse of `localhosts`
+            _, _, third, fourth = IPV4.pack(address)
+            address = f'127.{PODS + block_of(address)}.{255 - third}.{fourth}'
+        return self.shown(address) if IPV4.is_address(address) else address
+
     def listeners_of(self, pod: str, of_machine: Sequence[Endpoint]) -> list[Endpoint] | None:
         """A traced pod's listeners among the machine's, as the pod names them; None if a port cannot be told."""
         real = self.real(pod)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import sys
+from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice
 from textwrap import wrap
@@ -49,16 +50,30 @@ def of_pod(pid: int) -> list[Interface]:
 
 
 def listening(pid: int) -> list[tuple[str, int]]:
-    """The address and port of the listening TCP sockets in the network of a process. Source: proc_net_tcp.rst."""
+    """The address and port of the listening TCP sockets in the network of a process."""
     found = []
+    for rows in _tcp_tables(pid):
+        for row in islice((row for row in rows if row[3] == LISTEN), SOCKETS_MAX):
+            words, _, port = row[1].partition(':')
+            found.append((_address(words), int(port, 16)))
+    return found
+
+
+def addresses_with_sockets() -> set[str]:
+    """The local addresses of all TCP sockets in this process's network, also those in TIME_WAIT. Raises OSError."""
+    return set(map(_address, {row[1].partition(':')[0] for rows in _tcp_tables('self') for row in rows}))
+
+
+def _tcp_tables(pid: int | str) -> Iterator[Iterator[list[str]]]:
+    """For each IP family, the rows of the TCP sockets in the network of a process. Source: proc_net_tcp.rst."""
     for table in ('tcp', 'tcp6'):
         with contextlib.suppress(FileNotFoundError):  # the kernel lacks IPv6
-            lines = host.read_file(f'/proc/{pid}/net/{table}').decode().splitlines()[1:]
-            for row in islice((row for row in map(str.split, lines) if row[3] == LISTEN), SOCKETS_MAX):
-                words, _, port = row[1].partition(':')
-                address = ip_address(b''.join(int(word, 16).to_bytes(4, sys.byteorder) for word in wrap(words, 8)))
-                found.append((str(unmapped(address)), int(port, 16)))
-    return found
+            yield map(str.split, host.read_file(f'/proc/{pid}/net/{table}').decode().splitlines()[1:])
+
+
+def _address(words: str) -> str:
+    packed = b''.join(int(word, 16).to_bytes(4, sys.byteorder) for word in wrap(words, 8))
+    return str(unmapped(ip_address(packed)))
 
 
 def parse(text: str) -> list[Interface]:

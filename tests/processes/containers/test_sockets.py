@@ -18,12 +18,34 @@ import socket, sys
 for port in sys.argv[1:]:
     print(socket.socket().connect_ex(('127.0.0.1', int(port))))
 """
+LEAVES_TIME_WAIT = """
+import socket, sys
+listener = socket.socket()
+listener.bind((sys.argv[1], 8093))
+listener.listen()
+with socket.create_connection(('127.0.0.1', 8093)) as client:
+    listener.accept()[0].close()
+    client.recv(1)
+print('served')
+"""
+"""A server without SO_REUSEADDR that closes first. The kernel then keeps its port for a minute."""
 
 
 async def test_sockets_report_the_addresses_that_the_pod_has_used(pods, private_pods):
     command = 'python3', '-c', Path(socket_checks.__file__).read_text(), '$(POD_IP)'
     for space in (pods, private_pods):
         assert (await space.output('p', *command, image='small-python', container=POD_IP)).strip() == 'checked'
+
+
+async def test_a_new_agent_gives_no_pod_the_closed_connections_of_an_earlier_one(pods, private_pods):
+    async def serve_twice(space, host):
+        for name in ('earlier', 'later'):
+            space.machine.kill('node-2')  # a new agent begins at its first free address
+            command = 'python3', '-c', LEAVES_TIME_WAIT, host
+            assert (await space.output(name, *command, image='small-python', nodeName='node-2')).strip() == 'served'
+            await space.delete(name)
+
+    await asyncio.gather(serve_twice(pods, '0.0.0.0'), serve_twice(private_pods, '127.0.0.1'))
 
 
 @pytest.mark.needs('busybox')

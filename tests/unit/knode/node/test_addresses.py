@@ -35,6 +35,20 @@ def test_addresses_are_reused_as_late_as_possible_and_adopted_ones_are_kept():
         pool.take('f')
 
 
+def test_postponed_addresses_come_last_and_only_once():
+    pool = AddressPool()
+    pool.postpone(['127.64.3.2', '127.64.3.4', '127.0.0.1'])
+    pool.set_cidr('127.64.3.0/29')
+    assert [pool.take(u)[-1] for u in 'abcde'] == [*'35624']
+
+
+def test_a_pod_gets_an_address_even_if_all_are_postponed():
+    pool = AddressPool()
+    pool.set_cidr('127.64.3.0/30')
+    pool.postpone(['127.64.3.2'])
+    assert pool.take('a') == '127.64.3.2'
+
+
 @pytest.mark.parametrize(
     'name', ['busybox', 'busybox:1.36', 'docker.io/library/busybox:1', 'registry.k8s.io/pause:3.9', 'nginx']
 )
