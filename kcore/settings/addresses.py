@@ -10,7 +10,8 @@ from kcore.validation import After
 
 def is_address(value: str) -> bool:
     host, _, port = value.rpartition(':')
-    return bool(host) and port.isdecimal() and int(port) <= 65535
+    # The length is checked first, because `int` raises ValueError for thousands of digits.
+    return bool(host) and port.isdecimal() and len(port) <= 5 and int(port) <= 65535
 
 
 def check_address(value: str) -> str:

@@ -9,6 +9,7 @@ Each request first passes the read barrier: a deposed leader would answer from a
 
 from __future__ import annotations
 
+import reprlib
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
@@ -45,13 +46,6 @@ class Admin:
         self._node = node
         self._tickets = tickets
         self._addresses = addresses
-        self._verbs: dict[str, Callable[..., None]] = {
-            'add': self._add,
-            'promote': self._promote,
-            'update': self._update,
-            'remove': self._remove,
-            'move-leader': self._move,
-        }
 
     def serve(self, ticket: Ticket) -> None:
         """Serve one request, once this member has proved that it leads."""
@@ -65,29 +59,34 @@ class Admin:
                 return
             try:
                 self._run(ticket)
+            except ProposalDropped as e:
+                self._tickets.fail(ticket, Refused(str(e)))
             except StoreError as e:
                 self._tickets.fail(ticket, e)
 
         self._barrier.read(ready)
 
     def _run(self, ticket: Ticket) -> None:
-        """Carry out the ticket's request. Raises BadRequest, Refused."""
-        try:
-            word, *arguments = ticket.body
-            verb = self._verbs[word]
-        except (KeyError, TypeError, ValueError):
-            raise BadRequest(f'unknown administrative request {ticket.body!r}') from None
-        try:
-            verb(ticket, *arguments)
-        except TypeError as e:
-            raise BadRequest(f'malformed {word}: {e}') from e
-        except ProposalDropped as e:
-            raise Refused(str(e)) from e
+        """Carry out the ticket's request. Raises BadRequest, Refused, ProposalDropped."""
+        match ticket.body:
+            case [_, member, *_] if type(member) is not int:  # True and 1.0 would compare equal to the member 1
+                raise BadRequest('a member id must be an integer')
+            case ['add', member, address]:
+                self._add(ticket, member, address)
+            case ['promote', member]:
+                self._promote(ticket, member)
+            case ['update', member, address]:
+                self._update(ticket, member, address)
+            case ['remove', member]:
+                self._remove(ticket, member)
+            case ['move-leader', member]:
+                self._move(ticket, member)
+            case _:
+                raise BadRequest(f'unknown administrative request {reprlib.repr(ticket.body)}')
 
     # -- membership ----------------------------------------------------------------------------------------------
 
-    def _add(self, ticket: Ticket, member: Any, address: Any) -> None:
-        operations.check_int(member, 'member')
+    def _add(self, ticket: Ticket, member: int, address: Any) -> None:
         if not 0 < member < 1 << 31 or not isinstance(address, str) or not is_address(address):
             raise BadRequest('add wants a member id from 1 to 2^31-1 and HOST:PORT')
         if member in self._member_ids():
@@ -96,7 +95,7 @@ class Admin:
         change = ConfChange(((Op.ADD_LEARNER, member),))
         self._set_address(ticket, member, address, lambda: self._change(ticket, change, lambda: self._done(ticket)))
 
-    def _promote(self, ticket: Ticket, member: Any) -> None:
+    def _promote(self, ticket: Ticket, member: int) -> None:
         status = self._node.status()
         if member not in status.conf.learners:
             raise Refused(f'{member} is no learner')
@@ -121,7 +120,7 @@ class Admin:
 
         self._node.propose(Command(Action.NOTHING).encode(), done)
 
-    def _update(self, ticket: Ticket, member: Any, address: Any) -> None:
+    def _update(self, ticket: Ticket, member: int, address: Any) -> None:
         if member not in self._member_ids():
             raise Refused(f'{member} is no member')
         if not isinstance(address, str) or not is_address(address):
@@ -133,7 +132,7 @@ class Admin:
         if any(self._addresses().get(other) == address for other in self._member_ids() - {member}):
             raise Refused(f'another member has the address {address}')
 
-    def _remove(self, ticket: Ticket, member: Any) -> None:
+    def _remove(self, ticket: Ticket, member: int) -> None:
         status = self._node.status()
         forget = partial(self._set_address, ticket, member, '', partial(self._done, ticket))
         if member not in self._member_ids():
@@ -188,7 +187,7 @@ class Admin:
 
     # -- leadership ----------------------------------------------------------------------------------------------
 
-    def _move(self, ticket: Ticket, target: Any) -> None:
+    def _move(self, ticket: Ticket, target: int) -> None:
         """Start a leadership transfer and answer at once; `status` shows the new leader later."""
         if target == self._node.config.id:
             raise Refused(f'{target} leads already')

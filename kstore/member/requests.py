@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import reprlib
+from collections.abc import Callable, Container
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -18,7 +19,7 @@ from kstore.member.router import Router
 from kstore.member.upkeep import Flusher
 from kstore.member.usage import DEPTH_MAX, Usage, Use
 from kstore.member.verify import Hasher, Verifier
-from kstore.model import RangeFlag
+from kstore.model import RangeFlag, RangeQuery
 from kstore.mvcc import operations
 from kstore.mvcc.encoding import Scope
 from kstore.mvcc.store import Store
@@ -46,18 +47,21 @@ class Requests:
     """Whether another member is known to lead."""
 
     def dispatch(self, connection: Connection, request: list[Any]) -> None:
-        """Dispatch `[id, op, ...]`; each operation answers through `connection.answer`."""
+        """Dispatch `[id, op, ...]`; each operation answers through `connection.answer`.
+
+        A handler must refuse arguments of any type with a StoreError. Every other exception is a bug, and closes the
+        connection: a refusal would tell the client that its write was not applied.
+        """
         number, op, *arguments = request
+        if type(op) is not int or op not in _HANDLERS:
+            raise BadRequest(f'unknown operation {reprlib.repr(op)}')
         self.verifier.guard(op)
         if op not in _UNCHECKED:
             self.access.check(connection)
-        handler = _HANDLERS.get(op)
-        if handler is None:
-            raise BadRequest(f'unknown operation {op!r}')
-        try:
-            handler(self, connection, number, *arguments)
-        except TypeError as e:
-            raise BadRequest(f'malformed request: {e}') from e
+        handler, argument_counts = _HANDLERS[op]
+        if len(arguments) not in argument_counts:
+            raise BadRequest(f'malformed request: {Op(op).name} does not take {len(arguments)} arguments')
+        handler(self, connection, number, *arguments)
 
     def dispatch_status(self, connection: Connection, request: list[Any]) -> None:
         """Serve a request at a peer URL, where a joining member asks for the status."""
@@ -118,9 +122,8 @@ class Requests:
         self.barrier.read(ready)
 
     def _watch(self, connection: Connection, number: int, *arguments: Any) -> None:
-        if len(arguments) != 5 or type(arguments[0]) is not int:
-            raise BadRequest('watch must be [id, op, watch id, key, end, revision, flags]')
         watch_id, key, end, start, flags = arguments
+        _check_watch_id(watch_id)
         scope = Scope(operations.check_key(key), operations.check_end(end), operations.check_int(flags, 'flags'))
         operations.check_int(start, 'revision')
         requested = connection.watches.requested
@@ -143,15 +146,15 @@ class Requests:
             begin(None)
 
     def _unwatch(self, connection: Connection, number: int, watch_id: Any) -> None:
-        connection.watches.remove(watch_id)
+        connection.watches.remove(_check_watch_id(watch_id))
         connection.answer(number, success(pack(None)))
 
     def _ask_progress(self, connection: Connection, number: int, watch_id: Any) -> None:
-        connection.watches.progress(watch_id)
+        connection.watches.progress(_check_watch_id(watch_id))
         connection.answer(number, success(pack(self.hub.published)))
 
     def _admin(self, connection: Connection, number: int, *request: Any) -> None:
-        if not request or not isinstance(request[0], str):
+        if not isinstance(request[0], str):
             raise BadRequest('an administrative request is a word and its arguments')
         self._submit(connection, number, Op.ADMIN, list(request))
 
@@ -177,26 +180,34 @@ class Requests:
         connection.answer(number, success(pack(self.status())))
 
 
+def _check_watch_id(value: object) -> int:
+    """Return `value` if it is an integer, and raise BadRequest otherwise."""
+    if type(value) is not int:
+        raise BadRequest('a watch id must be an integer')
+    return value
+
+
 _UNCHECKED = frozenset({Op.RANGE, Op.STATUS, Op.PROGRESS, Op.UNWATCH})
 """The operations without an access check at dispatch.
 
 A range is checked when it is read. A client needs the others to find the leader and to keep its connection.
 """
-_HANDLERS: dict[int, Callable[..., None]] = {
-    Op.RANGE: Requests._range,
-    Op.WRITE: Requests.write,
-    Op.WATCH: Requests._watch,
-    Op.UNWATCH: Requests._unwatch,
-    Op.KEEPALIVE: Requests._keepalive,
-    Op.LEASE_TTL: Requests._lease_ttl,
-    Op.LEASES: Requests._leases,
-    Op.STATUS: Requests._status,
-    Op.REVISION: Requests._revision,
-    Op.PROGRESS: Requests._ask_progress,
-    Op.ADMIN: Requests._admin,
-    Op.SNAPSHOT: Requests._snapshot,
-    Op.HASH: Requests._hash,
-    Op.DEFRAG: Requests._defrag,
-    Op.USAGE: Requests._usage,
-    Op.CANCEL: Requests._cancel,
+_HANDLERS: dict[int, tuple[Callable[..., None], Container[int]]] = {
+    Op.RANGE: (Requests._range, range(1, len(RangeQuery._fields) + 1)),
+    Op.WRITE: (Requests.write, {1, 2}),
+    Op.WATCH: (Requests._watch, {5}),
+    Op.UNWATCH: (Requests._unwatch, {1}),
+    Op.KEEPALIVE: (Requests._keepalive, {1}),
+    Op.LEASE_TTL: (Requests._lease_ttl, {1}),
+    Op.LEASES: (Requests._leases, {0}),
+    Op.STATUS: (Requests._status, {0}),
+    Op.REVISION: (Requests._revision, {0}),
+    Op.PROGRESS: (Requests._ask_progress, {1}),
+    Op.ADMIN: (Requests._admin, {2, 3}),
+    Op.SNAPSHOT: (Requests._snapshot, {1}),
+    Op.HASH: (Requests._hash, {1}),
+    Op.DEFRAG: (Requests._defrag, {0}),
+    Op.USAGE: (Requests._usage, {2}),
+    Op.CANCEL: (Requests._cancel, {1}),
 }
+"""The handler of each operation, and the numbers of arguments that it takes."""
