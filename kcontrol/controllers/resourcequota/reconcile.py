@@ -15,8 +15,7 @@ from kcontrol.kinds import RESOURCEQUOTAS
 from kcore.contracts.pace import KUBERNETES, NEW_KIND
 from kcore.meta.devices import DEVICECLASSES
 from kcore.meta.gvk import CRDS, PODS
-from kcore.meta.objects import Obj, annotations_of, is_pod_finished, key_of, namespace_of, spec_of, status_of
-from kcore.meta.podresources import long_running
+from kcore.meta.objects import Obj, annotations_of, is_pod_finished, key_of, namespace_of, spec_of
 from kcore.meta.quota import DEVICE_CLAIMS, PENDING, ExtendedDevices, limits_extended
 from kcore.meta.times import parse_time
 from kcore.pacing import run_in_slices
@@ -49,22 +48,24 @@ def _note_change(c: Ctx, resource: str, old: Obj | None, new: Obj | None) -> Ite
     for key in keys:
         if key in counts:
             counts[key].note(resource, key_of(obj))
-    is_same_weight = old is not None and new is not None and _weight(old) == _weight(new)
-    return () if is_same_weight else keys
+    if old is None or new is None or _may_alter_usage(resource, old, new):
+        return keys
+    return ()
 
 
 def _on_pod(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     return _note_change(c, PODS.qualified, old, new)
 
 
-def _weight(obj: Obj) -> object:
-    """The parts of an existing object whose change can alter its quota usage."""
-    if obj.get('kind') == PODS.kind:
-        spec = spec_of(obj)
-        return is_pod_finished(obj), [c.get('resources') for c in long_running(spec)]
-    if obj.get('kind') in ('Service', 'PersistentVolumeClaim', DEVICECLASSES.kind):
-        return obj.get('spec'), status_of(obj).get('capacity')
-    return None
+def _may_alter_usage(resource: str, old: Obj, new: Obj) -> bool:
+    """Whether an update of an object can change its usage, or the scopes that select it.
+
+    The test is coarse, so that it need not know each field that `kcore.meta.quota` reads.
+    It leaves out the frequent updates of a running pod's status.
+    """
+    if resource == PODS.qualified:
+        return is_pod_finished(old) != is_pod_finished(new) or spec_of(old) != spec_of(new)
+    return resource in WEIGHED
 
 
 @controller('resourcequota', primary=RESOURCEQUOTAS, watches=[Watching(PODS, _on_pod)], workers=2)
