@@ -47,7 +47,10 @@ class Gated:
     since: str = ''
     """The release rule from which the closed gate drops its fields. Older Kubernetes releases refuse them instead."""
     kept: Mapping[str, str] = field(default_factory=dict)
-    """For some field names, the release rule under which the field is kept although the gate is closed."""
+    """For some field names, the release rule under which the field is kept although the gate is closed.
+
+    In the stored object, such a field still counts as a use of the feature.
+    """
     is_ordinary: Callable[[Steps, Any], bool] | None = None
     """Whether a field's value is one that needs no gate."""
     kept_by: str = ''
@@ -218,7 +221,8 @@ def drop_gated(new: Obj, old: Obj | None, gates: Gates) -> None:
         return
     for name, paths in _closed(kind, gates).items():
         gate = FIELDS[name]
-        found = _uses(new, gate, paths)
+        kept = {key for key, rule in gate.kept.items() if gates.is_open(rule)}
+        found = [(holder, key) for holder, key in _uses(new, gate, paths) if key not in kept]
         if not found or _uses(old, gate, paths):
             continue
         if old and gate.kept_by and get_path(old, gate.kept_by):
@@ -258,8 +262,6 @@ def _closed(kind: str, gates: Gates) -> dict[str, list[Steps]]:
     for name, gate in FIELDS.items():
         in_spec = gate.fields.get('PodSpec', ()) if kind in _POD_SPECS else ()
         paths = [*gate.fields.get(kind, ()), *(f'{_POD_SPECS[kind]}.{path}' for path in in_spec)]
-        kept = tuple(f'.{key}' for key, rule in gate.kept.items() if gates.is_open(rule))
-        paths = [path for path in paths if not path.endswith(kept)]
         if paths and not gates.is_open(name) and (not gate.since or gates.is_open(gate.since)):
             found[name] = [*map(_steps, paths)]
     return found
