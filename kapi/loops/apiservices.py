@@ -174,6 +174,8 @@ class ApiServices:
         url = remote.openapi_url
         try:
             resources = await self._resources(remote)
+            # Clients already see the server as available, so discovery must not wait for the OpenAPI index.
+            self._aggregator.learned(remote.group, remote.version, resources, url)
             index = await self._fetch(remote, '/openapi/v3')
             url = documents.openapi_url(index.body, remote.group, remote.version) if index.status == 200 else ''
         except (NoReply, ValueError) as e:

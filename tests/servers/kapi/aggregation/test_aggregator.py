@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import ssl
 from collections.abc import AsyncIterator
@@ -32,7 +33,7 @@ def loop_of(server: Any) -> ApiServices:
 @pytest.fixture
 async def sample(authority: Any) -> AsyncIterator[SimpleNamespace]:
     """A sample API server; `.heard` lists the headers of each request, `.up` False makes it fail."""
-    state = SimpleNamespace(heard=[], up=True, pages={})
+    state = SimpleNamespace(heard=[], up=True, pages={}, openapi_requested=asyncio.Event(), openapi_built=None)
     state.resources = [
         {'name': 'flunders', 'singularName': 'flunder', 'namespaced': True, 'kind': 'Flunder', 'verbs': ['list']}
     ]
@@ -40,6 +41,9 @@ async def sample(authority: Any) -> AsyncIterator[SimpleNamespace]:
     async def answer(request: web.BaseRequest) -> web.StreamResponse:
         if not state.up:
             return web.Response(status=500)
+        if request.path == '/openapi/v3' and state.openapi_built:
+            state.openapi_requested.set()
+            await state.openapi_built.wait()
         if request.path in state.pages:
             return web.Response(**state.pages[request.path])
         if request.path == '/apis/wardle.example.com/v1alpha1':
@@ -137,9 +141,30 @@ async def discovered(api: Any, world: Any) -> dict[str, Any]:
     """The sample's version in aggregated discovery, after a new probe."""
     await available(api, 'True')
     await loop_of(world.server)._learn(world.server.aggregator.remotes()[0])
+    return await in_discovery(api)
+
+
+async def in_discovery(api):
+    """The sample's version as aggregated discovery has it now."""
     items = orjson.loads((await api.get('/apis', headers={'Accept': DISCOVERY})).text)['items']
     [found] = [i for i in items if i['metadata']['name'] == 'wardle.example.com']
     return found['versions'][0]
+
+
+@pytest.fixture
+async def slow_openapi(sample):
+    """The sample server sends no OpenAPI index until the test ends. Name this fixture before `aggregated`."""
+    sample.openapi_built = asyncio.Event()
+    yield
+    sample.openapi_built.set()
+
+
+async def test_discovery_does_not_wait_for_the_openapi_index(slow_openapi, aggregated, sample):
+    await available(aggregated, 'True')
+    await sample.openapi_requested.wait()
+    found = await in_discovery(aggregated)
+    assert found['freshness'] == 'Current'
+    assert [one['resource'] for one in found['resources']] == ['flunders']
 
 
 def discovery_page(resource: object) -> dict[str, Any]:
