@@ -12,7 +12,7 @@ import jwt
 import orjson
 
 from kapi.authn.identity import BadToken
-from kapi.authn.keys import PublicKey
+from kapi.authn.keys import PublicKey, pyjwk
 from kapi.config import OIDC_ALGORITHMS
 from kcore import gostruct
 from kcore.meta.objects import Obj
@@ -56,10 +56,12 @@ class Jws:
 
     def is_signed_by(self, keys: Iterable[PublicKey]) -> bool:
         """Whether one of the keys made the signature. The header can choose neither HMAC nor `none`."""
+        if self.algorithm not in OIDC_ALGORITHMS:
+            return False
         for key in keys:
             try:
-                jwt.api_jws.decode(self.text, key, OIDC_ALGORITHMS)
-            except (jwt.PyJWTError, TypeError):  # TypeError: the key is for another algorithm
+                jwt.api_jws.decode(self.text, pyjwk(key, self.algorithm), [self.algorithm])
+            except jwt.PyJWTError:
                 continue
             return True
         return False

@@ -46,12 +46,22 @@ class Verifier:
 
     def jwk(self) -> dict[str, Any]:
         """The key as the JSON Web Key that `/openid/v1/jwks` lists."""
-        if isinstance(self.key, rsa.RSAPublicKey):
-            found = jwt.algorithms.RSAAlgorithm.to_jwk(self.key, as_dict=True)
-        else:
-            found = jwt.algorithms.ECAlgorithm.to_jwk(self.key, as_dict=True)
-        kept = {k: v for k, v in found.items() if k != 'key_ops'}
+        kept = {k: v for k, v in _to_jwk(self.key).items() if k != 'key_ops'}
         return {'use': 'sig', 'alg': self.algorithm, 'kid': self.id, **kept}
+
+
+def _to_jwk(key: PrivateKey | PublicKey) -> dict[str, Any]:
+    if isinstance(key, rsa.RSAPrivateKey | rsa.RSAPublicKey):
+        return jwt.algorithms.RSAAlgorithm.to_jwk(key, as_dict=True)
+    return jwt.algorithms.ECAlgorithm.to_jwk(key, as_dict=True)
+
+
+def pyjwk(key: PrivateKey | PublicKey, algorithm: str) -> jwt.PyJWK:
+    """The key as PyJWT takes it, bound to one algorithm. PyJWT 2.16 warns about a bare key, and 3 will refuse it.
+
+    Raises PyJWTError if the algorithm is for another type of key.
+    """
+    return jwt.PyJWK(_to_jwk(key), algorithm)
 
 
 def verifier(key: PublicKey) -> Verifier:
@@ -68,14 +78,14 @@ def verifier(key: PublicKey) -> Verifier:
 class KeySet:
     """The signing key, and all keys whose signatures are accepted."""
 
-    signing: PrivateKey
+    signing: jwt.PyJWK
     signer: Verifier
     verifiers: Mapping[str, Verifier]
 
 
 def key_set(signing: PrivateKey, others: Iterable[PublicKey] = ()) -> KeySet:
     signer = verifier(signing.public_key())
-    return KeySet(signing, signer, {v.id: v for v in (signer, *map(verifier, others))})
+    return KeySet(pyjwk(signing, signer.algorithm), signer, {v.id: v for v in (signer, *map(verifier, others))})
 
 
 def new_key() -> ec.EllipticCurvePrivateKey:

@@ -146,7 +146,7 @@ def read(path):
 about = read('/.well-known/openid-configuration')
 keys = jwt.PyJWKSet.from_dict(read('/openid/v1/jwks'))
 key = next(k for k in keys.keys if k.key_id == jwt.get_unverified_header(token)['kid'])
-claims = jwt.decode(token, key.key, algorithms=[key.algorithm_name], audience='oidc-discovery-test', issuer=about['issuer'])
+claims = jwt.decode(token, key, algorithms=[key.algorithm_name], audience='oidc-discovery-test', issuer=about['issuer'])
 print('verified', claims['sub'])
 """
 

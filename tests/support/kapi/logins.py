@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import ssl
 import time
@@ -14,7 +15,7 @@ import yaml
 from aiohttp import web
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from kapi.authn.keys import verifier
+from kapi.authn.keys import pyjwk, verifier
 from kapi.authn.remote import RemoteClient, from_kubeconfig
 from kcore.env import Env
 from kcore.meta.objects import Obj
@@ -71,6 +72,15 @@ def remote_client(path: Path) -> RemoteClient:
     return from_kubeconfig(path, env, ProxyChoice(env.clock))
 
 
+def sign(claims: Obj, key: Any, algorithm: str = 'ES256', **header: Any) -> str:
+    """A JWT that is signed with a private key, or with the bytes of an HMAC secret."""
+    if isinstance(key, bytes):
+        bound = jwt.PyJWK({'kty': 'oct', 'k': base64.urlsafe_b64encode(key).decode()}, algorithm)
+    else:
+        bound = pyjwk(key, algorithm)
+    return jwt.encode(claims, bound, headers=header)
+
+
 class Provider:
     """An OpenID Connect provider: discovery, keys, tokens."""
 
@@ -98,8 +108,8 @@ class Provider:
             'tier': 'gold',
             **changes,
         }
-        head = {'kid': verifier(self.key.public_key()).id}
-        return jwt.encode({k: v for k, v in claims.items() if v is not None}, key or self.key, algorithm, headers=head)
+        present = {k: v for k, v in claims.items() if v is not None}
+        return sign(present, key or self.key, algorithm, kid=verifier(self.key.public_key()).id)
 
 
 async def reviewed(api: Any, token: str, *audiences: str) -> Obj:

@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from kapi.authn.keys import pyjwk
 from kcore.meta.objects import Obj
 from scripts.comparison.chains.access.case import (
     ABSENT,
@@ -107,7 +108,7 @@ class Material:
         """Equal claims give the same text although signatures are random: a legacy token must equal the stored one."""
         payload = json.dumps(self.filled(token.claims)).encode()
         return self._tokens.setdefault(
-            (token.key, payload), jwt.PyJWS().encode(payload, self._keys[token.key], 'ES256')
+            (token.key, payload), jwt.PyJWS().encode(payload, pyjwk(self._keys[token.key], 'ES256'))
         )
 
 

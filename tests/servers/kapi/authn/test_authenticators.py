@@ -22,7 +22,7 @@ from kcore.meta.objects import Obj
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
 from tests.support.hush import MARK
-from tests.support.kapi.logins import REVIEW, Provider, bearer, kubeconfig, remote_client, reviewed, service, who
+from tests.support.kapi.logins import REVIEW, Provider, bearer, kubeconfig, remote_client, reviewed, service, sign, who
 from tests.support.wire import server
 
 SECRETS = '/api/v1/namespaces/kube-system/secrets'
@@ -68,7 +68,7 @@ async def test_an_oidc_token_is_accepted_only_with_a_valid_signature_and_valid_c
                 provider.token(iss=f'{provider.url}/'),
                 provider.token(_claim_names={'other': 'missing'}),
                 provider.token(iat=1, exp='soon'),
-                provider.token('x' * 32, 'HS256'),
+                provider.token(b'x' * 32, 'HS256'),
                 jwt.encode({'iss': provider.url}, '', 'none'),
             ):
                 assert await who(nobody, **bearer(token)) == 401
@@ -372,8 +372,8 @@ async def test_oidc_accepts_tokens_without_key_id_distributed_groups_and_an_issu
         async with serve(**settings) as world:
             client = await world.user()
             claims = jwt.decode(provider.token(), options={'verify_signature': False})
-            assert 'dev' in (await who(client, **bearer(jwt.encode(claims, provider.key, 'ES256'))))['groups']
-            assert await who(client, **bearer(jwt.encode(claims, stranger, 'ES256'))) == 401
+            assert 'dev' in (await who(client, **bearer(sign(claims, provider.key))))['groups']
+            assert await who(client, **bearer(sign(claims, stranger))) == 401
             for path in sources:
                 pointer = {'_claim_names': {'groups': 's'}, '_claim_sources': {'s': {'endpoint': url + path}}}
                 found = await who(client, **bearer(provider.token(groups=None, **pointer)))

@@ -14,6 +14,7 @@ from kapi.authn import keys
 from kapi.authn.identity import BadToken
 from kclient.certificates import key_pem
 from kcore.contracts.tokensecrets import ACCOUNT_UID, INVALID_SINCE, LAST_USED, TRACKING
+from tests.support.kapi.logins import sign
 
 CORE = '/api/v1/namespaces/default'
 ACCOUNT = f'{CORE}/serviceaccounts/app'
@@ -180,10 +181,10 @@ async def test_wrong_keys_and_algorithms_are_401(world: Any, account: Any) -> No
     other = keys.new_key()
     public = own.key.public_bytes(keys.serialization.Encoding.DER, keys.serialization.PublicFormat.SubjectPublicKeyInfo)
     tokens = [
-        jwt.encode(claims, other, algorithm='ES256', headers={'kid': own.id}),
-        jwt.encode(claims, other, algorithm='ES256', headers={'kid': keys.verifier(other.public_key()).id}),
+        sign(claims, other, kid=own.id),
+        sign(claims, other, kid=keys.verifier(other.public_key()).id),
         jwt.encode(claims, None, algorithm='none', headers={'kid': own.id}),
-        jwt.encode(claims, base64.b64encode(public), algorithm='HS256', headers={'kid': own.id}),
+        sign(claims, base64.b64encode(public), 'HS256', kid=own.id),
         signed(world, claims)[:-4] + 'AAAA',
         'a.b.c',
         'rubbish',
@@ -203,7 +204,7 @@ async def test_a_tokens_header_cannot_choose_the_key_that_verifies_it(world: Any
     other = keys.new_key()
     if 'jwk' in header:
         header = {'jwk': jwt.algorithms.ECAlgorithm.to_jwk(other.public_key(), as_dict=True)}
-    token = jwt.encode(claims, other, algorithm='ES256', headers={'kid': own.signer.id, **header})
+    token = sign(claims, other, **{'kid': own.signer.id, **header})
     assert (await whoami(world, token)).status == 401
     if 'kid' in header or 'crit' in header:  # also with the right key: nobody knows what else it would mean
         token = jwt.encode(claims, own.signing, algorithm='ES256', headers={'kid': own.signer.id, **header})
@@ -258,7 +259,7 @@ async def test_the_published_keys_verify_our_tokens(world: Any, api: Any, accoun
     assert about.json['issuer'] == ISSUER
     published = jwt.PyJWKSet.from_json((await reader.get('/openid/v1/jwks', headers=bearer(token))).text)
     kid = jwt.get_unverified_header(token)['kid']
-    claims = jwt.decode(token, published[kid].key, algorithms=['ES256'], audience=ISSUER, issuer=ISSUER)
+    claims = jwt.decode(token, published[kid], algorithms=['ES256'], audience=ISSUER, issuer=ISSUER)
     assert claims['sub'] == 'system:serviceaccount:default:app'
     assert (await reader.get('/openid/v1/jwks')).status == 403
 
