@@ -117,7 +117,18 @@ class Machine:
         if self._number != OUTSIDE:
             self._connect()
 
+    def _remove_old_cable(self) -> None:
+        """Disconnect the network of the last boot. Until the kernel frees it, it responds at the machine's address."""
+        try:
+            self._lab.outside.run('ip', 'link', 'delete', self._port)
+        except LabError:
+            # The kernel may have removed the cable first.
+            if not self._lab.outside.run('ip', 'link', 'show', self._port, check=False).returncode:
+                raise
+
     def _connect(self) -> None:
+        if self._port:
+            self._remove_old_cable()
         self._port = f'v{self.pid}'
         mac = f'02:00:00:00:{self._link:02x}:{self._number:02x}'  # constant, so that ARP caches survive a reboot
         self._lab.outside.ip(

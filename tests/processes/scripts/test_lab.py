@@ -37,6 +37,16 @@ def test_a_machine_is_reachable_only_with_its_cable_and_again_after_a_reboot(tmp
         connect(30)
 
 
+def test_a_reboot_disconnects_a_network_that_the_kernel_has_not_freed_yet(tmp_path):
+    with Lab(tmp_path) as lab:
+        km1 = lab.machine()
+        with open(f'/proc/{km1.pid}/ns/net'):  # this keeps the old network, as a busy kernel does
+            km1.kill()
+            km1.boot()
+            cables = lab.outside.run('ip', '-oneline', 'link', 'show', 'master', 'br0').stdout.splitlines()
+    assert len(cables) == 1
+
+
 def test_a_lab_ends_when_its_owner_is_killed(tmp_path):
     program = (
         'import pathlib, sys; from scripts.lab.machines import Lab\n'
