@@ -113,7 +113,7 @@ class Proxies:
         assert config.ingress_kubeconfig is not None
         command = [
             sys.executable,
-            *('-m', 'kingress'),
+            *('-P', '-m', 'kingress'),
             *('--kubeconfig', str(config.ingress_kubeconfig.absolute())),
             *('--identity', self._identity(number)),
             *('--log-level', config.log_level),

@@ -98,7 +98,13 @@ class ProcessNode(Node):
     async def _serve(self) -> None:
         # No disk has this much room, so the agent takes its disk for full.
         config = self._config.model_copy(update={'eviction_hard': 'nodefs.available<1Ei'} if self._disk_full else {})
-        argv = [sys.executable, '-m', 'kubeling.cluster.supervisor.tied', config.model_dump_json(exclude_unset=True)]
+        argv = [
+            sys.executable,
+            '-P',
+            '-m',
+            'kubeling.cluster.supervisor.tied',
+            config.model_dump_json(exclude_unset=True),
+        ]
         log = self._world.site.folder / 'logs' / f'{self.name}.log'
         held, self._leash = os.pipe()
         child = None
