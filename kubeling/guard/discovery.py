@@ -1,0 +1,96 @@
+"""Finds the servers of the user's own cluster in the environment and in kubeconfigs. It contacts none of them."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from functools import lru_cache
+from typing import Any
+
+from kclient.incluster import ACCOUNT
+from kclient.servers import EXTENSION
+from kcore import goyaml
+from kcore.ip import join_address
+from kubeling.guard.own import (
+    VARIABLE,
+    Endpoint,
+    OwnCluster,
+    default_kubeconfig,
+    endpoint_of,
+    is_on_this_machine,
+    kubeconfig_files,
+)
+
+API_NAMES = ('kubernetes', 'kubernetes.default', 'kubernetes.default.svc', 'kubernetes.default.svc.cluster.local')
+"""The names under which a pod knows its API server."""
+POD = 'the pod of this process'
+_SERVER_LINE = re.compile(rb'server["\']?\s*:\s*["\']?([\x21\x23-\x26\x28-\x2b\x2d-\x7a]+)')
+
+
+def find_own_cluster(*environments: Mapping[str, str]) -> OwnCluster:
+    """All servers that a client finds in one of these environments, or in the default kubeconfig."""
+    found = [OwnCluster.from_json(one[VARIABLE]) for one in environments if one.get(VARIABLE)]
+    for environment in environments:
+        for path in dict.fromkeys([default_kubeconfig(environment), *kubeconfig_files(environment)]):
+            servers = servers_in(path)
+            found.append(OwnCluster(dict.fromkeys(servers, path), frozenset([path] if servers else [])))
+        found.append(OwnCluster(dict.fromkeys(_servers_of_pod(environment), POD), frozenset()))
+    return merged(found)
+
+
+def merged(parts: Iterable[OwnCluster]) -> OwnCluster:
+    servers: dict[Endpoint, str] = {}
+    files: set[str] = set()
+    for part in parts:
+        servers |= part.servers
+        files |= part.files
+    return OwnCluster(servers, frozenset(files))
+
+
+def without_servers(own: OwnCluster, exempt: Collection[Endpoint]) -> OwnCluster:
+    """The cluster without some servers, and without the kubeconfigs that name only those."""
+    servers = {server: source for server, source in own.servers.items() if server not in exempt}
+    files = frozenset(path for path in own.files if not servers.keys().isdisjoint(servers_in(path)))
+    return own._replace(servers=servers, files=files)
+
+
+def servers_in(path: str) -> tuple[Endpoint, ...]:
+    """The servers of a kubeconfig. A file that cannot be read has none for a client either."""
+    if not os.path.isfile(path):  # reading a pipe would take its content from the client
+        return ()
+    try:
+        with open(path, 'rb') as file:
+            return _servers_of(file.read())
+    except OSError:
+        return ()
+
+
+@lru_cache(16)
+def _servers_of(content: bytes) -> tuple[Endpoint, ...]:
+    try:
+        clusters = [entry['cluster'] for entry in goyaml.load(content)['clusters']]
+        urls = [url for cluster in clusters for url in _urls_of(cluster)]
+    except (*goyaml.ERRORS, AttributeError, KeyError, TypeError):
+        # Some client may be more lenient than we are. Without its NUL bytes, a URL in UTF-16 is ASCII.
+        urls = [url.decode() for url in _SERVER_LINE.findall(content.replace(b'\0', b''))]
+    return tuple(filter(None, (endpoint_of(str(url)) for url in urls)))
+
+
+def _urls_of(cluster: Mapping[str, Any]) -> Iterator[str]:
+    server = endpoint_of(str(cluster['server']))
+    yield cluster['server']
+    if server and is_on_this_machine(server.host) and cluster.get('proxy-url'):
+        yield cluster['proxy-url']  # a tunnel, at whose other end the server has that local address
+    for extension in cluster.get('extensions') or ():
+        if extension['name'] == EXTENSION:
+            yield from extension['extension']['servers']
+
+
+def _servers_of_pod(environment: Mapping[str, str]) -> Iterator[Endpoint]:
+    host = environment.get('KUBERNETES_SERVICE_HOST')
+    port = environment.get('KUBERNETES_SERVICE_PORT', '')
+    if host:
+        yield from filter(None, [endpoint_of(join_address(host, int(port) if port.isdigit() else 443))])
+    if host or os.path.exists(ACCOUNT / 'token'):
+        yield from (Endpoint(name, 443) for name in API_NAMES)
