@@ -13,18 +13,21 @@ import os
 import shlex
 import sys
 from collections.abc import Callable, Generator, Iterator
-from contextlib import asynccontextmanager, closing, contextmanager
+from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, nullcontext
 from datetime import UTC, datetime
 from functools import cache
-from typing import Any
+from typing import Any, cast
 
 import pytest
 
-from kubeling import pytest_gaps
+from kubeling import pytest_gaps, pytest_guard
 from kubeling.packages import PACKAGES
 from kubeling.seeds import SEEDS
 
 _RUNNER = '_kubeling_runner'
+_SHARED_RUNNER = '_kubeling_shared_runner'
+_PROCESSES = '_kubeling_processes'
+_OWN_CLUSTER = 'kubeling_own_cluster'
 _NEW_ENOUGH = hasattr(pytest, 'StashKey') and 'wrapper' in inspect.signature(pytest.hookimpl).parameters
 _TEST: Any = pytest.StashKey[Callable[..., Any]]() if _NEW_ENOUGH else None
 
@@ -109,6 +112,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line('markers', 'kubeling(**options): options of the fixture `cluster`; runs an async test')
+    config.addinivalue_line('markers', f'{_OWN_CLUSTER}: the test may also reach the clusters of your own kubeconfig')
     SEEDS.choose(config.getoption('kubeling_seed'))
     SEEDS.start = config.getoption('kubeling_start')
     pace = config.getoption('kubeling_pace')
@@ -118,6 +122,7 @@ def pytest_configure(config: pytest.Config) -> None:
         config.add_cleanup(patch.undo)
     if _NEW_ENOUGH:
         config.pluginmanager.register(pytest_gaps.GapPlugin(config))
+        config.pluginmanager.register(pytest_guard.GuardPlugin(), pytest_guard.NAME)
 
 
 @pytest.hookimpl(trylast=True)
@@ -165,8 +170,17 @@ def _kubeling_processes(pytestconfig: pytest.Config, kubeling_kubernetes: str) -
     """The cluster behind both fixtures, so that a project's own `local_cluster` does not change what `kubeling` is."""
     network = pytestconfig.getoption('kubeling_pod_network')
     options = {'control_plane': pytestconfig.getoption('kubeling_control_plane'), **_file(pytestconfig)}
-    with _testing().local_cluster(pod_network=network, kubernetes=kubeling_kubernetes, **options) as made:
+    with ExitStack() as stack:
+        with _testing().guarding.for_some_tests():
+            made = stack.enter_context(
+                _testing().local_cluster(pod_network=network, kubernetes=kubeling_kubernetes, **options)
+            )
+        stack.enter_context(_guard(pytestconfig).with_local_cluster(made.kubeconfig))
         yield made
+
+
+def _guard(config: pytest.Config) -> pytest_guard.GuardPlugin:
+    return cast('pytest_guard.GuardPlugin', config.pluginmanager.get_plugin(pytest_guard.NAME))
 
 
 def _file(config: pytest.Config) -> dict[str, Any]:
@@ -216,7 +230,9 @@ def _entered(request: pytest.FixtureRequest, runner: Any, options: dict[str, Any
         options = {'pod_network': network, **options}
     if not options.keys() & {'from_file', 'snapshot'}:
         options = {**_file(request.config), **options}
-    with runner.portal(_testing().Cluster(**options)) as portal:
+    with ExitStack() as stack:
+        with _testing().guarding.for_some_tests() if request.scope == 'session' else nullcontext():
+            portal = stack.enter_context(runner.portal(_testing().Cluster(**options)))
         yield portal
 
 
@@ -228,9 +244,9 @@ def _kubeling_shared_runner() -> Iterator[Any]:
 
 @pytest.fixture
 def _kubeling_runner(request: pytest.FixtureRequest) -> Iterator[Any]:
-    if '_kubeling_shared_runner' in request.fixturenames:
+    if _SHARED_RUNNER in request.fixturenames:
         with request.getfixturevalue('shared_cluster').isolated():
-            yield request.getfixturevalue('_kubeling_shared_runner')
+            yield request.getfixturevalue(_SHARED_RUNNER)
     else:
         with closing(_testing().runner.Runner(mostly_async=_TEST in request.node.stash)) as runner:
             yield runner
@@ -267,12 +283,22 @@ def _on_foreign_loop(is_async: bool) -> Iterator[None]:
 @_hook(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     SEEDS.rewind()
-    if not isinstance(item, pytest.Function):
-        return
+    if isinstance(item, pytest.Function):
+        _add_runner(item)
+    names = getattr(item, 'fixturenames', ())
+    use = pytest_guard.Use(
+        has_cluster=_RUNNER in names or _PROCESSES in names,
+        has_local_cluster=_PROCESSES in names and _SHARED_RUNNER not in names,
+        is_allowed=item.get_closest_marker(_OWN_CLUSTER) is not None,
+    )
+    _guard(item.config).switch(use)
+
+
+def _add_runner(item: pytest.Function) -> None:
     names = item.fixturenames
     is_async = inspect.iscoroutinefunction(item.obj)
     wants_loop = is_async and (item.get_closest_marker('kubeling') or _makes_cluster(item.obj))
-    if wants_loop or {_RUNNER, '_kubeling_shared_runner'}.intersection(names):
+    if wants_loop or {_RUNNER, _SHARED_RUNNER}.intersection(names):
         # pytest has no public way to the scopes. Without them, the runner starts before the fixtures of wider scopes.
         definitions = getattr(getattr(item, '_fixtureinfo', None), 'name2fixturedefs', {})
         wider = [name for name in names if name in definitions and definitions[name][-1].scope != 'function']
@@ -312,7 +338,7 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, o
 def pytest_fixture_setup(fixturedef: pytest.FixtureDef[Any], request: Any) -> Generator[None, object, object]:
     __tracebackhide__ = True
     function: Any = fixturedef.func
-    name = _RUNNER if fixturedef.scope == 'function' else '_kubeling_shared_runner'
+    name = _RUNNER if fixturedef.scope == 'function' else _SHARED_RUNNER
     is_async = inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
     if not is_async or name not in request.fixturenames:
         with _on_foreign_loop(is_async):
@@ -354,7 +380,7 @@ def pytest_runtest_makereport(
         if not item.config.getoption('fulltrace', False):
             _hide_plumbing(call.excinfo)
     report = yield
-    if report.failed and (SEEDS.drawn or '_kubeling_shared_runner' in getattr(item, 'fixturenames', ())):
+    if report.failed and (SEEDS.drawn or _SHARED_RUNNER in getattr(item, 'fixturenames', ())):
         test = f'{os.path.relpath(item.path, item.config.invocation_params.dir)}::{item.nodeid.partition("::")[2]}'
         title = f'Kubeling seed {SEEDS.first}'
         words = ['pytest', test, f'--kubeling-seed={SEEDS.first}']

@@ -16,7 +16,7 @@ import socket
 import sys
 import tempfile
 import traceback
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass, field
 from functools import partial
@@ -48,10 +48,14 @@ from kubeling.cluster.settings.overrides import Overrides, override, with_implie
 from kubeling.cluster.supervisor import fresh
 from kubeling.cluster.supervisor.pod_ends import kill_pods
 from kubeling.gaps import TEST_CLUSTERS, GapReport, new_collection
+from kubeling.guard import children
+from kubeling.guard.discovery import find_own_cluster, servers_in, without_servers
+from kubeling.guard.own import ALLOW
 
 MARK = 'KUBELING_RUN_DIR'
 """The environment variable that identifies the command's processes, also those whose parent has exited."""
 GRACE_S = 5.0
+_REMEDY = f'Let it load the kubeconfig of KUBECONFIG, or set {ALLOW}=1. See `kctl help own-cluster`.'
 
 
 @dataclass
@@ -105,7 +109,22 @@ class Throwaway:
             own['KUBELING_REGISTRY'] = layout.registry_host
         if layout and layout.settings.is_upstream:  # a suite that creates its own cluster must not fall back to ours
             own[PROGRAMS_VARIABLE] = layout.settings.control_plane_dir
-        return environment.variables(Path(ready['kubeconfig'])) | own
+        variables = environment.variables(Path(ready['kubeconfig'])) | own
+        found = without_servers(find_own_cluster(os.environ), servers_in(ready['kubeconfig']))
+        self._own = found._replace(report=str(self._folder / 'refused'))
+        return children.with_guard(variables, self._own) if found.servers else variables
+
+    def check_command(self, argv: Sequence[str], variables: Mapping[str, str]) -> None:
+        """Raise ClusterError if the command line selects the user's own cluster."""
+        named = self._own.named_by(argv, variables)
+        if named and not variables.get(ALLOW):
+            raise ClusterError(f'the command selects your own cluster: {named}. {_REMEDY}')
+
+    def refusals(self) -> str:
+        """The message about the command's attempts to reach the user's own cluster; empty if it has made none."""
+        attempts = dict.fromkeys(children.take_refusals(self._own.report))
+        lines = ('the command tried to reach your own cluster. Kubeling refused', *(f'  {one}' for one in attempts))
+        return '\n'.join((*lines, _REMEDY)) if attempts else ''
 
     def adopt(self, pid: int) -> None:
         """Have the process `pid` ended with the cluster, even if it clears its environment."""

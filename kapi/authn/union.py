@@ -43,13 +43,16 @@ class Authenticators:
         self._tokens = tokens
         self._audiences = audiences
         self._anonymous = anonymous
+        self.yields_to_token = ''
+        """A user whose certificate counts only without a token. A test cluster's kubeconfig has both, and tests
+        replace its token, as with `kubectl --token`."""
 
     async def authenticate(self, request: AuthnRequest) -> User:
         """The request's user. A token's warnings and audit annotations are added to `request`. Raises Unauthorized."""
         has_failed = False
         try:
             user = self._certificates.user_of(request.raw)
-            if user is not None:
+            if user is not None and not (user.name == self.yields_to_token and 'Authorization' in request.raw.headers):
                 return user
         except Unauthorized:
             has_failed = True

@@ -21,6 +21,7 @@ from kubeling.cluster.settings.overrides import Overrides, with_user_defaults
 LINUX = sys.platform == 'linux'
 NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
 """Exit codes, the same as those of env(1) and timeout(1)."""
+REACHED_OWN_CLUSTER = 122
 
 
 @click.command(context_settings={'allow_interspersed_args': False})
@@ -84,15 +85,20 @@ def run(
         with throwaway.Throwaway(pods == 'simulated', given, logs, source, trust) as cluster:
             environment = cluster.wait_until_ready()
             try:
+                cluster.check_command(command, environment)
                 code = foreground.run(command, environment, cluster.adopt)
             except OSError as e:
                 fail(NOT_EXECUTABLE, f'cannot run {command[0]}: {e.strerror}.')
+            refusals = cluster.refusals()
             report = cluster.finish()
     except (ClusterError, OSError) as e:
         fail(NO_CLUSTER, str(e))
     summary = policy.summary(report, '--accept')
     if summary:
         print('kubeling:', '\n'.join(summary), file=sys.stderr)
+    if refusals:
+        print(f'kubeling: {refusals}', file=sys.stderr)
+        return code or REACHED_OWN_CLUSTER
     return gaps.UNCHECKED if code == 0 and policy.fails(report) else code
 
 

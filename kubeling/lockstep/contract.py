@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import mmap
 import signal
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Literal, NamedTuple
 
 NS = 10**9
@@ -28,7 +28,18 @@ SLOT_BYTES = 8192
 MEMORY_BYTES = 16_384 * SLOT_BYTES
 
 Topic = Literal[
-    'started', 'failed', 'untraced', 'limit', 'thread', 'suspended', 'gone', 'bound', 'dialled', 'refused', 'exited'
+    'started',
+    'failed',
+    'untraced',
+    'limit',
+    'thread',
+    'suspended',
+    'gone',
+    'bound',
+    'dialled',
+    'refused',
+    'own cluster',
+    'exited',
 ]
 """The first item of a report, which is a JSON list on one line."""
 Report = Callable[[Topic, object], None]
@@ -40,7 +51,7 @@ class Plan(NamedTuple):
     argv: list[str]
     env: dict[str, str]
     traced_env: dict[str, str]
-    """Further variables, which are true only if the command can be traced."""
+    """Variables that are added or replaced if the command can be traced."""
     virtual: bool
     hostname: str
     """The pod's host name. Without one, the command has the machine's name, files and network."""
@@ -48,6 +59,8 @@ class Plan(NamedTuple):
     """The machine's path for each path in the pod. The longest match counts."""
     api_port: int
     dns_port: int = 0
+    own_servers: Sequence[tuple[str, int]] = ()
+    """The servers of the user's own cluster, which the command must not reach."""
 
 
 class SharedMemory:

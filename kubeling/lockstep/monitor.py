@@ -70,7 +70,7 @@ class Monitor:
                 signal.pthread_sigmask(signal.SIG_SETMASK, ())
                 if self._engine:
                     self._engine.filter_calls()
-                os.execvpe(plan.argv[0], plan.argv, plan.traced_env | plan.env if self._engine else plan.env)  # noqa: S606
+                os.execvpe(plan.argv[0], plan.argv, plan.env | plan.traced_env if self._engine else plan.env)  # noqa: S606
         except OSError as e:
             self._report('failed', e.errno)
         finally:

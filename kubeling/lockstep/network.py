@@ -76,12 +76,24 @@ class Network:
         if family is None:
             is_lookup = self._plan.hostname and any(folder in data for folder in _RESOLVERS)
             return -errno.ENOENT if is_lookup else PROCEED
+        host, port = sockaddr.decode(family, data)
+        if port not in self._bound and self._is_own_cluster(host, port):
+            self._report('own cluster', (host, port))
+            return -errno.ECONNREFUSED
         if self._plan.hostname:
-            real = self._destination(*sockaddr.decode(family, data))
+            real = self._destination(host, port)
             if not real:
                 return -errno.ECONNREFUSED
             _change_address(t, family, real)
         return self._dial(t, family)
+
+    def _is_own_cluster(self, host: str, port: int) -> bool:
+        own_hosts = [own_host for own_host, own_port in self._plan.own_servers if own_port == port]
+        if not own_hosts or (host == API_HOST and self._plan.hostname):
+            return False
+        from kubeling.guard.own import normal_host  # noqa: PLC0415 — most commands never dial such a port
+
+        return normal_host(host) in own_hosts
 
     def _dial(self, t: CommandThread, family: Family) -> Steps:
         result = yield PROCEED

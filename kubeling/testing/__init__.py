@@ -7,6 +7,7 @@ with imports.as_library():
     from kubeling.testing.calls import Call, Calls
     from kubeling.testing.core import Cluster
     from kubeling.testing.errors import ClusterFailed, CommandFailed, UsageError
+    from kubeling.testing.guarding import own_cluster_allowed
     from kubeling.testing.journal import Write
     from kubeling.testing.local import LocalCluster, local_cluster
     from kubeling.testing.parts import Snapshot
@@ -29,5 +30,6 @@ __all__ = [
     'UsageError',
     'Write',
     'local_cluster',
+    'own_cluster_allowed',
     'run',
 ]

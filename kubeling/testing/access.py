@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import sys
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -15,9 +15,11 @@ from kclient.errors import NotFound
 from kcore.meta.gvk import SERVICEACCOUNTS
 from knode.runtime import scripts
 from kubeling.cluster.access import environment
-from kubeling.testing import operators
+from kubeling.testing import commands, operators
 from kubeling.testing.assertions import Assertions
+from kubeling.testing.beside import Operator
 from kubeling.testing.clients.selection import pointing_at
+from kubeling.testing.command_form import command_form
 from kubeling.testing.errors import UsageError, as_usage
 from kubeling.testing.faults import ApiFaults
 from kubeling.testing.machine import Machine
@@ -97,8 +99,8 @@ class Access(Assertions):
 
         Raises CommandFailed, or UsageError if kctl lacks a part of the command line.
         """
-        program = ['kubectl'] if shutil.which('kubectl') else [sys.executable, '-m', 'kctl']
-        return await operators.output_of([*program, *args], self.kubeconfig, stdin)
+        program = ['kubectl'] if shutil.which('kubectl') else [sys.executable, '-P', '-m', 'kctl']
+        return await commands.output_of([*program, *args], self.kubeconfig, stdin)
 
     @entered
     @asynccontextmanager
@@ -140,12 +142,11 @@ class Access(Assertions):
 
         With the option `as_pod` or `time`, a command follows the cluster's clock, and the block gets its `Process`.
         """
-        is_command = isinstance(operator, list | tuple) and operator
-        if is_command and options.keys() & {'as_pod', 'time'}:
+        if operators.is_command(operator) and options.keys() & {'as_pod', 'time'}:
             from kubeling.testing.processes import launch  # noqa: PLC0415 — few tests need it
 
             name = f'process-{next(self._serials)}'
-            argv = [os.fspath(word) for word in operator]
+            argv = commands.command_line(operator, options.get('env'))
             parsed = launch.parse(options, service_account)
             block = launch.Launch(self, self._world, self._token_of, name, argv, parsed, service_account).running()
         elif 'as_pod' in options:
@@ -168,10 +169,17 @@ class Access(Assertions):
             namespace, _, name = service_account.rpartition('/')
             token = await self._token_of(namespace or self._namespace, name)
             kubeconfig = site.write_kubeconfig(f'kubeconfig-{next(self._serials)}', namespace or self._namespace, token)
-        with pointing_at(kubeconfig):
+        with pointing_at(kubeconfig), ExitStack() as stack:
+            beside = None
+            if not operators.is_command(operator):
+                command = partial(command_form, operator, service_account=service_account, options=options)
+                beside = Operator(self.clock, command)
+                stack.enter_context(operators.in_this_process(beside, site.socket))
+                self._beside.append(beside)
+                stack.callback(self._beside.remove, beside)
             async with self._connect(token, 'operator') as client:
                 offers = {'client': client, 'cluster': self, 'kubeconfig': kubeconfig}
-                async with operators.running(operators.main_of(operator, offers, options), self.clock):
+                async with operators.running(operators.main_of(operator, offers, options), self.clock, beside):
                     yield None
 
     @awaited

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import builtins
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from fnmatch import fnmatchcase
+from textwrap import indent
 from typing import Any, Unpack
 
 from kapi.catchup.messages import NAME as CATCH_UP_LEASE
@@ -14,6 +16,7 @@ from kclient.catchup import caught_up
 from kclient.errors import Timeout
 from kcore.meta.objects import Obj, deleting, name_of, namespace_of, uid_of
 from kcore.meta.selectors import parse_label_selector
+from kubeling.testing.beside import Operator
 from kubeling.testing.calls import Calls, Filter, match_of
 from kubeling.testing.clock import Duration, seconds
 from kubeling.testing.diagnosis import Diagnosis
@@ -41,6 +44,8 @@ class Assertions(Objects):
     """The assertion methods of `Cluster`."""
 
     _journal: Journal
+    _beside: builtins.list[Operator]
+    """The operators that run in the test's process."""
 
     def allow_unmatched(self, *names: str) -> None:
         """Let these targets, selectors, conditions or other names match nothing in this test. `'*'` allows all."""
@@ -134,6 +139,13 @@ class Assertions(Objects):
         await self.clock.poll(check)
 
     async def _diagnose(self, seen: Expectation | None = None) -> str:
+        text = await self._diagnose_objects(seen)
+        for operator in self._beside:
+            if troubles := operator.troubles():
+                text += f'\nlatest errors of the operator:\n{indent(troubles, "  ")}\n{operator.advice}'
+        return text
+
+    async def _diagnose_objects(self, seen: Expectation | None) -> str:
         diagnosis = Diagnosis(self._parts.api.server.cache, self._read)
         if seen is None or (wanted := seen.wanted) is None:
             return await diagnosis.of(diagnosis.troubled_pods(self._namespace), self.clock)

@@ -11,8 +11,8 @@ from kcore.env import Env
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
 from kubeling.cluster.settings.layout import LOCALHOST
+from kubeling.guard.discovery import API_NAMES
 
-API_NAMES = ('kubernetes', 'kubernetes.default', 'kubernetes.default.svc', 'kubernetes.default.svc.cluster.local')
 _FOLDER = Path('/')
 
 
@@ -31,6 +31,12 @@ def _env() -> Env:
 @cache
 def authority() -> Authority:
     return _Timeless(_FOLDER, _env())
+
+
+@cache
+def admin_key_pair(user: str) -> tuple[bytes, bytes]:
+    """An administrator's client certificate and its key."""
+    return authority().issue(Leaf('admin', user, groups=('system:masters',)))
 
 
 @cache

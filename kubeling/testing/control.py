@@ -27,7 +27,7 @@ from kcore.meta.gvk import PODS
 from kcore.network.served_request import HttpRequest
 from kubeling.testing.errors import as_usage
 from kubeling.testing.machine import Machine, cancel
-from kubeling.testing.site import API, MANAGER, SCHEDULER
+from kubeling.testing.site import ADMIN, API, MANAGER, SCHEDULER
 from kubeling.testing.stores import Store
 from kubeling.testing.world import World
 
@@ -41,6 +41,7 @@ class Api(Machine):
         super().__init__(world, 'api', API[0])
         with as_usage():
             self.server = ApiServer(world.site.api_config(), self.env, store.connect(self.env))
+        self.server.authn.yields_to_token = ADMIN
         world.gates = self.server.gates
         world.built_in = frozenset(kind.resource for kind in self.server.catalog)
         self.agents: Mapping[str, str] = {}

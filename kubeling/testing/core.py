@@ -27,7 +27,7 @@ from knode.images.door.directories import remove_tree
 from kubeling.cluster.settings.model import PACE_VARIABLE
 from kubeling.gaps import TEST_CLUSTERS
 from kubeling.seeds import SEEDS
-from kubeling.testing import logs, systemtime
+from kubeling.testing import guarding, logs, systemtime
 from kubeling.testing.access import Access
 from kubeling.testing.clients.selection import pointing_at
 from kubeling.testing.clock import Clock, live_loop
@@ -141,6 +141,7 @@ class Cluster(Access):
         self._cleanup = AsyncExitStack()
         self._outer = ExitStack()
         self._serials = itertools.count(1)
+        self._beside = []
         self._boots = False
         """Whether the cluster starts from an empty store instead of a template."""
         self._is_template = False
@@ -179,6 +180,7 @@ class Cluster(Access):
             )
             self.namespace = self._namespace
             if not self._is_template:  # a template boots while the test's threads may be reading KUBECONFIG
+                cleanup.enter_context(guarding.guarded(self.kubeconfig))
                 cleanup.enter_context(pointing_at(self.kubeconfig))
             if shape.patch_time:
                 cleanup.enter_context(systemtime.following(self.clock))
@@ -196,6 +198,7 @@ class Cluster(Access):
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         await self._cleanup.aclose()
+        guarding.raise_refusals(error)
         self.clock.raise_failure()
         self._ledger.close(error)
 

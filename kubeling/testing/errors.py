@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import sys
+import traceback as tracebacks
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from types import FrameType, TracebackType
 
@@ -11,13 +13,28 @@ from kclient.errors import ApiError
 from kcore.tasks import BadSetting
 
 _PLUMBING = (
-    'kubeling.testing.', 'kubeling.pytest_plugin.', 'kclient.', 'kcore.', 'asyncio.', 'concurrent.', 'contextlib.',
-    '_pytest.', 'pluggy.', 'pytest_asyncio.', 'anyio.',
+    'kubeling.testing.', 'kubeling.guard.', 'kubeling.pytest_guard.', 'kubeling.pytest_plugin.', 'kclient.', 'kcore.',
+    'asyncio.', 'concurrent.', 'contextlib.', '_pytest.', 'pluggy.', 'pytest_asyncio.', 'anyio.',
 )  # fmt: skip
+_OWN_CLUSTER_REMEDY = (
+    'A kubeconfig was loaded before the test cluster ran, as at import or in an earlier fixture, or by its path.\n'
+    'Load it without a path, in the test or in a fixture that asks for the cluster.\n'
+    'If the test means to use both clusters, mark it with @pytest.mark.kubeling_own_cluster, or use\n'
+    '`with kubeling.testing.own_cluster_allowed()`. See `kctl help own-cluster`.'
+)
 
 
 class UsageError(ValueError):
     """The test asked for something that this cluster cannot do."""
+
+
+class OwnClusterRefused(UsageError):
+    """Code under test has tried to reach the user's own cluster."""
+
+
+def own_cluster_message(attempts: Iterable[str]) -> str:
+    listed = ''.join(f'\n  {attempt}' for attempt in dict.fromkeys(attempts))
+    return f'the test tried to reach your own cluster. Kubeling refused{listed}\n{_OWN_CLUSTER_REMEDY}'
 
 
 class ClusterFailed(Exception):
@@ -44,6 +61,18 @@ def as_usage() -> Iterator[None]:
 def is_plumbing(frame: FrameType) -> bool:
     """Whether a stack frame belongs to the fixture's internals, which tracebacks hide."""
     return _module(frame).startswith(_PLUMBING)
+
+
+def users_line(innermost: FrameType | None) -> str:
+    """`FILE:LINE` of the innermost call on a stack that is in no installed package; empty if there is none."""
+    for frame, line in tracebacks.walk_stack(innermost) if innermost else ():
+        path = frame.f_code.co_filename
+        is_pythons = _module(frame).partition('.')[0] in sys.stdlib_module_names and path.startswith(
+            (sys.base_prefix, '<')
+        )
+        if not (is_pythons or '-packages/' in path or is_plumbing(frame)):
+            return f'{path}:{line}'
+    return ''
 
 
 def _module(frame: FrameType) -> str:

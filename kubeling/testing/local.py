@@ -16,11 +16,14 @@ from pathlib import Path
 
 from kcore.env import RealDisk
 from kcore.features.gates import DEFAULT
-from knode.images.door.directories import remove_tree, temporary_directory
+from kubeling.cluster.access.environment import variables
 from kubeling.cluster.settings.model import CONTROL_PLANE_VARIABLE, LOOPBACK, PRIVATE, PROGRAMS_VARIABLE, UPSTREAM
 from kubeling.gaps import TEST_CLUSTERS
+from kubeling.testing import guarding
+from kubeling.testing.clients import selection
 from kubeling.testing.clock import Duration, seconds
 from kubeling.testing.errors import failure_of_command
+from kubeling.testing.folders import test_folder
 
 COMMAND_TIMEOUT_S = 120.0
 """The time limit of one `kctl` command."""
@@ -49,7 +52,7 @@ class LocalCluster:
     @property
     def environment(self) -> Mapping[str, str]:
         """The environment for programs that find their cluster by KUBECONFIG."""
-        return {**os.environ, **TEST_CLUSTERS.policy.variables(), 'KUBECONFIG': str(self.kubeconfig)}
+        return variables(self.kubeconfig) | TEST_CLUSTERS.policy.variables()
 
     def kctl(self, *args: str, stdin: str | None = None) -> str:
         """Run `kctl` against this cluster and return its output. Raises CommandFailed."""
@@ -101,7 +104,7 @@ class LocalCluster:
         return said.split()[0]
 
     def _run(self, args: Sequence[str], stdin: str | None, limit_s: float) -> str:
-        argv = [sys.executable, '-m', 'kctl', *args]
+        argv = [sys.executable, '-P', '-m', 'kctl', *args]
         done = subprocess.run(  # noqa: S603 — our own program
             argv, env=self.environment, input=stdin, capture_output=True, text=True, check=False, timeout=limit_s
         )
@@ -141,9 +144,6 @@ def local_cluster(
 
     Raises CommandFailed.
     """
-    folder = temporary_directory()
-    made = LocalCluster(folder / 'cluster')
-    where = ('--data-dir', str(made.data))
     if ip_family not in {None, 'ipv4'}:
         pod_network = pod_network or PRIVATE
     implied = UPSTREAM if os.environ.get(PROGRAMS_VARIABLE) else None
@@ -165,13 +165,25 @@ def local_cluster(
     if trust:
         shape.append('--trust')
     limit_s = _UPSTREAM_UP_TIMEOUT_S if control_plane == UPSTREAM else COMMAND_TIMEOUT_S
-    try:
+    with test_folder() as folder:  # its removal ends what may still run
+        made = LocalCluster(folder / 'cluster')
+        where = ('--data-dir', str(made.data))
         made._run(('cluster', 'up', *where, *shape, *flags), None, limit_s)
-        try:
-            yield made
-        finally:
-            TEST_CLUSTERS.report.add_cluster(RealDisk(), made.data)
-        made.kctl('cluster', 'delete', '--yes', *where)
-    finally:
-        with contextlib.suppress(OSError):  # a component that still runs may add a file
-            remove_tree(folder)  # which ends what may still run
+        with guarding.guarded(made.kubeconfig):
+            try:
+                with _as_default(made):
+                    yield made
+            except Exception as e:
+                guarding.raise_refusals(e)
+                raise
+            finally:
+                TEST_CLUSTERS.report.add_cluster(RealDisk(), made.data)
+            made.kctl('cluster', 'delete', '--yes', *where)
+        guarding.raise_refusals()
+
+
+def _as_default(cluster: LocalCluster) -> contextlib.AbstractContextManager[None]:
+    """Point the clients at the cluster, unless another test cluster has them, or the plugin does so for each test."""
+    if selection.is_pointing() or guarding.is_for_some_tests():
+        return contextlib.nullcontext()
+    return selection.pointing_at(cluster.kubeconfig)

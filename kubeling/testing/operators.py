@@ -5,26 +5,38 @@ from __future__ import annotations
 import asyncio
 import inspect
 import os
-import signal
+import socket
 import threading
-from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
-from concurrent.futures import Executor, Future
-from contextlib import asynccontextmanager, suppress
-from contextvars import copy_context
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
+from contextlib import asynccontextmanager, contextmanager
+from contextvars import Context, copy_context
 from functools import partial
-from pathlib import Path
 from types import ModuleType
 from typing import Any
 
 from kcore import tasks
 from kcore.env.simulated.loop import HOST
 from kcore.sim.live import LiveLoop
-from kubeling.cluster.access.environment import variables
+from kubeling.testing import commands, deadlock
+from kubeling.testing.beside import OPERATOR, Operator, with_advice
 from kubeling.testing.clock import Clock
-from kubeling.testing.errors import CommandFailed, UsageError, failure_of_command
+from kubeling.testing.errors import UsageError
 from kubeling.testing.machine import cancel, end_tasks
 from kubeling.testing.portal import FromThread, Portal
 from kubeling.testing.processes.process import STOP_S
+from kubeling.testing.threads import DaemonThreads
+
+_ONLY_IN_A_PROCESS = ('main thread', 'asyncio.run() cannot be called', 'event loop is already running')
+"""Parts of Python's errors for code that expects a process of its own."""
+
+
+def is_command(operator: object) -> bool:
+    return isinstance(operator, list | tuple) and bool(operator)
+
+
+def is_kopf(operator: object) -> bool:
+    is_file = isinstance(operator, str | os.PathLike) and os.fspath(operator).endswith('.py')
+    return is_file or isinstance(operator, ModuleType) or type(operator).__module__.startswith('kopf.')
 
 
 def main_of(operator: Any, offers: Mapping[str, Any], options: Mapping[str, Any]) -> Coroutine[Any, Any, object]:
@@ -32,15 +44,15 @@ def main_of(operator: Any, offers: Mapping[str, Any], options: Mapping[str, Any]
 
     offers: values for parameters with these names. options: further keywords.
     """
-    is_file = isinstance(operator, str | os.PathLike) and os.fspath(operator).endswith('.py')
-    if is_file or isinstance(operator, ModuleType) or type(operator).__module__.startswith('kopf.'):
+    if is_kopf(operator):
         from kubeling.testing.clients import kopf  # noqa: PLC0415 — kopf is optional
 
-        return kopf.operate(kopf.registry_of(operator), offers['kubeconfig'], options)
+        return kopf.operate(operator, offers['kubeconfig'], options)
     if inspect.iscoroutine(operator):
         return operator
-    if isinstance(operator, list | tuple) and operator:
-        return _program([os.fspath(word) for word in operator], offers['kubeconfig'], **options)
+    if is_command(operator):
+        argv = commands.command_line(operator, options.get('env'))
+        return commands.run_program(argv, offers['kubeconfig'], **options)
     if not callable(operator):
         raise UsageError(f'run() takes a function, a coroutine, a kopf module or a command as a list, not {operator!r}')
     stop = threading.Event()
@@ -59,21 +71,44 @@ def main_of(operator: Any, offers: Mapping[str, Any], options: Mapping[str, Any]
     return _blocking(partial(operator, **arguments), stop)
 
 
+@contextmanager
+def in_this_process(operator: Operator, listener: socket.socket) -> Iterator[None]:
+    """Watch over an operator that shares the test's event loop, and give that loop its default executor back."""
+    executor = operator.loop._default_executor  # type: ignore[attr-defined]
+    try:
+        with deadlock.breaking(operator, listener):
+            yield
+    finally:
+        operator.is_running = False
+        if executor is not None or getattr(operator.loop._default_executor, '_shutdown', False):  # type: ignore[attr-defined]
+            operator.loop._default_executor = executor  # type: ignore[attr-defined]
+
+
 @asynccontextmanager
-async def running(main: Coroutine[Any, Any, object], clock: Clock) -> AsyncIterator[None]:
+async def running(main: Coroutine[Any, Any, object], clock: Clock, operator: Operator | None) -> AsyncIterator[None]:
     """Run an operator during the block.
 
     Its error ends the test's current wait, or is raised at the end of the block.
     """
 
-    def ended(task: asyncio.Task[object]) -> None:
+    async def exiting_as_error() -> None:
+        try:
+            await main
+        except SystemExit as e:  # asyncio would raise it out of the cluster's loop
+            raise UsageError(with_advice(f'the operator called sys.exit({e.code!r})')) from e
+
+    def ended(task: asyncio.Task[None]) -> None:
+        main.close()  # in case the task was cancelled before its first step
         if not task.cancelled() and (error := task.exception()):
+            if operator and any(part in str(error) for part in _ONLY_IN_A_PROCESS):
+                error.add_note(operator.advice)
             clock.fail(error)
 
     context = copy_context()
     host = f'operator {id(main)}'
     context.run(HOST.set, host)
-    task = context.run(tasks.start_detached, 'operator', main)
+    context.run(OPERATOR.set, operator)
+    task = context.run(tasks.start_detached, 'operator', exiting_as_error())
     task.add_done_callback(ended)
     try:
         loop = asyncio.get_running_loop()
@@ -88,25 +123,12 @@ async def running(main: Coroutine[Any, Any, object], clock: Clock) -> AsyncItera
         clock.raise_failure()
 
 
-class _DaemonThread(Executor):
-    """Runs a function on a daemon thread, so that one that never returns does not keep the process alive."""
-
-    def submit(self, function: Callable[..., Any], /, *args: Any, **options: Any) -> Future[Any]:
-        future: Future[Any] = Future()
-        future.set_running_or_notify_cancel()
-
-        def work() -> None:
-            try:
-                future.set_result(function(*args, **options))
-            except BaseException as e:
-                future.set_exception(e)
-
-        threading.Thread(target=work, name='operator', daemon=True).start()
-        return future
-
-
 async def _blocking(function: Callable[[], Any], stop: threading.Event) -> object:
-    working = asyncio.get_running_loop().run_in_executor(_DaemonThread(), function)
+    context = Context()
+    context.run(OPERATOR.set, OPERATOR.get())
+    threads = DaemonThreads()
+    working = asyncio.get_running_loop().run_in_executor(threads, context.run, function)
+    threads.shutdown()
     try:
         result = await asyncio.shield(working)
     except asyncio.CancelledError:
@@ -114,39 +136,10 @@ async def _blocking(function: Callable[[], Any], stop: threading.Event) -> objec
         try:
             await asyncio.wait_for(working, STOP_S)
         except TimeoutError:
-            raise UsageError(
+            problem = (
                 f'the operator still runs {STOP_S:g}s after its block; a blocking function must take the parameter '
                 '`stop`, a threading.Event, and return when it is set'
-            ) from None
+            )
+            raise UsageError(with_advice(problem)) from None
         raise
     return await result if inspect.isawaitable(result) else result
-
-
-async def _program(argv: Sequence[str], kubeconfig: Path, env: Mapping[str, str] | None = None, **options: Any) -> None:
-    child = await asyncio.create_subprocess_exec(
-        *argv, env={**variables(kubeconfig), **(env or {})}, start_new_session=True, **options
-    )
-    try:
-        code = await child.wait()
-        if code:
-            raise CommandFailed(f'{" ".join(argv)} exited with code {code}')
-    finally:
-        for number in (signal.SIGTERM, signal.SIGKILL):  # to the group, because `go run` starts a child
-            with suppress(ProcessLookupError, TimeoutError):
-                os.killpg(child.pid, number)
-                await asyncio.wait_for(child.wait(), STOP_S)
-
-
-async def output_of(argv: Sequence[str], kubeconfig: Path, stdin: str) -> str:
-    """Run a command and return its output. Raises CommandFailed."""
-    pipe = asyncio.subprocess.PIPE
-    child = await asyncio.create_subprocess_exec(*argv, env=variables(kubeconfig), stdin=pipe, stdout=pipe, stderr=pipe)
-    try:
-        out, err = await child.communicate(stdin.encode())
-    finally:
-        if child.returncode is None:
-            child.kill()
-            await child.wait()
-    if child.returncode:
-        raise failure_of_command(f'{" ".join(argv)}: {(err or out).decode(errors="replace")}')
-    return out.decode(errors='replace')

@@ -26,16 +26,16 @@ from kcore.env.net import BACKLOG
 from kcore.ip import IPV6, families_of, join_address
 from kcore.settings import Config, explain
 from knode.agent import simulated_machine
-from knode.images.door.directories import remove_tree, temporary_directory
 from knode.node.config import NodeConfig
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import LOCALHOST, TEST_PORT_BASE, Layout
 from kubeling.cluster.settings.model import IP_FAMILIES, PRIVATE
 from kubeling.cluster.settings.overrides import Overrides, override
 from kubeling.gaps import TEST_CLUSTERS
-from kubeling.testing import deadlock
-from kubeling.testing.authority import key_files
+from kubeling.testing import dials
+from kubeling.testing.authority import admin_key_pair, key_files
 from kubeling.testing.errors import UsageError
+from kubeling.testing.folders import test_folder
 from kubeling.testing.shape import Shape
 
 C = TypeVar('C', bound=Config)
@@ -53,8 +53,7 @@ class Site:
     def __init__(self, shape: Shape, cleanup: ExitStack) -> None:
         self._shape = shape
         self._secret = secrets.token_bytes()
-        self.folder = temporary_directory()
-        cleanup.callback(remove_tree, self.folder)
+        self.folder = cleanup.enter_context(test_folder())
         self.authority = key_files()['ca.crt']
         self._pki = self.folder / 'pki'
         self._pki.mkdir()
@@ -63,13 +62,13 @@ class Site:
         self._port = 0
         self._settings = self._of_processes(cleanup) if shape.pods == 'process' else self._of_simulation()
         self.socket = cleanup.enter_context(socket.create_server((LOCALHOST, self._port), backlog=BACKLOG))
-        cleanup.enter_context(deadlock.guarding(self.socket.getsockname()))
+        cleanup.enter_context(dials.watching(self.socket.getsockname()))
         self.url = f'https://{LOCALHOST}:{self.socket.getsockname()[1]}'
 
     def token(self, user: str) -> str:
         """A user's token.
 
-        Certificates would not do: the simulated network has no TLS, and tokens outlast any `advance`.
+        Certificates alone would not do: the simulated network has no TLS, and tokens outlast any `advance`.
         """
         return hmac.digest(self._secret, user.encode(), 'sha256').hex()
 
@@ -81,12 +80,16 @@ class Site:
     def write_kubeconfig(self, name: str, namespace: str, token: str) -> Path:
         server = {'server': self.url, 'certificate-authority-data': base64.b64encode(self.authority).decode()}
         context = {'cluster': 'test', 'user': 'test', 'namespace': namespace}
+        user = {'token': token}
+        if token == self.token(ADMIN):  # some clients take only a certificate, which the kubeconfig of kind has
+            certificate, key = (base64.b64encode(pem).decode() for pem in admin_key_pair(ADMIN))
+            user |= {'client-certificate-data': certificate, 'client-key-data': key}
         document = {
             'apiVersion': 'v1',
             'kind': 'Config',
             'current-context': 'kubeling-test',
             'clusters': [{'name': 'test', 'cluster': server}],
-            'users': [{'name': 'test', 'user': {'token': token}}],
+            'users': [{'name': 'test', 'user': user}],
             'contexts': [{'name': 'kubeling-test', 'context': context}],
         }
         Env.real().disk.replace(self.folder / name, orjson.dumps(document, option=orjson.OPT_INDENT_2), sync=False)

@@ -70,6 +70,7 @@ AMBIENT_EXCEPTIONS: Mapping[str, str] = {
     'kstore.member.access': 'what proves a peer must be secret',
     'kapi.ui.files': 'reads its own package data, and a nonce must be unpredictable',
     'kctl.verbs.lib.gateway': 'its token must be secret',
+    'kubeling.guard': 'it also runs in the processes of users, which have no Env',
     'kubeling.lockstep': 'the monitor of a command starts in milliseconds: it has no Env',
     'kubeling.testing': 'it makes the Env of each component',
     'kubeling.seeds': 'it draws the seeds and the start time, from which each Env is made',
@@ -82,8 +83,8 @@ PURE = (
 )  # fmt: skip
 IO_MODULES = {'asyncio', 'socket', 'subprocess', 'threading', 'aiohttp', 'selectors', 'ssl'}
 RAW_ADDRESSES = {'AF_INET', 'AF_INET6', 'inet_aton', 'inet_ntoa', 'inet_pton', 'inet_ntop'}
-MAY_USE_RAW_ADDRESSES = ('kcore.ip.', 'knode.standins.')
-"""A stand-in is a program inside a container, and imports no part of the cluster."""
+MAY_USE_RAW_ADDRESSES = ('kcore.ip.', 'knode.standins.', 'kubeling.guard.own.')
+"""A stand-in runs in a container, and the guard in a user's process. They import no part of the cluster."""
 LOG_METHODS = {'debug', 'info', 'warning', 'error', 'exception'}
 FUNCTION_STATEMENTS_MAX = 60
 

@@ -3,13 +3,23 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 NAMES = ('KUBECONFIG', 'KUBECACHEDIR', 'KUBERNETES_SERVICE_HOST', 'KUBERNETES_SERVICE_PORT')
 """The variables that select a cluster. With the last two, clients in a CI pod would prefer the cluster that runs it."""
 
 
-def variables(kubeconfig: Path) -> dict[str, str]:
+def variables(kubeconfig: Path, given: Mapping[str, str] = os.environ) -> dict[str, str]:
     """The environment for a child process."""
     own = {'KUBECONFIG': str(kubeconfig), 'KUBECACHEDIR': str(kubeconfig.parent / 'cache')}
-    return {name: value for name, value in os.environ.items() if name not in NAMES} | own
+    return {name: value for name, value in given.items() if name not in NAMES} | own
+
+
+def export(values: Mapping[str, str], names: Iterable[str] = NAMES) -> None:
+    """Give these variables of this process their values, and remove those that have none."""
+    for name in names:
+        if name in values:
+            os.environ[name] = values[name]
+        else:
+            os.environ.pop(name, None)

@@ -8,19 +8,18 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import copy
 import inspect
-import os
+import logging
 import pkgutil
-import runpy
 import signal
-from collections.abc import Callable, Iterator, Mapping
+import sys
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from datetime import datetime
 from functools import partial
 from pathlib import Path
-from types import ModuleType
 from typing import Any
+from urllib.parse import urlsplit
 from weakref import WeakKeyDictionary
 
 import kopf
@@ -28,11 +27,21 @@ import kopf
 from kclient import kubeconfig
 from kcore.env import Env
 from kcore.sim.live import LiveLoop
+from kubeling.guard.discovery import API_NAMES
 from kubeling.testing import systemtime
+from kubeling.testing.beside import OPERATOR, Operator, with_advice
+from kubeling.testing.clients import kopf_handlers
+from kubeling.testing.clients.kubernetes import default_configurations_kept
 from kubeling.testing.clients.library import Library
-from kubeling.testing.errors import UsageError
+from kubeling.testing.errors import UsageError, users_line
 from kubeling.testing.machine import cancel
+from kubeling.testing.threads import DaemonThreads
 
+GRACE_S = 30.0
+"""The time that handlers without `async` have to return at the end, as a pod has by default."""
+CLEANUP_GRACES = 10
+"""Async handlers have this many times as long, because their time is virtual."""
+ERRORS_SHOWN = 4
 PROGRESSION = 'kopf._core.actions.progression'
 BASETIME = f'{PROGRESSION}:_get_basetime'
 VAULT = 'kopf._cogs.structs.credentials:Vault'
@@ -75,77 +84,137 @@ def _has(name: str) -> bool:
 
 def _check_release() -> None:
     """Raise UsageError if the installed kopf lacks something that this test needs."""
-    if not (_has(VAULT) and _has('kopf:spawn_tasks') and 'vault' in inspect.signature(kopf.spawn_tasks).parameters):
+    if not (_has(f'{VAULT}.populate') and 'vault' in inspect.signature(kopf.spawn_tasks).parameters):
         raise LIBRARY.refusal("cannot be given the test's credentials, so it could reach your own cluster")
     if not _has(BASETIME) and isinstance(asyncio.get_running_loop(), LiveLoop) and not systemtime.is_patched():
         raise LIBRARY.refusal('would wait for its retries in real time', 'Or give the cluster patch_time=True')
 
 
-def registry_of(operator: Any) -> kopf.OperatorRegistry:
-    _check_release()
-    if isinstance(operator, kopf.OperatorRegistry):
-        return operator
-    default = kopf.get_default_registry()
-    if isinstance(operator, ModuleType):
-        return _part_of(default, operator)
-    own = type(default)()
-    kopf.set_default_registry(own)
+class _Errors(logging.Handler):
+    """The errors that kopf logs for one operator. kopf retries a failed handler for ever, and raises nothing."""
+
+    def __init__(self, operator: Operator, *, has_own_login: bool) -> None:
+        super().__init__(logging.ERROR)
+        self._operator = operator
+        self._has_own_login = has_own_login
+        self._latest: dict[str, None] = {}
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if not logging.root.handlers and logging.lastResort:  # which prints only the records that have no handler
+            logging.lastResort.handle(record)
+        if OPERATOR.get() is not self._operator:
+            return
+        text = record.getMessage()
+        self._latest.pop(text, None)
+        self._latest[text] = None
+        if len(self._latest) > ERRORS_SHOWN:
+            del self._latest[next(iter(self._latest))]
+        error = record.exc_info[1] if record.exc_info else None
+        if error and self._has_own_login and record.name == 'kopf.activities.authentication':
+            failure = UsageError(f"{with_advice(text)}\nWith as_pod, the command also has its pod's service account.")
+            failure.__cause__ = error
+            self._operator.fail(failure)
+
+    def __str__(self) -> str:
+        return '\n'.join(self._latest)
+
+
+@contextmanager
+def _errors_noted(operator: Operator, registry: kopf.OperatorRegistry) -> Iterator[None]:
+    activities = getattr(getattr(registry, '_activities', None), '_handlers', ())
+    has_own_login = any(one.activity.value == 'authentication' and not one._fallback for one in activities)
+    errors = _Errors(operator, has_own_login=has_own_login)
+    operator.troubles = errors.__str__
+    logging.getLogger('kopf').addHandler(errors)
     try:
-        runpy.run_path(os.fspath(operator), run_name=Path(operator).stem)
+        yield
     finally:
-        kopf.set_default_registry(default)
-    return own
+        logging.getLogger('kopf').removeHandler(errors)
 
 
-def _part_of(registry: kopf.OperatorRegistry, module: ModuleType) -> kopf.OperatorRegistry:
-    """Copy a kopf registry with only the handlers of the module's package and of the packages that it imports.
-
-    Other tests may have loaded other ones.
-    """
-    if not all(hasattr(section, '_handlers') for section in vars(registry).values()):
-        raise LIBRARY.refusal('does not show which handlers a module has', "Or pass the operator's file or registry")
-    packages = {_package(value) for value in (module, *vars(module).values())}
-    part = copy.copy(registry)
-    found = set()
-    for name, section in vars(registry).items():
-        vars(part)[name] = own = copy.copy(section)
-        own._handlers = [handler for handler in section._handlers if _package(handler.fn) in {'kopf', *packages}]
-        found |= {_package(handler.fn) for handler in own._handlers}
-    if not found - {'kopf'}:
-        raise UsageError(f'module {module.__name__} has no kopf handlers; pass its main function or its own registry')
-    return part
-
-
-def _package(value: Any) -> str:
-    name = value.__name__ if isinstance(value, ModuleType) else getattr(value, '__module__', None)
-    return str(name).partition('.')[0]
-
-
-async def operate(registry: kopf.OperatorRegistry, config: Path, options: Mapping[str, Any]) -> None:
-    """Run a kopf operator until cancelled. options: arguments of `kopf.operator`."""
+def _vault(config: Path) -> Any:
+    """An empty vault, so that kopf logs in. A login that finds nothing, or a pod's account, gets the test's cluster."""
     access = kubeconfig.load(config, Env.real())
-    stop = asyncio.Event()
     authority = base64.b64encode(access.ca_data or b'')  # before 1.42, kopf does not take PEM
-    login = kopf.ConnectionInfo(
+    of_test = kopf.ConnectionInfo(
         server=access.servers[0], ca_data=authority, token=access.token, default_namespace=access.namespace
     )
-    settings = options.get('settings') or kopf.OperatorSettings()
-    arguments: dict[str, Any] = {'standalone': True, 'clusterwide': 'namespaces' not in options, **options}
-    vault = pkgutil.resolve_name(VAULT)({'test': login})
-    arguments |= {'registry': registry, 'settings': settings, 'stop_flag': stop, 'vault': vault}
-    with _steady_basetime():
+
+    class Vault(pkgutil.resolve_name(VAULT)):  # type: ignore[misc]
+        async def populate(self, logins: Mapping[str, Any]) -> None:
+            usable = {name: login for name, login in logins.items() if urlsplit(login.server).hostname not in API_NAMES}
+            await super().populate(usable or {'test': of_test})
+
+    return Vault()
+
+
+@contextmanager
+def _registry_of(source: Any, operator: Operator) -> Iterator[kopf.OperatorRegistry]:
+    if isinstance(source, kopf.OperatorRegistry):
+        yield source
+        return
+    if not kopf_handlers.shows_handlers():
+        raise LIBRARY.refusal('does not show which handlers a module has', operator.advice)
+    with ExitStack() as stack:
+        try:
+            registry = stack.enter_context(kopf_handlers.loaded(source))
+        except UsageError:
+            raise
+        except Exception as e:  # such as a metric or a port that the file has taken in an earlier test
+            e.add_note(operator.advice)
+            raise
+        yield registry
+
+
+async def operate(source: Any, config: Path, options: Mapping[str, Any]) -> None:
+    """Run a kopf module, file or registry until cancelled. options: arguments of `kopf.operator`."""
+    _check_release()
+    operator = OPERATOR.get()
+    assert operator is not None
+    stop = asyncio.Event()
+    threads = DaemonThreads()
+    arguments: dict[str, Any] = {'standalone': True, **options, 'stop_flag': stop, 'vault': _vault(config)}
+    if namespace := arguments.pop('namespace', None):
+        arguments['namespaces'] = [*arguments.get('namespaces', ()), namespace]
+    arguments.setdefault('clusterwide', not arguments.get('namespaces'))
+    if not arguments.get('settings'):
+        arguments['settings'] = kopf.OperatorSettings()
+        arguments['settings'].execution.executor = threads
+    with ExitStack() as stack:
+        stack.callback(threads.shutdown)
+        stack.enter_context(default_configurations_kept())
+        arguments['registry'] = stack.enter_context(_registry_of(source, operator))
+        stack.enter_context(_errors_noted(operator, arguments['registry']))
+        stack.enter_context(_steady_basetime())
         with _signals_kept():
             roots = await kopf.spawn_tasks(**arguments)
         try:
             await asyncio.wait(roots, return_when=asyncio.FIRST_COMPLETED)
         finally:
             stop.set()
-            await cancel(*roots)
-            if 'settings' not in options:
-                await asyncio.to_thread(settings.execution.executor.shutdown)
+            await _stop(roots, threads, operator)
             for task in roots:
                 if not task.cancelled():
                     task.result()
+
+
+async def _stop(roots: Collection[asyncio.Task[Any]], threads: DaemonThreads, operator: Operator) -> None:
+    """Stop kopf as a signal does. Raises UsageError where only SIGKILL would end its process."""
+    for task in roots:
+        task.cancel()
+    for _ in range(CLEANUP_GRACES):
+        _, pending = await asyncio.wait(roots, timeout=GRACE_S)
+        if not pending or threads.unfinished:  # beside a thread, the time is real
+            break
+    if not pending and await threads.become_idle(GRACE_S):
+        return
+    frames = sys._current_frames()
+    places = sorted({users_line(frames.get(thread)) for thread in threads.busy_threads} - {''})
+    what = f'a handler without `async` still runs at {", ".join(places)}' if places else 'its handlers still run'
+    error = UsageError(with_advice(f'the operator does not stop: {what}\n{operator.troubles()}'.rstrip()))
+    threads.abandon(error)
+    await cancel(*roots)
+    raise error
 
 
 @contextmanager

@@ -12,6 +12,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
+from typing import Any
 
 from kubeling.testing.clients.library import Library, Point
 from kubeling.testing.clients.trial import Decoy, Switch
@@ -22,6 +23,22 @@ LIBRARY = Library('kubernetes', '28.1', '37')
 
 def adapted() -> AbstractContextManager[Point]:
     return redirected('kubernetes.config', 'kubernetes.aio.config')
+
+
+@contextmanager
+def default_configurations_kept() -> Iterator[None]:
+    """Undo what is loaded as the default of the official clients during the block, as by kopf's login."""
+
+    def classes() -> list[Any]:
+        modules = (sys.modules.get(f'{name}.client.configuration') for name in ('kubernetes', 'kubernetes_asyncio'))
+        return [module.Configuration for module in modules if hasattr(module, 'Configuration') and module]
+
+    before = {one: getattr(one, '_default', None) for one in classes()}
+    try:
+        yield
+    finally:
+        for one in classes():
+            one._default = before.get(one)
 
 
 async def follows(switch: Switch) -> bool:

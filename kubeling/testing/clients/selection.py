@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from kubeling.cluster.access.environment import NAMES, variables
+from kubeling.cluster.access.environment import NAMES, export, variables
 from kubeling.testing.clients import kr8s, kubernetes, kubernetes_asyncio, lightkube, trial
 from kubeling.testing.clients.library import UNTESTED, Point
 
@@ -30,7 +30,7 @@ def pointing_at(kubeconfig: Path) -> Iterator[None]:
     """
     with _lock:
         if not _kubeconfigs:
-            _undo.callback(_export, {name: os.environ[name] for name in NAMES if name in os.environ})
+            _undo.callback(export, {name: os.environ[name] for name in NAMES if name in os.environ})
             _points[:] = (_undo.enter_context(adaptation.adapted()) for adaptation in ADAPTATIONS)
         _kubeconfigs[key := object()] = kubeconfig
     try:
@@ -42,6 +42,11 @@ def pointing_at(kubeconfig: Path) -> Iterator[None]:
         with _lock:
             del _kubeconfigs[key]
             _activate()
+
+
+def is_pointing() -> bool:
+    """Whether the clients are pointed at a test cluster."""
+    return bool(_kubeconfigs)
 
 
 def _try_untested_releases() -> None:
@@ -70,14 +75,6 @@ def _activate() -> None:
 
 
 def _point_at(kubeconfig: Path) -> None:
-    _export(variables(kubeconfig))
+    export(variables(kubeconfig))
     for point in _points:
         point(kubeconfig)
-
-
-def _export(values: Mapping[str, str]) -> None:
-    for name in NAMES:
-        if name in values:
-            os.environ[name] = values[name]
-        else:
-            os.environ.pop(name, None)

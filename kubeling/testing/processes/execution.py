@@ -17,6 +17,7 @@ from pathlib import Path
 
 from kcore import linux
 from kcore.sim.live import LiveLoop
+from kubeling.guard.own import Endpoint, normal_host
 from kubeling.lockstep.contract import MEMORY_BYTES, WAKE, Plan, SharedMemory
 from kubeling.testing.clock import Clock
 from kubeling.testing.processes.lookups import name_server
@@ -36,6 +37,7 @@ class Listeners:
     limit: Callable[[str], None]
     refused: Callable[[str], None]
     ended: Callable[[int], None]
+    own_cluster: Callable[[Endpoint], None]
 
 
 class _Lines:
@@ -167,6 +169,8 @@ class Execution:
                 self._listeners.limit(sentence)
             case 'refused', address:
                 self._listeners.refused(address)
+            case 'own cluster', (host, port):
+                self._listeners.own_cluster(Endpoint(normal_host(host), port))
             case 'exited', code if self.returncode is None:
                 self.returncode = code
             case 'bound', (port, host, real_port):

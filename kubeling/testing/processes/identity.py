@@ -13,8 +13,8 @@ from kcore.meta.objects import Obj
 from knode.pods.expand import expand
 from knode.runtime.driver import ContainerSpec
 from kubeling.cluster.settings.layout import LOCALHOST
+from kubeling.guard.discovery import API_NAMES
 from kubeling.lockstep.contract import API_HOST, Plan
-from kubeling.testing.authority import API_NAMES
 
 ACCOUNT = '/var/run/secrets/kubernetes.io/serviceaccount'
 _TMP = '/tmp'  # noqa: S108 — the pod's

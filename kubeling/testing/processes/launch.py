@@ -6,6 +6,7 @@ import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, fields
+from pathlib import Path
 from typing import Any
 
 from kapi.backends import Endpoint, EndpointUnknown
@@ -14,7 +15,10 @@ from kcore.meta.selectors import from_labels
 from kcore.meta.times import parse_time
 from knode.runtime.driver import ContainerSpec
 from kubeling.cluster.access.environment import variables
+from kubeling.guard.discovery import API_NAMES
+from kubeling.guard.own import ALLOW, VARIABLE
 from kubeling.lockstep.contract import Plan
+from kubeling.testing import guarding
 from kubeling.testing.assertions import Assertions
 from kubeling.testing.errors import UsageError
 from kubeling.testing.processes import certificates, identity
@@ -129,8 +133,10 @@ class Launch:
 
         async def prepare() -> Start:
             start = await (self._as_pod(pods, process.starts) if pods else self._as_user())
-            start.plan.env.update({name: os.fspath(value) for name, value in (self.options.env or {}).items()})
-            return start
+            for name, value in (self.options.env or {}).items():
+                start.plan.env[name] = os.fspath(value)
+                start.plan.traced_env.pop(name, None)
+            return start._replace(plan=self._guarded(start.plan))
 
         def detour(namespace: str, endpoint: Endpoint) -> tuple[str, int] | None:
             if not (pods and namespace == pods.namespace and endpoint.pod in map(name_of, pods.all())):
@@ -160,9 +166,28 @@ class Launch:
             raise UsageError('as_pod needs simulated pods; a process pod runs its own command')
         return _Pods(self.cluster, await self.cluster.get(options.as_pod, namespace=options.namespace), options)
 
+    def _guarded(self, plan: Plan) -> Plan:
+        """Keep the command away from the user's own cluster. Raises OwnClusterRefused."""
+        own = guarding.own_cluster()
+        if own is None or plan.env.get(ALLOW):
+            return plan
+        home = plan.env.get('HOME', '')
+        has_mounted_home = any(Path(target).is_relative_to(home) for target in plan.paths) if home else False
+        env = guarding.command_environment(plan.env, self._kubeconfig, keeps_home=has_mounted_home)
+        guarding.check_command(plan.argv, env, os.fspath(self.options.cwd or ''))
+        traced_env = plan.traced_env
+        if plan.hostname:  # the names of the API server lead to the test's
+            of_pod = own._replace(servers={one: name for one, name in own.servers.items() if one.host not in API_NAMES})
+            traced_env = traced_env | {VARIABLE: of_pod.to_json()}
+        return plan._replace(env=env, traced_env=traced_env, own_servers=list(own.servers))
+
+    @property
+    def _kubeconfig(self) -> Path:
+        return self.world.site.folder / f'kubeconfig-{self.name}'
+
     def _plan(self, namespace: str, token: str) -> Plan:
         site = self.world.site
-        kubeconfig = site.write_kubeconfig(f'kubeconfig-{self.name}', namespace, token)
+        kubeconfig = site.write_kubeconfig(self._kubeconfig.name, namespace, token)
         return Plan(
             argv=list(self.argv),
             env={'PYTHONUNBUFFERED': '1'} | variables(kubeconfig),  # so that the log has the right times

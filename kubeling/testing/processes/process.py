@@ -15,8 +15,9 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from kcore.meta.objects import Obj
 from kubeling.cluster.settings.layout import LOCALHOST
+from kubeling.guard.own import Endpoint
 from kubeling.testing.clock import Clock, Duration, live_loop, seconds
-from kubeling.testing.errors import ClusterFailed, CommandFailed
+from kubeling.testing.errors import ClusterFailed, CommandFailed, OwnClusterRefused, own_cluster_message
 from kubeling.testing.mistakes import Ledger, awaited
 from kubeling.testing.processes.tail import Tail
 
@@ -145,7 +146,9 @@ class Process:
             await self._end()
         if self._options.time == 'virtual' and not self._start.plan.virtual:
             self._note_limit('It runs in real time, because the cluster does.')
-        listeners = Listeners(self._note_line, self._note_limit, self.refused.add, self._note_exit)
+        listeners = Listeners(
+            self._note_line, self._note_limit, self.refused.add, self._note_exit, self._note_own_cluster
+        )
         cwd = os.fspath(self._options.cwd) if self._options.cwd else None
         self._execution = Execution(self._start.plan, cwd, self._clock, self._slack_s, listeners)
         self._is_ending = False
@@ -186,6 +189,11 @@ class Process:
         if sentence not in self.limits:
             self.limits.append(sentence)
             self._echo(f'kubeling: {self._start.plan.argv[0]}: {sentence}')
+
+    def _note_own_cluster(self, server: Endpoint) -> None:
+        program = os.path.basename(self._start.plan.argv[0])
+        attempt = f'a connection to {server}, by the process {program}'
+        self._clock.fail(OwnClusterRefused(own_cluster_message([attempt])))
 
     def _note_exit(self, code: int) -> None:
         if self._execution.error:

@@ -15,6 +15,7 @@ from scripts.lab.localcluster import OFFLINE
 from tests.support.kubectl import path_without_kubectl
 from tests.support.paths import ROOT
 from tests.support.testing.leftovers import processes_below
+from tests.support.testing.own_cluster import remove_clients_keys
 from tests.support.testing.snippets import write_snippets
 
 WITH_VOLUMES = """
@@ -181,6 +182,7 @@ def run_pytest(tmp_path):
             *('-p', 'tests.support.testing.thread_switches'),
         ]
         done = subprocess.run(argv, cwd=tmp_path, env=env | variables, capture_output=True, text=True, check=False)
+        remove_clients_keys(tmp_path / 'tmp')
         assert done.returncode == code, done.stdout + done.stderr
         assert [left.info['cmdline'] for left in psutil.wait_procs(processes_below(tmp_path), timeout=30)[1]] == []
         assert code < 0 or not list(tmp_path.glob('tmp/kubeling-*'))

@@ -32,7 +32,8 @@ import sys
 def test_their_fixture(cluster):
     assert cluster == 'their own'
     ours = {name for name in sys.modules if name.startswith(('kubeling.', 'kctl', 'kcore'))}
-    assert ours == {'kubeling.packages', 'kubeling.pytest_gaps', 'kubeling.pytest_plugin', 'kubeling.seeds'}
+    light = ('packages', 'pytest_gaps', 'pytest_guard', 'pytest_plugin', 'seeds')
+    assert ours == {f'kubeling.{name}' for name in light}
 """
 NOT_REWRITTEN = """
 from importlib.machinery import SourceFileLoader

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import importlib
+import json
 import os
 import pkgutil
 import re
 import signal
+import socket
 import sys
 from contextlib import ExitStack
 from dataclasses import replace
@@ -98,6 +100,50 @@ async def test_a_blocking_client_on_the_loop_is_an_error_instead_of_a_deadlock(s
             client.CoreV1Api(api).list_node()
         assert (await asyncio.to_thread(client.CoreV1Api(api).list_node)).items
         api.rest_client.pool_manager.clear()
+
+
+@pytest.mark.parametrize('kept', ['client-certificate-data client-key-data', 'token'])
+def test_the_administrators_kubeconfig_works_with_its_certificate_alone_and_with_its_token_alone(shared_cluster, kept):
+    from kubernetes import client, config
+
+    document = json.loads(shared_cluster.kubeconfig.read_text())
+    [user] = document['users']
+    user['user'] = {key: user['user'][key] for key in kept.split()}
+    with config.new_client_from_config_dict(document) as api:
+        found = client.AuthenticationV1Api(api).create_self_subject_review({}).status.user_info
+        api.rest_client.pool_manager.clear()
+    assert (found.username, found.groups) == ('kubernetes-admin', ['system:masters', 'system:authenticated'])
+
+
+def test_another_token_in_the_administrators_kubeconfig_is_not_overruled_by_the_certificate(shared_cluster):
+    from kubernetes import client, config
+
+    document = json.loads(shared_cluster.kubeconfig.read_text())
+    document['users'][0]['user']['token'] = 'of-nobody'
+    with config.new_client_from_config_dict(document) as api:
+        with pytest.raises(client.ApiException, match='401'):
+            client.CoreV1Api(api).list_node()
+        api.rest_client.pool_manager.clear()
+
+
+async def test_a_blocking_client_with_an_open_connection_is_refused_too(shared_cluster):
+    from kubernetes import client, config
+
+    with config.new_client_from_config() as api:
+        await asyncio.to_thread(client.CoreV1Api(api).list_node)
+        with pytest.raises(UsageError, match=r'test_clients\.py:\d+; call it through asyncio\.to_thread'):
+            client.CoreV1Api(api).list_node()
+        api.rest_client.pool_manager.clear()
+
+
+def test_a_connection_to_the_cluster_of_an_earlier_test_is_refused_with_the_reason():
+    with Cluster(nodes=0) as earlier:
+        address = ('127.0.0.1', int(earlier.url.rpartition(':')[2]))
+    with Cluster(nodes=0):
+        with pytest.raises(ConnectionRefusedError, match="earlier test's cluster"):
+            socket.create_connection(address)
+        with socket.create_server(address):  # another server has taken the port
+            socket.create_connection(address).close()
 
 
 async def test_kopf_retries_in_virtual_time_and_its_end_spares_the_cluster(cluster, tmp_path):
