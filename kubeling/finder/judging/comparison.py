@@ -13,7 +13,7 @@ from dataclasses import replace
 from kubeling.finder.judging import health
 from kubeling.finder.judging.masks import Mask
 from kubeling.finder.judging.names import Names
-from kubeling.finder.judging.records import UNDONE, Effect, Item, Key, Record, State
+from kubeling.finder.judging.records import IN_USE, UNDONE, Effect, Item, Key, Record, State
 from kubeling.finder.options import FaultKind
 from kubeling.finder.results import Severity
 from kubeling.text.counts import counted
@@ -104,8 +104,8 @@ def compare(run: Record, controls: Sequence[Record], names: Names, kind: FaultKi
             effects += _lifecycle(key, view, others, kind)
             effects += _content(key, view, others)
             effects += _unobserved(key, view, others)
-    # After a fault, unfinished work mostly follows from a difference.
-    return sorted(effects, key=lambda effect: (effect.severity.rank, effect.kind in UNDONE))
+    # After a fault, unfinished work mostly follows from a difference. And a difference has most lost claims too.
+    return sorted(effects, key=lambda effect: (effect.severity.rank, effect.kind in {*UNDONE, IN_USE}))
 
 
 def problems_of(record: Record, names: Names) -> list[Effect]:
@@ -123,7 +123,8 @@ def is_alarming(effects: Sequence[Effect]) -> bool:
 
 def may_heal(effects: Sequence[Effect]) -> bool:
     """Whether the worst effect is a state, which the operator might still correct."""
-    return bool(effects) and effects[0].severity in {Severity.STUCK, Severity.WRONG_STATE, Severity.LEAK}
+    states = {Severity.STUCK, Severity.WRONG_STATE, Severity.LEAK}
+    return bool(effects) and (effects[0].severity in states or effects[0].kind == IN_USE)
 
 
 def unsteady(controls: Sequence[Record], names: Names) -> list[Key]:

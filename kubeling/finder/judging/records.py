@@ -18,6 +18,8 @@ LASTING = frozenset({'behind', 'unstartable'})
 """The kinds of flaws that describe a state. The record of each later step has them again, until they are mended."""
 UNDONE = LASTING | {'refused'}
 """The kinds of flaws that are unfinished work. A wrong sample causes them too."""
+IN_USE = 'in-use'
+"""The kind of flaw that a needed claim is deleted. It is none if the operator soon takes the claim's user away."""
 
 
 class Key(NamedTuple):

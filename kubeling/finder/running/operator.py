@@ -14,7 +14,7 @@ from kcore.contracts.simulation import PREFIX
 from kcore.meta.objects import Obj, name_of, namespace_of
 from knode.runtime import scripts
 from kubeling.finder.judging.panics import exit_of
-from kubeling.finder.judging.records import UNDONE, Effect, Record, State
+from kubeling.finder.judging.records import IN_USE, UNDONE, Effect, Record, State
 from kubeling.finder.model import Setup, Step, target_of
 from kubeling.finder.results import Severity
 from kubeling.finder.running.actions import StepRefused, attempt, unmet
@@ -130,7 +130,7 @@ class OperatorRun:
 
         async def is_sound() -> bool:
             record = await self.record(step)
-            undone = {flaw.id for flaw in record.flaws if flaw.kind in UNDONE} - self._known_flaws
+            undone = {flaw.id for flaw in record.flaws if flaw.kind in {*UNDONE, IN_USE}} - self._known_flaws
             return not (undone or any(problem.kind in {'held', 'unmet'} for problem in record.problems))
 
         self.begin_anew()

@@ -14,6 +14,7 @@ from kubeling.finder.judging.records import Actor, Effect, Event, Key, Record, S
 from kubeling.finder.model import short, without_padding
 from kubeling.finder.results import Severity
 from kubeling.finder.running import flaws
+from kubeling.finder.running.claims import lost_claims
 from kubeling.finder.running.cluster import FinderCluster
 from kubeling.finder.running.objects import Tracker, is_election
 from kubeling.testing import Call, Process, Write
@@ -47,6 +48,7 @@ class Recorder:
         self._tracker = Tracker(state)
         self._before = state
         self._writes_read = len(cluster.writes)
+        self._first_write = self._writes_read
         self._first_counted = self._writes_read
         """The position of the first write that counts towards a loop."""
         self._first_line = 0
@@ -149,6 +151,8 @@ class Recorder:
         if panic and not any(problem.kind == 'exit' for problem in self.problems):  # an exit names its panic
             yield panic
         if not self.is_cut.is_set():
+            writes = self._cluster.writes_from(self._first_write)
+            yield from lost_claims(self._cluster, self._before, self.state, self._events, writes)
             yield from flaws.refused_writes(calls, self._events, self.state)
             yield from flaws.unstartable(self._cluster, self.state)
             yield from flaws.unobserved(self.state)
@@ -156,6 +160,7 @@ class Recorder:
     def begin_anew(self, process: Process) -> None:
         self.read()
         self._before = dict(self.state)
+        self._first_write = self._writes_read
         self._first_counted = self._writes_read
         self._first_line = process.log.added
         self._tracker.changes.clear()
