@@ -34,12 +34,15 @@ class _View:
     """A record by the general names of its objects."""
 
     def __init__(self, record: Record, names: Names) -> None:
+        record = record.without_cron_runs()
         self.before = by_name(record.before, names)
         self.after = by_name(record.after, names)
         self.restless = {(names.general(key), path) for key, path in record.restless}
         self.touched: dict[Key, None] = {}
         self.written: set[Key] = set()
         """The objects that the operator wrote to."""
+        self.managed: set[Key] = set()
+        """The objects that the operator created or deleted."""
         self.created: Counter[Key] = Counter()
         self.ended: Counter[Key] = Counter()
         """The deletions of objects that existed when the run began."""
@@ -54,6 +57,8 @@ class _View:
             self.touched[key] = None
             if event.actor == 'operator':
                 self.written.add(key)
+            if event.actor == 'operator' and event.change != 'update':
+                self.managed.add(key)
             if event.change == 'create':
                 self.created[key] += 1
             elif event.change == 'delete' and event.uid in record.before:
@@ -128,9 +133,9 @@ def may_heal(effects: Sequence[Effect]) -> bool:
 
 
 def unsteady(controls: Sequence[Record], names: Names) -> list[Key]:
-    """The objects that exist after some of these runs and not after others."""
+    """The objects that the operator creates or deletes, and that exist after only some of these runs."""
     views = [_View(control, names) for control in controls]
-    keys = {key for view in views for key in view.touched}
+    keys = {key for view in views for key in view.managed}  # Mask.BUILT_IN
     return sorted(key for key in keys if len({view.count(key) for view in views}) > 1)
 
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Literal, NamedTuple
 
+from kapi.registry.metadata import GENERATED_BASE_CHARS_MAX
 from kubeling.finder.judging.fields import Fields, digest
 from kubeling.finder.model import short
 from kubeling.finder.results import Severity
@@ -136,9 +137,27 @@ class Record:
     warnings: tuple[str, ...] = ()
     """The warnings of the API server to the operator."""
 
+    def without_cron_runs(self) -> Record:
+        """The record without the Jobs that the CronJob controller has made, and without their pods and claims.
+
+        Mask.BUILT_IN: which of them exist depends only on the time of day.
+        """
+        items = (*self.before.values(), *self.after.values())
+        made = {item.key for item in items if item.creator == 'cluster'}
+        made |= {event.key for event in self.events if event.actor == 'cluster' and event.change == 'create'}
+        runs = _cron_runs(made)
+        if not runs:
+            return self
+        return replace(
+            self,
+            before={uid: item for uid, item in self.before.items() if item.key not in runs},
+            after={uid: item for uid, item in self.after.items() if item.key not in runs},
+            events=tuple(event for event in self.events if event.key not in runs),
+        )
+
     @property
-    def unready(self) -> bool:
-        return any(item.is_unready for item in self.after.values())
+    def unready(self) -> set[Key]:
+        return unready_in(self.after)
 
     @property
     def loses_pods(self) -> bool:
@@ -191,7 +210,26 @@ class Record:
 
 
 def pods_in(state: State) -> int:
-    return len([item for item in state.values() if item.key.resource == 'pods'])
+    return len(_pods(state))
+
+
+def unready_in(state: State) -> set[Key]:
+    return {pod.key for pod in _pods(state) if pod.is_unready}
+
+
+def _pods(state: State) -> list[Item]:
+    """The pods, without those of CronJobs, which start and end at any time."""
+    runs = _cron_runs({item.key for item in state.values() if item.creator == 'cluster'})
+    return [item for item in state.values() if item.key.resource == 'pods' and item.key not in runs]
+
+
+def _cron_runs(made: set[Key]) -> set[Key]:
+    """Of the objects that built-in controllers have made, the Jobs, and the pods and claims that are named after them.
+
+    Only the CronJob controller makes Jobs. The name links a pod to its Job, since an event has no owners.
+    """
+    jobs = {(key.namespace, key.name[:GENERATED_BASE_CHARS_MAX]) for key in made if key.resource == 'jobs.batch'}
+    return {key for key in made for namespace, stem in jobs if key.namespace == namespace and key.name.startswith(stem)}
 
 
 def joined(records: Sequence[Record]) -> Record:
