@@ -53,7 +53,8 @@ def store(directory: Path, setup: Setup, baseline: Baseline, group: Sequence[Ala
         if not directory.exists():
             disk.mkdir(directory)
             disk.replace(directory / '.gitignore', b'*\n', sync=False)  # the manifests may have Secrets
-        disk.replace(directory / f'{case.id}.json', case.model_dump_json().encode(), sync=False)
+        text = case.model_dump_json(exclude={'controls': {'__all__': {'stalls'}}})  # no comparison reads them
+        disk.replace(directory / f'{case.id}.json', text.encode(), sync=False)
     except OSError as e:
         return [f'The findings cannot be replayed, because {directory} cannot be written: {e.strerror}.']
     return []

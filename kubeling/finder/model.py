@@ -142,6 +142,11 @@ class Setup:
     controllers: tuple[str, ...] = ('*',)
     seed: int = 0
 
+    @property
+    def accepts_unready(self) -> bool:
+        """Whether the user has said that no pod need become ready, and so that the application never answers."""
+        return self.pods.get('*', {}).get('ready', '').lower() == 'false'
+
 
 @dataclass(frozen=True, slots=True)
 class WriteName:

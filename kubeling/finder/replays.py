@@ -92,7 +92,8 @@ def _varied(case: cases.Case, variation: Variation, first: FirstRun) -> Result:
         finding = replace(finding_of([alarm], origin.names), id=case.id)
         return replace(result, verdict=Verdict.FINDINGS, findings=(finding,))
     if trial.outcome in {'unconfirmed', 'not compared', 'not tried'}:
-        return replace(result, verdict=Verdict.INCOMPLETE, reason=f'The variation was {trial.outcome}: {trial.detail}')
+        reason = f'The variation was {trial.outcome}: {trial.blocker or trial.detail}'
+        return replace(result, verdict=Verdict.INCOMPLETE, reason=reason)
     return result
 
 

@@ -91,6 +91,11 @@ class Trial:
     """The CPU time of the run, without that of the operator and of its monitor."""
     field: str = ''
     """The field that a variation changes, such as `site.spec.replicas`."""
+    blocker: str = ''
+    """What kept a variation from being compared, and the remedy. With one, the search does not pass.
+
+    It is empty if the variation has nothing to compare, as with a field that changes only a Job.
+    """
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,12 +17,13 @@ from kubeling.finder import cases
 from kubeling.finder.inputs import templates
 from kubeling.finder.inputs.manifests import read_project
 from kubeling.finder.inputs.scenario import Scenario, read_scenario
+from kubeling.finder.judging import waits
 from kubeling.finder.judging.baseline import Baseline
 from kubeling.finder.judging.comparison import problems_of, unsteady
 from kubeling.finder.judging.findings import Alarm, finding_of, grouped
 from kubeling.finder.judging.names import Names, learn_names
 from kubeling.finder.judging.plan import plan_faults, plan_undisturbed
-from kubeling.finder.judging.records import LASTING, Record, joined
+from kubeling.finder.judging.records import LASTING, Record, Stall, joined
 from kubeling.finder.judging.undisturbed import effects_of
 from kubeling.finder.judging.verdicts import Obstacle, lack_of, last_output, obstacle_of, verdict_of
 from kubeling.finder.model import RunPlan, Setup, Step
@@ -78,6 +79,8 @@ class _Search:
         self._granted: Sequence[str] = ()
         """The requests that the search has allowed the operator, beyond its role."""
         self._untested: Sequence[str] = ()
+        self._stalls: Sequence[Stall] = ()
+        """The samples' pods that never become ready."""
         self._manifests: Sequence[Manifest] = ()
         self._tally = Tally(Baseline((), (), Names()), ())
         self._faultless: list[Alarm] = []
@@ -99,6 +102,9 @@ class _Search:
         except NotInstalled as e:
             source = templates.source_of(e.obj, self._manifests)
             raise UsageError(templates.with_advice(f'{source}: {e}', source) if source else str(e)) from None
+        self._stalls = waits.lasting_stalls(first.start, first.records, accepts_unready=first.setup.accepts_unready)
+        self._remarks += [stall.text for stall in self._stalls if stall.is_accepted]
+        self._remarks += _bystanders(first)
         has_progress = any(record.writes for record in first.records)
         lacks_right = self._obstacle is not None and self._obstacle.verdict is Verdict.LACKS_RIGHT
         names = learn_names([joined([first.start, *first.records])])
@@ -151,7 +157,7 @@ class _Search:
             reason = '\n'.join(obstacle.reason for obstacle in obstacles)
         remarks = list(self._remarks)
         if varying:
-            remarks += [*varying.remarks, *_denials(sorted(varying.forbidden))]
+            remarks += _denials(sorted(varying.forbidden))
         if first:
             remarks = [*first.remarks, *first.refusals, *remarks]
             for group in self._groups():
@@ -271,7 +277,10 @@ class _Search:
 
     def _warnings(self) -> list[Obstacle]:
         """What keeps the search from passing, although it goes on."""
-        warnings = [Obstacle(Verdict.INCOMPLETE, sentence) for sentence in self._untested]
+        blockers = [waits.blocker_among([stall]) for stall in self._stalls]
+        blockers += self._varying.blockers if self._varying else ()
+        sentences = dict.fromkeys(filter(None, [*self._untested, *blockers]))
+        warnings = [Obstacle(Verdict.INCOMPLETE, sentence) for sentence in sentences]
         if self._granted:
             lack = lack_of(self._granted)
             warnings.insert(0, lack._replace(reason=f'{lack.reason} For this search, it was granted.'))
@@ -341,6 +350,12 @@ def _faultless_alarms(first: FirstRun, baseline: Baseline, obstacle: Obstacle | 
 
 def _denials(requests: Sequence[str]) -> list[str]:
     return [f'The operator may not {request}.' for request in requests]
+
+
+def _bystanders(first: FirstRun) -> list[str]:
+    """Remarks about the pods of the installation that stay unready. The operator may need one of them."""
+    keys = waits.bystanders(joined(first.records)) if first.records else set()
+    return [stall.text for stall in first.start.stalls if stall.key in keys]
 
 
 def _gaps(baseline: Baseline) -> Iterator[str]:

@@ -9,7 +9,6 @@ from kcore.meta.objects import Obj
 from kubeling.finder.inputs import derived
 from kubeling.finder.inputs.variations import needed_samples, plan_variations
 from kubeling.finder.judging.findings import Alarm
-from kubeling.finder.judging.masks import Mask
 from kubeling.finder.judging.verdicts import OUT_OF_TIME
 from kubeling.finder.model import short, target_of
 from kubeling.finder.results import Trial
@@ -51,10 +50,8 @@ class Varying:
         return [self._alarms[number] for number in sorted(self._alarms)]
 
     @property
-    def remarks(self) -> list[str]:
-        dormant = [trial.step.rpartition(' in ')[2] for trial in self.trials if trial.detail == str(Mask.DORMANT)]
-        advice = 'It may need a sample that comes after it. Pass that one first.'
-        return [f'{sample} gets its first children only at an unrelated change. {advice}' for sample in dormant]
+    def blockers(self) -> list[str]:
+        return [trial.blocker for trial in self.trials if trial.blocker]
 
     @property
     def done(self) -> int:

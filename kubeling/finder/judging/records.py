@@ -113,6 +113,17 @@ class Effect:
 
 
 @dataclass(frozen=True, slots=True)
+class Stall:
+    """Why a pod is not ready when nothing changes any more, if its script is not the cause."""
+
+    key: Key
+    text: str
+    """Sentences with the pod, the cause and the remedy."""
+    is_accepted: bool = False
+    """Whether the user has said that this pod need not become ready."""
+
+
+@dataclass(frozen=True, slots=True)
 class Record:
     """What was seen of one or several steps."""
 
@@ -136,6 +147,7 @@ class Record:
     """Further problems, which do not hinder later steps: a caught panic, and work that is left undone."""
     warnings: tuple[str, ...] = ()
     """The warnings of the API server to the operator."""
+    stalls: tuple[Stall, ...] = ()
 
     def without_cron_runs(self) -> Record:
         """The record without the Jobs that the CronJob controller has made, and without their pods and claims.
@@ -158,6 +170,11 @@ class Record:
     @property
     def unready(self) -> set[Key]:
         return unready_in(self.after)
+
+    @property
+    def creates(self) -> bool:
+        """Whether the scenario creates an object."""
+        return any(event.actor == 'scenario' and event.change == 'create' for event in self.events)
 
     @property
     def loses_pods(self) -> bool:

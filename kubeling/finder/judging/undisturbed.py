@@ -16,9 +16,9 @@ def effects_of(records: Sequence[Record], step: int, names: Names) -> list[Effec
     """What is wrong with one step of an undisturbed run, worst first."""
     record = records[step]
     # A sample may wait for one that is created after it, so a state counts only if it outlasts those steps.
-    complete = [record, *takewhile(_creates, records[step + 1 :])][-1]
+    complete = [record, *takewhile(lambda later: later.creates, records[step + 1 :])][-1]
     remaining = {effect.id for effect in problems_of(complete, names)}
-    is_declined = not _creates(record) and bool(health.complaints(record.after) - health.complaints(record.before))
+    is_declined = not record.creates and bool(health.complaints(record.after) - health.complaints(record.before))
     effects = [
         effect
         for effect in problems_of(record, names)
@@ -31,10 +31,6 @@ def effects_of(records: Sequence[Record], step: int, names: Names) -> list[Effec
         # This is only a note, because simulated pods may be the cause.
         effects.append(Effect(Severity.NOTE, 'unhealthy', f'{path} of {key} is {value} without any fault', key))
     return [*effects, *_survivors(records[:step], record)]
-
-
-def _creates(record: Record) -> bool:
-    return any(event.actor == 'scenario' and event.change == 'create' for event in record.events)
 
 
 def _survivors(earlier: Sequence[Record], record: Record) -> Iterator[Effect]:

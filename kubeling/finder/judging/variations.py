@@ -10,12 +10,13 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from kubeling.finder.judging import health, ownership
+from kubeling.finder.judging import health, ownership, waits
 from kubeling.finder.judging.children import Children, is_childless, is_compared
 from kubeling.finder.judging.comparison import ZERO, problems_of
 from kubeling.finder.judging.masks import Mask
 from kubeling.finder.judging.names import Names, learn_names
 from kubeling.finder.judging.records import UNDONE, Effect, Key, Record, State, joined, pods_in
+from kubeling.finder.judging.verdicts import lack_of, unrest_of
 from kubeling.finder.model import Variation, without_padding
 from kubeling.finder.results import Severity, TrialOutcome
 
@@ -47,21 +48,35 @@ class Judgement:
     effects: tuple[Effect, ...] = ()
     run: Record | None = None
     """The evidence for an alarm."""
+    blocker: str = ''
+    """For `not compared`: what stood in the way, and the remedy. It is empty if the rule leaves nothing to compare."""
+
+    def is_due_to(self, *masks: Mask) -> bool:
+        return any(self.detail == str(mask) for mask in masks)
 
 
-def judge(variation: Variation, references: Sequence[Record], fresh: Sequence[Played], played: Played) -> Judgement:
+def judge(
+    variation: Variation,
+    references: Sequence[Record],
+    fresh: Sequence[Played],
+    played: Played,
+    *,
+    accepts_unready: bool = False,
+) -> Judgement:
     """Judge a variation by the runs so far.
 
-    references:  runs that created the unchanged samples.
-    fresh:       for a field, runs that created the changed sample.
-    played:      the run of the variation's own steps.
+    references:       runs that created the unchanged samples.
+    fresh:            for a field, runs that created the changed sample.
+    played:           the run of the variation's own steps.
+    accepts_unready:  whether the user lets the search pass although the operator waits for its application.
     """
-    return _Judge(variation, references, fresh, played).judgement()
+    judgement = _Judge(variation, references, fresh, played).judgement()
+    return replace(judgement, blocker='') if accepts_unready and judgement.is_due_to(Mask.UNREADY) else judgement
 
 
 def may_differ_while_busy(judgement: Judgement) -> bool:
     """Whether a change is a valid one without an alarm, so that it is worth making while pods still run."""
-    is_valid = judgement not in (_excused(Mask.INVALID), _excused(Mask.DORMANT))
+    is_valid = not judgement.is_due_to(Mask.INVALID, Mask.DORMANT)
     return is_valid and judgement.outcome in {'passed', 'no effect', 'not compared'}
 
 
@@ -77,6 +92,7 @@ class _Judge:
         self._fresh_refusal = fresh[0].refusal if fresh else ''
         self._names = _joined_names(learn_names(references), learn_names(self._fresh))
         self._children = Children(references, (*self._fresh, *played.records), self._names, variation.field)
+        self._bystanders = waits.bystanders(self._reference)
         usual = (*references, *played.prelude)
         self._usual = {self._names.family(effect) for run in usual for effect in problems_of(run, self._names)}
 
@@ -89,7 +105,8 @@ class _Judge:
             if failures:
                 return self._alarm(failures, record)
             if record.is_cut:
-                return Judgement('not compared', 'the objects never come to rest')
+                is_invalid = self._variation.is_guess and any(record is created for created in self._fresh)
+                return _excused(Mask.INVALID) if is_invalid else _cut_short(record)
         if self._variation.kind == 'field':
             judgement = self._of_field()
             return judgement if judgement.effects else self._while_busy() or judgement
@@ -156,7 +173,7 @@ class _Judge:
         if not staying:
             return Judgement('passed')
         if record.awaited:
-            return _excused(Mask.UNREADY)
+            return _excused(Mask.UNREADY, waits.blocker_of_dial(record.awaited))
         return self._alarm([Effect(Severity.STUCK, 'held', f'{staying[0]} never goes away', staying[0])], record)
 
     def _of_pod(self) -> Judgement:
@@ -164,8 +181,11 @@ class _Judge:
         whole = joined(records)
         if whole.loses_pods:
             return Judgement('not compared', 'nothing replaces the pod')
-        if len(records) < len(self._variation.course.steps) or whole.unready or whole.awaited:
+        if len(records) < len(self._variation.course.steps):  # the pod is still meant to be unready
             return _excused(Mask.UNREADY)
+        wait = self._wait_for_pods(whole) or _wait_for_application(whole)
+        if wait:
+            return wait
         effects = [*self._problems(records[-1]), *_lingering(whole.before, whole.after)]
         return self._alarm(effects, records[-1]) if effects else Judgement('passed')
 
@@ -183,9 +203,7 @@ class _Judge:
         harm = ownership.harm_to_stranger(creations[-1], played.records, is_refused=is_refused)
         if harm:
             return self._alarm([harm], played.records[-1])
-        if played.records[-1].is_cut:
-            return Judgement('not compared', 'the objects never come to rest')
-        return Judgement('passed')
+        return _cut_short(played.records[-1]) if played.records[-1].is_cut else Judgement('passed')
 
     def _is_refused(self, creation: Record) -> bool:
         """Whether the operator complains about a new sample, or keeps failing at it, as it does not otherwise."""
@@ -222,12 +240,13 @@ class _Judge:
         if not accepted:
             return Judgement('refused', played.refusal) if played.refusal else Judgement('not tried')
         there = self._of_change(accepted[0], created)
-        if there.effects or there == _excused(Mask.DORMANT):
+        if there.effects or there.is_due_to(Mask.DORMANT):
             return there
         change, *undoings = accepted
         for undoing in undoings:
             back = self._of_undoing(change, undoing, is_applied=there.outcome == 'passed' and change.has_reaction)
-            if back.effects or (there.outcome == 'passed' and back.outcome == 'not compared'):
+            is_blocked = back.blocker and not there.blocker and not there.is_due_to(Mask.INVALID)
+            if back.effects or is_blocked or (there.outcome == 'passed' and back.outcome == 'not compared'):
                 return back
         if there.outcome != 'passed' or any(is_compared(write, change) for write in change.reactions):
             return there
@@ -237,27 +256,57 @@ class _Judge:
         """Judge "A, then B"."""
         field = self._variation.field
         is_worse = health.bad_fields(record.after) - health.bad_fields(record.before) - health.bad_fields(created.after)
-        if _complains(record.before, record.after) or (is_worse and not record.unready):
+        is_declined = _complains(record.before, record.after) or (is_worse and not self._unready(record))
+        lacking = self._lacking_rights(created) or (self._lacking_rights(record) if is_declined else [])
+        if lacking and not self._variation.is_guess:  # a guess may name a namespace that is rightly out of reach
+            return _excused(Mask.INVALID, f'In a variation the operator lacks a right. {lack_of(lacking).reason}')
+        if is_declined:
             return _excused(Mask.DECLINED)
         if self._is_invalid(created):
-            return _excused(Mask.INVALID)
-        judgement = self._compared(record, [run.after for run in self._fresh])
+            is_wrong_value = self._variation.is_guess or self._is_refused(created)
+            return _excused(Mask.INVALID, '' if is_wrong_value else self._blocker_of_pods(created))
+        runs = (record, *self._fresh)
+        wait = self._wait_for_pods(*runs) or _wait_for_application(*runs)
+        # The pods of a new object start, so one that lacks something here is the bug, and no reason to wait.
+        is_broken = any(effect.kind == 'unstartable' for effect in self._problems(record))
+        judgement = self._compared(record, [run.after for run in self._fresh], wait=None if is_broken else wait)
         if judgement.effects and (health.PAUSING.search(field) or _ONLY_AT_CREATION.search(field)):
             return _excused(Mask.PAUSED)
         return judgement
 
-    def _is_dormant(self, change: Record) -> bool:
-        """Whether the changed sample gets no children at its creation, and not because this field switches them off."""
+    def _unready(self, record: Record) -> set[Key]:
+        """The pods that the operator may be waiting for."""
+        return record.unready - self._bystanders
+
+    def _blocker_of_pods(self, *runs: Record) -> str:
+        return waits.blocker_among([s for run in runs for s in run.stalls if s.key not in self._bystanders])
+
+    def _wait_for_pods(self, *runs: Record) -> Judgement | None:
+        """The judgement of a difference that unready pods may explain; None if these runs have none."""
+        if not any(map(self._unready, runs)):
+            return None
+        usual = set(map(self._names.general, self._reference.unready))
+        is_due_to_value = any(set(map(self._names.general, created.unready)) - usual for created in self._fresh)
+        if self._variation.is_guess and is_due_to_value:  # as with an invented node selector
+            return _excused(Mask.INVALID)
+        return _excused(Mask.UNREADY, self._blocker_of_pods(*runs))
+
+    def _lacking_rights(self, record: Record) -> list[str]:
+        """The requests that RBAC refuses only with the change. An operator does its work without Events."""
+        new = set(record.forbidden).difference(*(run.forbidden for run in self._references))
+        return sorted(request for request in new if not request.split()[1].startswith('events'))
+
+    def _dormant_sample(self, change: Record) -> Key | None:
+        """The changed sample, if it gets no children at its creation, and not because this field switches them off."""
         samples = [event.key for event in change.events if event.actor == 'scenario']
         childless = [key for key in samples if is_childless(key, self._reference)]
-        return any(self._reference.logs_errors or is_childless(key, self._fresh[-1]) for key in childless)
+        dormant = (key for key in childless if self._reference.logs_errors or is_childless(key, self._fresh[-1]))
+        return next(dormant, None)
 
     def _is_invalid(self, created: Record) -> bool:
         """Whether the operator does not get through its work for a sample that was created with the change."""
         reference = self._reference
-        if self._problems(created) or self._is_refused(created):
-            return True
-        if set(created.forbidden).difference(*(run.forbidden for run in self._references)):
+        if self._problems(created) or self._is_refused(created) or self._lacking_rights(created):
             return True
         # A flag may switch a child off. A guessed value with that effect rather names something that does not exist.
         # After an error in the log, a removed section was rather one that the operator requires.
@@ -270,8 +319,10 @@ class _Judge:
         if health.complaints(back.after) - health.complaints(there.after) - health.complaints(there.before):
             return _excused(Mask.DECLINED)
         controls = [there.before, *(reference.after for reference in self._references)]
-        only_polls = is_applied and self._only_polls(there, back)
-        return self._compared(back, controls, _lingering(there.before, back.after), only_polls=only_polls)
+        wait = None if is_applied and waits.works_while_unready(there, back) else self._wait_for_pods(back)
+        if not (is_applied and self._only_polls(there, back)):
+            wait = wait or _wait_for_application(back)
+        return self._compared(back, controls, _lingering(there.before, back.after), wait=wait)
 
     def _only_polls(self, there: Record, back: Record) -> bool:
         """Whether the operator tries to reach its application all the time, and no more so for the undoing."""
@@ -281,8 +332,9 @@ class _Judge:
         return is_always and not has_new_address and pods_in(there.after) <= pods_in(there.before)
 
     def _compared(
-        self, record: Record, controls: Sequence[State], further: Sequence[Effect] = (), *, only_polls: bool = False
+        self, record: Record, controls: Sequence[State], further: Sequence[Effect] = (), *, wait: Judgement | None
     ) -> Judgement:
+        """Judge the end of a step. `wait` is the judgement of a difference if the operator may still be waiting."""
         # A refused write comes first, because it explains the differences.
         problems = self._problems(record)
         refused = [effect for effect in problems if effect.kind == 'refused']
@@ -291,17 +343,33 @@ class _Judge:
         effects += [effect for effect in problems if effect not in refused]
         if not effects:
             return next((_excused(found) for found in differences if isinstance(found, Mask)), Judgement('passed'))
-        if not refused and any(run.unready or (run.awaited and not only_polls) for run in (record, *self._fresh)):
-            return _excused(Mask.UNREADY)
+        if wait and not refused:
+            return wait
         if _requested(record.after) not in map(_requested, controls):
             return _excused(Mask.DEFAULTED)
-        if not refused and any(effect.kind == 'remains' for effect in effects) and self._is_dormant(record):
-            return _excused(Mask.DORMANT)
+        dormant = self._dormant_sample(record)
+        if dormant and not refused and any(effect.kind == 'remains' for effect in effects):
+            advice = 'It may need a sample that comes after it. Pass that one first.'
+            return _excused(Mask.DORMANT, f'{dormant} gets its first children only at an unrelated change. {advice}')
         return self._alarm(effects, record)
 
 
-def _excused(mask: Mask) -> Judgement:
-    return Judgement('declined', mask.value) if mask is Mask.DECLINED else Judgement('not compared', str(mask))
+def _excused(mask: Mask, blocker: str = '') -> Judgement:
+    if mask is Mask.DECLINED:
+        return Judgement('declined', mask.value)
+    return Judgement('not compared', str(mask), blocker=blocker)
+
+
+def _wait_for_application(*runs: Record) -> Judgement | None:
+    """The judgement of a difference that the silent application may explain; None if these runs do not dial it."""
+    return next((_excused(Mask.UNREADY, waits.blocker_of_dial(run.awaited)) for run in runs if run.awaited), None)
+
+
+def _cut_short(record: Record) -> Judgement:
+    """The judgement of a run that was ended before it came to rest."""
+    causes = [f'{problem.text}.' for problem in record.problems if problem.kind != 'unsettled']
+    blocker = f'A variation was cut short: {causes[-1] if causes else unrest_of(record)}'
+    return Judgement('not compared', 'the objects never come to rest', blocker=without_padding(blocker))
 
 
 def _complains(before: State, after: State) -> bool:

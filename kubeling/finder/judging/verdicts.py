@@ -45,14 +45,19 @@ def obstacle_of(
             reason += f' It changed no other object in {", ".join(silent)}.'
         return Obstacle(Verdict.STUCK_ON_APPLICATION, reason)
     if any(problem.kind == 'unsettled' for problem in whole.problems):
-        busiest = Counter(event.text for event in whole.events if event.change).most_common(1)
-        example = ''.join(f', such as "{text}"' for text, _ in busiest)
-        advice = 'Runs can be compared only at rest. If a sample has a schedule, make it a rare one.'
-        return Obstacle(Verdict.INCOMPLETE, f'Writes never end{example}. {advice}')
+        return Obstacle(Verdict.INCOMPLETE, unrest_of(whole))
     if not has_progress and not whole.is_cut:
         hint = 'Check that it watches the namespace of the samples, and that they have all that they refer to.'
         return Obstacle(Verdict.NO_PROGRESS, f'It wrote nothing in any step. {hint}{last_output(whole)}')
     return None if whole.is_cut else _silence(steps, records)
+
+
+def unrest_of(record: Record) -> str:
+    """The sentences about a run in which objects never stop changing."""
+    busiest = Counter(event.text for event in record.events if event.change).most_common(1)
+    example = ''.join(f', such as "{text}"' for text, _ in busiest)
+    advice = 'Runs can be compared only at rest. If a sample has a schedule, make it a rare one.'
+    return f'Writes never end{example}. {advice}'
 
 
 def lack_of(requests: Sequence[str]) -> Obstacle:

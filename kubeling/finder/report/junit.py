@@ -27,7 +27,9 @@ def render(report: Report) -> str:
         if trial.outcome == 'alarm' or (trial.field and trial.outcome == 'not tried'):  # a schema may have thousands
             continue
         case = add(suite, 'testcase', classname=f'faults.{trial.kind or "none"}', name=described(trial))
-        if trial.outcome != 'passed':
+        if trial.blocker:
+            add(case, 'error', trial.blocker, message=trial.outcome)
+        elif trial.outcome != 'passed':
             add(case, 'error' if trial.outcome == 'error' else 'skipped', trial.detail, message=trial.outcome)
     for attribute, tag in _COUNTED_TAGS.items():
         suite.set(attribute, str(len(list(suite.iter(tag)))))

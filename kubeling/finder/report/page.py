@@ -138,7 +138,8 @@ def _add_coverage(section: Element, report: Report) -> None:
 
 def _add_trials(section: Element, trials: Sequence[Trial]) -> None:
     for outcome in sorted({trial.outcome for trial in trials}):
-        rows = [[t.step, t.fault, f'{t.finding} {t.detail}'.strip()] for t in trials if t.outcome == outcome]
+        chosen = [trial for trial in trials if trial.outcome == outcome]
+        rows = [[t.step, t.fault, f'{t.finding} {t.blocker or t.detail}'.strip()] for t in chosen]
         _add_table(_add_fold(section, f'{outcome.capitalize()}: {len(rows)}'), [['step', 'fault', 'result'], *rows])
 
 

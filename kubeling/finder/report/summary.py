@@ -59,6 +59,11 @@ class Report:
         return [finding for finding in self.result.findings if finding.id not in failing]
 
     @property
+    def blocked(self) -> list[Trial]:
+        """The variations whose comparison something has blocked."""
+        return [trial for trial in self.result.variations if trial.blocker]
+
+    @property
     def obstacle(self) -> str:
         """Why the search cannot vouch for the operator, whatever it has found. It is empty if it can."""
         result = self.result
@@ -68,7 +73,7 @@ class Report:
             return f'the operator is {result.verdict}'
         if result.verdict not in {Verdict.PASSED, Verdict.FINDINGS, Verdict.INCOMPLETE}:
             return f'the operator {result.verdict}'
-        if result.verdict == Verdict.INCOMPLETE or self.with_outcome('error'):
+        if result.verdict == Verdict.INCOMPLETE or self.with_outcome('error') or self.blocked:
             return 'the search is incomplete'
         return ''
 

@@ -37,6 +37,9 @@ def _paragraphs(report: Report) -> Iterator[str]:
         lines = _first([f'{described(trial)}: {trial.detail}' for trial in report.with_outcome(outcome)])
         if lines:
             yield '\n  '.join([f'{title}:', *lines])
+    if report.blocked and not report.is_replay:
+        steps = _first([trial.step for trial in report.blocked])  # the verdict's reason has their blockers
+        yield '\n  '.join(['Variations whose comparison was blocked:', *steps])
     yield '\n'.join(report.remarks)
     reason = '' if result.interrupted and result.verdict == Verdict.INCOMPLETE else result.reason
     yield f'{report.headline} {report.effort}\n{reason}'.rstrip()

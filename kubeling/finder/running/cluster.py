@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 
+import orjson
+
 from kapi.faults.rule import Request
 from kclient.errors import ApiError
-from kcore.meta.objects import Obj, namespace_of
+from kcore.meta.gvk import PODS
+from kcore.meta.objects import Obj, name_of, namespace_of
 from knode.runtime.driver import DEFAULT as DEFAULT_HANDLER
 from kubeling.finder.inputs.manifests import containers_of
 from kubeling.finder.model import Setup, group_of, short, target_of
@@ -49,6 +52,11 @@ class FinderCluster(Cluster):
     def stored(self, resource: str) -> list[Obj]:
         """The objects of `pods` or `GROUP/PLURAL`, without a request. They must not be changed."""
         return self._parts.stored(resource)
+
+    async def why(self, pod: Obj) -> list[Obj]:
+        """The findings of `kctl why` for a pod, worst first."""
+        answer = await self._read(f'/kubeling/why{PODS.path(namespace_of(pod), name_of(pod))}')
+        return list(orjson.loads(answer)['findings'])
 
     async def accepts(self, obj: Obj, namespace: str | None) -> bool:
         """Whether a dry run of an object's creation succeeds."""

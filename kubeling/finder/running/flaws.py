@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 from http import HTTPStatus
 
-from kcore.meta.objects import Obj, controller_of, deleting, get_path, spec_of, status_of, uid_of
+from kcore.meta.objects import Obj, controller_of, deleting, get_condition, get_path, spec_of, status_of, uid_of
 from kubeling.finder.judging.health import behind, explains_a_halt
 from kubeling.finder.judging.records import Effect, Event, Item, Key, State
 from kubeling.finder.model import short, without_padding
@@ -32,6 +32,8 @@ _VALUE = re.compile(r'(?<=value: )(?:"(?:[^"\\]|\\.)*"|[\w.&]*[{\[].*?[}\]])(?=:
 _WORKLOADS = ('apps/replicasets', 'apps/statefulsets', 'apps/daemonsets', 'batch/jobs')
 _HINDRANCES = frozenset({'FailedCreate', 'FailedMount', 'Failed', 'InspectFailed'})
 """The reasons of the Events that say why a pod is not created or not started."""
+_MISSING_CLAIM = re.compile(r'persistentvolumeclaim "[^"]+" not found')
+"""The scheduler's only complaint that can be the operator's fault. The others depend on the cluster."""
 
 
 def lacks_right(call: Call) -> bool:
@@ -103,6 +105,7 @@ def unstartable(cluster: FinderCluster, state: State) -> Iterator[Effect]:
         for event in sorted(cluster.stored('events'), key=lambda event: event.get('lastTimestamp') or '')
         if event.get('reason') in _HINDRANCES and get_path(event, 'involvedObject.uid') in waiting
     }
+    messages |= {uid: claim for uid in sorted(waiting) if (claim := _missing_claim(objects[uid]))}
     for uid, message in messages.items():
         child = _child_above(uid, objects, state)
         if child is None:
@@ -110,6 +113,12 @@ def unstartable(cluster: FinderCluster, state: State) -> Iterator[Effect]:
         text = f'the pods of {child.key} can never start: {_cause(message)}'
         severity = Severity.NOTE if _is_left_to_the_user(message, state) else Severity.WRONG_STATE
         yield Effect(severity, 'unstartable', text, child.key)
+
+
+def _missing_claim(obj: Obj) -> str:
+    """The scheduler's words if a pod waits for a claim that does not exist."""
+    missing = _MISSING_CLAIM.search((get_condition(obj, 'PodScheduled') or {}).get('message', ''))
+    return missing[0] if missing else ''
 
 
 def _is_waiting(obj: Obj) -> bool:

@@ -20,6 +20,7 @@ from kubeling.finder.results import Severity
 from kubeling.finder.running.actions import StepRefused, attempt, unmet
 from kubeling.finder.running.cluster import FinderCluster
 from kubeling.finder.running.recorder import Recorder
+from kubeling.finder.running.stalls import stalls_of
 from kubeling.testing import Process
 
 BATCH_S = 10
@@ -120,10 +121,11 @@ class OperatorRun:
                     return
 
     async def record(self, step: Step | None = None) -> Record:
-        """The record so far, with the step's unmet assertions among its problems."""
+        """The record so far, with the step's unmet assertions among its problems, and with the stalls of its pods."""
         failures = await unmet(self.cluster, step.assertions) if step and not self.is_cut else ()
         record = self.recorder.record(self.process)
-        return replace(record, problems=(*record.problems, *failures))
+        stalls = () if record.is_cut else await stalls_of(self.cluster, self._setup, record)
+        return replace(record, problems=(*record.problems, *failures), stalls=stalls)
 
     async def run_step(self, step: Step, quiet: Quiet = SETTLED) -> Record:
         """Run a step without a fault, and return its own record. Raises StepRefused."""

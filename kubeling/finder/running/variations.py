@@ -54,7 +54,7 @@ def make_variation(origin: Origin, variation: Variation, confirmed: frozenset[st
     judgement = runs.make()
     if judgement.effects and origin.names.family(judgement.effects[0]) not in confirmed:
         judgement = runs.confirm(judgement)
-    trial = variation.trial(judgement.outcome, judgement.detail)
+    trial = replace(variation.trial(judgement.outcome, judgement.detail), blocker=judgement.blocker)
     if judgement.run is None:
         return Varied(trial, None, runs.count, tuple(runs.forbidden))
     trial = replace(trial, finding=judgement.effects[0].id)
@@ -109,7 +109,9 @@ class _VariationRuns:
         return Judgement('unconfirmed', str((alarm.effects or again.effects)[0]))
 
     def _judge(self, played: Played) -> Judgement:
-        return judge(self._variation, self._origin.references, self._fresh, played)
+        origin = self._origin
+        accepts_unready = origin.first.setup.accepts_unready
+        return judge(self._variation, origin.references, self._fresh, played, accepts_unready=accepts_unready)
 
     def _play(self, course: Course, quiet: Quiet, judging: _Judge | None = None) -> Played:
         self.count += 1

@@ -21,6 +21,9 @@ from kubeling.finder.results import Entry, Finding, Progress, Result, Severity, 
 ALARM = Trial(FaultKind.CRASH, 'create site/web', 'a crash after create secrets/a', 'alarm', 'b-missing')
 UNREACHED = Trial(FaultKind.PAST, 'delete site/web', 'a restart into the past', 'not reached')
 BROKEN = replace(UNREACHED, outcome='error', detail='the worker was killed')
+BLOCKED = Trial(
+    None, 'set spec.size to 2', 'no fault', 'not compared', field='spec.size', blocker='pods/a has no node.'
+)
 FIRST, SECOND, THIRD = (Entry(0, 'operator', f'create secrets/{name}', differs=name == 'b') for name in 'abc')
 FINDING = Finding(
     id='b-missing',
@@ -53,6 +56,7 @@ def parsed(report: Report) -> ElementTree.Element:
         ({'trials': (ALARM, BROKEN)}, True, 3, 'Not tested: the search is incomplete.'),
         ({'findings': (), 'trials': (replace(ALARM, outcome='unconfirmed'),)}, False, 0, 'from 1 unconfirmed alarm.'),
         ({'findings': (), 'variations': (replace(ALARM, outcome='not compared'),)}, False, 0, '1 uncompared variation'),
+        ({'variations': (BLOCKED,)}, True, 3, 'Not tested: the search is incomplete.'),
         ({'interrupted': True}, True, 130, 'Not tested: the search was interrupted.'),
     ],
 )
@@ -63,6 +67,13 @@ def test_all_forms_agree_on_whether_the_operator_has_passed(changes, is_accepted
     assert headline in page.render(report)
     counts = parsed(report).attrib
     assert (counts['failures'] == counts['errors'] == '0') == (code == 0), counts
+
+
+def test_all_forms_name_what_blocked_a_variation():
+    report = Report(Result(verdict=Verdict.INCOMPLETE, reason=BLOCKED.blocker, variations=(BLOCKED,)))
+    assert re.search(r'blocked:\n  set spec.size to 2\n\nNot tested.*\npods/a has no node', text.render(report))
+    assert '<td>set spec.size to 2</td><td>no fault</td><td>pods/a has no node.</td>' in page.render(report)
+    assert parsed(report).findtext('testcase[@classname="faults.none"]/error') == 'pods/a has no node.'
 
 
 def test_the_text_has_the_evidence_and_counts_what_was_not_reached():
