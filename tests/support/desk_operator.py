@@ -7,6 +7,10 @@ polls          It tries to reach a Service of each Desk every 20 s.
 reviews        It asks for a TokenReview in each pass, and goes on if it may not.
 job            A Desk gets only a Job, which is replaced when it cannot be patched.
 secret         A Desk gets only a Secret.
+database       A Desk also gets a StatefulSet with a claim template.
+fast-disk      That template names the StorageClass `fast-disk`.
+waits          No change is made until the StatefulSet is ready.
+backup         A Desk also gets a CronJob that runs every ten minutes.
 
 These plant a bug:
 
@@ -14,6 +18,8 @@ keeps-lamp     The lamp's Service is never deleted.
 patches-job    The Job is not replaced.
 evicts         An object that has the ConfigMap's name is deleted, instead of being adopted.
 needs-drawer   Without the optional `spec.drawer`, the ConfigMap has an invalid key.
+keeps-key      The lamp adds a key to the ConfigMap, which the patch never removes.
+wipes          Each change deletes the claims with the Desk's label, as if they were scratch space.
 """
 
 from __future__ import annotations
@@ -27,7 +33,7 @@ from pathlib import Path
 from typing import Any
 
 Obj = dict[str, Any]
-GROUPS = {'desks': 'apis/example.com', 'jobs': 'apis/batch'}
+GROUPS = {'desks': 'apis/example.com', 'jobs': 'apis/batch', 'cronjobs': 'apis/batch', 'statefulsets': 'apis/apps'}
 HABITS = set(sys.argv[1:])
 POLL_S = 20
 NAME_CHARS_MAX = 40
@@ -62,6 +68,8 @@ class Handler:
             status['message'] = 'the name is too long'
         elif not await self.api.get(f'/apis/example.com/v1/plans/{self.spec.get("plan", "standard")}'):
             print('permanent error: there is no such plan', flush=True)
+        elif 'waits' in HABITS and await self.is_starting():
+            print('the database is not ready', flush=True)
         elif 'job' in HABITS:
             await self.run_job()
         elif 'secret' in HABITS:
@@ -75,7 +83,12 @@ class Handler:
         if 'evicts' in HABITS and present and 'ownerReferences' not in present['metadata']:
             await self.api.delete(self.path('configmaps'))
         key = 'no drawer' if 'needs-drawer' in HABITS and 'drawer' not in self.spec else 'drawer'
-        await self.put('configmaps', {'data': {key: str(self.spec.get('drawer'))}})
+        lamp = {'lamp': 'on'} if 'keeps-key' in HABITS and self.spec.get('lamp') else {}
+        await self.put('configmaps', {'data': {key: str(self.spec.get('drawer')), **lamp}})
+        if 'database' in HABITS:
+            await self.run_database()
+        if 'backup' in HABITS:
+            await self.schedule_backup()
         service = {'spec': {'ports': [{'port': 80}]}}
         if 'polls' in HABITS:
             await self.put('services', service)
@@ -83,6 +96,32 @@ class Handler:
             await self.put('services', service, '-lamp')
         elif 'keeps-lamp' not in HABITS:
             await self.api.delete(self.path('services', '-lamp'))
+
+    async def is_starting(self) -> bool:
+        database = await self.api.get(self.path('statefulsets'))
+        return bool(database) and not database['status'].get('readyReplicas')
+
+    async def run_database(self) -> None:
+        claims = self.path('persistentvolumeclaims').rpartition('/')[0]
+        if 'wipes' in HABITS and self.meta['generation'] > 1:
+            await self.api.delete(f'{claims}?labelSelector=desk%3D{self.meta["name"]}')
+        if await self.api.get(self.path('statefulsets')):
+            return
+        labels = {'desk': self.meta['name']}
+        claim: Obj = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Gi'}}}
+        if 'fast-disk' in HABITS:
+            claim['storageClassName'] = 'fast-disk'
+        spec = {
+            'selector': {'matchLabels': labels},
+            'template': {'metadata': {'labels': labels}, 'spec': {'containers': [{'name': 'db', 'image': 'db'}]}},
+            'volumeClaimTemplates': [{'metadata': {'name': 'data'}, 'spec': claim}],
+        }
+        await self.put('statefulsets', {'spec': spec})
+
+    async def schedule_backup(self) -> None:
+        pod = {'restartPolicy': 'Never', 'containers': [{'name': 'backup', 'image': 'backup'}]}
+        job = {'spec': {'template': {'spec': pod}}}
+        await self.put('cronjobs', {'spec': {'schedule': '*/10 * * * *', 'jobTemplate': job}})
 
     async def run_job(self) -> None:
         container = {'name': 'work', 'image': 'work', 'args': [f'--lamp={self.spec.get("lamp")}']}

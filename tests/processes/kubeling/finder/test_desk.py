@@ -2,102 +2,20 @@
 
 from __future__ import annotations
 
-import sys
 from pathlib import Path
 
 import pytest
 
-from kcore.meta.objects import Obj
-from kubeling.finder import Options, Progress, Result, Verdict, find, replay, varying
-from kubeling.finder.inputs.variations import Planned, plan_variations
+from kubeling.finder import Verdict, replay
 from kubeling.testing import UsageError
-from scripts.lab.localcluster import ROOT
-from tests.support.finder import CRD, deployment, write_tree
+from tests.support.finder_desks import COMMAND, LAMP, Search, definition, installation, outcomes, sample, titles
 
 pytestmark = pytest.mark.timeout(400)
-COMMAND = [sys.executable, str(ROOT / 'tests/support/desk_operator.py')]
-RBAC = 'rbac.authorization.k8s.io'
-LAMP = 'set spec.lamp to true in desk/oak'
-
-
-def definition(kind: str, scope: str, **fields: Obj) -> Obj:
-    parts = {
-        'spec': {'type': 'object', 'properties': fields},
-        'status': {'type': 'object', 'x-kubernetes-preserve-unknown-fields': True},
-    }
-    schema = {'openAPIV3Schema': {'type': 'object', 'properties': parts}}
-    version = CRD['spec']['versions'][0] | {'schema': schema, 'subresources': {'status': {}}}
-    plural = f'{kind.lower()}s'
-    spec = CRD['spec'] | {'names': {'kind': kind, 'plural': plural}, 'scope': scope, 'versions': [version]}
-    return CRD | {'metadata': {'name': f'{plural}.example.com'}, 'spec': spec}
-
-
-def sample(kind: str, name: str, **spec: object) -> Obj:
-    return {'apiVersion': 'example.com/v1', 'kind': kind, 'metadata': {'name': name}, 'spec': spec}
-
-
-def installation(groups: tuple[str, ...]) -> dict[str, object]:
-    rbac = {'apiVersion': f'{RBAC}/v1', 'metadata': {'name': 'desks'}}
-    drawer = {'type': 'array', 'items': {'type': 'string'}}
-    return {
-        'desks.yaml': definition(
-            'Desk', 'Namespaced', plan={'type': 'string'}, lamp={'type': 'boolean'}, drawer=drawer
-        ),
-        'plans.yaml': definition('Plan', 'Cluster'),
-        'operator.yaml': deployment('operator'),
-        'role.yaml': rbac
-        | {'kind': 'ClusterRole', 'rules': [{'apiGroups': groups, 'resources': ['*'], 'verbs': ['*']}]},
-        'binding.yaml': rbac
-        | {
-            'kind': 'ClusterRoleBinding',
-            'roleRef': {'apiGroup': RBAC, 'kind': 'ClusterRole', 'name': 'desks'},
-            'subjects': [{'kind': 'ServiceAccount', 'name': 'default', 'namespace': 'default'}],
-        },
-    }
-
-
-class Search:
-    """A search without faults. The Desk's file comes before that of its Plan."""
-
-    def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.folder = folder
-        self.progress: list[Progress] = []
-        self.files = installation(('', 'batch', 'example.com')) | {
-            'a-desk.yaml': sample('Desk', 'oak', plan='standard'),
-            'b-plan.yaml': sample('Plan', 'standard'),
-        }
-        self._monkeypatch = monkeypatch
-
-    def __call__(self, *habits: str, only: str) -> Result:
-        """To save time, make only the variations that have a text in their titles."""
-
-        def plan(*arguments, **options) -> Planned:
-            return Planned([one for one in plan_variations(*arguments, **options).variations if only in one.title], [])
-
-        self._monkeypatch.setattr(varying, 'plan_variations', plan)
-        write_tree(self.folder, {f'deploy/{name}': content for name, content in self.files.items()})
-        options = Options(
-            command=[*COMMAND, *habits],
-            manifests=[self.folder / 'deploy'],
-            scenario=write_tree(self.folder, {'small.yaml': {'nodes': 1}}) / 'small.yaml',
-            faults=(),
-            workers=1,
-            directory=self.folder / 'findings',
-        )
-        return find(options, self.progress.append)
 
 
 @pytest.fixture
 def search(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Search:
     return Search(tmp_path, monkeypatch)
-
-
-def titles(result: Result) -> list[str]:
-    return [f'{finding.severity}: {finding.title}' for finding in result.findings]
-
-
-def outcomes(result: Result) -> list[str]:
-    return [trial.outcome for trial in result.variations if trial.outcome != 'not tried']
 
 
 def test_a_sample_is_created_after_the_one_that_it_names_and_a_needless_right_is_only_named(search: Search) -> None:
@@ -111,7 +29,8 @@ def test_the_late_children_of_a_sample_that_needs_an_unnamed_one_are_no_leak(sea
     search.files['a-desk.yaml'] = sample('Desk', 'oak')
     result = search(only=LAMP)
     assert (titles(result), outcomes(result)) == ([], ['not compared'])
-    assert 'desk/oak gets its first children only at an unrelated change' in ' '.join(result.remarks)
+    assert result.verdict == Verdict.INCOMPLETE
+    assert 'desks/oak gets its first children only at an unrelated change' in result.reason
 
 
 def test_neither_a_poll_of_the_application_nor_a_needless_right_hides_a_leak(search: Search) -> None:
@@ -140,13 +59,16 @@ def test_all_missing_rights_are_named_and_the_search_goes_on_to_a_strangers_obje
     ]
 
 
-def test_a_right_that_only_a_variation_needs_is_named(search: Search) -> None:
+def test_a_right_that_only_a_variation_needs_is_named_and_is_no_pass(search: Search) -> None:
     rules = [
         {'apiGroups': ['', 'example.com'], 'resources': ['*'], 'verbs': ['get', 'list', 'watch', 'patch', 'delete']},
         {'apiGroups': [''], 'resources': ['configmaps'], 'verbs': ['create']},
     ]
     search.files['role.yaml'] |= {'rules': rules}
-    assert 'The operator may not create services.' in search(only=LAMP).remarks
+    result = search(only=LAMP)
+    assert 'The operator may not create services.' in result.remarks
+    assert result.verdict == Verdict.INCOMPLETE
+    assert 'may not create services. Add that to its role.' in result.reason
 
 
 def test_an_invalid_child_without_an_optional_section_is_found_and_replayed(search: Search) -> None:
