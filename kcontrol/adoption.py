@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kclient.confirm import outdated
 from kclient.errors import Conflict, Invalid, NotFound
 from kcontrol.claim import Claim
 from kcontrol.controller import Ctx
@@ -15,7 +16,7 @@ async def adopt_and_release(
     """Write adoptions and releases. Returns all that `owner` has now, adopted objects as the server returned them.
 
     finalizer: one that an object has for as long as it is `owner`'s.
-    Raises Conflict if an orphan has changed: a pass that went on without it would create a replacement.
+    Raises Conflict if an orphan has changed or `owner` is deleted: a pass that went on would create a replacement.
     """
     held = [*claim.keep]
     if claim.adopt:
@@ -23,7 +24,7 @@ async def adopt_and_release(
         fresh = await c.client.get(owner_resource, meta['name'], meta.get('namespace'))
         # The cache may be behind: an owner that is going away, or a namesake, must not adopt.
         if fresh['metadata']['uid'] != meta['uid'] or deleting(fresh):
-            return held
+            raise outdated(owner_resource, owner)
     for obj in claim.adopt:
         refs = [*(obj['metadata'].get('ownerReferences') or ()), owner_ref(owner, owner_resource)]
         others = finalizers_without(obj, finalizer)
