@@ -6,13 +6,14 @@ all of a pod's containers (see `knode.pods.restarts`).
 
 The first restart of a container is immediate. The back-off then doubles with each attempt from 10 s to 300 s, and is
 reset by a reboot or a run of ten minutes. Init containers run one after another in each new sandbox. Sidecars are init
-containers that only have to have *started*. Main containers start in order, each when the postStart hook of the one
-before is done. Ephemeral containers start at once.
+containers that only have to have *started*, and hold up nothing once a later container has run. Main containers start
+in order, each when the postStart hook of the one before is done. Ephemeral containers start at once.
 Source: kuberuntime_manager.go computePodActions, client-go util/flowcontrol/backoff.go.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from random import Random
 
 from kcore.contracts.pace import RELIST_S, RESTART, first_sync_after
@@ -147,17 +148,19 @@ def _starts_and_wake_times(view: View) -> tuple[list[Action], list[float]]:
         if not has_run:
             _start_or_schedule(view, c, 'ephemeral', starts, wake_times)
     is_initialized = not _needs_init(view)
-    for c, kind in kinds:
+    for position, (c, kind) in enumerate(kinds):
         r = view.latest(c['name'])
         if kind == 'ephemeral' or (kind == 'init' and is_initialized) or _is_done(view, c, kind, r):
             continue
+        # Once the pod is past a sidecar, that one restarts on its own, like a main container.
+        acts_as = 'main' if kind == 'sidecar' and _has_any_run(view, kinds[position + 1 :]) else kind
         if r is not None and r.running:
-            blocks_the_rest = _blocks_later_containers(view, kind, r)
+            blocks_the_rest = _blocks_later_containers(view, acts_as, r)
         else:
             starts_now = _start_or_schedule(view, c, kind, starts, wake_times)
             # A kubelet runs a postStart hook within the start. A main container that backs off holds up no other.
             has_hook = bool((c.get('lifecycle') or {}).get('postStart'))
-            blocks_the_rest = kind != 'main' or (starts_now and has_hook)
+            blocks_the_rest = acts_as != 'main' or (starts_now and has_hook)
         if blocks_the_rest:
             break
     return starts, wake_times
@@ -183,8 +186,13 @@ def _blocks_later_containers(view: View, kind: ContainerKind, record: ContainerR
 
 def _needs_init(view: View) -> bool:
     """Whether init containers have to run: they do until a main container has started in this sandbox and round."""
-    mains = [view.latest(c['name']) for c in view.spec['containers']]
-    return not any(r is not None and _is_of_this_sandbox_and_round(view, r) for r in mains)
+    return not _has_any_run(view, [(c, 'main') for c in view.spec['containers']])
+
+
+def _has_any_run(view: View, containers: Iterable[tuple[Obj, ContainerKind]]) -> bool:
+    """Whether one of these containers has started in this sandbox and round. Ephemeral ones do not count."""
+    records = (view.latest(c['name']) for c, kind in containers if kind != 'ephemeral')
+    return any(r is not None and _is_of_this_sandbox_and_round(view, r) for r in records)
 
 
 def _is_of_this_sandbox_and_round(view: View, record: ContainerRecord) -> bool:
