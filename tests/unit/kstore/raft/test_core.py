@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from kstore.raft.confchange import ConfChange, Op
 from kstore.raft.config import RaftConfig
 from kstore.raft.core import RaftCore, StoredState
-from kstore.raft.errors import LogCorrupt, NotLeader
+from kstore.raft.errors import ConfChangeRefused, LogCorrupt, NotLeader
 from kstore.raft.messages import (
     ConfState,
     Entry,
@@ -103,6 +103,17 @@ def test_proposals_and_reads_fail_without_a_leader() -> None:
         c.propose(b'x')
     with pytest.raises(NotLeader):
         c.read_index(b'x')
+
+
+def test_a_new_leader_refuses_a_change_of_membership_while_that_of_its_predecessor_is_uncommitted() -> None:
+    inherited = Entry(1, 1, EntryKind.CONF_CHANGE, ConfChange(((Op.ADD_VOTER, 4),)).encode())
+    stored = StoredState(HardState(1, 0, 0), SnapshotMeta(0, 0, CONF), [inherited])
+    c = RaftCore(RaftConfig(1, pre_vote=False), stored, random.Random(1))
+    campaign(c)
+    settle(c)
+    c.step(Message(MessageType.VOTE_RESP, 1, 2, c.term))
+    with pytest.raises(ConfChangeRefused, match='another change may be under way'):
+        c.propose_conf_change(ConfChange(((Op.ADD_VOTER, 5),)))
 
 
 def test_a_configuration_that_would_flap_is_refused() -> None:
