@@ -62,9 +62,8 @@ async def follow(plane, **breaks):
     async def rotate(number):
         """Delete the object that a list sends first, and create another."""
         await api.delete(CONFIGMAPS, name_of((await api.list(CONFIGMAPS, 'default')).items[0]), 'default')
-        await api.create(
-            CONFIGMAPS, {'metadata': {'name': f'at-{plane.now_s():09.3f}-{number}', 'namespace': 'default'}}
-        )
+        name = f'at-{plane.now_s():09.3f}-{number}'  # it sorts after all others
+        await api.create(CONFIGMAPS, {'metadata': {'name': name, 'namespace': 'default'}})
 
     client = Breaking(api, meanwhile=rotate, **breaks)
     informer = Informer(client, CONFIGMAPS, namespace='default')

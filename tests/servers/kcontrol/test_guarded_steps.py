@@ -33,6 +33,7 @@ class Trial:
         self.failures = [self.at_write(status=500, delay=1), self.at_reads(step.witnesses, status=500, delay=1)]
 
     def at_reads(self, plurals, **fault):
+        # An empty list would select all resources.
         selection = {'verb': READS, 'resource': plurals or 'nothing', 'user_agent': 'manager'}
         return self.user.plane.cluster.faults.add(**selection, **fault)
 
@@ -54,7 +55,7 @@ class Trial:
         await plane.until(lambda: any(fault.injected for fault in self.failures))
 
     async def is_taken_with(self, *faults) -> bool:
-        """Let the controller meet these faults in place of the earlier ones. Returns whether it takes the step."""
+        """Replace the faults, and let the controller meet the first of them. Returns whether it takes the step."""
         earlier, self.failures = self.failures, faults
         for fault in earlier:
             fault.remove()
@@ -116,4 +117,5 @@ def test_a_step_is_not_taken_for_a_reason_that_only_the_cache_still_has(step, ch
     async def _(trial):
         trial.user.hold(change.resource)
         await change.make(trial.user)
-        assert not await trial.is_taken_with(trial.at_reads(change.resource.plural, delay=0.1))
+        next_read = trial.at_reads(change.resource.plural, delay=0.1)  # only shows that the controller has tried again
+        assert not await trial.is_taken_with(next_read)

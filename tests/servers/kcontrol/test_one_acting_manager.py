@@ -26,7 +26,7 @@ SLOW_RESPONSE = {'delay': 3, 'applied': True}
 
 
 class Candidate:
-    """A manager on a machine of its own. Its work writes each second, and goes on for `stop_s` after it is cancelled."""
+    """A manager on a machine of its own. Its work writes each second, and takes `stop_s` to stop."""
 
     def __init__(self, plane, name, role='controllers', *, stop_s=0):
         self.plane = plane

@@ -106,7 +106,8 @@ WORKLOADS = {
         unless=[edited(STATEFULSETS, 'db', spec=RETAINING)]),
     'stop the pod of a suspended Job': Step(
         'job', deletion(PODS, 'p', 'uid'),
-        given=[made(JOBS, 'j', spec=JOB | {'suspend': True}), made(PODS, 'p', TRACKED, owner=(JOBS, 'j'), spec=ON_NODE)],
+        given=[made(JOBS, 'j', spec=JOB | {'suspend': True}),
+               made(PODS, 'p', TRACKED, owner=(JOBS, 'j'), spec=ON_NODE)],
         unless=[edited(JOBS, 'j', spec={'suspend': False})]),
     'stop counting the pod of a deleted Job': Step(
         'job-orphans', letting_go(PODS, 'p'),
@@ -207,6 +208,7 @@ ATTACHED = [
          spec={'attacher': 'disks.example.com', 'nodeName': 'n', 'source': {'persistentVolumeName': 'v'}}),
 ]  # fmt: skip
 IN_USE = {'volumesInUse': ['kubernetes.io/csi/disks.example.com^h']}
+CLAIMED = {'name': 'v', 'persistentVolumeClaim': {'claimName': 'c'}}
 OF_GONE_CLAIM = DISK | {'claimRef': {'namespace': 'default', 'name': 'c', 'uid': 'gone'}}
 FILES = {'store': 'shelf', 'nodeName': 'n', 'size': 1024}
 RELEASED = [
@@ -215,7 +217,6 @@ RELEASED = [
          spec=OF_GONE_CLAIM | {'persistentVolumeReclaimPolicy': 'Delete'}),
     edited(VOLUMES, 'v', status={'phase': 'Released'}),
 ]  # fmt: skip
-RETAINED = edited(VOLUMES, 'v', spec={'persistentVolumeReclaimPolicy': 'Retain'})
 SNAPSHOT = {'source': {'volumeSnapshotContentName': 'content'}}
 HELD = {'finalizers': ['storage.kubeling.dev/snapshot']}
 CONTENT = {'driver': localvolumes.DRIVER, 'deletionPolicy': 'Delete', 'source': {'snapshotHandle': 'files'},
@@ -234,10 +235,11 @@ STORAGE = {
     'let a claim go': Step(
         'pvcprotection', letting_go(CLAIMS, 'c'),
         given=[made(CLAIMS, 'c', spec=SIZE), deleted(CLAIMS, 'c')],
-        unless=[made(PODS, 'p', spec=ON_NODE | {'volumes': [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'c'}}]})]),
+        unless=[made(PODS, 'p', spec=ON_NODE | {'volumes': [CLAIMED]})]),
     'let an attributes class go': Step(
         'vacprotection', letting_go(CLASSES, 'fast'),
-        given=[made(CLASSES, 'fast', driverName='disks.example.com', parameters={'iops': '9'}), deleted(CLASSES, 'fast')],
+        given=[made(CLASSES, 'fast', driverName='disks.example.com', parameters={'iops': '9'}),
+               deleted(CLASSES, 'fast')],
         unless=[made(CLAIMS, 'c', spec=SIZE | {'volumeAttributesClassName': 'fast'}),
                 made(VOLUMES, 'v', spec=CSI_DISK | {'volumeAttributesClassName': 'fast'})]),
     'release a volume': Step(
@@ -251,15 +253,17 @@ STORAGE = {
     'delete the files of a volume': Step(
         'volumeprovisioner', setting(LOCALVOLUMES, 'v', 'spec.deleted'), needs_addons=True,
         given=[*RELEASED, deleted(VOLUMES, 'v')],
-        unless=[RETAINED], reads=[CLAIMS]),
+        unless=[edited(VOLUMES, 'v', spec={'persistentVolumeReclaimPolicy': 'Retain'})], reads=[CLAIMS]),
     'delete the files of an unbound claim': Step(
         'volumeprovisioner', setting(LOCALVOLUMES, 'v', 'spec.deleted'), needs_addons=True,
         given=[made(LOCALVOLUMES, 'v', spec=FILES | {'new': True})],
         unless=[made(VOLUMES, 'v', spec=DISK)]),
     'delete the content of a snapshot': Step(
         'volumesnapshot', deletion(CONTENTS, 'content'), needs_addons=True,
-        given=[made(CONTENTS, 'content', spec=CONTENT), made(SNAPSHOTS, 's', HELD, spec=SNAPSHOT), deleted(SNAPSHOTS, 's')],
-        unless=[edited(CONTENTS, 'content', spec={'deletionPolicy': 'Retain'}), made(CLAIMS, 'c', spec=SIZE | FROM_SNAPSHOT)]),
+        given=[made(CONTENTS, 'content', spec=CONTENT),
+               made(SNAPSHOTS, 's', HELD, spec=SNAPSHOT), deleted(SNAPSHOTS, 's')],
+        unless=[edited(CONTENTS, 'content', spec={'deletionPolicy': 'Retain'}),
+                made(CLAIMS, 'c', spec=SIZE | FROM_SNAPSHOT)]),
     'delete the files of a snapshot': Step(
         'volumesnapshotcontent', setting(LOCALVOLUMES, 'files', 'spec.deleted'), needs_addons=True,
         given=[made(LOCALVOLUMES, 'files', spec=FILES | {'snapshot': True}),

@@ -1,4 +1,4 @@
-"""The terms in which a test describes a controller's irreversible step: what makes it due, and what speaks against it."""
+"""Describes a controller's irreversible step: its write, what makes it due, and what takes its reason away."""
 
 from __future__ import annotations
 

@@ -58,7 +58,7 @@ async def test_a_waiter_whose_lease_ends_after_any_of_its_messages_gets_no_lock_
                 await quick.lease_revoke(doomed.lease)
                 await asyncio.sleep(LAG_S)
                 assert not last.done()
-            with pytest.raises((LockLost, LeaseNotFound, GrpcError), match='lease|session is expired|not leader'):
+            with pytest.raises((LockLost, LeaseNotFound, GrpcError), match=r'lease|session is expired|not leader'):
                 await waiter
             assert await last
             doomed.lost.set()  # as its next renewal would
