@@ -1,0 +1,5 @@
+"""The fixtures of the tests in this folder."""
+
+from tests.support.kapi.cached import cache
+
+__all__ = ['cache']
