@@ -28,14 +28,15 @@ class OwnerReferences(Plugin):
         self._find = find
 
     async def validate(self, a: Attributes) -> None:
-        if a.obj is None or MASTERS in a.user.groups or a.subresource == 'status':
+        if a.obj is None or MASTERS in a.user.groups:
             return
         new = _owners(a.obj)
         old = _owners(a.old)
         if new == old:
             return
         r = a.kind.resource
-        if a.operation == 'UPDATE' and not await self._may(a, 'delete', (r.group, r.plural, ''), a.namespace, a.name):
+        written = r.group, r.plural, a.subresource
+        if a.operation == 'UPDATE' and not await self._may(a, 'delete', written, a.namespace, a.name):
             why = "cannot set an ownerRef on a resource you can't delete: "
             raise Forbidden.on(r, a.name, why + f'User "{a.user.name}" cannot delete resource "{r.plural}"')
         for owner in new:

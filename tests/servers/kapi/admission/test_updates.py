@@ -69,6 +69,7 @@ BLOCKED = [[owner | {'blockOwnerDeletion': True}] for [owner] in OWNERS]
     Guarded('certificatesigningrequests/status', 'status conditions', *REVIEWED, ALL, 'not permitted to sign'),
     Guarded('certificatesigningrequests/approval', 'status conditions', *REVIEWED, f'{ALL} keep lack', 'to approve'),
     Guarded('configmaps', 'metadata ownerReferences', *OWNERS, ALL, "you can't delete"),
+    Guarded('services/status', 'metadata ownerReferences', *OWNERS, ALL, "you can't delete"),
     Guarded('pods/status', 'metadata ownerReferences', *OWNERS, ''),  # this write leaves the owners as they are
     Guarded('secrets', 'metadata ownerReferences', *OWNERS, ''),
     Guarded('secrets', 'metadata ownerReferences', *BLOCKED, 'add replace', "you can't set finalizers on"),
