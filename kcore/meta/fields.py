@@ -327,7 +327,6 @@ class Merge:
         has_status: bool,
         endpoint: Endpoint,
     ) -> None:
-        has_status = has_status and 'status' in schema.fields
         self._schema = schema
         self._now = now
         self._endpoint = endpoint

@@ -93,7 +93,7 @@ async def write(api, url, method, value):
     return {'spec': stored.get('spec'), 'status': stored.get('status'), 'labels': stored['metadata'].get('labels')}
 
 
-@pytest.mark.parametrize('method', ['put', 'merge-patch'])
+@pytest.mark.parametrize('method', ['put', 'merge-patch', 'apply-patch'])
 @pytest.mark.parametrize(('suffix', 'writable'), [('', ('spec', 'labels')), ('/status', ('status',))])
 async def test_a_write_of_a_custom_resource_neither_adds_nor_removes_nor_replaces_the_other_part(
     custom, api, method, suffix, writable
