@@ -64,6 +64,7 @@ async def test_policies_come_before_webhooks_in_both_phases_of_a_create_and_an_u
     sent = {'metadata': {'name': NAME}, 'data': {'by': 'client'}}
     assert (await api.post(f'{CORE}/configmaps', sent)).json['data'] == {'by': 'webhook'}
     assert (await api.put(f'{CORE}/configmaps/{NAME}', sent)).json['data'] == {'by': 'webhook'}
+    assert [request['object']['data'] for request in hook.seen] == [{'by': 'policy'}] * 2
 
     await api.delete(f'{GROUP}/mutatingwebhookconfigurations/w')
     await bind_policy(api, 'validating', match | {'validations': [{'expression': 'false'}]}, binding('Deny'))

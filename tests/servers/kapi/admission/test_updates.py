@@ -34,6 +34,7 @@ FREE = ('kubernetes.io', 'topology.kubernetes.io/zone', 'x.kubelet.kubernetes.io
     Guarded('nodes/status', 'metadata ownerReferences', *OWNERS, ALL, 'modify ownerReferences'),
     Guarded('pods', 'metadata labels app', 'a', 'b', f'{ALL} keep lack', 'unexpected operation', ON_NODE),
     Guarded('pods/resize', 'metadata labels app', 'a', 'b', f'{ALL} keep lack', 'unexpected pod subresource', ON_NODE),
+    # Only the stored pod's node counts, not the one that the request names.
     Guarded('pods/status', 'spec nodeName', NAME, 'elm', 'add lack', 'spec.nodeName set to itself'),
     Guarded('pods/status', 'metadata labels app', 'a', 'b', ALL, 'cannot update labels', ON_NODE),
     Guarded('pods/status', 'status resourceClaimStatuses', *CLAIMS, ALL, 'cannot update resource claim',
@@ -68,11 +69,14 @@ BLOCKED = [[owner | {'blockOwnerDeletion': True}] for [owner] in OWNERS]
     Guarded('clusterrolebindings', 'metadata finalizers', ['a.io/b'], ['a.io/c'], '', beside={'roleRef name': 'view'}),
     Guarded('certificatesigningrequests/status', 'status conditions', *REVIEWED, ALL, 'not permitted to sign'),
     Guarded('certificatesigningrequests/approval', 'status conditions', *REVIEWED, f'{ALL} keep lack', 'to approve'),
+    Guarded('clustertrustbundles', 'metadata labels app', 'a', 'b', ALL, 'to attest', {'spec signerName': 'a.io/b'}),
     Guarded('configmaps', 'metadata ownerReferences', *OWNERS, ALL, "you can't delete"),
     Guarded('services/status', 'metadata ownerReferences', *OWNERS, ALL, "you can't delete"),
     Guarded('pods/status', 'metadata ownerReferences', *OWNERS, ''),  # this write leaves the owners as they are
+    # The user may delete this Secret.
     Guarded('secrets', 'metadata ownerReferences', *OWNERS, ''),
     Guarded('secrets', 'metadata ownerReferences', *BLOCKED, 'add replace', "you can't set finalizers on"),
+    # An owner that was blocked already needs no right again.
     Guarded('secrets', 'metadata ownerReferences', [OWNER | {'uid': '3'}, *BLOCKED[0]], BLOCKED[0], '',
             beside={'metadata ownerReferences': BLOCKED[0]}),
     Guarded('secrets', 'metadata ownerReferences 0 blockOwnerDeletion', True, False, 'add',
@@ -92,6 +96,12 @@ def quota(hard):
     return in_default('resourcequotas', {'hard': hard})
 
 
+def cpu_range(most):
+    """A LimitRange that also gives the pod its first limit, of one CPU."""
+    limit = {'type': 'Container', 'default': {'cpu': '1'}, 'defaultRequest': {'cpu': '1'}, 'max': {'cpu': most}}
+    return in_default('limitranges', {'limits': [limit]})
+
+
 CONTAINER_DEFAULTS = {
     'imagePullPolicy': 'Always',
     'resources': {},
@@ -106,7 +116,8 @@ TWO_OF_EACH = {
     for key, names in (('initContainers', 'ab'), ('containers', 'cd'))
 }
 IMAGES = [f'{containers} 1 image' for containers in TWO_OF_EACH]
-BOUND = {'status phase': 'Bound', 'spec storageClassName': 'elastic'}
+# A claim may shrink down to its capacity, so only growth is in question here.
+BOUND = {'status phase': 'Bound', 'status capacity': {'storage': '1Mi'}, 'spec storageClassName': 'elastic'}
 ELASTIC = {'storage.k8s.io/storageclasses/elastic': {'metadata': {'name': 'elastic'}, 'allowVolumeExpansion': True}}
 AT_MOST_2GI = in_default('limitranges', {'limits': [{'type': 'PersistentVolumeClaim', 'max': SIZES[0]}]})
 DEFAULT_CLASS = {
@@ -115,7 +126,7 @@ DEFAULT_CLASS = {
 DENY_IPS = {'enable_admission_plugins': ('DenyServiceExternalIPs',)}
 NO_PROGRAMS = {'machine_programs': 'refuse'}
 CLAIM_SIZE = 'persistentvolumeclaims', 'spec resources requests', *SIZES
-SHRUNK = {'status capacity': {'storage': '1Mi'}}
+CPU_LIMIT = 'pods/resize', 'spec containers 0 resources limits cpu', '2', '3'
 
 
 @pytest.mark.parametrize(('settings', 'objects', 'row'), [
@@ -128,10 +139,12 @@ SHRUNK = {'status capacity': {'storage': '1Mi'}}
     ({}, BASELINE, Guarded('pods', 'metadata labels app', 'a', 'b', '', beside=ON_HOST)),
     ({}, {}, Guarded('namespaces', f'metadata labels {ENFORCE}', 'odd', 'odder', 'add replace', 'Invalid value')),
     ({}, DEFAULT_CLASS, Guarded('priorityclasses', 'globalDefault', True, False, 'add', 'already marked as default')),
-    ({}, {}, Guarded(*CLAIM_SIZE, 'add replace', 'must support resize', BOUND | SHRUNK)),
-    ({}, ELASTIC, Guarded(*CLAIM_SIZE, '', beside=BOUND | SHRUNK)),
-    ({}, ELASTIC | AT_MOST_2GI, Guarded(*CLAIM_SIZE, 'replace', 'maximum storage usage', BOUND | SHRUNK)),
-    ({}, ELASTIC | quota({'requests.storage': '1Gi'}), Guarded(*CLAIM_SIZE, 'add replace', 'quota', BOUND | SHRUNK)),
+    ({}, {}, Guarded(*CLAIM_SIZE, 'add replace', 'must support resize', BOUND)),
+    ({}, ELASTIC, Guarded(*CLAIM_SIZE, '', beside=BOUND)),
+    ({}, ELASTIC | AT_MOST_2GI, Guarded(*CLAIM_SIZE, 'replace', 'maximum storage usage', BOUND)),
+    ({}, ELASTIC | quota({'requests.storage': '1Gi'}), Guarded(*CLAIM_SIZE, 'add replace', 'quota', BOUND)),
+    ({}, cpu_range('2'), Guarded(*CPU_LIMIT, 'replace', 'maximum cpu usage')),
+    ({}, cpu_range('9') | quota({'limits.cpu': '1'}), Guarded(*CPU_LIMIT, 'add replace', 'exceeded quota')),
     ({}, quota({'services.loadbalancers': '0'}),
      Guarded('services', 'spec type', 'LoadBalancer', 'NodePort', 'add', 'quota')),
 ], ids=lambda value: str(value) if isinstance(value, Guarded) else '')  # fmt: skip
