@@ -19,7 +19,7 @@ OTHER_VALUES = {'verbs': 'list', 'apiGroups': 'example.com', 'resources': 'thing
 
 
 async def assert_needs(world, right, method, url, obj, *, scope=''):
-    """Check a write of a user who may create and update all objects. `right` counts in the namespace `scope`."""
+    """Check a write of a user who may create and patch all objects. It also needs `right`, in `scope` or everywhere."""
     eve = await user_with(world, [rule('create', '*'), rule('patch', '*'), rule('update', 'clusterroles')])
     api = await world.user('admin', 'system:masters')
 
@@ -31,7 +31,8 @@ async def assert_needs(world, right, method, url, obj, *, scope=''):
         return response.status
 
     assert await status_with(right, scope) in {200, 201}
-    assert await status_with(right, 'kube-public') == 403
+    wrong_scope = 'kube-public' if scope else 'default'
+    assert await status_with(right, wrong_scope) == 403
     for key, value in OTHER_VALUES.items():
         assert await status_with(right | {key: [value]}, scope) == 403, key
 
