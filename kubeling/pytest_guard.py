@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Generator, Iterator
+from collections.abc import Collection, Generator, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -16,6 +16,11 @@ from typing import Any, NamedTuple
 import pytest
 
 NAME = 'kubeling-guard'
+MARKER = 'kubeling_own_cluster'
+RUNNER = '_kubeling_runner'
+SHARED_RUNNER = '_kubeling_shared_runner'
+_PROCESSES = '_kubeling_processes'
+"""The fixtures behind `cluster`, `shared_cluster` and `local_cluster`."""
 _GUARDING = 'kubeling.testing.guarding'
 _FROM_WORKER = 'kubeling_refusals'
 """The key under which a worker of pytest-xdist sends its late refusals to the controller."""
@@ -42,7 +47,28 @@ class GuardPlugin:
         self._local_kubeconfig: Path | None = None
         self._late: list[str] = []
 
-    def switch(self, use: Use) -> None:
+    def begin(self, item: pytest.Item) -> None:
+        """Set up the process for a test, before its first fixture."""
+        self._use_fixtures(getattr(item, 'fixturenames', ()), is_allowed=item.get_closest_marker(MARKER) is not None)
+
+    def _use_fixtures(self, names: Collection[str], *, is_allowed: bool) -> None:
+        has_cluster = not {RUNNER, SHARED_RUNNER, _PROCESSES}.isdisjoint(names)
+        self._switch(Use(has_cluster, _PROCESSES in names and SHARED_RUNNER not in names, is_allowed))
+
+    def _notice_requests(self, fixturedef: Any, request: Any) -> None:
+        """Guard the tests that get a fixture of the whole run by `getfixturevalue`. No hook shows a cached one."""
+
+        def notice(asking: Any) -> None:
+            self._use_fixtures([*asking.fixturenames, fixturedef.argname], is_allowed=self._use.is_allowed)
+
+        def execute(request: Any) -> Any:
+            notice(request)
+            return type(fixturedef).execute(fixturedef, request)
+
+        fixturedef.execute = execute
+        notice(request)
+
+    def _switch(self, use: Use) -> None:
         """Set up the process for a test or a fixture that uses these clusters."""
         if use == self._use:
             return
@@ -78,10 +104,12 @@ class GuardPlugin:
     @pytest.hookimpl(hookwrapper=True)
     def pytest_fixture_setup(self, fixturedef: Any, request: Any) -> Generator[None, Any, None]:
         """A fixture of a wider scope may end in any test. Let it end as it has begun: with the guard, or without."""
+        if fixturedef.argname in {SHARED_RUNNER, _PROCESSES}:
+            self._notice_requests(fixturedef, request)
         yield
         if fixturedef.scope != 'function':
             use = self._use
-            request.addfinalizer(lambda: self.switch(use))
+            request.addfinalizer(lambda: self._switch(use))
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_setup(self) -> Generator[None, Any, None]:
@@ -94,7 +122,7 @@ class GuardPlugin:
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
         _fail_for_refusals((yield))
-        self.switch(Use())
+        self._switch(Use())
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_testnodedown(self, node: Any) -> None:
@@ -102,7 +130,7 @@ class GuardPlugin:
 
     @pytest.hookimpl(trylast=True)  # the fixtures of an interrupted run must have ended
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
-        self.switch(Use())
+        self._switch(Use())
         if _GUARDING in sys.modules:
             self._late += sys.modules[_GUARDING].take_late_refusals()
         to_controller = getattr(session.config, 'workeroutput', None)

@@ -24,10 +24,8 @@ from kubeling import pytest_gaps, pytest_guard
 from kubeling.packages import PACKAGES
 from kubeling.seeds import SEEDS
 
-_RUNNER = '_kubeling_runner'
-_SHARED_RUNNER = '_kubeling_shared_runner'
-_PROCESSES = '_kubeling_processes'
-_OWN_CLUSTER = 'kubeling_own_cluster'
+_RUNNER = pytest_guard.RUNNER
+_SHARED_RUNNER = pytest_guard.SHARED_RUNNER
 _NEW_ENOUGH = hasattr(pytest, 'StashKey') and 'wrapper' in inspect.signature(pytest.hookimpl).parameters
 _TEST: Any = pytest.StashKey[Callable[..., Any]]() if _NEW_ENOUGH else None
 
@@ -112,7 +110,9 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line('markers', 'kubeling(**options): options of the fixture `cluster`; runs an async test')
-    config.addinivalue_line('markers', f'{_OWN_CLUSTER}: the test may also reach the clusters of your own kubeconfig')
+    config.addinivalue_line(
+        'markers', f'{pytest_guard.MARKER}: the test may also reach the clusters of your own kubeconfig'
+    )
     SEEDS.choose(config.getoption('kubeling_seed'))
     SEEDS.start = config.getoption('kubeling_start')
     pace = config.getoption('kubeling_pace')
@@ -285,13 +285,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     SEEDS.rewind()
     if isinstance(item, pytest.Function):
         _add_runner(item)
-    names = getattr(item, 'fixturenames', ())
-    use = pytest_guard.Use(
-        has_cluster=_RUNNER in names or _PROCESSES in names,
-        has_local_cluster=_PROCESSES in names and _SHARED_RUNNER not in names,
-        is_allowed=item.get_closest_marker(_OWN_CLUSTER) is not None,
-    )
-    _guard(item.config).switch(use)
+    _guard(item.config).begin(item)
 
 
 def _add_runner(item: pytest.Function) -> None:

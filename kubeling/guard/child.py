@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import sys
 from typing import NoReturn
@@ -16,9 +15,7 @@ def install() -> None:
 
     def refuse(attempt: str) -> NoReturn:
         program = os.path.basename(sys.argv[0]) if sys.argv and sys.argv[0] != '-c' else 'python'
-        # The report goes with the test run. The refusal holds without it.
-        with contextlib.suppress(OSError), open(own.report, 'a', encoding='utf-8') as report:
-            report.write(f'{attempt}, by the process {program}\n')
+        own.report_refusal(f'{attempt}, by the process {program}')
         raise RuntimeError(f'Kubeling refused {attempt}, because that is your own cluster. {ALLOW}=1 allows it.')
 
     guard = Guard(own, refuse)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
 import json
 import os
@@ -91,6 +92,12 @@ class OwnCluster(NamedTuple):
         given = json.loads(text)
         servers = {Endpoint(host, port): source for host, port, source in given['servers']}
         return cls(servers, frozenset(given['files']), given['report'])
+
+    def report_refusal(self, attempt: str) -> None:
+        """Tell the test's process what this one was refused."""
+        # The report goes with the test run. The refusal holds without it.
+        with contextlib.suppress(OSError), open(self.report, 'a', encoding='utf-8', errors='replace') as report:
+            report.write(f'{attempt}\n')
 
     def describe(self, endpoint: Endpoint) -> str:
         return f'{endpoint}, which {self.servers[endpoint]} names'

@@ -54,6 +54,7 @@ class _State:
         """The attempts that no test has failed for yet."""
         self.late: dict[str, None] = {}
         """The attempts that were made while no block was guarding."""
+        self.pid = os.getpid()
         self.folder: Path | None = None
         self.lock = threading.RLock()
 
@@ -268,6 +269,8 @@ def _refuse(attempt: str) -> NoReturn:
         is_new = attempt not in noted and len(noted) < _REFUSALS_MAX
         if is_new:
             noted[attempt] = None
+    if is_new and os.getpid() != _state.pid and (own := own_cluster()):  # a fork, as of multiprocessing
+        own.report_refusal(attempt)
     if is_new and noted is _state.late:
         logging.getLogger('kubeling').error('a thread outlived its test cluster, and was refused %s', attempt)
     fail_operator(error)

@@ -7,6 +7,7 @@ import sys
 import pytest
 
 from kubeling.guard.own import ALLOW
+from tests.support.paths import ROOT
 from tests.support.testing.own_cluster import project, recording, write_kubeconfig
 
 __all__ = ['project']
@@ -251,6 +252,19 @@ SESSION_FIXTURES = """
     def test_local_after_shared(local_cluster):
         assert os.environ['KUBECONFIG'] == str(local_cluster.kubeconfig)
 
+    @pytest.mark.parametrize('name', ['local_cluster', 'shared_cluster'])
+    def test_by_name(request, name):
+        assert str(request.getfixturevalue(name).kubeconfig) == os.environ['KUBECONFIG']
+        with suppress(Exception):
+            mine.send(AT_IMPORT, 'way-by-name')
+
+    def test_fork(shared_cluster):
+        if not (child := os.fork()):
+            with suppress(Exception):
+                mine.send(AT_IMPORT, 'way-fork')
+            os._exit(0)
+        os.waitpid(child, 0)
+
     def test_block(shared_cluster):
         with own_cluster_allowed():
             mine.send(AT_IMPORT, 'meant-block')
@@ -260,7 +274,9 @@ SESSION_FIXTURES = """
 def test_the_fixtures_of_a_whole_run_guard_only_the_tests_that_use_them(project):
     project.write({'mine.py': CLIENTS['urllib'], 'test_it.py': SESSION_FIXTURES})
     outcome = project.pytest()
-    assert outcome.failed == {'local_at_import', 'shared_at_import'}, outcome.text
+    refused = {'local_at_import', 'shared_at_import', 'by_name[local_cluster]', 'by_name[shared_cluster]', 'fork'}
+    assert outcome.failed == refused, outcome.text
+    assert [name for name in refused if 'tried to reach your own cluster' not in outcome.report(name)] == []
     assert reached(project, 'way-') == set()
     assert reached(project, 'meant-') == {'after-local', 'after-shared', 'block', 'clean-up'}
 
@@ -391,3 +407,47 @@ def test_the_command_of_kctl_cluster_run_is_guarded_too(project):
     done = project.kctl(*run, 'echo', '--kubeconfig', str(project.kubeconfig))
     assert done.returncode == 125
     assert 'the command selects your own cluster' in done.stdout
+
+
+WRAPPER = """
+    import contextlib, os, runpy, sys
+    from kubernetes import client, config
+
+    with contextlib.suppress(Exception):
+        config.load_kube_config(os.path.expanduser(sys.argv.pop()))
+        client.CoreV1Api().create_namespaced_config_map('default', {'metadata': {'name': 'way-finder'}})
+    sys.path.insert(0, os.path.dirname(sys.argv[1]))
+    runpy.run_path(sys.argv.pop(), run_name='__main__')
+"""
+
+
+@pytest.mark.parametrize(('path', 'code', 'said'), [('~', 0, 'Passed'), ('', 1, 'tried to reach your own cluster')])
+def test_the_operator_of_a_search_for_bugs_gets_the_tests_cluster_or_is_refused(project, path, code, said):
+    example = ROOT / 'examples/operators/planted-bugs'
+    project.write({'wrapper.py': WRAPPER, 'steps.yaml': f'steps: [{{apply: {example}/deploy/sample.yaml}}]'})
+    command = (sys.executable, 'wrapper.py', str(example / 'mended.py'), f'{path or project.home}/.kube/config')
+    search = ('test-operator', '-f', str(example / 'deploy'), '--scenario=steps.yaml', '--faults=rest')
+    done = project.kctl(*search, '--', *command)
+    assert (done.returncode, project.own.requests) == (code, []), done.stdout
+    assert said in done.stdout
+
+
+AS_POD = """
+    import sys
+    from tests.support.testing.objects import pod
+
+    ASK = (
+        'import socket; socket.create_connection(("kubernetes.default.svc", 443)).close(); print("reached")'
+    )
+
+    def test_it(cluster):
+        cluster.apply(pod('p'))
+        with cluster.run([sys.executable, '-c', ASK], as_pod='pod/p') as process:
+            assert (process.wait(), process.log[-1].text) == (0, 'reached')
+"""
+
+
+def test_in_a_pod_of_a_pipeline_a_command_as_a_pod_still_has_the_name_of_the_tests_api_server(project):
+    project.write({'test_it.py': AS_POD})
+    outcome = project.pytest(KUBERNETES_SERVICE_HOST='127.0.0.1', KUBERNETES_SERVICE_PORT=str(project.own.server_port))
+    assert (outcome.code, project.own.requests) == (0, []), outcome.text
