@@ -130,6 +130,7 @@ def test_in_a_pod_the_cluster_that_runs_the_tests_is_refused(home, monkeypatch):
     with recording() as own:
         monkeypatch.setenv('KUBERNETES_SERVICE_HOST', '127.0.0.1')
         monkeypatch.setenv('KUBERNETES_SERVICE_PORT', str(own.server_port))
+        assert Endpoint('kubernetes.default.svc', 443) in find_own_cluster(os.environ).servers
         with (
             pytest.raises(UsageError, match='the pod of this process'),
             Cluster(nodes=0),
@@ -137,7 +138,6 @@ def test_in_a_pod_the_cluster_that_runs_the_tests_is_refused(home, monkeypatch):
         ):
             httpx.get(own.url, trust_env=False)
         assert own.requests == []
-    assert Endpoint('kubernetes.default.svc', 443) in find_own_cluster(os.environ).servers
 
 
 def by_blocking_tls(port: int, name: str, context: ssl.SSLContext) -> None:
