@@ -25,6 +25,8 @@ WORK_S = 0.01
 RESTLESS_STEPS = 100
 """After so many such steps, the clock treats the command as any other program until it rests."""
 _CPUCLOCK_SCHED = 2
+_FIRST_PROCESSES = 2
+"""The monitor and the command."""
 _STAT_BYTES = 512
 _THREAD_COUNT = 17
 """The index of num_threads among the fields that follow the name. Source: proc_pid_stat(5)."""
@@ -35,6 +37,7 @@ class Threads:
 
     def __init__(self) -> None:
         self._stats: dict[int, int] = {}
+        self._has_forked = False
         self.processes: dict[int, int] = {}
         """The process of each thread."""
         self.suspended: set[int] = set()
@@ -47,6 +50,7 @@ class Threads:
         except (FileNotFoundError, ProcessLookupError):  # it has ended already
             return
         self.processes[tid] = pid
+        self._has_forked |= len(set(self.processes.values())) > _FIRST_PROCESSES
 
     def remove(self, tid: int) -> None:
         self.suspended.discard(tid)
@@ -69,7 +73,17 @@ class Threads:
             if not (rests or (fields.startswith(b'Z') and int(fields.split()[_THREAD_COUNT]) > 1)):
                 self._stats[tid] = self._stats.pop(tid)  # the next look begins with it
                 return False
-        return True
+        return not (self._has_forked and any(map(self._is_still_running, self._stats)))
+
+    def _is_still_running(self, tid: int) -> bool:
+        """Whether a thread only seems to sleep, as a parent does while it reaps a child. Source: do_wait in Linux.
+
+        Reading the thread's system call waits until it has left the processor. That doubles the cost of a look.
+        """
+        try:
+            return host.read_file(f'/proc/{self.processes[tid]}/task/{tid}/syscall').startswith(b'running')
+        except (PermissionError, FileNotFoundError):  # the kernel does not show it, or the next look finds the end
+            return False
 
     def _stays_suspended(self, tid: int) -> bool:
         """Whether job control holds a thread. After SIGCONT it stops once more, just before the monitor wakes up."""

@@ -55,6 +55,24 @@ async def test_it_needs_no_call_that_docker_denies(cluster, monkeypatch):
     assert lines(process) == ['01:00']
 
 
+SLOW_REAPING = """
+    descriptors = [os.dup(0) for _ in range(900)]
+    for _ in range(20):
+        if not (child := os.fork()):
+            signal.pause()
+        for descriptor in descriptors:  # the kernel drops these entries while the parent reaps the child
+            os.stat(f'/proc/{child}/fdinfo/{descriptor}')
+        os.kill(child, signal.SIGKILL)
+        os.waitpid(child, 0)
+"""
+
+
+async def test_time_stands_still_while_a_parent_reaps_its_child(cluster):
+    async with cluster.run(python(SLOW_REAPING), time='virtual') as process:
+        await process.wait()
+    assert cluster.clock.monotonic() < 1
+
+
 @pytest.mark.parametrize('vdso', ['patched', 'hidden'])
 async def test_each_kind_of_wait_takes_its_hour_of_the_cluster(cluster, monkeypatch, vdso):
     if vdso == 'hidden':
