@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import builtins
+import time
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from fnmatch import fnmatchcase
-from textwrap import indent
 from typing import Any, Unpack
 
 from kapi.catchup.messages import NAME as CATCH_UP_LEASE
@@ -46,6 +46,8 @@ class Assertions(Objects):
     _journal: Journal
     _beside: builtins.list[Operator]
     """The operators that run in the test's process."""
+    _outputs: builtins.list[Callable[[], str]]
+    """For each running `Process`, the function that describes its latest output."""
 
     def allow_unmatched(self, *names: str) -> None:
         """Let these targets, selectors, conditions or other names match nothing in this test. `'*'` allows all."""
@@ -101,12 +103,16 @@ class Assertions(Objects):
         seen = Expectation()
         limit_s = seconds(within)
         began = self.clock.monotonic()
+        began_real = time.monotonic()
         with self.clock.thawed():
             if await self.clock.wait(self._until(seen, target, condition, (selector, namespace), every=False), limit_s):
                 after_s = self.clock.monotonic() - began
                 raise AssertionError(f'{_title(target, condition)} was met after {after_s:.1f}s\n{seen}')
         if not seen.checks:
             raise AssertionError(f'{_title(target, condition)} could not be checked within {limit_s:g}s')
+        for operator in self._beside:
+            if operator.real_time_thread and time.monotonic() - began_real < limit_s / 2:
+                raise UsageError(f'never() would prove nothing. {operator.real_time_thread}\n{operator.advice}')
         if seen.wanted is None:
             return
         if condition in EXISTS:  # the one assertion that is meant for objects that do not exist
@@ -139,11 +145,8 @@ class Assertions(Objects):
         await self.clock.poll(check)
 
     async def _diagnose(self, seen: Expectation | None = None) -> str:
-        text = await self._diagnose_objects(seen)
-        for operator in self._beside:
-            if troubles := operator.troubles():
-                text += f'\nlatest errors of the operator:\n{indent(troubles, "  ")}\n{operator.advice}'
-        return text
+        sections = [*(one.diagnosis() for one in self._beside), *(output() for output in self._outputs)]
+        return '\n'.join([await self._diagnose_objects(seen), *filter(None, sections)])
 
     async def _diagnose_objects(self, seen: Expectation | None) -> str:
         diagnosis = Diagnosis(self._parts.api.server.cache, self._read)

@@ -21,6 +21,7 @@ from kcore import imports
 from kcore.env import RealDisk
 from kcore.env.simulated.loop import EPOCH
 from kcore.meta.objects import uid_of
+from kcore.meta.times import parse_time
 from kcore.process import GC_THRESHOLDS
 from kcore.sim.live import LiveLoop
 from knode.images.door.directories import remove_tree
@@ -31,7 +32,7 @@ from kubeling.testing import guarding, logs, systemtime
 from kubeling.testing.access import Access
 from kubeling.testing.clients.selection import pointing_at
 from kubeling.testing.clock import Clock, live_loop
-from kubeling.testing.errors import UsageError
+from kubeling.testing.errors import UsageError, as_usage
 from kubeling.testing.faults import ApiFaults
 from kubeling.testing.garbage import GARBAGE
 from kubeling.testing.journal import Journal
@@ -70,7 +71,7 @@ class Cluster(Access):
         pods: Literal['simulated', 'process'] = 'simulated',
         seed: int | None = None,
         controllers: Sequence[str] = ('*',),
-        start: datetime | None = None,
+        start: datetime | str | None = None,
         skip_idle: bool = True,
         settings: Mapping[str, Mapping[str, Any]] | None = None,
         snapshot: Snapshot | None = None,
@@ -87,7 +88,7 @@ class Cluster(Access):
         """
         nodes:      2 by default.
         time:       virtual by default, but real with process pods or under `asyncio.run`.
-        start:      the wall time at the start; 2026-01-01 in virtual time, or the present with `patch_time`.
+        start:      the first wall time, also in RFC 3339; 2026-01-01 in virtual time, or now with `patch_time`.
         skip_idle:  pause heartbeats and other routine work while nothing changes in virtual time.
         settings:   flags of `api`, `manager`, `node` or one node, such as `{'node-1': {'cpu': '2'}}`.
         snapshot:   start from this state, with the options of the cluster that it was taken from.
@@ -107,7 +108,7 @@ class Cluster(Access):
             time,
             pods,
             controllers,
-            start,
+            _moment(start),
             skip_idle,
             settings or {},
             patch_time,
@@ -142,6 +143,7 @@ class Cluster(Access):
         self._outer = ExitStack()
         self._serials = itertools.count(1)
         self._beside = []
+        self._outputs = []
         self._boots = False
         """Whether the cluster starts from an empty store instead of a template."""
         self._is_template = False
@@ -298,6 +300,11 @@ class Cluster(Access):
         self._world.seed = f'{self.seed}/{snapshot.cache.revision}'
         self._build(snapshot)
         await self._parts.start()
+
+
+def _moment(given: datetime | str | None) -> datetime | None:
+    with as_usage():
+        return parse_time(given) if isinstance(given, str) else given
 
 
 def end_test(loop: asyncio.AbstractEventLoop, failure: BaseException | None) -> None:

@@ -1,4 +1,4 @@
-"""Ends the deadlock of an operator that holds the cluster's event loop while it waits for the cluster.
+"""Ends the deadlock of an operator that holds the cluster's event loop while it waits for the cluster or its clock.
 
 `dials` refuses a blocking client at once. This is for a wait through a process or another thread, as of
 `subprocess.run(['kubectl', …])` in an async handler. Only time tells that from a slow call.
@@ -7,6 +7,7 @@
 from __future__ import annotations
 
 import asyncio
+import ctypes
 import select
 import socket
 import sys
@@ -15,6 +16,7 @@ import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from types import FrameType
+from typing import NamedTuple
 
 from kubeling.testing import sockets
 from kubeling.testing.beside import OPERATOR, Operator
@@ -23,9 +25,11 @@ from kubeling.testing.errors import UsageError, users_line
 LOOK_S = 0.25
 STUCK_LOOKS = 40
 """How many looks in a row must find the same callback waiting, and a request waiting for it."""
+ENDLESS_LOOKS = 240
+"""How many looks in a row must find the same callback, whatever it does. It may wait for a patched time to pass."""
 _WAITING = {'os', 'queue', 'selectors', 'socket', 'ssl', 'subprocess', 'threading'}
 """The modules in which a thread waits for another one, or for a process."""
-_DEBUGGERS = ('bdb', 'pdb', 'pydevd')
+_DEBUGGERS = ('bdb', 'pdb', 'pydevd', '_pydevd')
 
 
 @contextmanager
@@ -41,36 +45,61 @@ def breaking(operator: Operator, listener: socket.socket) -> Iterator[None]:
         watchdog.join()
 
 
+class _Interrupted(BaseException):
+    """Ends an operator's callback. No `except Exception` of a retry loop catches it."""
+
+
+class _Callback(NamedTuple):
+    """A callback of an operator that is running."""
+
+    handle: asyncio.Handle
+    thread: int
+    innermost: FrameType
+
+    @property
+    def is_waiting(self) -> bool:
+        return self.innermost.f_globals.get('__name__') in _WAITING
+
+
 def _watch(operator: Operator, listener: socket.socket, is_over: threading.Event) -> None:
     earlier = None
-    looks = 0
+    looks = deadlocked_looks = 0
     has_failed = False
     while not is_over.wait(LOOK_S):
-        callback, top = _waiting_callback(operator)
-        looks = looks + 1 if callback is earlier and callback and _has_request(listener) else 0
-        earlier = callback
-        if looks >= STUCK_LOOKS and not has_failed:
+        callback = _running_callback(operator)
+        if callback is None or callback.handle is not earlier:
+            earlier = callback and callback.handle
+            looks = deadlocked_looks = 0
+            continue
+        looks += 1
+        deadlocked_looks = deadlocked_looks + 1 if callback.is_waiting and _has_request(listener) else 0
+        if deadlocked_looks >= STUCK_LOOKS or (has_failed and deadlocked_looks):
+            if not has_failed:
+                _fail(operator, callback, 'and waits for the cluster')
             has_failed = True
-            problem = (
-                f"the operator blocks the cluster's event loop at {users_line(top) or 'a call'}, and waits for the "
-                'cluster; make that call through asyncio.to_thread(), or write the handler without `async`'
-            )
-            operator.fail(UsageError(f'{problem}\n{operator.advice}'))
-        if callback and has_failed:
             _cut_requests(listener)
+        elif looks == ENDLESS_LOOKS:
+            _fail(operator, callback, f'and has done so for {looks * LOOK_S:g}s, while virtual time stands still')
+            ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(callback.thread), ctypes.py_object(_Interrupted))
 
 
-def _waiting_callback(operator: Operator) -> tuple[asyncio.Handle | None, FrameType | None]:
-    """The operator's callback that holds its loop and waits, with the innermost frame."""
-    for top in sys._current_frames().values():
-        frames = [frame for frame, _ in traceback.walk_stack(top)]
-        modules = [str(frame.f_globals.get('__name__')) for frame in frames]
-        if modules[0] in _WAITING and not any(module.startswith(_DEBUGGERS) for module in modules):
-            for frame in frames:
-                handle = frame.f_locals['self'] if frame.f_code is asyncio.Handle._run.__code__ else None
-                if handle and handle._loop is operator.loop and handle._context.get(OPERATOR) is operator:
-                    return handle, top
-    return None, None
+def _fail(operator: Operator, callback: _Callback, detail: str) -> None:
+    problem = (
+        f"the operator blocks the cluster's event loop at {users_line(callback.innermost) or 'a call'}, {detail}; "
+        'make that call through asyncio.to_thread(), or in a handler without `async`'
+    )
+    operator.fail(UsageError(f'{problem}\n{operator.advice}'))
+
+
+def _running_callback(operator: Operator) -> _Callback | None:
+    for thread, innermost in sys._current_frames().items():
+        frames = [frame for frame, _ in traceback.walk_stack(innermost)]
+        for depth, frame in enumerate(frames):
+            handle = frame.f_locals['self'] if frame.f_code is asyncio.Handle._run.__code__ else None
+            if handle and handle._loop is operator.loop and handle._context.get(OPERATOR) is operator:
+                is_debugged = any(str(one.f_globals.get('__name__')).startswith(_DEBUGGERS) for one in frames[:depth])
+                return None if is_debugged else _Callback(handle, thread, innermost)
+    return None
 
 
 def _is_readable(connection: socket.socket) -> bool:

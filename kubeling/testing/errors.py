@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import re
 import sys
 import traceback as tracebacks
 from collections.abc import Iterable, Iterator
@@ -16,6 +18,9 @@ _PLUMBING = (
     'kubeling.testing.', 'kubeling.guard.', 'kubeling.pytest_guard.', 'kubeling.pytest_plugin.', 'kclient.', 'kcore.',
     'asyncio.', 'concurrent.', 'contextlib.', '_pytest.', 'pluggy.', 'pytest_asyncio.', 'anyio.',
 )  # fmt: skip
+AS_POD = "If it needs the account or the DNS of a pod, apply its Deployment, and add as_pod='deployment/NAME'."
+OUTSIDE_A_POD = re.compile(r'Service host/port is not set|KUBERNETES_SERVICE_HOST|kubernetes\.io/serviceaccount/')
+"""Finds the errors of clients that look for the account of a pod."""
 _OWN_CLUSTER_REMEDY = (
     'A kubeconfig was loaded before the test cluster ran, as at import or in an earlier fixture, or by its path.\n'
     'Load it without a path, in the test or in a fixture that asks for the cluster.\n'
@@ -63,16 +68,18 @@ def is_plumbing(frame: FrameType) -> bool:
     return _module(frame).startswith(_PLUMBING)
 
 
+def is_users(frame: FrameType) -> bool:
+    """Whether a stack frame belongs neither to Python nor to an installed package or program."""
+    path = frame.f_code.co_filename
+    is_pythons = _module(frame).partition('.')[0] in sys.stdlib_module_names and path.startswith((sys.base_prefix, '<'))
+    is_installed = '-packages/' in path or os.path.dirname(path) == os.path.dirname(sys.executable)
+    return not (is_pythons or is_installed or is_plumbing(frame))
+
+
 def users_line(innermost: FrameType | None) -> str:
-    """`FILE:LINE` of the innermost call on a stack that is in no installed package; empty if there is none."""
-    for frame, line in tracebacks.walk_stack(innermost) if innermost else ():
-        path = frame.f_code.co_filename
-        is_pythons = _module(frame).partition('.')[0] in sys.stdlib_module_names and path.startswith(
-            (sys.base_prefix, '<')
-        )
-        if not (is_pythons or '-packages/' in path or is_plumbing(frame)):
-            return f'{path}:{line}'
-    return ''
+    """`FILE:LINE` of the user's innermost call on a stack; empty if there is none."""
+    frames = tracebacks.walk_stack(innermost) if innermost else ()
+    return next((f'{frame.f_code.co_filename}:{line}' for frame, line in frames if is_users(frame)), '')
 
 
 def _module(frame: FrameType) -> str:

@@ -17,10 +17,11 @@ from typing import Any
 from kcore import tasks
 from kcore.env.simulated.loop import HOST
 from kcore.sim.live import LiveLoop
+from kubeling.guard.connections import wrap
 from kubeling.testing import commands, deadlock
-from kubeling.testing.beside import OPERATOR, Operator, with_advice
+from kubeling.testing.beside import OPERATOR, Operator, note_thread, with_advice
 from kubeling.testing.clock import Clock
-from kubeling.testing.errors import UsageError
+from kubeling.testing.errors import OUTSIDE_A_POD, UsageError
 from kubeling.testing.machine import cancel, end_tasks
 from kubeling.testing.portal import FromThread, Portal
 from kubeling.testing.processes.process import STOP_S
@@ -28,6 +29,12 @@ from kubeling.testing.threads import DaemonThreads
 
 _ONLY_IN_A_PROCESS = ('main thread', 'asyncio.run() cannot be called', 'event loop is already running')
 """Parts of Python's errors for code that expects a process of its own."""
+
+
+def _needs_a_process(error: BaseException) -> bool:
+    is_advised = isinstance(error, UsageError) or hasattr(error, '__notes__')
+    text = str(error)
+    return not is_advised and (any(part in text for part in _ONLY_IN_A_PROCESS) or bool(OUTSIDE_A_POD.search(text)))
 
 
 def is_command(operator: object) -> bool:
@@ -74,6 +81,7 @@ def main_of(operator: Any, offers: Mapping[str, Any], options: Mapping[str, Any]
 @contextmanager
 def in_this_process(operator: Operator, listener: socket.socket) -> Iterator[None]:
     """Watch over an operator that shares the test's event loop, and give that loop its default executor back."""
+    wrap(threading.Thread, 'start', note_thread)
     executor = operator.loop._default_executor  # type: ignore[attr-defined]
     try:
         with deadlock.breaking(operator, listener):
@@ -100,7 +108,7 @@ async def running(main: Coroutine[Any, Any, object], clock: Clock, operator: Ope
     def ended(task: asyncio.Task[None]) -> None:
         main.close()  # in case the task was cancelled before its first step
         if not task.cancelled() and (error := task.exception()):
-            if operator and any(part in str(error) for part in _ONLY_IN_A_PROCESS):
+            if operator and _needs_a_process(error):
                 error.add_note(operator.advice)
             clock.fail(error)
 

@@ -14,7 +14,7 @@ import pkgutil
 import signal
 import sys
 from collections.abc import Callable, Collection, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import AsyncExitStack, ExitStack, contextmanager
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -33,7 +33,7 @@ from kubeling.testing.beside import OPERATOR, Operator, with_advice
 from kubeling.testing.clients import kopf_handlers
 from kubeling.testing.clients.kubernetes import default_configurations_kept
 from kubeling.testing.clients.library import Library
-from kubeling.testing.errors import UsageError, users_line
+from kubeling.testing.errors import OUTSIDE_A_POD, UsageError, users_line
 from kubeling.testing.machine import cancel
 from kubeling.testing.threads import DaemonThreads
 
@@ -87,7 +87,9 @@ def _check_release() -> None:
     if not (_has(f'{VAULT}.populate') and 'vault' in inspect.signature(kopf.spawn_tasks).parameters):
         raise LIBRARY.refusal("cannot be given the test's credentials, so it could reach your own cluster")
     if not _has(BASETIME) and isinstance(asyncio.get_running_loop(), LiveLoop) and not systemtime.is_patched():
-        raise LIBRARY.refusal('would wait for its retries in real time', 'Or give the cluster patch_time=True')
+        raise LIBRARY.refusal(
+            'would wait for its retries in real time', with_advice('Or give the cluster patch_time=True.')
+        )
 
 
 class _Errors(logging.Handler):
@@ -110,8 +112,10 @@ class _Errors(logging.Handler):
         if len(self._latest) > ERRORS_SHOWN:
             del self._latest[next(iter(self._latest))]
         error = record.exc_info[1] if record.exc_info else None
-        if error and self._has_own_login and record.name == 'kopf.activities.authentication':
-            failure = UsageError(f"{with_advice(text)}\nWith as_pod, the command also has its pod's service account.")
+        is_login = record.name == 'kopf.activities.authentication'
+        # kopf's own logins try the account of a pod, and go on without it.
+        if error and (self._has_own_login if is_login else OUTSIDE_A_POD.search(text)):
+            failure = UsageError(with_advice(text))
             failure.__cause__ = error
             self._operator.fail(failure)
 
@@ -180,7 +184,8 @@ async def operate(source: Any, config: Path, options: Mapping[str, Any]) -> None
     if not arguments.get('settings'):
         arguments['settings'] = kopf.OperatorSettings()
         arguments['settings'].execution.executor = threads
-    with ExitStack() as stack:
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(arguments['vault'].close)  # kopf does that only after a successful clean-up
         stack.callback(threads.shutdown)
         stack.enter_context(default_configurations_kept())
         arguments['registry'] = stack.enter_context(_registry_of(source, operator))

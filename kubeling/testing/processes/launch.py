@@ -149,11 +149,13 @@ class Launch:
         process = Process(prepare, self.options, cluster.clock, cluster._ledger)
         detours = cluster._parts.api.server.transport.detours
         detours.append(detour)
+        cluster._outputs.append(process._diagnosis)
         try:
             async with certificates.issuing(cluster):
                 await process.restart()
                 yield process
         finally:
+            cluster._outputs.remove(process._diagnosis)
             detours.remove(detour)
             await process.stop()
             cluster.clock.raise_failure()

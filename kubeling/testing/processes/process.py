@@ -17,7 +17,14 @@ from kcore.meta.objects import Obj
 from kubeling.cluster.settings.layout import LOCALHOST
 from kubeling.guard.own import Endpoint
 from kubeling.testing.clock import Clock, Duration, live_loop, seconds
-from kubeling.testing.errors import ClusterFailed, CommandFailed, OwnClusterRefused, own_cluster_message
+from kubeling.testing.errors import (
+    AS_POD,
+    OUTSIDE_A_POD,
+    ClusterFailed,
+    CommandFailed,
+    OwnClusterRefused,
+    own_cluster_message,
+)
 from kubeling.testing.mistakes import Ledger, awaited
 from kubeling.testing.processes.tail import Tail
 
@@ -28,6 +35,7 @@ if TYPE_CHECKING:
 STOP_S = 10.0
 """The time that a program or a blocking function has to end."""
 LOG_TAIL_LINES = 20
+_SEARCHED_LINES = 200
 
 
 class LogLine(NamedTuple):
@@ -175,7 +183,13 @@ class Process:
 
     def _described(self, what: str) -> str:
         tail = (f'  {line.text}' for line in self.log[-LOG_TAIL_LINES:])
-        return '\n'.join((f'{" ".join(self._start.plan.argv)} {what}', *self.limits, *tail))
+        needs_pod = not self.pod and any(OUTSIDE_A_POD.search(line.text) for line in self.log[-_SEARCHED_LINES:])
+        hints = [AS_POD] if needs_pod else []
+        return '\n'.join((f'{" ".join(self._start.plan.argv)} {what}', *self.limits, *tail, *hints))
+
+    def _diagnosis(self) -> str:
+        """What a failed wait says about the command; empty if it has printed nothing."""
+        return self._described('printed last:') if self.log else ''
 
     def _echo(self, text: str) -> None:
         if self._options.echo:

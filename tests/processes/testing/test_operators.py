@@ -16,6 +16,14 @@ async def test_a_program_may_wait_for_the_cluster(shared_cluster):
     assert 'condition met' in await shared_cluster.kubectl('wait', '--for=condition=Ready', 'pod/p')
 
 
+async def test_a_failed_wait_shows_the_output_of_a_command_and_names_as_pod_if_it_lacks_an_account(cluster):
+    script = 'echo Service host/port is not set.; exec sleep 600'
+    async with cluster.run(['sh', '-c', script], time='virtual') as process:
+        await cluster.eventually(lambda: process.log)
+        with pytest.raises(AssertionError, match=r"(?s)printed last:.*  Service host/port is not set\.\n.*as_pod='"):
+            await cluster.eventually(lambda: False, within=0.1)
+
+
 async def fails_later():
     await asyncio.sleep(10)
     raise ZeroDivisionError

@@ -195,3 +195,47 @@ async def test_a_clean_up_that_fails_for_ever_fails_the_test(shared_cluster, wri
     write({'app.py': 'import kopf\n@kopf.on.cleanup()\nasync def end(**_): 1 / 0'})
     with pytest.raises(UsageError, match=r'(?s)does not stop.*division by zero'):
         await labels_set_by(shared_cluster, 'app.py')
+
+
+THREAD = """
+    import kopf, threading
+    @kopf.on.startup()
+    def start(memo, **_):
+        memo.end = threading.Event()
+        memo.thread = threading.Thread(target=memo.end.wait, args=[3600])
+        memo.thread.start()
+    @kopf.on.cleanup()
+    def end(memo, **_):
+        memo.end.set()
+        memo.thread.join()
+"""
+
+
+async def test_a_wait_names_a_thread_of_the_operator_and_never_does_not_pass_beside_it(shared_cluster, write):
+    write({'app.py': THREAD})
+    async with shared_cluster.run('app.py'):
+        with pytest.raises(UsageError, match=r"(?s)prove nothing.*a thread at \S*app\.py:7.*cluster\.run\(\['kopf'"):
+            await shared_cluster.never('configmap/a', within='10m')
+        with pytest.raises(AssertionError, match=r'a thread at \S*app\.py:7'):
+            await shared_cluster.eventually(lambda: False)
+
+
+async def test_the_threads_of_libraries_do_not_keep_never_from_passing(shared_cluster, write):
+    write({'app.py': 'import asyncio, kopf\n@kopf.on.startup()\nasync def start(**_): await asyncio.to_thread(int)'})
+    async with shared_cluster.run('app.py'):
+        await shared_cluster.never('configmap/a', within='10m')
+
+
+@pytest.mark.kubeling(patch_time=True)
+async def test_a_file_that_waits_for_the_patched_time_fails_and_does_not_hang(cluster, write, monkeypatch):
+    monkeypatch.setattr('kubeling.testing.deadlock.ENDLESS_LOOKS', 12)
+    write({'app.py': 'import time\nend = time.time() + 1\nwhile time.time() < end: time.sleep(0.01)'})
+    with pytest.raises(UsageError, match=r"(?s)blocks the cluster's event loop at \S*app\.py:3.*cluster\.run"):
+        await labels_set_by(cluster, 'app.py')
+
+
+async def test_a_handler_that_needs_a_pod_fails_at_once_and_names_as_pod(shared_cluster, write):
+    start = '@kopf.on.startup()\ndef start(**_): kubernetes.config.load_incluster_config()'
+    write({'app.py': f'import kopf, kubernetes\n{start}'})
+    with pytest.raises(UsageError, match=r"(?s)host/port is not set.*as_pod='deployment/NAME'"):
+        await labels_set_by(shared_cluster, 'app.py')

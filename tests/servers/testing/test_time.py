@@ -134,3 +134,11 @@ async def test_a_fork_shares_the_past_and_diverges_and_restore_goes_back(cluster
     await cluster.never('pod/p', lambda p: p != running, within='5s')
     with pytest.raises(NotFound):
         await cluster.get('cm/later')
+
+
+@pytest.mark.kubeling
+async def test_the_start_can_be_a_text():
+    async with Cluster(nodes=0, start='2026-03-01T01:00:00+01:00') as cluster:
+        assert cluster.clock.now().timestamp() == 1_772_323_200
+    with pytest.raises(UsageError, match='March'):
+        Cluster(start='March')
