@@ -76,7 +76,7 @@ class GuardPlugin:
 
         self._use = use
         self._permission.close()
-        if use.is_allowed:
+        if use.is_allowed and use.has_cluster:
             self._permission.enter_context(guarding.own_cluster_allowed())
         with self._blocks, ExitStack() as new:  # the old blocks end last, so that no thread finds a gap
             if use.has_cluster:
