@@ -1,26 +1,19 @@
 """The part of the pytest plugin that keeps a test with a cluster fixture away from the user's own cluster.
 
 The guard begins before the test's first fixture, and ends after its last. Other tests run without it.
-pytest loads this module in every run, so it imports the guard only when a test needs it.
+It is loaded for the first such test, and in the controller of pytest-xdist, which needs no cluster.
 """
 
 from __future__ import annotations
 
-import os
 import sys
-from collections.abc import Collection, Generator, Iterator
+from collections.abc import Generator, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
 
-NAME = 'kubeling-guard'
-MARKER = 'kubeling_own_cluster'
-RUNNER = '_kubeling_runner'
-SHARED_RUNNER = '_kubeling_shared_runner'
-_PROCESSES = '_kubeling_processes'
-"""The fixtures behind `cluster`, `shared_cluster` and `local_cluster`."""
 _GUARDING = 'kubeling.testing.guarding'
 _FROM_WORKER = 'kubeling_refusals'
 """The key under which a worker of pytest-xdist sends its late refusals to the controller."""
@@ -39,44 +32,23 @@ class Use(NamedTuple):
 class GuardPlugin:
     """The hooks of one pytest run."""
 
-    def __init__(self) -> None:
-        self._first_environment = dict(os.environ)
-        self._use = Use()
+    def __init__(self, first_environment: Mapping[str, str]) -> None:
+        self._first_environment = first_environment
+        self.use = Use()
         self._blocks = ExitStack()
         self._permission = ExitStack()
         self._local_kubeconfig: Path | None = None
         self._late: list[str] = []
 
-    def begin(self, item: pytest.Item) -> None:
-        """Set up the process for a test, before its first fixture."""
-        self._use_fixtures(getattr(item, 'fixturenames', ()), is_allowed=item.get_closest_marker(MARKER) is not None)
-
-    def _use_fixtures(self, names: Collection[str], *, is_allowed: bool) -> None:
-        has_cluster = not {RUNNER, SHARED_RUNNER, _PROCESSES}.isdisjoint(names)
-        self._switch(Use(has_cluster, _PROCESSES in names and SHARED_RUNNER not in names, is_allowed))
-
-    def _notice_requests(self, fixturedef: Any, request: Any) -> None:
-        """Guard the tests that get a fixture of the whole run by `getfixturevalue`. No hook shows a cached one."""
-
-        def notice(asking: Any) -> None:
-            self._use_fixtures([*asking.fixturenames, fixturedef.argname], is_allowed=self._use.is_allowed)
-
-        def execute(request: Any) -> Any:
-            notice(request)
-            return type(fixturedef).execute(fixturedef, request)
-
-        fixturedef.execute = execute
-        notice(request)
-
-    def _switch(self, use: Use) -> None:
+    def switch(self, use: Use) -> None:
         """Set up the process for a test or a fixture that uses these clusters."""
-        if use == self._use:
+        if use == self.use:
             return
         from kubeling.testing import guarding  # noqa: PLC0415
 
-        self._use = use
+        self.use = use
         self._permission.close()
-        if use.is_allowed and use.has_cluster:
+        if use.is_allowed:
             self._permission.enter_context(guarding.own_cluster_allowed())
         with self._blocks, ExitStack() as new:  # the old blocks end last, so that no thread finds a gap
             if use.has_cluster:
@@ -84,6 +56,10 @@ class GuardPlugin:
             self._blocks = new.pop_all()
             self._point_at_local_cluster()
         guarding.bind_context()
+
+    def leave(self) -> None:
+        """Set up the process for code that uses no cluster."""
+        self.switch(Use())
 
     @contextmanager
     def with_local_cluster(self, kubeconfig: Path) -> Iterator[None]:
@@ -96,20 +72,10 @@ class GuardPlugin:
             self._local_kubeconfig = None
 
     def _point_at_local_cluster(self) -> None:
-        if self._use.has_local_cluster and self._local_kubeconfig:
+        if self.use.has_local_cluster and self._local_kubeconfig:
             from kubeling.testing.clients.selection import pointing_at  # noqa: PLC0415
 
             self._blocks.enter_context(pointing_at(self._local_kubeconfig))
-
-    @pytest.hookimpl(hookwrapper=True)
-    def pytest_fixture_setup(self, fixturedef: Any, request: Any) -> Generator[None, Any, None]:
-        """A fixture of a wider scope may end in any test. Let it end as it has begun: with the guard, or without."""
-        if fixturedef.argname in {SHARED_RUNNER, _PROCESSES}:
-            self._notice_requests(fixturedef, request)
-        yield
-        if fixturedef.scope != 'function':
-            use = self._use
-            request.addfinalizer(lambda: self._switch(use))
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_setup(self) -> Generator[None, Any, None]:
@@ -122,7 +88,7 @@ class GuardPlugin:
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
         _fail_for_refusals((yield))
-        self._switch(Use())
+        self.leave()
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_testnodedown(self, node: Any) -> None:
@@ -130,7 +96,7 @@ class GuardPlugin:
 
     @pytest.hookimpl(trylast=True)  # the fixtures of an interrupted run must have ended
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
-        self._switch(Use())
+        self.leave()
         if _GUARDING in sys.modules:
             self._late += sys.modules[_GUARDING].take_late_refusals()
         to_controller = getattr(session.config, 'workeroutput', None)

@@ -12,22 +12,32 @@ import inspect
 import os
 import shlex
 import sys
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Collection, Generator, Iterator
 from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, nullcontext
 from datetime import UTC, datetime
 from functools import cache
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from kubeling import pytest_gaps, pytest_guard
+from kubeling import pytest_gaps
 from kubeling.packages import PACKAGES
 from kubeling.seeds import SEEDS
 
-_RUNNER = pytest_guard.RUNNER
-_SHARED_RUNNER = pytest_guard.SHARED_RUNNER
+if TYPE_CHECKING:
+    from kubeling.pytest_guard import GuardPlugin
+
+_RUNNER = '_kubeling_runner'
+_SHARED_RUNNER = '_kubeling_shared_runner'
+_PROCESSES = '_kubeling_processes'
+"""The fixtures behind `cluster`, `shared_cluster` and `local_cluster`."""
+_OWN_CLUSTER = 'kubeling_own_cluster'
+_GUARD = 'kubeling-guard'
+_SELECTING = ('HOME', 'KUBECONFIG', 'KUBERNETES_SERVICE_HOST', 'KUBERNETES_SERVICE_PORT')
+"""The variables that lead to the user's own cluster."""
 _NEW_ENOUGH = hasattr(pytest, 'StashKey') and 'wrapper' in inspect.signature(pytest.hookimpl).parameters
 _TEST: Any = pytest.StashKey[Callable[..., Any]]() if _NEW_ENOUGH else None
+_FIRST_ENVIRONMENT: Any = pytest.StashKey[dict[str, str]]() if _NEW_ENOUGH else None
 
 
 def _hook(**options: Any) -> Callable[[Callable[..., Any]], Any]:
@@ -110,9 +120,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line('markers', 'kubeling(**options): options of the fixture `cluster`; runs an async test')
-    config.addinivalue_line(
-        'markers', f'{pytest_guard.MARKER}: the test may also reach the clusters of your own kubeconfig'
-    )
+    config.addinivalue_line('markers', f'{_OWN_CLUSTER}: the test may also reach the clusters of your own kubeconfig')
     SEEDS.choose(config.getoption('kubeling_seed'))
     SEEDS.start = config.getoption('kubeling_start')
     pace = config.getoption('kubeling_pace')
@@ -122,7 +130,9 @@ def pytest_configure(config: pytest.Config) -> None:
         config.add_cleanup(patch.undo)
     if _NEW_ENOUGH:
         config.pluginmanager.register(pytest_gaps.GapPlugin(config))
-        config.pluginmanager.register(pytest_guard.GuardPlugin(), pytest_guard.NAME)
+        config.stash[_FIRST_ENVIRONMENT] = {name: os.environ[name] for name in _SELECTING if name in os.environ}
+        if config.getoption('dist', 'no') != 'no':  # it reports what the guards of pytest-xdist's workers have refused
+            _guard(config)
 
 
 @pytest.hookimpl(trylast=True)
@@ -177,10 +187,6 @@ def _kubeling_processes(pytestconfig: pytest.Config, kubeling_kubernetes: str) -
             )
         stack.enter_context(_guard(pytestconfig).with_local_cluster(made.kubeconfig))
         yield made
-
-
-def _guard(config: pytest.Config) -> pytest_guard.GuardPlugin:
-    return cast('pytest_guard.GuardPlugin', config.pluginmanager.get_plugin(pytest_guard.NAME))
 
 
 def _file(config: pytest.Config) -> dict[str, Any]:
@@ -285,7 +291,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     SEEDS.rewind()
     if isinstance(item, pytest.Function):
         _add_runner(item)
-    _guard(item.config).begin(item)
+    _guard_test(item, getattr(item, 'fixturenames', ()))
 
 
 def _add_runner(item: pytest.Function) -> None:
@@ -331,6 +337,17 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, o
 @_hook(wrapper=True, tryfirst=True)
 def pytest_fixture_setup(fixturedef: pytest.FixtureDef[Any], request: Any) -> Generator[None, object, object]:
     __tracebackhide__ = True
+    if fixturedef.argname in {_SHARED_RUNNER, _PROCESSES}:
+        _guard_askers(fixturedef, request)
+    try:
+        return (yield from _set_up_on_its_loop(fixturedef, request))
+    finally:
+        if fixturedef.scope != 'function':
+            _end_as_begun(request)
+
+
+def _set_up_on_its_loop(fixturedef: pytest.FixtureDef[Any], request: Any) -> Generator[None, object, object]:
+    __tracebackhide__ = True
     function: Any = fixturedef.func
     name = _RUNNER if fixturedef.scope == 'function' else _SHARED_RUNNER
     is_async = inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
@@ -352,6 +369,57 @@ def pytest_fixture_setup(fixturedef: pytest.FixtureDef[Any], request: Any) -> Ge
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(fixturedef, 'func', synchronous)
         return (yield)
+
+
+# --- the guard of the user's own cluster
+
+
+def _guard(config: pytest.Config) -> GuardPlugin:
+    """That part of the plugin. A run without clusters does not load it."""
+    guard: GuardPlugin | None = config.pluginmanager.get_plugin(_GUARD)
+    if guard is None:
+        from kubeling.pytest_guard import GuardPlugin  # noqa: PLC0415
+
+        guard = GuardPlugin(config.stash[_FIRST_ENVIRONMENT])
+        config.pluginmanager.register(guard, _GUARD)
+    return guard
+
+
+def _guard_test(item: pytest.Item, fixtures: Collection[str]) -> None:
+    """Guard a test if it uses one of our clusters. The guard ends by itself, after the test's teardown."""
+    if not {_RUNNER, _SHARED_RUNNER, _PROCESSES}.isdisjoint(fixtures):
+        from kubeling.pytest_guard import Use  # noqa: PLC0415
+
+        has_local_cluster = _PROCESSES in fixtures and _SHARED_RUNNER not in fixtures
+        _guard(item.config).switch(Use(True, has_local_cluster, item.get_closest_marker(_OWN_CLUSTER) is not None))
+
+
+def _guard_askers(fixturedef: Any, first: Any) -> None:
+    """Guard the tests that get a fixture of the whole run by `getfixturevalue`. No hook shows a cached one."""
+
+    def guard(request: Any) -> None:
+        _guard_test(request._pyfuncitem, [*request.fixturenames, fixturedef.argname])
+
+    def execute(request: Any) -> Any:
+        guard(request)
+        return type(fixturedef).execute(fixturedef, request)
+
+    fixturedef.execute = execute
+    guard(first)
+
+
+def _end_as_begun(request: Any) -> None:
+    """A fixture of a wider scope may end in any test. Let it end as it has begun: with the guard, or without."""
+    plugins = request.config.pluginmanager
+    use = plugins.get_plugin(_GUARD).use if plugins.has_plugin(_GUARD) else None
+
+    def switch() -> None:
+        if use:
+            plugins.get_plugin(_GUARD).switch(use)
+        elif plugins.has_plugin(_GUARD):
+            plugins.get_plugin(_GUARD).leave()
+
+    request.addfinalizer(switch)
 
 
 # --- reports

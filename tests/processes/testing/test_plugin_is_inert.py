@@ -32,8 +32,7 @@ import sys
 def test_their_fixture(cluster):
     assert cluster == 'their own'
     ours = {name for name in sys.modules if name.startswith(('kubeling.', 'kctl', 'kcore'))}
-    light = ('packages', 'pytest_gaps', 'pytest_guard', 'pytest_plugin', 'seeds')
-    assert ours == {f'kubeling.{name}' for name in light}
+    assert ours == {'kubeling.packages', 'kubeling.pytest_gaps', 'kubeling.pytest_plugin', 'kubeling.seeds'}
 """
 NOT_REWRITTEN = """
 from importlib.machinery import SourceFileLoader
