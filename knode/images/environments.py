@@ -122,7 +122,7 @@ class Environments:
                 async with asyncio.timeout(BUILD_TIMEOUT_S):
                     done = await run(self._env, [*bounded, *argv], pass_fds=[lock])
                 if done.code:
-                    raise ImageError(f'{argv[3]}: {done.failure}')
+                    raise ImageError(f'{argv[2]}: {done.failure}')
             size, _ = await disk.offload(usage, home)
             disk.replace(home / READY, str(size).encode())
         except TimeoutError:
@@ -155,10 +155,10 @@ def _commands(requirements: Path, home: Path) -> list[list[str]]:
     python = str(home / 'bin' / 'python')
     install = ['install', '--no-input', '--disable-pip-version-check', '--requirement', str(requirements)]
     if importlib.util.find_spec('pip') is None:
-        return [[sys.executable, '-P', '-m', 'venv', str(home)], [python, '-P', '-m', 'pip', *install]]
+        return [[sys.executable, '-Pm', 'venv', str(home)], [python, '-Pm', 'pip', *install]]
     return [
-        [sys.executable, '-P', '-m', 'venv', '--without-pip', str(home)],
-        [sys.executable, '-P', '-m', 'pip', '--python', python, *install],
+        [sys.executable, '-Pm', 'venv', '--without-pip', str(home)],
+        [sys.executable, '-Pm', 'pip', '--python', python, *install],
     ]
 
 
