@@ -19,7 +19,7 @@ from kcore.meta.selectors import parse_label_selector
 from kubeling.testing.beside import Operator
 from kubeling.testing.calls import Calls, Filter, match_of
 from kubeling.testing.clock import Duration, seconds
-from kubeling.testing.diagnosis import Diagnosis
+from kubeling.testing.diagnosis import Diagnosis, refused_calls
 from kubeling.testing.errors import UsageError, as_usage
 from kubeling.testing.expectation import DELETED, EXISTS, Condition, Expectation, Wanted, describe
 from kubeling.testing.journal import CHATTER, Journal, Write, parse_key
@@ -145,7 +145,9 @@ class Assertions(Objects):
         await self.clock.poll(check)
 
     async def _diagnose(self, seen: Expectation | None = None) -> str:
-        sections = [*(one.diagnosis() for one in self._beside), *(output() for output in self._outputs)]
+        sections = [refused_calls(self._journal.calls)]
+        sections += (operator.diagnosis() for operator in self._beside)
+        sections += (output() for output in self._outputs)
         return '\n'.join([await self._diagnose_objects(seen), *filter(None, sections)])
 
     async def _diagnose_objects(self, seen: Expectation | None) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from http import HTTPStatus
 from textwrap import indent
 
 import orjson
@@ -11,11 +12,14 @@ from kapi.storage.cache import Cache
 from kclient.errors import ApiError
 from kcore.meta.gvk import PODS, Resource
 from kcore.meta.objects import Obj, condition_is, name_of, namespace_of, status_of, uid_of
+from kubeling.testing.calls import Call
 from kubeling.testing.clock import Clock
 from kubeling.text import explanations
 
 OBJECTS_SHOWN = 3
 LINES_SHOWN = 8
+CALLS_SEARCHED = 10_000
+_FINAL_STATUSES = {HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.UNPROCESSABLE_ENTITY}
 ANSWER_S = 5.0
 """The time limit for all requests of one diagnosis together. The store or a node may be down."""
 Subject = tuple[Resource, str | None, str]
@@ -90,6 +94,14 @@ class Diagnosis:
     def _add(self, title: str, text: str) -> None:
         if text.strip():
             self._sections.append(f'{title}:\n{indent(text.rstrip(), "  ")}')
+
+
+def refused_calls(calls: Sequence[Call]) -> str:
+    """The section on the latest requests that no retry will cure. An operator often only logs such an error."""
+    refused = (call for call in calls[-CALLS_SEARCHED:] if call.status in _FINAL_STATUSES)
+    latest = dict.fromkeys(f'{call.verb} {call.resource}: {call.status} {call.message}' for call in refused)
+    lines = '\n'.join(list(latest)[-OBJECTS_SHOWN:])
+    return lines and f'latest refused requests of your code:\n{indent(lines, "  ")}'
 
 
 def _is_well(pod: Obj) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 import ssl
 from base64 import b64encode
@@ -91,6 +92,17 @@ async def test_a_failed_wait_shows_the_status_and_the_warnings(shared_cluster):
     await shared_cluster.apply(pod('p', pod_spec(nodeSelector={'no': 'node'})))
     with pytest.raises(AssertionError, match=r'(?s)within 5s.*phase: Pending.*Pod/p: FailedScheduling'):
         await shared_cluster.eventually('pod/p', 'Ready', within=5)
+
+
+async def test_a_failed_wait_shows_the_refused_requests_that_the_operator_has_swallowed(shared_cluster):
+    async def careless(client):
+        for name in ('Bad_Name', 'Bad_Name', 'taken', 'taken'):
+            with contextlib.suppress(ApiError):
+                await client.create(CONFIGMAPS, {'metadata': {'name': name, 'namespace': shared_cluster.namespace}})
+
+    async with shared_cluster.run(careless):
+        with pytest.raises(AssertionError, match=r'of your code:\n  create configmaps: 422 [^\n]*Bad_Name[^\n]*$'):
+            await shared_cluster.eventually(lambda: False, within=5)
 
 
 async def test_leaked_objects_are_named_in_the_failure(shared_cluster):
