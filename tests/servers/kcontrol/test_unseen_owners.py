@@ -8,7 +8,7 @@ import pytest
 
 from kcontrol.kinds import JOBS
 from kcore.meta.devices import RESOURCECLAIMS
-from kcore.meta.gvk import CONFIGMAPS, NAMESPACES, PODS, REPLICASETS, SECRETS
+from kcore.meta.gvk import CONFIGMAPS, ENDPOINTS, NAMESPACES, PODS, REPLICASETS
 from kcore.meta.objects import finalizers_of, name_of, owner_ref
 from tests.support.kcontrol.step_table import DEVICE_CLAIM, DEVICE_USER, JOB, ON_NODE, RESERVED, TRACKED
 from tests.support.kcontrol.steps import made, replaced
@@ -25,9 +25,9 @@ def test_a_reference_from_another_namespace_costs_an_owner_none_of_its_dependent
         if not is_cached:
             user.hold(CONFIGMAPS)
         owned = {'ownerReferences': [owner_ref(await user.make(CONFIGMAPS, 'owner'), CONFIGMAPS)]}
-        await user.make(SECRETS, 'stray', owned | {'namespace': 'kube-public'})
-        await user.make(SECRETS, 'kept', owned)
-        assert [name_of(secret) for secret in await user.api.list(SECRETS)] == ['kept']
+        await user.make(ENDPOINTS, 'stray', owned | {'namespace': 'kube-public'})
+        await user.make(ENDPOINTS, 'kept', owned)
+        assert [name_of(one) for one in await user.api.list(ENDPOINTS) if name_of(one) != 'kubernetes'] == ['kept']
 
 
 def test_a_job_that_the_cache_lacks_still_counts_its_pod():
