@@ -60,9 +60,9 @@ class Candidate:
         try:
             await _write_for_ever(client)
         finally:
+            # Not `asyncio.timeout`: before Python 3.11.3 it ends a task that was cancelled earlier.
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(self.stop_s):
-                    await _write_for_ever(client)
+                await asyncio.wait_for(_write_for_ever(client), self.stop_s)
             self.stopped.append(self.plane.now_s())
 
 
