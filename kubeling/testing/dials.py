@@ -103,5 +103,6 @@ def _refuse_earlier_cluster(address: Address) -> NoReturn:
         f"Connection refused: the client{place and f' at {place}'} belongs to an earlier test's cluster, at port "
         f'{address[1]}. Load the kubeconfig and make the client in each test, or use the fixture shared_cluster.'
     )
-    fail_operator(UsageError(with_advice(problem)))
-    raise ConnectionRefusedError(errno.ECONNREFUSED, with_advice(problem))
+    message = with_advice(problem)
+    fail_operator(UsageError(message))
+    raise ConnectionRefusedError(errno.ECONNREFUSED, message)

@@ -32,6 +32,8 @@ from kubeling.testing.errors import OwnClusterRefused, own_cluster_message, user
 from kubeling.testing.folders import test_folder
 
 _REFUSALS_MAX = 100
+_REPORT = 'refused'
+"""The name of the file in which child processes report their refusals."""
 
 
 @dataclass(eq=False, slots=True)
@@ -138,7 +140,7 @@ def _update() -> None:
     is_guarding = any(block.is_guarding for block in _state.blocks)
     own = _without_test_clusters(merged(block.own for block in _state.blocks))
     if is_guarding and own.servers:
-        own = own._replace(report=str(_folder() / 'refused'))
+        own = own._replace(report=str(_folder() / _REPORT))
         if _state.guard is None or _state.guard.own != own:
             _hooks().wrap_libraries()
             wrap(subprocess.Popen, '__init__', _start_process)
@@ -170,7 +172,7 @@ def _folder() -> Path:
         cleanup = ExitStack()
         _state.folder = cleanup.enter_context(test_folder())
         atexit.register(_close_in, os.getpid(), cleanup)
-        children.write_dead_end(_state.folder / 'kubeconfig', str(_state.folder / 'refused'))
+        children.write_dead_end(_state.folder / 'kubeconfig', str(_state.folder / _REPORT))
     return _state.folder
 
 
@@ -286,7 +288,7 @@ def raise_refusals(failure: BaseException | None = None) -> None:
     if _state.folder is None or not isinstance(failure, Exception | None):
         return
     with _state.lock:
-        attempts = [*_state.refusals, *children.take_refusals(str(_state.folder / 'refused'))]
+        attempts = [*_state.refusals, *_take_refusals_of_children()]
         _state.refusals.clear()
     if attempts and not isinstance(failure, OwnClusterRefused):
         raise OwnClusterRefused(own_cluster_message(attempts)) from failure
@@ -295,6 +297,10 @@ def raise_refusals(failure: BaseException | None = None) -> None:
 def take_late_refusals() -> list[str]:
     """The attempts of threads and processes whose test had ended."""
     with _state.lock:
-        late = [*_state.late, *(children.take_refusals(str(_state.folder / 'refused')) if _state.folder else ())]
+        late = [*_state.late, *_take_refusals_of_children()]
         _state.late.clear()
     return list(dict.fromkeys(late))
+
+
+def _take_refusals_of_children() -> list[str]:
+    return children.take_refusals(str(_state.folder / _REPORT)) if _state.folder else []
