@@ -391,7 +391,8 @@ def _guard_test(item: pytest.Item, fixtures: Collection[str]) -> None:
         from kubeling.pytest_guard import Use  # noqa: PLC0415
 
         has_local_cluster = _PROCESSES in fixtures and _SHARED_RUNNER not in fixtures
-        _guard(item.config).switch(Use(True, has_local_cluster, item.get_closest_marker(_OWN_CLUSTER) is not None))
+        is_allowed = item.get_closest_marker(_OWN_CLUSTER) is not None
+        _guard(item.config).switch(Use(has_cluster=True, has_local_cluster=has_local_cluster, is_allowed=is_allowed))
 
 
 def _guard_askers(fixturedef: Any, first: Any) -> None:

@@ -45,8 +45,8 @@ def lasting_stalls(start: Record, records: Sequence[Record], *, accepts_unready:
             break
         stalls = {stall.key: stall for stall in record.stalls if stall.key not in start.unready}
         stalls = stalls or _refused_pods(record, accepts_unready=accepts_unready)
-        mended = {item.key for item in record.after.values()} - stalls.keys()
-        lasting = {key: stall for key, stall in lasting.items() if key not in mended}
+        recovered = {item.key for item in record.after.values()} - stalls.keys()
+        lasting = {key: stall for key, stall in lasting.items() if key not in recovered}
         if record.creates:
             lasting = stalls | lasting
     return list(lasting.values())

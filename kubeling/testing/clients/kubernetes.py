@@ -31,7 +31,7 @@ def default_configurations_kept() -> Iterator[None]:
 
     def classes() -> list[Any]:
         modules = (sys.modules.get(f'{name}.client.configuration') for name in ('kubernetes', 'kubernetes_asyncio'))
-        return [module.Configuration for module in modules if hasattr(module, 'Configuration') and module]
+        return [module.Configuration for module in modules if module and hasattr(module, 'Configuration')]
 
     before = {one: getattr(one, '_default', None) for one in classes()}
     try:

@@ -119,7 +119,7 @@ def test_another_token_in_the_administrators_kubeconfig_is_not_overruled_by_the_
     from kubernetes import client, config
 
     document = json.loads(shared_cluster.kubeconfig.read_text())
-    document['users'][0]['user']['token'] = 'of-nobody'
+    document['users'][0]['user']['token'] = 'unknown-token'
     with config.new_client_from_config_dict(document) as api:
         with pytest.raises(client.ApiException, match='401'):
             client.CoreV1Api(api).list_node()

@@ -175,6 +175,7 @@ async def test_the_tests_loop_keeps_its_executor(shared_cluster, write):
     assert await asyncio.to_thread(len, 'ab') == 2
 
 
+# kopf itself warns of the daemon that this test keeps from returning.
 @pytest.mark.filterwarnings('ignore:Daemon .* did not exit in time:ResourceWarning')
 @pytest.mark.parametrize('decorator', ["kopf.daemon('configmaps')", "kopf.on.event('configmaps')"])
 async def test_a_handler_that_never_returns_fails_the_test_and_does_not_hang_it(cluster, write, monkeypatch, decorator):
