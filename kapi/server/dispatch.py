@@ -68,6 +68,7 @@ async def dispatch(ctx: Context) -> None:
         ctx.warnings.append(kind.deprecation)
         if not kind.edition:
             server.deprecated_uses.note(kind.resource, ctx.user.name, ctx.user_agent)
+    _check_scope(ctx, kind)
     handler = _subresource_handler(ctx, kind) if info.subresource else _resource_handler(ctx, kind)
     unsafe = path_segment(info.name) if info.name else None
     if unsafe:
@@ -93,7 +94,8 @@ def _resource_handler(ctx: Context, kind: Kind) -> Handler:
     info = ctx.info
     if info.verb == 'proxy' or (info.name and 'get' not in kind.verbs):
         raise unknown_path(info.path)
-    _check_scope(ctx, kind)
+    if (info.name and info.verb == 'create') or (not info.name and info.verb in {'update', 'patch'}):
+        raise MethodNotAllowed
     _check_method(ctx, kind)
     if info.verb not in kind.verbs:
         if not (kind.edition and info.verb == 'create'):
@@ -110,14 +112,20 @@ def _check_method(ctx: Context, kind: Kind) -> None:
 
 
 def _check_scope(ctx: Context, kind: Kind) -> None:
+    """Refuse a path whose namespace does not fit the kind.
+
+    The request was authorized in that namespace, so a Role there would otherwise reach a cluster-scoped object.
+    """
     info = ctx.info
     if not kind.resource.namespaced:
-        if info.namespace and info.plural != 'namespaces':
+        is_own_namespace = (info.group, info.plural, info.name) == ('', 'namespaces', info.namespace)
+        if info.namespace and not is_own_namespace:
             raise unknown_path(info.path)
-    elif not info.namespace and (info.name or info.verb not in {'list', 'watch'}):
-        raise MethodNotAllowed if not info.name else unknown_path(info.path)
-    if (info.name and info.verb == 'create') or (not info.name and info.verb in {'update', 'patch'}):
-        raise MethodNotAllowed
+    elif not info.namespace:
+        if info.name or info.verb == 'proxy':
+            raise unknown_path(info.path)
+        if info.verb not in {'list', 'watch'}:
+            raise MethodNotAllowed
 
 
 def _subresource_handler(ctx: Context, kind: Kind) -> Handler:
