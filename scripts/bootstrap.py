@@ -1,6 +1,6 @@
 """Make `.venv` from the lock file when it is missing or stale, then run a command of ours in it.
 
-    bootstrap.py [--quick | --dev | --mutation | --site] ARGUMENTS-OF-PYTHON…
+    bootstrap.py [--quick | --dev | --site] ARGUMENTS-OF-PYTHON…
 
 KUBELING_VENV names another directory than `.venv`, absolute or relative to the checkout.
 
@@ -36,7 +36,6 @@ LOCKS = {
     '': ('requirements-dev', 'requirements-quick', 'requirements'),
     '--quick': ('requirements-dev', 'requirements-quick'),
     '--dev': ('requirements-dev',),
-    '--mutation': ('requirements-mutation',),
     '--site': ('requirements-site',),
 }
 # For each option, the locks whose environments are enough. The last one is installed if none of them is.

@@ -1,124 +1,190 @@
-"""Test a random sample of mutants, and print those that live. Needs root.
+"""Plant small faults in the product, run the tests that reach each, and print the faults that survive.
 
-The results are kept in build/mutation. Another run continues: it tries the living mutants with further tests, and with
+The results are kept in build/mutation. Another run continues: it tries the survivors with further tests, and with
 those that have changed. Delete that folder to start again.
 """
 
 from __future__ import annotations
 
 import argparse
+import functools
+import hashlib
 import os
-import re
-import shutil
 import subprocess
 import sys
-from collections import Counter
-from dataclasses import dataclass
+import time
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import TypeVar
 
 from scripts.lab.systems import require_linux
-from scripts.mutation_run import sandbox, switches
-from scripts.mutation_run.record import Record
-from scripts.mutation_run.sample import draw
+from scripts.mutation_run import choice, workers
+from scripts.mutation_run.mutants import Site, sites, switchable
+from scripts.mutation_run.probes import MOST_MUTANTS
+from scripts.mutation_run.record import Baseline, Mutant, Record
+from scripts.mutation_run.report import report
+from scripts.mutation_run.trials import Trials, file_of, without_mutants
+
+FOLDER = Path('build/mutation')
+SAVE_EVERY_S = 30
+CHANGED = 'changed lines'
+T = TypeVar('T')
 
 
-@dataclass(frozen=True)
-class Part:
-    package: str
-    tests: str
-    """A regular expression that finds the paths of the part's test files."""
-    mutants: int = 42
-    with_needs: bool = True
-    """Whether the tests run too that need root or outside programs."""
+class Run:
+    """One run of the command on one record."""
+
+    def __init__(self, name: str) -> None:
+        self.file = FOLDER / f'{name}.json'
+        self.record = Record.load(self.file)
+
+    def add(self, part: str, draw: Callable[[], list[tuple[str, Site]]]) -> None:
+        """Draw the mutants of a part, unless the record has them."""
+        if all(mutant.part != part for mutant in self.record.mutants):
+            for path, site in draw():
+                self.record.add(part, path, site.key)
+        if len(self.record.mutants) > MOST_MUTANTS:
+            sys.exit(f'A run can have at most {MOST_MUTANTS} mutants.')
+
+    def present(self) -> dict[int, Site]:
+        """The site of each mutant whose code has not changed since it was drawn."""
+        paths = {mutant.path for mutant in self.record.mutants if Path(mutant.path).exists()}
+        found = {(path, site.key): site for path in paths for site in sites(Path(path).read_text(), {})}
+        return {
+            each.number: found[each.path, each.key] for each in self.record.mutants if (each.path, each.key) in found
+        }
+
+    def test(self, mutants: Sequence[Mutant], tests: Sequence[str], options: argparse.Namespace) -> None:
+        numbers: defaultdict[str, dict[str, int]] = defaultdict(dict)
+        for number in self.present():
+            mutant = self.record.mutants[number]
+            numbers[mutant.path][mutant.key] = number
+        sources = {path: switchable(Path(path).read_text(), keys) for path, keys in numbers.items()}
+        self.record.save(self.file)
+        log = self.file.with_suffix('.log')
+        try:
+            with workers.started(sources, tests, options.jobs, log) as pool:
+                self.record.imported |= pool.imported
+                self._update_baselines(pool)
+                trials = Trials(self.record, set(pool.tests), pool.run)
+                self._for_each(mutants, lambda each: trials.try_alone(each, options.seconds), pool, 'mutants alone')
+                if not options.first_pass:
+                    files = trials.untried_by_file(mutants)
+                    self._for_each(files, lambda each: trials.try_together(mutants, each), pool, 'files with survivors')
+        except workers.WorkerEnded:
+            sys.exit(f'The tests could not be run: see {log}.')
+        finally:
+            self.record.save(self.file)
+
+    def _update_baselines(self, pool: workers.Workers) -> None:
+        """Run the test files that are new or have changed."""
+        tests = defaultdict(list)
+        for test in pool.tests:
+            tests[file_of(test)].append(test)
+        digests = {file: _digest(Path(file).read_text() + repr(tests[file])) for file in tests}
+        known = {file: baseline.digest for file, baseline in self.record.baselines.items()}
+
+        def update(file: str) -> None:
+            outcomes = without_mutants(pool.run, tests[file])
+            self.record.set_baseline(file, Baseline(digest=digests[file], outcomes=outcomes))
+
+        self._for_each(
+            [file for file in tests if known.get(file) != digests[file]], update, pool, 'files without mutants'
+        )
+
+    def _for_each(self, items: Sequence[T], work: Callable[[T], None], pool: workers.Workers, what: str) -> None:
+        threads = ThreadPoolExecutor(pool.count)
+        saved_at = time.monotonic()
+        try:
+            for done, _ in enumerate(threads.map(work, items), 1):
+                if time.monotonic() > saved_at + SAVE_EVERY_S:
+                    self.record.save(self.file)
+                    saved_at = time.monotonic()
+                    print(f'· {done} of {len(items)} {what}', file=sys.stderr)
+        finally:
+            threads.shutdown(wait=False, cancel_futures=True)  # after Ctrl-C, the end of the sandboxes ends the threads
 
 
-PARTS = {
-    'builder': Part('kubeling/build', '/kubeling/build/'),
-    'saved': Part('kubeling/cluster/archives/saved', '/saved/|/test_saved'),
-    'kind': Part('kubeling/cluster/compat/kind', r'/test_kind[._]'),
-    'envtest': Part('kubeling/cluster/compat/envtest', '/test_envtest'),
-    'etcd': Part('kstore/etcdapi', '/etcdapi/|/standalone/'),
-    **{name: Part(name, f'(?<!/sim)/{name}/', 30, False) for name in ('kapi', 'kcontrol', 'kstore', 'knode')},
-}
+def _digest(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
-def _generated(folder: str, names: list[str]) -> set[str]:
-    """The entries of a folder that are not copied. Below the top, `build` is a package."""
-    outputs = ('build', 'dist') if folder == '.' else ()
-    return shutil.ignore_patterns('.*', 'node_modules', *outputs)(folder, names)
+def _options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog='scripts/mutation', description=__doc__)
+    add = parser.add_argument
+    add('parts', nargs='*', metavar='PART', help=f'of {", ".join(choice.PARTS)} (default: those up to pods)')
+    add('--since', metavar='REV', help='take the mutants of the lines that have changed since this revision')
+    add('--seed', type=int, default=1)
+    add('--mutants', type=int, metavar='N', help='the size of the sample of each part that is not drawn yet')
+    add('--tests', metavar='REGEX', help='use the test files with such paths')
+    add('--smoke', action='store_true', help="also use the presubmit's tests of real processes")
+    add('--seconds', type=float, default=1, help='the test time for each mutant alone (default: 1)')
+    add('--first-pass', action='store_true', help='do not try the survivors together with all their other tests')
+    add('--only', type=int, nargs='+', metavar='NUMBER', help='try only these mutants')
+    add('--jobs', type=int, default=os.cpu_count(), metavar='N', help='the number of sandboxes')
+    options = parser.parse_args()
+    for name in options.parts:
+        if name not in choice.PARTS:
+            parser.error(f'there is no part {name!r}; choose from {", ".join(choice.PARTS)}')
+    if options.since is not None and options.parts:
+        parser.error('give either parts or --since')
+    if options.jobs < 1 or (options.mutants is not None and options.mutants < 1):
+        parser.error('--jobs and --mutants must be at least 1')
+    return options
 
 
-def prepare(part: Part, seed: int, folder: Path) -> None:
-    """Draw the sample unless the folder has one, and copy the checkout with its mutants there."""
-    folder.mkdir(parents=True, exist_ok=True)
-    folder.chmod(0o1777)
-    if not (folder / 'record.json').exists():
-        draw(part.package, part.mutants, seed).save(folder)
-    record = Record.load(folder)
-    for path, source in record.originals.items():
-        if not Path(path).exists() or Path(path).read_text() != source:
-            sys.exit(f'{path} has changed since the sample was drawn. Delete {folder}.')
-    copy = folder / 'checkout'
-    if copy.exists():
-        shutil.rmtree(copy)
-    shutil.copytree('.', copy, symlinks=True, ignore=_generated)
-    for path, source in record.switchable.items():
-        (copy / path).write_text(source)
-    shared = folder / sandbox.SWITCHES.name
-    shared.write_bytes(bytes(switches.SIZE))
-    shared.chmod(0o666)  # some tests run commands as other users
+def _changed_lines(since: str) -> tuple[Run, list[str]]:
+    """A run with the mutants of the changed lines, and its test files."""
+    try:
+        drawn = choice.of_changed_lines(since)
+    except (subprocess.CalledProcessError, OSError) as error:
+        sys.exit(f'Git cannot list the changes since {since!r}: {error}')
+    run = Run('since-' + _digest(''.join(Path(path).read_text() + site.key for path, site in drawn)))
+    run.add(CHANGED, lambda: drawn)
+    return run, choice.tests_near([path for path, _ in drawn], since)
 
 
-def run(part: Part, options: argparse.Namespace, folder: Path) -> None:
-    pattern = options.tests or part.tests
-    files = sorted(str(path) for path in Path('tests').rglob('test_*.py') if re.search(pattern, str(path)))
-    if not files:
-        sys.exit(f'No test file matches {pattern}.')
-    words = ['-m', 'pytest', '-p', 'scripts.mutation_run.plugin', '--assert=plain', '--tb=native']
-    words += ['--hypothesis-seed=0', f'--mutant-seconds={options.seconds}']
-    words += [f'--mutant={number}' for number in options.only]
-    if not part.with_needs:
-        words.append('--without-needs')
-    with (folder / 'log').open('a') as log:
-        command = sandbox.command(folder, *words, *files)
-        ended = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, check=False)
-    if ended.returncode:
-        sys.exit(f'The tests could not be run: see {log.name}.')
-
-
-def report(name: str, record: Record) -> None:
-    for mutant in record.mutants:
-        if mutant.verdict in ('unreached', 'survived'):
-            tests = f'{len(mutant.passed)} tests passed, {len(record.untried(mutant))} untried'
-            print(f'{name} {mutant.number}: {mutant.verdict} ({tests}) {mutant.path} {mutant.diff}')
-    for outcome in record.outcomes():
-        if outcome.status != 'passed':
-            print(f'{name}: {outcome.status} without a mutant, and left out: {outcome.test}')
-    verdicts = Counter(mutant.verdict for mutant in record.mutants)
-    imported = verdicts.pop('imported', 0)
-    print(f'{name}: {verdicts["caught"]} of {verdicts.total()} caught; {imported} more run at import', flush=True)
+def _parts(names: Sequence[str], seed: int, count: int | None) -> tuple[Run, list[str]]:
+    """A run with the mutants of some parts, and its test files."""
+    run = Run(f'seed-{seed}')
+    tests = set()
+    for name in names:
+        part = choice.PARTS[name]
+        run.add(name, functools.partial(choice.sample, name, seed, count or part.mutants))
+        tests.update(choice.matching_tests(part.tests) if part.tests else choice.lower_tiers())
+    return run, sorted(tests)
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog='scripts/mutation', description=__doc__)
-    parser.add_argument('parts', nargs='*', metavar='PART', help=f'of {", ".join(PARTS)} (default: all)')
-    parser.add_argument('--seed', type=int, default=1)
-    parser.add_argument('--seconds', type=float, default=3, help='the most test time for a mutant (default: 3)')
-    parser.add_argument('--tests', metavar='REGEX', help="use the test files with such paths instead of the part's")
-    parser.add_argument('--only', type=int, nargs='+', default=[], metavar='NUMBER', help='try only these mutants')
-    options = parser.parse_args()
-    for name in options.parts:
-        if name not in PARTS:
-            parser.error(f'there is no part {name!r}; choose from {", ".join(PARTS)}')
+    options = _options()
     require_linux('mutation', 'for the sandbox of its tests')
-    if os.geteuid() != 0:
-        parser.error('the sandbox needs root')
-    for name in options.parts or PARTS:
-        folder = Path(f'build/mutation/{name}-{options.seed}').resolve()
-        prepare(PARTS[name], options.seed, folder)
-        run(PARTS[name], options, folder)
-        report(name, Record.load(folder))
+    if options.since is None:
+        parts = options.parts or list(choice.CORE)
+        run, tests = _parts(parts, options.seed, options.mutants)
+    else:
+        parts = [CHANGED]
+        run, tests = _changed_lines(options.since)
+    present = run.present()
+    mutants = [mutant for mutant in run.record.mutants if mutant.part in parts and mutant.number in present]
+    if options.only:
+        mutants = [mutant for mutant in mutants if mutant.number in options.only]
+    if not mutants:
+        print('There is no mutant to try.')
+        return
+    if options.tests is not None:
+        tests = choice.matching_tests(options.tests)
+    if options.smoke:
+        tests += choice.presubmits_processes()
+    if not tests:
+        sys.exit('No test file was chosen. Name some with --tests REGEX.')
+    run.test(mutants, tests, options)
+    print(*report(run.record, mutants, present), sep='\n')
 
 
 if __name__ == '__main__':
-    main()
+    try:
+        main()
+    except KeyboardInterrupt:
+        sys.exit('Interrupted. The same command continues.')

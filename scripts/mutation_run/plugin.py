@@ -1,157 +1,165 @@
-"""A pytest plugin that replaces the loop over the tests. It runs as the first process of the sandbox.
+"""A pytest plugin that replaces the loop over the tests. It runs as the first process of a sandbox.
 
-Each test file first runs without a mutant, which shows what its tests reach. Each living mutant then meets the tests
-that reach it, until one fails. Every run is a fork of the process that has collected the tests.
+It serves the requests of `workers.py`. Each runs in a fork of the process that has collected the tests.
 """
 
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import itertools
-import mmap
 import os
+import re
 import shutil
 import signal
+import time
 import traceback
-from collections import defaultdict
+from collections.abc import Generator
+from multiprocessing.connection import Connection, Pipe
+from pathlib import Path
 
-import psutil
 import pytest
 
-from scripts.mutation_run.record import Baseline, Mutant, Outcome, Record
-from scripts.mutation_run.sandbox import SWITCHES, WORK
-from scripts.mutation_run.switches import SIZE
+from scripts.mutation_run.probes import MOST_MUTANTS, switches
+from scripts.mutation_run.record import Outcome
+from scripts.mutation_run.sandbox import TEST_FILES
 
-OUTCOMES = WORK / 'outcomes'
-BASELINE_SECONDS = 600
+BUSY_SHARE = 0.25
+"""The share of a test's time limit that it may spend on the CPU. On virtual time, a hang is an endless loop."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption('--mutant-seconds', type=float)
-    parser.addoption('--mutant', type=int, action='append')
-    parser.addoption('--without-needs', action='store_true')
+    parser.addoption('--requests-descriptor', type=int)
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtestloop(session: pytest.Session) -> bool:
     if session.testsfailed:
         raise session.Interrupted('the tests cannot be collected')
-    options = session.config.option
-    trials = Trials([item for item in session.items if not (options.without_needs and _has_needs(item))])
-    session.config.pluginmanager.register(trials)
-    trials.set_imported_aside()
-    trials.update_baselines()
-    for mutant in trials.record.mutants:
-        if mutant.verdict in ('unreached', 'survived') and (not options.mutant or mutant.number in options.mutant):
-            trials.judge(mutant, options.mutant_seconds)
-            trials.record.save(WORK)
+    with Connection(session.config.option.requests_descriptor) as requests:
+        os.set_inheritable(requests.fileno(), False)
+        runner = Runner(session)
+        session.config.pluginmanager.register(runner)
+        requests.send(([item.nodeid for item in session.items], _take_reached()))
+        with contextlib.suppress(EOFError):
+            while True:
+                requests.send(runner.run(*requests.recv()))
     return True
 
 
-def _has_needs(item: pytest.Item) -> bool:
-    return any(name != 'userns' for mark in item.iter_markers('needs') for name in mark.args)
+def _take_reached() -> set[int]:
+    """The mutants that were reached since the last call."""
+    reached = {match.start() for match in re.finditer(b'\1', switches[MOST_MUTANTS:])}
+    switches[MOST_MUTANTS:] = bytes(MOST_MUTANTS)
+    return reached
 
 
-class Trials:
-    def __init__(self, items: list[pytest.Item]) -> None:
-        self.items = {item.nodeid: item for item in items}
-        self.record = Record.load(WORK)
-        self.reports: list[pytest.TestReport] = []
-        self.confirmed: set[str] = set()
-        with SWITCHES.open('r+b') as file:
-            self.switches = mmap.mmap(file.fileno(), SIZE)
+def _unhindered_time() -> float:
+    """A clock that stands while this thread waits for a CPU, so that a test's cost is the same on a busy machine."""
+    try:
+        waited_ns = int(Path('/proc/thread-self/schedstat').read_text().split()[1])
+    except FileNotFoundError:  # the kernel keeps no such statistics
+        waited_ns = 0
+    return time.monotonic() - waited_ns / 1e9
+
+
+def _clean_up() -> None:
+    """End all other processes of the sandbox, and remove the files of their tests."""
+    assert os.getpid() == 1, 'outside of a sandbox this would end every process of the machine'
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(-1, signal.SIGKILL)
+    with contextlib.suppress(ChildProcessError):
+        while True:
+            os.wait()
+    shutil.rmtree(TEST_FILES, ignore_errors=True)  # a mutant may have left a mount
+
+
+def _reap_orphans(*_: object) -> None:
+    with contextlib.suppress(ChildProcessError):
+        while os.waitpid(-1, os.WNOHANG)[0]:
+            pass
+
+
+class Runner:
+    def __init__(self, session: pytest.Session) -> None:
+        self._items = {item.nodeid: item for item in session.items}
+        self._reports: list[pytest.TestReport] = []
+        self._reached: set[int] = set()
+        self._shared_setups: dict[str, Outcome] = {}
+        """What the setup of each shared fixture has reached. That counts for all tests which use the fixture."""
+        self._shared_seconds = 0.0
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        self.reports.append(report)
+        self._reports.append(report)
 
-    def set_imported_aside(self) -> None:
-        for mutant in self.record.mutants:
-            if self.switches[mutant.number] and mutant.verdict == 'unreached':
-                mutant.verdict = 'imported'
+    @pytest.hookimpl(wrapper=True)
+    def pytest_fixture_setup(self, fixturedef: pytest.FixtureDef[object]) -> Generator[None, object, object]:
+        if fixturedef.scope == 'function':
+            return (yield)
+        self._reached |= _take_reached()
+        began = _unhindered_time()
+        value = yield
+        seconds = _unhindered_time() - began
+        self._shared_seconds += seconds
+        name = fixturedef.argname
+        self._shared_setups[name] = Outcome(test=name, status='passed', seconds=seconds, reached=[*_take_reached()])
+        return value
 
-    def update_baselines(self) -> None:
-        """Run the test files that are new or have changed."""
-        files = defaultdict(list)
-        for test in self.items:
-            files[test.partition('::')[0]].append(test)
-        for name, tests in files.items():
-            digest = hashlib.sha256(self.items[tests[0]].path.read_bytes() + repr(tests).encode()).hexdigest()
-            if name in self.record.baselines and self.record.baselines[name].digest == digest:
-                continue
-            self.record.baselines[name] = Baseline(digest=digest, outcomes=self._run(tests, 0, BASELINE_SECONDS))
-            for mutant in self.record.mutants:
-                mutant.passed = [test for test in mutant.passed if test not in tests]
-            self.record.save(WORK)
-
-    def judge(self, mutant: Mutant, seconds: float) -> None:
-        """Try further tests on a mutant. A test that fails or hangs counts only if it then passes without it."""
-        chosen = {}
-        expected = 0.0
-        for baseline in self.record.untried(mutant):
-            if expected + baseline.seconds <= seconds and baseline.test in self.items:
-                chosen[baseline.test] = baseline
-                expected += baseline.seconds
-        if not chosen:
-            return
-        mutant.verdict = 'survived'
-        limit = 10 + int(3 * expected)
-        outcomes = self._run(list(chosen), mutant.number, limit)
-        if len(outcomes) > 1 and outcomes[-1].status == 'hung':  # the tests before it may have used up the time
-            outcomes[-1:] = self._run([outcomes[-1].test], mutant.number, limit)
-        for outcome in outcomes:
-            if outcome.status in ('passed', 'skipped'):
-                mutant.passed.append(outcome.test)
-            elif outcome.test in self.confirmed or self._run([outcome.test], 0, limit)[0].status == 'passed':
-                self.confirmed.add(outcome.test)
-                mutant.verdict = 'caught'
-                mutant.caught_by = f'{outcome.test} {outcome.status}'
-            else:
-                chosen[outcome.test].status = 'failed'
-
-    def _run(self, tests: list[str], number: int, limit: int) -> list[Outcome]:
-        """Run tests in a fork with one mutant, or with none for 0, and clean up after them."""
-        self.switches[0] = number
-        OUTCOMES.write_text('')
-        child = os.fork()
-        if child == 0:
+    def run(self, limits: dict[str, float], mutants: list[int]) -> list[Outcome]:
+        """Run tests, each for at most its limit in seconds. With mutants, the first failure ends the run."""
+        switches[:] = bytes(len(switches))
+        for number in mutants:
+            switches[number] = 1
+        reader, writer = Pipe(duplex=False)
+        if os.fork() == 0:
             try:
-                self._run_here(tests, number)
+                reader.close()
+                self._run_here(limits, writer)
             except BaseException:
                 traceback.print_exc()
             finally:
                 os._exit(0)
-        handler = signal.signal(signal.SIGALRM, lambda *_: os.kill(child, signal.SIGKILL))
-        signal.alarm(limit)
-        while os.wait()[0] != child:  # the first process also reaps orphans
-            pass
-        signal.alarm(0)
-        signal.signal(signal.SIGALRM, handler)
-        for leftover in psutil.Process().children(recursive=True):
-            with contextlib.suppress(psutil.NoSuchProcess):
-                leftover.kill()
-        for folder in WORK.glob('pytest-of-*'):
-            shutil.rmtree(folder, ignore_errors=True)  # a mutant may have left a mount
-        outcomes = map(Outcome.model_validate_json, OUTCOMES.read_text().splitlines())
-        return list({outcome.test: outcome for outcome in outcomes}.values())
+        writer.close()
+        before = signal.signal(signal.SIGCHLD, _reap_orphans)  # tests wait until a process that they ended is gone
+        outcomes = []
+        with reader:
+            for test, limit in limits.items():
+                outcomes.append(_next_outcome(reader, test, limit))
+                if outcomes[-1].status == 'hung' or (mutants and outcomes[-1].status == 'failed'):
+                    break
+        signal.signal(signal.SIGCHLD, before)
+        _clean_up()
+        return outcomes
 
-    def _run_here(self, tests: list[str], number: int) -> None:
-        items = [self.items[test] for test in tests]
+    def _run_here(self, limits: dict[str, float], outcomes: Connection) -> None:
+        items = [self._items[test] for test in limits]
         for item, following in itertools.zip_longest(items, items[1:]):
-            self.reports.clear()
-            self.switches[1:] = bytes(SIZE - 1)
-            _note(Outcome(test=item.nodeid, status='hung'))  # the next note replaces this one
+            self._reports.clear()
+            self._reached.clear()
+            self._shared_seconds = 0
+            signal.setitimer(signal.ITIMER_PROF, BUSY_SHARE * limits[item.nodeid])  # its signal ends the process
+            began = _unhindered_time()
             item.ihook.pytest_runtest_protocol(item=item, nextitem=following)
-            worst = max(self.reports, key=lambda report: (report.failed, report.skipped))
-            seconds = sum(report.duration for report in self.reports)
-            reached = [index for index in range(1, SIZE) if self.switches[index]]
-            _note(Outcome(test=item.nodeid, status=worst.outcome, seconds=seconds, reached=reached))
+            seconds = _unhindered_time() - began - self._shared_seconds
+            worst = max(self._reports, key=lambda report: (report.failed, report.skipped))
             if worst.failed:
-                print(f'\nWith mutant {number}: {item.nodeid}\n{worst.longreprtext}', flush=True)
-                if number:
-                    return
+                print(f'\n{item.nodeid}\n{worst.longreprtext}', flush=True)
+            names = getattr(item, 'fixturenames', ())
+            shared = [self._shared_setups[name] for name in names if name in self._shared_setups]
+            outcome = Outcome(
+                test=item.nodeid,
+                status=worst.outcome,
+                seconds=round(seconds, 4),
+                shared_seconds=round(sum(setup.seconds for setup in shared), 4),
+                reached=sorted(self._reached.union(_take_reached(), *(setup.reached for setup in shared))),
+            )
+            outcomes.send(outcome)
 
 
-def _note(outcome: Outcome) -> None:
-    with OUTCOMES.open('a') as file:
-        print(outcome.model_dump_json(), file=file)
+def _next_outcome(outcomes: Connection, test: str, limit: float) -> Outcome:
+    if not outcomes.poll(limit):
+        return Outcome(test=test, status='hung')
+    try:
+        outcome: Outcome = outcomes.recv()
+    except EOFError:  # the timer or the test has ended the process
+        return Outcome(test=test, status='hung')
+    return outcome

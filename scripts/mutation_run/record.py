@@ -1,4 +1,4 @@
-"""The sample of one part and its results so far. A run continues from the record of the run before."""
+"""The mutants of a run and their results so far. A run continues from the record of the run before."""
 
 from __future__ import annotations
 
@@ -10,16 +10,13 @@ from pydantic import BaseModel
 
 class Mutant(BaseModel):
     number: int
+    part: str
     path: str
-    diff: str
-    verdict: Literal['unreached', 'survived', 'caught', 'imported'] = 'unreached'
-    """The result of testing the mutant.
-
-    An `imported` mutant runs before the tests are forked. It cannot be switched on in time, and is not counted.
-    """
-    passed: list[str] = []
-    """The tests that passed with this mutant."""
+    key: str
+    """Its `Site.key`."""
     caught_by: str = ''
+    passed: set[str] = set()
+    """The tests that passed with this mutant."""
 
 
 class Outcome(BaseModel):
@@ -28,8 +25,11 @@ class Outcome(BaseModel):
     test: str
     status: Literal['passed', 'failed', 'skipped', 'hung']
     seconds: float = 0
+    """Its time without the setup of the fixtures that it shares with other tests."""
+    shared_seconds: float = 0
+    """The time of that setup, which the test takes too when it runs alone."""
     reached: list[int] = []
-    """The numbers of the mutants whose statements ran."""
+    """The numbers of the mutants that would have changed a value in it."""
 
 
 class Baseline(BaseModel):
@@ -41,27 +41,39 @@ class Baseline(BaseModel):
 
 class Record(BaseModel):
     mutants: list[Mutant] = []
-    originals: dict[str, str] = {}
-    switchable: dict[str, str] = {}
-    """For each mutated file, a source that has all its mutants behind switches."""
     baselines: dict[str, Baseline] = {}
+    imported: set[int] = set()
+    """The mutants that were reached while the tests were collected, before any can be switched on."""
 
     @classmethod
-    def load(cls, folder: Path) -> Record:
-        return cls.model_validate_json((folder / 'record.json').read_text())
+    def load(cls, file: Path) -> Record:
+        return cls.model_validate_json(file.read_bytes()) if file.exists() else cls()
 
-    def save(self, folder: Path) -> None:
-        draft = folder / 'record.new'
-        draft.write_text(self.model_dump_json(indent=1))
-        draft.replace(folder / 'record.json')
+    def save(self, file: Path) -> None:
+        file.parent.mkdir(parents=True, exist_ok=True)
+        draft = file.with_suffix('.new')
+        draft.write_text(self.model_dump_json())
+        draft.replace(file)
 
-    def outcomes(self) -> list[Outcome]:
-        return [outcome for baseline in self.baselines.values() for outcome in baseline.outcomes]
+    def add(self, part: str, path: str, key: str) -> None:
+        self.mutants.append(Mutant(number=len(self.mutants), part=part, path=path, key=key))
+        self.baselines.clear()  # they do not say which tests reach the new mutant
 
-    def untried(self, mutant: Mutant) -> list[Outcome]:
-        """The sound tests that reach a mutant and have not run with it: those named after its module, then by time."""
-        passed = set(mutant.passed)
-        module = Path(mutant.path).stem
-        sound = [outcome for outcome in self.outcomes() if outcome.status == 'passed']
-        found = [outcome for outcome in sound if mutant.number in outcome.reached and outcome.test not in passed]
-        return sorted(found, key=lambda outcome: (module not in outcome.test.partition('::')[0], outcome.seconds))
+    def set_baseline(self, file: str, baseline: Baseline) -> None:
+        """Keep the outcomes of a new or changed test file, and forget what its earlier tests have shown."""
+        self.baselines[file] = baseline
+        prefix = f'{file}::'
+        for mutant in self.mutants:
+            mutant.passed = {test for test in mutant.passed if not test.startswith(prefix)}
+            if mutant.caught_by.startswith(prefix):
+                mutant.caught_by = ''
+
+    def reaching_tests(self) -> dict[int, list[Outcome]]:
+        """For each mutant's number, the tests that reach it and that pass without it."""
+        found: dict[int, list[Outcome]] = {mutant.number: [] for mutant in self.mutants}
+        for baseline in self.baselines.values():
+            for outcome in baseline.outcomes:
+                if outcome.status == 'passed':
+                    for number in outcome.reached:
+                        found[number].append(outcome)
+        return found

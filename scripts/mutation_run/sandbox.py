@@ -1,7 +1,7 @@
 """Confines mutated code, which may delete files or signal processes. It is no defence against hostile code.
 
-The sandbox has its own mounts, processes and network. A working folder becomes /tmp, and the copy of the checkout in
-that folder covers the checkout. All other files are read-only.
+The sandbox has its own mounts, processes and network. A working folder becomes /tmp, and a copy of the checkout
+covers the checkout. All other files are read-only.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import sys
 from pathlib import Path
 
 WORK = Path('/tmp')
-SWITCHES = WORK / 'switches'
+TEST_FILES = WORK / 'pytest'
 END_WITH_PARENT = ('setpriv', '--pdeathsig', 'KILL')
 UNSHARE = ('unshare', '--mount', '--pid', '--net', '--ipc', '--uts', '--kill-child', '--mount-proc')
 MOST_MEMORY = 4 << 30
@@ -23,9 +23,10 @@ MOUNT_SETATTR = 442
 AT_RECURSIVE = 0x8000
 
 
-def command(folder: Path, *arguments: str) -> list[str]:
-    """The command that runs Python with these arguments in a sandbox. It must start in the checkout, as root."""
-    return [*END_WITH_PARENT, *UNSHARE, sys.executable, '-m', __name__, str(folder), *arguments]
+def command(checkout: Path, work: Path, *arguments: str) -> list[str]:
+    """The command that runs Python with these arguments in a sandbox. It must start in the original checkout."""
+    as_root = () if os.geteuid() == 0 else ('--map-root-user',)
+    return [*END_WITH_PARENT, *UNSHARE, *as_root, sys.executable, '-m', __name__, str(checkout), str(work), *arguments]
 
 
 def _run(*words: str | Path) -> None:
@@ -44,14 +45,18 @@ def _make_all_read_only() -> None:
         raise OSError(ctypes.get_errno(), 'cannot make the file systems read-only')
 
 
-def _enter(folder: Path) -> None:
+def _enter(checkout: Path, work: Path) -> None:
     if os.getpid() != 1:
         sys.exit('The sandbox needs namespaces of its own: run ./scripts/mutation.')
     root = Path.cwd()
-    environment = Path(sys.prefix)
-    _bind(environment, folder / 'checkout' / environment.relative_to(root))
-    _bind(folder, WORK)
-    _bind(WORK / 'checkout', root)
+    # The copy lacks Python's environment, and the history from which tests take earlier releases.
+    for folder in (Path(sys.prefix), root / '.git'):
+        if folder.is_dir() and folder.is_relative_to(root):
+            _bind(folder, checkout / folder.relative_to(root))
+    staged = work / 'checkout'  # the next mount hides the copy, if the checkout lies below /tmp
+    _bind(checkout, staged)
+    _bind(work, WORK)
+    _bind(WORK / staged.name, root)
     _make_all_read_only()
     for path in (WORK, root, Path('/proc')):
         _run('mount', '--no-mtab', '-o', 'remount,bind,rw', path)
@@ -64,5 +69,5 @@ def _enter(folder: Path) -> None:
 
 
 if __name__ == '__main__':
-    _enter(Path(sys.argv[1]))
-    os.execv(sys.executable, [sys.executable, *sys.argv[2:]])
+    _enter(Path(sys.argv[1]), Path(sys.argv[2]))
+    os.execv(sys.executable, [sys.executable, *sys.argv[3:]])

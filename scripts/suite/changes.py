@@ -1,8 +1,9 @@
-"""The files of a checkout that have changed."""
+"""The files and lines of a checkout that have changed."""
 
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 from pathlib import Path
 
@@ -20,3 +21,13 @@ def changed_files(checkout: Path, since: str) -> list[str]:
     changed = listed('diff', '-z', '--name-only', '--no-renames', '--merge-base', '--end-of-options', since, '--')
     untracked = listed('ls-files', '-z', '--others', '--exclude-standard')
     return sorted(changed + untracked)
+
+
+def changed_lines(checkout: Path, since: str, path: str) -> set[int]:
+    """The numbers of the new or edited lines of one of the `changed_files`. A deletion counts as the line before it."""
+    words = ['diff', '--unified=0', '--no-ext-diff', '--no-color', '--merge-base', '--end-of-options', since]
+    diff = subprocess.check_output(['git', '--literal-pathspecs', *words, '--', path], cwd=checkout)
+    if not diff:  # Git does not track the file yet
+        return set(range(1, len((checkout / path).read_bytes().splitlines()) + 1))
+    hunks = re.findall(rb'^@@ -\S+ \+(\d+)(?:,(\d+))? @@', diff, re.MULTILINE)
+    return {int(first) + offset for first, count in hunks for offset in range(max(int(count or 1), 1))}

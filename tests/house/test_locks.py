@@ -78,7 +78,7 @@ def test_the_change_log_begins_with_the_version_of_the_package() -> None:
     assert first == f'## {__version__}'
 
 
-@pytest.mark.parametrize('name', ['requirements-dev.lock', 'requirements-mutation.lock', 'requirements-site.lock'])
+@pytest.mark.parametrize('name', ['requirements-dev.lock', 'requirements-site.lock'])
 def test_users_get_the_versions_that_were_tested_and_documented(name: str) -> None:
     users = locked((ROOT / 'requirements.lock').read_text())
     assert users.items() - locked((ROOT / name).read_text()).items() == set()
@@ -90,11 +90,10 @@ def test_the_quick_lock_has_the_users_packages_and_the_versions_of_the_other_tes
     assert quick.items() - dev.items() == set()
 
 
-@pytest.mark.parametrize('name', ['mutation', 'site'])
-def test_only_the_lock_of_a_group_has_its_packages(name: str) -> None:
-    group = tomllib.loads((ROOT / 'pyproject.toml').read_text())['dependency-groups'][name]
+def test_only_the_lock_of_the_site_has_its_packages() -> None:
+    group = tomllib.loads((ROOT / 'pyproject.toml').read_text())['dependency-groups']['site']
     names = {canonicalize_name(Requirement(line).name) for line in group}
-    assert names <= locked((ROOT / f'requirements-{name}.lock').read_text()).keys()
+    assert names <= locked((ROOT / 'requirements-site.lock').read_text()).keys()
     assert names & locked((ROOT / 'requirements-dev.lock').read_text()).keys() == set()
 
 
