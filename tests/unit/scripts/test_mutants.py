@@ -91,7 +91,7 @@ def test_required_arguments_assertions_and_code_outside_functions_have_no_mutant
         ('`hour == 10` is always false', 'is_open(10)', True, False),
     ],
 )
-def test_a_mutant_changes_the_result_only_while_it_is_on(shop, switches, change, call, original, mutated):
+def test_a_mutant_changes_the_result_only_while_it_is_on(shop, switches, *, change, call, original, mutated):
     assert eval(call, shop) == original
     assert change in reached(switches)
     switches[CHANGES.index(change)] = 1
