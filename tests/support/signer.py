@@ -40,15 +40,15 @@ def bundle(name: str, anchors: str, signer: str = '', labels: Obj | None = None)
 
 
 def request(**spec: Any) -> Obj:
-    """A request with the names of upstream's conformance test."""
-    uid = '12345678-1234-1234-1234-12345678901'
+    """A request for the certificate of a pod."""
+    uid = '5eed0000-0000-4000-8000-00000000000'
     given = {
         'signerName': NAME,
-        'podName': 'test-pod',
+        'podName': 'teller',
         'podUID': f'{uid}2',
         'serviceAccountName': 'default',
         'serviceAccountUID': f'{uid}3',
-        'nodeName': 'test-node',
+        'nodeName': 'branch',
         'nodeUID': f'{uid}4',
         'maxExpirationSeconds': 86400,
         'stubPKCS10Request': base64.b64encode(generate('ED25519')[1]).decode(),

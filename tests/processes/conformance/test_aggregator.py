@@ -18,21 +18,21 @@ from kcore import tasks
 from kcore.meta.objects import Obj
 
 conformance = pytest.mark.conformance
-GROUP = 'wardle.example.com'
+GROUP = 'orchard.example.com'
 VERSION = 'v1alpha1'
-NAME = 'v1alpha1.wardle.example.com'
+NAME = 'v1alpha1.orchard.example.com'
 BASE = f'/apis/{GROUP}/{VERSION}'
-FLUNDERS = f'{BASE}/namespaces/default/flunders'
+PEARS = f'{BASE}/namespaces/default/pears'
 APISERVICES = '/apis/apiregistration.k8s.io/v1/apiservices'
 VERBS = ['create', 'delete', 'deletecollection', 'get', 'list', 'update']
 
 
-class Wardle:
-    """A sample extension API server. It serves Flunders from memory, and only to the front proxy."""
+class Orchard:
+    """A sample extension API server. It serves Pears from memory, and only to the front proxy."""
 
     def __init__(self, user_header: str) -> None:
         self._user_header = user_header
-        self._flunders: dict[str, Obj] = {}
+        self._pears: dict[str, Obj] = {}
         self._version = 0
         self.callers: set[str] = set()
 
@@ -42,32 +42,32 @@ class Wardle:
             return _status(401, 'Unauthorized', 'Unauthorized')
         self.callers.add(user)
         if request.path == BASE:
-            resource = {'name': 'flunders', 'singularName': 'flunder', 'namespaced': True, 'kind': 'Flunder'}
+            resource = {'name': 'pears', 'singularName': 'pear', 'namespaced': True, 'kind': 'Pear'}
             listed = {'kind': 'APIResourceList', 'apiVersion': 'v1', 'groupVersion': f'{GROUP}/{VERSION}'}
             return _json({**listed, 'resources': [{**resource, 'verbs': VERBS}]})
-        if request.path.startswith(FLUNDERS):
-            return await self._flunder(request, request.path.removeprefix(FLUNDERS).strip('/'))
+        if request.path.startswith(PEARS):
+            return await self._pear(request, request.path.removeprefix(PEARS).strip('/'))
         return _status(404, 'NotFound', 'the server could not find the requested resource')
 
-    async def _flunder(self, request: web.BaseRequest, name: str) -> web.Response:
-        if name and request.method != 'POST' and name not in self._flunders:
-            return _status(404, 'NotFound', f'flunders.{GROUP} "{name}" not found', {'name': name, 'kind': 'flunders'})
+    async def _pear(self, request: web.BaseRequest, name: str) -> web.Response:
+        if name and request.method != 'POST' and name not in self._pears:
+            return _status(404, 'NotFound', f'pears.{GROUP} "{name}" not found', {'name': name, 'kind': 'pears'})
         match request.method, bool(name):
             case 'GET', True:
-                return _json(self._flunders[name])
+                return _json(self._pears[name])
             case 'GET', False:
                 meta = {'resourceVersion': str(self._version)}
-                kind = {'kind': 'FlunderList', 'apiVersion': f'{GROUP}/{VERSION}', 'metadata': meta}
-                return _json({**kind, 'items': list(self._flunders.values())})
+                kind = {'kind': 'PearList', 'apiVersion': f'{GROUP}/{VERSION}', 'metadata': meta}
+                return _json({**kind, 'items': list(self._pears.values())})
             case 'POST', False:
                 return _json(self._store(orjson.loads(await request.read())), 201)
             case 'PUT', True:
                 return _json(self._store(orjson.loads(await request.read())))
             case 'DELETE', True:
-                self._flunders.pop(name)
+                self._pears.pop(name)
                 return _json({'kind': 'Status', 'apiVersion': 'v1', 'status': 'Success'})
             case 'DELETE', False:
-                self._flunders.clear()
+                self._pears.clear()
                 return _json({'kind': 'Status', 'apiVersion': 'v1', 'status': 'Success'})
         return _status(405, 'MethodNotAllowed', 'the server does not allow this method on the requested resource')
 
@@ -75,7 +75,7 @@ class Wardle:
         self._version += 1
         set_by_server = {'namespace': 'default', 'resourceVersion': str(self._version)}
         made = {**obj, 'metadata': {'uid': str(uuid.uuid4()), **obj['metadata'], **set_by_server}}
-        self._flunders[obj['metadata']['name']] = made
+        self._pears[obj['metadata']['name']] = made
         return made
 
 
@@ -99,7 +99,7 @@ async def world(serve: Any, authority: Any) -> AsyncIterator[SimpleNamespace]:
 
 
 @pytest.fixture
-async def wardle(api: Any, authority: Any) -> AsyncIterator[SimpleNamespace]:
+async def orchard(api: Any, authority: Any) -> AsyncIterator[SimpleNamespace]:
     """The extension server. Like any other, it reads which authorities to trust from the API that it extends."""
     maps = '/api/v1/namespaces/kube-system/configmaps'
     async with api.watch(
@@ -108,9 +108,9 @@ async def wardle(api: Any, authority: Any) -> AsyncIterator[SimpleNamespace]:
         trust = (await event())['object']['data']
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cadata=trust['requestheader-client-ca-file'])
     tls.verify_mode = ssl.CERT_REQUIRED
-    tls.load_cert_chain(*authority.issue('wardle', 'wardle', host='sample-api.default.svc'))
+    tls.load_cert_chain(*authority.issue('orchard', 'orchard', host='orchard-api.default.svc'))
     [header] = orjson.loads(trust['requestheader-username-headers'])
-    server = Wardle(header)
+    server = Orchard(header)
     runner = web.ServerRunner(web.Server(server))
     await runner.setup()
     await web.TCPSite(runner, '127.0.0.1', 0, ssl_context=tls).start()
@@ -119,11 +119,11 @@ async def wardle(api: Any, authority: Any) -> AsyncIterator[SimpleNamespace]:
     await runner.cleanup()
 
 
-async def register(api: Any, wardle: SimpleNamespace) -> None:
+async def register(api: Any, orchard: SimpleNamespace) -> None:
     """Create the Service, its endpoints and the APIService, and wait until that is available."""
-    meta = {'name': 'sample-api', 'namespace': 'default'}
-    ports = [{'port': 7443, 'protocol': 'TCP', 'targetPort': wardle.port}]
-    subsets = [{'addresses': [{'ip': '127.0.0.1'}], 'ports': [{'port': wardle.port}]}]
+    meta = {'name': 'orchard-api', 'namespace': 'default'}
+    ports = [{'port': 6553, 'protocol': 'TCP', 'targetPort': orchard.port}]
+    subsets = [{'addresses': [{'ip': '127.0.0.1'}], 'ports': [{'port': orchard.port}]}]
     assert (
         await api.post('/api/v1/namespaces/default/services', {'metadata': meta, 'spec': {'ports': ports}})
     ).status == 201
@@ -131,10 +131,10 @@ async def register(api: Any, wardle: SimpleNamespace) -> None:
     spec = {
         'group': GROUP,
         'version': VERSION,
-        'groupPriorityMinimum': 2000,
-        'versionPriority': 200,
-        'caBundle': wardle.ca,
-        'service': {**meta, 'port': 7443},
+        'groupPriorityMinimum': 1500,
+        'versionPriority': 30,
+        'caBundle': orchard.ca,
+        'service': {**meta, 'port': 6553},
     }
     made = await api.post(APISERVICES, {'metadata': {'name': NAME, 'labels': {'sample': 'yes'}}, 'spec': spec})
     assert made.status == 201, made.text
@@ -149,29 +149,29 @@ def _available(service: Obj) -> bool:
 
 
 @conformance('Aggregator Should be able to support the 1.17 Sample API Server using the current Aggregator')
-async def test_an_extension_server_is_part_of_the_api(api, wardle, kubectl):
-    await register(api, wardle)
+async def test_an_extension_server_is_part_of_the_api(api, orchard, kubectl):
+    await register(api, orchard)
     found = await api.get(BASE)
-    assert [r['name'] for r in found.json['resources']] == ['flunders']
-    flunder = {'apiVersion': f'{GROUP}/{VERSION}', 'kind': 'Flunder', 'metadata': {'name': 'rest-flunder'}}
-    assert (await api.post(FLUNDERS, flunder)).status == 201
-    assert [i['metadata']['name'] for i in (await api.get(FLUNDERS)).json['items']] == ['rest-flunder']
-    assert 'rest-flunder' in await kubectl('get', 'flunders')
-    assert await kubectl('get', 'flunder/rest-flunder', '-o', 'jsonpath={.kind}') == 'Flunder'
-    assert 'deleted' in await kubectl('delete', 'flunder', 'rest-flunder')
-    assert (await api.get(FLUNDERS)).json['items'] == []
+    assert [r['name'] for r in found.json['resources']] == ['pears']
+    pear = {'apiVersion': f'{GROUP}/{VERSION}', 'kind': 'Pear', 'metadata': {'name': 'bosc'}}
+    assert (await api.post(PEARS, pear)).status == 201
+    assert [i['metadata']['name'] for i in (await api.get(PEARS)).json['items']] == ['bosc']
+    assert 'bosc' in await kubectl('get', 'pears')
+    assert await kubectl('get', 'pear/bosc', '-o', 'jsonpath={.kind}') == 'Pear'
+    assert 'deleted' in await kubectl('delete', 'pear', 'bosc')
+    assert (await api.get(PEARS)).json['items'] == []
     for name in ('a', 'b'):
-        await api.post(FLUNDERS, {**flunder, 'metadata': {'name': name}})
-    assert (await api.delete(FLUNDERS)).status == 200
-    assert 'No resources found' in await kubectl('get', 'flunders')
-    missing = await api.get(f'{FLUNDERS}/a')
-    assert (missing.status, missing.json['message']) == (404, f'flunders.{GROUP} "a" not found')
-    assert 'admin' in wardle.server.callers
+        await api.post(PEARS, {**pear, 'metadata': {'name': name}})
+    assert (await api.delete(PEARS)).status == 200
+    assert 'No resources found' in await kubectl('get', 'pears')
+    missing = await api.get(f'{PEARS}/a')
+    assert (missing.status, missing.json['message']) == (404, f'pears.{GROUP} "a" not found')
+    assert 'admin' in orchard.server.callers
 
 
 @conformance('Aggregator Should be able to support the 1.17 Sample API Server using the current Aggregator')
-async def test_an_api_service_and_its_status_can_be_read_and_changed(api, wardle):
-    await register(api, wardle)
+async def test_an_api_service_and_its_status_can_be_read_and_changed(api, orchard):
+    await register(api, orchard)
     status = f'{APISERVICES}/{NAME}/status'
     found = (await api.get(status)).json
     assert _available(found)
@@ -180,20 +180,20 @@ async def test_an_api_service_and_its_status_can_be_read_and_changed(api, wardle
             'op': 'add',
             'path': '/status/conditions/-',
             'value': {
-                'type': 'StatusPatched',
+                'type': 'Pruned',
                 'status': 'True',
-                'reason': 'E2E',
-                'message': 'Set by e2e test',
+                'reason': 'Inspected',
+                'message': 'the trees are fine',
                 'lastTransitionTime': '2026-01-01T00:00:00Z',
             },
         }
     ]
     patched = await api.patch(status, patch, 'json-patch')
-    assert 'StatusPatched' in {c['type'] for c in patched.json['status']['conditions']}
+    assert 'Pruned' in {c['type'] for c in patched.json['status']['conditions']}
     listed = await api.get(f'{APISERVICES}?labelSelector=sample%3Dyes')
     assert [i['metadata']['name'] for i in listed.json['items']] == [NAME]
     relabelled = await api.patch(f'{APISERVICES}/{NAME}', {'metadata': {'labels': {'patched': 'yes'}}})
-    replaced = {**relabelled.json, 'spec': {**relabelled.json['spec'], 'versionPriority': 201}}
-    assert (await api.put(f'{APISERVICES}/{NAME}', replaced)).json['spec']['versionPriority'] == 201
+    replaced = {**relabelled.json, 'spec': {**relabelled.json['spec'], 'versionPriority': 31}}
+    assert (await api.put(f'{APISERVICES}/{NAME}', replaced)).json['spec']['versionPriority'] == 31
     assert (await api.delete(f'{APISERVICES}?labelSelector=patched%3Dyes')).status == 200
     assert (await api.get(BASE)).status == 404

@@ -15,13 +15,13 @@ conformance = pytest.mark.conformance
 DEPLOYMENT = """
 apiVersion: apps/v1
 kind: Deployment
-metadata: {name: httpd-deployment}
+metadata: {name: kiosk}
 spec:
   replicas: 1
-  selector: {matchLabels: {app: httpd}}
+  selector: {matchLabels: {app: kiosk}}
   template:
-    metadata: {labels: {app: httpd}}
-    spec: {containers: [{name: httpd, image: 'httpd:1', ports: [{containerPort: 80}]}]}
+    metadata: {labels: {app: kiosk}}
+    spec: {containers: [{name: kiosk, image: 'kiosk:1', ports: [{containerPort: 80}]}]}
 """
 
 
@@ -54,10 +54,10 @@ async def test_version_prints_the_client_and_the_server_version(kubectl):
 async def test_diff_shows_what_apply_would_change(kubectl):
     await kubectl('create', '-f', '-', stdin=DEPLOYMENT)
     assert await kubectl('diff', '-f', '-', stdin=DEPLOYMENT) == ''
-    said = await kubectl('diff', '-f', '-', stdin=DEPLOYMENT.replace('httpd:1', 'httpd:2'), fails=True)
+    said = await kubectl('diff', '-f', '-', stdin=DEPLOYMENT.replace('kiosk:1', 'kiosk:2'), fails=True)
     lines = {line.strip() for line in said.splitlines()}
-    assert any(line.startswith('-') and line.endswith('image: httpd:1') for line in lines)
-    assert any(line.startswith('+') and line.endswith('image: httpd:2') for line in lines)
+    assert any(line.startswith('-') and line.endswith('image: kiosk:1') for line in lines)
+    assert any(line.startswith('+') and line.endswith('image: kiosk:2') for line in lines)
 
 
 @contextlib.asynccontextmanager

@@ -19,7 +19,7 @@ SLEEP = ['sh', '-c', 'exec sleep 1000']
 
 
 def controller(name: str, labels: dict[str, str], replicas: int = 1) -> str:
-    container = {'name': name, 'image': 'busybox', 'command': SLEEP, 'ports': [{'name': 'p', 'containerPort': 6379}]}
+    container = {'name': name, 'image': 'busybox', 'command': SLEEP, 'ports': [{'name': 'p', 'containerPort': 7420}]}
     spec = {'terminationGracePeriodSeconds': 1, 'containers': [container]}
     template = {'metadata': {'labels': labels}, 'spec': spec}
     body = {'replicas': replicas, 'selector': labels, 'template': template}
@@ -70,27 +70,27 @@ def ready(kubectl: Run, name: str, replicas: int) -> list[str]:
 @conformance('[sig-cli] Kubectl client Update Demo should create and stop a replication controller [Conformance]')
 @conformance('[sig-cli] Kubectl client Update Demo should scale a replication controller [Conformance]')
 def test_a_controller_is_created_scaled_and_stopped(kubectl: Run) -> None:
-    manifest = controller('update-demo', {'name': 'update-demo'}, 2)
+    manifest = controller('ferry', {'name': 'ferry'}, 2)
     kubectl('create', '-f', '-', stdin=manifest)
-    ready(kubectl, 'update-demo', 2)
+    ready(kubectl, 'ferry', 2)
     for replicas in (1, 2):
-        kubectl('scale', 'rc', 'update-demo', f'--replicas={replicas}', '--timeout=5m')
-        for name in ready(kubectl, 'update-demo', replicas):
+        kubectl('scale', 'rc', 'ferry', f'--replicas={replicas}', '--timeout=5m')
+        for name in ready(kubectl, 'ferry', replicas):
             running = '{{range .status.containerStatuses}}{{if .state.running}}{{.image}}{{end}}{{end}}'
             assert kubectl('get', 'pod', name, '-o', 'template', f'--template={running}') == 'busybox'
     kubectl('delete', '--grace-period=0', '--force', '-f', '-', stdin=manifest)
-    kubectl('wait', '--for=delete', 'pod', '-l', 'name=update-demo', '--timeout=60s')
-    assert kubectl('get', 'rc,svc', '-l', 'name=update-demo', '--no-headers') == ''
+    kubectl('wait', '--for=delete', 'pod', '-l', 'name=ferry', '--timeout=60s')
+    assert kubectl('get', 'rc,svc', '-l', 'name=ferry', '--no-headers') == ''
 
 
 @conformance(
     '[sig-cli] Kubectl client Kubectl describe should check if kubectl describe prints relevant information for rc and pods [Conformance]'
 )
 def test_describe_prints_the_main_fields_of_a_resource(kubectl: Run, cluster: LocalCluster) -> None:
-    labels = {'name': 'primary', 'app': 'agnhost'}
-    kubectl('create', '-f', '-', stdin=controller('primary', labels))
-    kubectl('create', 'service', 'clusterip', 'primary', '--tcp=6379:6379')
-    [name] = ready(kubectl, 'primary', 1)
+    labels = {'name': 'pilot', 'app': 'harbour'}
+    kubectl('create', '-f', '-', stdin=controller('pilot', labels))
+    kubectl('create', 'service', 'clusterip', 'pilot', '--tcp=7420:7420')
+    [name] = ready(kubectl, 'pilot', 1)
     until_sync(lambda: kubectl('get', 'events'), lambda said: 'SuccessfulCreate' in said)
     said = {}
     for what, wanted in {
@@ -99,20 +99,20 @@ def test_describe_prints_the_main_fields_of_a_resource(kubectl: Run, cluster: Lo
             'Namespace:',
             'Node:',
             'Labels:',
-            'app=agnhost',
-            'name=primary',
+            'app=harbour',
+            'name=pilot',
             'Annotations:',
             'Status:',
             'Running',
             'IP:',
             'Controlled By:',
-            'ReplicationController/primary',
+            'ReplicationController/pilot',
             'Image:',
             'State:',
             'QoS Class:',
             'BestEffort',
         ],
-        'rc primary': [
+        'rc pilot': [
             'Name:',
             'Namespace:',
             'Selector:',
@@ -128,7 +128,7 @@ def test_describe_prints_the_main_fields_of_a_resource(kubectl: Run, cluster: Lo
             'Events:',
             'SuccessfulCreate',
         ],
-        'service primary': [
+        'service pilot': [
             'Name:',
             'Namespace:',
             'Labels:',
@@ -162,46 +162,46 @@ def test_describe_prints_the_main_fields_of_a_resource(kubectl: Run, cluster: Lo
 
 @conformance('[sig-cli] Kubectl client Kubectl expose should create services for rc [Conformance]')
 def test_expose_makes_services_that_find_the_pods(kubectl: Run) -> None:
-    kubectl('create', '-f', '-', stdin=controller('primary', {'name': 'primary'}))
-    [name] = ready(kubectl, 'primary', 1)
+    kubectl('create', '-f', '-', stdin=controller('pilot', {'name': 'pilot'}))
+    [name] = ready(kubectl, 'pilot', 1)
     address = kubectl('get', 'pod', name, '-o', 'jsonpath={.status.podIP}')
-    for source, service, port in (('rc', 'rm2', 1234), ('service', 'rm3', 2345)):
-        exposed = 'primary' if source == 'rc' else 'rm2'
-        kubectl('expose', source, exposed, f'--name={service}', f'--port={port}', '--target-port=6379')
+    for source, service, port in (('rc', 'quay', 7001), ('service', 'pier', 7002)):
+        exposed = 'pilot' if source == 'rc' else 'quay'
+        kubectl('expose', source, exposed, f'--name={service}', f'--port={port}', '--target-port=7420')
         kubectl(
             'wait', f'--for=jsonpath={{.subsets[0].addresses[0].ip}}={address}', f'endpoints/{service}', '--timeout=60s'
         )
         found = json.loads(kubectl('get', 'endpoints', service, '-o', 'json'))['subsets'][0]
         assert found['addresses'][0]['targetRef']['name'] == name
-        assert [p['port'] for p in found['ports']] == [6379]
+        assert [p['port'] for p in found['ports']] == [7420]
         assert kubectl('get', 'service', service, '-o', 'jsonpath={.spec.ports[0].port}') == str(port)
 
 
 @conformance('[sig-cli] Kubectl client Kubectl label should update the label on a resource [Conformance]')
 def test_kubectl_label_adds_and_removes_a_label(kubectl: Run, pod: Any) -> None:
-    pod('pause')
-    kubectl('label', 'pods', 'pause', 'testing-label=testing-label-value')
-    assert 'testing-label-value' in kubectl('get', 'pod', 'pause', '-L', 'testing-label')
-    kubectl('label', 'pods', 'pause', 'testing-label-')
-    assert 'testing-label-value' not in kubectl('get', 'pod', 'pause', '-L', 'testing-label')
+    pod('buoy')
+    kubectl('label', 'pods', 'buoy', 'paint=crimson')
+    assert 'crimson' in kubectl('get', 'pod', 'buoy', '-L', 'paint')
+    kubectl('label', 'pods', 'buoy', 'paint-')
+    assert 'crimson' not in kubectl('get', 'pod', 'buoy', '-L', 'paint')
 
 
 @conformance('[sig-cli] Kubectl client Kubectl patch should add annotations for pods in rc [Conformance]')
 def test_pods_of_a_controller_are_patched(kubectl: Run) -> None:
-    kubectl('create', '-f', '-', stdin=controller('primary', {'name': 'primary'}))
-    for name in ready(kubectl, 'primary', 1):
-        kubectl('patch', 'pod', name, '-p', '{"metadata":{"annotations":{"x":"y"}}}')
-        assert kubectl('get', 'pod', name, '-o', 'jsonpath={.metadata.annotations.x}') == 'y'
+    kubectl('create', '-f', '-', stdin=controller('pilot', {'name': 'pilot'}))
+    for name in ready(kubectl, 'pilot', 1):
+        kubectl('patch', 'pod', name, '-p', '{"metadata":{"annotations":{"berth":"north"}}}')
+        assert kubectl('get', 'pod', name, '-o', 'jsonpath={.metadata.annotations.berth}') == 'north'
 
 
 @conformance("[sig-cli] Kubectl client Kubectl replace should update a single-container pod's image [Conformance]")
 def test_replace_changes_an_image(kubectl: Run, pod: Any) -> None:
-    pod('e2e-test-httpd-pod')
-    live = kubectl('get', 'pod', 'e2e-test-httpd-pod', '-o', 'json')
+    pod('tug')
+    live = kubectl('get', 'pod', 'tug', '-o', 'json')
     changed = json.loads(live)
     changed['spec']['containers'][0]['image'] = 'alpine'
     kubectl('replace', '-f', '-', stdin=json.dumps(changed))
-    assert kubectl('get', 'pod', 'e2e-test-httpd-pod', '-o', 'jsonpath={.spec.containers[0].image}') == 'alpine'
+    assert kubectl('get', 'pod', 'tug', '-o', 'jsonpath={.spec.containers[0].image}') == 'alpine'
 
 
 @conformance(
@@ -211,30 +211,30 @@ def test_replace_changes_an_image(kubectl: Run, pod: Any) -> None:
     '[sig-cli] Kubectl client Kubectl server-side dry-run should check if kubectl can dry-run update Pods [Conformance]'
 )
 def test_run_creates_a_pod_and_a_dry_run_does_not_change_it(kubectl: Run, pod: Any) -> None:
-    pod('e2e-test-httpd-pod')
-    said = json.loads(kubectl('get', 'pod', 'e2e-test-httpd-pod', '-o', 'json'))
+    pod('tug')
+    said = json.loads(kubectl('get', 'pod', 'tug', '-o', 'json'))
     assert said['spec']['restartPolicy'] == 'Never'
-    patch = json.dumps({'spec': {'containers': [{'name': 'e2e-test-httpd-pod', 'image': 'alpine'}]}})
-    assert 'patched' in kubectl('patch', 'pod', 'e2e-test-httpd-pod', '-p', patch, '--dry-run=server')
-    assert kubectl('get', 'pod', 'e2e-test-httpd-pod', '-o', 'jsonpath={.spec.containers[0].image}') == 'busybox'
+    patch = json.dumps({'spec': {'containers': [{'name': 'tug', 'image': 'alpine'}]}})
+    assert 'patched' in kubectl('patch', 'pod', 'tug', '-p', patch, '--dry-run=server')
+    assert kubectl('get', 'pod', 'tug', '-o', 'jsonpath={.spec.containers[0].image}') == 'busybox'
 
 
 @conformance('[sig-cli] Kubectl logs logs should be able to retrieve and filter logs [Conformance]')
 def test_logs_are_filtered(kubectl: Run) -> None:
-    script = 'for i in $(seq 30); do echo "$i GET /api/v1/namespaces/kube-system"; sleep 0.05; done'
-    kubectl('run', 'logs-generator', '--image=busybox', '--restart=Never', '--', 'sh', '-c', script)
-    kubectl('wait', '--for=jsonpath={.status.phase}=Succeeded', 'pod/logs-generator', '--timeout=90s')
-    everything = kubectl('logs', 'logs-generator', 'logs-generator').splitlines()
+    script = 'for i in $(seq 30); do echo "$i bells and all is well"; sleep 0.05; done'
+    kubectl('run', 'logbook', '--image=busybox', '--restart=Never', '--', 'sh', '-c', script)
+    kubectl('wait', '--for=jsonpath={.status.phase}=Succeeded', 'pod/logbook', '--timeout=90s')
+    everything = kubectl('logs', 'logbook', 'logbook').splitlines()
     assert len(everything) == 30
-    assert kubectl('logs', 'logs-generator', '--tail=1').splitlines() == [everything[-1]]
-    assert len(kubectl('logs', 'logs-generator', '--limit-bytes=1')) == 1
-    [stamped] = kubectl('logs', 'logs-generator', '--tail=1', '--timestamps').splitlines()
+    assert kubectl('logs', 'logbook', '--tail=1').splitlines() == [everything[-1]]
+    assert len(kubectl('logs', 'logbook', '--limit-bytes=1')) == 1
+    [stamped] = kubectl('logs', 'logbook', '--tail=1', '--timestamps').splitlines()
     stamp, _, line = stamped.partition(' ')
     assert line == everything[-1]
     assert datetime.fromisoformat(stamp[:26])
-    first = kubectl('logs', 'logs-generator', '--timestamps').split(' ', 1)[0]
-    assert kubectl('logs', 'logs-generator', '--since=24h').splitlines() == everything
-    later = kubectl('logs', 'logs-generator', f'--since-time={stamp}').splitlines()
+    first = kubectl('logs', 'logbook', '--timestamps').split(' ', 1)[0]
+    assert kubectl('logs', 'logbook', '--since=24h').splitlines() == everything
+    later = kubectl('logs', 'logbook', f'--since-time={stamp}').splitlines()
     assert everything[-1] in later
     assert len(later) < len(everything)
     assert first < stamp

@@ -11,12 +11,12 @@ from typing import Any
 import pytest
 
 from kcore.meta.objects import Obj
-from tests.support.conformance.published_crds import FOO, PRESERVE, conformance, crd, published
+from tests.support.conformance.published_crds import MENU, PRESERVE, conformance, crd, published
 
 EXPLAINED = {
-    'foos': 'Foo CRD for testing.*FIELDS:.*apiVersion.*<string>.*APIVersion defines.*spec.*<Object>.*of Foo',
-    'foos.metadata': "DESCRIPTION:.*Standard object's metadata.*FIELDS:.*<string>.*CreationTimestamp is a timestamp",
-    'foos.spec.bars': r'bars.*<\[\]Object>.*List of Bars.*FIELDS:.*bazs.*<\[\]string>.*List of Bazs.*Name of Bar',
+    'menus': 'What a canteen serves.*FIELDS:.*apiVersion.*<string>.*APIVersion defines.*spec.*<Object>.*one day',
+    'menus.metadata': "DESCRIPTION:.*Standard object's metadata.*FIELDS:.*<string>.*CreationTimestamp is a timestamp",
+    'menus.spec.dishes': r'dishes.*<\[\]Object>.*their order.*FIELDS:.*sides.*<\[\]string>.*comes along.*on the board',
 }
 
 
@@ -29,21 +29,21 @@ async def accepts_anything(kubectl: Any, body: Obj) -> None:
 
 @conformance('CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for CRD with validation schema')
 async def test_kubectl_validates_and_explains_custom_resources_by_their_published_schema(custom, kubectl):
-    await custom.declare(crd('schema', 'Foo', FOO, 'v1'))
-    assert await published(custom.api, 'schema', 'v1', 'Foo') == FOO
-    body = {'apiVersion': 'schema.example.com/v1', 'kind': 'Foo', 'metadata': {'name': 'test'}}
-    await accepts_anything(kubectl, {**body, 'spec': {'bars': [{'name': 'test-bar'}]}})
+    await custom.declare(crd('schema', 'Menu', MENU, 'v1'))
+    assert await published(custom.api, 'schema', 'v1', 'Menu') == MENU
+    body = {'apiVersion': 'schema.example.com/v1', 'kind': 'Menu', 'metadata': {'name': 'monday'}}
+    await accepts_anything(kubectl, {**body, 'spec': {'dishes': [{'title': 'soup'}]}})
     for verb in ('create', 'apply'):
-        unknown = await kubectl(verb, '-f', '-', stdin={**body, 'spec': {'foo': True}}, fails=True)
-        assert 'unknown field "spec.foo"' in unknown
-        absent = await kubectl(verb, '-f', '-', stdin={**body, 'spec': {'bars': [{'age': '10'}]}}, fails=True)
-        assert 'spec.bars[0].name: Required value' in absent
-        feeling = {'bars': [{'name': 'b', 'feeling': 'None'}]}
-        wrong = await kubectl(verb, '-f', '-', stdin={**body, 'spec': feeling}, fails=True)
-        assert 'Unsupported value: "None"' in wrong
+        unknown = await kubectl(verb, '-f', '-', stdin={**body, 'spec': {'music': True}}, fails=True)
+        assert 'unknown field "spec.music"' in unknown
+        absent = await kubectl(verb, '-f', '-', stdin={**body, 'spec': {'dishes': [{'cents': 450}]}}, fails=True)
+        assert 'spec.dishes[0].title: Required value' in absent
+        tepid = {'dishes': [{'title': 'soup', 'served': 'Tepid'}]}
+        wrong = await kubectl(verb, '-f', '-', stdin={**body, 'spec': tepid}, fails=True)
+        assert 'Unsupported value: "Tepid"' in wrong
     for path, pattern in EXPLAINED.items():
         assert re.search(pattern, await kubectl('explain', path), re.DOTALL), path
-    assert 'field "bars2" does not exist' in await kubectl('explain', 'foos.spec.bars2', fails=True)
+    assert 'field "drinks" does not exist' in await kubectl('explain', 'menus.spec.drinks', fails=True)
 
 
 @pytest.mark.parametrize(
@@ -51,7 +51,7 @@ async def test_kubectl_validates_and_explains_custom_resources_by_their_publishe
     [
         pytest.param(
             {'type': 'object', PRESERVE: True},
-            {'a': {'b': [{'c': 'd'}]}},
+            {'extra': {'cakes': [{'fruit': 'plum'}]}},
             '<empty>',
             marks=conformance(
                 'CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for CRD without validation schema'
@@ -59,8 +59,8 @@ async def test_kubectl_validates_and_explains_custom_resources_by_their_publishe
         ),
         pytest.param(
             {'type': 'object', PRESERVE: True, 'properties': {'spec': {'type': 'object'}}},
-            {'a': {'b': [{'c': 'd'}]}},
-            'KIND:       Foo',
+            {'extra': {'cakes': [{'fruit': 'plum'}]}},
+            'KIND:       Menu',
             marks=conformance(
                 'CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for CRD preserving unknown fields at the '
                 'schema root'
@@ -72,7 +72,7 @@ async def test_kubectl_validates_and_explains_custom_resources_by_their_publishe
                 'description': 'Unknown fields below spec.',
                 'properties': {'spec': {'type': 'object', PRESERVE: True}},
             },
-            {'spec': {'a': None, 'b': [{'c': 'd'}]}},
+            {'spec': {'cook': None, 'cakes': [{'fruit': 'plum'}]}},
             'Unknown fields below spec.',
             marks=conformance(
                 'CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for CRD preserving unknown fields in an '
@@ -83,8 +83,8 @@ async def test_kubectl_validates_and_explains_custom_resources_by_their_publishe
     ids=['without schema', 'at the root', 'in an embedded object'],
 )
 async def test_kubectl_accepts_unknown_fields_where_the_schema_preserves_them(custom, kubectl, schema, body, explained):
-    await custom.declare(crd('any', 'Foo', schema, 'v1'))
-    assert await published(custom.api, 'any', 'v1', 'Foo') is not None
-    whole = {'apiVersion': 'any.example.com/v1', 'kind': 'Foo', 'metadata': {'name': 'test'}, **body}
+    await custom.declare(crd('any', 'Menu', schema, 'v1'))
+    assert await published(custom.api, 'any', 'v1', 'Menu') is not None
+    whole = {'apiVersion': 'any.example.com/v1', 'kind': 'Menu', 'metadata': {'name': 'monday'}, **body}
     await accepts_anything(kubectl, whole)
-    assert explained in await kubectl('explain', 'foos')
+    assert explained in await kubectl('explain', 'menus')

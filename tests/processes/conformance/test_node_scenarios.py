@@ -44,23 +44,23 @@ def changing(kind: str) -> Scenario:
     shown = hushed if secret else str
 
     async def optional(world: World, name: str) -> None:
-        for which in ('del', 'upd'):
-            await world.make(resource, f'{name}-{which}', data={'data-1': coded('value-1')})
-        parts = ('del', 'upd', 'new')
+        for which in ('leaves', 'changes'):
+            await world.make(resource, f'{name}-{which}', data={'tea': coded('green')})
+        parts = ('leaves', 'changes', 'comes')
         mounts = [{'name': p, 'mountPath': f'/v/{p}'} for p in parts]
         volumes = [{'name': p, **volume(f'{name}-{p}', optional=True)} for p in parts]
-        script = FOLLOW.format(' '.join(f'/v/{p}/data-1 /v/{p}/data-3' for p in parts))
+        script = FOLLOW.format(' '.join(f'/v/{p}/tea /v/{p}/jam' for p in parts))
         await world.create(name, 'sh', '-c', script, container={'volumeMounts': mounts}, volumes=volumes)
-        await says(world, name, f'/v/del/data-1={shown("value-1")}')
-        await world.client.delete(resource, f'{name}-del', world.namespace)
-        patch = {'data': {'data-1': None, 'data-3': coded('value-3')}}
-        await world.client.patch(resource, f'{name}-upd', patch, world.namespace)
-        await world.make(resource, f'{name}-new', data={'data-1': coded('value-1')})
+        await says(world, name, f'/v/leaves/tea={shown("green")}')
+        await world.client.delete(resource, f'{name}-leaves', world.namespace)
+        patch = {'data': {'tea': None, 'jam': coded('plum')}}
+        await world.client.patch(resource, f'{name}-changes', patch, world.namespace)
+        await world.make(resource, f'{name}-comes', data={'tea': coded('green')})
         for text in (
-            '/v/del/data-1 is gone',
-            f'/v/upd/data-3={shown("value-3")}',
-            '/v/upd/data-1 is gone',
-            f'/v/new/data-1={shown("value-1")}',
+            '/v/leaves/tea is gone',
+            f'/v/changes/jam={shown("plum")}',
+            '/v/changes/tea is gone',
+            f'/v/comes/tea={shown("green")}',
         ):
             await says(world, name, text)
 
@@ -75,16 +75,16 @@ for _kind in ('ConfigMap', 'Projected configMap', 'Secrets', 'Projected secret')
     'ConfigMap updates should be reflected in volume', 'Projected configMap updates should be reflected in volume'
 )
 async def a_config_map_changes(world: World, name: str) -> None:
-    await world.make(CONFIGMAPS, name, data={'data-1': 'value-1'})
+    await world.make(CONFIGMAPS, name, data={'tea': 'green'})
     ref = {'name': name}
     volumes = [{'name': 'a', 'configMap': ref}, {'name': 'b', 'projected': {'sources': [{'configMap': ref}]}}]
     mounts = [{'name': v['name'], 'mountPath': f'/v/{v["name"]}'} for v in volumes]
-    script = FOLLOW.format('/v/a/data-1 /v/b/data-1')
+    script = FOLLOW.format('/v/a/tea /v/b/tea')
     await world.create(name, 'sh', '-c', script, container={'volumeMounts': mounts}, volumes=volumes)
-    await says(world, name, '/v/b/data-1=value-1')
-    await world.client.patch(CONFIGMAPS, name, {'data': {'data-1': 'value-2'}}, world.namespace)
+    await says(world, name, '/v/b/tea=green')
+    await world.client.patch(CONFIGMAPS, name, {'data': {'tea': 'black'}}, world.namespace)
     for volume in 'ab':
-        await says(world, name, f'/v/{volume}/data-1=value-2')
+        await says(world, name, f'/v/{volume}/tea=black')
 
 
 @scenario(
@@ -101,11 +101,11 @@ async def metadata_changes(world: World, name: str) -> None:
     script = FOLLOW.format('/v/a/* /v/b/*')
     await world.create(name, 'sh', '-c', script, container={'volumeMounts': mounts}, volumes=volumes)
     await says(world, name, f'/v/b/labels=name="{name}"')
-    patch = {'metadata': {'labels': {'key': 'value-2'}, 'annotations': {'builder': 'foo "quoted"'}}}
+    patch = {'metadata': {'labels': {'aisle': 'seven'}, 'annotations': {'sign': 'say "open"'}}}
     await world.client.patch(PODS, name, patch, world.namespace)
     for volume in 'ab':
-        await says(world, name, f'/v/{volume}/labels=key="value-2"')
-        await says(world, name, f'/v/{volume}/annotations=builder="foo \\"quoted\\""')
+        await says(world, name, f'/v/{volume}/labels=aisle="seven"')
+        await says(world, name, f'/v/{volume}/annotations=sign="say \\"open\\""')
 
 
 @scenario('EmptyDir volumes pod should support shared volumes between containers')
@@ -113,22 +113,22 @@ async def containers_share_a_volume(world: World, name: str) -> None:
     mount = {'image': 'busybox', 'volumeMounts': [{'name': 'v', 'mountPath': '/shared'}]}
     write = {
         'name': 'w',
-        'command': ['sh', '-c', 'echo Hello from the busy-box sub-container > /shared/f; sleep 1000'],
+        'command': ['sh', '-c', 'echo the kettle is on > /shared/f; sleep 1000'],
         **mount,
     }
     read = {'name': 'c', 'command': ['sh', '-c', FOLLOW.format('/shared/f')], **mount}
     await world.create(name, containers=[write, read], volumes=[{'name': 'v', 'emptyDir': {}}])
-    await says(world, name, '/shared/f=Hello from the busy-box sub-container', container='c')
+    await says(world, name, '/shared/f=the kettle is on', container='c')
 
 
 # --- subPath expressions
 
 
 def expanding(value: str | None = None) -> Obj:
-    """A container that mounts below `$(SUB)`: a value, or the pod's annotation `mysubpath`."""
+    """A container that mounts below `$(SUB)`: a value, or the pod's annotation `drawer`."""
     env: Obj = {'name': 'SUB', 'value': value}
     if value is None:
-        env = {'name': 'SUB', 'valueFrom': {'fieldRef': {'fieldPath': "metadata.annotations['mysubpath']"}}}
+        env = {'name': 'SUB', 'valueFrom': {'fieldRef': {'fieldPath': "metadata.annotations['drawer']"}}}
     mounts = [{'name': 'v', 'mountPath': '/sub', 'subPathExpr': '$(SUB)/$(LEAF)'}, {'name': 'v', 'mountPath': '/all'}]
     return {'env': [env, {'name': 'LEAF', 'value': 'leaf'}], 'volumeMounts': mounts}
 
@@ -138,8 +138,8 @@ VOLUME = [{'name': 'v', 'emptyDir': {}}]
 
 @scenario('Variable Expansion should allow substituting values in a volume subpath')
 async def a_sub_path_is_expanded(world: World, name: str) -> None:
-    script = 'touch /sub/f && ls /all/foo/leaf'
-    assert await world.output(name, 'sh', '-c', script, container=expanding('foo'), volumes=VOLUME) == 'f\n'
+    script = 'touch /sub/f && ls /all/twig/leaf'
+    assert await world.output(name, 'sh', '-c', script, container=expanding('twig'), volumes=VOLUME) == 'f\n'
 
 
 def refused(value: str) -> Scenario:
@@ -155,7 +155,9 @@ def refused(value: str) -> Scenario:
     return run
 
 
-scenario('Variable Expansion should fail substituting values in a volume subpath with absolute path')(refused('/tmp'))
+scenario('Variable Expansion should fail substituting values in a volume subpath with absolute path')(
+    refused('/var/spool')
+)
 scenario('Variable Expansion should fail substituting values in a volume subpath with backticks')(refused('..'))
 
 
@@ -167,16 +169,16 @@ async def an_expansion_is_mended(world: World, name: str) -> None:
     await world.create(
         name,
         'sh',
-        *('-c', 'echo x > /sub/test.log; ls /all/mypath/leaf; sleep 1000'),
+        *('-c', 'echo x > /sub/pair.txt; ls /all/socks/leaf; sleep 1000'),
         container=expanding(),
         volumes=VOLUME,
     )
     await world.until(
         name, lambda p: (first(p).get('state') or {}).get('waiting', {}).get('reason') == 'CreateContainerConfigError'
     )
-    await world.client.patch(PODS, name, {'metadata': {'annotations': {'mysubpath': 'mypath'}}}, world.namespace)
+    await world.client.patch(PODS, name, {'metadata': {'annotations': {'drawer': 'socks'}}}, world.namespace)
     await world.running(name)
-    assert await says(world, name, 'test.log') == 'test.log\n'
+    assert await says(world, name, 'pair.txt') == 'pair.txt\n'
 
 
 # --- privilege
@@ -187,9 +189,9 @@ async def an_expansion_is_mended(world: World, name: str) -> None:
     needs=('root',),
 )
 async def last_words_of_a_user(world: World, name: str) -> None:
-    container = {'terminationMessagePath': '/dev/termination-custom-log', 'securityContext': {'runAsUser': 10000}}
-    await world.create(name, 'sh', '-c', 'printf DONE > /dev/termination-custom-log', container=container)
-    assert ended(await world.phase(name, 'Succeeded'))['message'] == 'DONE'
+    container = {'terminationMessagePath': '/dev/last-words', 'securityContext': {'runAsUser': 4100}}
+    await world.create(name, 'sh', '-c', 'printf farewell > /dev/last-words', container=container)
+    assert ended(await world.phase(name, 'Succeeded'))['message'] == 'farewell'
 
 
 @scenario(
@@ -224,9 +226,9 @@ async def no_escalation(world: World, name: str) -> None:
 
 @scenario('Kubelet when scheduling an agnhost Pod with hostAliases should write entries to /etc/hosts')
 async def host_aliases(world: World, name: str) -> None:
-    aliases = [{'ip': '123.45.67.89', 'hostnames': ['foo', 'bar']}]
+    aliases = [{'ip': '192.0.2.17', 'hostnames': ['mill', 'barn']}]
     text = await world.output(name, image='agnhost', container={'args': ['etc-hosts']}, hostAliases=aliases)
-    assert '# Entries added by HostAliases.\n123.45.67.89\tfoo\tbar' in text
+    assert '# Entries added by HostAliases.\n192.0.2.17\tmill\tbarn' in text
 
 
 @scenario('KubeletManagedEtcHosts should test kubelet managed /etc/hosts file')
@@ -256,8 +258,8 @@ async def names_of_the_pod(world: World, name: str) -> None:
 
 @scenario('DNS should support configurable pod DNS nameservers')
 async def a_resolver_of_its_own(world: World, name: str) -> None:
-    config = {'nameservers': ['1.1.1.1'], 'searches': ['resolv.conf.local']}
-    for args, said in (('dns-suffix', 'resolv.conf.local\n'), ('dns-server-list', '1.1.1.1\n')):
+    config = {'nameservers': ['192.0.2.53'], 'searches': ['village.example']}
+    for args, said in (('dns-suffix', 'village.example\n'), ('dns-server-list', '192.0.2.53\n')):
         spec = {'dnsPolicy': 'None', 'dnsConfig': config, 'container': {'args': [args]}}
         assert await world.output(f'{name}-{args}', image='agnhost', **spec) == said
 
@@ -272,9 +274,9 @@ async def a_resolver_of_its_own(world: World, name: str) -> None:
 async def what_an_image_runs(world: World, name: str) -> None:
     await world.create(name, image='registry.k8s.io/e2e-test-images/agnhost:2.53')
     await says(world, name, 'Paused')
-    args = {'args': ['entrypoint-tester', 'override', 'arguments']}
+    args = {'args': ['entrypoint-tester', 'left', 'right']}
     text = await world.output(f'{name}-2', image='registry.k8s.io/e2e-test-images/agnhost:2.53', container=args)
-    assert text == '[/agnhost entrypoint-tester override arguments]\n'
+    assert text == '[/agnhost entrypoint-tester left right]\n'
 
 
 # --- networks between pods
@@ -282,17 +284,17 @@ async def what_an_image_runs(world: World, name: str) -> None:
 
 async def netexec(world: World, name: str, **spec: Any) -> str:
     """A netexec that serves; returns its address."""
-    args = ['netexec', '--http-port=8083', '--udp-port=8081']
-    probe = {'httpGet': {'path': '/healthz', 'port': 8083}, 'periodSeconds': 1}
+    args = ['netexec', '--http-port=7310', '--udp-port=7311']
+    probe = {'httpGet': {'path': '/healthz', 'port': 7310}, 'periodSeconds': 1}
     await world.create(name, image='agnhost', container={'args': args, 'readinessProbe': probe}, **spec)
     pod = await world.until(name, lambda p: condition(p, 'Ready') == 'True')
     return str(pod['status']['podIP'])
 
 
 async def dial(world: World, through: str, address: str, protocol: str) -> list[str]:
-    port = 8083 if protocol == 'http' else 8081
+    port = 7310 if protocol == 'http' else 7311
     query = {'host': address, 'port': str(port), 'request': 'hostname', 'protocol': protocol, 'tries': '1'}
-    path = f'/api/v1/namespaces/{world.namespace}/pods/{through}:8083/proxy/dial'
+    path = f'/api/v1/namespaces/{world.namespace}/pods/{through}:7310/proxy/dial'
     answer = json.loads(await (await world.client.request('GET', path, params=query)).text())
     assert not answer.get('errors'), answer
     return list(answer['responses'])
@@ -317,8 +319,8 @@ async def pods_reach_each_other(world: World, name: str) -> None:
 async def the_node_reaches_pods(world: World, name: str) -> None:
     address = await netexec(world, name)
     script = (
-        f"exec 3<>/dev/tcp/{address}/8083; printf 'GET /hostname HTTP/1.0\\r\\n\\r\\n' >&3; tail -n1 <&3; echo; "
-        f'exec 4<>/dev/udp/{address}/8081; printf hostname >&4; head -c {len(name)} <&4'
+        f"exec 3<>/dev/tcp/{address}/7310; printf 'GET /hostname HTTP/1.0\\r\\n\\r\\n' >&3; tail -n1 <&3; echo; "
+        f'exec 4<>/dev/udp/{address}/7311; printf hostname >&4; head -c {len(name)} <&4'
     )
     assert (
         await world.output(f'{name}-host', 'bash', '-c', script, image='python', hostNetwork=True) == f'{name}\n{name}'
@@ -364,7 +366,7 @@ async def a_projected_token(world: World, name: str) -> None:
     spec = {'container': {'volumeMounts': [{'name': 'v', 'mountPath': '/t'}]}, 'volumes': volumes}
     claims = []
     for n, (user, mode) in enumerate(
-        (({}, '644'), ({'runAsUser': 1000}, '600'), ({'runAsUser': 1000, 'fsGroup': 10000}, '640'))
+        (({}, '644'), ({'runAsUser': 1000}, '600'), ({'runAsUser': 1000, 'fsGroup': 4200}, '640'))
     ):
         text = await world.output(
             f'{name}-{n}', 'sh', '-c', 'stat -Lc %a /t/token; cat /t/token', securityContext=user, **spec
@@ -384,7 +386,7 @@ async def a_projected_token(world: World, name: str) -> None:
     'Proxy version v1 A set of valid responses are returned for both pod and service ProxyWithPath',
 )
 async def proxies(world: World, name: str) -> None:
-    env = [{'name': 'SERVE_PORT_8080', 'value': 'foo'}, {'name': 'SERVE_PORT_8081', 'value': 'bar'}]
+    env = [{'name': 'SERVE_PORT_8080', 'value': 'front door'}, {'name': 'SERVE_PORT_8081', 'value': 'back door'}]
     ports = [{'name': 'one', 'containerPort': 8080}, {'name': 'two', 'containerPort': 8081}]
     probe = {'tcpSocket': {'port': 8081}, 'periodSeconds': 1}
     await world.create(
@@ -395,12 +397,12 @@ async def proxies(world: World, name: str) -> None:
     await world.until(name, lambda p: condition(p, 'Ready') == 'True')
     base = f'/api/v1/namespaces/{world.namespace}'
     expected = {
-        f'{base}/pods/{name}:8080/proxy/': 'foo',
-        f'{base}/pods/{name}:8081/proxy/some/path': 'bar',
-        f'{base}/services/{name}:http/proxy/': 'foo',
-        f'{base}/services/{name}:second/proxy/some/path': 'bar',
-        f'{base}/services/{name}:80/proxy/': 'foo',
-        f'{base}/services/{name}:81/proxy/': 'bar',
+        f'{base}/pods/{name}:8080/proxy/': 'front door',
+        f'{base}/pods/{name}:8081/proxy/down/stairs': 'back door',
+        f'{base}/services/{name}:http/proxy/': 'front door',
+        f'{base}/services/{name}:second/proxy/down/stairs': 'back door',
+        f'{base}/services/{name}:80/proxy/': 'front door',
+        f'{base}/services/{name}:81/proxy/': 'back door',
     }
     await until(
         lambda: world.client.list(ENDPOINTS, world.namespace, field_selector=f'metadata.name={name}'),

@@ -1,6 +1,6 @@
 """Upstream's conformance tests of volumes, on real mounts of real processes.
 
-Each row is one pod that runs to its end: what it prints is what upstream's test looks for in the pod's log. All rows
+Each row is one pod that runs to its end: it prints the kind of fact that upstream's test looks for. All rows
 run at once when the first of them is asked for; a test then looks at its own.
 """
 # ruff: noqa: E501 — names of upstream's tests are kept whole, so that they can be searched for
@@ -27,8 +27,8 @@ pytestmark = pytest.mark.needs('userns')
 conformance = pytest.mark.conformance
 
 USER = 1000
-DATA = {'data-1': 'value-1', 'data-2': 'value-2', 'data-3': 'value-3'}
-CPU = {'requests': {'cpu': '250m', 'memory': '32Mi'}, 'limits': {'cpu': '1250m', 'memory': '64Mi'}}
+DATA = {'tea': 'green', 'bread': 'rye', 'jam': 'plum'}
+CPU = {'requests': {'cpu': '150m', 'memory': '24Mi'}, 'limits': {'cpu': '1100m', 'memory': '80Mi'}}
 MEMORY = None
 
 
@@ -74,30 +74,26 @@ def source(kind: str, name: str, mode: int | None = None, **rest: object) -> Obj
 def of_objects() -> Iterator[Row]:
     for kind in ('ConfigMap', 'Projected configMap', 'Secrets', 'Projected secret'):
         base = f'{kind} should be consumable from pods in volume'
-        mapped = {'items': [{'key': 'data-2', 'path': 'path/to/data-2'}]}
-        moded = {'items': [{'key': 'data-2', 'path': 'path/to/data-2', 'mode': 0o400}]}
-        show, show_mapped = ('stat -Lc %a {0}; cat {0}'.format(f'/v/x/{p}') for p in ('data-1', 'path/to/data-2'))
+        mapped = {'items': [{'key': 'bread', 'path': 'top/shelf/bread'}]}
+        moded = {'items': [{'key': 'bread', 'path': 'top/shelf/bread', 'mode': 0o400}]}
+        show, show_mapped = ('stat -Lc %a {0}; cat {0}'.format(f'/v/x/{p}') for p in ('tea', 'top/shelf/bread'))
         plain = {'x': source(kind, 'o')}
         mapping = {'x': source(kind, 'o', **mapped)}
-        yield Row(base, plain, show, '644\nvalue-1')
-        yield Row(f'{base} with defaultMode set', {'x': source(kind, 'o', 0o400)}, show, '400\nvalue-1')
-        yield Row(f'{base} with mappings', mapping, show_mapped, '644\nvalue-2')
+        yield Row(base, plain, show, '644\ngreen')
+        yield Row(f'{base} with defaultMode set', {'x': source(kind, 'o', 0o400)}, show, '400\ngreen')
+        yield Row(f'{base} with mappings', mapping, show_mapped, '644\nrye')
         word = 'Item mode' if 'onfigMap' in kind else 'Item Mode'
-        yield Row(
-            f'{base} with mappings and {word} set', {'x': source(kind, 'o', **moded)}, show_mapped, '400\nvalue-2'
-        )
+        yield Row(f'{base} with mappings and {word} set', {'x': source(kind, 'o', **moded)}, show_mapped, '400\nrye')
         both = {'x': source(kind, 'o'), 'y': source(kind, 'o')}
         where = 'volumes in the same pod' if 'onfigMap' in kind else 'volumes in a pod'
-        yield Row(
-            f'{kind} should be consumable in multiple {where}', both, 'cat /v/x/data-1 /v/y/data-1', 'value-1value-1'
-        )
+        yield Row(f'{kind} should be consumable in multiple {where}', both, 'cat /v/x/tea /v/y/tea', 'greengreen')
         if 'onfigMap' in kind:
-            yield Row(f'{base} as non-root', plain, show, '644\nvalue-1', spec=as_user())
-            yield Row(f'{base} with mappings as non-root', mapping, show_mapped, '644\nvalue-2', spec=as_user())
+            yield Row(f'{base} as non-root', plain, show, '644\ngreen', spec=as_user())
+            yield Row(f'{base} with mappings as non-root', mapping, show_mapped, '644\nrye', spec=as_user())
         else:
             grouped = {'x': source(kind, 'o', 0o440)}
             name = f'{base} as non-root with defaultMode and fsGroup set'
-            yield Row(name, grouped, f'{show}; stat -Lc %g /v/x/data-1', '440\nvalue-11001', spec=as_user(1001))
+            yield Row(name, grouped, f'{show}; stat -Lc %g /v/x/tea', '440\ngreen4200', spec=as_user(4200))
 
 
 def downward(projected: bool, *items: Obj, mode: int | None = None) -> Obj:
@@ -117,10 +113,10 @@ def of_the_pod() -> Iterator[Row]:
         item = {'x': downward(projected, {**name, 'mode': 0o400})}
         yield Row(f'{kind} should set mode on item file', item, 'stat -Lc %a /v/x/f', '400')
         for resource, divisor, prints in (
-            ('limits.cpu', '1m', '1250'),
-            ('limits.memory', '1Mi', '64'),
-            ('requests.cpu', '1m', '250'),
-            ('requests.memory', '1Mi', '32'),
+            ('limits.cpu', '1m', '1100'),
+            ('limits.memory', '1Mi', '80'),
+            ('requests.cpu', '1m', '150'),
+            ('requests.memory', '1Mi', '24'),
         ):
             ref = {'containerName': 'c', 'resource': resource, 'divisor': divisor}
             what = f"container's {resource.split('.')[1]} {resource.split('.')[0].removesuffix('s')}"
@@ -159,33 +155,33 @@ def wrapped() -> Iterator[Row]:
     yield Row(
         'EmptyDir wrapper volumes should not conflict',
         {'x': source('Secrets', 'o'), 'y': source('ConfigMap', 'o')},
-        'cat /v/x/data-1 /v/y/data-2',
-        'value-1value-2',
+        'cat /v/x/tea /v/y/bread',
+        'greenrye',
     )
     many = {f'x{n}': source('ConfigMap', 'o') for n in range(50)}
     yield Row(
         'EmptyDir wrapper volumes should not cause race condition when used for configmaps',
         many,
-        'cat /v/x*/data-1 | wc -c',
-        str(50 * len('value-1')),
+        'cat /v/x*/tea | wc -c',
+        str(50 * len('green')),
     )
     parts = [
-        {'downwardAPI': {'items': [{'path': 'podname', 'fieldRef': {'fieldPath': 'metadata.name'}}]}},
-        {'secret': {'name': 'o', 'items': [{'key': 'data-1', 'path': 'secret/data'}]}},
-        {'configMap': {'name': 'o', 'items': [{'key': 'data-2', 'path': 'map/data'}]}},
+        {'downwardAPI': {'items': [{'path': 'name', 'fieldRef': {'fieldPath': 'metadata.name'}}]}},
+        {'secret': {'name': 'o', 'items': [{'key': 'tea', 'path': 'secret/data'}]}},
+        {'configMap': {'name': 'o', 'items': [{'key': 'bread', 'path': 'map/data'}]}},
     ]
     yield Row(
         'Projected combined should project all components that make up the projection API',
         {'x': {'projected': {'sources': parts}}},
-        'cd /v/x; cat podname secret/data map/data',
-        '{pod}value-1value-2',
+        'cd /v/x; cat name secret/data map/data',
+        '{pod}greenrye',
     )
     binary = {'x': source('ConfigMap', 'binary')}
     yield Row(
         'ConfigMap binary data should be reflected in volume',
         binary,
-        'od -An -tx1 /v/x/dump.bin; cat /v/x/text',
-        ' de ca fe ba d0 fe ff\nvalue',
+        'od -An -tx1 /v/x/noise.raw; cat /v/x/text',
+        ' 00 9f c3 28 ff 0a 80\nplain',
     )
     yield Row(
         'Secrets should be able to mount in a volume regardless of a different secret existing with same name in different namespace',
@@ -197,25 +193,25 @@ def wrapped() -> Iterator[Row]:
 
 def sub_paths() -> Iterator[Row]:
     """The rows that mount one file of an atomically updated volume by subPath, under its own name."""
-    own = {'path': 'downward/podname', 'fieldRef': {'fieldPath': 'metadata.name'}}
+    own = {'path': 'about/name', 'fieldRef': {'fieldPath': 'metadata.name'}}
     title = 'Subpath Atomic writer volumes should support subpaths with '
     script = 'for i in 1 2 3; do cat /sub/file || exit 1; done'
     mount = {'name': 'x', 'mountPath': '/sub/file'}
-    spec = at_level('s0:c0,c1')
-    nested = {'key': 'data-1', 'path': 'projected/key'}
+    spec = at_level('s0:c4,c9')
+    nested = {'key': 'tea', 'path': 'pantry/tin'}
     for word, volume, path, prints in (
-        ('configmap pod', source('ConfigMap', 'o'), 'data-1', 'value-1' * 3),
-        ('secret pod', source('Secrets', 'o'), 'data-1', 'value-1' * 3),
-        ('projected pod', source('Projected configMap', 'o', items=[nested]), nested['path'], 'value-1' * 3),
+        ('configmap pod', source('ConfigMap', 'o'), 'tea', 'green' * 3),
+        ('secret pod', source('Secrets', 'o'), 'tea', 'green' * 3),
+        ('projected pod', source('Projected configMap', 'o', items=[nested]), nested['path'], 'green' * 3),
         ('downward pod', downward(False, own), own['path'], '{pod}' * 3),
     ):
         yield Row(title + word, {'x': volume}, script, prints, spec=spec, mounts=({**mount, 'subPath': path},))
-    over = {**mount, 'mountPath': '/etc/resolv.conf', 'subPath': 'data-1'}
+    over = {**mount, 'mountPath': '/etc/resolv.conf', 'subPath': 'tea'}
     yield Row(
         f'{title}configmap pod with mountPath of existing file',
         {'x': source('ConfigMap', 'o')},
         'cat /etc/resolv.conf',
-        'value-1',
+        'green',
         spec=spec,
         mounts=(over,),
     )
@@ -241,7 +237,7 @@ async def run_all(cluster: LocalCluster, rows: list[Row]) -> dict[str, str | Bas
         secret = {k: base64.b64encode(hushed(v).encode()).decode() for k, v in DATA.items()}
         await world.make(CONFIGMAPS, 'o', data=DATA)
         await world.make(SECRETS, 'o', data=secret)
-        await world.make(CONFIGMAPS, 'binary', data={'text': 'value'}, binaryData={'dump.bin': '3sr+utD+/w=='})
+        await world.make(CONFIGMAPS, 'binary', data={'text': 'plain'}, binaryData={'noise.raw': 'AJ/DKP8KgA=='})
         await world.make(SECRETS, 'twin', stringData={'k': hushed('mine')})
         await other.make(SECRETS, 'twin', stringData={'k': hushed('theirs')})
         ends = await at_once({n: partial(outcome, world, row, f'p{n}') for n, row in enumerate(rows)})

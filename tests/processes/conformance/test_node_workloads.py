@@ -73,9 +73,9 @@ async def an_indexed_job(world: World, name: str) -> None:
 
 @scenario('Job should allow to use the pod failure policy on exit code to fail the job early')
 async def an_exit_code_fails_the_job(world: World, name: str) -> None:
-    policy = {'rules': [{'action': 'FailJob', 'onExitCodes': {'containerName': 'c', 'operator': 'In', 'values': [42]}}]}
+    policy = {'rules': [{'action': 'FailJob', 'onExitCodes': {'containerName': 'c', 'operator': 'In', 'values': [17]}}]}
     spec = {'completions': 4, 'parallelism': 2, 'backoffLimit': 1000, 'podFailurePolicy': policy}
-    await world.make(JOBS, name, spec={**spec, 'template': template(name, 'sh', '-c', 'exit 42')})
+    await world.make(JOBS, name, spec={**spec, 'template': template(name, 'sh', '-c', 'exit 17')})
     job = await job_until(world, name, lambda j: condition(j, 'Failed') == 'True')
     assert next(c for c in job['status']['conditions'] if c['type'] == 'Failed')['reason'] == 'PodFailurePolicy'
 
@@ -146,7 +146,7 @@ def read(path):
 about = read('/.well-known/openid-configuration')
 keys = jwt.PyJWKSet.from_dict(read('/openid/v1/jwks'))
 key = next(k for k in keys.keys if k.key_id == jwt.get_unverified_header(token)['kid'])
-claims = jwt.decode(token, key, algorithms=[key.algorithm_name], audience='oidc-discovery-test', issuer=about['issuer'])
+claims = jwt.decode(token, key, algorithms=[key.algorithm_name], audience='ticket-office', issuer=about['issuer'])
 print('verified', claims['sub'])
 """
 
@@ -156,7 +156,7 @@ print('verified', claims['sub'])
     needs=('userns',),
 )
 async def the_issuer_is_discovered(world: World, name: str) -> None:
-    token = {'serviceAccountToken': {'path': 'token', 'audience': 'oidc-discovery-test'}}
+    token = {'serviceAccountToken': {'path': 'token', 'audience': 'ticket-office'}}
     volumes = [{'name': 't', 'projected': {'sources': [token]}}]
     mounts = {'volumeMounts': [{'name': 't', 'mountPath': '/t'}]}
     await world.create(name, sys.executable, '-c', DISCOVER, image='python', container=mounts, volumes=volumes)

@@ -148,10 +148,10 @@ async def sliced_by_hand(world: World, name: str, *ends: tuple[str, int]) -> str
     """Make a Service with the ports 80 and 81, and a slice with one address and port for each. Returns its address."""
     ports = [{'name': f'port{port}', 'port': port} for port in (80, 81)]
     made = await world.make(SERVICES, name, spec={'ports': ports})
-    labels = {'kubernetes.io/service-name': name, 'endpointslice.kubernetes.io/managed-by': 'e2e-test'}
+    labels = {'kubernetes.io/service-name': name, 'endpointslice.kubernetes.io/managed-by': 'by-hand'}
     for port, (address, target) in zip(ports, ends, strict=True):
         piece = {
-            'metadata': {'generateName': 'e2e-custom-slice', 'namespace': world.namespace, 'labels': labels},
+            'metadata': {'generateName': 'handmade-', 'namespace': world.namespace, 'labels': labels},
             'addressType': 'IPv4',
             'endpoints': [{'addresses': [address], 'conditions': {'ready': True}}],
             'ports': [{'name': port['name'], 'port': target, 'protocol': 'TCP'}],
@@ -164,11 +164,11 @@ async def sliced_by_hand(world: World, name: str, *ends: tuple[str, int]) -> str
 async def a_slice_for_each_port(world: World, name: str) -> None:
     containers = [
         {'name': f'c{port}', 'image': 'agnhost', 'args': ['netexec', f'--http-port={port}', '--udp-port=-1']}
-        for port in (8090, 9090)
+        for port in (7510, 7520)
     ]
     await world.make(PODS, name, spec={'terminationGracePeriodSeconds': 1, 'containers': containers})
     address = (await world.until(name, lambda pod: condition(pod, 'Ready') == 'True'))['status']['podIP']
-    cluster_ip = await sliced_by_hand(world, name, (address, 8090), (address, 9090))
+    cluster_ip = await sliced_by_hand(world, name, (address, 7510), (address, 7520))
     [by] = await serve(world, f'{name}-client')
     for port in (80, 81):
         await reaches(by, cluster_ip, port, name)
@@ -269,9 +269,9 @@ async def external_to_node_port(world: World, name: str) -> None:
 BOOK: dict[str, tuple[int, int, tuple[str, ...]]] = {
     'agnhost-primary': (1, 6379, ('--http-port=6379',)),
     'agnhost-replica': (2, 6379, ('--replicaof=agnhost-primary', '--http-port=6379')),
-    'frontend': (3, 8080, ('--backend-port=6379', '--http-port=8080')),
+    'desk': (3, 8080, ('--backend-port=6379', '--http-port=8080')),
 }
-"""The guestbook's Deployments: replicas, port and flags, by name."""
+"""The guestbook's Deployments: replicas, port and flags, by name. The program knows the first two, and their port."""
 
 
 @scenario('Kubectl client Guestbook application should create and stop a working application')
@@ -292,16 +292,16 @@ async def a_guestbook(world: World, name: str) -> None:
         await world.make(SERVICES, app, spec={'selector': labels, 'ports': [{'port': port}]})
 
     async def book(command: str, value: str = '') -> str:
-        path = f'/api/v1/namespaces/{world.namespace}/services/frontend/proxy/guestbook'
-        query = {'cmd': command, 'key': 'messages', 'value': value}
+        path = f'/api/v1/namespaces/{world.namespace}/services/desk/proxy/guestbook'
+        query = {'cmd': command, 'key': 'visitors', 'value': value}
         try:
             return await (await world.client.request('GET', path, params=query)).text()
         except ApiError as e:
             return str(e)
 
     await until(lambda: book('get'), lambda said: said == '{"data": ""}')
-    await until(lambda: book('set', 'TestEntry'), lambda said: said == '{"data": "Updated"}')
-    await until(lambda: book('get'), lambda said: said == '{"data": "TestEntry"}')
+    await until(lambda: book('set', 'lovely stay'), lambda said: said == '{"data": "Updated"}')
+    await until(lambda: book('get'), lambda said: said == '{"data": "lovely stay"}')
     for app in BOOK:
         await world.client.delete(DEPLOYMENTS, app, world.namespace)
         await world.client.delete(SERVICES, app, world.namespace)
@@ -402,10 +402,10 @@ async def names_of_pods(world: World, name: str) -> None:
 @scenario('DNS should provide DNS for ExternalName services')
 async def names_of_external_services(world: World, name: str) -> None:
     full = f'{name}.{world.namespace}.svc.cluster.local'
-    await world.make(SERVICES, name, spec={'type': 'ExternalName', 'externalName': 'foo.example.com'})
-    await told(world, f'{name}-1', {f'CNAME {full}': 'foo.example.com.'})
-    await change(world, name, externalName='bar.example.com')
-    await until(lambda: _name(world, full, f'{name}-2'), lambda found: found == 'bar.example.com.')
+    await world.make(SERVICES, name, spec={'type': 'ExternalName', 'externalName': 'mill.example.com'})
+    await told(world, f'{name}-1', {f'CNAME {full}': 'mill.example.com.'})
+    await change(world, name, externalName='barn.example.com')
+    await until(lambda: _name(world, full, f'{name}-2'), lambda found: found == 'barn.example.com.')
     changed = await change(world, name, type='ClusterIP', externalName=None, ports=[tcp()])
     await told(world, f'{name}-3', {f'A {full}': changed['spec']['clusterIP']})
 

@@ -23,10 +23,10 @@ async def test_an_image_is_mounted_read_only_as_a_whole_and_in_parts(pods, image
     '[MinimumKubeletVersion:1.35] [Conformance]'
 )
 async def test_a_running_container_reads_an_image_that_is_always_pulled(pods):
-    layers = [[directory('etc'), Entry('etc/os-release', b'Alpine Linux\n')], [Entry('data.json', b'kitten.jpg')]]
+    layers = [[directory('etc'), Entry('etc/motto', b'first layer\n')], [Entry('note.txt', b'second layer')]]
     volumes = image_volume(pods, layers, pullPolicy='Always')
-    await pods.idle(volumes=volumes, container=mounted(('v', '/volume')), restartPolicy='Always')
-    assert pods.sh('p', 'cat /volume/etc/os-release /volume/data.json') == 'Alpine Linux\nkitten.jpg'
+    await pods.idle(volumes=volumes, container=mounted(('v', '/art')), restartPolicy='Always')
+    assert pods.sh('p', 'cat /art/etc/motto /art/note.txt') == 'first layer\nsecond layer'
 
 
 async def test_a_sub_path_that_the_image_lacks_fails_the_start(pods):

@@ -32,7 +32,7 @@ async def test_a_flow_schema_supports_every_verb(api):
 
 @conformance('API priority and fairness should support PriorityLevelConfiguration API operations')
 async def test_a_priority_level_configuration_supports_every_verb(api):
-    spec = {'type': 'Limited', 'limited': {'nominalConcurrencyShares': 2, 'limitResponse': {'type': 'Reject'}}}
+    spec = {'type': 'Limited', 'limited': {'nominalConcurrencyShares': 7, 'limitResponse': {'type': 'Reject'}}}
     await life(api, 'flowcontrol.apiserver.k8s.io/v1', 'prioritylevelconfigurations', {'spec': spec}, None)
     path = '/apis/flowcontrol.apiserver.k8s.io/v1/prioritylevelconfigurations'
     await api.post(path, {'metadata': {'name': 'l'}, 'spec': spec})
@@ -46,7 +46,7 @@ POLICY: Obj = {
             {'apiGroups': ['apps'], 'apiVersions': ['v1'], 'operations': ['CREATE'], 'resources': ['deployments']}
         ]
     },
-    'validations': [{'expression': 'object.spec.replicas <= 100'}],
+    'validations': [{'expression': 'object.spec.replicas <= 12'}],
 }
 
 
@@ -71,7 +71,7 @@ async def test_a_validating_admission_policy_binding_supports_every_verb(api):
 @conformance('Certificates API [Privileged:ClusterAdmin] should support CSR API operations')
 async def test_a_certificate_signing_request_supports_every_verb(api):
     key = ec.generate_private_key(ec.SECP256R1())
-    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, 'e2e')])
+    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, 'ada')])
     pem = x509.CertificateSigningRequestBuilder().subject_name(name).sign(key, hashes.SHA256())
     text = b64encode(pem.public_bytes(serialization.Encoding.PEM)).decode()
     spec = {'request': text, 'signerName': 'example.com/signer', 'usages': ['digital signature', 'client auth']}

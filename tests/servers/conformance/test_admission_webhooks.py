@@ -58,9 +58,9 @@ def unless_fine(request: Obj) -> Obj:
 
 def one_stage_each(request: Obj) -> Obj:
     data = (request['object'] or {}).get('data') or {}
-    if data.get('stage-1') == 'yes':
-        return add('/data/stage-2', 'yes')({})
-    return add('/data/stage-1', 'yes')({})
+    if data.get('washed') == 'yes':
+        return add('/data/dried', 'yes')({})
+    return add('/data/washed', 'yes')({})
 
 
 ANSWERS: dict[str, Callable[[Obj], Obj]] = {
@@ -195,7 +195,7 @@ async def test_two_webhooks_change_a_configmap_one_after_the_other(api, hook):
     for name in ('a', 'b'):
         await install(api, 'mutating', webhooks(f'{hook.base}/stages', rule('configmaps', 'CREATE'), name=name))
     made = await api.post(f'{CORE}/configmaps', configmap())
-    assert made.json['data'] == {'key': 'fine', 'stage-1': 'yes', 'stage-2': 'yes'}
+    assert made.json['data'] == {'key': 'fine', 'washed': 'yes', 'dried': 'yes'}
 
 
 @conformance(f'{SUITE} should mutate pod and apply defaults after mutation')
@@ -213,9 +213,9 @@ async def test_webhooks_are_not_called_for_webhook_configurations(api, hook):
     await install(api, 'validating', webhooks(f'{hook.base}/deny', rules, name='deny'))
     await install(api, 'mutating', webhooks(f'{hook.base}/label', rules, name='label'))
     for kind in ('validating', 'mutating'):
-        made = await install(api, kind, {'metadata': {'name': 'dummy'}, 'webhooks': []})
+        made = await install(api, kind, {'metadata': {'name': 'empty'}, 'webhooks': []})
         assert 'labels' not in made['metadata']
-        assert (await api.delete(f'/apis/{GROUP}/{kind}webhookconfigurations/dummy')).status == 200
+        assert (await api.delete(f'/apis/{GROUP}/{kind}webhookconfigurations/empty')).status == 200
     assert hook.seen == []
 
 
@@ -231,7 +231,7 @@ async def test_a_webhook_mutates_a_custom_resource(api, custom, define, hook):
         hooks = webhooks(f'{hook.base}/stages', rule('crontabs', 'CREATE', group='stable.example.com'), name=name)
         await install(api, 'mutating', hooks)
     made = await api.post(things, thing({'metadata': {'name': 'x'}, 'data': {'key': 'fine'}}))
-    assert made.json['data'] == {'key': 'fine', 'stage-1': 'yes', 'stage-2': 'yes'}
+    assert made.json['data'] == {'key': 'fine', 'washed': 'yes', 'dried': 'yes'}
 
 
 @conformance(f'{SUITE} should deny crd creation')
@@ -257,14 +257,14 @@ async def test_a_webhook_mutates_a_custom_resource_after_its_storage_version_cha
     )
     assert moved.status == 200, moved.text
     patched = await api.patch(f'{things}/x', {'data': {'key': 'other'}})
-    assert patched.json['data'] == {'key': 'other', 'stage-1': 'yes', 'stage-2': 'yes'}
+    assert patched.json['data'] == {'key': 'other', 'washed': 'yes', 'dried': 'yes'}
 
 
 @conformance(f'{SUITE} should mutate custom resource with pruning')
 async def test_unknown_fields_that_a_webhook_adds_are_pruned(api, custom, define, hook):
     schema = {
         'type': 'object',
-        'properties': {'data': {'type': 'object', 'properties': {k: {'type': 'string'} for k in ('key', 'stage-1')}}},
+        'properties': {'data': {'type': 'object', 'properties': {k: {'type': 'string'} for k in ('key', 'washed')}}},
     }
     await custom.declare(define(root=schema))
     for name in ('a', 'b'):
@@ -272,7 +272,7 @@ async def test_unknown_fields_that_a_webhook_adds_are_pruned(api, custom, define
         await install(api, 'mutating', hooks)
     things = '/apis/stable.example.com/v1/namespaces/marked/crontabs'
     made = await api.post(things, thing({'metadata': {'name': 'x'}, 'data': {'key': 'fine'}}))
-    assert made.json['data'] == {'key': 'fine', 'stage-1': 'yes'}
+    assert made.json['data'] == {'key': 'fine', 'washed': 'yes'}
 
 
 @conformance(f'{SUITE} should honor timeout')
@@ -358,14 +358,14 @@ async def test_configurations_are_listed_updated_and_deleted_together(api, hook,
 )
 async def test_valid_match_conditions_are_stored_and_invalid_ones_refused(api, hook, kind):
     path = f'/apis/{GROUP}/{kind}webhookconfigurations'
-    one = [{'name': 'expression-1', 'expression': "object.metadata.namespace == 'production'"}]
-    two = [*one, {'name': 'expression-2', 'expression': "object.metadata.namespace == 'staging'"}]
+    one = [{'name': 'in-shop', 'expression': "object.metadata.namespace == 'shop'"}]
+    two = [*one, {'name': 'in-depot', 'expression': "object.metadata.namespace == 'depot'"}]
     await install(api, kind, webhooks(f'{hook.base}/allow', rule('configmaps'), matchConditions=one))
     held = (await api.get(f'{path}/w')).json
     assert held['webhooks'][0]['matchConditions'] == one
     held['webhooks'][0]['matchConditions'] = two
     assert (await api.put(f'{path}/w', held)).json['webhooks'][0]['matchConditions'] == two
-    bad = [{'name': 'bad', 'expression': '... [] bad expression'}]
+    bad = [{'name': 'bad', 'expression': 'object.( >'}]
     refusal = await api.post(path, webhooks(f'{hook.base}/allow', rule('configmaps'), name='x', matchConditions=bad))
     assert refusal.status == 422, refusal.json
     assert 'compilation failed' in refusal.json['message']
@@ -376,4 +376,4 @@ async def test_a_match_condition_exempts_requests_from_a_webhook(api, hook):
     spare = [{'name': 'not-skip-me', 'expression': "object.metadata.name != 'skip-me'"}]
     await install(api, 'mutating', webhooks(f'{hook.base}/stages', rule('configmaps', 'CREATE'), matchConditions=spare))
     assert (await api.post(f'{CORE}/configmaps', configmap('skip-me'))).json['data'] == {'key': 'fine'}
-    assert (await api.post(f'{CORE}/configmaps', configmap('other'))).json['data']['stage-1'] == 'yes'
+    assert (await api.post(f'{CORE}/configmaps', configmap('other'))).json['data']['washed'] == 'yes'

@@ -172,7 +172,7 @@ async def test_aggregated_discovery_lists_every_group(api, version):
 
 
 DEPLOYMENT = (
-    b'{"apiVersion":"apps/v1","kind":"Deployment","metadata":{"name":"d"%b},"spec":{"unknownField":"foo","replicas":1,'
+    b'{"apiVersion":"apps/v1","kind":"Deployment","metadata":{"name":"d"%b},"spec":{"colour":"red","replicas":1,'
     b'"replicas":2,"selector":{"matchLabels":{"a":"b"}},"template":{"metadata":{"labels":{"a":"b"}},'
     b'"spec":{"containers":[{"name":"c","image":"i"}]}}}}'
 )
@@ -183,7 +183,7 @@ DEPLOYMENTS = '/apis/apps/v1/namespaces/default/deployments'
 async def test_unknown_and_duplicate_fields_are_reported(api):
     strict = await api.post(f'{DEPLOYMENTS}?fieldValidation=Strict', DEPLOYMENT % b'')
     assert strict.status == 400
-    both = 'strict decoding error: unknown field "spec.unknownField", duplicate field "spec.replicas"'
+    both = 'strict decoding error: unknown field "spec.colour", duplicate field "spec.replicas"'
     assert both in strict.json['message']
     warned = await api.post(f'{DEPLOYMENTS}?fieldValidation=Warn', DEPLOYMENT % b'')
     assert warned.status == 201
@@ -192,9 +192,9 @@ async def test_unknown_and_duplicate_fields_are_reported(api):
 
 @conformance('FieldValidation should detect unknown metadata fields of a typed object')
 async def test_unknown_metadata_fields_are_reported(api):
-    strict = await api.post(f'{DEPLOYMENTS}?fieldValidation=Strict', DEPLOYMENT % b',"unknownMeta":"foo"')
+    strict = await api.post(f'{DEPLOYMENTS}?fieldValidation=Strict', DEPLOYMENT % b',"mood":"calm"')
     assert strict.status == 400
-    assert 'strict decoding error: unknown field "metadata.unknownMeta"' in strict.json['message']
+    assert 'strict decoding error: unknown field "metadata.mood"' in strict.json['message']
 
 
 @conformance('ConfigMap should fail to create ConfigMap with empty key')
@@ -228,7 +228,7 @@ async def test_immutable_data_cannot_be_changed(api, plural):
 )
 async def test_a_pod_gets_a_qos_class(api):
     await api.post('/api/v1/namespaces/default/serviceaccounts', {'metadata': {'name': 'default'}})
-    amounts = {'cpu': '100m', 'memory': '100Mi'}
+    amounts = {'cpu': '70m', 'memory': '48Mi'}
     container = {'name': 'c', 'image': 'i', 'resources': {'requests': amounts, 'limits': amounts}}
     made = await api.post(
         '/api/v1/namespaces/default/pods', {'metadata': {'name': 'q'}, 'spec': {'containers': [container]}}

@@ -27,11 +27,11 @@ async def test_a_config_map_supports_every_verb(api):
 @conformance('ConfigMap should update ConfigMap successfully')
 async def test_an_update_replaces_the_data_of_a_config_map(api):
     path = '/api/v1/namespaces/default/configmaps'
-    meta = {'name': 'configmap-test'}
-    data = {f'data-{n}': f'value-{n}' for n in (1, 2, 3)}
+    meta = {'name': 'pantry'}
+    data = {'tea': 'green', 'bread': 'rye'}
     assert (await api.post(path, {'metadata': meta, 'data': data})).status == 201
-    assert (await api.put(f'{path}/configmap-test', {'metadata': meta, 'data': {'data': 'value'}})).status == 200
-    assert (await api.get(f'{path}/configmap-test')).json['data'] == {'data': 'value'}
+    assert (await api.put(f'{path}/pantry', {'metadata': meta, 'data': {'jam': 'plum'}})).status == 200
+    assert (await api.get(f'{path}/pantry')).json['data'] == {'jam': 'plum'}
 
 
 @conformance('ServiceCIDR and IPAddress API should support ServiceCIDR API operations')
@@ -49,9 +49,9 @@ async def test_the_default_service_range_is_read_listed_and_watched(api):
 @conformance('ServiceCIDR and IPAddress API should support IPAddress API operations')
 async def test_ip_addresses_of_both_families_support_every_verb(api):
     path = '/apis/networking.k8s.io/v1/ipaddresses'
-    one = '255.255.255.255'
-    spec = {'parentRef': {'group': 'mygroup', 'resource': 'myresources', 'namespace': 'foo', 'name': 'bar'}}
-    for name, kind in (('fe80::42:1dff:fe84:f9e2', 'link-local'), (one, 'broadcast')):
+    one = '192.0.2.44'
+    spec = {'parentRef': {'group': 'example.com', 'resource': 'gates', 'namespace': 'yard', 'name': 'east'}}
+    for name, kind in (('2001:db8::2c', 'six'), (one, 'four')):
         made = await api.post(path, {'metadata': {'name': name, 'labels': {'type': kind}}, 'spec': spec})
         assert made.status == 201, made.text
     patched = (await api.patch(f'{path}/{one}', {'metadata': {'annotations': {'patched': 'true'}}})).json
@@ -59,11 +59,11 @@ async def test_ip_addresses_of_both_families_support_every_verb(api):
     patched['metadata']['annotations']['updated'] = 'true'
     assert (await api.put(f'{path}/{one}', patched)).status == 200
     assert (await api.get(f'{path}/{one}')).json['metadata']['annotations'] == {'patched': 'true', 'updated': 'true'}
-    assert len((await api.get(f'{path}?labelSelector=type%3Dbroadcast')).json['items']) == 1
-    async with api.watch(f'{path}?watch=true&labelSelector=type%3Dbroadcast') as event:
+    assert len((await api.get(f'{path}?labelSelector=type%3Dfour')).json['items']) == 1
+    async with api.watch(f'{path}?watch=true&labelSelector=type%3Dfour') as event:
         assert (await event())['object']['metadata']['name'] == one
     assert (await api.delete(f'{path}/{one}')).status == 200
-    assert (await api.delete(f'{path}?labelSelector=type%3Dlink-local')).status == 200
+    assert (await api.delete(f'{path}?labelSelector=type%3Dsix')).status == 200
     assert (await api.get(f'{path}?labelSelector=type')).json['items'] == []
 
 
@@ -119,7 +119,7 @@ async def test_an_ingress_supports_every_verb(api):
     await life(api, 'networking.k8s.io/v1', 'ingresses', {'spec': spec})
     path = '/apis/networking.k8s.io/v1/namespaces/default/ingresses'
     await api.post(path, {'metadata': {'name': 'i'}, 'spec': spec})
-    await through_status(api, f'{path}/i', {'loadBalancer': {'ingress': [{'ip': '169.1.1.1'}]}})
+    await through_status(api, f'{path}/i', {'loadBalancer': {'ingress': [{'ip': '198.51.100.7'}]}})
 
 
 @conformance('IngressClass API should support creating IngressClass API operations')
@@ -197,7 +197,7 @@ async def test_a_limit_range_supports_every_verb(api):
 
 
 BUDGETS = '/apis/policy/v1/namespaces/{}/poddisruptionbudgets'
-BUDGET: Obj = {'spec': {'minAvailable': 1, 'selector': {'matchLabels': {'foo': 'bar'}}}}
+BUDGET: Obj = {'spec': {'minAvailable': 1, 'selector': {'matchLabels': {'app': 'web'}}}}
 
 
 @conformance('DisruptionController should create a PodDisruptionBudget')
@@ -205,8 +205,8 @@ async def test_a_pod_disruption_budget_supports_every_verb(api):
     await life(api, 'policy/v1', 'poddisruptionbudgets', BUDGET)
     path = BUDGETS.format('default')
     await api.post(path, {'metadata': {'name': 'b'}, **BUDGET})
-    patched = await api.patch(f'{path}/b', {'spec': {'minAvailable': '1%'}})
-    assert patched.json['spec']['minAvailable'] == '1%'
+    patched = await api.patch(f'{path}/b', {'spec': {'minAvailable': '40%'}})
+    assert patched.json['spec']['minAvailable'] == '40%'
 
 
 @conformance(
@@ -249,9 +249,9 @@ async def test_a_job_supports_every_verb(api):
 async def test_a_finalizer_is_added_to_a_namespace_and_removed_again(api):
     made = (await api.post('/api/v1/namespaces', {'metadata': {'name': 'n'}})).json
     assert made['spec']['finalizers'] == ['kubernetes']
-    made['spec']['finalizers'].append('e2e.example.com/fakeFinalizer')
+    made['spec']['finalizers'].append('example.com/hold')
     held = await api.put('/api/v1/namespaces/n/finalize', made)
-    assert held.json['spec']['finalizers'] == ['kubernetes', 'e2e.example.com/fakeFinalizer']
+    assert held.json['spec']['finalizers'] == ['kubernetes', 'example.com/hold']
     assert (await api.get('/api/v1/namespaces/n')).json['spec'] == held.json['spec']
     held.json['spec']['finalizers'].pop()
     assert (await api.put('/api/v1/namespaces/n/finalize', held.json)).json['spec']['finalizers'] == ['kubernetes']
@@ -266,7 +266,7 @@ async def test_a_service_supports_every_verb(api):
 async def test_the_status_of_a_service_can_be_written(api):
     path = '/api/v1/namespaces/default/services'
     await api.post(path, {'metadata': {'name': 's'}, 'spec': {'ports': [{'port': 80}], 'type': 'LoadBalancer'}})
-    await through_status(api, f'{path}/s', {'loadBalancer': {'ingress': [{'ip': '203.0.113.1'}]}})
+    await through_status(api, f'{path}/s', {'loadBalancer': {'ingress': [{'ip': '198.51.100.8'}]}})
 
 
 @conformance('Endpoints should test the lifecycle of an Endpoint')
@@ -309,10 +309,10 @@ async def test_a_limit_range_gives_defaults_and_bounds(api):
     await api.post(f'{core}/serviceaccounts', {'metadata': {'name': 'default'}})
     item = {
         'type': 'Container',
-        'min': {'cpu': '50m', 'memory': '100Mi'},
-        'max': {'cpu': '500m', 'memory': '500Mi'},
-        'default': {'cpu': '500m', 'memory': '500Mi'},
-        'defaultRequest': {'cpu': '100m', 'memory': '200Mi'},
+        'min': {'cpu': '40m', 'memory': '64Mi'},
+        'max': {'cpu': '800m', 'memory': '768Mi'},
+        'default': {'cpu': '800m', 'memory': '768Mi'},
+        'defaultRequest': {'cpu': '120m', 'memory': '96Mi'},
     }
     assert (
         await api.post(f'{core}/limitranges', {'metadata': {'name': 'l'}, 'spec': {'limits': [item]}})
@@ -326,13 +326,13 @@ async def test_a_limit_range_gives_defaults_and_bounds(api):
 
     defaults = {'limits': item['default'], 'requests': item['defaultRequest']}
     assert await resources('silent') == defaults
-    mine = {'limits': {'cpu': '300m', 'memory': '300Mi'}, 'requests': {'cpu': '200m', 'memory': '250Mi'}}
+    mine = {'limits': {'cpu': '450m', 'memory': '384Mi'}, 'requests': {'cpu': '160m', 'memory': '128Mi'}}
     assert await resources('outspoken', **mine) == mine
-    assert await resources('small', requests={'cpu': '10m', 'memory': '50Mi'}) == 403
-    assert await resources('large', limits={'cpu': '600m', 'memory': '600Mi'}) == 403
+    assert await resources('small', requests={'cpu': '30m', 'memory': '48Mi'}) == 403
+    assert await resources('large', limits={'cpu': '900m', 'memory': '896Mi'}) == 403
     assert (await api.patch(f'{core}/limitranges/l', {'spec': {'limits': [{**item, 'min': {}}]}})).status == 200
     await api.get(f'{core}/limitranges')
-    assert await resources('small', requests={'cpu': '10m', 'memory': '50Mi'}) != 403
+    assert await resources('small', requests={'cpu': '30m', 'memory': '48Mi'}) != 403
     assert (await api.delete(f'{core}/limitranges/l')).status == 200
     await api.get(f'{core}/limitranges')
     assert await resources('free') == {}

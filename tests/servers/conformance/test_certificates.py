@@ -32,7 +32,7 @@ async def test_a_request_for_a_pod_certificate_goes_through_every_verb(api, env)
         body = identity | {'metadata': {'name': 'r', 'annotations': {kind: 'true'}}}
         if kind == 'json-patch':
             body = [{'op': 'add', 'path': f'/metadata/annotations/{kind}', 'value': 'true'}]
-        assert kind in (await api.patch(f'{path}?fieldManager=e2e', body, kind)).json['metadata']['annotations']
+        assert kind in (await api.patch(f'{path}?fieldManager=clerk', body, kind)).json['metadata']['annotations']
     status = Signer(SimpleNamespace(env=env)).issue(asked)
     await through_status(api, path, status, annotates=False)
     stored = (await api.get(path)).json['status']

@@ -63,15 +63,15 @@ async def test_an_admission_policy_validates_deployments_where_its_binding_appli
 async def test_expressions_refer_to_variables(api):
     variables = [
         {'name': 'replicas', 'expression': 'object.spec.replicas'},
-        {'name': 'oddReplicas', 'expression': 'variables.replicas % 2 == 1'},
+        {'name': 'inThrees', 'expression': 'variables.replicas % 3 == 0'},
     ]
     judged = [
         {'expression': 'variables.replicas > 1'},
-        {'expression': 'variables.oddReplicas', 'messageExpression': "'odd wanted, not ' + string(variables.replicas)"},
+        {'expression': 'variables.inThrees', 'messageExpression': "'threes wanted, not ' + string(variables.replicas)"},
     ]
     await enforce(api, judged, variables)
     assert (await deploy(api, 'one', 1)).status == 422
-    assert 'odd wanted, not 2' in (await deploy(api, 'two', 2)).json['message']
+    assert 'threes wanted, not 2' in (await deploy(api, 'two', 2)).json['message']
     assert (await deploy(api, 'three', 3)).status == 201
 
 
@@ -89,19 +89,19 @@ async def mutated(api: Any, spec: Obj) -> list[Obj]:
     return [(await deploy(api, 'one', 1, namespace)).json for namespace in ('marked', 'default')]
 
 
-REPLICAS = mutating('Object{spec: Object.spec{replicas: 1337}}')
+REPLICAS = mutating('Object{spec: Object.spec{replicas: 23}}')
 
 
 @conformance('MutatingAdmissionPolicy should mutate a Deployment')
 async def test_a_policy_changes_the_replicas_of_a_deployment(api):
-    assert [made['spec']['replicas'] for made in await mutated(api, REPLICAS)] == [1337, 1]
+    assert [made['spec']['replicas'] for made in await mutated(api, REPLICAS)] == [23, 1]
 
 
 @conformance('MutatingAdmissionPolicy should mutate a Deployment with annotations')
 async def test_a_policy_annotates_a_deployment(api):
-    note = 'Object{metadata: Object.metadata{annotations: {"mutated-by": "admission-policy"}}}'
+    note = 'Object{metadata: Object.metadata{annotations: {"stamp": "checked"}}}'
     made = await mutated(api, mutating(note))
-    assert [m['metadata'].get('annotations') for m in made] == [{'mutated-by': 'admission-policy'}, None]
+    assert [m['metadata'].get('annotations') for m in made] == [{'stamp': 'checked'}, None]
 
 
 @pytest.mark.parametrize(
@@ -116,7 +116,7 @@ async def test_a_policy_annotates_a_deployment(api):
         pytest.param(
             'mutatingadmissionpolicybindings',
             {'policyName': 'p'},
-            {'policyName': 'new-policy.example.com'},
+            {'policyName': 'other'},
             marks=conformance('MutatingAdmissionPolicy should support MutatingAdmissionPolicyBinding API operations'),
         ),
     ],

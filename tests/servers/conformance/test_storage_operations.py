@@ -74,8 +74,8 @@ async def test_the_status_of_persistent_volumes_and_claims_can_be_written(api):
     claims = '/api/v1/namespaces/default/persistentvolumeclaims'
     await api.post('/api/v1/persistentvolumes', {'metadata': {'name': 'v'}, **VOLUME})
     await api.post(claims, {'metadata': {'name': 'c'}, **CLAIM})
-    await through_status(api, '/api/v1/persistentvolumes/v', {'phase': 'Failed', 'message': 'm', 'reason': 'E2E'})
-    condition = {'type': 'StatusUpdate', 'status': 'True', 'lastTransitionTime': '2026-01-01T00:00:00Z'}
+    await through_status(api, '/api/v1/persistentvolumes/v', {'phase': 'Failed', 'message': 'm', 'reason': 'Worn'})
+    condition = {'type': 'Inspected', 'status': 'True', 'lastTransitionTime': '2026-01-01T00:00:00Z'}
     await through_status(api, f'{claims}/c', {'conditions': [condition]})
 
 

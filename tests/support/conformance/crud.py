@@ -10,7 +10,7 @@ from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kcore.meta.patch import merge_patch
 
-LABEL = 'e2e-test.kubernetes.io'
+LABEL = 'example.com.suite'
 STRICT = 'fieldValidation=Strict'
 
 
@@ -39,10 +39,10 @@ async def crud(
     """
     path = r.path('default')
     selector = f'labelSelector={LABEL}%3Dcrud'
-    identity = {'apiVersion': r.api_version, 'kind': r.kind, 'metadata': {'name': 'test'}}
+    identity = {'apiVersion': r.api_version, 'kind': r.kind, 'metadata': {'name': 'subject'}}
     initial = merge_patch(merge_patch(initial, identity), {'metadata': {'labels': {LABEL: 'crud'}}})
     updated = merge_patch(initial, update)
-    one = f'{path}/test'
+    one = f'{path}/subject'
     version = 0
     assert r.plural in [entry['name'] for entry in (await api.get(f'/apis/{r.api_version}')).json['resources']]
     async with (
@@ -67,7 +67,7 @@ async def crud(
             return await wrote(await api.post(path, initial), 'ADDED', initial)
 
         async def patch(where: str, kind: str, body: Any, wanted: Obj) -> None:
-            options = '&fieldManager=test-apply&force=true' * (kind == 'apply-patch')
+            options = '&fieldManager=clerk&force=true' * (kind == 'apply-patch')
             body = body if kind == 'json-patch' else merge_patch(body, identity)
             await wrote(await api.patch(f'{where}?{STRICT}{options}', body, kind), 'MODIFIED', wanted)
 

@@ -12,31 +12,31 @@ conformance = pytest.mark.conformance
 ADDED = ('metadata', 'apiVersion', 'kind')
 PRESERVE = 'x-kubernetes-preserve-unknown-fields'
 
-FOO: Obj = {
+MENU: Obj = {
     'type': 'object',
-    'description': 'Foo CRD for testing.',
+    'description': 'What a canteen serves.',
     'properties': {
         'spec': {
             'type': 'object',
-            'description': 'Specification of Foo.',
+            'description': 'The offer of one day.',
             'properties': {
-                'bars': {
+                'dishes': {
                     'type': 'array',
-                    'description': 'List of Bars and their specs.',
+                    'description': 'The dishes in their order.',
                     'items': {
                         'type': 'object',
-                        'required': ['name'],
+                        'required': ['title'],
                         'properties': {
-                            'name': {'type': 'string', 'description': 'Name of Bar.'},
-                            'age': {'type': 'string', 'description': 'Age of Bar.'},
-                            'feeling': {'type': 'string', 'enum': ['Great', 'Down']},
-                            'bazs': {'type': 'array', 'description': 'List of Bazs.', 'items': {'type': 'string'}},
+                            'title': {'type': 'string', 'description': 'As on the board.'},
+                            'cents': {'type': 'integer', 'description': 'The price.'},
+                            'served': {'type': 'string', 'enum': ['Hot', 'Cold']},
+                            'sides': {'type': 'array', 'description': 'What comes along.', 'items': {'type': 'string'}},
                         },
                     },
                 }
             },
         },
-        'status': {'type': 'object', 'description': 'Status of Foo.'},
+        'status': {'type': 'object', 'description': 'What is sold out.'},
     },
 }
 

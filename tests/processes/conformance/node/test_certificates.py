@@ -34,7 +34,7 @@ if serves:
     listener = socket.create_server((os.environ['POD_IP'], 0))
     print('port', listener.getsockname()[1], flush=True)
     with context.wrap_socket(listener.accept()[0], server_side=True) as peer:
-        peer.sendall(b'Client Identity: ' + peer.getpeercert()['subjectAltName'][0][1].encode())
+        peer.sendall(b'you are ' + peer.getpeercert()['subjectAltName'][0][1].encode())
 else:
     print(context.wrap_socket(socket.create_connection(sys.argv[1:])).recv().decode())
 """
@@ -45,16 +45,16 @@ def case(name: str, *values: Any) -> Any:
 
 
 def signer_of(world: World) -> str:
-    return f'test.test/signer-one-{world.namespace}'
+    return f'notary.example/desk-{world.namespace}'
 
 
 async def ten_bundles(world: World) -> list[str]:
-    """Of one signer 1 to 3 are alive, 6 and 7 are dead, and the rest has no label. 4 has no signer, and 5 another."""
+    """Of one signer 1 to 3 are in use, 6 and 7 are not, and the rest has no label. 4 has no signer, and 5 another."""
     anchors = [anchor(f'root{n}') for n in range(10)]
-    alive = {1: 'true', 2: 'true', 3: 'true', 6: 'false', 7: 'false'}
+    in_use = {1: 'true', 2: 'true', 3: 'true', 6: 'false', 7: 'false'}
     for n, text in enumerate(anchors):
         signer = {4: '', 5: f'{signer_of(world)}-two'}.get(n, signer_of(world))
-        labels = {'signer.alive': alive[n]} if n in alive else {}
+        labels = {'in-use': in_use[n]} if n in in_use else {}
         await world.client.create(BUNDLES, bundle(f'{world.namespace}.{n}', text, signer, labels))
     return anchors
 
@@ -69,7 +69,7 @@ async def mounts(world: World, name: str, source: Obj, anchors: list[str]) -> No
 async def test_a_bundle_is_mounted_by_its_name(world: World) -> None:
     anchors = await ten_bundles(world)
     await mounts(world, 'found', trusted(name=f'{world.namespace}.4'), [anchors[4]])
-    await mounts(world, 'missing', trusted(name='does-not-exist.at.all', optional=True), [])
+    await mounts(world, 'missing', trusted(name='never.made', optional=True), [])
 
 
 @pytest.mark.parametrize(
@@ -77,14 +77,14 @@ async def test_a_bundle_is_mounted_by_its_name(world: World) -> None:
     [
         case(
             f'{BY_LABELS} can combine multiple CTBs with signer name and label selector',
-            {'matchLabels': {'signer.alive': 'true'}},
+            {'matchLabels': {'in-use': 'true'}},
             (1, 2, 3),
         ),
         case(f'{BY_LABELS} can combine all signer CTBs with an empty label selector', {}, (0, 1, 2, 3, 6, 7, 8, 9)),
         case(f'{BY_LABELS} should start if only signer name and nil label selector + optional=true', None, ()),
         case(
             f'{BY_LABELS} should start if only signer name and explicit label selector matches nothing + optional=true',
-            {'matchLabels': {'thismatches': 'nothing'}},
+            {'matchLabels': {'colour': 'none'}},
             (),
         ),
     ],
@@ -100,13 +100,13 @@ async def test_bundles_are_mounted_by_signer_and_labels(world: World, selector: 
     'name',
     [
         case(f'{NO_START} no trust bundle matches query', ''),
-        case(f'{NO_START} the configured CTB does not exist', 'does-not-exist'),
+        case(f'{NO_START} the configured CTB does not exist', 'never-made'),
     ],
 )
 @together
 async def test_a_pod_waits_for_a_bundle_that_is_not_optional(world: World, name: str) -> None:
     await ten_bundles(world)
-    unknown = {'signerName': signer_of(world), 'labelSelector': {'matchLabels': {'signer.alive': 'unknown'}}}
+    unknown = {'signerName': signer_of(world), 'labelSelector': {'matchLabels': {'in-use': 'unknown'}}}
     await world.create('p', 'true', **mounting(trusted(**{'name': name} if name else unknown, optional=False)))
     events = partial(world.client.list, EVENTS, world.namespace, field_selector='reason=FailedMount')
     await until(events, lambda found: any('ClusterTrustBundle' in e['message'] for e in found.items), **PATIENTLY)
@@ -126,8 +126,10 @@ def separately(*sources: Obj) -> Obj:
 @together
 async def test_a_pod_has_several_volumes_of_bundles(world: World) -> None:
     anchors = await ten_bundles(world)
-    dead = {'matchLabels': {'signer.alive': 'false'}}
-    volumes = separately(trusted(name=f'{world.namespace}.4'), trusted(signerName=signer_of(world), labelSelector=dead))
+    unused = {'matchLabels': {'in-use': 'false'}}
+    volumes = separately(
+        trusted(name=f'{world.namespace}.4'), trusted(signerName=signer_of(world), labelSelector=unused)
+    )
     text = await world.output(
         'p', 'sh', '-c', 'for f in /v0/ca.pem /v1/ca.pem; do stat -Lc %a $f; cat $f; done', **volumes
     )
@@ -204,7 +206,7 @@ async def test_a_pod_cannot_ask_for_any_lifetime(world: World, asked: int, why: 
 
 class Overriding(Signer):
     def identity(self, request: Obj) -> str:
-        path = request['spec'].get('unverifiedUserAnnotations', {}).get('spiffe/path-overriding')
+        path = request['spec'].get('unverifiedUserAnnotations', {}).get('notary.example/path')
         return f'spiffe://cluster.local{path}' if path else super().identity(request)
 
 
@@ -212,12 +214,12 @@ class Overriding(Signer):
     'path',
     [
         case('Projected PodCertificate should allow server and client pods to establish an mTLS connection', ''),
-        case('Projected PodCertificate should honor UserAnnotations for SPIFFE URI path', '/custom-workload'),
+        case('Projected PodCertificate should honor UserAnnotations for SPIFFE URI path', '/night-shift'),
     ],
 )
 @together
 async def test_two_pods_prove_their_identities_to_each_other(world: World, path: str) -> None:
-    notes = {'spiffe/path-overriding': path} if path else {}
+    notes = {'notary.example/path': path} if path else {}
     spec = mounting(
         own(signer_of(world), userAnnotations=notes), trusted(signerName=signer_of(world), labelSelector={})
     )
@@ -227,4 +229,4 @@ async def test_two_pods_prove_their_identities_to_each_other(world: World, path:
         address = (await world.running('server'))['status']['podIP']
         port = (await says(world, 'server', '\n')).split()[1]
         text = await world.output('client', 'python3', '-c', TLS, address, port, image='python', **spec)
-    assert text == f'Client Identity: spiffe://cluster.local{path or f"/ns/{world.namespace}/sa/default"}\n'
+    assert text == f'you are spiffe://cluster.local{path or f"/ns/{world.namespace}/sa/default"}\n'

@@ -24,7 +24,7 @@ conformance = pytest.mark.conformance
 async def test_an_ephemeral_container_is_added_to_a_running_pod(world: World) -> None:
     await world.create('p', 'sleep', '1000')
     await world.running('p')
-    debugger = {'name': 'debugger', 'image': 'busybox', 'command': ['sh', '-c', 'echo polo; sleep 1000']}
+    debugger = {'name': 'helper', 'image': 'busybox', 'command': ['sh', '-c', 'echo attached; sleep 1000']}
     patch = {'spec': {'ephemeralContainers': [{**debugger, 'stdin': True, 'tty': True}]}}
     patched = await world.client.patch(
         PODS, 'p', patch, world.namespace, kind='strategic', subresource='ephemeralcontainers'
@@ -34,13 +34,13 @@ async def test_an_ephemeral_container_is_added_to_a_running_pod(world: World) ->
         'p', lambda p: 'running' in ((p['status'].get('ephemeralContainerStatuses') or [{}])[0].get('state') or {})
     )
     assert first(pod)['restartCount'] == 0
-    await says(world, 'p', 'polo', container='debugger')
-    query = [('stdout', '1'), ('container', 'debugger'), ('command', 'echo'), ('command', 'marco')]
-    assert (await channels(world, 'p/exec', query, 'channel.k8s.io'))[1] == b'marco\n'
+    await says(world, 'p', 'attached', container='helper')
+    query = [('stdout', '1'), ('container', 'helper'), ('command', 'echo'), ('command', 'knock')]
+    assert (await channels(world, 'p/exec', query, 'channel.k8s.io'))[1] == b'knock\n'
     pod = unversioned(await world.client.get(PODS, 'p', world.namespace, subresource='ephemeralcontainers'))
     pod['spec']['ephemeralContainers'].append({**debugger, 'name': 'second'})
     updated = await world.client.update(PODS, pod, subresource='ephemeralcontainers')
-    assert [c['name'] for c in updated['spec']['ephemeralContainers']] == ['debugger', 'second']
+    assert [c['name'] for c in updated['spec']['ephemeralContainers']] == ['helper', 'second']
 
 
 async def channels(world: World, path: str, query: list[tuple[str, str]], protocol: str) -> tuple[str, bytes]:
@@ -67,9 +67,9 @@ async def test_commands_run_over_websockets(world: World) -> None:
         ('stdout', '1'),
         ('container', 'c'),
         ('command', 'echo'),
-        ('command', 'remote execution test'),
+        ('command', 'over the wire'),
     ]
-    assert await channels(world, 'p/exec', query, 'channel.k8s.io') == ('channel.k8s.io', b'remote execution test\n')
+    assert await channels(world, 'p/exec', query, 'channel.k8s.io') == ('channel.k8s.io', b'over the wire\n')
 
 
 @conformance(
@@ -77,6 +77,6 @@ async def test_commands_run_over_websockets(world: World) -> None:
 )
 @together
 async def test_logs_come_over_websockets(world: World) -> None:
-    await world.output('p', 'echo', 'container is alive')
+    await world.output('p', 'echo', 'one line of log')
     got = await channels(world, 'p/log', [('container', 'c')], 'binary.k8s.io')
-    assert got == ('binary.k8s.io', b'container is alive\n')
+    assert got == ('binary.k8s.io', b'one line of log\n')

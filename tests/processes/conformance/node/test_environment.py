@@ -20,18 +20,18 @@ conformance = pytest.mark.conformance
 @conformance('[sig-node] ConfigMap should be consumable via environment variable [NodeConformance] [Conformance]')
 @together
 async def test_an_environment_variable_comes_from_a_key_of_a_config_map(world: World) -> None:
-    await world.make(CONFIGMAPS, 'm', data={'data-1': 'value-1'})
-    env = [{'name': 'X', 'valueFrom': {'configMapKeyRef': {'name': 'm', 'key': 'data-1'}}}]
-    assert 'X=value-1\n' in await world.output('p', 'env', container={'env': env})
+    await world.make(CONFIGMAPS, 'm', data={'hot-tea': 'green'})
+    env = [{'name': 'X', 'valueFrom': {'configMapKeyRef': {'name': 'm', 'key': 'hot-tea'}}}]
+    assert 'X=green\n' in await world.output('p', 'env', container={'env': env})
 
 
 @conformance('[sig-node] ConfigMap should be consumable via the environment [NodeConformance] [Conformance]')
 @together
 async def test_a_whole_config_map_becomes_the_environment(world: World) -> None:
-    await world.make(CONFIGMAPS, 'm', data={'data-1': 'value-1', 'data-2': 'value-2'})
-    sources = [{'configMapRef': {'name': 'm'}}, {'prefix': 'p-', 'configMapRef': {'name': 'm'}}]
+    await world.make(CONFIGMAPS, 'm', data={'hot-tea': 'green', 'dry-bread': 'rye'})
+    sources = [{'configMapRef': {'name': 'm'}}, {'prefix': 'my-', 'configMapRef': {'name': 'm'}}]
     text = await world.output('p', 'env', container={'envFrom': sources})
-    assert all(f'{k}=value-{k[-1]}\n' in text for k in ('data-1', 'data-2', 'p-data-1', 'p-data-2'))
+    assert {'hot-tea=green', 'dry-bread=rye', 'my-hot-tea=green', 'my-dry-bread=rye'} <= set(text.splitlines())
 
 
 @conformance('[sig-node] Secrets should be consumable from pods in env vars [NodeConformance] [Conformance]')
@@ -46,10 +46,10 @@ async def test_an_environment_variable_comes_from_a_key_of_a_secret(world: World
 @together
 async def test_a_whole_secret_becomes_the_environment(world: World) -> None:
     await world.make(SECRETS, 's', data={'k-1': base64.b64encode(hushed('v').encode()).decode()})
-    sources = [{'secretRef': {'name': 's'}}, {'prefix': 'p-', 'secretRef': {'name': 's'}}]
+    sources = [{'secretRef': {'name': 's'}}, {'prefix': 'my-', 'secretRef': {'name': 's'}}]
     text = await world.output('p', 'env', container={'envFrom': sources})
     assert f'k-1={hushed("v")}\n' in text
-    assert f'p-k-1={hushed("v")}\n' in text
+    assert f'my-k-1={hushed("v")}\n' in text
 
 
 @pytest.mark.parametrize(
@@ -71,8 +71,8 @@ async def test_a_whole_secret_becomes_the_environment(world: World) -> None:
 )
 @together
 async def test_variables_get_any_printable_prefix(world: World, kind: str) -> None:
-    data = {f'data-{n}': f'value-{n}' for n in (1, 2, 3)}
-    prefixes = ('', '1-', '$_-', 'ABC_', '#@!')
+    data = {'hot-tea': 'green', 'dry-bread': 'rye', 'jam': 'plum'}
+    prefixes = ('', '7.', '%+', 'Shop_', '~?^')
     await (world.make(SECRETS, 'd', stringData=data) if kind == 'secretRef' else world.make(CONFIGMAPS, 'd', data=data))
     sources = [{'prefix': prefix, kind: {'name': 'd'}} for prefix in prefixes]
     lines = (await world.output('p', 'env', container={'envFrom': sources})).splitlines()
@@ -117,8 +117,8 @@ async def test_the_downward_api_gives_a_pod_its_own_fields(world: World, field: 
     ('resources', 'expected'),
     [
         pytest.param(
-            {'requests': {'cpu': '250m', 'memory': '32Mi'}, 'limits': {'cpu': '1250m', 'memory': '64Mi'}},
-            {'limits.cpu': '2', 'limits.memory': str(64 << 20), 'requests.cpu': '1', 'requests.memory': str(32 << 20)},
+            {'requests': {'cpu': '150m', 'memory': '24Mi'}, 'limits': {'cpu': '1100m', 'memory': '80Mi'}},
+            {'limits.cpu': '2', 'limits.memory': str(80 << 20), 'requests.cpu': '1', 'requests.memory': str(24 << 20)},
             marks=conformance(
                 DOWNWARD
                 + "container's limits.cpu/memory and requests.cpu/memory as env vars [NodeConformance] [Conformance]"
@@ -156,10 +156,10 @@ async def test_the_downward_api_gives_a_container_its_resources(
 )
 @together
 async def test_variables_are_expanded_in_env_command_and_args(world: World) -> None:
-    env = [{'name': 'A', 'value': 'a'}, {'name': 'B', 'value': 'b'}, {'name': 'AB', 'value': '$(A);;$(B)'}]
+    env = [{'name': 'A', 'value': 'a'}, {'name': 'B', 'value': 'b'}, {'name': 'AB', 'value': '$(A)+$(B)'}]
     container = {'env': env, 'args': ["echo 'args $(B) $(AB) $$(A)'"]}
-    assert await world.output('p', 'sh', '-c', container=container) == 'args b a;;b $(A)\n'
-    assert await world.output('q', 'echo', '$(AB)', container={'env': env}) == 'a;;b\n'
+    assert await world.output('p', 'sh', '-c', container=container) == 'args b a+b $(A)\n'
+    assert await world.output('q', 'echo', '$(AB)', container={'env': env}) == 'a+b\n'
 
 
 @conformance(
@@ -180,14 +180,14 @@ async def test_command_and_args_replace_what_the_image_would_run(world: World) -
 @conformance('[sig-node] Pods should contain environment variables for services [NodeConformance] [Conformance]')
 @together
 async def test_services_appear_as_environment_variables(world: World) -> None:
-    service = await world.make(SERVICES, 'foo-svc', spec={'ports': [{'port': 8765, 'targetPort': 8080}]})
+    service = await world.make(SERVICES, 'post-box', spec={'ports': [{'port': 7025, 'targetPort': 8080}]})
     ip = service['spec']['clusterIP']
     text = ''
     async with asyncio.timeout(WITHIN_S):
         for n in range(100):  # the node hears of Services from a watch
             text = await world.output(f'p{n}', 'env')
-            if 'FOO_SVC' in text:
+            if 'POST_BOX' in text:
                 break
-    assert f'FOO_SVC_SERVICE_HOST={ip}\n' in text
-    assert 'FOO_SVC_SERVICE_PORT=8765\n' in text
-    assert f'FOO_SVC_PORT_8765_TCP=tcp://{ip}:8765\n' in text
+    assert f'POST_BOX_SERVICE_HOST={ip}\n' in text
+    assert 'POST_BOX_SERVICE_PORT=7025\n' in text
+    assert f'POST_BOX_PORT_7025_TCP=tcp://{ip}:7025\n' in text

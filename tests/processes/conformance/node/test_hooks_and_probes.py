@@ -89,8 +89,8 @@ QUICK = {'periodSeconds': 1, 'failureThreshold': 1, 'timeoutSeconds': 5}
 PROBING = '[sig-node] Probing container '
 LIVE: dict[str, tuple[Obj, list[str], Obj]] = {
     'exec "cat /tmp/health"': (
-        {'exec': {'command': ['cat', 'health']}},
-        ['sh', '-c', 'echo ok > health; sleep {s}; rm health; sleep 1000'],
+        {'exec': {'command': ['cat', 'pulse']}},
+        ['sh', '-c', 'touch pulse; sleep {s}; rm pulse; sleep 1000'],
         {},
     ),
     '/healthz http': ({'httpGet': {'path': '/healthz', 'port': 8080}}, [], {'image': 'agnhost', 'args': ['{http}']}),

@@ -13,7 +13,7 @@ conformance = pytest.mark.conformance
 
 
 def inits(*scripts: str) -> list[Obj]:
-    return [{'name': f'init{n}', 'image': 'busybox', 'command': ['sh', '-c', s]} for n, s in enumerate(scripts, 1)]
+    return [{'name': f'step{n}', 'image': 'busybox', 'command': ['sh', '-c', s]} for n, s in enumerate(scripts, 1)]
 
 
 def stays_uninitialized(pod: Obj) -> bool:
@@ -64,7 +64,7 @@ async def test_a_failing_init_container_fails_a_pod_that_never_restarts(world: W
     await world.create('p', 'sleep', '1000', initContainers=inits('true', 'false'))
     pod = await world.until('p', lambda p: stays_uninitialized(p) and p['status']['phase'] == 'Failed')
     assert [s['state']['terminated']['exitCode'] for s in pod['status']['initContainerStatuses']] == [0, 1]
-    assert incomplete(pod) == 'containers with incomplete status: [init2]'
+    assert incomplete(pod) == 'containers with incomplete status: [step2]'
 
 
 @conformance(
@@ -79,4 +79,4 @@ async def test_a_failing_init_container_is_tried_again(world: World) -> None:
     failing, second = pod['status']['initContainerStatuses']
     assert (pod['status']['phase'], failing['lastState']['terminated']['exitCode']) == ('Pending', 1)
     assert second['state']['waiting']['reason'] == 'PodInitializing'
-    assert incomplete(pod) == 'containers with incomplete status: [init1 init2]'
+    assert incomplete(pod) == 'containers with incomplete status: [step1 step2]'

@@ -28,20 +28,20 @@ BLACKBOX = '[sig-node] Container Runtime blackbox test on terminated container s
     ('script', 'policy', 'phase', 'message'),
     [
         pytest.param(
-            'printf DONE; exit 1',
+            'printf from-log; exit 1',
             'FallbackToLogsOnError',
             'Failed',
-            'DONE',
+            'from-log',
             marks=conformance(
                 BLACKBOX
                 + 'from log output if TerminationMessagePolicy FallbackToLogsOnError is set [NodeConformance] [Conformance]'
             ),
         ),
         pytest.param(
-            'printf OK > /dev/termination-log; echo DONE',
+            'printf from-file > /dev/termination-log; echo from-log',
             'FallbackToLogsOnError',
             'Succeeded',
-            'OK',
+            'from-file',
             marks=[
                 pytest.mark.needs('userns'),
                 conformance(
@@ -51,13 +51,13 @@ BLACKBOX = '[sig-node] Container Runtime blackbox test on terminated container s
             ],
         ),
         pytest.param(
-            'printf OK > $KUBELING_TERMINATION_LOG',
+            'printf from-file > $KUBELING_TERMINATION_LOG',
             'File',
             'Succeeded',
-            'OK',
+            'from-file',
         ),
         pytest.param(
-            'printf DONE',
+            'printf from-log',
             'FallbackToLogsOnError',
             'Succeeded',
             None,
@@ -85,9 +85,9 @@ async def test_a_container_reports_its_termination_message(
 @pytest.mark.needs('userns')
 @together
 async def test_restart_policies_lead_to_their_phases(world: World, policy: str, phase: str, restarts: int) -> None:
-    mounts = {'volumeMounts': [{'name': 'v', 'mountPath': '/restart-count'}]}
+    mounts = {'volumeMounts': [{'name': 'v', 'mountPath': '/runs'}]}
     script = (  # the first run fails, the second succeeds, and the third goes on
-        'n=$(cat /restart-count/n 2>/dev/null || echo 0); echo $((n+1)) > /restart-count/n; '
+        'n=$(cat /runs/n 2>/dev/null || echo 0); echo $((n+1)) > /runs/n; '
         'case $n in 0) exit 1;; 1) exit 0;; *) exec sleep 1000;; esac'
     )
     volumes = [{'name': 'v', 'emptyDir': {'medium': 'Memory'}}]
@@ -104,7 +104,7 @@ async def test_restart_policies_lead_to_their_phases(world: World, policy: str, 
 )
 @together
 async def test_the_output_of_a_container_is_in_its_log(world: World) -> None:
-    assert await world.output('p', 'echo', 'Hello World') == 'Hello World\n'
+    assert await world.output('p', 'echo', 'good morning') == 'good morning\n'
 
 
 @conformance(

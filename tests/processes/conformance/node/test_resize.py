@@ -25,7 +25,7 @@ done"""
 
 
 def size(requests: str, limits: str = '') -> Obj:
-    """Resources from words such as `20m 35Mi`."""
+    """Resources from words such as `32m 41Mi`."""
     sides = {'requests': requests.split(), 'limits': limits.split()}
     return {s: {'memory' if w.endswith('Mi') else 'cpu': w for w in words} for s, words in sides.items() if words}
 
@@ -74,23 +74,23 @@ async def read_by_containers(world: World, before: list[Obj], sizes: list[Obj]) 
             )
 
 
-THREE = guaranteed('20m 35Mi', '22m 37Mi', '24m 39Mi')
+THREE = guaranteed('32m 41Mi', '34m 43Mi', '36m 45Mi')
 
 
 @pytest.mark.parametrize(
     ('before', 'after', 'and_back'),
     [
         # These three are conformance tests of 1.35 and 1.36 only.
-        pytest.param(THREE, guaranteed('25m 40Mi', '27m 42Mi', '19m 34Mi'), True, id='net increase'),
-        pytest.param(THREE, guaranteed('25m 40Mi', '17m 32Mi', '19m 34Mi'), True, id='net decrease'),
-        pytest.param(THREE, guaranteed('25m 35Mi', '17m 42Mi', '29m 44Mi'), True, id='mixed'),
+        pytest.param(THREE, guaranteed('37m 46Mi', '39m 48Mi', '31m 40Mi'), True, id='net increase'),
+        pytest.param(THREE, guaranteed('37m 46Mi', '29m 38Mi', '31m 40Mi'), True, id='net decrease'),
+        pytest.param(THREE, guaranteed('37m 41Mi', '29m 48Mi', '41m 50Mi'), True, id='mixed'),
         pytest.param(
-            [size('20m'), size('35Mi'), size('20m 35Mi'), size('20m'), size('35Mi')],
-            [size('25m', '35m'), size('30Mi', '50Mi'), size('20m 30Mi'), size('15m 35Mi'), size('20m 40Mi')], False, id='various',
+            [size('32m'), size('41Mi'), size('32m 41Mi'), size('32m'), size('41Mi')],
+            [size('37m', '47m'), size('36Mi', '56Mi'), size('32m 36Mi'), size('27m 41Mi'), size('32m 46Mi')], False, id='various',
             marks=conformance(RESIZE.format('burstable pods - extended 6 containers - various operations performed (including adding limits and requests)')),
         ),
         pytest.param(
-            [size('2m', '10m')], [size('1m', '5m')], True, id='equivalents',
+            [size('2m', '9m')], [size('1m', '4m')], True, id='equivalents',
             marks=conformance(RESIZE.format('burstable pods - extended resize with equivalents')),
         ),
     ],
@@ -111,10 +111,10 @@ async def test_containers_are_resized_without_a_restart(
 @conformance(RESIZE.format('resize pod via the replace endpoint'))
 @together
 async def test_a_pod_is_resized_by_replacing_its_subresource(world: World) -> None:
-    pod = await create(world, [size('20m 35Mi')])
-    pod['spec']['containers'][0]['resources'] = size('25m 40Mi')
+    pod = await create(world, [size('32m 41Mi')])
+    pod['spec']['containers'][0]['resources'] = size('37m 46Mi')
     assert (await world.client.update(PODS, pod, subresource='resize'))['metadata']['generation'] == 2
-    pod = await actuated(world, [size('25m 40Mi')], 2)
+    pod = await actuated(world, [size('37m 46Mi')], 2)
     answer = await world.client.request('GET', f'{PODS.path(world.namespace)}/p/resize')
     assert await answer.json() == pod
 
@@ -132,14 +132,14 @@ async def test_each_change_of_a_pods_spec_is_a_generation_that_its_node_observes
     init = {'name': 'i', 'image': 'busybox', 'command': ['true']}
     pod = await world.create('p', image='agnhost', initContainers=[init], restartPolicy='Always')
     await world.running('p')
-    toleration = {'key': 'foo', 'operator': 'Equal', 'value': 'bar', 'effect': 'NoSchedule'}
+    toleration = {'key': 'floor', 'operator': 'Equal', 'value': 'wet', 'effect': 'NoSchedule'}
     for patch, generation in [
         ({}, 1),
         ({'spec': {'tolerations': [*pod['spec']['tolerations'], toleration]}}, 2),
-        ({'spec': {'activeDeadlineSeconds': 5000}}, 3),
+        ({'spec': {'activeDeadlineSeconds': 7000}}, 3),
         ({'spec': {'containers': [{'name': 'c', 'image': 'nginx'}]}}, 4),
         ({'spec': {'initContainers': [{'name': 'i', 'image': 'pause'}]}}, 5),
-        ({'metadata': {'annotations': {'key': 'value'}}}, 5),
+        ({'metadata': {'annotations': {'note': 'moved'}}}, 5),
         ({'metadata': {'generation': 1}}, 5),
     ]:
         await world.client.patch(PODS, 'p', patch, world.namespace, kind='strategic')
@@ -149,7 +149,7 @@ async def test_each_change_of_a_pods_spec_is_a_generation_that_its_node_observes
 @conformance(GENERATION.format('custom-set generation on new pods and graceful delete'))
 @together
 async def test_a_new_pod_has_generation_1_and_its_deletion_is_the_next(world: World) -> None:
-    meta = {'name': 'p', 'namespace': world.namespace, 'generation': 100}
+    meta = {'name': 'p', 'namespace': world.namespace, 'generation': 37}
     spec = {'containers': [{'name': 'c', 'image': 'agnhost'}]}
     assert (await world.client.create(PODS, {'metadata': meta, 'spec': spec}))['metadata']['generation'] == 1
     await world.running('p')
@@ -163,8 +163,8 @@ async def test_a_new_pod_has_generation_1_and_its_deletion_is_the_next(world: Wo
 )
 @together
 async def test_a_node_catches_up_with_500_generations(world: World) -> None:
-    await world.create('p', image='agnhost', activeDeadlineSeconds=5000)
+    await world.create('p', image='agnhost', activeDeadlineSeconds=7000)
     await world.running('p')
-    for seconds in range(4999, 4500, -1):
+    for seconds in range(6999, 6500, -1):
         await world.client.patch(PODS, 'p', {'spec': {'activeDeadlineSeconds': seconds}}, world.namespace)
     await observed(world, 500)

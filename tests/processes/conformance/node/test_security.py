@@ -43,13 +43,13 @@ async def test_a_read_only_root_file_system_is_read_only(world: World) -> None:
 @together
 async def test_sysctls_with_invalid_names_are_refused(world: World) -> None:
     sysctls = [
-        {'name': 'foo-', 'value': 'bar'},
-        {'name': 'kernel.shmmax', 'value': '1'},
-        {'name': 'bar..', 'value': '42'},
+        {'name': 'net.open-', 'value': 'on'},
+        {'name': 'kernel.msgmax', 'value': '1'},
+        {'name': 'vm..gap', 'value': '3'},
     ]
-    with pytest.raises(Invalid, match=r'Invalid value: "foo-"(?s:.)*Invalid value: "bar\.\."') as refused:
+    with pytest.raises(Invalid, match=r'Invalid value: "net\.open-"(?s:.)*Invalid value: "vm\.\.gap"') as refused:
         await world.create('p', 'true', securityContext={'sysctls': sysctls})
-    assert 'kernel.shmmax' not in str(refused.value)
+    assert 'kernel.msgmax' not in str(refused.value)
 
 
 USERS = '[sig-node] Security Context '
@@ -68,9 +68,9 @@ USERS = '[sig-node] Security Context '
             ),
         ),
         pytest.param(
-            {'runAsUser': 1001, 'runAsGroup': 2002},
+            {'runAsUser': 4100, 'runAsGroup': 4200},
             {},
-            '1001 2002',
+            '4100 4200',
             marks=conformance(
                 USERS
                 + 'should support pod.Spec.SecurityContext.RunAsUser And pod.Spec.SecurityContext.RunAsGroup [LinuxOnly] [Conformance]'
@@ -78,8 +78,8 @@ USERS = '[sig-node] Security Context '
         ),
         pytest.param(
             {'runAsUser': 1},
-            {'runAsUser': 1001, 'runAsGroup': 2002},
-            '1001 2002',
+            {'runAsUser': 4100, 'runAsGroup': 4200},
+            '4100 4200',
             marks=conformance(
                 USERS
                 + 'should support container.SecurityContext.RunAsUser And container.SecurityContext.RunAsGroup [LinuxOnly] [Conformance]'

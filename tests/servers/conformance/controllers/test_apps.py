@@ -47,7 +47,7 @@ async def test_a_deployment_takes_over_a_replica_set_and_replaces_its_pods(
 ):
     await controllers(*WORKLOADS)
     old = workload('before', replicas=1)
-    old['metadata']['annotations'] = {REVISION: '3546343826724305832'}
+    old['metadata']['annotations'] = {REVISION: '7000000000000000041'}
     await admin.create(REPLICASETS, old)
     await until(field(REPLICASETS, 'status.availableReplicas', 1, 'before'))
     await admin.create(DEPLOYMENTS, workload(replicas=1, template=template('two')))
@@ -58,7 +58,7 @@ async def test_a_deployment_takes_over_a_replica_set_and_replaces_its_pods(
     await until(replaced)
     await until(field(DEPLOYMENTS, 'status.availableReplicas', 1))
     web = await admin.get(DEPLOYMENTS, 'web', 'default')
-    assert web['metadata']['annotations'][REVISION] == '3546343826724305833'
+    assert web['metadata']['annotations'][REVISION] == '7000000000000000042'
     before = await admin.get(REPLICASETS, 'before', 'default')
     assert controller_of(before)['uid'] == web['metadata']['uid']
     assert before['spec']['replicas'] == 0

@@ -37,7 +37,7 @@ def budget(name: str = 'web', **spec) -> dict:
 async def test_a_cron_job_allows_forbids_or_replaces_a_job_that_still_runs(admin, controllers, until):
     await controllers('cronjob', 'gc')
     for policy in ('Allow', 'Forbid', 'Replace'):
-        spec = {'schedule': '*/1 * * * ?', 'concurrencyPolicy': policy, 'jobTemplate': {'spec': job()['spec']}}
+        spec = {'schedule': '0-59 * ? * *', 'concurrencyPolicy': policy, 'jobTemplate': {'spec': job()['spec']}}
         await admin.create(CRONJOBS, {'metadata': {'name': policy.lower(), 'namespace': 'default'}, 'spec': spec})
     started: dict[str, list[str]] = {'allow': [], 'forbid': [], 'replace': []}
 
@@ -127,7 +127,7 @@ async def test_a_disruption_budget_is_created_and_changed_and_its_status_follows
     found = await admin.get(PODDISRUPTIONBUDGETS, 'web', 'default')
     await admin.update(PODDISRUPTIONBUDGETS, {**found, 'spec': {**found['spec'], 'minAvailable': 2}})
     await until(field(PODDISRUPTIONBUDGETS, 'status.disruptionsAllowed', 1))
-    await admin.patch(PODDISRUPTIONBUDGETS, 'web', {'spec': {'minAvailable': '99%'}}, 'default')
+    await admin.patch(PODDISRUPTIONBUDGETS, 'web', {'spec': {'minAvailable': '90%'}}, 'default')
     await until(field(PODDISRUPTIONBUDGETS, 'status.disruptionsAllowed', 0))
     disrupted = {'gone': '2026-01-02T03:04:05Z'}
     changed = await admin.get(PODDISRUPTIONBUDGETS, 'web', 'default', subresource='status')

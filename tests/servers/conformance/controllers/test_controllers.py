@@ -260,25 +260,25 @@ async def test_an_eviction_is_refused_until_the_disruption_budget_allows_it(
 async def test_the_usage_of_a_quota_follows_the_objects_that_it_counts(admin, controllers, until, field):
     await controllers('resourcequota')
     counted = ('pods', 'count/replicasets.apps', 'replicationcontrollers')
-    dongle = 'example.com/dongle'
-    asked = {'cpu': '500m', 'memory': '252Mi', 'ephemeral-storage': '30Gi'}
-    hard = {'cpu': '1', 'memory': '500Mi', 'ephemeral-storage': '50Gi', f'requests.{dongle}': '3'}
+    lens = 'example.com/lens'
+    asked = {'cpu': '700m', 'memory': '180Mi', 'ephemeral-storage': '6Gi'}
+    hard = {'cpu': '1', 'memory': '640Mi', 'ephemeral-storage': '9Gi', f'requests.{lens}': '3'}
     hard |= dict.fromkeys(counted, '5')
     await admin.create(RESOURCEQUOTAS, {'metadata': {'name': 'web', 'namespace': 'default'}, 'spec': {'hard': hard}})
     await until(field(RESOURCEQUOTAS, 'status.used', dict.fromkeys(hard, '0')))
 
     def asking(name: str, requests: dict[str, str]) -> dict:
-        resources = {'requests': requests, 'limits': {k: v for k, v in requests.items() if k == dongle}}
+        resources = {'requests': requests, 'limits': {k: v for k, v in requests.items() if k == lens}}
         return bare_pod(name) | {'spec': {'containers': [{'name': 'c', 'image': 'x', 'resources': resources}]}}
 
-    await admin.create(PODS, asking('p', {**asked, dongle: '2'}))
+    await admin.create(PODS, asking('p', {**asked, lens: '2'}))
     small = {'cpu': '100m', 'memory': '100Mi'}
-    for requests in ({**small, 'cpu': '600m'}, {**small, dongle: '2'}):
+    for requests in ({**small, 'cpu': '400m'}, {**small, lens: '2'}):
         with pytest.raises(Forbidden, match='exceeded quota'):
             await admin.create(PODS, asking('q', requests))
     await admin.create(REPLICASETS, workload(replicas=0))
     await admin.create(REPLICATIONCONTROLLERS, controller(replicas=0))
-    await until(field(RESOURCEQUOTAS, 'status.used', dict.fromkeys(counted, '1') | asked | {f'requests.{dongle}': '2'}))
+    await until(field(RESOURCEQUOTAS, 'status.used', dict.fromkeys(counted, '1') | asked | {f'requests.{lens}': '2'}))
     await admin.delete(PODS, 'p', 'default', grace_period_s=0)
     await admin.delete(REPLICASETS, 'web', 'default', propagation='Background')
     await admin.delete(REPLICATIONCONTROLLERS, 'web', 'default', propagation='Background')

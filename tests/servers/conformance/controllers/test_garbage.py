@@ -96,7 +96,7 @@ async def test_a_pod_with_a_second_owner_survives_and_loses_its_reference_to_the
 
 
 def tolerant(name: str, node: str, seconds: int) -> dict:
-    toleration = {'key': 'kubernetes.io/e2e-evict-taint-key', 'operator': 'Exists', 'effect': 'NoExecute'}
+    toleration = {'key': 'example.com/flooded', 'operator': 'Exists', 'effect': 'NoExecute'}
     pod = bare_pod(name, app='web')
     return {
         **pod,
@@ -104,7 +104,7 @@ def tolerant(name: str, node: str, seconds: int) -> dict:
     }
 
 
-EVICTS = {'key': 'kubernetes.io/e2e-evict-taint-key', 'value': 'evictTaintVal', 'effect': 'NoExecute'}
+EVICTS = {'key': 'example.com/flooded', 'value': 'cellar', 'effect': 'NoExecute'}
 
 
 @conformance(

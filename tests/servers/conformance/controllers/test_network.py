@@ -43,15 +43,15 @@ async def _is(asked, wanted) -> bool:
 @conformance('EndpointSliceMirroring should mirror a custom Endpoints resource through create update and delete')
 async def test_endpoints_written_by_hand_are_mirrored(admin, controllers, until, slices_of):
     await controllers('endpointslicemirroring', 'gc')
-    meta = {'name': 'example-custom-endpoints', 'namespace': 'default'}
+    meta = {'name': 'handmade', 'namespace': 'default'}
     await admin.create(
-        SERVICES, {'metadata': meta, 'spec': {'ports': [{'name': 'example', 'port': 80, 'protocol': 'TCP'}]}}
+        SERVICES, {'metadata': meta, 'spec': {'ports': [{'name': 'web', 'port': 80, 'protocol': 'TCP'}]}}
     )
-    ports = [{'name': 'example', 'port': 80, 'protocol': 'TCP'}]
+    ports = [{'name': 'web', 'port': 80, 'protocol': 'TCP'}]
     made = await admin.create(
-        ENDPOINTS, {'metadata': meta, 'subsets': [{'addresses': [{'ip': '10.1.2.3'}], 'ports': ports}]}
+        ENDPOINTS, {'metadata': meta, 'subsets': [{'addresses': [{'ip': '10.40.0.7'}], 'ports': ports}]}
     )
-    await until(lambda: _is(slices_of(meta['name']), (['10.1.2.3'], [('example', 80)])))
+    await until(lambda: _is(slices_of(meta['name']), (['10.40.0.7'], [('web', 80)])))
     [mirror] = (
         await admin.list(ENDPOINTSLICES, 'default', label_selector=f'kubernetes.io/service-name={meta["name"]}')
     ).items
@@ -59,9 +59,9 @@ async def test_endpoints_written_by_hand_are_mirrored(admin, controllers, until,
         mirror['metadata']['labels']['endpointslice.kubernetes.io/managed-by']
         == 'endpointslicemirroring-controller.k8s.io'
     )
-    made['subsets'][0]['addresses'][0]['ip'] = '10.2.3.4'
+    made['subsets'][0]['addresses'][0]['ip'] = '10.40.0.8'
     await admin.update(ENDPOINTS, made)
-    await until(lambda: _is(slices_of(meta['name']), (['10.2.3.4'], [('example', 80)])))
+    await until(lambda: _is(slices_of(meta['name']), (['10.40.0.8'], [('web', 80)])))
     await admin.delete(ENDPOINTS, meta['name'], 'default')
     await until(lambda: _is(slices_of(meta['name']), ([], [])))
 
@@ -69,17 +69,17 @@ async def test_endpoints_written_by_hand_are_mirrored(admin, controllers, until,
 @conformance('Namespaces [Serial] should ensure that all services are removed when a namespace is deleted')
 async def test_deleting_a_namespace_deletes_its_services(admin, controllers, until, exists):
     await controllers('namespace')
-    await admin.create(NAMESPACES, {'metadata': {'name': 'nsdeletetest'}})
-    spec = {'selector': {'foo': 'bar'}, 'ports': [{'port': 80}]}
-    await admin.create(SERVICES, {'metadata': {'name': 'test-service', 'namespace': 'nsdeletetest'}, 'spec': spec})
-    await admin.delete(NAMESPACES, 'nsdeletetest')
+    await admin.create(NAMESPACES, {'metadata': {'name': 'fair'}})
+    spec = {'selector': {'app': 'stall'}, 'ports': [{'port': 80}]}
+    await admin.create(SERVICES, {'metadata': {'name': 'stall', 'namespace': 'fair'}, 'spec': spec})
+    await admin.delete(NAMESPACES, 'fair')
 
     async def gone() -> bool:
-        return await exists(admin, NAMESPACES, 'nsdeletetest') is None
+        return await exists(admin, NAMESPACES, 'fair') is None
 
     await until(gone)
-    await admin.create(NAMESPACES, {'metadata': {'name': 'nsdeletetest'}})
-    assert (await admin.list(SERVICES, 'nsdeletetest')).items == []
+    await admin.create(NAMESPACES, {'metadata': {'name': 'fair'}})
+    assert (await admin.list(SERVICES, 'fair')).items == []
 
 
 @conformance('ServiceAccounts should guarantee kube-root-ca.crt exist in any namespace')

@@ -18,22 +18,22 @@ conformance = pytest.mark.conformance
 
 @conformance('[sig-node] Pods should be updated [NodeConformance] [Conformance]')
 async def test_a_running_pod_takes_new_labels(admin, agent, until, field, pods):
-    await admin.create(PODS, bare_pod('p', app='web', time='1'))
+    await admin.create(PODS, bare_pod('p', app='web', shift='early'))
     await until(field(PODS, 'status.phase', 'Running', 'p'))
     found = await admin.get(PODS, 'p', 'default')
-    found['metadata']['labels']['time'] = 'value1'
+    found['metadata']['labels']['shift'] = 'late'
     await admin.update(PODS, found)
-    assert [name_of(p) for p in await pods(time='value1')] == ['p']
+    assert [name_of(p) for p in await pods(shift='late')] == ['p']
     assert (await admin.get(PODS, 'p', 'default'))['status']['phase'] == 'Running'
 
 
 @conformance('[sig-node] Pods should delete a collection of pods [Conformance]')
 async def test_pods_are_deleted_by_label(admin, agent, until, count, field):
     for number in range(3):
-        await admin.create(PODS, bare_pod(f'p{number}', type='Testing'))
+        await admin.create(PODS, bare_pod(f'p{number}', batch='old'))
     await admin.create(PODS, bare_pod('other'))
     await until(field(PODS, 'status.phase', 'Running', 'p2'))
-    await admin.delete_collection(PODS, 'default', label_selector='type=Testing')
+    await admin.delete_collection(PODS, 'default', label_selector='batch=old')
 
     async def left() -> list[str]:
         return [name_of(p) for p in (await admin.list(PODS, 'default')).items] == ['other']
@@ -45,7 +45,7 @@ async def test_pods_are_deleted_by_label(admin, agent, until, count, field):
 async def test_the_status_of_a_pod_is_patched(admin, agent, until, field):
     await admin.create(PODS, bare_pod('p'))
     await until(field(PODS, 'status.phase', 'Running', 'p'))
-    reason = {'message': 'Patched by e2e test', 'reason': 'E2E'}
+    reason = {'message': 'looked at by hand', 'reason': 'Inspected'}
     written = await admin.patch(PODS, 'p', {'status': reason}, 'default', subresource='status')
     assert reason.items() <= written['status'].items()
     assert written['status']['phase'] == 'Running'
@@ -53,7 +53,7 @@ async def test_the_status_of_a_pod_is_patched(admin, agent, until, field):
 
 @conformance('[sig-node] Pods should run through the lifecycle of Pods and PodStatus [Conformance]')
 async def test_a_pod_and_its_status_are_patched_updated_and_deleted(admin, agent, until, field, exists):
-    await admin.create(PODS, bare_pod('p', static='yes'))
+    await admin.create(PODS, bare_pod('p', kept='yes'))
     await until(field(PODS, 'status.phase', 'Running', 'p'))
     image = {'spec': {'containers': [{'name': 'c', 'image': 'other'}]}, 'metadata': {'labels': {'patched': 'yes'}}}
     patched = await admin.patch(PODS, 'p', image, 'default', kind='strategic')
@@ -64,7 +64,7 @@ async def test_a_pod_and_its_status_are_patched_updated_and_deleted(admin, agent
     written = await admin.update(PODS, body, subresource='status')
     assert get_condition(written, 'Ready')['status'] == 'False'
     assert [name_of(p) for p in (await admin.list(PODS, label_selector='patched=yes')).items] == ['p']
-    await admin.delete_collection(PODS, 'default', label_selector='static=yes')
+    await admin.delete_collection(PODS, 'default', label_selector='kept=yes')
 
     async def gone() -> bool:
         return await exists(admin, PODS, 'p', 'default') is None
@@ -98,7 +98,7 @@ async def test_a_pod_of_an_unknown_runtime_class_is_refused(admin):
 @conformance(
     '[sig-node] RuntimeClass should schedule a Pod requesting a RuntimeClass without PodOverhead [NodeConformance] [Conformance]'
 )
-@pytest.mark.parametrize('overhead', [None, {'podFixed': {'cpu': '10m', 'memory': '1Mi'}}])
+@pytest.mark.parametrize('overhead', [None, {'podFixed': {'cpu': '15m', 'memory': '3Mi'}}])
 async def test_a_pod_of_a_runtime_class_runs_with_its_overhead(admin, agent, until, field, overhead):
     body = {'metadata': {'name': 'there'}, 'handler': 'process', **({'overhead': overhead} if overhead else {})}
     await admin.create(RUNTIMECLASSES, body)

@@ -49,7 +49,7 @@ def shows(admin, until):
 @conformance('ResourceQuota should create a ResourceQuota and ensure its status is promptly calculated.')
 async def test_a_new_quota_shows_its_limits_and_no_usage(admin, controllers, until):
     await controllers('resourcequota')
-    hard = {'pods': '5', 'services': '10', 'requests.cpu': '1', 'requests.memory': '500Mi', 'count/secrets': '3'}
+    hard = {'pods': '5', 'services': '10', 'requests.cpu': '1', 'requests.memory': '640Mi', 'count/secrets': '3'}
     await admin.create(RESOURCEQUOTAS, quota('q', hard | {'resourcequotas': '1'}))
 
     async def calculated() -> bool:
@@ -113,7 +113,7 @@ async def test_a_quota_can_be_raised_and_deleted(admin, controllers, shows, exis
     await admin.create(CONFIGMAPS, named('two'))
 
 
-SOME = {'requests': {'cpu': '500m', 'memory': '200Mi'}, 'limits': {'cpu': '1', 'memory': '400Mi'}}
+SOME = {'requests': {'cpu': '700m', 'memory': '180Mi'}, 'limits': {'cpu': '1', 'memory': '360Mi'}}
 
 
 @pytest.mark.parametrize(

@@ -75,8 +75,8 @@ def refused(admin):
 )
 async def test_a_pod_waits_where_its_requests_do_not_fit(admin, scheduler, until, bound, refused):
     for number in range(2):
-        await admin.create(PODS, wanting(f'filler-{number}', 7))
-        await until(bound(f'filler-{number}'))
+        await admin.create(PODS, wanting(f'bulky-{number}', 7))
+        await until(bound(f'bulky-{number}'))
     await admin.create(PODS, wanting('extra', 5))
     message = await until(refused('extra'))
     assert message.startswith(f'0/2 nodes are available: 2 Insufficient {THING}.')
@@ -86,7 +86,7 @@ async def test_a_pod_waits_where_its_requests_do_not_fit(admin, scheduler, until
         return any(e['reason'] == 'FailedScheduling' and e['message'].startswith(message[:40]) for e in found)
 
     await until(told)
-    await admin.delete(PODS, 'filler-0', 'default')
+    await admin.delete(PODS, 'bulky-0', 'default')
     await until(bound('extra'))
 
 
@@ -97,10 +97,10 @@ async def test_a_pod_waits_where_its_requests_do_not_fit(admin, scheduler, until
     '[sig-scheduling] SchedulerPredicates [Serial] validates that NodeSelector is respected if not matching [Conformance]'
 )
 async def test_a_pod_stays_pending_until_a_node_matches_its_selector(admin, scheduler, until, bound, refused):
-    await admin.create(PODS, wanting('choosy', nodeSelector={'label': 'nonempty'}))
+    await admin.create(PODS, wanting('choosy', nodeSelector={'view': 'sea'}))
     message = await until(refused('choosy'))
     assert message.startswith("0/2 nodes are available: 2 node(s) didn't match Pod's node affinity/selector.")
-    await admin.patch(NODES, 'node-2', {'metadata': {'labels': {'label': 'nonempty'}}})
+    await admin.patch(NODES, 'node-2', {'metadata': {'labels': {'view': 'sea'}}})
     await until(bound('choosy', 'node-2'))
 
 
@@ -136,7 +136,7 @@ async def test_the_pod_with_the_lowest_priority_is_preempted(admin, agent, sched
         await admin.create(PRIORITYCLASSES, {'metadata': {'name': name}, 'value': value})
     await admin.create(PODS, wanting('least', 6, priorityClassName='low'))
     await until(bound('least'))
-    await admin.patch(PODS, 'least', {'metadata': {'finalizers': ['example.com/test-finalizer']}}, 'default')
+    await admin.patch(PODS, 'least', {'metadata': {'finalizers': ['example.com/hold']}}, 'default')
     await admin.create(PODS, wanting('more', 6, priorityClassName='medium'))
     await until(bound('more'))
     namespace, name = ('kube-system', 'system-cluster-critical') if critical else ('default', 'high')

@@ -68,7 +68,7 @@ def reachable(admin):
 @conformance('[sig-network] Services should serve multiport endpoints from pods [Conformance]')
 async def test_the_endpoints_of_a_service_follow_its_pods_and_their_ports(admin, agent, controllers, until, reachable):
     await controllers(*BOTH)
-    await admin.create(SERVICES, service('multi', {'portname1': 100, 'portname2': 'second'}))
+    await admin.create(SERVICES, service('multi', {'front': 100, 'back': 'second'}))
     await until(reachable('multi'))
     await admin.create(PODS, listening('one', 'multi', first=100))
     await until(reachable('multi', ('one', 100)))
@@ -85,16 +85,16 @@ async def test_the_endpoints_of_a_service_follow_its_pods_and_their_ports(admin,
 )
 async def test_each_service_of_a_pod_gets_endpoints_and_slices(admin, agent, controllers, until, reachable):
     await controllers(*BOTH, 'gc')
-    for name, extra in (('a', 3000), ('b', 3001)):
+    for name, extra in (('a', 7100), ('b', 7101)):
         await admin.create(PODS, listening(name, 'pair', web=extra))
-    await admin.create(SERVICES, service('pair', {'example-name': 'web'}))
+    await admin.create(SERVICES, service('pair', {'door': 'web'}))
     await admin.create(
         SERVICES,
-        service('only', {'example': 'web', 'none': 3002}, selector={'one': 'yes'}, publishNotReadyAddresses=True),
+        service('only', {'example': 'web', 'none': 7102}, selector={'one': 'yes'}, publishNotReadyAddresses=True),
     )
     await admin.patch(PODS, 'a', {'metadata': {'labels': {'one': 'yes'}}}, 'default')
-    await until(reachable('pair', ('a', 3000), ('b', 3001)))
-    await until(reachable('only', ('a', 3000), ('a', 3002)))
+    await until(reachable('pair', ('a', 7100), ('b', 7101)))
+    await until(reachable('only', ('a', 7100), ('a', 7102)))
     slices = (await admin.list(ENDPOINTSLICES, 'default', label_selector=f'{OF_SERVICE}=pair')).items
     for found in slices:
         assert found['addressType'] == 'IPv4'
@@ -102,7 +102,7 @@ async def test_each_service_of_a_pod_gets_endpoints_and_slices(admin, agent, con
         assert found['metadata']['ownerReferences'][0]['name'] == 'pair'
         assert all(e['nodeName'] == 'node-1' for e in found['endpoints'])
     # Pods of one name but different numbers need a slice each.
-    assert sorted(s['ports'][0]['port'] for s in slices) == [3000, 3001]
+    assert sorted(s['ports'][0]['port'] for s in slices) == [7100, 7101]
 
 
 @conformance(
@@ -130,13 +130,13 @@ async def test_a_service_without_pods_has_endpoints_and_a_slice_until_it_is_dele
 @conformance('EndpointsController should create Endpoints for Pods matching a Service')
 async def test_endpoints_have_a_subset_for_each_number_of_a_named_port(admin, agent, controllers, until, reachable):
     await controllers(*BOTH)
-    first = listening('pod1', 'shared', **{'example-name': 3000})
-    first['metadata']['labels']['pod1'] = 'on'
+    first = listening('left', 'shared', door=7100)
+    first['metadata']['labels']['left'] = 'on'
     await admin.create(PODS, first)
-    await admin.create(PODS, listening('pod2', 'shared', **{'example-name': 3001, 'other-port': 3002}))
+    await admin.create(PODS, listening('right', 'shared', door=7101, hatch=7102))
     for name, selector, target, wanted in (
-        ('example-int-port', {'pod1': 'on'}, 3000, [('pod1', 3000)]),
-        ('example-named-port', {'app': 'shared'}, 'example-name', [('pod1', 3000), ('pod2', 3001)]),
+        ('by-number', {'left': 'on'}, 7100, [('left', 7100)]),
+        ('by-name', {'app': 'shared'}, 'door', [('left', 7100), ('right', 7101)]),
     ):
         await admin.create(SERVICES, service(name, {'http': target}, selector=selector, publishNotReadyAddresses=True))
         await until(reachable(name, *wanted))
@@ -168,7 +168,7 @@ async def test_manual_endpoints_are_mirrored_to_slices_as_they_change(admin, con
     body = service('mirrored', {'p': 80})
     del body['spec']['selector']
     await admin.create(SERVICES, body)
-    subset = {'addresses': [{'ip': '10.1.2.3'}], 'ports': [{'name': 'p', 'port': 80}]}
+    subset = {'addresses': [{'ip': '10.40.0.7'}], 'ports': [{'name': 'p', 'port': 80}]}
     await admin.create(ENDPOINTS, {'metadata': {'name': 'mirrored', 'namespace': 'default'}, 'subsets': [subset]})
 
     async def mirrored(*wanted: str) -> bool:
@@ -177,10 +177,10 @@ async def test_manual_endpoints_are_mirrored_to_slices_as_they_change(admin, con
         assert all(labels_of(s)[by] == 'endpointslicemirroring-controller.k8s.io' for s in slices)
         return [a for s in slices for e in s['endpoints'] for a in e['addresses']] == [*wanted]
 
-    await until(lambda: mirrored('10.1.2.3'))
-    changed = {**subset, 'addresses': [{'ip': '10.2.3.4'}]}
+    await until(lambda: mirrored('10.40.0.7'))
+    changed = {**subset, 'addresses': [{'ip': '10.40.0.8'}]}
     await admin.patch(ENDPOINTS, 'mirrored', {'subsets': [changed]}, 'default')
-    await until(lambda: mirrored('10.2.3.4'))
+    await until(lambda: mirrored('10.40.0.8'))
     await admin.delete(ENDPOINTS, 'mirrored', 'default')
     await until(mirrored)
 

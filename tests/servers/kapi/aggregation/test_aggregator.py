@@ -23,7 +23,7 @@ from tests.support.wire import awkward_json
 
 SERVICES = '/apis/apiregistration.k8s.io/v1/apiservices'
 DISCOVERY = 'application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList'
-FLUNDERS = '/apis/wardle.example.com/v1alpha1/namespaces/default/flunders'
+PEARS = '/apis/orchard.example.com/v1alpha1/namespaces/default/pears'
 
 
 def loop_of(server: Any) -> ApiServices:
@@ -34,9 +34,7 @@ def loop_of(server: Any) -> ApiServices:
 async def sample(authority: Any) -> AsyncIterator[SimpleNamespace]:
     """A sample API server; `.heard` lists the headers of each request, `.up` False makes it fail."""
     state = SimpleNamespace(heard=[], up=True, pages={}, openapi_requested=asyncio.Event(), openapi_built=None)
-    state.resources = [
-        {'name': 'flunders', 'singularName': 'flunder', 'namespaced': True, 'kind': 'Flunder', 'verbs': ['list']}
-    ]
+    state.resources = [{'name': 'pears', 'singularName': 'pear', 'namespaced': True, 'kind': 'Pear', 'verbs': ['list']}]
 
     async def answer(request: web.BaseRequest) -> web.StreamResponse:
         if not state.up:
@@ -46,16 +44,16 @@ async def sample(authority: Any) -> AsyncIterator[SimpleNamespace]:
             await state.openapi_built.wait()
         if request.path in state.pages:
             return web.Response(**state.pages[request.path])
-        if request.path == '/apis/wardle.example.com/v1alpha1':
+        if request.path == '/apis/orchard.example.com/v1alpha1':
             found: Any = {
                 'kind': 'APIResourceList',
-                'groupVersion': 'wardle.example.com/v1alpha1',
+                'groupVersion': 'orchard.example.com/v1alpha1',
                 'resources': state.resources,
             }
-        elif request.path == FLUNDERS:
+        elif request.path == PEARS:
             state.heard.append(request.headers)
             found = {
-                'kind': 'FlunderList',
+                'kind': 'PearList',
                 'method': request.method,
                 'body': (await request.read()).decode(),
                 'query': request.query_string,
@@ -88,14 +86,14 @@ async def aggregated(world: SimpleNamespace, api: Any, sample: Any) -> AsyncIter
     await publish(world.server.own, world.config, world.server.env.disk)
     task = tasks.start_detached('apiservices', loop_of(world.server).run())
     spec = {
-        'group': 'wardle.example.com',
+        'group': 'orchard.example.com',
         'version': 'v1alpha1',
         'groupPriorityMinimum': 2000,
         'versionPriority': 200,
         'insecureSkipTLSVerify': True,
         'service': {'namespace': 'default', 'name': 'sample'},
     }
-    made = await api.post(SERVICES, {'metadata': {'name': 'v1alpha1.wardle.example.com'}, 'spec': spec})
+    made = await api.post(SERVICES, {'metadata': {'name': 'v1alpha1.orchard.example.com'}, 'spec': spec})
     assert made.status == 201, made.text
     yield api
     await tasks.stop(task)
@@ -103,7 +101,7 @@ async def aggregated(world: SimpleNamespace, api: Any, sample: Any) -> AsyncIter
 
 async def available(api: Any, status: str) -> dict[str, Any]:
     """The Available condition of the sample's APIService once it is `status`."""
-    query = f'{SERVICES}?watch=true&resourceVersion=0&fieldSelector=metadata.name=v1alpha1.wardle.example.com'
+    query = f'{SERVICES}?watch=true&resourceVersion=0&fieldSelector=metadata.name=v1alpha1.orchard.example.com'
     async with api.watch(query) as event:
         while True:
             for condition in ((await event())['object'].get('status') or {}).get('conditions') or ():
@@ -117,10 +115,8 @@ async def test_should_be_able_to_support_the_sample_api_server_using_the_current
     assert (await available(aggregated, 'True'))['reason'] == 'Passed'
     bob = await world.user('bob', 'system:masters')
     spoofed = {'X-Remote-User': 'root', 'X-Remote-Group': 'system:masters', 'Authorization': 'Bearer x'}
-    found = await bob.post(
-        f'{FLUNDERS}?a=b', {'x': 1}, headers={k: v for k, v in spoofed.items() if k != 'Authorization'}
-    )
-    assert found.json == {'kind': 'FlunderList', 'method': 'POST', 'body': '{"x":1}', 'query': 'a=b'}
+    found = await bob.post(f'{PEARS}?a=b', {'x': 1}, headers={k: v for k, v in spoofed.items() if k != 'Authorization'})
+    assert found.json == {'kind': 'PearList', 'method': 'POST', 'body': '{"x":1}', 'query': 'a=b'}
     heard = sample.heard[-1]
     assert heard.getall('X-Remote-User') == ['bob']
     assert set(heard.getall('X-Remote-Group')) == {'system:masters', 'system:authenticated'}
@@ -129,11 +125,11 @@ async def test_should_be_able_to_support_the_sample_api_server_using_the_current
 async def test_discovery_lists_the_remote_group_in_both_forms(aggregated: Any, world: Any) -> None:
     await available(aggregated, 'True')
     groups = {g['name']: g for g in (await aggregated.get('/apis')).json['groups']}
-    assert groups['wardle.example.com']['preferredVersion']['version'] == 'v1alpha1'
-    listed = (await aggregated.get('/apis/wardle.example.com/v1alpha1')).json
-    assert [r['name'] for r in listed['resources']] == ['flunders']
+    assert groups['orchard.example.com']['preferredVersion']['version'] == 'v1alpha1'
+    listed = (await aggregated.get('/apis/orchard.example.com/v1alpha1')).json
+    assert [r['name'] for r in listed['resources']] == ['pears']
     found = await discovered(aggregated, world)
-    assert found['resources'][0]['resource'] == 'flunders'
+    assert found['resources'][0]['resource'] == 'pears'
     assert found['freshness'] == 'Current'
 
 
@@ -147,7 +143,7 @@ async def discovered(api: Any, world: Any) -> dict[str, Any]:
 async def in_discovery(api):
     """The sample's version as aggregated discovery has it now."""
     items = orjson.loads((await api.get('/apis', headers={'Accept': DISCOVERY})).text)['items']
-    [found] = [i for i in items if i['metadata']['name'] == 'wardle.example.com']
+    [found] = [i for i in items if i['metadata']['name'] == 'orchard.example.com']
     return found['versions'][0]
 
 
@@ -164,18 +160,21 @@ async def test_discovery_does_not_wait_for_the_openapi_index(slow_openapi, aggre
     await sample.openapi_requested.wait()
     found = await in_discovery(aggregated)
     assert found['freshness'] == 'Current'
-    assert [one['resource'] for one in found['resources']] == ['flunders']
+    assert [one['resource'] for one in found['resources']] == ['pears']
 
 
 def discovery_page(resource: object) -> dict[str, Any]:
-    group = {'metadata': {'name': 'wardle.example.com'}, 'versions': [{'version': 'v1alpha1', 'resources': [resource]}]}
+    group = {
+        'metadata': {'name': 'orchard.example.com'},
+        'versions': [{'version': 'v1alpha1', 'resources': [resource]}],
+    }
     body = orjson.dumps({'kind': 'APIGroupDiscoveryList', 'items': [group]})
     return {'body': body, 'headers': {'Content-Type': DISCOVERY}}
 
 
 async def test_discovery_with_a_wrong_type_is_stale_and_not_passed_on(aggregated: Any, sample: Any, world: Any) -> None:
     stale = {'version': 'v1alpha1', 'freshness': 'Stale'}
-    for wrong in ('flunders', {'verbs': 'list'}):
+    for wrong in ('pears', {'verbs': 'list'}):
         sample.resources = [wrong]
         sample.pages = {}
         assert await discovered(aggregated, world) == stale
@@ -195,20 +194,20 @@ async def test_discovery_has_subresources_without_an_earlier_parent(aggregated: 
 
 async def test_a_redirect_of_the_aggregated_server_does_not_reach_the_client(aggregated: Any, sample: Any) -> None:
     await available(aggregated, 'True')
-    sample.pages = {FLUNDERS: {'status': 302, 'headers': {'Location': '/version'}}}
-    assert (await aggregated.get(FLUNDERS)).status == 502
+    sample.pages = {PEARS: {'status': 302, 'headers': {'Location': '/version'}}}
+    assert (await aggregated.get(PEARS)).status == 502
 
 
 async def test_the_aggregated_server_gets_the_path_that_was_authorized(aggregated: Any, sample: Any) -> None:
     await available(aggregated, 'True')
-    async with aggregated.session.get(URL(f'{aggregated.base}{FLUNDERS}/a/../../flunders', encoded=True)) as reply:
+    async with aggregated.session.get(URL(f'{aggregated.base}{PEARS}/a/../../pears', encoded=True)) as reply:
         assert reply.status == 404
     assert sample.heard == []
 
 
 async def test_the_aggregated_server_learns_the_client_and_the_audit_id(aggregated: Any, sample: Any) -> None:
     await available(aggregated, 'True')
-    reply = await aggregated.get(FLUNDERS, headers={'Connection': 'X-Hop, X-Remote-User', 'X-Hop': 'a'})
+    reply = await aggregated.get(PEARS, headers={'Connection': 'X-Hop, X-Remote-User', 'X-Hop': 'a'})
     heard = sample.heard[-1]
     assert (heard['X-Forwarded-For'], heard['Audit-Id']) == ('127.0.0.1', reply.headers['Audit-Id'])
     assert 'X-Hop' not in heard
@@ -222,12 +221,12 @@ async def test_an_unavailable_server_is_503_and_the_others_are_unaffected(
     sample.up = False
     await loop_of(world.server)._probe(world.server.aggregator.remotes()[0])
     assert (await available(aggregated, 'False'))['reason'] == 'FailedDiscoveryCheck'
-    refused = await aggregated.get(FLUNDERS)
+    refused = await aggregated.get(PEARS)
     assert (refused.status, refused.text) == (503, 'service unavailable\n')
     assert (await aggregated.get('/api/v1/namespaces/default/configmaps')).status == 200
     assert (await aggregated.get('/apis')).status == 200
     metrics = (await aggregated.get('/metrics')).text
-    name = 'name="v1alpha1.wardle.example.com"'
+    name = 'name="v1alpha1.orchard.example.com"'
     assert f'aggregator_unavailable_apiservice{{{name}}} 1.0' in metrics
     assert f'aggregator_unavailable_apiservice_total{{{name},reason="FailedDiscoveryCheck"}} 1.0' in metrics
 
@@ -235,7 +234,7 @@ async def test_an_unavailable_server_is_503_and_the_others_are_unaffected(
 async def test_a_missing_service_is_named_in_the_condition(aggregated: Any) -> None:
     await available(aggregated, 'True')
     change = {'spec': {'service': {'name': 'nobody'}}}
-    assert (await aggregated.patch(f'{SERVICES}/v1alpha1.wardle.example.com', change)).status == 200
+    assert (await aggregated.patch(f'{SERVICES}/v1alpha1.orchard.example.com', change)).status == 200
     found = await available(aggregated, 'False')
     assert (found['reason'], found['message']) == (
         'ServiceNotFound',
@@ -253,15 +252,15 @@ async def test_every_group_served_here_has_a_local_apiservice(aggregated: Any) -
 async def test_a_backend_certificate_for_another_service_fails_requests_but_not_the_probe(aggregated, sample, world):
     await available(aggregated, 'True')
     change = {'spec': {'insecureSkipTLSVerify': False, 'caBundle': sample.ca}}
-    assert (await aggregated.patch(f'{SERVICES}/v1alpha1.wardle.example.com', change)).status == 200
+    assert (await aggregated.patch(f'{SERVICES}/v1alpha1.orchard.example.com', change)).status == 200
     await loop_of(world.server)._probe(world.server.aggregator.remotes()[0])
-    refused = await aggregated.get(FLUNDERS)
+    refused = await aggregated.get(PEARS)
     assert (refused.status, sample.heard) == (503, [])
     assert refused.text.startswith('error trying to reach service: ')
     assert (await available(aggregated, 'True'))['reason'] == 'Passed'
     groups = (await aggregated.get('/apis', headers={'Accept': DISCOVERY})).json['items']
-    (wardle,) = (group for group in groups if group['metadata']['name'] == 'wardle.example.com')
-    assert wardle['versions'] == [{'version': 'v1alpha1', 'freshness': 'Stale'}]
+    (orchard,) = (group for group in groups if group['metadata']['name'] == 'orchard.example.com')
+    assert orchard['versions'] == [{'version': 'v1alpha1', 'freshness': 'Stale'}]
 
 
 async def test_the_authentication_config_map_for_aggregated_servers_is_published(aggregated: Any) -> None:
@@ -291,5 +290,5 @@ def test_a_client_cannot_forge_the_identity_headers_sent_to_an_aggregated_server
 
 async def test_the_proxy_asks_for_no_compression_that_its_client_did_not_ask_for(aggregated: Any, sample: Any) -> None:
     await available(aggregated, 'True')
-    await aggregated.get(FLUNDERS, skip_auto_headers=['Accept-Encoding'])
+    await aggregated.get(PEARS, skip_auto_headers=['Accept-Encoding'])
     assert 'Accept-Encoding' not in sample.heard[-1]

@@ -25,12 +25,12 @@ V2 = '/apis/stable.example.com/v2/namespaces/default/crontabs'
 
 
 def convert(obj: dict[str, Any], version: str) -> dict[str, Any]:
-    """Convert an object between v1, which has `hostPort: h:p`, and v2, which has `host` and `port`."""
+    """Convert an object between v1, which has `hostAndPort: h:p`, and v2, which has `host` and `port`."""
     made = {**obj, 'apiVersion': version}
-    if version.endswith('v2') and 'hostPort' in obj:
-        made['host'], _, made['port'] = made.pop('hostPort').partition(':')
+    if version.endswith('v2') and 'hostAndPort' in obj:
+        made['host'], _, made['port'] = made.pop('hostAndPort').partition(':')
     elif version.endswith('v1') and 'host' in obj:
-        made['hostPort'] = f'{made.pop("host")}:{made.pop("port")}'
+        made['hostAndPort'] = f'{made.pop("host")}:{made.pop("port")}'
     return made
 
 
@@ -66,7 +66,7 @@ async def webhook(authority: Any) -> AsyncIterator[SimpleNamespace]:
 
 def two_versions(crd: dict[str, Any], webhook: SimpleNamespace | None = None) -> dict[str, Any]:
     text = {'type': 'string'}
-    one = {'type': 'object', 'properties': {'hostPort': text}}
+    one = {'type': 'object', 'properties': {'hostAndPort': text}}
     two = {'type': 'object', 'properties': {'host': text, 'port': text}}
     if webhook is None:
         one = two = {'type': 'object', 'x-kubernetes-preserve-unknown-fields': True}
@@ -92,12 +92,12 @@ def two_versions(crd: dict[str, Any], webhook: SimpleNamespace | None = None) ->
 @conformance('CustomResourceConversionWebhook [Privileged:ClusterAdmin] should be able to convert from CR v1 to CR v2')
 async def test_should_be_able_to_convert_from_cr_v1_to_cr_v2(custom: Any, define: Any, webhook: Any) -> None:
     await custom.declare(two_versions(define(), webhook))
-    assert (await custom.api.post(V1, custom.obj('x', hostPort='h:1'))).status == 201
+    assert (await custom.api.post(V1, custom.obj('x', hostAndPort='h:1'))).status == 201
     seen = (await custom.api.get(f'{V2}/x')).json
     assert (seen['apiVersion'], seen['host'], seen['port']) == ('stable.example.com/v2', 'h', '1')
     seen['port'] = '2'
     assert (await custom.api.put(f'{V2}/x', seen)).json['port'] == '2'
-    assert (await custom.api.get(f'{V1}/x')).json['hostPort'] == 'h:2'
+    assert (await custom.api.get(f'{V1}/x')).json['hostAndPort'] == 'h:2'
 
 
 @conformance(
@@ -105,14 +105,14 @@ async def test_should_be_able_to_convert_from_cr_v1_to_cr_v2(custom: Any, define
 )
 async def test_should_be_able_to_convert_a_non_homogeneous_list_of_crs(custom: Any, define: Any, webhook: Any) -> None:
     crd = await custom.declare(two_versions(define(), webhook))
-    await custom.api.post(V1, custom.obj('a', hostPort='a:1'))
+    await custom.api.post(V1, custom.obj('a', hostAndPort='a:1'))
     crd['spec']['versions'][0]['storage'] = False
     crd['spec']['versions'][1]['storage'] = True
     changed = await custom.api.put(f'{CRDS}/{NAME}', crd)
     assert changed.json['status']['storedVersions'] == ['v1', 'v2']
     await custom.api.post(V2, custom.obj('b', apiVersion='stable.example.com/v2', host='b', port='2'))
     webhook.asked.clear()
-    assert [i['hostPort'] for i in (await custom.api.get(V1)).json['items']] == ['a:1', 'b:2']
+    assert [i['hostAndPort'] for i in (await custom.api.get(V1)).json['items']] == ['a:1', 'b:2']
     assert [i['host'] for i in (await custom.api.get(V2)).json['items']] == ['a', 'b']
     assert webhook.asked == [1, 1]
 
@@ -120,7 +120,7 @@ async def test_should_be_able_to_convert_a_non_homogeneous_list_of_crs(custom: A
 async def test_a_list_is_converted_in_one_webhook_call(custom: Any, define: Any, webhook: Any) -> None:
     await custom.declare(two_versions(define(), webhook))
     for i in range(5):
-        await custom.api.post(V1, custom.obj(f'x{i}', hostPort=f'h{i}:1'))
+        await custom.api.post(V1, custom.obj(f'x{i}', hostAndPort=f'h{i}:1'))
     webhook.asked.clear()
     for _ in range(2):
         assert len((await custom.api.get(V2)).json['items']) == 5
@@ -129,7 +129,7 @@ async def test_a_list_is_converted_in_one_webhook_call(custom: Any, define: Any,
 
 async def test_consistent_reads_call_the_webhook_again_and_cached_reads_do_not(custom, define, webhook):
     await custom.declare(two_versions(define(), webhook))
-    rv = (await custom.api.post(V1, custom.obj('x', hostPort='h:1'))).json['metadata']['resourceVersion']
+    rv = (await custom.api.post(V1, custom.obj('x', hostAndPort='h:1'))).json['metadata']['resourceVersion']
     await custom.api.get(f'{V2}/x')
     consistent = ('/x', '', '?limit=1', '?fieldSelector=host=h', '?labelSelector=!other')
     cached = ('/x?resourceVersion=0', '?resourceVersion=0', f'?resourceVersion={rv}')
@@ -149,7 +149,7 @@ async def test_consistent_reads_call_the_webhook_again_and_cached_reads_do_not(c
 async def test_selectors_and_watches_of_metadata_see_the_labels_of_the_webhook(custom, define, webhook):
     await custom.declare(two_versions(define(), webhook))
     for name in 'abcdef':
-        await custom.api.post(V1, custom.obj(name, hostPort=f'{name}:1'))
+        await custom.api.post(V1, custom.obj(name, hostAndPort=f'{name}:1'))
     webhook.metadata = {'labels': {'a': 'b'}}
     first = (await custom.api.get(f'{V2}?labelSelector=a=b&limit=1')).json
     assert ([item['host'] for item in first['items']], webhook.asked) == (['a'], [4])
@@ -157,7 +157,7 @@ async def test_selectors_and_watches_of_metadata_see_the_labels_of_the_webhook(c
     assert ([item['host'] for item in rest['items']], rest['metadata']['continue']) == ([*'bcdef'], '')
     accept = {'Accept': 'application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1'}
     async with custom.api.watch(f'{V2}?watch=true&labelSelector=a=b', headers=accept) as event:
-        await custom.api.post(V1, custom.obj('g', hostPort='g:1'))
+        await custom.api.post(V1, custom.obj('g', hostAndPort='g:1'))
         assert [(await event())['object']['metadata']['labels'] for _ in range(7)] == [{'a': 'b'}] * 7
 
 
@@ -165,7 +165,7 @@ async def test_a_list_of_many_bytes_is_converted_in_several_calls(custom, define
     await custom.declare(two_versions(define(), webhook))
     for name in 'abcde':
         body = {'apiVersion': 'stable.example.com/v1', 'kind': 'CronTab', 'metadata': {'name': name}}
-        assert (await custom.api.post(V1, body | {'hostPort': 'h' * 200_000 + f':{name}'})).status == 201
+        assert (await custom.api.post(V1, body | {'hostAndPort': 'h' * 200_000 + f':{name}'})).status == 201
     webhook.asked.clear()
     assert [item['port'] for item in (await custom.api.get(V2)).json['items']] == [*'abcde']
     assert webhook.asked == [2, 2, 1]
@@ -173,13 +173,13 @@ async def test_a_list_of_many_bytes_is_converted_in_several_calls(custom, define
 
 async def test_a_watch_and_a_field_selector_see_the_converted_object(custom: Any, define: Any, webhook: Any) -> None:
     await custom.declare(two_versions(define(), webhook))
-    await custom.api.post(V1, custom.obj('a', hostPort='a:1'))
-    await custom.api.post(V1, custom.obj('b', hostPort='b:1'))
+    await custom.api.post(V1, custom.obj('a', hostAndPort='a:1'))
+    await custom.api.post(V1, custom.obj('b', hostAndPort='b:1'))
     listed = await custom.api.get(f'{V2}?fieldSelector=host=b')
     assert [i['metadata']['name'] for i in listed.json['items']] == ['b']
     async with custom.api.watch(f'{V2}?watch=true&fieldSelector=host=a') as event:
         assert (await event())['object']['host'] == 'a'
-        await custom.api.patch(f'{V1}/a', {'hostPort': 'c:1'})
+        await custom.api.patch(f'{V1}/a', {'hostAndPort': 'c:1'})
         assert (await event())['type'] == 'DELETED'
 
 
@@ -212,7 +212,7 @@ WRONG = (
 
 async def test_a_wrong_response_of_the_webhook_fails_the_request(custom: Any, define: Any, webhook: Any) -> None:
     await custom.declare(two_versions(define(), webhook))
-    await custom.api.post(V1, custom.obj('x', hostPort='h:1'))
+    await custom.api.post(V1, custom.obj('x', hostAndPort='h:1'))
     for part, change, text in WRONG:
         setattr(webhook, part, change)
         refused = await custom.api.get(f'{V2}/x')
@@ -226,7 +226,7 @@ async def test_a_v1beta1_response_needs_neither_its_type_nor_the_uid(custom: Any
     crd = two_versions(define(), webhook)
     crd['spec']['conversion']['webhook']['conversionReviewVersions'] = ['v1beta1']
     await custom.declare(crd)
-    await custom.api.post(V1, custom.obj('x', hostPort='h:1'))
+    await custom.api.post(V1, custom.obj('x', hostAndPort='h:1'))
     webhook.review = {'apiVersion': None, 'kind': None}
     webhook.response = {'uid': None}
     assert (await custom.api.get(f'{V2}/x')).json['host'] == 'h'
@@ -234,7 +234,7 @@ async def test_a_v1beta1_response_needs_neither_its_type_nor_the_uid(custom: Any
 
 async def test_a_converted_object_is_pruned_and_keeps_its_metadata(custom: Any, define: Any, webhook: Any) -> None:
     await custom.declare(two_versions(define(), webhook))
-    made = (await custom.api.post(V1, custom.obj('x', hostPort='h:1'))).json
+    made = (await custom.api.post(V1, custom.obj('x', hostAndPort='h:1'))).json
     webhook.fields = {'unknown': 1, 'port': None}
     webhook.metadata = {'generation': 9, 'managedFields': None, 'annotations': {}, 'labels': {'a': 'b'}}
     seen = (await custom.api.get(f'{V2}/x')).json
@@ -254,7 +254,7 @@ async def test_without_a_webhook_a_version_hides_the_fields_that_it_lacks(custom
 @pytest.mark.parametrize('wrong', [{'kind': 'Other'}, {'apiVersion': 'apps/v1'}])
 async def test_an_object_stored_with_a_wrong_type_can_be_listed_and_deleted(custom, define, webhook, world, wrong):
     await custom.declare(two_versions(define(), webhook))
-    made = (await custom.api.post(V1, custom.obj('x', hostPort='h:1'))).json
+    made = (await custom.api.post(V1, custom.obj('x', hostAndPort='h:1'))).json
 
     async def damaged(entry):
         return encode(made | wrong)
@@ -298,8 +298,8 @@ async def test_policies_for_another_version_see_and_change_the_converted_object(
             made = await custom.api.post(f'{group}/{kind}admission{plural}', body)
             assert made.status == 201, made.text
         await custom.api.get(f'{group}/{kind}admissionpolicybindings')
-    assert (await custom.api.post(V1, custom.obj('x', hostPort='h:1'))).json['hostPort'] == 'h:9'
-    refused = await custom.api.post(V1, custom.obj('y', hostPort='bad:1'))
+    assert (await custom.api.post(V1, custom.obj('x', hostAndPort='h:1'))).json['hostAndPort'] == 'h:9'
+    refused = await custom.api.post(V1, custom.obj('y', hostAndPort='bad:1'))
     assert (refused.status, refused.json['message'].rpartition(': ')[2]) == (422, 'bad as v2 for v1')
 
 

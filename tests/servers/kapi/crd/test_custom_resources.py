@@ -85,9 +85,9 @@ async def test_getting_updating_patching_definition_status_sub_resource_works(cu
     found = (await custom.api.get(path)).json
     found['status']['conditions'].append(
         {
-            'type': 'StatusUpdate',
+            'type': 'Inspected',
             'status': 'True',
-            'reason': 'E2E',
+            'reason': 'ByHand',
             'message': 'x',
             'lastTransitionTime': '2026-01-01T00:00:00Z',
         }
@@ -97,7 +97,7 @@ async def test_getting_updating_patching_definition_status_sub_resource_works(cu
         'status': {
             'conditions': [
                 {
-                    'type': 'StatusPatched',
+                    'type': 'Painted',
                     'status': 'True',
                     'reason': 'E',
                     'message': 'm',
@@ -223,12 +223,12 @@ async def test_should_detect_unknown_metadata_fields_in_both_the_root_and_embedd
 ) -> None:
     template = {'type': 'object', 'x-kubernetes-embedded-resource': True, 'properties': {'spec': fields(foo=STR)}}
     await custom.declare(define(fields(template=template)))
-    inner = {'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': 'n', 'unknownSubMeta': 1}, 'spec': {'foo': 'b'}}
+    inner = {'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': 'n', 'mood': 1}, 'spec': {'foo': 'b'}}
     body = custom.obj('x', {'template': inner})
     body['metadata']['unknownMeta'] = 1
     found = await custom.api.post(f'{custom.path}?fieldValidation=Strict', body)
     assert 'unknown field "metadata.unknownMeta"' in found.json['message']
-    assert 'unknown field "spec.template.metadata.unknownSubMeta"' in found.json['message']
+    assert 'unknown field "spec.template.metadata.mood"' in found.json['message']
     kept = (await custom.api.post(custom.path, body)).json['spec']['template']
     assert kept == {**inner, 'metadata': {'name': 'n'}}
 

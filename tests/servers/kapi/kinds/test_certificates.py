@@ -121,8 +121,8 @@ async def test_a_request_is_answered_once_and_with_a_certificate_that_fits_it(ap
         assert why in answer.text, answer.text
         assert 'PRIVATE' not in answer.text
     assert (await api.patch(f'{ASKED}/r', {'spec': {'podName': 'other'}})).status == 422
-    (row,) = (await api.get(f'{ASKED}?fieldSelector=spec.nodeName=test-node', headers=TABLE)).json['rows']
-    assert row['cells'][:6] == ['r', 'test-pod', 'default', 'test-node', NAME, 'Issued']
+    (row,) = (await api.get(f'{ASKED}?fieldSelector=spec.nodeName=branch', headers=TABLE)).json['rows']
+    assert row['cells'][:6] == ['r', 'teller', 'default', 'branch', NAME, 'Issued']
 
 
 async def test_only_those_who_may_attest_or_sign_speak_for_a_signer(world: Any, api: Any) -> None:

@@ -50,8 +50,8 @@ async def through_status(admin, resource, obj: Obj) -> None:
     name = obj['metadata']['name']
     for number, condition in enumerate(
         (
-            {'type': 'StatusUpdate', 'status': 'True', 'reason': 'E2E', 'message': 'Set from e2e test'},
-            {'type': 'StatusPatched', 'status': 'True'},
+            {'type': 'Inspected', 'status': 'True', 'reason': 'ByHand', 'message': 'all is in order'},
+            {'type': 'Painted', 'status': 'True'},
         )
     ):
         if number == 0:

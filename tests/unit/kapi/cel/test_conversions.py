@@ -1,4 +1,4 @@
-"""Conversions of CEL, as the cel-spec's own tests and cel-go have them."""
+"""Conversions of CEL, by the rules of its specification and of cel-go."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ import pytest
 from kcore.cel.engine import Budget
 from kcore.cel.values import EvalError
 
-AT = "timestamp('2009-02-13T23:31:30Z')"
-EVENING = "timestamp('2009-02-13T02:00:00Z')"
+AT = "timestamp('2021-07-04T21:47:25Z')"
+NIGHT = "timestamp('2021-07-04T00:40:00Z')"
 
 
 def value(expression: str, **variables: object) -> object:
@@ -18,14 +18,14 @@ def value(expression: str, **variables: object) -> object:
 @pytest.mark.parametrize(
     ('expression', 'text'),
     [
-        ('123', '123'), ('-456', '-456'), ('9876u', '9876'), ("'a'", 'a'), ('true', 'true'), ('type(1)', 'int'),
-        ("b'\\303\\277'", 'ÿ'),
-        ('123.456', '123.456'), ('-4.5e-3', '-0.0045'), ('1.0', '1'), ('0.0', '0'), ('-0.0', '-0'),
+        ('71', '71'), ('-208', '-208'), ('5040u', '5040'), ("'a'", 'a'), ('true', 'true'), ('type(1)', 'int'),
+        ("b'\\303\\251'", 'é'),
+        ('27.125', '27.125'), ('-6.2e-3', '-0.0062'), ('1.0', '1'), ('0.0', '0'), ('-0.0', '-0'),
         ('100000.0', '100000'),
         ('1e6', '1e+06'), ('123456789.0', '1.23456789e+08'), ('0.00001', '1e-05'), ("double('-inf')", '-Inf'),
-        (AT, '2009-02-13T23:31:30Z'), ("timestamp('2009-02-13T23:31:30.5+02:00')", '2009-02-13T23:31:30.5+02:00'),
+        (AT, '2021-07-04T21:47:25Z'), ("timestamp('2021-07-04T21:47:25.5+02:00')", '2021-07-04T21:47:25.5+02:00'),
         ("timestamp('0001-01-01T00:00:00Z')", '0001-01-01T00:00:00Z'),
-        ("duration('1000000s')", '1000000s'), ("duration('1h30m')", '5400s'), ("duration('1.5s')", '1.5s'),
+        ("duration('2500000s')", '2500000s'), ("duration('1h30m')", '5400s'), ("duration('1.5s')", '1.5s'),
         ("duration('-1.5s')", '-1.5s'), ("duration('100us')", '0.0001s'), ("duration('0s')", '0s'),
     ],
 )  # fmt: skip
@@ -37,16 +37,16 @@ def test_a_value_converts_to_the_same_string_as_in_cel_go(expression, text):
 @pytest.mark.parametrize(
     ('expression', 'expected'),
     [
-        (f'int({AT})', 1234567890), ("int(duration('5s'))", 5_000_000_000), ('int(-7.9)', -7), ("int('987')", 987),
-        (f'timestamp(1234567890) == {AT}', True),
-        (f"{AT}.getDate('Australia/Sydney')", 14), (f"{AT}.getDayOfMonth('US/Central')", 12),
-        (f"{AT}.getDayOfMonth('+11:00')", 13), (f"{EVENING}.getDayOfMonth('-02:30')", 11),
-        (f"{EVENING}.getDayOfMonth('America/St_Johns')", 11), (f"{AT}.getDayOfWeek('UTC')", 5),
-        (f"{AT}.getDayOfYear('US/Central')", 43), (f"{AT}.getFullYear('-09:30')", 2009),
-        (f"{AT}.getHours('02:00')", 1), (f"{AT}.getMinutes('Asia/Kathmandu')", 16), (f"{AT}.getMonth('UTC')", 1),
-        (f"{AT}.getSeconds('-00:00')", 30), (f"{AT}.getMilliseconds('UTC')", 0), (f'{AT}.getDayOfMonth()', 12),
+        (f'int({AT})', 1_625_435_245), ("int(duration('5s'))", 5_000_000_000), ('int(-3.6)', -3), ("int('604')", 604),
+        (f'timestamp(1625435245) == {AT}', True),
+        (f"{AT}.getDate('Asia/Tokyo')", 5), (f"{AT}.getDayOfMonth('America/Lima')", 3),
+        (f"{AT}.getDayOfMonth('+03:00')", 4), (f"{NIGHT}.getDayOfMonth('-01:45')", 2),
+        (f"{NIGHT}.getDayOfMonth('Atlantic/Cape_Verde')", 2), (f"{AT}.getDayOfWeek('UTC')", 0),
+        (f"{AT}.getDayOfYear('America/Lima')", 184), (f"{AT}.getFullYear('-07:15')", 2021),
+        (f"{AT}.getHours('05:00')", 2), (f"{AT}.getMinutes('Asia/Kolkata')", 17), (f"{AT}.getMonth('UTC')", 6),
+        (f"{AT}.getSeconds('-00:00')", 25), (f"{AT}.getMilliseconds('UTC')", 0), (f'{AT}.getDayOfMonth()', 3),
         ("'%s'.format([[1, 'a', 2.5, true, null, b'b']])", '[1, "a", 2.500000, true, null, b"b"]'),
-        (f"'%s'.format([[{AT}, duration('1s')]])", '[timestamp("2009-02-13T23:31:30Z"), duration("1s")]'),
+        (f"'%s'.format([[{AT}, duration('1s')]])", '[timestamp("2021-07-04T21:47:25Z"), duration("1s")]'),
         ("'%s'.format([{'b': [1], 'a': 'x'}])", '{"a":"x", "b":[1]}'),
         ("'%x %X %b %o %d %.1f%%'.format(['ab', 255, true, 8, 1u, 2.25])", '6162 FF 1 10 1 2.2%'),
         ("['string(1)'].map(string, string + string(string.size()))", ['string(1)9']),
@@ -60,7 +60,7 @@ def test_timestamps_and_format_strings_convert_correctly(expression, expected):
     ('expression', 'why'),
     [
         ('string(null)', 'no such overload'), ('string([1])', 'no such overload'), ('int(true)', 'no such overload'),
-        ("string(b'\\000\\xff')", 'invalid UTF-8'), ("'%d'.format(['x'])", 'decimal clause'),
+        ("string(b'a\\xc3')", 'invalid UTF-8'), ("'%d'.format(['x'])", 'decimal clause'),
         (f"{AT}.getDate('Nowhere')", 'unknown time zone Nowhere'), ("'%s'.format([])", 'index 0 out of range'),
         ('timestamp(true)', 'no such overload'), ('duration(true)', 'no such overload'),
     ],

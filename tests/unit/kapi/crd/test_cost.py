@@ -1,7 +1,8 @@
 """Estimates of cost are upstream's to the unit.
 
-The figures are facts from apiextensions-apiserver's compilation_test.go (TestCostEstimation): each rule once with no
-limits in the schema and once with limits of `most`.
+Each rule has two figures: with no limits in the schema, and with limits of `most`. None stands for 100 million or more.
+They are those of kube-apiserver 1.34.3, which refuses a schema whose rules cost more than 100 million together: beside
+the rule `self` on the items of a list of booleans, `maxItems` can be 100 million less the figure, and no more.
 """
 
 from typing import Any
@@ -29,11 +30,11 @@ def plain(kind: str, most: int | None = None) -> dict[str, Any]:
 
 NEEDY = {
     'type': 'object',
-    'properties': {'required': {'type': 'string'}, 'other': {'type': 'string'}},
-    'required': ['required'],
+    'properties': {'title': {'type': 'string'}, 'note': {'type': 'string'}},
+    'required': ['title'],
 }
 NUMBERS = {'type': 'object', 'additionalProperties': plain('number')}
-BEFORE_AFTER = {'before': plain('string', 2), 'after': plain('string', 4)}
+OLD_NEW = {'old': plain('string', 3), 'new': plain('string', 7)}
 
 
 def array(items: Any) -> Any:
@@ -59,7 +60,7 @@ def raw(most: int | None) -> Any:
 
 
 def words(most: int | None) -> Any:
-    return limited({'type': 'string', 'enum': ['A', 'B', 'C', 'LongValue']}, 'maxLength', most)
+    return limited({'type': 'string', 'enum': ['noon', 'every other day']}, 'maxLength', most)
 
 
 def fields(**properties: Any) -> Any:
@@ -67,66 +68,67 @@ def fields(**properties: Any) -> Any:
 
 
 CASES = [
-    (array('number'), 'self.all(x, true)', 4718591, 10, 32),
-    (array('string'), 'self.all(x, true)', 3145727, 20, 62),
-    (array('boolean'), 'self.all(x, true)', 1887437, 5, 17),
-    (array(array('number')(None)), 'self.all(x, true)', 3145727, 100, 302),
-    (array(NEEDY), 'self.all(x, true)', 555128, 50, 152),
-    (mapping('number'), 'self.all(x, true)', 1348169, 10, 32),
-    (mapping('string'), 'self.all(x, true)', 1179647, 3, 11),
-    (mapping('boolean'), 'self.all(x, true)', 943718, 100, 302),
-    (text, "self.contains('test')", 314574, 10, 5),
-    (text, "self.startsWith('test')", 2, 15, 2),
-    (text, "self.endsWith('test')", 2, 30, 2),
-    (text, 'size(self + "hello") > size("hello")', 314578, 4, 7),
-    (array('number'), 'self[1] == 0.0', 2, 5000, 2),
-    (array('string'), 'self[1] == self[1]', 314577, 8, 314577),
-    (array('number'), 'self.all(x, self.all(y, true))', None, 10, 352),
-    (array('number'), 'self.all(x, self.all(y, self.all(z, true)))', None, 10, 3552),
-    (text, 'self.matches("x")', 314574, 50, 22),
-    (text, '"".matches("(((((((((())))))))))[0-9]")', 7, 10, 7),
-    (text, 'self.matches("")', 1, 100, 1),
-    (mapping('string'), 'self.all(x, x.contains(self[x]))', 2752507, 10, 72),
-    (mapping('number'), 'self["x"] == 0.0', 2, 0, 2),
-    (text, 'self == "x"', 2, 0, 1),
-    (raw, 'self == b"x"', 2, 0, 1),
-    (array('number'), 'self.all(x, x == 0.0)', 6291454, 3 * 1024 * 2048, 25165826),
-    (array(mapping(NEEDY)(None)), 'self.all(x, x["y"].required == "z")', 7340027, 10, 72),
-    (array('int-or-string'), 'self.all(x, true)', 4718591, 10, 32),
-    (array('int-or-string'), 'self[0] == 5', 3, 10, 3),
-    (array('boolean'), 'self[0] == false', 2, 25, 2),
-    (array(NEEDY), 'self[0] == null', 2, 422, 2),
-    (array(array('number')(None)), 'self[0][0] == -1.0', 3, 51, 3),
-    (array(NUMBERS), 'self.all(x, x.y == 25.2)', 6291452, 12, 74),
-    (array(NUMBERS), 'self[0].x > 2.0', 4, 3000, 4),
-    (array('duration'), 'self.all(x, true)', 2359295, 5, 17),
-    (array('duration'), 'self[0].getHours() == 2', 4, 525, 4),
-    (array('date'), 'self.all(x, true)', 725936, 15, 47),
-    (array('date'), 'self[2].getDayOfMonth() == 13', 4, 42, 4),
-    (array('date-time'), 'self.all(x, true)', 428963, 25, 77),
-    (mapping('int-or-string'), 'self.all(x, true)', 1348169, 15, 47),
-    (mapping(NEEDY), 'self.all(x, true)', 428963, 20, 62),
-    (mapping(NUMBERS), 'self.all(x, true)', 1179647, 10, 32),
-    (mapping('duration'), 'self.all(x, true)', 1048577, 5, 17),
-    (mapping('date'), 'self.all(x, true)', 524288, 10, 32),
-    (mapping('date-time'), 'self.all(x, true)', 349526, 25, 77),
-    (text, "self.find('[0-9]+') == ''", 629147, 10, 11),
-    (texts, "self.join(' ') == 'aa bb'", 329853068905, 10, 43),
-    (texts, 'self.isSorted() == true', 329854432052, 10, 52),
-    (fields(str=None, **BEFORE_AFTER), "self.str.replace(self.before, self.after) == 'does not matter'", 629154, 4, 12),
-    (fields(str=None, separator=None), 'self.str.split(self.separator) == []', 629160, 10, 22),
-    (text, "self.lowerAscii() == 'lower!'", 314575, 10, 6),
-    (mapping('integer'), 'oldSelf.size() == self.size()', 5, 10, 5),
-    (mapping('date-time'), 'self["a"] == self["b"]', 8, 7, 8),
-    (mapping('duration'), 'self["c"] == self["d"]', 8, 42, 8),
-    (words, "self.contains('A')", 2, 1000, 401),
+    (array('number'), 'self.exists(n, n > 9.5)', 9437180, 14, 86),
+    (array('string'), 'self.exists(s, false)', 4194302, 33, 134),
+    (array('boolean'), 'self.exists_one(b, b)', 1887438, 6, 21),
+    (array(array('number')(None)), 'self.all(row, row.size() < 8)', 6291452, 64, 386),
+    (array(NEEDY), 'self.all(part, has(part.note))', 898778, 45, 182),
+    (mapping('number'), 'self.exists(k, false)', 1797558, 18, 74),
+    (mapping('string'), "self.all(k, k != '')", 1572862, 7, 30),
+    (mapping('boolean'), 'self.all(k, self[k])', 1887434, 90, 542),
+    (text, "self.contains('a long needle')", 629147, 70, 57),
+    (text, "self.startsWith('registry.example/')", 3, 40, 3),
+    (text, "self.endsWith('.yaml')", 2, 63, 2),
+    (text, "size('pre-' + self) < size(self + '-and-after')", 629152, 21, 24),
+    (array('number'), 'self[3] <= 1.5', 3, 800, 3),
+    (array('string'), 'self[0] != self[2]', 314577, 12, 314577),
+    (array('number'), 'self.all(a, self.exists(b, a < b))', None, 16, 1874),
+    (array('number'), 'self.exists(a, self.all(b, self.exists(c, a + b == c)))', None, 6, 1946),
+    (text, "self.matches('^[a-z]+(-[a-z]+)*$')", 1572866, 48, 101),
+    (text, "'v12'.matches('^v[0-9]+((alpha|beta)[0-9]+)?$')", 8, 9, 8),
+    (text, "!self.matches('')", 2, 75, 2),
+    (mapping('string'), 'self.exists(k, self[k].startsWith(k))', 3145722, 13, 106),
+    (mapping('string'), 'self.exists(k, k.contains(self[k]))', 3145722, 13, 106),
+    (mapping('number'), "self['load'] < 0.8", 3, 0, 3),
+    (text, "self != 'none'", 2, 0, 1),
+    (raw, "self != b'none'", 2, 0, 1),
+    (array('number'), 'self.all(n, n >= 0.5)', 7864317, 5_000_000, 25000002),
+    (array(mapping(NEEDY)(None)), "self.all(m, m['first'].title != 'none')", 7340027, 22, 156),
+    (array('int-or-string'), 'self.exists(v, false)', 6291454, 17, 70),
+    (array('int-or-string'), 'self[1] != 80', 3, 4, 3),
+    (array('boolean'), 'self[2] != true', 2, 11, 2),
+    (array(NEEDY), 'self[1] != null', 2, 300, 2),
+    (array(array('number')(None)), 'self[2][1] > 0.25', 4, 28, 4),
+    (array(NUMBERS), 'self.exists(m, m.low < 3.5)', 7340027, 19, 135),
+    (array(NUMBERS), 'self[1].high <= 7.0', 4, 640, 4),
+    (array('duration'), 'self.exists(d, false)', 3145726, 8, 34),
+    (array('duration'), 'self[1].getMinutes() < 90', 4, 120, 4),
+    (array('date'), 'self.exists(d, false)', 967914, 31, 126),
+    (array('date'), 'self[0].getFullYear() > 1999', 4, 52, 4),
+    (array('date-time'), 'self.exists(t, false)', 571950, 24, 98),
+    (mapping('int-or-string'), 'self.exists(k, false)', 1797558, 26, 106),
+    (mapping(NEEDY), 'self.exists(k, false)', 662258, 35, 142),
+    (mapping(NUMBERS), 'self.exists(k, false)', 1572862, 9, 38),
+    (mapping('duration'), 'self.exists(k, false)', 1398102, 4, 18),
+    (mapping('date'), 'self.exists(k, false)', 699050, 12, 50),
+    (mapping('date-time'), 'self.exists(k, false)', 466034, 60, 242),
+    (text, "self.find('v[0-9]+[.][0-9]+') != 'v0.0'", 1258294, 32, 54),
+    (texts, "self.join(', ') != 'tea, jam'", None, 7, 23),
+    (texts, '!self.isSorted()', None, 14, 100),
+    (fields(line=None, **OLD_NEW), "self.line.replace(self.old, self.new) != 'as it was'", 629153, 27, 29),
+    (fields(line=None, mark=None), "self.line.split(self.mark) != ['all']", 629161, 36, 44),
+    (text, "self.upperAscii() != 'QUIET'", 314575, 44, 20),
+    (mapping('integer'), 'self.size() >= oldSelf.size()', 5, 23, 5),
+    (mapping('date-time'), "self['start'] != self['end']", 8, 5, 8),
+    (mapping('duration'), "self['soft'] != self['hard']", 8, 3, 8),
+    (words, "self.contains('day')", 3, 500, 201),
 ]  # fmt: skip
 
 
 @pytest.mark.parametrize(('schema', 'rule', 'without', 'most', 'within'), CASES)
 def test_a_rules_estimated_cost_equals_upstreams(schema, rule, without, most, within):
     free = estimate(rule, decl_of(schema(None)))
-    assert free == without if without is not None else free > 10_000_000
+    assert free == without if without is not None else free >= 100_000_000
     assert estimate(rule, decl_of(schema(most))) == within
 
 

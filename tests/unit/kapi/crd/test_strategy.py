@@ -98,7 +98,7 @@ def test_what_was_stored_below_additional_properties_is_read_whole() -> None:
     ('hostname', 'A.bc', '1.2.3.4'), ('uri', 'a:b', 'http://a b'), ('email', 'A <a@b>', 'a..b@c'), ('byte', 'YQ==', ''),
     ('ipv4', '01.2.3.4', '::1'), ('cidr', '::/0', '1.0.0.0/255.0.0.0'), ('date', '2020-02-29', '20200229'),
     ('date-time', '2020-01-01t00:00:00z', '2020-01-01T00:00:00'), ('duration', 'in 2 Days', '1y'),
-    ('isbn', '0321751043', '0321751044'), ('creditcard', '4111 1111 1111 1111', '4111111111111112'),
+    ('isbn', '1234567806', '1234567807'), ('creditcard', '4111 1111 1111 1111', '4111111111111112'),
 ])  # fmt: skip
 def test_a_format_is_checked_as_upstream(word: str, good: str, bad: str) -> None:
     check = text_check({'format': word}, OLDEST)

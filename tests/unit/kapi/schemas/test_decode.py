@@ -24,18 +24,18 @@ def strict(body):
 
 def test_unknown_and_duplicate_fields_are_reported_in_document_order():
     with pytest.raises(StrictError) as raised:
-        strict(b'{"spec": {"unknownField": "foo", "replicas": 1, "replicas": 2}}')
+        strict(b'{"spec": {"colour": "red", "replicas": 1, "replicas": 2}}')
     assert (
         str(raised.value)
-        == PREFIX + 'strict decoding error: unknown field "spec.unknownField", duplicate field "spec.replicas"'
+        == PREFIX + 'strict decoding error: unknown field "spec.colour", duplicate field "spec.replicas"'
     )
 
 
 def test_without_strict_validation_unknown_fields_are_dropped_with_warnings():
-    body = b'{"spec": {"unknownField": {"a": 1}, "replicas": 1, "replicas": 2}}'
+    body = b'{"spec": {"colour": {"a": 1}, "replicas": 1, "replicas": 2}}'
     obj, warnings = conform(parse_json(body), DEPLOYMENT, 'Warn')
     assert obj == strict(b'{"spec": {"replicas": 2}}')[0]
-    assert warnings == ['unknown field "spec.unknownField"', 'duplicate field "spec.replicas"']
+    assert warnings == ['unknown field "spec.colour"', 'duplicate field "spec.replicas"']
     assert conform(parse_json(body), DEPLOYMENT, 'Ignore') == (obj, [])
 
 

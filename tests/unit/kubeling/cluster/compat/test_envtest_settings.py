@@ -76,7 +76,7 @@ def test_shells_with_other_switches_have_programs_of_their_own(project):
         ('--request-timeout=1m30s', 'request_timeout_s', 90, ''),
         ('--event-ttl=2h', 'event_ttl_s', 7200, ''),
         ('--event-ttl=0', 'event_ttl_s', 3600, '--event-ttl=0 is ignored'),
-        ('--emulated-version=wardle=1.2,kube=1.33', 'kubernetes_version', '1.33', ''),
+        ('--emulated-version=orchard=1.2,kube=1.33', 'kubernetes_version', '1.33', ''),
         (
             '--etcd-servers=127.0.0.1:3,http://127.0.0.1:4/',
             'storage',
