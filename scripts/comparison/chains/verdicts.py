@@ -12,6 +12,21 @@ from scripts.comparison.compare import Difference, differences
 
 
 @dataclass(frozen=True, slots=True)
+class Consequence:
+    """A difference that follows from a listed one, as regular expressions for the report's two lines."""
+
+    there: str = ''
+    here: str = ''
+
+    def explains(self, difference: Difference) -> bool:
+        return bool(re.search(self.there, difference.there) and re.search(self.here, difference.here))
+
+
+ONLY_WE_ALLOW = Consequence(here='^allowed: true')
+ONLY_WE_REFUSE = Consequence(here='^allowed: false')
+
+
+@dataclass(frozen=True, slots=True)
 class Listed:
     """A deliberate difference."""
 
@@ -21,8 +36,8 @@ class Listed:
     here: str = ''
     given: str = ''
     """Regular expressions for the report's lines, such as `response.code: 403`, and for the text of the case."""
-    has_consequences: bool = False
-    """Whether it also explains all other differences of the case, as another decision does."""
+    consequences: Sequence[Consequence] = ()
+    """The other differences that it explains, in a case that has this one."""
     equalised: Callable[[Obj], Obj] | None = None
     """In place of the expressions: a function that removes this difference from what either side has seen."""
 
@@ -41,7 +56,7 @@ class Verdict:
     rows: set[str]
     """The rows that explain the other differences."""
     has_consequences: bool = False
-    """Whether a listed difference has left the two servers in different states."""
+    """Whether a listed difference may have left the two servers in different states."""
 
     @property
     def agrees(self) -> bool:
@@ -58,7 +73,7 @@ def judge_each(there: Sequence[Outcome], here: Sequence[Outcome], listed: Sequen
 
 
 def judge(there: Outcome, here: Outcome, listed: Sequence[Listed]) -> Verdict:
-    unlisted = []
+    others = []
     rows = set()
     sides = [{'allowed': side.allowed, **side.seen} for side in (there, here)]
     found = [*differences(sides[0], sides[1])]
@@ -69,12 +84,13 @@ def judge(there: Outcome, here: Outcome, listed: Sequence[Listed]) -> Verdict:
             if fewer != found:
                 rows.add(candidate.row)
             found = fewer
+    consequences: list[Consequence] = []
     for difference in found:
         entry = next((entry for entry in listed if entry.explains(difference, there.given)), None)
         if entry is None:
-            unlisted.append(difference)
-        elif entry.has_consequences:
-            return Verdict(there, here, [], {entry.row}, has_consequences=True)
+            others.append(difference)
         else:
             rows.add(entry.row)
-    return Verdict(there, here, unlisted, rows)
+            consequences += entry.consequences
+    unlisted = [one for one in others if not any(consequence.explains(one) for consequence in consequences)]
+    return Verdict(there, here, unlisted, rows, has_consequences=bool(consequences))

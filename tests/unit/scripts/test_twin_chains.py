@@ -2,6 +2,9 @@
 
 from dataclasses import replace
 
+import pytest
+
+from scripts.comparison.chains.access.listed import LISTED as OF_ACCESS
 from scripts.comparison.chains.admission.listed import LISTED
 from scripts.comparison.chains.custom.command import SUITE as CUSTOM
 from scripts.comparison.chains.outcomes import Outcome, Recording
@@ -26,6 +29,63 @@ def test_a_listed_difference_hides_no_other():
     assert reordered.unlisted == []
     assert not reordered.agrees
     assert judge(invalid('a', 'b'), invalid('b'), LISTED).unlisted
+
+
+QUOTA_WRITE = {'order': 'v v', 'v0': {'call0': {'resource': 'pods'}, 'call1': {'resource': 'resourcequotas'}}}
+NO_QUOTA_WRITE = {'order': 'v', 'v0': {'call0': {'resource': 'pods'}}}
+NO_SCALE = {'code': 500, 'body': {'message': 'request to convert CR to an invalid group/version: autoscaling/v1'}}
+NODE_READS = 'GET /api/v1/nodes/n2 as system:node:n1 in system:nodes'
+
+
+@pytest.mark.parametrize(
+    ('listed', 'there', 'here', 'unrelated', 'place'),
+    [
+        (
+            LISTED,
+            Outcome(1, 'POST /pods', False, {'reviews': QUOTA_WRITE}),
+            Outcome(1, 'POST /pods', False, {'reviews': NO_QUOTA_WRITE}),
+            {'allowed': True},
+            'allowed',
+        ),
+        (
+            LISTED,
+            Outcome(1, 'PATCH /scale', False, {'response': NO_SCALE, 'reviews': {'m0': {'call0': 'a'}}}),
+            Outcome(
+                1, 'PATCH /scale', True, {'response': {'code': 200, 'body': {}}, 'reviews': {'m0': {'call0': 'a'}}}
+            ),
+            {'reviews': {'m0': {'call0': 'b'}}},
+            'reviews.m0.call0',
+        ),
+        (
+            OF_ACCESS,
+            Outcome(1, NODE_READS, False, {'response': {'code': 403}, 'audit': {'user': 'system:node:n1'}}),
+            Outcome(1, NODE_READS, True, {'response': {'code': 200}, 'audit': {'user': 'system:node:n1'}}),
+            {'audit': {'user': 'admin'}},
+            'audit.user',
+        ),
+        (
+            OF_ACCESS,
+            Outcome(1, "issuer='foreign'", False, {'response': {'code': 401}, 'audit': {'verb': 'get'}}),
+            Outcome(1, "issuer='foreign'", False, {'response': {'code': 0}, 'audit': {}}),
+            {'allowed': True},
+            'allowed',
+        ),
+        (
+            CUSTOM.listed,
+            Outcome(1, 'helm get v2', False, {'response': {'code': 403}, 'warnings': []}),
+            Outcome(1, 'helm get v2', False, {'response': {'code': 403}, 'warnings': ['one is stored as v1']}),
+            {'response': {'code': 200}},
+            'response.code',
+        ),
+    ],
+)
+def test_a_listed_difference_excuses_its_consequences_and_nothing_else(listed, there, here, unrelated, place):
+    verdict = judge(there, here, listed)
+    assert verdict.has_consequences
+    assert verdict.unlisted == []
+    seen = {'allowed': here.allowed, **here.seen} | unrelated
+    worse = replace(here, allowed=seen.pop('allowed'), seen=seen)
+    assert [one.there.partition(':')[0] for one in judge(there, worse, listed).unlisted] == [place]
 
 
 def test_the_report_begins_with_what_only_we_allow_and_has_both_shares():

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from kcore.meta.objects import Obj
-from scripts.comparison.chains.verdicts import Listed
+from scripts.comparison.chains.verdicts import ONLY_WE_ALLOW, ONLY_WE_REFUSE, Consequence, Listed
 
 _STRUCTURE = re.compile(r'(?<=Invalid value: )[\w.*&]*[\[{].*[\]})](?=: )|\n.*', re.DOTALL)
 """A structured value in the message of a cause, or the diff that follows the message."""
@@ -42,6 +42,18 @@ def _without_structures(causes: list[Obj]) -> list[Obj]:
 
 STRUCTURES_AS_JSON = Listed('Errors show structures as JSON', equalised=_with_causes(_without_structures))
 ORDER_OF_CAUSES = Listed('The causes of a 422 can have another order', equalised=_with_causes(_as_set))
+_ANOTHER_END = Consequence(r'^(response|audit\.response(Status|Object)|reviews\.order)\b')
+_LATER_STEP = r'^(reviews\.\w+(\.call\d+)?|audit\.annotations\.\S+): <absent>$'
+"""A call of a webhook, or a note of a webhook or a policy, that one side has not come to."""
+_ONLY_WE_GO_ON = (ONLY_WE_ALLOW, _ANOTHER_END, Consequence(there=_LATER_STEP), Consequence(r'^stored\.'))
+"""Upstream fails early. A call that both sides make must still be the same, and so must the rest of the audit event."""
+_ONLY_UPSTREAM_GOES_ON = (
+    ONLY_WE_REFUSE,
+    _ANOTHER_END,
+    Consequence(here=_LATER_STEP),
+    Consequence(r'^audit\.annotations\.mutation\..*mutated\W+true', r'mutated\W+false'),
+    Consequence(r'^stored\.(changed: true|objects\b)'),
+)
 LISTED = (
     STRUCTURES_AS_JSON,
     Listed('Errors show structures as JSON', there=r'message: "Invalid value: [-\d: ]+ \+0000 UTC: '),
@@ -77,22 +89,22 @@ LISTED = (
     Listed(
         'A mutating policy for one version of HorizontalPodAutoscaler',
         there=r'denied request: converting \(v\d.HorizontalPodAutoscaler\) .*unknown conversion',
-        has_consequences=True,
+        consequences=_ONLY_WE_GO_ON,
     ),
     Listed(
         "A webhook's patch that gives a custom resource's metadata a wrong type",
         here=r'^response.body.message: .*cannot unmarshal .* field (Thing|Widget)\.metadata\.',
         given='"/metadata/labels", "text"',
-        has_consequences=True,
+        consequences=_ONLY_UPSTREAM_GOES_ON,
     ),
     Listed(
         'An apply to `/scale` works',
         there='request to convert CR to an invalid group/version: autoscaling/v1',
-        has_consequences=True,
+        consequences=_ONLY_WE_GO_ON,
     ),
     Listed(
         "The API server's own write of a quota's usage",
         there=r'^reviews\..*"resourcequotas"',
-        has_consequences=True,
+        consequences=(Consequence(r'^reviews\.order:'),),
     ),
 )

@@ -3,9 +3,17 @@
 from __future__ import annotations
 
 from scripts.comparison.chains.admission.listed import ORDER_OF_CAUSES, STRUCTURES_AS_JSON
-from scripts.comparison.chains.verdicts import Listed
+from scripts.comparison.chains.verdicts import ONLY_WE_ALLOW, Consequence, Listed
 
 _UNKNOWN_CA = r'^response\.body\.message: ".*conversion webhook for .* failed to verify certificate: '
+_ONLY_UPSTREAM_FAILS = (
+    ONLY_WE_ALLOW,
+    Consequence(r'^response\.code: 500'),
+    Consequence(r'^response\.body\.'),
+    Consequence(r'^written: <absent>$'),
+    Consequence(r'^converted: \[\]$'),
+)
+"""Upstream cannot convert the object. If it responds with another code than 500, ours must be the same."""
 LISTED = (
     STRUCTURES_AS_JSON,
     ORDER_OF_CAUSES,
@@ -14,13 +22,13 @@ LISTED = (
         'A custom resource is served, with a warning, although its CRD no longer has the version',
         there='^warnings: ',
         here='is stored',
-        has_consequences=True,
+        consequences=_ONLY_UPSTREAM_FAILS,
     ),
     Listed(
         'An apply works, with a warning, although `managedFields` name a version',
         there='^warnings: ',
         here='the field manager .* no longer has',
-        has_consequences=True,
+        consequences=_ONLY_UPSTREAM_FAILS,
     ),
     Listed(
         'An invalid strategic merge patch',
