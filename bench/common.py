@@ -32,6 +32,7 @@ from kstore.errors import StoreError
 from kubeling.cluster.upstream.programs import version_of
 from scripts.lab import guard, progress
 from scripts.lab.etcd import EtcdMembers
+from scripts.lab.genuine import require_real_program
 from scripts.lab.upstream import SetupError
 from tests.support.ports import free_ports
 
@@ -190,8 +191,11 @@ def etcds(programs: Path | None = None) -> tuple[Side, ...]:
     path = shutil.which('etcd', path=programs)
     if programs and not path:
         raise CannotRun(f'--bin: there is no etcd in {programs}')
+    if not path:
+        return ()
     try:
-        return (Side(f'etcd {version_of(path)}', 'etcd', functools.partial(etcd, path)),) if path else ()
+        require_real_program(path)
+        return (Side(f'etcd {version_of(path)}', 'etcd', functools.partial(etcd, path)),)
     except SetupError as error:
         raise CannotRun(str(error)) from error
 

@@ -27,8 +27,10 @@ from scripts.compatibility_run.checks import CLIENTS, KNOWN_MISSING, SETUP, VERB
 from scripts.compatibility_run.programs import FOLDER, PROGRAMS, Program
 from scripts.compatibility_run.streams import STREAM_CLIENTS, STREAM_VERBS
 from scripts.lab import guard
+from scripts.lab.genuine import require_real_program
 from scripts.lab.localcluster import cluster
 from scripts.lab.systems import require_linux
+from scripts.lab.upstream import SetupError
 from tests.support.kubectl import KUBECTL
 from tests.support.needs import kubectl_minor
 from tests.support.ports import free_port
@@ -247,6 +249,10 @@ def main() -> int:
     require_linux('compatibility', 'for real pods')
     if not shutil.which('kubectl'):
         parser.error('kubectl is not on the PATH')
+    try:
+        require_real_program(KUBECTL)
+    except SetupError as error:
+        parser.error(str(error))
     guard.begin('compatibility')
     with guard.on_stop(lambda: summarize(FINISHED)):
         if given.kubeconfig is None:

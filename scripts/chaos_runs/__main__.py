@@ -47,6 +47,7 @@ from scripts.chaos_runs.peer import ComparedCluster, EtcdCluster
 from scripts.chaos_runs.store import Cluster, Died
 from scripts.comparison.sides import add_api_processes
 from scripts.lab import guard, progress
+from scripts.lab.genuine import require_real_program
 from scripts.lab.machines import LabError
 from scripts.lab.systems import require_linux
 from scripts.lab.upstream import SetupError
@@ -162,6 +163,11 @@ def _mistake_of_peer(args: argparse.Namespace) -> str:
         return f'there is no etcd in {args.bin or "the PATH"}; try `apt-get install etcd-server` or `brew install etcd`'
     if args.vs and args.writers < args.stores:
         return '--vs needs at least as many --writers as --stores'
+    if args.vs:
+        try:
+            require_real_program(args.etcd)
+        except SetupError as error:
+            return str(error)
     return ''
 
 

@@ -17,6 +17,7 @@ from kcore.tasks import BadSetting
 from kubeling.cluster.settings.model import API_PROCESSES_MAX
 from kubeling.cluster.upstream.commands import ISSUER
 from kubeling.cluster.upstream.programs import version_of
+from scripts.comparison.clients import real_version
 from scripts.lab.rawclient import Request
 from scripts.lab.upstream import SERVICE_CIDR, SetupError, Side, start_api_server, start_etcd
 from tests.support.ports import free_port
@@ -124,6 +125,7 @@ def both(
     with new_side('real', programs) as real, new_side('ours', programs) as ours:
         real.service_cidr = ours.service_cidr = services
         if existing:
+            real_version(existing, with_nodes=False)
             real.kubeconfig = existing
         try:
             real.gates = ours.gates = gates_of(release or _release_of(real, running=bool(existing)), gates)

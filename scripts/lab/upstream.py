@@ -33,6 +33,7 @@ from kubeling.cluster.settings.layout import API_SERVER, CONTROLLER_MANAGER, LOC
 from kubeling.cluster.supervisor.launcher import launch
 from kubeling.cluster.upstream.commands import ControlPlaneFlags, arguments
 from scripts.lab.etcd import EtcdMembers
+from scripts.lab.genuine import require_real_program
 from scripts.lab.localcluster import ROOT
 from scripts.lab.rawclient import Client, Request
 from scripts.lab.waiting import until_sync
@@ -127,7 +128,7 @@ def _end(process: psutil.Process) -> None:
 
 @functools.cache  # so that its note is printed once
 def program(name: str, folder: Path | None) -> str:
-    """The path of one of upstream's programs. Raises SetupError.
+    """The path of one of upstream's programs. Raises SetupError, also if the program is Kubeling's.
 
     That of `folder` comes first, then the one that was installed with kube-apiserver: a system's own etcd is often
     too old for it. A note tells the user if that is not the one of the folder, or without a folder that of the PATH.
@@ -136,10 +137,12 @@ def program(name: str, folder: Path | None) -> str:
     server = shutil.which('kube-apiserver', path=folder)
     named = shutil.which(name, path=folder)
     if folder and named:
+        require_real_program(named)
         return named
     found = server and (shutil.which(name, path=Path(server).resolve().parent) or shutil.which(name))
     if not found:
         raise SetupError(f'{name} is not in {where}; run `{INSTALL}`, then pass --bin DIR/bin')
+    require_real_program(found)
     if not named:
         print(f'{name} is not in {where}, so {found} is used', file=sys.stderr)
     elif not os.path.samefile(named, found):

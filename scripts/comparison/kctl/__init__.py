@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import shutil
 
+from scripts.lab.genuine import require_real_program
 from scripts.lab.upstream import SetupError
 
 
 def require_kubectl() -> None:
-    if not shutil.which('kubectl'):
+    """Raises SetupError unless the PATH has the real kubectl. That of `kctl envtest` can be `kctl`."""
+    kubectl = shutil.which('kubectl')
+    if not kubectl:
         raise SetupError('kubectl is not in the PATH; conda-forge has it as kubernetes-client')
+    require_real_program(kubectl)

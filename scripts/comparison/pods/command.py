@@ -11,6 +11,7 @@ from pathlib import Path
 import yaml
 
 from scripts.comparison.arguments import as_pattern, as_seeds
+from scripts.comparison.clients import real_version
 from scripts.comparison.pods import images, report
 from scripts.comparison.pods.answers import RECORDED, Answers
 from scripts.comparison.pods.generator import generated
@@ -63,6 +64,8 @@ def main(arguments: list[str]) -> int:
         return 0
     require_linux('twin pods', 'for real pods')
     guard.begin('twin')
+    if args.real:
+        print(f'the real cluster has Kubernetes {real_version(args.real)}', file=sys.stderr)
     with contextlib.ExitStack() as stack:
         registry = stack.enter_context(RegistryServer(images.content()))
         if args.registry:

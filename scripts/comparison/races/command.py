@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
-import json
 import random
 import secrets
 import statistics
@@ -16,26 +15,23 @@ from pathlib import Path
 from kclient.api import Client
 from kclient.errors import NotFound
 from kcore.meta.gvk import PODS
-from scripts.comparison.clients import cluster_errors, connect
+from scripts.comparison.clients import cluster_errors, connect, real_version
 from scripts.comparison.pods import images
 from scripts.comparison.pods.stage import KINDS_OF_PODS, our_cluster
 from scripts.comparison.pods.verdicts import SIGNIFICANCE, fisher
 from scripts.comparison.races import control_plane, node
+from scripts.comparison.races.answers import RECORDED, Answers, Seconds
 from scripts.comparison.races.attempt import LIMIT_S, Attempt, Race
 from scripts.lab import guard
 from scripts.lab.systems import require_linux
 from tests.support.registry.server import RegistryServer
 
 RACES = (*node.RACES, *control_plane.RACES)
-RECORDED = Path(__file__).with_name('answers.json')
 RELEASE = '1.34'
 """The release whose delays the pace has."""
 ATTEMPTS = 16
 APART_S = (8.2, 5.0)
 """The time between two attempts at a race, in each round. The rate limits recover meanwhile."""
-
-Seconds = dict[str, list[float]]
-"""The result of each attempt, by the name of its race."""
 
 
 def main(arguments: list[str]) -> int:
@@ -50,19 +46,21 @@ def main(arguments: list[str]) -> int:
         parser.error(f'{args.answers} does not exist; make it with --record')
     require_linux('twin races', 'for real pods')
     guard.begin('twin')
-    print(f'playing each race {ATTEMPTS} times, which takes four minutes', file=sys.stderr)
     if args.record:
-        lines = [f'  "{name}": {seconds}' for name, seconds in _measure(args.record, RACES).items()]
-        args.answers.write_text('{\n' + ',\n'.join(lines) + '\n}\n')
+        version = real_version(args.record)
+        Answers(version, _measure(args.record, RACES)).save(args.answers)
         return 0
-    real = json.loads(args.answers.read_text())
+    real = Answers.load(args.answers)
     races = [race for race in RACES if args.pods != 'simulated' or not race.needs_programs]
     with our_cluster(args.pods, RELEASE, flags=('--pace', args.pace)) as kubeconfig:
         ours = _measure(kubeconfig, races)
-    return int(not _report(races, real, ours))
+    all_agree = _report(races, real.seconds, ours)
+    print(f'\nThe real cluster had Kubernetes {real.version}.')
+    return int(not all_agree)
 
 
 def _measure(kubeconfig: Path, races: Sequence[Race]) -> Seconds:
+    print(f'playing each race {ATTEMPTS} times, which takes four minutes', file=sys.stderr)
     with cluster_errors(kubeconfig), RegistryServer(images.content()) as registry:
         return asyncio.run(_play(kubeconfig, races, f'{registry.address}/twin/plain:1'))
 

@@ -5,7 +5,12 @@ import contextlib
 import pytest
 
 from bench.common import CannotRun, etcds
-from scripts.lab.upstream import SetupError, Side, program
+from kcore.env import Env
+from kubeling.cluster.compat.envtest import assets
+from scripts.comparison.__main__ import main as twin
+from scripts.comparison.sides import new_side, start_ours
+from scripts.lab.genuine import require_real_cluster
+from scripts.lab.upstream import SERVICE_CIDR, SetupError, Side, program
 from scripts.lab.waiting import until_sync
 
 
@@ -59,3 +64,78 @@ def test_a_program_that_ends_is_reported_with_its_log(tmp_path, monkeypatch, com
         side.start('api', *command)
         with pytest.raises(SetupError, match=text):
             until_sync(side.check)
+
+
+@pytest.fixture
+def stand_ins(tmp_path, monkeypatch):
+    """The programs of `kctl envtest`, each behind a script of the user's that does not mention Kubeling."""
+    monkeypatch.setenv('PATH', str(tmp_path / 'path'))  # without a kubectl, `kctl` takes its place
+    assets.write(tmp_path / 'own', '1.34', '', Env.real())
+    (tmp_path / 'path').mkdir()
+    for file in (tmp_path / 'own').iterdir():
+        wrapper = tmp_path / 'path' / file.name
+        wrapper.write_text(f'#!/bin/sh\nexec {file} "$@"\n')
+        wrapper.chmod(0o755)
+    program.cache_clear()
+    monkeypatch.setattr('scripts.lab.guard.begin', lambda name: None)  # it would take over this process's signals
+    return tmp_path / 'path'
+
+
+@pytest.mark.parametrize(
+    'line',
+    [
+        'access --bin {bin} --answers {file} --seeds 1',
+        'admission --bin {bin} --answers {file} --seeds 1',
+        'custom --bin {bin} --answers {file} --seeds 1',
+        'controllers --bin {bin} --answers {file} --seeds 1',
+        'scenarios --bin {bin} --record job',
+        'scenarios',
+        'churn --bin {bin}',
+        '--bin {bin}',
+        '--emulate 1.33',
+        'kctl',
+        'kctl-scripts {bin}',
+    ],
+)
+def test_the_twin_refuses_kubelings_programs_as_the_real_side(stand_ins, tmp_path, capsys, line):
+    assert twin(line.format(bin=stand_ins, file=tmp_path / 'answers').split()) == 2
+    assert 'is Kubeling, and a comparison needs the real program' in capsys.readouterr().err
+    assert not (tmp_path / 'answers').exists()
+
+
+def test_a_benchmark_refuses_kubelings_store_as_its_etcd(stand_ins):
+    with pytest.raises(CannotRun, match='etcd is Kubeling'):
+        etcds(stand_ins)
+
+
+@pytest.fixture(scope='module')
+def our_kubeconfig():
+    with new_side('ours', None) as side:
+        start_ours(side, SERVICE_CIDR)
+        side.wait_until_ready()
+        yield side.kubeconfig
+
+
+@pytest.mark.parametrize(
+    'line',
+    [
+        pytest.param('races --record {cluster} --answers {file}', marks=pytest.mark.needs('linux')),
+        pytest.param('pods --real {cluster} --record --answers {file}', marks=pytest.mark.needs('linux')),
+        '--real {cluster}',
+    ],
+)
+def test_the_twin_refuses_kubelings_server_as_the_real_cluster(our_kubeconfig, tmp_path, monkeypatch, capsys, line):
+    monkeypatch.setattr('scripts.lab.guard.begin', lambda name: None)
+    assert twin(line.format(cluster=our_kubeconfig, file=tmp_path / 'answers').split()) == 2
+    assert 'its API server is Kubeling' in capsys.readouterr().err
+    assert not (tmp_path / 'answers').exists()
+
+
+def test_a_real_control_plane_is_refused_if_one_of_its_nodes_is_kubeling():
+    def node(name, version):
+        return {'metadata': {'name': name}, 'status': {'nodeInfo': {'kubeletVersion': version}}}
+
+    version = {'gitVersion': 'v1.34.3', 'goVersion': 'go1.24.11'}
+    require_real_cluster(version, [node('a', 'v1.34.3')])
+    with pytest.raises(SetupError, match='its node b is Kubeling'):
+        require_real_cluster(version, [node('a', 'v1.34.3'), node('b', 'v1.34.3-kubeling.0.7.0')])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 from contextlib import suppress
 
 import pytest
@@ -16,8 +15,9 @@ from kcore.meta.gvk import CONFIGMAPS, CRDS, ENDPOINTSLICES, PODS, SERVICES, Res
 from kcore.meta.objects import is_pod_ready
 from kubeling.testing import Cluster, UsageError
 from scripts.comparison.races import control_plane, node
+from scripts.comparison.races.answers import RECORDED, Answers
 from scripts.comparison.races.attempt import LIMIT_S, Attempt
-from scripts.comparison.races.command import RACES, RECORDED
+from scripts.comparison.races.command import RACES
 
 PACED = pytest.mark.kubeling(pace='kubernetes', nodes=1, seed=1)
 
@@ -30,7 +30,7 @@ async def attempt(cluster, name='race'):
 
 def test_each_covered_delay_has_a_race_and_a_recording():
     covered = {name for name, delay in DELAYS.items() if delay.is_covered}
-    assert {race.name for race in RACES} == json.loads(RECORDED.read_text()).keys() == covered
+    assert {race.name for race in RACES} == Answers.load(RECORDED).seconds.keys() == covered
 
 
 @pytest.mark.parametrize('pace', ['kubeling', 'kubernetes'])
@@ -39,7 +39,7 @@ async def test_scripts_that_forget_to_wait_fail_only_at_kubernetes_pace(pace):
     async with Cluster(pace=pace, nodes=1, seed=1) as cluster:
         attempts = await asyncio.gather(*(attempt(cluster, race.name) for race in races))
         results = await asyncio.gather(*(race.run(a) for race, a in zip(races, attempts, strict=True)))
-    real = json.loads(RECORDED.read_text())
+    real = Answers.load(RECORDED).seconds
     for race, seconds in zip(races, results, strict=True):
         assert (seconds > race.patience_s) == (pace == 'kubernetes'), race.name
         assert min(seconds, LIMIT_S) <= 2 * max(real[race.name]), race.name

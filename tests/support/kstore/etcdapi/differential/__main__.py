@@ -21,6 +21,8 @@ from typing import Any
 
 from kcore.etcd import messages as pb
 from kcore.etcd.methods import METHODS
+from kubeling.cluster.errors import ClusterError
+from scripts.lab.genuine import require_real_program
 from tests.support.kstore.etcdapi.differential import large
 from tests.support.kstore.etcdapi.differential.accounts import ROOT, USERS, Accounts
 from tests.support.kstore.etcdapi.differential.requests import LEASES, LONG_S, Requests
@@ -203,6 +205,11 @@ def main() -> int:
     missing = [program for program in etcds if not shutil.which(program)]
     if missing:
         parser.error(f'there is no program {missing[0]}')
+    try:
+        for program in etcds:
+            require_real_program(program)
+    except ClusterError as error:
+        parser.error(str(error))
     try:
         counts = asyncio.run(compare(etcds, args.operations, args.seed))
     except Difference as e:
