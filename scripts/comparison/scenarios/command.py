@@ -10,13 +10,14 @@ import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from scripts.comparison.scenarios.answers import RECORDED, Answers
 from scripts.comparison.scenarios.metrics import connected
 from scripts.comparison.scenarios.play import SCENARIOS, Scenario
 from scripts.comparison.scenarios.record import Pair, differences, pairs
 from scripts.comparison.scenarios.stage import Outcome, perform
 from scripts.comparison.sides import add_api_processes, both
 from scripts.lab import guard
-from scripts.lab.upstream import SetupError, Side, signing_flags, start_manager, start_scheduler
+from scripts.lab.upstream import SetupError, Side, program, signing_flags, start_manager, start_scheduler
 
 NODE_PERIOD_S = 1
 NODE_GRACE_S = 30
@@ -33,9 +34,13 @@ def main(arguments: list[str]) -> int:
     parser.add_argument('--at-least', type=float, default=99, metavar='PERCENT', help='needed for exit code 0 (99)')
     parser.add_argument('--save', type=Path, metavar='FILE', help='write the objects that differ as JSON')
     parser.add_argument('--feature-gates', default='', metavar='A=true,…', help='gates for both control planes')
+    parser.add_argument('--record', action='store_true', help='keep the real objects, which the tests then expect')
     add_api_processes(parser)
     args = parser.parse_args(arguments)
+    if args.record and (args.feature_gates or not args.patterns):
+        parser.error('--record needs the names of scenarios, and the default gates')
     guard.begin('twin')
+    answers = Answers.open(RECORDED, Path(program('kube-apiserver', args.bin)).parent) if args.record else None
     chosen = [s for s in SCENARIOS if re.search('|'.join(args.patterns), s.name)]
     chosen = [s for s in chosen if not (args.short and (s.alone or s.slow))]
     gates = args.feature_gates.split(',')
@@ -48,6 +53,9 @@ def main(arguments: list[str]) -> int:
         finished: list[Outcome] = []
         with guard.on_stop(lambda: _report_so_far(finished, len(chosen))):
             outcomes = asyncio.run(_perform([real, ours], chosen, finished))
+    if answers:
+        answers.looks |= {one.scenario: [look[0] for look in one.looks] for one in outcomes if not one.failures}
+        answers.save(RECORDED)
     compared = [*_distinct(outcomes)]
     if args.save:
         args.save.write_text(json.dumps([(name, *pair) for name, pair in compared if not pair.agrees], indent=1))

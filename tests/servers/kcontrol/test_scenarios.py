@@ -1,4 +1,4 @@
-"""The twin's scenarios on Kubeling alone: in virtual time, and with refused writes."""
+"""The twin's scenarios on Kubeling alone: in virtual time, beside recorded real objects, and with refused writes."""
 
 from __future__ import annotations
 
@@ -7,76 +7,24 @@ import logging
 import pytest
 
 from kcontrol.kinds import DAEMONSETS
-from kcore.meta.objects import get_path
+from kcore.env import Env
+from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.pki.credentials import Leaf
 from kubeling.testing import Cluster
 from kubeling.testing.runner import run
+from scripts.comparison.scenarios.answers import RECORDED, Answers
+from scripts.comparison.scenarios.metrics import serving
 from scripts.comparison.scenarios.play import SCENARIOS
-from scripts.comparison.scenarios.record import pairs, record
+from scripts.comparison.scenarios.record import differences, pairs, record
 from scripts.comparison.scenarios.stage import perform
 
-TRIGGERED = {'endpoints.kubernetes.io/last-change-trigger-time': 'TIME'}
-SET = {'apiVersion': 'apps/v1', 'kind': 'StatefulSet', 'name': 'db', 'uid': 'UID'}
-SET |= {'controller': True, 'blockOwnerDeletion': True}
-OTHER = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'name': 'other', 'uid': 'UID', 'controller': True}
-NO_SUCH_KIND = 'no matches for kind "Thing" in group "apps"'
-ANSWERS = {
-    'deployment_reports_a_refused_replica_set': [('Event ReplicaSetCreateError of Deployment web', 'type', 'Warning')],
-    'autoscalers_miss_their_targets': [
-        ('Event FailedGetScale of HorizontalPodAutoscaler web-thing', 'message', NO_SUCH_KIND),
-    ],
-    'autoscalers_select_the_same_pods': [('Event AmbiguousSelector of HorizontalPodAutoscaler web', 'type', 'Warning')],
-    'budget_covers_a_finished_pod': [('PodDisruptionBudget web', 'status.expectedPods', 2)],
-    'stateful_set_changes_its_retention': [
-        ('ControllerRevision db-HASH1', 'metadata.labels', {'app': 'db', 'controller.kubernetes.io/hash': 'HASH1'}),
-        ('Pod db-0', 'metadata.generateName', 'db-'),
-        ('PersistentVolumeClaim data-db-0', 'metadata.ownerReferences', [SET]),
-        ('PersistentVolumeClaim data-db-1', 'metadata.ownerReferences', [OTHER]),
-    ],
-    'stateful_set_repairs_a_label_and_ignores_a_stranger': [('Pod stranger', 'metadata.ownerReferences', None)],
-    'daemon_set_replaces_pods_that_end': [('Event SucceededDaemonPod of DaemonSet agent', 'type', 'Normal')],
-    'daemon_set_waits_for_a_terminating_pod': [('DaemonSet agent', 'status.numberReady', 1)],
-    'job_replaces_a_deleted_pod': [('Answer backed off', 'value', True)],
-    'job_has_too_many_failed_indexes': [('Job work', 'status.failedIndexes', '0,1')],
-    'job_with_a_long_name_keeps_its_indexes': [(f'Pod {"a" * 55}-0-*', 'status.phase', 'Running')],
-    'cron_job_does_not_count_a_job_made_by_hand': [('Event UnexpectedJob of CronJob tick', 'type', 'Warning')],
-    'service_loses_its_last_pod': [('EndpointSlice web-*', 'ports', None)],
-    'headless_service_publishes_unready_pods': [
-        ('Endpoints web', 'metadata.annotations', TRIGGERED),
-        ('EndpointSlice web-*', 'metadata.annotations', TRIGGERED),
-    ],
-    'endpoints_are_mirrored': [('EndpointSlice web-*', 'metadata.annotations', {'note': 'second'})],
-    'quota_counts_what_pods_request': [('ResourceQuota limits', 'status.used', {
-        'count/pods': '2', 'limits.memory': '32Mi', 'pods': '2', 'requests.cpu': '20m',
-    }), ('ResourceQuota limits', 'metadata.annotations', None)],
-    'collector_deletes_what_has_no_owner_in_its_namespace': [
-        ('Event OwnerRefInvalidNamespace of ConfigMap stray', 'source.component', 'garbage-collector-controller'),
-    ],
-    'devices_run_out_and_come_back': [
-        ('ResourceClaim third', 'status.allocation.devices.results', [
-            {'request': 'r0', 'driver': 'NS.example.com', 'pool': 'a', 'device': 'gpu-0'},
-        ]),
-        ('Pod third', 'status.conditions', [
-            {'type': kind, 'status': 'True', 'lastTransitionTime': 'TIME'} for kind in ('Ready', 'PodScheduled')
-        ]),
-    ],
-    'taint_evicts_pods_that_do_not_tolerate_it': [('Answer tolerated', 'value', True)],
-    'node_conditions_become_taints': [
-        ('Node NS-1', 'metadata.labels', {
-            'beta.kubernetes.io/os': 'linux', 'kubernetes.io/os': 'linux', 'kubernetes.io/hostname': 'NS-1',
-            'topology.kubernetes.io/zone': 'NS-a',
-        }),
-        ('Event Scheduled of Pod web', 'action', 'Binding'),
-        ('Event Scheduled of Pod web', 'lastTimestamp', None),
-        ('Event TaintManagerEviction of Pod web', 'involvedObject.uid', None),
-    ],
-}  # fmt: skip
-"""By scenario: (title, path, value) that the real control plane shows at one of the looks."""
+REAL = Answers.load(RECORDED)
+SETTINGS = {'api': {'addons': False}, 'manager': {'node_monitor_grace_period_s': 15}}
 
 
 def play(names, faults=()):
     async def main():
-        settings = {'api': {'addons': False}, 'manager': {'node_monitor_grace_period_s': 15}}
-        async with Cluster(nodes=0, seed=1, settings=settings) as cluster:
+        async with Cluster(nodes=0, seed=1, settings=SETTINGS) as cluster:
             for fault in faults:
                 cluster.faults.add(**fault)
             return await perform([cluster.client], [s for s in SCENARIOS if s.name in names])
@@ -85,15 +33,37 @@ def play(names, faults=()):
 
 
 @pytest.fixture(scope='module')
-def outcomes():
-    return play(ANSWERS)
+def outcomes(tmp_path_factory):
+    """The recorded scenarios on the release of the recording, and with the same server of metrics."""
+    identity = Authority(tmp_path_factory.mktemp('pki'), Env.real()).ensure(Leaf('metrics', 'metrics'))
+
+    async def main():
+        async with (
+            Cluster(nodes=0, seed=1, kubernetes=REAL.release, settings=SETTINGS) as cluster,
+            serving(cluster.client, *identity),
+        ):
+            return await perform([cluster.client], [s for s in SCENARIOS if s.name in REAL.looks])
+
+    return {outcome.scenario: outcome for outcome in run(main())}
 
 
-@pytest.mark.parametrize('name', ANSWERS)
-def test_a_scenario_leaves_the_same_objects_as_on_the_real_control_plane(outcomes, name):
+@pytest.mark.parametrize('name', REAL.looks)
+def test_a_recorded_scenario_leaves_the_same_objects_and_events_as_on_the_real_control_plane(outcomes, name):
+    """Whole objects are compared at each look. `./scripts/twin scenarios` plays all scenarios, and can record more."""
     assert outcomes[name].failures == []
-    for title, path, value in ANSWERS[name]:
-        assert value in [get_path(obj, path) for (look,) in outcomes[name].looks for obj in look.get(title, ())], title
+    for real, (ours,) in zip(REAL.looks[name], outcomes[name].looks, strict=True):
+        assert real
+        found = [(pair.title, *one) for pair in pairs(real, ours) for one in differences(pair.expected, pair.found)]
+        # A slice's generation counts its writes, and a controller may or may not see a pod's short termination.
+        assert [one for one in found if one[:2] != ('EndpointSlice web-*', '.metadata.generation')] == []
+
+
+def test_a_cron_job_warns_of_a_job_made_by_hand():
+    """The names in this scenario depend on the date, so it has no recording."""
+    (outcome,) = play(['cron_job_does_not_count_a_job_made_by_hand']).values()
+    assert outcome.failures == []
+    ((look,),) = outcome.looks
+    assert [event['type'] for event in look['Event UnexpectedJob of CronJob tick']] == ['Warning']
 
 
 def test_an_autoscaler_goes_on_after_a_refused_rescale():
