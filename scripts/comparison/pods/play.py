@@ -26,7 +26,7 @@ from scripts.lab.waiting import until
 
 RESOURCES = {resource.kind: resource for resource in (PODS, CONFIGMAPS, SECRETS, SERVICES)}
 PATIENCE_S = 45
-"""How long a step waits. In a scenario that depends on speed, it waits twice as long."""
+"""How long a step waits. In a scenario that needs a calm node, it waits twice as long."""
 LOG_POLL_S = 0.3
 
 
@@ -70,7 +70,9 @@ class Play:
         self._position = 0
         """The version of the pod that the steps have come to. They skip none, however late they run."""
         self._number = 0
-        self._patience_s = 2 * PATIENCE_S if scenario.depends == 'speed' else PATIENCE_S
+        self._acted_at: float | None = None
+        """When the previous step began, if that was a deletion or a command."""
+        self._patience_s = 2 * PATIENCE_S if scenario.needs_calm else PATIENCE_S
 
     def hear(self, change: WatchEvent) -> None:
         """Take note of a change of a pod or an Event in the namespace."""
@@ -93,7 +95,9 @@ class Play:
         await self._wait(lambda: bool(self.transcript.versions))
         for verb, argument in self.scenario.steps:
             self._number += 1
+            began = time.monotonic()
             await getattr(self, f'step_{verb}')(argument)
+            self._acted_at = began if verb in ('delete', 'exec') else None
         await self.step_delete(None)
         await self._reach('gone')
 
@@ -107,7 +111,7 @@ class Play:
         self._note('look', condition, self._position)
 
     async def step_time(self, condition: str) -> None:
-        began = time.monotonic()
+        began = self._acted_at or time.monotonic()  # so a late response to that request cannot shorten the time
         reached = await self._reach(condition)
         self._note('seconds', f'until {condition}', round(time.monotonic() - began, 1) if reached else 'never')
 

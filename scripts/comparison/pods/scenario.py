@@ -42,7 +42,7 @@ class Scenario:
     tries: int
     """How often it is played. A scenario with several tries is a race, of which only the rate is compared."""
     depends: str
-    """`speed` or `machine` if the result depends on that. The test suite leaves such scenarios out."""
+    """What decides the result besides the node: nothing, `timer`, `probe`, `speed` or `machine`. See the README."""
     simulated: bool
     """Whether the manifest alone decides the result, so that a simulated pod must agree too."""
 
@@ -50,6 +50,16 @@ class Scenario:
     def stays(self) -> bool:
         """Whether all regular containers run until the pod's deletion, a failed probe, `finish` or `fail`."""
         return all(container['name'] in self.standard for container in self.pod['spec']['containers'])
+
+    @property
+    def needs_calm(self) -> bool:
+        """Whether a busy node can delay or change the result."""
+        return self.depends in ('timer', 'probe', 'speed')
+
+    @property
+    def is_tested(self) -> bool:
+        """Whether the test suite plays it. It must pass on any machine, however busy that is."""
+        return self.depends in ('', 'timer', 'probe')
 
     @property
     def fingerprint(self) -> str:

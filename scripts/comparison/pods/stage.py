@@ -111,8 +111,8 @@ class Stage:
             if not self._plays:
                 await self._pull_images(venue)
             # Times and rates need a calm node, so they come last. The timed scenarios mostly wait.
-            timed = [s for s in scenarios if s.tries == 1 and s.depends == 'speed']
-            others = [s for s in scenarios if s.tries == 1 and s.depends != 'speed']
+            timed = [s for s in scenarios if s.tries == 1 and s.needs_calm]
+            others = [s for s in scenarios if s.tries == 1 and not s.needs_calm]
             races = [s for s in scenarios if s.tries > 1 for _ in range(s.tries)]
             plays = await self._play(venue, others, self._at_once)
             waiting = group.create_task(self._play(venue, timed, self._at_once))

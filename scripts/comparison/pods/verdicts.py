@@ -55,6 +55,15 @@ class Difference:
         kind = kind_of(self.key)
         return ABSENT not in (self.there, self.here) and _success(kind, self.here) > _success(kind, self.there)
 
+    def can_come_from_load(self, depends: str) -> bool:
+        """Whether a busy machine can cause the difference, in a scenario that `depends` on that."""
+        if depends == 'timer' and kind_of(self.key) == 'seconds':
+            return not {self.there, self.here} & {ABSENT, 'never'} and float(self.here) > float(self.there)
+        if depends == 'probe' and self.key == 'events: all':
+            events = set(self.there.split(', ')) ^ set(self.here.split(', '))
+            return all(event.startswith('Warning Unhealthy ') for event in events)
+        return False
+
     @property
     def known(self) -> Known | None:
         for entry in known_differences():

@@ -25,16 +25,25 @@ pytestmark = pytest.mark.needs('linux', 'busybox')
     [pytest.param('namespaces', 1, marks=pytest.mark.needs('root')), ('tracing', 8), ('simulated', 2)],
 )
 def test_pods_differ_from_a_real_kubelets_only_in_known_ways(pods, stride):
-    """To save time, the other kinds of pods play only a part of the scenarios. `./scripts/twin pods` plays all."""
+    """`./scripts/twin pods` plays all scenarios. Their README says which are left out here, and why.
+
+    To save time, the other kinds of pods play only a part of the rest, and none that waits.
+    """
     answers = Answers.load(RECORDED)
     simulated = pods == 'simulated'
-    steady = [s for s in (*written(), *map(generated, RECORDED_SEEDS)) if not s.depends]
+    tested = [s for s in (*written(), *map(generated, RECORDED_SEEDS)) if s.is_tested]
+    steady = [s for s in tested if pods == 'namespaces' or not s.needs_calm]
     scenarios = [s for s in steady if s.simulated or not simulated][::stride]
     with RegistryServer(images.content()) as registry, our_cluster(pods, answers.release) as kubeconfig:
         ours = Stage(kubeconfig, registry.address, simulated=simulated).observe(scenarios)
     verdicts = [judge(pods, s.name, answers.runs(s), ours[s.name]) for s in scenarios]
     assert all(verdict.compared for verdict in verdicts)
-    unknown = [difference for verdict in verdicts for difference in verdict.differences if not difference.known]
+    unknown = [
+        difference
+        for scenario, verdict in zip(scenarios, verdicts, strict=True)
+        for difference in verdict.differences
+        if not difference.known and not difference.can_come_from_load(scenario.depends)
+    ]
     assert not unknown, '\n'.join(map(str, unknown))
 
 

@@ -1,7 +1,10 @@
 """The verdicts of the twin for pods, and that its answers, known differences and planted faults are up to date."""
 
+import asyncio
+import copy
 import json
 import re
+from collections import Counter
 
 import pytest
 
@@ -10,8 +13,9 @@ from scripts.comparison.pods.command import REAL_RUNS, RECORDED_SEEDS
 from scripts.comparison.pods.generator import generated
 from scripts.comparison.pods.planted import FAULTS
 from scripts.comparison.pods.scenario import build, written
-from scripts.comparison.pods.verdicts import Difference, Verdict, agree, fisher, judge, known_differences
+from scripts.comparison.pods.verdicts import TOLERANCE_S, Difference, Verdict, agree, fisher, judge, known_differences
 from tests.support.paths import ROOT
+from tests.support.rig import VirtualNode
 
 
 def test_every_scenario_has_two_real_runs_that_reached_their_end():
@@ -20,6 +24,70 @@ def test_every_scenario_has_two_real_runs_that_reached_their_end():
         runs = answers.runs(scenario)
         assert len(runs) >= REAL_RUNS, f'{scenario.name}: run ./scripts/twin pods --real KUBECONFIG --record'
         assert [key for run in runs for key in run if key.startswith(('missed', 'refused'))] == [], scenario.name
+
+
+def test_the_manual_says_how_many_scenarios_the_tests_leave_out():
+    counts = Counter(scenario.depends for scenario in written())
+    assert counts.keys() == {'', 'timer', 'probe', 'speed', 'machine'}
+    sentence = f'leaves out {counts["speed"] + counts["machine"]} of the {counts.total()} written scenarios'
+    assert sentence in (ROOT / 'docs/develop/testing.md').read_text()
+
+
+@pytest.mark.parametrize(
+    ('name', 'stop_for'),
+    [
+        ('termination: the grace period', '1h'),
+        ('termination: a deletion with a shorter grace period', '1h'),
+        ('hooks: preStop sleeps', '0'),
+        ('hooks: preStop outlasts the grace period', '0'),
+        ('hooks: preStop uses up part of the grace period', '1h'),
+        ('probes: the grace period of a probe', '1h'),
+    ],
+)
+def test_on_virtual_time_a_pod_ends_as_late_as_under_a_real_kubelet(tmp_path, name, stop_for):
+    """A simulated container runs no program, so annotations say that it ignores SIGTERM, or fails its probe."""
+    (scenario,) = (one for one in written() if one.name == name)
+    spec = copy.deepcopy(scenario.pod['spec'])
+    steps = dict(scenario.steps)
+    node = VirtualNode(tmp_path)
+    (container,) = spec['containers']
+    container['image'] = 'busybox'
+    if 'exec' in container.get('lifecycle', {}).get('preStop', {}):
+        _, seconds = container['lifecycle']['preStop']['exec']['command']
+        container['lifecycle'] = {'preStop': {'sleep': {'seconds': int(seconds)}}}
+
+    async def script():
+        pod = node.create('p', {'stop-for': stop_for}, **spec)
+        await asyncio.sleep(10)
+        if 'delete' in steps:
+            node.delete('p', steps['delete'] or pod['spec']['terminationGracePeriodSeconds'])
+        else:
+            annotations = pod['metadata']['annotations'] | {'simulated.kubeling.dev/live': 'false'}
+            node.write(pod | {'metadata': pod['metadata'] | {'annotations': annotations}})
+        await asyncio.sleep(100)
+
+    node.run(script)
+    ours_s = min(at for at, _, status in node.told if status['phase'] in ('Succeeded', 'Failed')) - 10
+    runs = Answers.load(RECORDED).runs(scenario)
+    real_s = min(float(run[f'seconds: step 3, until {steps["time"]}']) for run in runs)
+    assert real_s - TOLERANCE_S <= ours_s <= real_s  # the real time includes the work of the kubelet and the runtime
+
+
+@pytest.mark.parametrize(
+    ('depends', 'key', 'there', 'here', 'is_excused'),
+    [
+        ('timer', 'seconds: x', '12', '25', True),
+        ('timer', 'seconds: x', '12', '2', False),
+        ('timer', 'seconds: x', '12', 'never', False),
+        ('timer', 'events: all', 'Normal Started main', 'Normal Started main, Warning Unhealthy main', False),
+        ('probe', 'events: all', 'Normal Started main', 'Normal Started main, Warning Unhealthy main', True),
+        ('probe', 'events: all', 'Normal Started main', 'Warning Unhealthy main', False),
+        ('probe', 'status: x', 'Running', 'Running and Ready', False),
+        ('', 'seconds: x', '12', '25', False),
+    ],
+)
+def test_load_excuses_only_a_late_timer_and_the_event_of_a_failed_probe(depends, key, there, here, is_excused):
+    assert Difference('namespaces', 'x', key, there, here).can_come_from_load(depends) is is_excused
 
 
 def test_no_scenario_names_an_image_of_another_registry():

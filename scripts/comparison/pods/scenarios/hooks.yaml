@@ -13,7 +13,7 @@ postStart is not expanded:
   lifecycle: {postStart: {exec: {command: [touch, /tmp/$(A)]}}}
   steps: [until: ready, exec: ls /tmp]
 postStart gets 404:
-  depends: speed
+  depends: probe
   init: {server: {restartPolicy: Always, first: httpd -p 8080, startupProbe: {tcpSocket: {port: 8080}, initialDelaySeconds: 2, failureThreshold: 30}}}
   lifecycle: {postStart: {httpGet: {port: 8080, path: /missing}}}
 postStart finds no server:
@@ -46,14 +46,14 @@ preStop runs after a failed liveness probe:
   lifecycle: {preStop: *note}
   livenessProbe: {exec: {command: ['false']}, initialDelaySeconds: 3}
   steps: *killed
-preStop sleeps: {depends: speed, simulated: true, lifecycle: {preStop: {sleep: {seconds: 12}}}, steps: &timed [until: ready, delete: null, time: gone]}
+preStop sleeps: {depends: timer, simulated: true, lifecycle: {preStop: {sleep: {seconds: 12}}}, steps: &timed [until: ready, delete: null, time: gone]}
 preStop outlasts the grace period:
-  depends: speed
+  depends: timer
   pod: {terminationGracePeriodSeconds: 10}
   lifecycle: {preStop: {exec: {command: [sleep, '60']}}}
   steps: *timed
 preStop uses up part of the grace period:
-  depends: speed
+  depends: timer
   pod: {terminationGracePeriodSeconds: 16}
   first: trap '' TERM
   lifecycle: {preStop: {sleep: {seconds: 10}}}

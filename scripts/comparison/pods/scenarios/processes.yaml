@@ -4,17 +4,17 @@ no signal is blocked or ignored: {command: [grep, -e, SigBlk, -e, SigIgn, /proc/
 only three descriptors are open: {command: [ls, /proc/self/fd]}
 the standard streams: {run: "for n in 0 1 2; do stat -Lc %F /proc/1/fd/$n; done"}
 a terminal: {tty: true, stdin: true, run: 'test -t 0 && test -t 1 && echo $TERM; sleep 1'}
-an open input keeps a shell alive: {depends: speed, stdin: true, command: [sh], pod: {terminationGracePeriodSeconds: 1}, watch: 3}
+an open input keeps a shell alive: {depends: timer, stdin: true, command: [sh], pod: {terminationGracePeriodSeconds: 1}, watch: 3}
 a daemon ends with the program that started it: {run: sleep 3600 & echo started}
 containers do not see each other's processes:
-  depends: speed
+  depends: probe
   init: {server: {restartPolicy: Always, first: httpd -p 8080, startupProbe: &listening {tcpSocket: {port: 8080}, initialDelaySeconds: 2, failureThreshold: 30}}}
   inside: ["ps -o args | grep -c '^httpd'", 'wget -qO- 127.0.0.1:8080/www/']
 a shared process namespace:
   pod: {shareProcessNamespace: true}
   run: test $$ != 1 && kill -TERM $$; echo survived
 two containers want one port:
-  depends: speed
+  depends: probe
   init: {server: {restartPolicy: Always, first: httpd -p 8080, startupProbe: *listening}}
   inside: [httpd -p 8080]
 exec has the container's user, folder and variables:

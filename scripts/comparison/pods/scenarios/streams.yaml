@@ -57,17 +57,17 @@ a background process keeps a terminal open:
   - until: ready
   - stream: {run: "trap '' HUP; (sleep 6; echo late) & echo early", streams: [stdin, stdout, tty]}
 a client that reads after a minute:
-  depends: speed
+  depends: timer
   steps:
   - until: ready
   - stream: {run: sleep 50; echo late, pause: 55}
 a client that reads much output late:
-  depends: speed
+  depends: timer
   steps:
   - until: ready
   - stream: {run: head -c 1000000 /dev/zero, pause: 50}
 a command that reads after a minute:
-  depends: speed
+  depends: timer
   steps:
   - until: ready
   - stream: {run: sleep 55; head -c 1000000 | wc -c, send: 1000000}
@@ -109,7 +109,7 @@ a forwarded upload arrives after its client has left:
   - stream: {port: 9000, send: 20000, expect: here, then: leave}
   - exec: for i in $(seq 100); do [ $(cat /tmp/* 2>/dev/null | wc -l) = 4 ] && break; sleep 0.2; done; cat /tmp/got
 a forwarded connection is read after a minute:
-  depends: speed
+  depends: timer
   first: (nc -ll -p 9000 -e sh -c 'sleep 50; echo late' &); until netstat -ltn | grep -q 9000; do sleep 0.1; done
   steps:
   - until: ready

@@ -6,8 +6,8 @@ a shell does not pass the signal on:
   steps: [until: ready, until: log up]
 the image's stop signal: {image: 'configured:1'}
 an exit code after the signal: {first: trap 'exit 143' TERM, pod: {restartPolicy: Always}}
-the grace period: {depends: speed, first: &deaf trap '' TERM, pod: {terminationGracePeriodSeconds: 12}, steps: [until: ready, delete: null, time: gone]}
-a deletion with a shorter grace period: {depends: speed, first: *deaf, steps: [until: ready, delete: 8, time: gone]}
+the grace period: {depends: timer, first: &deaf trap '' TERM, pod: {terminationGracePeriodSeconds: 12}, steps: [until: ready, delete: null, time: gone]}
+a deletion with a shorter grace period: {depends: timer, first: *deaf, steps: [until: ready, delete: 8, time: gone]}
 a terminating pod stays ready and answers: {depends: speed, first: *deaf, steps: [until: ready, delete: 15, wait: 3, look: now, exec: echo here]}
 sidecars stop last, in reverse order:
   init:
