@@ -12,6 +12,7 @@ from kcontrol.config import ControlConfig
 from kcore.env import Env
 from kcore.meta.times import format_time
 from tests.support.certificates import Authority
+from tests.support.golden import refuse_in_ci
 from tests.support.kclient.fake_api import FakeApi
 from tests.support.paths import TESTS
 
@@ -37,12 +38,13 @@ def ago():
 
 @pytest.fixture
 def golden():
-    """Compare with a file under tests/golden/plans; KUBELING_GOLDEN=write regenerates it."""
+    """Compare with a file under tests/golden/plans; KUBELING_GOLDEN=write regenerates it, except in CI."""
 
     def check(name: str, value: object) -> None:
         path = GOLDEN / f'{name}.json'
         text = json.dumps(value, indent=1, sort_keys=True, default=list) + '\n'
         if os.environ.get('KUBELING_GOLDEN') == 'write':
+            refuse_in_ci('KUBELING_GOLDEN=write')
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text)
         assert path.read_text() == text, f'{path.name} differs; regenerate with KUBELING_GOLDEN=write and review'

@@ -15,6 +15,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.support.golden import refuse_in_ci
+
 
 @dataclass(frozen=True, slots=True)
 class Block:
@@ -55,6 +57,8 @@ def parse(text: str) -> list[Block]:
 
 def run(path: Path, handle: Callable[[Block], str], *, rewrite: bool) -> None:
     """Give every block of `path` to `handle` and compare. Raises AssertionError naming the block."""
+    if rewrite:
+        refuse_in_ci('--rewrite')
     shown = []
     for block in parse(path.read_text()):
         actual = handle(block).strip('\n') if block.command else ''

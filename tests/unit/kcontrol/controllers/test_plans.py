@@ -67,20 +67,46 @@ def names(objects) -> list[str]:
     return [o['metadata']['name'] for o in objects]
 
 
-def test_scale_down_victims_are_chosen_in_upstreams_order(pod, now, golden):
-    pods = [
-        pod('healthy-old', ready_for=5000, age=9000),
-        pod('healthy-young', ready_for=10, age=20),
-        pod('unscheduled', node='', phase='Pending', ready_for=None),
-        pod('pending', phase='Pending', ready_for=None),
-        pod('unready', ready_for=None),
-        pod('cheap', annotations={replicas.COST_ANNOTATION: '-5'}),
-        pod('restarted', ready_for=5000, age=9000, restarts=3, node='n4'),
-        pod('crowded', node='n2'),
-        pod('alone', node='n3'),
-    ]
-    siblings = [*pods, pod('sibling', node='n2'), pod('sibling-2', node='n2'), pod('sibling-3', node='n2')]
-    golden('replicaset-victims', names(replicas.rank_victims(pods, siblings, now)))
+def test_golden_plans_are_not_written_in_ci(golden, monkeypatch, tmp_path):
+    monkeypatch.setattr('tests.support.kcontrol.fixtures.GOLDEN', tmp_path)
+    monkeypatch.setenv('KUBELING_GOLDEN', 'write')
+    monkeypatch.setenv('CI', 'true')
+    with pytest.raises(pytest.fail.Exception, match='refused while CI is set'):
+        golden('plan', ['anything'])
+    assert list(tmp_path.iterdir()) == []
+
+
+COST = 'controller.kubernetes.io/pod-deletion-cost'
+VICTIM_RULES = {
+    'unscheduled': ({'node': ''}, {}),
+    'pending': ({'phase': 'Pending'}, {'phase': 'Unknown'}),
+    'unknown': ({'phase': 'Unknown'}, {'phase': 'Running'}),
+    'not ready': ({'ready_for': None}, {}),
+    'cheaper': ({'annotations': {COST: '-5'}}, {'annotations': {COST: '3'}}),
+    'on a fuller node': ({'node': 'full'}, {'node': 'n1'}),
+    'ready for less time': ({'ready_for': 10}, {'ready_for': 5000}),
+    'restarted more often': ({'restarts': 3}, {'restarts': 1}),
+    'younger': ({'age': 6000}, {'age': 90_000}),
+}
+"""Which of two pods goes first, and which stays. The first rule that tells them apart decides.
+
+Source: the comment on ActivePodsWithRanks in pkg/controller/controller_utils.go.
+"""
+
+
+@pytest.mark.parametrize('rule', VICTIM_RULES)
+def test_scale_down_victims_are_chosen_in_upstreams_order(pod, now, rule):
+    """All later rules speak for the other pod, and so does the uid, which breaks ties."""
+    goes, stays = VICTIM_RULES[rule]
+    for later in [*VICTIM_RULES][[*VICTIM_RULES].index(rule) + 1 :]:
+        would_go, would_stay = VICTIM_RULES[later]
+        if not would_go.keys() & VICTIM_RULES[rule][0].keys():
+            goes = would_stay | goes
+            stays = would_go | stays
+    pods = [pod('a-stays', **stays), pod('b-goes', **goes)]
+    siblings = [*pods, pod('neighbour', node='full')]
+    for given_order in (pods, pods[::-1]):
+        assert names(replicas.rank_victims(given_order, siblings, now)) == ['b-goes', 'a-stays']
 
 
 @given(st.permutations(range(6)))

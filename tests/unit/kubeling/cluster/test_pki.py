@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import random
 import ssl
 from dataclasses import replace
@@ -51,6 +52,27 @@ def load(path: Path) -> x509.Certificate:
     return x509.load_pem_x509_certificate(path.read_bytes())
 
 
+def handshake(authority: Authority, certificate: Path, key: Path) -> list[str]:
+    """Connect two ends that both show the leaf and verify the other. Returns the user that each has seen."""
+    to_client = ssl.MemoryBIO()
+    to_server = ssl.MemoryBIO()
+
+    def context(protocol: int) -> ssl.SSLContext:
+        made = ssl.SSLContext(protocol)
+        made.verify_mode = ssl.CERT_REQUIRED
+        made.verify_flags |= ssl.VERIFY_X509_STRICT  # the default from Python 3.13 on
+        made.load_verify_locations(authority.file)
+        made.load_cert_chain(certificate, key)
+        return made
+
+    client = context(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(to_client, to_server, server_hostname='node-1')
+    server = context(ssl.PROTOCOL_TLS_SERVER).wrap_bio(to_server, to_client, server_side=True)
+    for end in (client, server) * 3:  # no version of TLS needs more flights
+        with contextlib.suppress(ssl.SSLWantReadError):
+            end.do_handshake()
+    return [dict(name for (name,) in end.getpeercert()['subject'])['commonName'] for end in (client, server)]
+
+
 def test_the_user_is_the_common_name_and_each_group_an_organization(authority: Authority) -> None:
     certificate = load(authority.ensure(NODE)[0])
     names = [a.value for a in certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
@@ -66,9 +88,10 @@ def test_a_leaf_is_signed_by_the_authority_and_serves_under_its_names(authority:
 
 
 def test_openssl_accepts_what_was_made(authority: Authority, tmp_path: Path) -> None:
-    certificate, key = authority.ensure(NODE)
-    context = ssl.create_default_context(cafile=str(tmp_path / 'pki' / 'ca.crt'))
-    context.load_cert_chain(certificate, key)
+    assert handshake(authority, *authority.ensure(NODE)) == [NODE.user, NODE.user]
+    stranger = Authority(tmp_path / 'other', Env.real())
+    with pytest.raises(ssl.SSLCertVerificationError):
+        handshake(authority, *stranger.ensure(NODE))
 
 
 def test_a_second_start_keeps_the_authority_and_the_leaf_certificates(authority: Authority, tmp_path: Path) -> None:
@@ -94,7 +117,7 @@ def test_a_leaf_is_usable_whichever_bit_of_its_files_was_flipped(authority: Auth
     rng = random.Random(1)
     for _ in range(100):
         flip_bit(rng.choice(authority.ensure(NODE)), rng)
-        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(*authority.ensure(NODE))
+        assert handshake(authority, *authority.ensure(NODE)) == [NODE.user, NODE.user]
 
 
 def test_an_authority_with_a_flipped_bit_is_reported_unless_it_is_still_the_same(authority: Authority) -> None:
