@@ -1,7 +1,7 @@
 """Client certificates. One of the client CA names its user; one of the front proxies' CA names a user in headers.
 
 TLS verifies a chain against both CA files at once, so the end of the verified chain tells which of them it belongs to.
-A connection outlives its certificate, so the expiry is compared at every request.
+A connection outlives its certificates and their CA, so the expiries are compared at every request.
 Source: apiserver pkg/authentication/request/{x509,headerrequest}.
 """
 
@@ -52,6 +52,8 @@ class Peer:
     """Whether a check has failed. A request for which the certificate yields no user is then not anonymous."""
     begins: datetime
     expires: datetime
+    ca_expires: datetime | None
+    """The expiry of the chain's CA certificate; None if no CA file has that any more."""
 
 
 class Certificates:
@@ -79,10 +81,13 @@ class Certificates:
             peer = self._connected[tls] = self._peer_of(tls)
         if peer is None:
             return None
-        left_s = (peer.expires - self._env.clock.wall()).total_seconds()
+        now = self._env.clock.wall()
+        left_s = (peer.expires - now).total_seconds()
         self._note_expiry(left_s)
         if left_s <= 0:
             raise Unauthorized
+        if peer.ca_expires is not None and peer.ca_expires <= now:
+            peer = self._connected[tls] = self._with_renewed_ca(tls, now)
         user = peer.user
         listed = self._configmaps.entries.get(REVOKED_KEY)
         if listed and user and revocation.revoked(listed.obj.get('data') or {}, user.name, user.groups, peer.begins):
@@ -93,13 +98,20 @@ class Certificates:
             raise Unauthorized
         return user
 
+    def _with_renewed_ca(self, tls: ssl.SSLObject, now: datetime) -> Peer:
+        """Describe a peer anew whose CA certificate has expired. Raises Unauthorized unless that was renewed."""
+        peer = self._peer_of(tls)
+        if peer is None or peer.ca_expires is None or peer.ca_expires <= now:
+            raise Unauthorized
+        return peer
+
     def _peer_of(self, tls: ssl.SSLObject) -> Peer | None:
         leaf = tls.getpeercert(True)
         if not leaf:
             return None
         config = self._config
         proxy_ca = config.requestheader_client_ca_file
-        bundles = (self._bundle(config.client_ca), self._bundle(proxy_ca)) if proxy_ca else None
+        bundles = self._bundle(config.client_ca), self._bundle(proxy_ca) if proxy_ca else None
         try:
             return _peer(self._chain(tls, leaf), bundles, config.requestheader_allowed_names)
         except ValueError as e:  # OpenSSL accepts some encodings that are not DER
@@ -131,8 +143,8 @@ class Certificates:
 
 
 @lru_cache(PEERS_MAX)
-def _peer(chain: Chain, bundles: tuple[bytes, bytes] | None, proxy_names: tuple[str, ...]) -> Peer:
-    """Describe a verified chain. `bundles` are the CA files of clients and of proxies, if there are both."""
+def _peer(chain: Chain, bundles: tuple[bytes, bytes | None], proxy_names: tuple[str, ...]) -> Peer:
+    """Describe a verified chain. `bundles` are the CA files of clients and, if there is one, of proxies."""
     links = [x509.load_der_x509_certificate(link) for link in chain]
     leaf = links[0]
     names, groups, uids = (
@@ -140,27 +152,32 @@ def _peer(chain: Chain, bundles: tuple[bytes, bytes] | None, proxy_names: tuple[
         for oid in (NameOID.COMMON_NAME, NameOID.ORGANIZATION_NAME, UID)
     )
     name = names[-1] if names else ''
-    is_client = bundles is None or _belongs_to(links[-1], bundles[0])
-    is_proxy = bundles is not None and (not proxy_names or name in proxy_names) and _belongs_to(links[-1], bundles[1])
+    has_proxies = bundles[1] is not None
+    client_cas, proxy_cas = (_authorities_of(links[-1], bundle) if bundle else [] for bundle in bundles)
+    is_client = not has_proxies or bool(client_cas)
+    is_proxy = bool(proxy_cas) and (not proxy_names or name in proxy_names)
     has_bad_uid = bool(name) and (len(uids) > 1 or '' in uids)
     user = None
     if is_client and name and not has_bad_uid:
         extra = {CREDENTIAL_ID: (f'X509SHA256={leaf.fingerprint(hashes.SHA256()).hex()}',)}
         user = authenticated(User(name, groups, ''.join(uids), extra))
-    is_rejected = has_bad_uid or not is_client or (bundles is not None and not is_proxy)
-    return Peer(user, is_proxy, is_rejected, leaf.not_valid_before_utc, min(link.not_valid_after_utc for link in links))
+    is_rejected = has_bad_uid or not is_client or (has_proxies and not is_proxy)
+    expires = min(link.not_valid_after_utc for link in links)
+    ca_expires = max((ca.not_valid_after_utc for ca in (*client_cas, *proxy_cas)), default=None)
+    return Peer(user, is_proxy, is_rejected, leaf.not_valid_before_utc, expires, ca_expires)
 
 
-def _belongs_to(link: x509.Certificate, bundle: bytes) -> bool:
-    """Whether a certificate is in a CA file, or is signed by one that is."""
-    authorities = x509.load_pem_x509_certificates(bundle)
-    for authority in authorities:
-        try:
-            link.verify_directly_issued_by(authority)
-        except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
-            continue
-        return True
-    return link in authorities
+def _authorities_of(link: x509.Certificate, bundle: bytes) -> list[x509.Certificate]:
+    """The certificates of a CA file that have signed this one, or are this one."""
+    return [ca for ca in x509.load_pem_x509_certificates(bundle) if ca == link or _has_signed(ca, link)]
+
+
+def _has_signed(ca: x509.Certificate, link: x509.Certificate) -> bool:
+    try:
+        link.verify_directly_issued_by(ca)
+    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+        return False
+    return True
 
 
 def _user_in_headers(request: HttpRequest, config: ApiConfig) -> User | None:

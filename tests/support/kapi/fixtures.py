@@ -121,7 +121,7 @@ async def serving(authority: Authority, storage: Any = None, **settings: Any) ->
     env = Env.real(seed=1)
     cert, key = authority.issue('server', 'kubernetes')
     ca = authority.directory / 'ca.crt'
-    config = ApiConfig(listen='127.0.0.1:0', tls_cert=cert, tls_key=key, client_ca=ca, **settings)
+    config = ApiConfig(listen='127.0.0.1:0', tls_cert=cert, tls_key=key, **{'client_ca': ca, **settings})
     server = ApiServer(config, env, storage or await _with_default_roles(config, env))
     await server.cache.start()
     follower = tasks.start_detached('cache', server.cache.run())

@@ -3,6 +3,7 @@
 import base64
 import contextlib
 import ssl
+from datetime import UTC, datetime, timedelta
 
 import aiohttp
 import pytest
@@ -88,6 +89,31 @@ async def test_an_open_connection_ends_with_each_certificate_of_its_chain(
         ca = authority if role == 'user' else proxies
         async with connect(world, ca, subject_of('ada'), ends=map(clock.after, lifetimes_s)) as is_accepted:
             await assert_ends_after(600, clock, is_accepted)
+
+
+def reissue(ca, end):
+    """Replace a CA's certificate by one with the same name and key."""
+    ca.file.write_bytes(pem(certificate(ca.name, ca.key, end=end, critical=[IS_CA])))
+
+
+@pytest.mark.parametrize('role', ['user', 'user beside front proxies', 'front proxy'])
+@pytest.mark.parametrize('change', ['none', 'renewed', 'replaced'])
+async def test_an_open_connection_ends_with_its_ca_unless_that_was_renewed(serve, connect, tmp_path, role, change):
+    users = Authority(tmp_path, 'users')
+    proxies = Authority(tmp_path, 'proxies')
+    ca = proxies if role == 'front proxy' else users
+    end = datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=600)
+    reissue(ca, end)
+    settings = {'client_ca': users.file, 'requestheader_client_ca_file': None if role == 'user' else proxies.file}
+    async with serve(**settings) as world, connect(world, ca, subject_of('ada')) as is_accepted:
+        clock = StoppedClock(world.server.env)
+        assert await is_accepted()
+        if change == 'renewed':
+            end += timedelta(seconds=600)
+            reissue(ca, end)
+        elif change == 'replaced':
+            ca.file.write_bytes(Authority(tmp_path, 'another').file.read_bytes())
+        await assert_ends_after((end - clock.start).total_seconds(), clock, is_accepted)
 
 
 @pytest.mark.parametrize(('subject', 'issued_s', 'entry', 'is_revoked'), [
