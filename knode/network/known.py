@@ -54,12 +54,17 @@ def _node(node: Obj) -> Obj:
 
 def _pod(pod: Obj) -> Obj:
     """The parts of a pod that are needed to serve its ports. The rest is not saved: it may hold secrets."""
-    containers = [_pick(container, 'ports') for container in spec_of(pod)['containers']]
+    spec = spec_of(pod)
+    containers = {
+        kind: [_pick(container, 'ports', 'restartPolicy') for container in spec[kind]]
+        for kind in ('containers', 'initContainers')
+        if spec.get(kind)
+    }
     addresses = ('podIP', 'podIPs') if len(pod_ips(pod)) > 1 else ('podIP',)
     ready = {'type': 'Ready', 'status': str(is_pod_ready(pod))}
     return {
         'metadata': _pick(pod['metadata'], 'name', 'namespace', 'uid'),
-        'spec': _pick(spec_of(pod), 'hostNetwork') | {'containers': containers},
+        'spec': _pick(spec, 'hostNetwork') | containers,
         'status': _pick(status_of(pod), *addresses, 'phase') | {'conditions': [ready]},
     }
 

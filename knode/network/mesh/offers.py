@@ -14,6 +14,7 @@ import orjson
 
 from kcore.ip import IPRange, ip_address
 from kcore.meta.objects import Obj, is_pod_finished, status_of
+from kcore.meta.podresources import long_running
 from knode.network.mesh.frames import BadFrame
 from knode.network.proxy.model import Frontend
 
@@ -54,7 +55,7 @@ def decode(offer: bytes, pods: IPRange) -> tuple[str, list[Frontend]]:
 def of_pod(pod: Obj) -> Iterator[Frontend]:
     address = status_of(pod).get('podIP')
     if address and not is_pod_finished(pod):
-        for container in pod['spec']['containers']:
+        for container in long_running(pod['spec']):
             for port in container.get('ports') or ():
                 yield Frontend(port.get('protocol') or 'TCP', address, port['containerPort'])
 

@@ -34,6 +34,7 @@ from kcore.ip import (
 )
 from kcore.meta.addresses import cluster_ips, pod_ips
 from kcore.meta.objects import Obj, annotations_of, is_pod_finished, is_pod_ready, key_of, labels_of, namespace_of
+from kcore.meta.podresources import long_running
 from knode.network.proxy import ingress
 from knode.network.proxy.endpoints import Offered, Slices, anywhere, for_own_node, on_each_node
 from knode.network.proxy.model import (
@@ -341,6 +342,7 @@ def host_ports(
     key = f'{POD}{key_of(pod)}'
     warnings = []
     nodes = facts.private or (facts.address,)
+    # Like a kubelet, this maps no host port of a sidecar. Source: kuberuntime_sandbox.go, generatePodSandboxConfig.
     ports = (p for container in pod['spec'].get('containers') or () for p in container.get('ports') or ())
     served = (p for p in ports if p.get('hostPort') and (own or p['hostPort'] != p['containerPort']))
     for port, ip in ((p, host) for p in served for host in _host_ips(p, nodes)):
@@ -379,7 +381,7 @@ def published_ports(pod: Obj, facts: Facts) -> Plan:
     key = f'{POD}{key_of(pod)}'
     targets = {
         frontend: Target(key, f'{key}:{frontend}', (Backend(facts.private[0], port['containerPort'], facts.node),))
-        for container in pod['spec'].get('containers') or ()
+        for container in long_running(pod['spec'])
         for port in container.get('ports') or ()
         for frontend in published(facts.published, port.get('protocol') or 'TCP', port['containerPort'])
     }

@@ -24,6 +24,7 @@ from kcore.env import Env
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, join_address
 from kcore.meta.addresses import cluster_ips
 from kcore.meta.objects import Obj, get_condition, key_of, labels_of, namespace_of, status_of, uid_of
+from kcore.meta.podresources import long_running
 from kcore.tasks import start, start_restarting
 from knode.network.proxy.backlog import Backlog, Slicer
 from knode.network.proxy.health import HealthPort
@@ -63,7 +64,7 @@ def _private_ip(service: Obj) -> Iterable[str]:
 
 
 def _has_host_ports(pod: Obj) -> bool:
-    return any(p.get('hostPort') for c in pod['spec'].get('containers') or () for p in c.get('ports') or ())
+    return any(p.get('hostPort') for c in long_running(pod['spec']) for p in c.get('ports') or ())
 
 
 class Machines(Protocol):

@@ -59,6 +59,18 @@ async def test_saved_objects_serve_until_the_api_answers_and_replaces_them(agent
     await until(lambda: mirror.store.list() == [pod('a', phase='Failed')])
 
 
+async def test_the_ports_of_a_sidecar_are_saved_too(agent, tmp_path):
+    source, _ = await agent()
+    meshed = pod('meshed')
+    sidecar = {'restartPolicy': 'Always', 'ports': [{'containerPort': 15001}]}
+    meshed['spec']['initContainers'] = [sidecar | {'env': [{'name': 'A', 'value': 'private'}]}]
+    source.apply([Begin(), Put(meshed), Commit('1')])
+    await until(lambda: b'meshed' in (tmp_path / known.FILE).read_bytes())
+    _, mirror = await agent()
+    await mirror.synced()
+    assert mirror.store.get('d/meshed')['spec'].get('initContainers') == [sidecar]
+
+
 async def test_a_long_list_is_mirrored_and_saved_in_steps_and_no_change_meanwhile_is_lost(agent, tmp_path, monkeypatch):
     mirrored = calls_by_iteration(monkeypatch, known._Mirror, '_transform_and_share')
     encoded = calls_by_iteration(monkeypatch, orjson, 'Fragment')

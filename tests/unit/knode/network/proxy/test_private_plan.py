@@ -7,8 +7,9 @@ from dataclasses import replace
 import pytest
 
 from kcore.contracts.private import Published
+from knode.network.mesh import offers
 from knode.network.proxy.model import Backend, Frontend
-from knode.network.proxy.plan import Facts, agent_ports, host_ports, plan
+from knode.network.proxy.plan import Facts, agent_ports, host_ports, plan, published_ports
 from tests.support.knode.network.proxy.objects import endpoint, piece, service
 
 NODE = '10.244.0.1'
@@ -51,6 +52,23 @@ def test_a_host_port_of_a_private_node_takes_only_a_published_port_of_the_machin
     planned = host_ports(pod, FACTS, own=True)
     assert places(planned) == served
     assert bool(planned.warnings) == (not served)
+
+
+def pod_with_ports(**spec):
+    """Its main container has the port 30080, its sidecar 80, and its init container 81."""
+    main, sidecar, init = ({'ports': [{'containerPort': n, 'hostPort': n}]} for n in (30080, 80, 81))
+    spec |= {'containers': [main], 'initContainers': [sidecar | {'restartPolicy': 'Always'}, init]}
+    return {'metadata': {'name': 'p', 'namespace': 'd'}, 'spec': spec, 'status': {'podIP': '10.244.0.2'}}
+
+
+def test_as_on_a_kubelet_only_main_containers_get_host_ports():
+    assert places(host_ports(pod_with_ports(), FACTS, own=True)) == {(NODE, 30080, 'node'), ('127.0.0.1', 8081, '')}
+
+
+def test_the_ports_of_a_sidecar_are_published_and_offered_to_other_machines_but_not_those_of_an_init_container():
+    published = published_ports(pod_with_ports(hostNetwork=True), FACTS)
+    assert places(published) == {('127.0.0.1', 8080, ''), ('127.0.0.1', 8081, '')}
+    assert [frontend.port for frontend in offers.of_pod(pod_with_ports())] == [30080, 80]
 
 
 def test_the_agents_api_is_relayed_from_the_address_of_a_private_node():
