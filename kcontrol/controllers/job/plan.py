@@ -250,7 +250,7 @@ def _failure(job: Obj, counted: JobTally, running: Sequence[Obj], now: datetime)
         most = spec.get('maxFailedIndexes')
         if most is not None and len(counted.failed_indexes) > int(most):
             return 'MaxFailedIndexesExceeded', 'Job has exceeded the specified maximal number of failed indexes'
-        if len(counted.failed_indexes | counted.completed) >= _goal(job) and not success_rule(job, counted.completed):
+        if len(counted.failed_indexes | counted.completed) >= _goal(job):
             return 'FailedIndexes', 'Job has failed indexes'
     left = _deadline_left_s(job, now)
     if left is not None and left <= 0 and not spec.get('suspend'):

@@ -58,7 +58,7 @@ class User:
         )
 
 
-def play(*controllers):
+def play(*controllers, kubernetes=''):
     """Run the decorated scenario beside these controllers."""
 
     def run(scenario):
@@ -69,6 +69,6 @@ def play(*controllers):
             await asyncio.sleep(1)
             await scenario(user)
 
-        run_virtually(main)
+        run_virtually(main, kubernetes=kubernetes)
 
     return run

@@ -187,3 +187,59 @@ def test_the_schedule_goes_on_after_a_run_by_a_clock_that_was_years_ahead():
     world = World(cron() | {'status': {'lastScheduleTime': '2038-01-01T00:00:00Z'}}, lasts=timedelta(seconds=1))
     world.run(world.now + timedelta(minutes=11))
     assert [started.minute for started in world.started] == [5, 10]
+
+
+def minute(number: float) -> datetime:
+    return datetime(2026, 1, 1, tzinfo=UTC) + timedelta(minutes=number)
+
+
+def minutes_of_starts(world: World) -> list[int]:
+    return [started.minute for started in world.started]
+
+
+NO_HISTORY = {'successfulJobsHistoryLimit': 0}
+FORBID = {'concurrencyPolicy': 'Forbid'}
+REPLACE = {'concurrencyPolicy': 'Replace'}
+
+
+@pytest.mark.parametrize(('spec', 'lasts_minutes', 'starts', 'kept'), [
+    # A run that Forbid has held up is made up for, unless its deadline has passed.
+    (FORBID, 7, [5, 12, 19, 26], 4),
+    (FORBID | {'startingDeadlineSeconds': 150}, 7, [5, 12, 20, 27], 4),
+    (FORBID | {'startingDeadlineSeconds': 60}, 7, [5, 15, 25], 3),
+    # The history has no running Job, and a run does not start again because its Job has left the history.
+    (FORBID | NO_HISTORY, 7, [5, 12, 19, 26], 1),
+    (NO_HISTORY, 1, [5, 10, 15, 20, 25], 0),
+    (NO_HISTORY, 12, [5, 10, 15, 20, 25], 2),
+    # Replace stops only what runs.
+    (REPLACE, 1, [5, 10, 15, 20, 25], 3),
+    (REPLACE | {'startingDeadlineSeconds': 60}, 7, [5, 10, 15, 20, 25], 1),
+], ids=str)  # fmt: skip
+def test_a_concurrency_policy_together_with_a_deadline_or_a_history_limit(spec, lasts_minutes, starts, kept):
+    world = World(cron(**spec), lasts=timedelta(minutes=lasts_minutes))
+    world.run(minute(29))
+    assert (minutes_of_starts(world), len(world.jobs)) == (starts, kept)
+
+
+@pytest.mark.parametrize(('spec', 'starts', 'running'), [
+    ({}, [5, 22], 2),
+    (FORBID, [5], 1),
+    (REPLACE, [5, 22], 1),
+    ({'startingDeadlineSeconds': 180}, [5, 22], 2),
+    (REPLACE | {'startingDeadlineSeconds': 60}, [5], 1),
+], ids=str)  # fmt: skip
+def test_a_suspension_stops_no_job_and_at_its_end_the_last_missed_run_follows_policy_and_deadline(
+    spec, starts, running
+):
+    world = World(cron(**spec), lasts=timedelta(hours=1))
+    for now, is_suspended in ((5, False), (10, True), (20, True), (22, False)):
+        world.now = minute(now)
+        world.cron['spec']['suspend'] = is_suspended
+        world.step()
+    assert (minutes_of_starts(world), len(world.jobs)) == (starts, running)
+
+
+@pytest.mark.parametrize('spec', [FORBID, REPLACE], ids=str)
+def test_a_job_that_was_started_by_hand_neither_holds_up_a_run_nor_is_replaced(spec):
+    step = plan(cron(**spec), [{'metadata': {'name': 'by-hand', 'uid': 'by-hand'}}], minute(5))
+    assert (bool(step.create), step.stop) == (True, ())
