@@ -92,8 +92,13 @@ def in_default(plural, spec):
     return {f'{plural}/default/{NAME}': {'metadata': {'name': NAME, 'namespace': 'default'}, 'spec': spec}}
 
 
-def quota(hard):
-    return in_default('resourcequotas', {'hard': hard})
+def quota(hard, **scopes):
+    return in_default('resourcequotas', {'hard': hard, **scopes})
+
+
+def quota_of_class(operator, *names):
+    scope = {'scopeName': 'VolumeAttributesClass', 'operator': operator, 'values': names}
+    return quota({'requests.storage': '1Gi'}, scopeSelector={'matchExpressions': [scope]})
 
 
 def cpu_range(most):
@@ -118,6 +123,7 @@ TWO_OF_EACH = {
 IMAGES = [f'{containers} 1 image' for containers in TWO_OF_EACH]
 # A claim may shrink down to its capacity, so only growth is in question here.
 BOUND = {'status phase': 'Bound', 'status capacity': {'storage': '1Mi'}, 'spec storageClassName': 'elastic'}
+TOO_LARGE = BOUND | {'spec resources requests': SIZES[0]}
 ELASTIC = {'storage.k8s.io/storageclasses/elastic': {'metadata': {'name': 'elastic'}, 'allowVolumeExpansion': True}}
 AT_MOST_2GI = in_default('limitranges', {'limits': [{'type': 'PersistentVolumeClaim', 'max': SIZES[0]}]})
 DEFAULT_CLASS = {
@@ -126,6 +132,8 @@ DEFAULT_CLASS = {
 DENY_IPS = {'enable_admission_plugins': ('DenyServiceExternalIPs',)}
 NO_PROGRAMS = {'machine_programs': 'refuse'}
 CLAIM_SIZE = 'persistentvolumeclaims', 'spec resources requests', *SIZES
+DEADLINE = 'pods', 'spec activeDeadlineSeconds', 60, 59
+ATTRIBUTES = 'persistentvolumeclaims', 'spec volumeAttributesClassName', 'gold', 'silver'
 CPU_LIMIT = 'pods/resize', 'spec containers 0 resources limits cpu', '2', '3'
 
 
@@ -145,6 +153,16 @@ CPU_LIMIT = 'pods/resize', 'spec containers 0 resources limits cpu', '2', '3'
     ({}, ELASTIC | quota({'requests.storage': '1Gi'}), Guarded(*CLAIM_SIZE, 'add replace', 'quota', BOUND)),
     ({}, cpu_range('2'), Guarded(*CPU_LIMIT, 'replace', 'maximum cpu usage')),
     ({}, cpu_range('9') | quota({'limits.cpu': '1'}), Guarded(*CPU_LIMIT, 'add replace', 'exceeded quota')),
+    # An update pays for all of an object that it moves into a quota's scope, and for nothing that it moves out.
+    # The removal of a pod's deadline is invalid under any quota.
+    ({}, quota({'pods': '0'}, scopes=['Terminating']), Guarded(*DEADLINE, 'add remove', NAME)),
+    ({}, quota({'cpu': '9'}, scopes=['Terminating']), Guarded(*DEADLINE, 'add remove', NAME)),
+    ({}, cpu_range('9') | quota({'limits.cpu': '1'}, scopes=['Terminating']), Guarded(*CPU_LIMIT, '')),
+    ({}, quota_of_class('In', 'gold'), Guarded(*ATTRIBUTES, 'add', 'exceeded quota', TOO_LARGE)),
+    ({}, quota_of_class('In', 'silver'), Guarded(*ATTRIBUTES, 'replace', 'exceeded quota', TOO_LARGE)),
+    ({}, quota_of_class('NotIn', 'gold'), Guarded(*ATTRIBUTES, 'remove replace', 'exceeded quota', TOO_LARGE)),
+    ({}, quota_of_class('Exists'), Guarded(*ATTRIBUTES, 'add', 'exceeded quota', TOO_LARGE)),
+    ({}, quota_of_class('DoesNotExist'), Guarded(*ATTRIBUTES, 'remove', 'exceeded quota', TOO_LARGE)),
     ({}, quota({'services.loadbalancers': '0'}),
      Guarded('services', 'spec type', 'LoadBalancer', 'NodePort', 'add', 'quota')),
 ], ids=lambda value: str(value) if isinstance(value, Guarded) else '')  # fmt: skip

@@ -1,8 +1,10 @@
 """The fields that an update may not change: those that are immutable, and those of another subresource."""
 
+import re
+
 import pytest
 
-from tests.support.kapi.crd.fixtures import ANYTHING, custom, definition
+from tests.support.kapi.crd.fixtures import ANYTHING, CRDS, custom, definition
 from tests.support.kapi.updates import Guarded, assert_guarded
 
 __all__ = ['custom']
@@ -16,6 +18,11 @@ SELECTORS = [{'matchLabels': {'a': 'b', key: 'x'}} for key in 'cd']
 SELECTABLE = {'spec template metadata labels': {'a': 'b', 'c': 'x', 'd': 'x'}}
 POD_FIELDS = 'may not change fields'
 INDEXED = {'spec completionMode': 'Indexed'}
+SUSPENDED = {'spec suspend': True}
+OF_JOB = [[{'key': key, 'operator': 'DoesNotExist'}] for key in 'ab']
+SCOPE_SELECTORS = [
+    {'matchExpressions': [{'scopeName': 'PriorityClass', 'operator': 'In', 'values': [v]}]} for v in 'ab'
+]
 ON_EXIT = [{'rules': [{'action': 'FailJob', 'onExitCodes': {'operator': 'In', 'values': [code]}}]} for code in (3, 4)]
 
 
@@ -44,6 +51,8 @@ ON_EXIT = [{'rules': [{'action': 'FailJob', 'onExitCodes': {'operator': 'In', 'v
     Guarded('nodes', 'spec providerID', 'a', 'b', 'remove replace', 'providerID'),
     Guarded('nodes', 'spec podCIDRs', ['10.1.0.0/24'], ['10.2.0.0/24'], 'remove replace', 'podCIDR'),
     Guarded('resourcequotas', 'spec scopes', ['BestEffort'], ['Terminating']),
+    Guarded('resourcequotas', 'spec scopes', ['BestEffort', 'Terminating'], ['BestEffort']),
+    Guarded('resourcequotas', 'spec scopeSelector', *SCOPE_SELECTORS, ''),
     Guarded('persistentvolumeclaims', 'spec volumeName', 'a', 'b', 'remove replace'),
     Guarded('persistentvolumeclaims', 'spec storageClassName', 'a', 'b', 'remove replace'),
     Guarded('persistentvolumeclaims', 'spec selector', *SELECTORS),
@@ -53,6 +62,15 @@ ON_EXIT = [{'rules': [{'action': 'FailJob', 'onExitCodes': {'operator': 'In', 'v
     Guarded('statefulsets', 'spec selector', *SELECTORS, why='spec', beside=SELECTABLE),
     Guarded('statefulsets', 'spec podManagementPolicy', 'Parallel', 'OrderedReady', why='spec'),
     Guarded('controllerrevisions', 'data', A, B),
+    Guarded('jobs', 'spec selector', *SELECTORS, beside=SELECTABLE | {'spec manualSelector': True}),
+    Guarded('jobs', 'spec selector matchExpressions', *OF_JOB),
+    Guarded('jobs', 'spec template metadata labels app', 'a', 'b'),
+    # A suspended Job that has never run may change where its pods go, but not which pods it has.
+    Guarded('jobs', 'spec template metadata labels app', 'a', 'b', '', beside=SUSPENDED),
+    Guarded('jobs', 'spec selector matchExpressions', *OF_JOB, beside=SUSPENDED),
+    Guarded('jobs', 'spec template spec containers 0 command', ['a'], ['b'], beside=SUSPENDED),
+    Guarded('jobs', 'spec template metadata labels job-name', 'a', 'b', 'add replace', "must be 'oak'", SUSPENDED),
+    Guarded('cronjobs', 'spec jobTemplate spec selector', *SELECTORS, 'add replace', 'auto-generated'),
     Guarded('jobs', 'spec completions', 2, 3),
     Guarded('jobs', 'spec completionMode', 'Indexed', 'NonIndexed'),
     Guarded('jobs', 'spec managedBy', 'a.io/b', 'a.io/c'),
@@ -72,6 +90,58 @@ ON_EXIT = [{'rules': [{'action': 'FailJob', 'onExitCodes': {'operator': 'In', 'v
 ], ids=str)  # fmt: skip
 async def test_these_updates_of_a_field_are_invalid(world, api, row):
     await assert_guarded(world, api, row)
+
+
+DEFINITION_CHANGES = {
+    'spec.group': {'group': 'other.example.com'},
+    'spec.names.plural': {'names': {'plural': 'others'}},
+    'spec.scope': {'scope': 'Cluster'},
+    'spec.names.kind': {'names': {'kind': 'Other'}},
+    'spec.names.singular': {'names': {'singular': 'other'}},
+    'spec.names.listKind': {'names': {'listKind': 'Others'}},
+    'spec.names.shortNames': {'names': {'shortNames': None}},
+    'spec.names.categories': {'names': {'categories': ['all']}},
+}
+
+
+@pytest.mark.parametrize(('established', 'immutable'), [('False', 2), ('True', 4)])
+async def test_a_definition_keeps_its_group_and_plural_and_once_established_its_scope_and_kind(
+    api, established, immutable
+):
+    made = (await api.post(CRDS, definition())).json
+    url = f'{CRDS}/{made["metadata"]["name"]}'
+    condition = {'type': 'Established', 'status': established}
+    assert (await api.patch(f'{url}/status', {'status': {'conditions': [condition]}})).status == 200
+    refusals = {}
+    for path, spec in DEFINITION_CHANGES.items():
+        response = await api.patch(url, {'spec': spec}, params={'dryRun': 'All'})
+        if response.status != 200:
+            refusals[path] = response.json['message']
+    assert list(refusals) == list(DEFINITION_CHANGES)[:immutable], refusals
+    assert all(re.search(rf'{path}: Invalid value: "[^"]*": field is immutable', refusals[path]) for path in refusals)
+
+
+RULED = {'type': 'string', 'x-kubernetes-validations': [{'rule': 'self == oldSelf', 'message': 'is frozen'}]}
+ONCE_SET = {'x-kubernetes-validations': [{'rule': '!has(oldSelf.a) || has(self.a)', 'message': 'is frozen'}]}
+
+
+@pytest.mark.parametrize(('spec', 'refused'), [
+    # A transition rule is skipped unless both versions have its field.
+    ({'properties': {'a': RULED}}, ['replace']),
+    ({'properties': {'a': RULED}, **ONCE_SET}, ['replace', 'remove']),
+    ({'properties': {'a': {'type': 'string'}}, 'x-kubernetes-validations': RULED['x-kubernetes-validations']},
+     ['add', 'replace', 'remove']),
+], ids=['rule of the field', 'and one against its removal', 'rule of its parent'])  # fmt: skip
+async def test_a_transition_rule_refuses_these_updates_of_a_custom_resource(custom, api, spec, refused):
+    await custom.declare(definition({'type': 'object', **spec}))
+    updates = {'add': ({}, 'x'), 'replace': ({'a': 'x'}, 'y'), 'remove': ({'a': 'x'}, None), 'keep': ({'a': 'x'}, 'x')}
+    responses = {}
+    for update, (before, after) in updates.items():
+        assert (await custom.create(before, update)).status == 201
+        patch = {'metadata': {'labels': {'changed': 'yes'}}, 'spec': {'a': after}}
+        responses[update] = await api.patch(f'{custom.path}/{update}', patch)
+    assert [update for update, response in responses.items() if response.status != 200] == refused
+    assert all('is frozen' in responses[update].text for update in refused)
 
 
 PARTS = ('spec', 'status', 'labels')
