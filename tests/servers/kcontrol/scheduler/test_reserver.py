@@ -1,5 +1,7 @@
 """The scheduler's writes to claims, against the API server in virtual time."""
 
+from functools import partial
+
 import pytest
 
 from kclient.errors import Conflict
@@ -12,6 +14,7 @@ pytestmark = pytest.mark.kubeling
 
 LATE = device('g0', {'bindingConditions': ['Attached'], 'bindingFailureConditions': ['Broken']})
 ONLY = {'driver': DRIVER, 'pool': 'node-1', 'device': 'g0'}
+ANOTHER = {'apiGroup': 'example.com', 'resource': 'tasks', 'name': 'another', 'uid': 'another'}
 
 
 def pod(name, container=None, **spec):
@@ -129,3 +132,51 @@ async def test_a_pod_names_its_node_while_a_volume_is_made_and_survives_a_newer_
     await add(cluster, pod('p', volumes=[{'name': 'v', 'persistentVolumeClaim': {'claimName': 'c'}}]))
     assert (await cluster.get('pod/p'))['status']['nominatedNodeName'] == 'node-1'
     assert await said(cluster) == []
+
+
+async def reserve_for_another(cluster):
+    """Add a consumer to the claim `c`."""
+    consumers = (await cluster.get('resourceclaim/c'))['status'].get('reservedFor', [])
+    status = {'status': {'reservedFor': [*consumers, ANOTHER]}}
+    await cluster.client.patch(RESOURCECLAIMS, 'c', status, 'default', subresource='status')
+
+
+@pytest.mark.parametrize('writes_before', [0, 1], ids=['end of the reservation', 'deallocation'])
+async def test_a_device_stays_with_a_consumer_that_has_come_just_before_its_release(cluster, writes_before):
+    await add(cluster, device_slice([LATE], 'node-1'), claim('c', device_request()), pod('p', **using('c')))
+    race = cluster.faults.add(
+        resource='resourceclaims/status',
+        user_agent='kubeling-scheduler',
+        skip=writes_before,
+        count=1,
+        then=lambda: reserve_for_another(cluster),
+    )
+    await report(cluster, 'Broken')
+    assert race.injected
+    assert await holders(cluster) == ['c']
+    assert (await cluster.get('resourceclaim/c'))['status']['reservedFor'] == [ANOTHER]
+
+
+async def test_a_claim_that_has_taken_the_name_of_an_extended_resources_claim_is_not_deleted(cluster):
+    taken = []
+
+    async def replace():
+        [name] = map(name_of, await cluster.list('resourceclaims'))
+        await cluster.client.delete(RESOURCECLAIMS, name, 'default')
+        taken.append(await cluster.client.create(RESOURCECLAIMS, claim(name, device_request())))
+
+    cluster.faults.add(resource='pods/binding', status=403, count=1)
+    cluster.faults.add(verb='delete', resource='resourceclaims', user_agent='kubeling-scheduler', count=1, then=replace)
+    await add(cluster, device_slice(gpus(1), 'node-1'), pod('p', {'resources': {'limits': {'x.io/gpu': '1'}}}))
+    assert await cluster.get(f'resourceclaim/{name_of(taken[0])}') == taken[0]
+
+
+async def test_a_pod_keeps_its_device_while_the_outcome_of_its_binding_is_unknown(cluster):
+    await add(cluster, device_slice(gpus(1), 'node-1'), claim('c', device_request()))
+    hold_pods = partial(cluster.faults.add, resource='pods', watch='hold')
+    cluster.faults.add(resource='pods/binding', count=1, then=hold_pods)
+    cluster.faults.add(resource='pods/binding', status=504, applied=True)
+    reads = cluster.faults.add(verb='get', resource='pods', status=500, count=3, user_agent='kubeling-scheduler')
+    await add(cluster, pod('p', **using('c')))
+    assert reads.injected == 3
+    assert [one['name'] for one in (await cluster.get('resourceclaim/c'))['status']['reservedFor']] == ['p']

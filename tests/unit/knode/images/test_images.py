@@ -6,12 +6,16 @@ import asyncio
 import dataclasses
 import errno
 import shutil
+from unittest.mock import Mock
 
 import pytest
+from aiohttp import web
+from aiohttp.test_utils import make_mocked_request
 
 from kcore.metrics import render
 from kcore.sim import World as SimWorld
 from knode.images.collector import GcPolicy, ImageCollector, excess
+from knode.images.handlers import ImageHandlers
 from knode.images.store import ImageStore
 from knode.node.errors import ImageError, InvalidImageName
 from knode.pods.metrics import KubeletMetrics
@@ -210,3 +214,36 @@ def test_an_image_that_a_pod_takes_during_a_collection_stays(tmp_path):
     g.store.remove = slowly
     g.world.run(script())
     assert set(g.store.environments.built()) == {'b'}
+
+
+def test_no_image_is_collected_while_the_agent_does_not_know_its_pods(tmp_path):
+    g = Garbage(tmp_path, 'a')
+
+    async def script():
+        await g.collector.free(0)
+        await asyncio.sleep(200)
+        g.in_use = None
+        await g.collector.free()
+
+    g.world.run(script())
+    assert set(g.store.environments.built()) == {'a'}
+
+
+@pytest.mark.parametrize(
+    ('in_use', 'query', 'status', 'left'),
+    [(set(), '', 200, []), (set(), '&dryRun', 200, ['a']), ({'venv://a'}, '', 409, ['a']), (None, '', 503, ['a'])],
+)
+def test_a_request_removes_only_an_image_that_is_known_to_be_unused(tmp_path, in_use, query, status, left):
+    g = Garbage(tmp_path, 'a')
+    g.store.registry = Mock(**{'records.all.return_value': (), 'place.hosted': None})
+    [route] = [route for route in ImageHandlers(g.store, lambda: in_use).routes() if route.method == 'DELETE']
+
+    async def script():
+        try:
+            response = await route.handler(make_mocked_request('DELETE', f'/images?image=venv://a{query}'))
+        except web.HTTPError as refusal:
+            response = refusal
+        assert response.status == status
+
+    g.world.run(script())
+    assert list(g.store.environments.built()) == left

@@ -257,3 +257,19 @@ def test_a_pod_that_is_deleted_while_its_configuration_is_read_is_not_started(no
     node.run(script)
     assert node.heard('p', 'Started') == []
     assert node.pods == {}
+
+
+def test_no_image_counts_as_unused_until_the_pods_of_the_previous_agent_are_listed(node):
+    async def script():
+        node.create('p')
+        await asyncio.sleep(5)
+        in_use = node.manager.images_in_use()
+        async with node.agent_away():
+            pass
+        await asyncio.sleep(60)
+        assert node.manager.images_in_use() is None
+        node.listed.set()
+        await asyncio.sleep(5)
+        assert node.manager.images_in_use() == in_use != set()
+
+    node.run(script)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
 from pathlib import Path
@@ -10,7 +11,8 @@ from types import SimpleNamespace
 import pytest
 
 from kcore.contracts.csi import attachment_name
-from kcore.meta.gvk import CSIDRIVERS, NODES
+from kcore.meta.gvk import CSIDRIVERS, NODES, VOLUMEATTACHMENTS
+from kcore.tasks import stop
 from knode.node.errors import VolumeError
 from knode.pods.csi import plan, protocol
 from knode.pods.csi.errors import CsiError
@@ -27,6 +29,8 @@ class Root:
 
     def __init__(self, directory):
         self.directory = directory
+        self.used = asyncio.Event()
+        self.used.set()
 
     def outside(self, path):
         return self.directory / path.lstrip('/')
@@ -57,11 +61,15 @@ class Node:
     def start_agent(self):
         self.csi = CsiVolumes(SimpleNamespace(name='n', data_dir=self.directory), self.client, self.root)
 
+    async def on_call(self, method):
+        """Tests replace this, to act while the driver is being asked."""
+
     async def driver(self, name):
         return Driver(name, 'd.sock', frozenset([protocol.STAGE_UNSTAGE]))
 
     async def call(self, root, endpoint, method, request, timeout_s):
         self.methods.append(method.rpartition('/')[2])
+        await self.on_call(self.methods[-1])
         if self.refusal:
             raise CsiError(self.refusal, 'no')
 
@@ -119,3 +127,76 @@ async def test_a_volume_stays_staged_for_a_pod_whose_record_is_damaged(node):
     node.start_agent()
     await node.csi.unpublish('b')
     assert node.methods == ['NodeUnpublishVolume']
+
+
+async def test_a_volume_is_unstaged_with_its_last_pod_also_by_a_later_agent(node):
+    for uid in 'ab':
+        await node.publish(uid)
+    node.start_agent()
+    await node.csi.unpublish('a')
+    assert node.methods == ['NodeUnpublishVolume']
+    await node.csi.unpublish('b')
+    assert node.methods == ['NodeUnpublishVolume', 'NodeUnpublishVolume', 'NodeUnstageVolume']
+
+
+@pytest.mark.parametrize(
+    ('last_call', 'undone'),
+    [('NodeStageVolume', ['NodeUnstageVolume']), ('NodePublishVolume', ['NodeUnpublishVolume', 'NodeUnstageVolume'])],
+)
+async def test_the_next_agent_undoes_a_call_during_which_its_predecessor_was_killed(node, last_call, undone):
+    async def kill(method):
+        if method == last_call:
+            raise asyncio.CancelledError
+
+    node.on_call = kill
+    with pytest.raises(asyncio.CancelledError):
+        await node.publish('a')
+    node.methods.clear()
+    node.start_agent()
+    await node.csi.unpublish('a')
+    assert node.methods == undone
+
+
+async def test_only_the_volumes_of_a_pod_whose_directory_is_gone_are_released_unasked(node):
+    for uid in 'ab':
+        await node.publish(uid)
+    (node.directory / 'pods/a').rmdir()
+    sweeping = asyncio.ensure_future(node.csi.run())
+    await asyncio.sleep(10)  # virtual time
+    await stop(sweeping)
+    assert node.methods == ['NodeUnpublishVolume']
+    assert [len(node.csi.of_pod(uid)) for uid in 'ab'] == [0, 1]
+
+
+async def test_files_that_a_driver_has_left_at_its_mount_points_stay(node):
+    await node.publish('a')
+    files = [node.root.outside(path) / 'data' for path in (plan.target_path('a', 'pv'), plan.staging_path('d', 'h'))]
+    for file in files:
+        file.parent.mkdir(exist_ok=True)
+        file.touch()
+    await node.csi.unpublish('a')
+    assert [file for file in files if file.exists()] == files
+    assert not node.csi.of_pod('a')
+
+
+async def test_an_attached_volume_is_in_use_from_before_its_staging_until_its_unstaging_has_succeeded(node):
+    async def in_use():
+        return bool((await node.client.get(NODES, 'n'))['status'].get('volumesInUse'))
+
+    async def on_call(method):
+        reported.append(await in_use())
+        node.refusal = 'Internal' if len(reported) == 4 else ''  # the first unstaging
+
+    await node.client.delete(CSIDRIVERS, 'd')  # a driver without this object attaches its volumes
+    name = attachment_name('d', 'h', 'n')
+    spec = {'attacher': 'd', 'nodeName': 'n', 'source': {'persistentVolumeName': 'pv'}}
+    await node.client.create(VOLUMEATTACHMENTS, {'metadata': {'name': name}, 'spec': spec})
+    await node.client.patch(VOLUMEATTACHMENTS, name, {'status': {'attached': True}}, subresource='status')
+    reported = []
+    node.on_call = on_call
+    await node.publish('a')
+    with pytest.raises(VolumeError):
+        await node.csi.unpublish('a')
+    await node.csi.unpublish('a')
+    assert reported == [True] * 5
+    assert not await in_use()

@@ -16,7 +16,7 @@ from kcore.contracts.localvolumes import LOCALVOLUMES, STORE
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMES
 from knode.localvolumes.handlers import FRAME, RESULT
 from kubeling.cluster.archives.backup import file, save, single
-from kubeling.cluster.archives.backup.volumes import Fleet
+from kubeling.cluster.archives.backup.volumes import Fleet, Volume
 from kubeling.cluster.directory import backup_journal
 from kubeling.cluster.directory.backup_journal import Journal
 from kubeling.cluster.errors import ClusterError
@@ -58,6 +58,26 @@ def test_retention_deletes_only_what_the_schedule_made(layout, env):
     (layout.data / backup_journal.FILE).write_text('{"made": [')
     assert 'is damaged' in Journal.load(layout, env).error
     assert listed(layout.settings.backup_dir) | {back_up(layout, env)} == listed(layout.settings.backup_dir)
+
+
+@pytest.mark.parametrize('lose', [Path.unlink, lambda path: path.write_text('other')], ids=['deleted', 'overwritten'])
+def test_a_backup_that_is_lost_displaces_no_older_one(layout, env, lose):
+    older, lost = (back_up(layout, env) for _ in range(2))
+    lose(lost)
+    assert back_up(layout, env).exists()
+    assert older.exists()
+
+
+@pytest.mark.usefixtures('quick_keys')
+def test_a_backup_spares_the_draft_of_another_and_a_file_that_has_taken_its_name(env, tmp_path):
+    draft = tmp_path / f'{file.DRAFT}of-a-running-process'
+    taken = tmp_path / 'backup'
+    with draft.open('w') as running:
+        fcntl.flock(running, fcntl.LOCK_EX)
+        with pytest.raises(ClusterError, match='a backup replaces no file'), file.writing(taken, {}, 'secret', env):
+            taken.write_text('other')
+    assert listed(tmp_path) == {draft, taken}
+    assert taken.read_text() == 'other'
 
 
 def test_incomplete_backups_are_reported_and_displace_no_complete_one(layout, env, missing):
@@ -130,6 +150,34 @@ def test_a_torn_copy_of_one_volume_is_written_and_reported_as_a_failure(env, tmp
     with pytest.raises(ClusterError, match='Volume v changed while it was read'):
         single.save(fleet, fleet.volumes['v'], tmp_path / 'one', 'secret', env)
     assert len(file.contents(tmp_path / 'one', 'secret')[1]) == 1
+
+
+def pod_of_claim(name, phase='Running'):
+    volumes = [{'name': 'v', 'persistentVolumeClaim': {'claimName': name}}]
+    return {'metadata': {'name': 'p', 'namespace': 'd'}, 'spec': {'volumes': volumes}, 'status': {'phase': phase}}
+
+
+@pytest.mark.usefixtures('quick_keys')
+def test_a_volume_is_not_restored_under_a_pod_even_if_that_comes_while_the_archive_is_sent(env, tmp_path):
+    volume = Volume(name='v', owner='d/c', store='s', nodes=['n'], size=1)
+    with file.writing(tmp_path / 'one', {'kind': 'volume'}, 'secret', env) as writer:
+        writer.begin({'kind': 'volume', **volume.model_dump()})
+        writer.write(b'data')
+        writer.end({})
+
+    def restore(*lists):
+        http = Mock(**{'get.side_effect': [{'items': pods} for pods in lists]})
+        # A node replaces the data once the archive has ended.
+        fleet = SimpleNamespace(replace=lambda _, archive: replaced.append(b''.join(archive)) or {'kept': ''})
+        single.restore(http, fleet, volume, tmp_path / 'one', 'secret', source='')
+
+    replaced = []
+    harmless = [pod_of_claim('c', 'Succeeded'), pod_of_claim('other')]
+    for lists in ([[pod_of_claim('c')], harmless], [harmless, [pod_of_claim('c')]]):
+        with pytest.raises(ClusterError, match='is in use by p'):
+            restore(*lists)
+    restore(harmless, harmless)
+    assert replaced == [b'data']
 
 
 @pytest.mark.parametrize('unnamed', [True, False], ids=['with unnamed files', 'as on NFS'])
