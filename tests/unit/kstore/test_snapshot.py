@@ -12,6 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kcore.sim import SimDisk, World
+from kcore.tasks import stop
 from kstore.raft.errors import LogCorrupt
 from kstore.raft.messages import ConfState, Message, MessageType, SnapshotMeta
 from kstore.replication import snapshot
@@ -142,5 +143,69 @@ def test_the_error_for_a_missing_chunk_names_it_and_the_remedy() -> None:
         disk.remove(DIRECTORY / '00000000000000000007-00000000.chunk')
         with pytest.raises(LogCorrupt, match=r'-00000000\.chunk is missing'):
             await stored(files)
+
+    World(1).run(main())
+
+
+PIECES = [b'%d' % n for n in range(snapshot.WINDOW + 3)]
+
+
+class Transfer:
+    """A sender and a receiver of `PIECES`. After `messages` in either direction, their link breaks for a moment."""
+
+    def __init__(self, messages: int, *, restarts: bool) -> None:
+        """restarts: whether the receiver also restarts then, and so forgets all but its files."""
+        self.receiver, self.files, self.disk = receiver()
+        self.left = messages
+        self.restarts = restarts
+        self.wire: asyncio.Queue[Message] = asyncio.Queue()
+        self.completions = 0
+
+    async def attempt(self) -> bool:
+        async def pieces() -> AsyncIterator[bytes]:
+            for piece in PIECES:
+                yield piece
+
+        sender = Sender(chunk(0, b''), META, lambda messages: [*map(self.wire.put_nowait, messages)])
+        carrier = asyncio.ensure_future(self._carry(sender))
+        is_sent = await sender.run(pieces())
+        await stop(carrier)
+        return is_sent
+
+    async def _carry(self, sender: Sender) -> None:
+        while True:
+            message = await self.wire.get()
+            if message.type == MessageType.SNAPSHOT_RESP:
+                sender.answer(message)
+            else:
+                answer, is_complete = await self.receiver.take(message)
+                self.completions += is_complete
+                self.wire.put_nowait(answer)
+            self.left -= 1
+            if self.left == 0:
+                await self._break()
+
+    async def _break(self) -> None:
+        await asyncio.sleep(0.1)
+        while not self.wire.empty():
+            self.wire.get_nowait()
+        if self.restarts:
+            self.disk.crash()
+            self.receiver = Receiver(self.files, self.disk)
+
+
+@pytest.mark.parametrize(('restarts', 'attempts_max'), [(False, 1), (True, 2)], ids=['link', 'receiver'])
+def test_a_transfer_that_breaks_after_any_message_stores_the_same_snapshot(restarts: bool, attempts_max: int) -> None:
+    async def main() -> None:
+        for messages in range(1, 2 * len(PIECES) + 1):
+            began = asyncio.get_running_loop().time()
+            transfer = Transfer(messages, restarts=restarts)
+            attempts = 1
+            while not await transfer.attempt():
+                attempts += 1
+                assert attempts <= attempts_max, messages
+            assert await stored(transfer.files) == b''.join(PIECES), messages
+            assert 1 <= transfer.completions <= attempts_max, messages
+            assert asyncio.get_running_loop().time() - began < 3 * snapshot.ANSWER_S, messages
 
     World(1).run(main())

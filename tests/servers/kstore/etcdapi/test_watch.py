@@ -238,3 +238,44 @@ async def test_the_replies_of_a_batch_leave_in_one_write_before_its_events_are_e
     note(store.member.hub, 'publish')
     await asyncio.gather(*(etcd.call('KV/Put', key=b'a') for _ in range(3)))
     assert steps == ['write', 'publish']
+
+
+def resumption(heard: list[pb.WatchResponse], start: int) -> tuple[list[pb.WatchResponse], int]:
+    """The responses that etcd's client keeps after a break, and the revision from which it then watches."""
+    kept = list(heard)
+    while kept and kept[-1].fragment:
+        kept.pop()
+    if not kept:
+        return kept, start
+    last = kept[-1]
+    return kept, (last.events[-1].kv.mod_revision if last.events else last.header.revision) + 1
+
+
+def events_of(found: list[pb.WatchResponse]) -> list[pb.Event]:
+    return [event for response in found for event in response.events]
+
+
+@simulated(3)
+@pytest.mark.parametrize('fragment', [False, True])
+async def test_a_watch_can_be_resumed_at_another_member_after_each_of_its_messages(store, monkeypatch, fragment):
+    monkeypatch.setattr(watchers, 'FRAGMENT_BYTES', 1)
+    options = {'fragment': fragment, 'prev_kv': True}
+    three = [{'request_put': {'key': b'a%d' % n}} for n in range(3)]
+    etcd = await store.etcd()
+    await etcd.call('KV/Txn', success=three)
+    stream = await watching(etcd, start_revision=2, **options)
+    for method, request in (
+        ('KV/Put', {'key': b'a1', 'value': b'new'}),
+        ('KV/Put', {'key': b'unwatched'}),
+        ('KV/DeleteRange', {'key': b'a', 'range_end': b'b'}),
+        ('KV/Txn', {'success': three}),
+    ):
+        await etcd.call(method, **request)
+        stream.send(progress_request={})
+    unbroken = await responses(stream)
+    assert revisions(unbroken) == [2, 2, 2, 3, 5, 5, 5, 6, 6, 6]
+    other = await store.etcd(store.follower)
+    for count in range(len(unbroken) + 1):
+        kept, revision = resumption(unbroken[:count], 2)
+        resumed = await watching(other, start_revision=revision, **options)
+        assert events_of(kept + await responses(resumed, 0.2)) == events_of(unbroken), count

@@ -1,13 +1,21 @@
-"""SPDY framing and exit statuses."""
+"""SPDY framing, exit statuses, and input that breaks off."""
 
 from __future__ import annotations
 
+import asyncio
+import os
+import socket
 import zlib
 
+import aiohttp
 import pytest
+from aiohttp import web
 
+from kcore.network.serving import serving
+from knode.server.streams.channels import V5, Channels
 from knode.server.streams.remote import exit_status
 from knode.server.streams.spdy import DATA, DICTIONARY, PING, SYN_STREAM, Spdy, SpdyError, control, data_frame
+from scripts.lab.waiting import WITHIN_S
 
 
 def test_the_spdy_compression_dictionary_matches_the_specification():
@@ -37,3 +45,34 @@ def test_garbage_is_a_protocol_error(wire):
 def test_an_exit_code_becomes_the_status_that_kubectl_reads():
     assert exit_status(0)['status'] == 'Success'
     assert exit_status(3)['details'] == {'causes': [{'reason': 'ExitCode', 'message': '3'}]}
+
+
+INPUT = [b'one ', b'two ', b'three']
+
+
+@pytest.mark.parametrize('count', range(len(INPUT) + 1))
+async def test_a_command_gets_all_input_that_its_client_has_sent_before_a_break_and_then_its_end(env, count):
+    async def serve(request):
+        streams = Channels({'stdin'})
+        await streams.open(request)
+        source, sink = os.pipe2(os.O_NONBLOCK)
+        with open(source, 'rb') as command:
+            streams.carry(stdin=sink, outputs=(), terminal=-1)
+            await streams.input_ended.wait()
+            await streams.release()
+            received.set_result(command.read())
+        return streams.response
+
+    app = web.Application()
+    app.router.add_get('/', serve)
+    received = asyncio.get_running_loop().create_future()
+    async with (
+        serving(env.net, app, '127.0.0.1:0', None) as (_, port),
+        aiohttp.ClientSession() as session,
+        session.ws_connect(f'http://127.0.0.1:{port}', protocols=[V5]) as client,
+    ):
+        await client.receive()  # the sign that the agent is ready
+        for data in INPUT[:count]:
+            await client.send_bytes(b'\0' + data)
+        client.get_extra_info('socket').shutdown(socket.SHUT_WR)
+        assert await asyncio.wait_for(received, WITHIN_S) == b''.join(INPUT[:count])

@@ -1,0 +1,43 @@
+"""`kctl exec` on a connection that ends after each of its messages."""
+
+from __future__ import annotations
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
+
+from kclient.blocking.errors import Unreachable
+from kclient.kubeconfig import ClientConfig
+from kctl.verbs.lib.streams import PROTOCOLS, Streams, connect
+
+POD = {'metadata': {'name': 'p', 'namespace': 'default'}}
+OUTPUT = [b'', b'one ', b'two']
+MESSAGES = [*(b'\1' + data for data in OUTPUT), b'\3{"status": "Success"}']
+
+
+@pytest.mark.parametrize('is_orderly', [True, False], ids=['closed', 'broken'])
+@pytest.mark.parametrize('count', range(len(MESSAGES) + 1))
+async def test_a_command_succeeds_only_if_its_outcome_has_arrived_and_its_output_is_kept_anyway(count, is_orderly):
+    async def serve(request):
+        socket = web.WebSocketResponse(protocols=PROTOCOLS)
+        await socket.prepare(request)
+        for message in MESSAGES[:count]:
+            await socket.send_bytes(message)
+        if not is_orderly:
+            request.transport.close()
+        return socket
+
+    written = []
+    async with RawTestServer(serve) as server:
+        url = f'http://127.0.0.1:{server.port}'
+        session = SimpleNamespace(config=ClientConfig((url,)), http=SimpleNamespace(server=url, headers={}))
+        running = asyncio.to_thread(connect, session, POD, 'c', Streams(write=written.append), ['true'])
+        if count == len(MESSAGES):
+            assert await running == 0
+        else:
+            with pytest.raises(Unreachable, match='without the outcome'):
+                await running
+    assert written == OUTPUT[:count]
