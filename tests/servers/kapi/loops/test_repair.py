@@ -62,7 +62,7 @@ async def test_a_leaked_address_claim_is_released_once_no_request_can_still_use_
     for key in leaks:
         await shop.cache.create(key, orjson.dumps({'metadata': {'name': 'x'}, 'owner': 'default/gone'}))
     await shop.repair()
-    await shop.repair(repair.ORPHAN_S - 1)
+    await shop.repair(119)  # docs/reference/guarantees.md grants a frozen server 120 s
     assert all(shop.cache.peek(key) for key in leaks)
     # The same address claimed anew by a request that is still under way: its time starts again.
     await shop.cache.delete(leaks[1])

@@ -51,6 +51,22 @@ def node_port_service(name, port=30080):
     return {'metadata': {'name': name}, 'spec': {'type': 'NodePort', 'ports': [{'port': 80, 'nodePort': port}]}}
 
 
+@pytest.mark.parametrize(
+    'read', ['/a', '', '?limit=1', '?fieldSelector=metadata.name=a', '?labelSelector=!b', '?watch=1&timeoutSeconds=1']
+)
+async def test_a_read_without_a_version_sees_each_write_that_another_server_has_acknowledged(api, behind, read):
+    await api.post(MAPS, NAMED)
+    await behind.catch_up()
+    written = (await api.patch(f'{MAPS}/a', {'data': {'k': 'v'}})).json
+    if 'watch' in read:
+        async with behind.api.watch(MAPS + read) as event:
+            found = (await event())['object']
+    else:
+        response = (await behind.api.get(MAPS + read)).json
+        [found] = response.get('items', [response])
+    assert found['metadata'] == written['metadata']
+
+
 @pytest.mark.parametrize('is_recreated', [True, False])
 async def test_a_delete_acts_on_the_object_that_has_the_name_now(api, behind, is_recreated):
     await api.post(MAPS, HELD)

@@ -1,4 +1,4 @@
-"""The deadline of a request whose body never ends."""
+"""The deadline of a request whose body never ends, or whose client has left."""
 
 from __future__ import annotations
 
@@ -7,6 +7,10 @@ import ssl
 from typing import Any
 
 import pytest
+
+from kcore.meta.gvk import CONFIGMAPS
+from tests.support.kcontrol.user import User
+from tests.support.plane import run_virtually
 
 
 @pytest.mark.parametrize('user', [True, False])
@@ -23,3 +27,23 @@ async def test_a_body_that_never_completes_ends_at_the_request_deadline(serve: A
         )
         assert (await reader.readline()).split()[1] == (b'504' if user else b'403')
         writer.close()
+
+
+@pytest.mark.parametrize(('waits_s', 'is_written'), [(0.09, True), (0.12, False)])
+def test_a_write_is_abandoned_a_tenth_of_a_second_after_its_client_has_disconnected(monkeypatch, waits_s, is_written):
+    async def scenario(plane):
+        storage = plane.server.cache.storage
+        create = storage.create
+
+        async def create_slowly(*arguments, **options):
+            request.cancel()
+            await asyncio.sleep(waits_s)
+            return await create(*arguments, **options)
+
+        monkeypatch.setattr(storage, 'create', create_slowly)
+        request = plane.start(plane.admin.create(CONFIGMAPS, {'metadata': {'name': 'a', 'namespace': 'default'}}))
+        await asyncio.sleep(1)
+        assert request.cancelled()
+        assert await User(plane).has(CONFIGMAPS, 'a') == is_written
+
+    run_virtually(scenario)

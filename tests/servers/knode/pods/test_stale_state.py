@@ -53,6 +53,24 @@ async def test_a_node_that_boots_does_not_run_the_pod_that_a_statefulset_has_rep
         assert len(runs) == 2
 
 
+async def test_an_agent_that_loses_the_api_restarts_its_containers_until_it_hears_of_their_deletion(cluster):
+    runs = []
+
+    async def program(container):
+        runs.append(container)
+        await asyncio.sleep(5)
+
+    cluster.image('counted', program)
+    await cluster.apply(objects.pod('p', BOUND))
+    await cluster.eventually('pod/p', 'Running')
+    with cluster.faults.add(user=AGENT, status=503), cluster.faults.add(user=AGENT, watch='close'):
+        await delete_by_force(cluster, 'p')
+        await cluster.clock.advance(25)
+        assert len(runs) == 3  # the first restart comes at once, and the second after 10 s
+    await cluster.clock.advance(60)
+    assert len(runs) == 3
+
+
 async def test_a_node_that_boots_takes_its_pods_from_no_lagging_cache(cluster):
     runs = count_runs(cluster)
     await cluster.apply(objects.pod('deleted', BOUND))

@@ -7,10 +7,13 @@ import itertools
 
 import pytest
 
+from kstore.client import StoreClient
 from kstore.model import Do, prefix_end
 from kstore.mvcc.reading import AnswerLimits
 from kstore.mvcc.store import Store
+from scripts.lab.waiting import until
 from tests.support.kstore.etcdapi.simulated import simulated
+from tests.support.sim.kstore.store_world import PORT
 
 
 @pytest.fixture
@@ -102,3 +105,35 @@ async def test_a_range_in_several_pieces_shows_one_revision(store, exchanges):
         assert [kv.mod_revision for kv in reply.kvs] == [reply.revision] * 3, prefix
 
     assert await exchanges(exchange, store) >= 3
+
+
+@simulated(3)
+async def test_a_write_of_etcds_api_that_a_member_repeats_after_a_failover_is_applied_once(store):
+    leader = store.leader()
+    follower = store.follower
+    etcd = await store.etcd(follower)
+    await etcd.call('KV/Put', key=b'session')
+    store.world.net.cut(leader.host.name, follower.host.name, both=False)
+    writing = asyncio.ensure_future(etcd.call('KV/Put', key=b'k'))
+    await until(lambda: leader.member.store.place(b'k'), every_s=0.01)
+    await store.kill(leader)
+    await writing
+    assert [kv.version for kv in (await etcd.call('KV/Range', key=b'k')).kvs] == [1]
+
+
+@simulated(3)
+async def test_a_watch_skips_no_event_when_its_member_catches_up_by_a_snapshot(store):
+    follower = store.follower
+    env = store.world.host('watcher').env
+    async with StoreClient([(follower.host.name, PORT)], env) as client, client.watch(b'k', None) as stream:
+        store.isolate(follower)
+        store.world.net.break_connections(store.leader().host.name)
+        writer = await store.etcd()
+        # These are more writes than the leader keeps in its log.
+        written = [(await writer.call('KV/Put', key=b'k')).header.revision for _ in range(40)]
+        await asyncio.sleep(1)
+        store.world.net.heal()
+        heard = []
+        while len(heard) < len(written):
+            heard += [event.kv.mod_revision for event in (await anext(stream)).events]
+    assert heard == written

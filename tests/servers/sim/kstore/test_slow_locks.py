@@ -70,7 +70,9 @@ async def test_a_waiter_whose_lease_ends_after_any_of_its_messages_gets_no_lock_
 async def test_a_holder_keeps_its_lock_on_a_slow_link_and_loses_it_after_its_time_to_live_on_a_broken_one(store):
     clock = store.world.clock
     async with Session(await slow_client(store), 10) as holder, Session(await store.native(), TTL_S) as other:
-        await Lock(holder, b'x').acquire()
+        lock = Lock(holder, b'x')
+        token = await lock.acquire()
+        assert token == (await holder.client.get(lock.key)).kv.create_revision
         waiter = asyncio.ensure_future(Lock(other, b'x').acquire())
         store.world.net.lag_s[SLOW] = 1.5
         await asyncio.sleep(30)

@@ -188,6 +188,20 @@ def test_the_handler_runc_is_the_nodes_default_driver(node):
     assert node.status('p')['phase'] == 'Running'
 
 
+@pytest.mark.parametrize('sidecars', [[], [{'name': 's', 'image': 'busybox', 'restartPolicy': 'Always'}]])
+def test_the_object_of_a_deleted_pod_is_removed_only_when_its_containers_have_ended(node, sidecars):
+    async def script():
+        node.create('p', {'stop-for': '10'}, initContainers=sidecars)
+        await asyncio.sleep(5)
+        node.delete('p')
+        await asyncio.sleep(10 * (1 + len(sidecars)) - 1)
+        assert list(node.pods) == ['default/p']
+        await asyncio.sleep(2)
+        assert list(node.pods) == []
+
+    node.run(script)
+
+
 def test_a_pod_that_is_deleted_by_force_leaves_its_room_at_once(node):
     async def script():
         old = node.create('old', containers=asks('3'))

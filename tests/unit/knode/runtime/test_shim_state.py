@@ -3,9 +3,15 @@
 from __future__ import annotations
 
 import os
+import socket
+from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import Mock, patch
 
 import pytest
 
+from knode.runtime.shim.container import Container
+from knode.runtime.shim.core import Shim
 from knode.runtime.shim.state import STATE_BYTES_MAX, STATE_FILE, StateLog, latest
 from tests.support.damage import flipped
 
@@ -56,3 +62,17 @@ def test_a_file_that_replaces_a_synced_log_is_synced(synced):
     synced.clear()
     log.write({'containers': [1], 'fact': 'x' * STATE_BYTES_MAX}, sync=False)
     assert synced == way_to_the_log()
+
+
+@pytest.mark.parametrize('runs_once', [True, False])
+def test_an_attempt_is_saved_before_its_program_starts_and_synced_if_it_must_not_run_twice(synced, runs_once):
+    def start(*_, **__):
+        saved = latest(Path(STATE_FILE).read_bytes())['containers']
+        seen.append(([record['id'] for record in saved], synced == way_to_the_log()))
+
+    seen = []
+    children = Mock(start=start, is_traced=False, pids=SimpleNamespace(shim=os.getpid(), own=False))
+    spec = {'id': 'c-0', 'name': 'c', 'attempt': 0, 'log': 'c.log', 'meta': {}, 'runs_once': runs_once}
+    with socket.socket(socket.AF_UNIX) as listener, patch.object(Container, 'open_streams', return_value=([], False)):
+        Shim(listener, lambda *_: children).op_start(None, {'spec': spec}, [])
+    assert seen == [(['c-0'], runs_once)]

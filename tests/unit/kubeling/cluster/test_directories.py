@@ -10,6 +10,7 @@ from cryptography import x509
 
 from kclient.kubeconfig import load
 from knode.node.linux.userns import Ids
+from kubeling.cluster.directory.removal import remove
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import settings
 from kubeling.cluster.settings import network
@@ -46,6 +47,12 @@ def test_an_empty_option_value_is_refused(kctl, tmp_path, line):
     assert done.code
     assert 'is empty' in done.err
     assert list(tmp_path.iterdir()) == []
+
+
+def test_delete_removes_all_volumes_but_no_backup_and_no_file_of_the_user(data):
+    touch(data, 'cluster.json', 'persistent-volumes/pvc-1/data/file', 'pki.1/backups/one', 'thesis.tex')
+    assert remove(data, ENV, (str(data / 'pki.1/backups'),)) == ['pki.1', 'thesis.tex']
+    assert sorted(path.name for path in data.rglob('*') if path.is_file()) == ['one', 'thesis.tex']
 
 
 def test_delete_removes_nothing_if_cluster_json_belongs_to_another_program(kctl, data):
