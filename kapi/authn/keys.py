@@ -17,6 +17,7 @@ from typing import Any, Protocol
 import jwt.algorithms
 import structlog
 from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
@@ -142,7 +143,7 @@ class KeyFiles:
         return [self._env.disk.read(path) for path in self._files]
 
     def _parsed(self, contents: Sequence[bytes]) -> KeySet:
-        signing, *others = _blocks(contents[0])
+        signing, *others = sorted(_blocks(contents[0]), key=_is_private, reverse=True)
         private = load_private(self._files[0], signing)
         rest = [load_public(self._files[0], block) for block in others]
         for path, data in zip(self._files[1:], contents[1:], strict=True):
@@ -151,15 +152,22 @@ class KeyFiles:
 
 
 def _blocks(data: bytes) -> list[bytes]:
-    """The PEM blocks of a file, or the whole file if it has none."""
-    return re.findall(rb'-----BEGIN .*?-----END [^-]+-----', data, re.DOTALL) or [data]
+    """The PEM blocks of a file, or the whole file if it has none.
+
+    The block with the curve's parameters, which `openssl ecparam -genkey` writes before the key, is left out.
+    """
+    return re.findall(rb'-----BEGIN (?!EC PARAMETERS).*?-----END [^-]+-----', data, re.DOTALL) or [data]
+
+
+def _is_private(block: bytes) -> bool:
+    return b'PRIVATE KEY' in block
 
 
 def load_private(path: Path, data: bytes) -> PrivateKey:
     """Parse a private key. Raises BadKey, which names the file."""
     try:
         key = serialization.load_pem_private_key(data, None)
-    except (ValueError, TypeError) as e:
+    except (ValueError, TypeError, UnsupportedAlgorithm) as e:
         raise BadKey(f'{path}: no private key in PEM form ({e})') from None
     if not isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey):
         raise BadKey(f'{path}: neither an EC nor an RSA key')
@@ -168,12 +176,12 @@ def load_private(path: Path, data: bytes) -> PrivateKey:
 
 def load_public(path: Path, data: bytes) -> PublicKey:
     """A public key, that of a certificate, or the public half of a private one. Raises BadKey."""
-    if b'PRIVATE KEY' in data:
+    if _is_private(data):
         return load_private(path, data).public_key()
     try:
         is_certificate = b'BEGIN CERTIFICATE' in data
         key = x509.load_pem_x509_certificate(data).public_key() if is_certificate else load_pem_public_key(data)
-    except ValueError as e:
+    except (ValueError, UnsupportedAlgorithm) as e:
         raise BadKey(f'{path}: no public key in PEM form ({e})') from None
     if not isinstance(key, ec.EllipticCurvePublicKey | rsa.RSAPublicKey):
         raise BadKey(f'{path}: neither an EC nor an RSA key')

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID
@@ -107,7 +108,7 @@ def authority(certificate: bytes, key: bytes) -> Authority:
         raise BadAuthority(f'--cluster-signing-cert-file: {e}') from None
     try:
         private = serialization.load_pem_private_key(key, password=None)
-    except (ValueError, TypeError) as e:
+    except (ValueError, TypeError, UnsupportedAlgorithm) as e:
         raise BadAuthority(f'--cluster-signing-key-file: {e}') from None
     if not isinstance(private, rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey):
         raise BadAuthority('--cluster-signing-key-file: must be an RSA or an elliptic curve key')
