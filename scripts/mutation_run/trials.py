@@ -80,7 +80,7 @@ class Trials:
             file = file_of(outcome.test)
             function = outcome.test.partition('[')[0]
             cases[function] += 1  # each further case of a table promises less
-            nearness = len(folders.intersection(file.split('/'))) + 2 * (module in file)
+            nearness = len(folders.intersection(file.split('/'))) + (2 if module in file else 0)
             return outcome.test not in catchers, outcome.seconds * cases[function] ** 0.5 / 4**nearness
 
         return sorted(self._untried(mutant), key=rank)
