@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import ssl
 from collections.abc import Mapping
 from pathlib import Path
@@ -11,13 +12,13 @@ import aiohttp
 import orjson
 from yarl import URL
 
-from kapi.errors import BadRequest, InternalError
+from kapi.errors import BadRequest, InternalError, quoted
 from kapi.usage.figures import Unreachable
 from kapi.usage.trends import PERIOD_S
 from kcore.contracts.private import machine_address
 from kcore.contracts.simulation import is_simulated
 from kcore.env import Env
-from kcore.ip import join_address
+from kcore.ip import join_address, parse_ip
 from kcore.logql.model import AGENT_PATH, SEARCH_S, Search
 from kcore.meta.objects import Obj, get_path, name_of, status_of
 from kcore.network import http
@@ -34,6 +35,7 @@ READ_BYTES_MAX = 256 << 10
 SEARCH_BYTES_MAX = 64 << 20
 SEARCH_SILENCE_S = 5.0
 """How long an agent may be silent during a log search. It sends a byte each second while it searches."""
+_HOST_NAME = re.compile(r'[A-Za-z0-9._-]+')
 
 
 class KubeletCredentials(Protocol):
@@ -139,5 +141,15 @@ def url_of(node: Obj) -> str:
         addresses['InternalIP'] = address
     for kind in ('InternalIP', 'Hostname', 'ExternalIP'):
         if kind in addresses:
-            return f'https://{join_address(addresses[kind], port)}'
+            return f'https://{join_address(checked_host(addresses[kind]), port)}'
     raise InternalError(f'no preferred addresses found; known addresses: {sorted(addresses)}')
+
+
+def checked_host(address: str) -> str:
+    """A node's address as the host of a URL. Raises InternalError unless it is an IP address or a name.
+
+    A node may report any text. One with `/` or `#` would choose the path that this server then asks another node for.
+    """
+    if parse_ip(address) is None and not _HOST_NAME.fullmatch(address):
+        raise InternalError(f'the address of the node is no IP address or host name: {quoted(address)}')
+    return address

@@ -28,7 +28,8 @@ def admitted(handler: Handler, body: Resource, options_of: OptionsOf) -> Handler
         await ctx.server.admission.mutate(attributes)
         await ctx.server.admission.validate(attributes)
         if changed != options:
-            ctx.info = ctx.info._replace(query=_query_of(changed))
+            rest = changed.get('path', '').removeprefix('/')
+            ctx.info = ctx.info._replace(query=_query_of(changed), rest=rest)
         return await handler(ctx, kind)
 
     return connect

@@ -16,7 +16,7 @@ import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Literal
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 import aiohttp
 from aiohttp import web
@@ -28,7 +28,7 @@ from kapi.errors import BadRequest, InternalError, Unavailable
 from kapi.registry.kind import Kind
 from kapi.server import browsers, tunnel
 from kapi.server.context import Context
-from kapi.server.kubelet import has_real_kubelet, url_of
+from kapi.server.kubelet import checked_host, has_real_kubelet, url_of
 from kapi.server.links import PAGE_BYTES_MAX, Links
 from kapi.server.podnetwork import DirectNetwork, PodNetwork
 from kapi.server.relay import end_to_end, forwarded, pass_back
@@ -171,7 +171,7 @@ async def _node(ctx: Context, kind: Kind, named: Named) -> Target:
     if not (named.port.isascii() and named.port.isdecimal() and 0 < int(named.port[:6]) < 65536):
         raise BadRequest(f'invalid node request "{ctx.info.name}"')
     internal = (a['address'] for a in status_of(node).get('addresses') or () if a['type'] == 'InternalIP')
-    return _at(ctx, named.scheme, next(internal, kubelet.host or ''), named.port)
+    return _at(ctx, named.scheme, checked_host(next(internal, kubelet.host or '')), named.port)
 
 
 _TARGETS: Mapping[str, Callable[[Context, Kind, Named], Awaitable[Target]]] = {
@@ -221,7 +221,10 @@ def _split_path(ctx: Context) -> tuple[str, str]:
     scope = f'/namespaces/{info.namespace}' if info.namespace else ''
     prefix = quote(f'/api/{info.version}{scope}/{info.plural}/{info.name}/proxy', safe='/:')
     below = ctx.raw.rel_url.raw_path.split('/')[prefix.count('/') + 1 :]
-    return prefix, '/'.join(('', *below))
+    rest = '/'.join(('', *below))
+    # They differ if the prefix has an encoded or a repeated slash, or if admission has changed the path.
+    admitted = f'/{info.rest}'
+    return prefix, rest if unquote(rest).rstrip('/') == admitted.rstrip('/') else quote(admitted)
 
 
 async def _rewritten(ctx: Context, answer: aiohttp.ClientResponse, links: Links) -> web.StreamResponse:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gzip
+import socket
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -12,7 +13,10 @@ from aiohttp import web
 from yarl import URL
 
 from kapi.server.links import PAGE_BYTES_MAX
+from kcore.contracts.private import MACHINE_ANNOTATION
+from tests.support.kapi.admission.webhooks import RULE, configuration, hook, install, patch
 
+__all__ = ['hook']
 PAGE = b'<a href="/x">\xe9</a>'
 PODS = '/api/v1/namespaces/default/pods'
 
@@ -68,6 +72,41 @@ async def test_the_proxied_application_gets_forwarding_headers(api: Any, prefix:
         '127.0.0.1',
     ]
     assert 'Impersonate-User' not in seen
+
+
+async def test_the_application_gets_the_path_after_proxy_however_the_prefix_is_spelled(api: Any, prefix: str) -> None:
+    head = prefix.removesuffix('/proxy')
+    for path in (f'{head}%2Fproxy/open/a', f'{prefix}%2Fopen/a', f'/{prefix}/open/a'):
+        async with api.session.get(URL(api.base + path, encoded=True)) as reply:
+            assert (await reply.json())['target'] == '/open/a', path
+
+
+async def test_the_application_gets_the_path_that_admission_has_put_in(
+    api: Any, prefix: str, authority: Any, hook: Any
+) -> None:
+    hook.answer = lambda _: patch({'op': 'replace', 'path': '/path', 'value': '/open'})
+    rule = RULE | {'operations': ['CONNECT'], 'resources': ['pods/proxy']}
+    await install(api, 'mutating', configuration(authority, hook.port, rules=[rule]))
+    assert (await api.get(f'{prefix}/closed?a=b')).json['target'] == '/open?a=b'
+
+
+async def test_the_address_of_a_node_cannot_choose_the_path_of_a_request(api: Any) -> None:
+    await api.post('/api/v1/nodes', {'metadata': {'name': 'n'}})
+    await api.post(
+        PODS, {'metadata': {'name': 'p'}, 'spec': {'nodeName': 'n', 'containers': [{'name': 'c', 'image': 'i'}]}}
+    )
+    await api.patch(f'{PODS}/p/status', {'status': {'containerStatuses': [{'name': 'c', 'state': {'running': {}}}]}})
+    with socket.socket() as unserved:
+        unserved.bind(('127.0.0.1', 0))
+        port = unserved.getsockname()[1]
+        addresses = [{'type': 'InternalIP', 'address': f'::ffff:127.0.0.1]:{port}/containerLogs/other/p/c#'}]
+        for annotations in ({}, {MACHINE_ANNOTATION: '127.0.0.1'}):
+            await api.patch(
+                '/api/v1/nodes/n/status', {'metadata': {'annotations': annotations}, 'status': {'addresses': addresses}}
+            )
+            # The machine's address is for the agent. Another port is sought at the node's own.
+            path = f'/api/v1/nodes/n:{port}/proxy/' if annotations else f'{PODS}/p/log'
+            assert 'is no IP address or host name' in (await api.get(path)).text, path
 
 
 async def test_the_proxy_of_a_node_reaches_the_port_that_the_name_gives(api: Any, prefix: str) -> None:
