@@ -1,4 +1,4 @@
-"""Paths that name no resource: discovery, version, health, OpenAPI, metrics. A trailing slash makes no difference."""
+"""Paths that name no resource: discovery, version, health, OpenAPI, metrics."""
 
 from __future__ import annotations
 
@@ -27,12 +27,16 @@ from kcore.metrics import CONTENT_TYPE, scrape
 _ARCHITECTURE = {'x86_64': 'amd64', 'aarch64': 'arm64'}.get(platform.machine(), platform.machine())
 HEALTH = ('/healthz', '/livez', '/readyz')
 METRICS = ('/metrics', '/metrics/slis')
+TAKE_TRAILING_SLASH = ('/api', '/openapi', '/version', *HEALTH, *openid.PATHS)
+"""The prefixes of the paths that may end in a slash. Elsewhere, the right to `/metrics/*` would open `/metrics`."""
 FAR_FUTURE = 'Fri, 31 Dec 2094 23:59:59 GMT'
 
 
 async def nonresource(ctx: Context) -> Reply | web.StreamResponse:
     """Serve a path that names no resource. Raises UnknownPath, MethodNotAllowed, NotAcceptable."""
     path = ctx.info.path.rstrip('/') or '/'
+    if path != ctx.info.path and not path.startswith(TAKE_TRAILING_SLASH):
+        raise unknown_path(ctx.info.path)
     if ctx.raw.method not in ({'GET'} if path == '/version' else {'GET', 'HEAD'}):
         raise MethodNotAllowed if _known(ctx, path) else unknown_path(path)
     if path == '/version':

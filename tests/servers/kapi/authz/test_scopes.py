@@ -1,7 +1,7 @@
-"""All rights in one namespace reach no cluster-scoped object, however its path is written."""
+"""A right reaches nothing outside of its scope, however the path is written."""
 
 from tests.support.kapi.crd.fixtures import custom, definition
-from tests.support.kapi.rights import grant, rule
+from tests.support.kapi.rights import grant, rule, user_with
 
 __all__ = ['custom']
 SUBRESOURCES = {'status': {}, 'scale': {'specReplicasPath': '.spec.size', 'statusReplicasPath': '.status.size'}}
@@ -47,3 +47,11 @@ async def test_all_rights_in_a_namespace_reach_its_own_namespace_object(world, a
     for suffix in ('', '/status'):
         assert (await eve.get(f'/api/v1/namespaces/default{suffix}')).status == 200
         assert (await eve.get(f'/api/v1/namespaces/kube-system{suffix}')).status == 403
+
+
+async def test_the_right_to_all_below_a_path_does_not_open_that_path(world):
+    paths = ('/metrics', '/flagz', '/debug/store')
+    eve = await user_with(world, [{'verbs': ['get'], 'nonResourceURLs': [f'{path}/*' for path in paths]}])
+    assert (await eve.get('/metrics/slis')).status == 200
+    for path in paths:
+        assert [(await eve.get(path + end)).status for end in ('', '/', '//')] == [403, 404, 404], path
