@@ -52,7 +52,7 @@ class RequestInfo(NamedTuple):
 
 
 def of(method: str, target: str) -> RequestInfo:
-    """Parse a request's method and target. Raises ValueError for too many parameters."""
+    """Parse a request's method and target. Raises ValueError for a `#` and for too many parameters."""
     return _remembered(method, target) if len(target) <= KNOWN_TARGET_CHARS_MAX else _of(method, target)
 
 
@@ -64,7 +64,9 @@ _remembered = lru_cache(KNOWN_TARGETS_MAX)(_of)
 
 
 def parse_target(target: str) -> tuple[str, dict[str, list[str]]]:
-    """Split a request target into its decoded path and its query. Raises ValueError for too many parameters."""
+    """Split a request target into its decoded path and its query. Raises ValueError as `of` does."""
+    if '#' in target:  # what follows would be authorized, but a proxied request would lack it
+        raise ValueError('the request target has a "#", which must be written as %23')
     path, _, query = target.partition('?')
     if '://' in path and not path.startswith('/'):  # as to a proxy
         path = '/' + path.partition('://')[2].partition('/')[2]

@@ -113,7 +113,8 @@ class Aggregator:
         if not self._remotes:
             return None
         parts = path.strip('/').split('/')
-        if parts[:2] == ['openapi', 'v3']:
+        # Every user may get all paths below /openapi, so only that of the document is passed on.
+        if parts[:2] == ['openapi', 'v3'] and len(parts) == 5:
             parts = parts[2:]
         if len(parts) < 3 or parts[0] != 'apis':
             return None

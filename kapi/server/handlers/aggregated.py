@@ -26,6 +26,8 @@ from kcore.network.served_request import send_continue
 log = structlog.get_logger('kapi.aggregation')
 
 _IDENTITY = re.compile(r'x-remote-(user|uid|group|extra-.*)', re.IGNORECASE)
+_BREAKS_PARAMETER = re.compile(r';|%(?![0-9A-Fa-f]{2})')
+"""Go drops a query parameter that has one of these. That could be the selector for which a list was authorized."""
 REDIRECTED = 'the backend attempted to redirect this request, which is not permitted'
 
 
@@ -49,8 +51,7 @@ async def proxy(ctx: Context, remote: Remote) -> web.StreamResponse:
         return _unavailable(ctx, 'service unavailable')
     raw = ctx.raw
     transport = ctx.server.transport
-    # The path stays as it was authorized. Only what cannot stand in a request line is quoted.
-    target = quote(raw.rel_url.raw_path_qs, safe=string.punctuation, errors='surrogateescape')
+    target = _as_authorized(raw.rel_url.raw_path_qs)
     try:
         host = urlsplit(transport.url(remote.backend, '')).netloc
         headers = forwarded_headers(forwarded(raw, host, raw.rel_url.raw_path), ctx.user)
@@ -67,6 +68,12 @@ async def proxy(ctx: Context, remote: Remote) -> web.StreamResponse:
     except (EndpointUnknown, ssl.SSLError, aiohttp.ClientConnectionError, OSError) as e:
         log.warning('an aggregated server was not reached', apiservice=remote.name, err=str(e))
         return _unavailable(ctx, f'error trying to reach service: {e}')
+
+
+def _as_authorized(target: str) -> str:
+    """A request target with only that quoted which cannot stand in a request line, or which Go would misread."""
+    path, mark, query = quote(target, safe=string.punctuation, errors='surrogateescape').partition('?')
+    return path + mark + _BREAKS_PARAMETER.sub(lambda found: quote(found[0]), query)
 
 
 def _unavailable(ctx: Context, why: str) -> web.Response:

@@ -19,6 +19,7 @@ from kapi.loops.apiservices import ApiServices
 from kapi.loops.trust import publish
 from kapi.server.handlers.aggregated import forwarded_headers
 from kcore import tasks
+from tests.support.kapi.rights import rule, user_with
 from tests.support.wire import awkward_json
 
 SERVICES = '/apis/apiregistration.k8s.io/v1/apiservices'
@@ -56,7 +57,7 @@ async def sample(authority: Any) -> AsyncIterator[SimpleNamespace]:
                 'kind': 'PearList',
                 'method': request.method,
                 'body': (await request.read()).decode(),
-                'query': request.query_string,
+                'query': request.rel_url.raw_query_string,
             }
         else:
             return web.Response(status=404)
@@ -292,3 +293,19 @@ async def test_the_proxy_asks_for_no_compression_that_its_client_did_not_ask_for
     await available(aggregated, 'True')
     await aggregated.get(PEARS, skip_auto_headers=['Accept-Encoding'])
     assert 'Accept-Encoding' not in sample.heard[-1]
+
+
+async def test_the_aggregated_server_gets_no_wider_request_than_was_authorized(
+    aggregated: Any, sample: Any, world: Any
+) -> None:
+    await available(aggregated, 'True')
+    eve = await user_with(world, [rule('list', 'flunders', 'mine')])
+    own = 'fieldSelector=metadata.name=mine'
+    # Go would drop the whole selector for a raw semicolon, or for a percent sign that begins no escape.
+    for sent, passed_on in (('a%2Fb', 'a%2Fb'), (';', '%3B'), ('%zz%4', '%25zz%254')):
+        url = URL(f'{eve.base}{FLUNDERS}?{own},metadata.name!={sent}', encoded=True)
+        async with eve.session.get(url) as reply:
+            assert (await reply.json())['query'] == f'{own},metadata.name!={passed_on}'
+    document = '/openapi/v3/apis/wardle.example.com/v1alpha1'
+    sample.pages = {document: {}, f'{document}/more': {}}
+    assert [(await eve.get(path)).status for path in sample.pages] == [200, 404]
