@@ -81,7 +81,6 @@ def from_flags(config: ApiConfig) -> Entries:
         cache_unauthorized_requests=config.authorization_webhook_cache_unauthorized_ttl_s > 0,
         subject_access_review_version=config.authorization_webhook_version,
         failure_policy='NoOpinion',
-        connection_info=ConnectionInfo('KubeConfigFile', str(config.authorization_webhook_config_file)),
     )
     return tuple(
         AuthorizerEntry(mode, mode.lower(), webhook if mode == 'Webhook' else None)

@@ -1,11 +1,14 @@
 """Each part of an impersonated identity needs a right, and no right of the list can be left out."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from kapi.authn.user import User
 from kapi.authz.impersonation import impersonate
-from kapi.authz.union import ALLOW, NO_OPINION, AccessRequest
+from kapi.authz.union import ALLOW, AccessRequest
 from kapi.errors import Forbidden
+from tests.support.kapi.exact_rights import Rights
 
 AUTHN = 'authentication.k8s.io'
 ON_OAK = {'authentication.kubernetes.io/node-name': ('oak',)}
@@ -13,18 +16,6 @@ AGENT = User('system:serviceaccount:tools:agent', extra=ON_OAK)
 OAK = User('system:node:oak')
 BOT = User('system:serviceaccount:ci:bot')
 BO = User('bo', ('dev', 'ops'), '7', {'example.com/scopes': ('read', 'write'), 'example.com/site': ('north',)})
-
-
-class Rights:
-    """An authorizer that allows one user exactly the listed (verb, group, resource, namespace, name)."""
-
-    def __init__(self, user, rights):
-        self.user = user
-        self.rights = rights
-
-    async def decide(self, a):
-        asked = a.verb, a.group, a.full_resource, a.namespace, a.name
-        return ALLOW if a.user.name == self.user.name and asked in self.rights else NO_OPINION
 
 
 async def may_act(rights, wanted, *, requester=AGENT, modes=True):
@@ -105,3 +96,56 @@ async def test_only_a_service_account_on_a_node_is_associated_with_it(requester)
 ])  # fmt: skip
 async def test_a_constrained_mode_refuses_an_identity_outside_of_it_despite_the_rights(wanted, rights):
     assert not await may_act(rights, wanted)
+
+
+async def questions_of(wanted, *, modes):
+    """What an authorizer is asked that allows everything, and the user to act as."""
+    asked = []
+
+    async def decide(a):
+        asked.append(a)
+        return ALLOW
+
+    request = AccessRequest(AGENT, 'list', '', 'v1', 'pods')
+    user, _ = await impersonate(SimpleNamespace(decide=decide), wanted, [request], modes=modes)
+    return asked, user
+
+
+@pytest.mark.parametrize(('modes', 'questions'), [
+    (False, [('users', ''), ('groups', ''), ('userextras', 'v1'), ('uids', 'v1')]),
+    (True, [('users', 'v1'), ('uids', 'v1'), ('groups', 'v1'), ('userextras', 'v1')]),
+])  # fmt: skip
+async def test_a_webhook_is_asked_in_the_order_and_with_the_versions_of_the_release(modes, questions):
+    wanted = User('bo', ('system:masters',), '7', {'example.com/site': ('north',)})  # no constrained mode allows it
+    asked, _ = await questions_of(wanted, modes=modes)
+    assert [(a.resource, a.version) for a in asked if a.verb == 'impersonate'] == questions
+
+
+async def test_the_questions_about_an_associated_node_do_not_say_which_node_it_is():
+    asked, _ = await questions_of(OAK, modes=True)
+    keys = {'authentication.kubernetes.io/associated-node-keys': tuple(ON_OAK)}
+    assert [a.user for a in asked] == [User(AGENT.name, extra=keys)] * 2
+
+
+@pytest.mark.parametrize(('name', 'given', 'added'), [
+    ('bo', (), ('system:authenticated',)),
+    ('bo', ('system:authenticated',), ()),
+    ('bo', ('system:unauthenticated',), ()),
+    ('system:anonymous', ('dev',), ('system:unauthenticated',)),
+    ('system:anonymous', ('system:unauthenticated',), ()),
+    (BOT.name, (), ('system:serviceaccounts', 'system:serviceaccounts:ci', 'system:authenticated')),
+    (BOT.name, ('dev',), ('system:authenticated',)),
+])  # fmt: skip
+async def test_an_impersonated_user_gets_the_implicit_groups_once(name, given, added):
+    _, user = await questions_of(User(name, given), modes=False)
+    assert user.groups == (*given, *added)
+
+
+@pytest.mark.parametrize(('wanted', 'subject'), [
+    (User('bo', ('system:masters',)), f'groups.{AUTHN} "system:masters"'),
+    (User('bo', extra={'site': ('north',)}), f'userextras.{AUTHN}'),
+])  # fmt: skip
+async def test_the_refusal_of_a_constrained_mode_names_the_part_that_it_never_grants(wanted, subject):
+    request = AccessRequest(AGENT, 'get', '', 'v1', 'pods', 'exec', 'shop', 'web')
+    with pytest.raises(Forbidden, match=f'^{subject} is forbidden'):
+        await impersonate(Rights(AGENT, in_mode('user-info')), wanted, [request], modes=True)

@@ -9,6 +9,7 @@ from kapi.authn.user import User
 from kapi.authz.components import Components
 from kapi.authz.configuration import WebhookSettings
 from kapi.authz.rbac import Rbac
+from kapi.authz.rules import rule_of, uncovered
 from kapi.authz.union import AccessRequest
 from kapi.authz.webhook import WebhookAuthorizer
 from kcore.features.gates import DEFAULT
@@ -169,3 +170,39 @@ async def test_a_webhook_is_asked_again_when_its_verdict_has_expired(env, verdic
     assert await allows(asking, SCALE) == verdict
     clock.advance(1)
     assert await allows(asking, SCALE) != verdict
+
+
+async def test_a_wildcard_with_an_empty_subresource_matches_nothing(cache):
+    odd = SCALING | {'resources': ['*/']}
+    rbac = await authorizer(cache, {ROLE: role(odd), BINDING: binding(GROUP)})
+    assert not await allows(rbac, SCALE._replace(subresource=''))
+    wanted = rule_of(SCALING | {'resources': ['deployments']})
+    assert list(uncovered([wanted], [rule_of(odd)])) == [wanted]
+
+
+EVERYWHERE = {f'{RBAC}/clusterrolebindings/b': binding(GROUP, kind='ClusterRole', metadata={'name': 'b'})}
+
+
+@pytest.mark.parametrize(('rule', 'allowed'), [
+    ({'nonResourceURLs': ['*']}, ['path', 'nothing']),
+    ({'nonResourceURLs': ['*'], 'resourceNames': ['web']}, ['path', 'nothing']),
+    ({'apiGroups': ['*'], 'resources': ['*']}, ['resource', 'version']),
+])  # fmt: skip
+async def test_a_rule_for_all_urls_and_one_for_all_resources_exclude_each_other(cache, rule, allowed):
+    rbac = await authorizer(cache, EVERYWHERE | {f'{RBAC}/clusterroles/scaler': role({'verbs': ['get'], **rule})})
+    targets = {'path': {'path': '/a'}, 'nothing': {}, 'resource': {'resource': 'pods'}, 'version': {'version': '*'}}
+    assert [name for name in targets if await allows(rbac, AccessRequest(ADA, 'get', **targets[name]))] == allowed
+
+
+async def test_a_user_has_each_rule_once_and_those_of_a_namespace_only_there(cache):
+    reading = SCALING | {'verbs': ['get']}
+    rbac = await authorizer(cache, DIRECT | EVERYWHERE | {f'{RBAC}/clusterroles/scaler': role(reading)})
+    assert list(rbac.rules_for(ADA, '')) == [rule_of(reading)]
+    assert list(rbac.rules_for(ADA, 'shop')) == [rule_of(reading), rule_of(SCALING)]
+
+
+@pytest.mark.parametrize('step', [1, -1])
+async def test_the_reason_names_the_first_subject_of_the_binding_that_matches(cache, step):
+    first, second = [GROUP, {'kind': 'User', 'name': 'ada'}][::step]
+    rbac = await authorizer(cache, {ROLE: role(SCALING), BINDING: binding(first, second)})
+    assert (await rbac.decide(SCALE)).reason.endswith(f'to {first["kind"]} "{first["name"]}"')

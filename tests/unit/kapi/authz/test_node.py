@@ -7,8 +7,9 @@ import pytest
 
 from kapi.authn.user import User
 from kapi.authz.node import NodeAuthorizer
-from kapi.authz.union import AccessRequest
-from kcore.features.gates import DEFAULT
+from kapi.authz.union import AccessRequest, Decision
+from kapi.storage.base import StorageUnavailable
+from kcore.features.gates import DEFAULT, gates_of
 from tests.support.kapi.cached import store
 from tests.support.kapi.kinds.valid import STORED
 
@@ -67,11 +68,11 @@ def request(verb, plural, name='oak', **more):
     return AccessRequest(OAK, verb, group, 'v1', plural, '', namespace, name)._replace(**more)
 
 
-async def put(cache, plural, name, spec, *, annotations=None):
+async def put(cache, plural, name, spec, *, annotations=None, status=None):
     group, namespace = PLACES[plural]
     metadata = {'name': name, 'namespace': namespace, 'annotations': annotations}
     key = '/'.join(filter(None, (group, plural, namespace, name)))
-    await store(cache, key, {'metadata': metadata, 'spec': spec})
+    await store(cache, key, {'metadata': metadata, 'spec': spec, 'status': status})
 
 
 def pod_spec(node):
@@ -201,6 +202,7 @@ IN_VAULT = {'namespace': 'vault', 'name': 'used'}
     *(({'csi': {f'controller{step}SecretRef': IN_VAULT}}, []) for step in ('Publish', 'Expand')),
     *(({kind: {'secretRef': IN_VAULT}}, ['vault']) for kind in WITH_SECRET_REF),
     ({'iscsi': {'secretRef': NAMED}}, [HOME]),
+    ({'iscsi': {'secretRef': {'namespace': 'vault'}}}, []),
     ({'azureFile': {'secretName': 'used'}}, [HOME]),
     ({'azureFile': {'secretName': 'used', 'secretNamespace': 'vault'}}, ['vault']),
 ])  # fmt: skip
@@ -230,3 +232,67 @@ async def test_every_node_reads_the_configmaps_of_the_cluster_and_no_more(allows
     changes += [{'namespace': 'shop'}, {'name': 'other'}, {'name': ''}]
     assert await allows(asked)
     assert [change for change in changes if await allows(asked._replace(**change))] == []
+
+
+UNRELATED = "no relationship found between node 'oak' and this object"
+ONLY_TOKENS = 'can only create tokens for individual service accounts'
+
+
+@pytest.mark.parametrize(('asked', 'reason'), [
+    (request('get', 'pods', user=User('ada')), ''),
+    (request('get', 'pods', user=User('system:node:', OAK.groups)), 'unknown node for user "system:node:"'),
+    (request('list', 'pods', ''), 'can only list/watch pods with spec.nodeName field selector'),
+    (request('list', 'pods', 'web'), UNRELATED),
+    (request('get', 'pods', ''), 'No Object name found'),
+    (request('list', 'secrets', ''), 'No Object name found'),
+    (request('list', 'secrets', namespace=''), 'can only read namespaced object of this type'),
+    (request('get', 'volumeattachments', ''), 'No Object name found'),
+    (request('get', 'serviceaccounts', subresource='token'), ONLY_TOKENS),
+    (request('create', 'serviceaccounts', '', subresource='token'), ONLY_TOKENS),
+])  # fmt: skip
+async def test_a_refusal_has_upstreams_reason_and_lets_a_role_allow_the_request(cache, asked, reason):
+    assert await NodeAuthorizer(cache, DEFAULT).decide(asked) == Decision('no opinion', reason)
+
+
+@pytest.mark.parametrize('asked', [request('get', 'serviceaccounts'), request('create', 'podcertificaterequests')])
+async def test_a_right_of_a_later_release_is_missing_in_1_33(cache, allows, asked):
+    assert await allows(asked)
+    assert (await NodeAuthorizer(cache, gates_of('1.33')).decide(asked)).verdict == 'no opinion'
+
+
+@pytest.mark.parametrize('status', [
+    {'resourceClaimStatuses': [{'name': 'unneeded'}, {'resourceClaimName': 'made'}]},
+    {'extendedResourceClaimStatus': {'resourceClaimName': 'made'}},
+])  # fmt: skip
+async def test_a_claim_that_was_made_for_a_pod_is_readable_once_its_status_names_it(cache, allows, status):
+    asked = request('get', 'resourceclaims', 'made')
+    assert not await allows(asked)
+    await put(cache, 'pods', 'web', {'nodeName': 'oak'}, status=status)
+    assert await allows(asked)
+
+
+@pytest.mark.parametrize(('order', 'readable'), [
+    ({}, []),
+    ({'deleted': True}, ['local']),
+    ({'recycle': '/old'}, ['owner']),
+    ({'deleted': True, 'nodeName': 'elm'}, []),
+])  # fmt: skip
+async def test_a_volume_is_readable_only_while_the_node_is_to_delete_its_files(cache, allows, order, readable):
+    await put(cache, 'localvolumes', 'local', {'nodeName': 'oak', 'owner': 'owner', **order})
+    assert [name for name in ('local', 'owner') if await allows(request('get', 'persistentvolumes', name))] == readable
+
+
+async def test_a_node_has_no_right_to_its_volume_within_a_namespace(allows):
+    assert not await allows(request('get', 'persistentvolumes', namespace=HOME))
+
+
+async def test_a_node_reads_the_secret_of_a_known_pod_while_the_store_is_down(cache, allows, monkeypatch):
+    async def unavailable():
+        raise StorageUnavailable('no quorum')
+
+    await cache.fresh()
+    monkeypatch.setattr(cache, 'fresh', unavailable)
+    assert await allows(request('get', 'secrets'))
+    assert not await allows(request('list', 'secrets', ''))
+    with pytest.raises(StorageUnavailable):
+        await allows(request('get', 'secrets', 'elm'))
