@@ -211,6 +211,11 @@ async def look_up(cache: Cache, key: str) -> Obj | None:
     return entry.obj if entry is not None else None
 
 
+async def namespace_of_write(cache: Cache, a: Attributes) -> Obj | None:
+    """The namespace that a write goes into. The object may be newer than the cache, and so may its namespace."""
+    return await look_up(cache, f'/registry/namespaces/{a.namespace}') if a.namespace else None
+
+
 PluginCalls = list[tuple[Plugin, ResourceCache | None]]
 """Plugins in order, each with the configuration without which it is skipped; None if it is always called."""
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
-from kapi.admission.chain import Attributes
+from kapi.admission.chain import Attributes, namespace_of_write
 from kapi.faults.resource import FAULTRULES
 from kapi.registry.kind import Kind
 from kapi.storage.cache import Cache
@@ -95,6 +95,10 @@ class WriteMatcher:
             return None
         others = self._equivalents(a.request_kind)
         return next((kind for rule in rules for kind in others if _rule_matches(rule, a, kind.resource)), None)
+
+    async def await_namespace(self, a: Attributes) -> None:
+        """Wait until the cache has the write's namespace, if that exists. The other methods read only the cache."""
+        await namespace_of_write(self._cache, a)
 
     def namespace(self, name: str) -> Obj | None:
         entry = self._cache.peek(f'/registry/namespaces/{name}') if name else None

@@ -91,8 +91,10 @@ class Policies:
         constraints = (spec_of(policy).get('matchConstraints') or {} for policy, _ in self._pairs(a))
         return any(self._selection.chosen(c.get('resourceRules'), a, c.get('matchPolicy')) for c in constraints)
 
-    def bound(self, a: Attributes) -> Iterator[BoundPolicy]:
+    async def bound(self, a: Attributes) -> list[BoundPolicy]:
         """The bindings that match the write. If a matching policy has an unknown paramKind, all its bindings do."""
+        await self._selection.await_namespace(a)
+        found = []
         for policy, binding in self._pairs(a):
             wanted = self._selection.constrained(a, spec_of(policy).get('matchConstraints'))
             if wanted is None:
@@ -100,7 +102,8 @@ class Policies:
             named = spec_of(policy).get('paramKind')
             is_broken = named and self._param_kind(named) is None
             if is_broken or self._selection.constrained(a, spec_of(binding).get('matchResources')):
-                yield BoundPolicy(self._kind, policy, binding, wanted)
+                found.append(BoundPolicy(self._kind, policy, binding, wanted))
+        return found
 
     def _pairs(self, a: Attributes) -> Iterator[tuple[Obj, Obj]]:
         """Each binding with its policy: those from files and then those of the API, unless the write is exempt."""

@@ -64,7 +64,7 @@ class MutatingPolicies(DynamicPlugin):
         # All selectors and parameters are resolved before the first mutation.
         failures: Failures = []
         invocations: list[tuple[BoundPolicy, Obj | None]] = []
-        for bound in list(self._policies.bound(a)):
+        for bound in await self._policies.bound(a):
             try:
                 invocations += [(bound, params) for params in await self._policies.params(a, bound)]
             except CelError as e:

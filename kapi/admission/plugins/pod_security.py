@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from functools import lru_cache
 from itertools import islice
 
-from kapi.admission.chain import Attributes, Operation, Plugin
+from kapi.admission.chain import Attributes, Operation, Plugin, namespace_of_write
 from kapi.admission.podsecurity.checks import Version, Violation, version_of, violations
 from kapi.admission.podsecurity.settings import (
     KEYS,
@@ -71,8 +71,7 @@ class PodSecurity(Plugin):
         if a.namespace in exemptions.namespaces or a.user.name in exemptions.usernames:
             a.annotations[EXEMPT] = 'namespace' if a.namespace in exemptions.namespaces else 'user'
             return
-        entry = self._cache.peek(f'/registry/namespaces/{a.namespace}')
-        labels = entry.labels if entry is not None else {}
+        labels = labels_of(await namespace_of_write(self._cache, a) or {})
         modes = (
             self._default_restrictions if _LABELS.isdisjoint(labels) else self._settings.policy(labels).restrictions()
         )

@@ -82,7 +82,8 @@ class ServiceAccount(Plugin):
         spec = a.obj['spec']
         if a.old is None and _mirror(a.obj):
             _check_mirror(a, spec)
-        elif spec.get('serviceAccountName') == DEFAULT:  # it may be missing, and `mutate` has waited for the cache
+        elif a.old is None and spec.get('serviceAccountName') == DEFAULT:
+            # It may be missing, and `mutate` has waited for the cache.
             entry = self._cache.peek(f'/registry/serviceaccounts/{a.namespace}/{DEFAULT}')
             _check_secrets(a, spec, entry.obj if entry is not None else {})
         else:

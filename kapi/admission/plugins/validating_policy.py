@@ -88,7 +88,7 @@ class ValidatingPolicies(DynamicPlugin):
         decisions = Decisions(self._authz, a)
         denials: list[Broken] = []
         notes: Notes = {}
-        for bound in self._policies.bound(a):
+        for bound in await self._policies.bound(a):
             try:
                 found = await self._policies.params(a, bound)
             except CelError as e:

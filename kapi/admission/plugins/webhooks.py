@@ -86,11 +86,14 @@ class _Webhooks(DynamicPlugin):
     def matches(self, a: Attributes) -> bool:
         return any(self._selection.chosen(h.spec.get('rules'), a, h.spec.get('matchPolicy')) for h in self.hooks(a))
 
-    def wanted(self, hook: Hook, a: Attributes) -> Kind | None:
+    async def wanted(self, hook: Hook, a: Attributes) -> Kind | None:
         """The version in which the webhook's rules and selectors match the write, or None. Raises InternalError."""
         wanted = self._selection.chosen(hook.spec.get('rules'), a, hook.spec.get('matchPolicy'))
+        if wanted is None:
+            return None
+        await self._selection.await_namespace(a)
         try:
-            return wanted if wanted is not None and self._selection.selected(a, hook.spec) else None
+            return wanted if self._selection.selected(a, hook.spec) else None
         except SelectorError as e:
             raise InternalError(f'failed calling webhook "{hook.name}": {e}') from None
 
@@ -150,7 +153,7 @@ class MutatingWebhooks(_Webhooks):
             a.reinvocation.enter(self.name, a.obj)
         decisions = Decisions(self._authz, a)
         for index, hook in enumerate(self.hooks(a)):
-            wanted = self.wanted(hook, a)
+            wanted = await self.wanted(hook, a)
             if wanted is None:
                 continue
             state = mutation.begin(a)
@@ -220,7 +223,7 @@ class ValidatingWebhooks(_Webhooks):
         decisions = Decisions(self._authz, a)
         matching = []
         for hook in self.hooks(a):
-            wanted = self.wanted(hook, a)
+            wanted = await self.wanted(hook, a)
             if wanted is not None:
                 seen = await seen_as(a, wanted)
                 if await self.holds(hook, seen, decisions):
