@@ -5,6 +5,7 @@ from __future__ import annotations
 from kapi.release.clients import USES_MAX, DeprecatedUses
 from kcore.features.choice import CHECK_PATH, PATH
 from kcore.meta.gvk import PODS
+from tests.support.kapi.cached import store
 
 DEFAULT = '/api/v1/namespaces/default'
 SECURITY = 'pod-security.kubernetes.io'
@@ -64,6 +65,8 @@ async def test_the_check_names_the_pods_that_admission_or_their_node_would_refus
             'spec': probed | {'nodeName': 'n', 'volumes': [{'name': 'v', 'configMap': {'name': 'c'}}]},
         }
         assert (await api.post(f'{DEFAULT}/pods', mirror)).status == 201
+        stray = {'kind': 'PodTemplate', 'metadata': {'name': 't', 'namespace': 'gone'}, 'template': {'spec': probed}}
+        await store(world.server.cache, 'podtemplates/gone/t', stray)  # a namespace whose finalizers were taken away
         found = await findings(api, '1.34')
         assert found.keys() == {'PodTemplate latest/t', 'Pod default/static'}
         assert found['PodTemplate latest/t'][2].startswith('violates PodSecurity "baseline:latest"')

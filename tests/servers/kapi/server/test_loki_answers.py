@@ -7,6 +7,7 @@ from urllib.parse import urlencode
 import pytest
 
 from kapi.server.kubelet import Kubelets
+from kapi.usage.figures import Unreachable
 
 LABELS = {'pod': 'web'}
 LINE = 'path=/ status=200'
@@ -49,3 +50,22 @@ async def test_streams_and_fields_are_described(get):
     assert await get('index/stats') == {'streams': 1, 'chunks': 0, 'entries': 0, 'bytes': 0}
     types = {field['label']: field['type'] for field in (await get('detected_fields'))['fields']}
     assert types == {'detected_level': 'string', 'path': 'string', 'status': 'int'}
+
+
+@pytest.mark.usefixtures('get')
+async def test_a_tail_sends_each_warning_of_a_node_once_even_without_lines(api, monkeypatch):
+    warned = {'warnings': ['lines were dropped'], 'more': True}
+    answers = [{}, warned, warned, warned | {'entries': FOUND['entries']}]
+
+    async def search_logs(self, node, search):
+        if not answers:
+            raise Unreachable('timed out')
+        return answers.pop(0)
+
+    monkeypatch.setattr(Kubelets, 'search_logs', search_logs)
+    async with api.watch('/loki/api/v1/tail', params={'query': '{pod="web"}'}) as message:
+        first, warning, lines, silence = [await message() for _ in range(4)]
+    assert first == {'streams': []}
+    assert warning == {'streams': [], 'warnings': ['node one: lines were dropped']}
+    assert lines == {'streams': [{'stream': LABELS, 'values': [['100000000000', LINE]]}]}
+    assert silence['warnings'][0].endswith('timed out')

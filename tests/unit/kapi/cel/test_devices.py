@@ -67,3 +67,8 @@ def test_a_stored_selector_may_use_a_field_whose_gate_is_closed():
 def test_only_device_selectors_may_bind_names():
     with pytest.raises(CompileError, match="undeclared reference to 'bind'"):
         check('cel.bind(a, 1, a == 1)', {}, STORED)
+
+
+@pytest.mark.parametrize('value', ['device.attributes[a].model', 'device.attributes[a]["model"]', 'device.driver'])
+def test_the_cost_of_a_selector_counts_on_the_short_texts_of_a_device(value):
+    assert selector_problem(f'device.attributes.all(a, {value}.matches("^a1"))', gates_of('1.34')) is None

@@ -118,6 +118,38 @@ def test_the_fields_of_a_definition_outside_its_schema_are_validated_too(more: O
     assert definition_errors(definition(**more)) == where
 
 
+@pytest.mark.parametrize('junctor', ['allOf', 'anyOf', 'oneOf', 'not'])
+@pytest.mark.parametrize(('part', 'where'), [
+    ({'properties': {'a': {'items': {'minimum': 1}}}}, ''),
+    ({'description': 'a'}, '.description'),
+    ({'additionalProperties': True}, '.additionalProperties'),
+    ({'properties': {'a': {'type': 'array'}}}, '.properties[a].type'),
+    ({'properties': {'a': {'items': INT}}}, '.properties[a].items.type'),
+    ({'properties': {'a': {'not': {'nullable': True}}}}, '.properties[a].not.nullable'),
+    ({'properties': {'metadata': {}}}, '.properties[metadata]'),
+])  # fmt: skip
+def test_an_alternative_may_restrict_values_but_has_no_structure_at_any_depth(junctor, part, where):
+    schema = fields(a={'type': 'array', 'items': INT}) | {junctor: part if junctor == 'not' else [part]}
+    at = '.properties[spec].not' if junctor == 'not' else f'.properties[spec].{junctor}[0]'
+    assert definition_errors(definition(schema)) == ([at + where] if where else [])
+
+
+EVEN = {'multipleOf': 2}
+
+
+@pytest.mark.parametrize('even', [
+    {'properties': {'a': {'items': EVEN}}},
+    {'allOf': [{'properties': {'a': {'items': EVEN}}}]},
+    {'anyOf': [{'properties': {'a': {'items': EVEN}}}]},
+])  # fmt: skip
+@pytest.mark.parametrize('junctor', ['not', 'oneOf'])
+def test_a_value_is_refused_if_it_matches_a_nested_rule_that_it_must_not_match(junctor, even):
+    excluded = {'not': even} if junctor == 'not' else {'oneOf': [even, {'required': ['a']}]}
+    version = served(fields(a={'type': 'array', 'items': INT}) | excluded)
+    assert refused(version, thing({'a': [3]})) == []
+    assert refused(version, thing({'a': [4]})) == ['<nil>']
+
+
 @pytest.mark.parametrize('stored', ['self.sort() == self', 'self != null', 'dyn(true)'])
 def test_a_stored_rule_survives_an_update_that_moves_it_and_a_new_one_is_refused(stored: str) -> None:
     def with_rules(*rules: str) -> Obj:

@@ -1,9 +1,10 @@
-"""The message for a wrong URL of etcd."""
+"""The message for a wrong URL of etcd, and what a count asks of it."""
 
 from __future__ import annotations
 
 import pytest
 
+from kapi.storage.etcd.messages import pb
 from kapi.storage.urls import open_storage
 from kcore.env import Env
 
@@ -26,3 +27,16 @@ def test_a_wrong_url_is_explained_without_its_password(url, complaint):
     with pytest.raises(ValueError, match=complaint) as refusal:
         open_storage(url, Env.real())
     assert 'secret' not in str(refusal.value)
+
+
+async def test_a_count_transfers_no_values_and_a_read_does(monkeypatch):
+    asked = []
+
+    async def call(_path, request, **_options):
+        asked.append(pb.RangeRequest.FromString(request).count_only)
+        return pb.RangeResponse(count=3).SerializeToString()
+
+    client = open_storage('etcd://127.0.0.1', Env.real()).client
+    monkeypatch.setattr(client, 'call', call)
+    assert await client.count(b'a', b'b') == (await client.range(b'a', b'b')).total == 3
+    assert asked == [True, False]
