@@ -239,3 +239,10 @@ async def test_a_policy_gets_its_parameters_in_the_version_that_it_names(api, cu
     await api.post(bindings, binding('Deny', paramRef={'name': 'x', 'parameterNotFoundAction': 'Deny'}))
     await api.get(bindings)
     assert 'denied request: stable.example.com/v2' in (await api.post(f'{CORE}/configmaps', MAP)).text
+
+
+async def test_a_binding_is_reviewed_by_its_pods_name_at_both_of_its_urls(api, hook, watch):
+    await watch('mutating', 'bindings', 'pods/binding')
+    for path in ('bindings', 'pods/p/binding'):
+        await api.post(f'{CORE}/{path}', {'metadata': {'name': 'p'}, 'target': {'name': 'n'}})
+    assert [request.get('name') for request in hook.seen] == ['p', 'p']

@@ -7,8 +7,9 @@ from dataclasses import replace
 import pytest
 
 from kapi.errors import AlreadyExists, BadRequest, InvalidObject
+from kapi.kinds import KINDS
 from kapi.registry.strategy import Invalid, Strategy
-from tests.support.kapi.registry import HELD, NAME, Objects, status_write, write
+from tests.support.kapi.registry import HELD, NAME, NAMESPACE, Objects, status_write, write
 
 GENERATED = {'name': None, 'generateName': 'elm-'}
 
@@ -73,6 +74,23 @@ async def test_what_admission_adds_gets_its_defaults_and_loses_its_empty_fields(
 async def test_a_pod_that_the_server_writes_itself_loses_its_empty_fields(pods):
     created = await pods.create(spec={'containers': [{'name': 'c', 'image': 'i'}], 'volumes': []})
     assert 'volumes' not in created['spec']
+
+
+class Emptying(Strategy):
+    def prepare(self, new, old):
+        new['data'] = {}
+
+
+async def test_a_field_that_a_kind_leaves_empty_is_not_stored(maps):
+    maps.kind = replace(maps.kind, strategy=Emptying())
+    assert 'data' not in await maps.create(how=write(asked=maps.kind))
+
+
+async def test_an_event_from_the_other_group_loses_the_fields_that_its_conversion_left_empty(registry):
+    events = Objects(registry, 'events')
+    other = next(kind for kind in KINDS if kind.alias and kind.alias.stored is events.kind)
+    how = write(asked=replace(other, strategy=Strategy()))
+    assert 'message' not in await events.create(how=how, involvedObject={'namespace': NAMESPACE}, message='')
 
 
 @pytest.mark.parametrize('verb', ['create', 'update'])

@@ -7,7 +7,7 @@ import pytest
 from kapi.errors import Conflict, Forbidden, InvalidObject, NotFound
 from kapi.storage.base import CONFLICT_RETRIES_MAX
 from tests.support.kapi.cached import StoppedClock
-from tests.support.kapi.registry import HELD, Objects, status_write, write
+from tests.support.kapi.registry import HELD, NAME, NAMESPACE, Objects, status_write, write
 
 UNHELD = {'finalizers': []}
 OWNER = {'apiVersion': 'v1', 'kind': 'Pod', 'name': 'p', 'uid': 'u'}
@@ -56,6 +56,16 @@ async def test_the_last_finalizer_removes_an_object_that_has_changed_meanwhile(m
     reviewer.steps = [partial(maps.update, data={'a': 'b'})]
     assert (await maps.update(UNHELD))['data'] == {'a': 'b'}
     assert await maps.stored() is None
+
+
+async def test_a_handler_that_edits_its_draft_in_place_does_not_change_the_old_object(registry, maps):
+    async def edit(draft):
+        draft['data']['a'] = 'edited'
+        return draft
+
+    await maps.create(immutable=True, data={'a': 'b'})
+    with pytest.raises(InvalidObject, match='immutable'):
+        await registry.update(maps.kind, NAMESPACE, NAME, edit, write())
 
 
 async def test_an_update_whose_request_was_admitted_gets_only_its_own_review(maps, reviewer):
