@@ -67,10 +67,8 @@ def _has(values: Sequence[str] | None, wanted: str) -> bool:
 
 
 def _resource(pattern: str, plural: str, subresource: str) -> bool:
-    resource, slash, sub = pattern.partition('/')
-    if resource not in {'*', plural}:
-        return False
-    return sub in {'*', subresource} if slash else not subresource
+    resource, _, sub = pattern.partition('/')
+    return resource in {'*', plural} and sub in {'*', subresource}
 
 
 class WriteMatcher:
@@ -101,7 +99,7 @@ class WriteMatcher:
         await namespace_of_write(self._cache, a)
 
     def namespace(self, name: str) -> Obj | None:
-        entry = self._cache.peek(f'/registry/namespaces/{name}') if name else None
+        entry = self._cache.peek(f'/registry/namespaces/{name}')
         return entry.obj if entry is not None else None
 
     def selected(self, a: Attributes, match: Mapping[str, Any]) -> bool:

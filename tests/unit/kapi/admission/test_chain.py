@@ -126,6 +126,14 @@ async def test_a_plugin_that_objects_configure_runs_only_while_there_are_some(co
     assert chain.mutation_effect(update) == ('change' if runs else 'none')
 
 
+async def test_a_plugin_can_ask_for_a_phase_without_its_objects():
+    plugin = Webhooks('a', [])
+    plugin.configuration = SimpleNamespace(entries={})
+    plugin.handles = lambda phase, _: 'always' if phase == 'mutate' else 'if configured'
+    await ask(Chain([plugin]), write('UPDATE', 'pods'))
+    assert plugin.asked == ['a mutates']
+
+
 def test_a_write_that_no_webhook_matches_is_neither_seen_nor_changed_by_one():
     chain = Chain([Webhooks('a', [])])
     assert not chain.matches_dynamic_plugin(write('UPDATE', 'secrets'))

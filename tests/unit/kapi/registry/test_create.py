@@ -32,6 +32,12 @@ async def test_a_name_wins_over_a_prefix_and_one_of_them_is_required(maps):
         await maps.create({'name': None})
 
 
+async def test_an_object_that_a_webhook_renames_is_reviewed_by_the_name_that_was_sent(maps, reviewer):
+    reviewer.patch = lambda obj: obj['metadata'].update(name='elm')
+    assert (await maps.create())['metadata']['name'] == 'elm'
+    assert [a.review_name for a in reviewer.seen] == [NAME]
+
+
 @pytest.mark.parametrize('dry_run', [False, True])
 async def test_a_taken_name_is_refused_and_the_error_says_if_its_object_is_being_deleted(maps, dry_run):
     await maps.create(HELD)

@@ -50,6 +50,12 @@ async def test_a_dry_run_shows_its_result_and_leaves_the_stored_object(maps, met
     assert await maps.stored() == marked
 
 
+async def test_only_storing_an_update_removes_its_self_link(maps):
+    await maps.create()
+    assert (await maps.update({'selfLink': '/a'}, write(dry_run=True)))['metadata']['selfLink'] == '/a'
+    assert 'selfLink' not in (await maps.update({'selfLink': '/a'}))['metadata']
+
+
 async def test_the_last_finalizer_removes_an_object_that_has_changed_meanwhile(maps, reviewer):
     await maps.create(HELD)
     await maps.delete()
