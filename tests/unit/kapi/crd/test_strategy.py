@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from copy import deepcopy
 from typing import Any
 
@@ -14,9 +15,10 @@ from kapi.crd.names import accept
 from kapi.kinds.apiextensions.customresourcedefinition import KIND
 from kapi.registry.table import cells
 from kapi.registry.write import STATUS
+from kapi.schemas.decode import DecodeError
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from tests.support.kapi.crd.fixtures import definition
+from tests.support.kapi.crd.fixtures import ANYTHING, definition
 from tests.support.kapi.crd.schemas import INT, OLDEST, RULES, STR, fields
 from tests.support.kapi.crd.things import INNER, POSITIVE, thing
 
@@ -62,6 +64,23 @@ def test_a_write_of_the_status_leaves_the_metadata_alone() -> None:
 ])  # fmt: skip
 def test_a_value_is_refused_with_the_causes_of_upstream(schema: Obj, value: Any, where: list[str]) -> None:
     assert refused(served(schema), thing(value)) == where
+
+
+@pytest.mark.parametrize(('schema', 'wrap', 'where'), [
+    (INNER, lambda inner: inner, 'spec'),
+    ({'type': 'array', 'items': INNER}, lambda inner: [{}, inner], 'spec[1]'),
+    (fields(a=INNER), lambda inner: {'a': inner}, 'spec.a'),
+])  # fmt: skip
+@pytest.mark.parametrize(('key', 'value'), [('kind', 1), ('apiVersion', []), ('metadata', {'labels': 1})])
+def test_an_embedded_object_with_a_wrong_type_cannot_be_decoded(*, schema, wrap, where, key, value):
+    with pytest.raises(DecodeError, match=re.escape(f'{where}.{key}: Invalid value')):
+        served(schema).schema.conform(thing(wrap({key: value})), 'Ignore')
+
+
+def test_a_root_that_is_marked_as_embedded_is_decoded_like_any_root():
+    sent = {'metadata': 'oak', 'spec': {'kind': 1}}
+    marked, plain = (served(None, root=root).schema.conform(deepcopy(sent), 'Ignore') for root in (INNER, ANYTHING))
+    assert marked == plain
 
 
 def test_an_embedded_object_that_was_stored_without_a_kind_can_be_changed() -> None:
