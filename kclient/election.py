@@ -101,7 +101,7 @@ def claim(lease: Obj, identity: str, timing: Timing, now: datetime) -> Obj:
     if spec.get('holderIdentity') != identity:
         spec['acquireTime'] = stamp
         # The first holder of a new lease is no transition.
-        if 'metadata' in lease and 'resourceVersion' in lease['metadata']:
+        if 'resourceVersion' in lease.get('metadata', ()):
             spec['leaseTransitions'] = int(spec.get('leaseTransitions') or 0) + 1
     spec.setdefault('leaseTransitions', 0)
     spec |= {
@@ -233,7 +233,7 @@ class LeaderElector:
                 break
             if renewed and (step_down_reason := hindrance()):
                 return step_down_reason
-            if not renewed and self._observer.holder not in ('', self._identity):  # another candidate has taken it
+            if self._observer.holder not in ('', self._identity):  # another candidate has taken it
                 self._valid_until = float('-inf')
         return ''
 
