@@ -26,7 +26,7 @@ async def adopt_and_release(
         if fresh['metadata']['uid'] != meta['uid'] or deleting(fresh):
             raise outdated(owner_resource, owner)
     for obj in claim.adopt:
-        refs = [*(obj['metadata'].get('ownerReferences') or ()), owner_ref(owner, owner_resource)]
+        refs = [*_references_without(obj, owner), owner_ref(owner, owner_resource)]
         others = finalizers_without(obj, finalizer)
         added = {'finalizers': [*others, finalizer]} if finalizer else {}
         try:
@@ -34,13 +34,18 @@ async def adopt_and_release(
         except (NotFound, Invalid):
             continue  # deleted, or adopted by another owner: its next event requeues us
     for obj in claim.release:
-        refs = [r for r in obj['metadata'].get('ownerReferences') or () if r.get('uid') != owner['metadata']['uid']]
+        refs = _references_without(obj, owner)
         gone = {'finalizers': finalizers_without(obj, finalizer) or None} if finalizer else {}
         try:
             await c.patch(resource, obj, {'metadata': {'ownerReferences': refs or None, **gone}})
         except (NotFound, Conflict, Invalid):
             continue
     return held
+
+
+def _references_without(obj: Obj, owner: Obj) -> list[Obj]:
+    """The object's references to its other owners."""
+    return [r for r in obj['metadata'].get('ownerReferences') or () if r.get('uid') != owner['metadata']['uid']]
 
 
 def finalizers_without(obj: Obj, finalizer: str) -> list[str]:
