@@ -109,7 +109,7 @@ class Graph:
             self.deleted.add(uid)
 
     def dependents(self, uid: str) -> list[Node]:
-        return [self.nodes[d] for d in self._dependents.get(uid, ()) if d in self.nodes]
+        return [self.nodes[d] for d in self._dependents.get(uid, ())]
 
     def is_blocked(self, uid: str) -> bool:
         """Whether a deletion in the foreground has a dependent to wait for."""

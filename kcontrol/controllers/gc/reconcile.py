@@ -33,10 +33,10 @@ log = structlog.get_logger('kcontrol.gc')
 
 WORKERS = 10
 SYNC_S = 30.0
-ABSENT_UID_CHARS_MAX = 128
-"""The longest uid of an absent owner that is remembered. An owner reference may have any text as its uid."""
+ABSENT_CHARS_MAX = 1024
+"""The longest reference to an absent owner that is remembered. Its fields may hold any text."""
 ABSENT_MAX = 500
-"""The most cached uids of owners that are known to be gone; a uid never comes back. A full cache is emptied."""
+"""The most cached references to owners that are known to be gone; a uid never comes back. A full cache is emptied."""
 SYNC_PATIENCE_S = 30.0
 """How long the start waits for all kinds to be listed; owners are verified with the server in any case."""
 INFORMER_ROWS = 512
@@ -65,7 +65,7 @@ class Collector:
         self.queue: WorkQueue[str] = c.queue
         self._found = Discovery((), {})
         self._watched: dict[Resource, Informer] = {}
-        self._absent: set[tuple[str, str]] = set()
+        self._absent: set[tuple[str, ...]] = set()
         self._orphans = Orphans(c, self.graph)
         self._look_again = Wakeup()
         if c.config.pace != KUBERNETES:  # `caught_up` waits for no timer
@@ -177,38 +177,55 @@ class Collector:
             node = await self._act(node, action)
 
     async def _state(self, node: g.Node, ref: Obj) -> g.OwnerState:
-        uid = str(ref['uid'])
-        owner = self.graph.nodes.get(uid)
-        if owner is not None and (not owner.namespace or owner.namespace == node.namespace):
-            return 'waiting' if owner.foreground else 'solid'
-        if (node.namespace, uid) in self._absent:
+        """The state of one owner. The graph is trusted only where it keeps the dependent."""
+        owner = self.graph.nodes.get(str(ref['uid']))
+        if owner is None or owner.namespace not in ('', node.namespace):
+            return await self._state_of_unseen(node, ref)
+        if not owner.foreground:
+            return 'solid'
+        # A second deletion may have changed the owner's policy to Orphan.
+        return await self._read_state(owner.resource, owner.namespace, owner.name, owner.uid)
+
+    async def _state_of_unseen(self, node: g.Node, ref: Obj) -> g.OwnerState:
+        """The state of an owner that the graph lacks in the dependent's namespace."""
+        api_version, kind, name, uid = (str(ref.get(field)) for field in ('apiVersion', 'kind', 'name', 'uid'))
+        # The whole reference, because a wrong one says nothing about the object that has its uid.
+        key = (node.namespace, api_version, kind, name, uid)
+        if key in self._absent:
             return 'absent'
-        resource = self._found.find(str(ref.get('apiVersion')), str(ref.get('kind')))
+        resource = self._found.find(api_version, kind)
         if resource is None:
             if uid in self.graph.deleted:
                 return 'absent'
             self._look_again.set()
-            raise UnknownOwnerKind(f'{ref.get("apiVersion")} {ref.get("kind")} is not served')
+            raise UnknownOwnerKind(f'{api_version} {kind} is not served')
         if resource.namespaced and not node.namespace:
             self._warn(node, ref)
             return 'solid'  # never resolvable: such an object is left alone
-        try:
-            held = await read(
-                self._c.client, resource, str(ref['name']), node.namespace if resource.namespaced else None
-            )
-        except NotFound:  # the kind is not served, as after its CustomResourceDefinition was deleted
-            if uid not in self.graph.deleted:
-                raise
-            held = None
-        if held is not None and held['metadata']['uid'] == uid:
-            return 'waiting' if g.node_of(resource, held).foreground else 'solid'
-        if owner is not None:
+        state = await self._read_state(resource, node.namespace, name, uid)
+        if state != 'absent':
+            # If the owner comes and goes within a gap of its watch, no event tells of its end.
+            self.queue.add_routine(node.uid, SYNC_S, settle_s=SYNC_S)
+            return state
+        if uid in self.graph.nodes:
             self._warn(node, ref)
         if len(self._absent) >= ABSENT_MAX:
             self._absent.clear()
-        if len(uid) <= ABSENT_UID_CHARS_MAX:
-            self._absent.add((node.namespace, uid))
+        if sum(map(len, key)) <= ABSENT_CHARS_MAX:
+            self._absent.add(key)
         return 'absent'
+
+    async def _read_state(self, resource: Resource, namespace: str, name: str, uid: str) -> g.OwnerState:
+        """The state of an owner, by a read. Raises ApiError if that proves nothing."""
+        try:
+            held = await read(self._c.client, resource, name, namespace if resource.namespaced else None)
+        except NotFound:  # the kind is not served, as after its CustomResourceDefinition was deleted
+            if uid in self.graph.deleted:
+                return 'absent'
+            raise
+        if held is None or uid_of(held) != uid:
+            return 'absent'
+        return 'waiting' if g.node_of(resource, held).foreground else 'solid'
 
     def _warn(self, node: g.Node, ref: Obj) -> None:
         text = f'ownerRef [{ref.get("apiVersion")}/{ref.get("kind")}, namespace: {node.namespace}, name: {ref["name"]}'
@@ -230,7 +247,7 @@ class Collector:
                 )
                 return node
             case g.SetOwners(owners=owners):
-                return await self._patch(node, {'ownerReferences': [*owners] or None})
+                return await self._patch(node, {'ownerReferences': [*owners]})
             case g.DropFinalizer(name=name):
                 return await self._patch(node, {'finalizers': sorted(node.finalizers - {name}) or None})
             case g.Orphan(dependents=dependents):
