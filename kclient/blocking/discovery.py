@@ -12,7 +12,6 @@ from collections.abc import Iterable
 from kclient.blocking.errors import CommandError, Refused
 from kclient.blocking.http import Http
 from kcore.meta.discovery import AGGREGATED, Known, resources, versions
-from kcore.meta.objects import Obj
 
 
 class Catalog:
@@ -55,8 +54,3 @@ def discover(http: Http) -> Catalog:
             with contextlib.suppress(Refused):  # an aggregated API that is down must not hide the others
                 found += resources(version, http.get(version.path)) if version.known is None else version.known
     return Catalog(found)
-
-
-def aggregated(body: Obj) -> list[Known]:
-    """The resources that an aggregated discovery document lists."""
-    return [known for version in versions(body) for known in version.known or ()]
