@@ -300,3 +300,17 @@ def test_events_wait_as_long_as_the_load_lasts():
 def test_the_combined_events_of_a_burst_are_one_write():
     times = write_times([(n / 100, 'owner', 'SuccessfulCreate') for n in range(BURST)])
     assert times == [0, 0.01, 0.02, 0.03, 0.04, 0.05, 0.06, 0.07, 0.08, 0.59]
+
+
+def test_a_new_object_with_an_old_name_has_its_own_events_and_its_own_bucket():
+    correlator = Correlator('me', '')
+    old, new = (replace(fact('x'), involved=fact('x').involved | {'uid': uid}) for uid in '12')
+    assert [correlator.take(old, 0, 'old') for _ in range(BURST + 1)][-1] is None
+    name, _, count = correlator.take(new, 0, 'new')
+    assert (name, count) == ('p.new', 1)
+
+
+@pytest.mark.parametrize(('host', 'source'), [('', {'component': 'me'}), ('n1', {'component': 'me', 'host': 'n1'})])
+def test_an_event_names_its_component_and_its_host_if_there_is_one(host, source):
+    _, event, _ = Correlator('me', host).take(fact('x'), 0, 'a')
+    assert (event['source'], event['reportingComponent'], event['reportingInstance']) == (source, 'me', host)

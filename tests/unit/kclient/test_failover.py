@@ -149,3 +149,9 @@ def test_the_common_address_is_used_only_if_the_context_names_it(context, hosts)
     urls = ['https://all', 'https://b', 'https://c']
     env.disk.replace(Path('/config'), kubeconfig(urls, b'', b'', b'', 'me', first_alone='https://a', common=urls[0]))
     assert load(Path('/config'), env, context).failover_servers == tuple(f'https://{host}' for host in hosts)
+
+
+@simulated
+async def test_a_client_that_only_watches_probes_its_server_every_six_seconds(client, watching, a, b, c):
+    await asyncio.sleep(33)
+    assert (a.probes, b.probes, c.probes) == (['livez'] * 5, [], [])

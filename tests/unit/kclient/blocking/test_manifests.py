@@ -1,0 +1,80 @@
+"""Reading manifests: what is accepted, and what the errors say."""
+
+from __future__ import annotations
+
+import errno
+import socket
+
+import pytest
+
+from kclient.blocking import manifests
+from kclient.blocking.errors import CommandError
+from kcore.env import Env
+
+HEAD = 'apiVersion: v1\nkind: ConfigMap\n'
+
+
+def parsed(text):
+    return [manifest.obj for manifest in manifests.parse(text.encode(), 'in.yaml')]
+
+
+@pytest.mark.parametrize(
+    ('text', 'meta'),
+    [
+        ('', {}),
+        ('metadata:', {}),
+        ('metadata: {name: "1.10", labels: {a: "no", b: null}}', {'name': '1.10', 'labels': {'a': 'no', 'b': None}}),
+    ],
+)
+def test_metadata_may_be_missing_and_its_texts_may_be_null(text, meta):
+    assert parsed(HEAD + text) == [{'apiVersion': 'v1', 'kind': 'ConfigMap', 'metadata': meta}]
+
+
+@pytest.mark.parametrize(
+    ('text', 'complaint'),
+    [
+        ('- a', 'an object is expected, not list'),
+        ('kind: ConfigMap', 'an object without apiVersion'),
+        ('apiVersion: v1\nkind: ""', 'an object without kind'),
+        (HEAD + 'metadata: text', 'metadata: a mapping is expected, not str'),
+        (HEAD + 'metadata: {name: 1.10}', 'metadata.name: text is expected, not float'),
+        (HEAD + 'metadata: {namespace: no}', 'metadata.namespace: text is expected, not bool'),
+        (HEAD + 'metadata: {labels: [a]}', 'metadata.labels: a mapping is expected, not list'),
+        (HEAD + 'metadata: {labels: {a: 1}}', 'metadata.labels.a: text is expected, not int'),
+        (HEAD + 'metadata: {annotations: {a: {}}}', 'metadata.annotations.a: text is expected, not dict'),
+    ],
+)
+def test_a_document_of_the_wrong_shape_is_refused_with_its_file_and_field(text, complaint):
+    with pytest.raises(CommandError, match=f'^in.yaml: {complaint}'):
+        parsed(text)
+
+
+@pytest.mark.parametrize('end', ['', '\n'])
+def test_a_block_of_text_at_the_end_of_a_file_ends_with_one_newline(end):
+    (obj,) = parsed(f'{HEAD}data:\n  a: |+\n    last{end}')
+    assert obj['data'] == {'a': 'last\n'}
+
+
+def test_the_servers_error_about_an_object_is_introduced_with_the_action_and_the_file():
+    assert manifests.Manifest({}, 'in.yaml').doing('creating') == 'error when creating "in.yaml"'
+
+
+def test_a_file_that_cannot_be_read_is_named_once_with_the_reason(tmp_path, monkeypatch):
+    def refuse(_disk, path):
+        raise PermissionError(errno.EACCES, 'Permission denied', str(path))
+
+    file = tmp_path / 'in.yaml'
+    file.touch()
+    monkeypatch.setattr(type(Env.real().disk), 'read', refuse)  # no mode keeps root out
+    with pytest.raises(CommandError) as raised:
+        manifests.read([str(file)])
+    assert str(raised.value) == f'{file}: Permission denied'
+
+
+def test_a_download_that_stalls_is_given_up(monkeypatch):
+    monkeypatch.setattr(manifests, 'FETCH_S', 0.01)
+    monkeypatch.setenv('no_proxy', '*')
+    with socket.create_server(('127.0.0.1', 0)) as silent:
+        url = f'http://127.0.0.1:{silent.getsockname()[1]}/in.yaml'
+        with pytest.raises(CommandError, match=f'unable to read URL "{url}": .*timed out'):
+            manifests.read([url])

@@ -1,0 +1,56 @@
+"""The synchronous client's queries, and what it makes of statuses and streams."""
+
+from __future__ import annotations
+
+import http.server
+from contextlib import closing
+
+import pytest
+
+from kclient.blocking.errors import Refused
+from kclient.blocking.http import Http
+from kclient.kubeconfig import ClientConfig
+from tests.support.servers import serving
+
+
+class Echo(http.server.BaseHTTPRequestHandler):
+    """Answers `/STATUS?QUERY` with that status, and with each parameter on a line."""
+
+    def do_GET(self):
+        path, _, query = self.path.partition('?')
+        self.send_response(int(path.strip('/')))
+        self.end_headers()
+        self.wfile.write(''.join(f'{parameter}\n' for parameter in query.split('&')).encode())
+
+    def log_message(self, *args):
+        """Log nothing."""
+
+
+@pytest.fixture
+def web():
+    with (
+        serving(http.server.HTTPServer(('127.0.0.1', 0), Echo)) as server,
+        closing(Http(ClientConfig((f'http://127.0.0.1:{server.server_port}',)), ())) as made,
+    ):
+        yield made
+
+
+def test_a_query_has_gos_word_for_true_and_leaves_out_what_is_unset(web):
+    params = {'watch': True, 'limit': 1, 'command': ['a b', 'c'], 'follow': False, 'selector': '', 'since': None}
+    assert [*web.lines('/200', params)] == [b'watch=true', b'limit=1', b'command=a+b', b'command=c']
+
+
+@pytest.mark.parametrize(
+    'ask',
+    [
+        pytest.param(lambda web, path: web.raw('GET', path), id='request'),
+        pytest.param(lambda web, path: [*web.stream(path)], id='stream'),
+        pytest.param(lambda web, path: web.wait_for(path, {}, within_s=60), id='wait'),
+    ],
+)
+def test_a_status_is_a_refusal_from_400_on(web, ask):
+    ask(web, '/399')
+    for code in (400, 500):
+        with pytest.raises(Refused) as raised:
+            ask(web, f'/{code}')
+        assert raised.value.code == code
