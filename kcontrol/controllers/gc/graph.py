@@ -183,8 +183,7 @@ def _wait_in_foreground(graph: Graph, node: Node) -> list[Action]:
     """
     if not graph.is_blocked(node.uid):
         return [DropFinalizer(FOREGROUND)]
-    unblocked = _unblocked(node)
-    return [SetOwners(unblocked)] if unblocked != node.owners and _waits_for_itself(graph, node) else []
+    return [SetOwners(_unblocked(node))] if _waits_for_itself(graph, node) else []
 
 
 def _waits_for_itself(graph: Graph, node: Node) -> bool:

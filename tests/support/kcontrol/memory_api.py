@@ -56,8 +56,8 @@ class MemoryApi:
         """The status code with which a verb fails for a plural."""
         self._revision = 0
         self._kinds: dict[str, str] = {}
-        self._watches: dict[str, list[asyncio.Queue]] = defaultdict(list)
-        self._withheld: set[str] = set()
+        self._watches: dict[Resource, list[asyncio.Queue]] = defaultdict(list)
+        self._withheld: set[Resource] = set()
 
     def context(self, **settings: object) -> Ctx:
         """A controller's context, whose recorder is a mock."""
@@ -95,10 +95,10 @@ class MemoryApi:
     @contextmanager
     def gap(self, r: Resource) -> Iterator[None]:
         """The watches of a resource miss the changes of the block, and expire at its end."""
-        self._withheld.add(r.plural)
+        self._withheld.add(r)
         yield
-        self._withheld.remove(r.plural)
-        self._send(r.plural, WatchEvent('ERROR', failure(410, 'Expired', 'too old')))
+        self._withheld.remove(r)
+        self._send(r, WatchEvent('ERROR', failure(410, 'Expired', 'too old')))
 
     async def discover(self, _client: object) -> Discovery:
         self.discoveries.append(self.env.clock.monotonic())
@@ -134,7 +134,7 @@ class MemoryApi:
             raise refusal(422)
         self._receive('watch', r, namespace)
         events = asyncio.Queue()
-        self._watches[r.plural].append(events)
+        self._watches[r].append(events)
         while True:
             yield await events.get()
 
@@ -159,10 +159,11 @@ class MemoryApi:
         is_gone = 'deletionTimestamp' in meta and not meta.get('finalizers')
         if is_gone:
             del self.objects[meta['name']]
-        self._send(self._kinds[meta['name']], WatchEvent('DELETED' if is_gone else 'MODIFIED', stored))
+        for r in self._watches:
+            if r.plural == self._kinds[meta['name']] and r not in self._withheld:
+                self._send(r, WatchEvent('DELETED' if is_gone else 'MODIFIED', stored))
         return stored
 
-    def _send(self, plural: str, event: WatchEvent) -> None:
-        if plural not in self._withheld:
-            for events in self._watches[plural]:
-                events.put_nowait(event)
+    def _send(self, r: Resource, event: WatchEvent) -> None:
+        for events in self._watches[r]:
+            events.put_nowait(event)

@@ -180,6 +180,16 @@ def test_a_leader_renews_with_one_write_every_2_s(e):
         assert (e.me.holder, e.me.leading, e.me.transitions) == ('me', True, 1)
 
 
+def test_another_timing_sets_the_duration_the_deadline_and_the_period(e):
+    @e.play
+    async def _():
+        e.me = LeaderElector(e, e.world.host('me').env, 'lock', 'default', 'me', timing=Timing(60, 40, 8))
+        e.start()
+        await e.at(17)
+        assert [second for second, _ in e.writes] == about(0, 8, 16)
+        assert [e.lease['spec']['leaseDurationSeconds'], e.me.check()] == about(60, 39)
+
+
 @pytest.mark.parametrize('fault', [500, 409, HANGS])
 def test_a_term_ends_exactly_10_s_after_its_last_successful_renewal_began(e, fault):
     @e.play

@@ -12,7 +12,9 @@ from dataclasses import replace
 
 import pytest
 from prometheus_client import CollectorRegistry
+from structlog.testing import capture_logs
 
+from kclient.queue import OVERALL_BURST
 from kcontrol.controllers.gc import reconcile
 from kcontrol.controllers.gc.reconcile import ABSENT_MAX, PACED_KINDS, SYNC_S, Collector
 from kcontrol.figures import GC_SYNC_ERRORS, Figures
@@ -43,9 +45,11 @@ class Site(MemoryApi):
                 raise Finished
 
         try:
-            self.world.run(main())
+            with capture_logs() as logs:
+                self.world.run(main())
         except* Finished:
             self.c.queue.close()
+        assert [entry for entry in logs if entry['log_level'] == 'error'] == [], 'a crash is only logged'
 
     async def settle(self, seconds=1):
         """Let virtual time pass, which it does only when every task waits."""
@@ -194,6 +198,43 @@ def test_a_dependent_that_has_changed_since_it_was_cached_is_not_written(api, ch
         assert api.objects['dependent'] == present
 
 
+def test_a_new_object_of_a_dependents_name_is_spared_even_if_it_has_the_same_version(api):
+    dependent = api.add('dependent', owners=[reference(api.add('owner', SECRETS))])
+
+    @api.play
+    async def _():
+        with api.gap(CONFIGMAPS):
+            api.add('dependent')['metadata']['resourceVersion'] = dependent['metadata']['resourceVersion']
+            api.remove('owner')
+            await api.settle()
+            assert api.objects.keys() == {'dependent'}
+
+
+def test_conflicts_do_not_wait_for_the_rate_limit_that_spares_a_failing_server(api):
+    @api.play
+    async def _():
+        api.faults['delete', 'configmaps'] = 409
+        for n in range(OVERALL_BURST + 20):
+            api.add(f'dependent-{n}', owners=[GONE])
+        await api.settle(0.001)
+        api.faults.clear()
+        await api.settle(0.1)
+        assert api.objects == {}
+
+
+def test_other_tasks_run_while_a_long_queue_is_examined_without_a_request(api):
+    owner = api.add('owner', SECRETS)
+    uids = [api.add(f'dependent-{n}', owners=[reference(owner)])['metadata']['uid'] for n in range(300)]
+
+    @api.play
+    async def _():
+        for uid in uids:
+            api.c.queue.add(uid)
+        while len(api.c.queue) == len(uids):
+            await asyncio.sleep(0)
+        assert len(api.c.queue) > 0
+
+
 def test_one_read_proves_the_absence_of_an_owner_for_all_its_dependents(api):
     for n in range(4):
         api.add(f'dependent-{n}', owners=[GONE | {'uid': f'uid-gone-{n % 2}'}])
@@ -253,6 +294,17 @@ def test_the_collector_removes_only_its_own_finalizer(api, resource, policy):
     @api.play
     async def _():
         assert api.meta('owner')['finalizers'] == [HOLD]
+
+
+@pytest.mark.parametrize('policy', ['Foreground', 'Orphan'])
+def test_a_deletion_ends_although_the_objects_own_owner_cannot_be_read(api, policy):
+    api.add('middle', owners=[GONE])
+    api.remove('middle', policy)
+    api.faults['get', 'secrets'] = 500
+
+    @api.play
+    async def _():
+        assert api.objects == {}
 
 
 UNBLOCKINGS = {
@@ -462,6 +514,35 @@ def test_when_an_owners_kind_is_no_longer_served_its_dependent_goes_only_if_its_
             api.add('changed', CRDS)
         await api.settle(3)
         assert ('dependent' not in api.objects) == is_deleted
+
+
+def test_several_kinds_can_go_at_once(api):
+    owner = api.add('owner')
+    for resource in (KITES, SECRETS):
+        api.add(resource.plural, resource, finalizers=[HOLD], owners=[blocking(owner)])
+    api.remove('owner', 'Foreground')
+
+    @api.play
+    async def _():
+        api.served = [CONFIGMAPS, NODES, CRDS]
+        await api.settle(SYNC_S)
+        assert 'owner' not in api.objects
+
+
+def test_a_deletion_counts_if_only_the_watch_of_a_kinds_new_version_has_shown_it(api):
+    api.add('dependent', owners=[reference(api.add('owner', KITES))])
+
+    @api.play
+    async def _():
+        api.served.append(replace(KITES, version='v2'))
+        api.silent[KITES.api_version] = 'stale'
+        await api.settle(SYNC_S)
+        with api.gap(KITES):
+            api.remove('owner')
+            api.served.remove(KITES)
+            api.silent.clear()
+            await api.settle(SYNC_S)
+        assert api.objects == {}
 
 
 def test_the_objects_of_an_optional_kind_that_is_no_longer_served_do_not_count_as_deleted(api):

@@ -45,6 +45,11 @@ def test_a_deletion_concerns_the_dependents_and_the_owners_that_wait_even_if_two
     assert graph.remove('x') == {'y'}
 
 
+def test_a_dependent_blocks_only_the_owners_whose_references_say_so():
+    graph = graph_of(node('x', 'a', 'b', unblocked=['b']))
+    assert (graph.is_blocked('a'), graph.is_blocked('b')) == (True, False)
+
+
 def test_an_object_may_name_one_owner_twice():
     graph = graph_of(node('owner', waits=True), node('x', 'owner', 'owner'))
     assert graph.remove('x') == {'owner'}
