@@ -27,15 +27,19 @@ class Command:
         self._host = host
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
-        pod = state.pod
         c = container.spec
-        sources = await self._host.sources(pod, *references(c), own_network=state.own_network)
-        sources = replace(sources, files=await read_files(state, c, self._host.env.disk))
-        env = environment(pod, c, self._host.downward(state.address), sources)
+        env = await variables(self._host, state, c)
         whole = {**spec.env, **env}
         if spec.root is not None and whole.get('HOME') == '':  # as in runc, the user's account then names it
             del whole['HOME']
         return replace(spec, env=whole, argv=arguments(c, container.image, env)), ()
+
+
+async def variables(host: NodeServices, state: PodState, c: Obj) -> dict[str, str]:
+    """The variables that the pod gives a container. Raises ContainerConfigError, and kclient errors."""
+    sources = await host.sources(state.pod, *references(c), own_network=state.own_network)
+    sources = replace(sources, files=await read_files(state, c, host.env.disk))
+    return environment(state.pod, c, host.downward(state.address), sources)
 
 
 def arguments(c: Obj, image: Image, env: Mapping[str, str]) -> list[str]:

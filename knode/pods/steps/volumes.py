@@ -16,6 +16,7 @@ from knode.node.errors import ContainerConfigError, os_text
 from knode.pods.expand import expand, names
 from knode.pods.host import NodeServices
 from knode.pods.state import PodState
+from knode.pods.steps.command import variables
 from knode.pods.steps.step import Container, Described, Note
 from knode.pods.volumes import claims, mount_options
 from knode.pods.volumes.mountable import CONTENT_KINDS
@@ -41,12 +42,17 @@ class Mounts:
         self._host = host
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
+        # A subPathExpr sees neither the image's variables nor the runtime's, such as HOSTNAME. `spec.env` has those.
+        expands = any(m.get('subPathExpr') for m in container.spec.get('volumeMounts') or ())
+        given = await variables(self._host, state, container.spec) if expands else {}
         try:
-            return self._describe(state, container, spec)
+            return self._describe(state, container, spec, given)
         except OSError as e:
             raise ContainerConfigError(f'failed to prepare the mounts of container "{spec.name}": {os_text(e)}') from e
 
-    def _describe(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
+    def _describe(
+        self, state: PodState, container: Container, spec: ContainerSpec, given: Mapping[str, str]
+    ) -> Described:
         known = {v['name']: v for v in state.pod['spec'].get('volumes') or ()}
         can = state.driver.capabilities
         env: dict[str, str] = {}
@@ -54,7 +60,7 @@ class Mounts:
         for m in container.spec.get('volumeMounts') or ():
             self._check(m, known, can)
             volume = known[m['name']]
-            sub = sub_path(m, spec.env)
+            sub = sub_path(m, given)
             variable = f'KUBELING_MOUNT_{m["name"].upper().replace("-", "_")}'
             env[variable] = m['mountPath'] if spec.layer else str(state.paths.volumes / m['name'] / sub)
             mount = _mount(state, m, volume, sub)
