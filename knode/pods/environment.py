@@ -21,6 +21,7 @@ from knode.pods.expand import expand, within
 from knode.pods.resources import limit
 
 _POINTER_BYTES = 8
+_ESCAPES = dict(zip('\a\b\f\n\r\t\v\\"', 'abfnrtv\\"', strict=True))
 _SUBSCRIPT = re.compile(r"metadata\.(labels|annotations)\['(.*)'\]")
 
 
@@ -199,13 +200,25 @@ def field_value(pod: Obj, path: str, facts: Downward) -> str:
 
 
 def _quoted(text: str) -> str:
-    return text.replace('\\', '\\\\').replace('"', '\\"').replace('\n', '\\n')
+    """The text as it stands between the quotes of Go's `strconv.Quote`."""
+    return text.translate({ord(character): _escaped(character) for character in set(text)})
+
+
+def _escaped(character: str) -> str:
+    if character in _ESCAPES:
+        return f'\\{_ESCAPES[character]}'
+    if character.isprintable():
+        return character
+    code = ord(character)
+    if character.isascii():
+        return f'\\x{code:02x}'
+    return f'\\u{code:04x}' if code < 1 << 16 else f'\\U{code:08x}'
 
 
 def resource_value(pod: Obj, container: Obj, ref: Obj, facts: Downward) -> str:
     """The value of a resourceFieldRef: divided by its divisor and rounded up.
 
-    A missing limit is the pod's, or else the node's allocatable.
+    A limit that is missing or zero is the pod's, or else the node's allocatable.
 
     Raises ContainerConfigError when there is no such container.
     """
@@ -221,12 +234,11 @@ def resource_value(pod: Obj, container: Obj, ref: Obj, facts: Downward) -> str:
     amount = (resources.get(kind) or {}).get(resource)
     if amount is None and kind == 'requests':
         amount = (resources.get('limits') or {}).get(resource)
-    if amount is None and kind == 'limits' and limit(pod['spec'], resource):
-        amount = pod['spec']['resources']['limits'][resource]
-    if amount is None:
-        amount = facts.allocatable.get(resource, '0') if kind == 'limits' else '0'
+    if kind == 'limits' and not limit(container, resource):
+        of_node = '0' if resource.startswith('hugepages-') else facts.allocatable.get(resource)  # never overcommitted
+        amount = pod['spec']['resources']['limits'][resource] if limit(pod['spec'], resource) else of_node
     divisor = quantity.parse(ref.get('divisor') or '1') or Decimal(1)
-    whole, rest = divmod(quantity.parse(amount), divisor)
+    whole, rest = divmod(quantity.parse(amount or '0'), divisor)
     return str(int(whole) + (1 if rest else 0))
 
 

@@ -36,7 +36,7 @@ def hostname(pod: Obj, *, own_network: bool = False, domain: str = DOMAIN) -> st
     if pod['spec'].get('hostNetwork'):
         return str(pod['spec'].get('nodeName', ''))[:HOSTNAME_CHARS_MAX] if own_network else ''
     given = pod['spec'].get('hostnameOverride') or pod['spec'].get('hostname') or pod['metadata']['name']
-    name = str(given)[:HOSTNAME_CHARS_MAX].rstrip('-.')
+    name = _shortened(str(given))
     return domain_name(pod, domain) or name if pod['spec'].get('setHostnameAsFQDN') else name
 
 
@@ -45,8 +45,13 @@ def domain_name(pod: Obj, domain: str) -> str:
     spec = pod['spec']
     if not spec.get('subdomain') or spec.get('hostnameOverride'):
         return ''
-    name = str(spec.get('hostname') or pod['metadata']['name'])[:HOSTNAME_CHARS_MAX]
+    name = _shortened(str(spec.get('hostname') or pod['metadata']['name']))
     return f'{name}.{spec["subdomain"]}.{pod["metadata"]["namespace"]}.svc.{domain}'
+
+
+def _shortened(name: str) -> str:
+    """A host name that is cut to the length of a DNS label. Like a label, it ends in a letter or a digit."""
+    return name[:HOSTNAME_CHARS_MAX].rstrip('-.')
 
 
 def hosts(

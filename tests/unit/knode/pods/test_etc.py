@@ -141,3 +141,10 @@ def test_search_domains_beyond_the_limits_are_left_out_and_reported(searches, ke
 def test_a_server_that_a_pod_cannot_reach_is_replaced_by_the_clusters(server):
     found = etc.without_local_servers(etc.parse(f'nameserver {server}\nsearch lan\n'), '127.96.0.10')
     assert found.text == 'search lan\nnameserver 127.96.0.10\n'
+
+
+def test_a_long_pod_name_is_cut_in_the_same_way_in_its_full_name(make_pod):
+    pod = make_pod(subdomain='s')
+    short = 'h' * 62
+    pod['metadata']['name'] = f'{short}-x'
+    assert (etc.hostname(pod), etc.domain_name(pod, 'test')) == (short, f'{short}.s.default.svc.test')
