@@ -129,7 +129,7 @@ class PodWorker:
     def _follow_terminal_phase(self) -> None:
         """End a pod that another writer has marked as Failed or Succeeded."""
         pod = self.state.pod
-        if is_pod_finished(pod) and not self.state.ended and not is_static(pod):
+        if is_pod_finished(pod) and not self.state.ended:
             status = pod['status']
             self.end(PodFailure(status.get('reason') or '', status.get('message') or ''))
 

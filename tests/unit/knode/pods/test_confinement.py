@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 from dataclasses import replace
 from types import SimpleNamespace
@@ -29,8 +30,13 @@ STATIC = {'annotations': {'kubernetes.io/config.source': 'file'}}
 
 @pytest.fixture
 def node(env, tmp_path):
-    async def make(level, *, saved='', can=ISOLATING, own_network=True, programs='allow', meta=None, trust=False):
-        """Build a `Confinement`. level: the namespace's; None if the API does not answer."""
+    async def make(
+        level, *, saved='', can=ISOLATING, own_network=True, programs='allow', meta=None, trust=False, **more
+    ):
+        """Build a `Confinement`. level: the namespace's; None if the API does not answer.
+
+        more: the pod's `spec`, and the capabilities of the `default` driver if the pod has another.
+        """
 
         async def read(*_):
             if level is None:
@@ -42,13 +48,13 @@ def node(env, tmp_path):
         place = ImageSettings(tmp_path, 'node', 'amd64', hosts, tmp_path, hosted=Hosted(env.disk, tmp_path, 6455))
         host = SimpleNamespace(
             env=env,
-            default_driver=driver,
+            default_driver=SimpleNamespace(capabilities=more.get('default', can)),
             objects=SimpleNamespace(read=read),
             machine_programs=programs,
             trust_traced_pods=trust,
             images=ImageStore(env, tmp_path, registry=RegistryImages(env, place)),
         )
-        pod = {'metadata': {'name': 'p', 'namespace': 'team', 'uid': 'u', **(meta or {})}, 'spec': {}}
+        pod = {'metadata': {'name': 'p', 'namespace': 'team', 'uid': 'u', **(meta or {})}, 'spec': more.get('spec', {})}
         handle = Handle('process', 'u', '', 1, 1, own_network=own_network)
         state = PodState(Checkpoint(pod, handle=handle, level=saved), Paths(tmp_path), driver, pod)
         confinement = Confinement(host, state)
@@ -120,3 +126,21 @@ async def test_trust_in_traced_pods_must_be_asked_for_and_changes_nothing_on_oth
     (await node('restricted', can=traced, trust=True)).check('app:1')
     with pytest.raises(ContainerConfigError, match='level "restricted"'):
         (await node('restricted', trust=True)).check('host:/bin/sh')
+
+
+@pytest.mark.parametrize(
+    ('can', 'spec', 'own_network', 'words'),
+    [
+        (ISOLATING, {}, True, ''),
+        (ISOLATING, {'hostNetwork': True}, False, ''),
+        (replace(ISOLATING, isolates_network=False), {}, False, "machine's network.*kctl cluster status"),
+        (replace(ISOLATING, isolates_pids=False), {'hostPID': True}, True, ''),
+        (Capabilities(simulated=True), {}, False, ''),
+    ],
+)
+async def test_a_confined_pod_may_share_what_admission_has_seen_or_what_its_driver_only_simulates(
+    node, *, can, spec, own_network, words
+):
+    confinement = await node('baseline', can=can, default=ISOLATING, own_network=own_network, spec=spec)
+    with pytest.raises(ContainerConfigError, match=words) if words else contextlib.nullcontext():
+        confinement.check('app:1')

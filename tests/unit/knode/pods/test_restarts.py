@@ -85,6 +85,15 @@ def test_the_records_alone_tell_a_new_agent_how_far_a_restart_of_all_containers_
     assert started(after(make_record('a', 1, facts={'round': 1}))) == ['done', 'b']
 
 
+def test_an_ephemeral_container_outlives_a_restart_of_all_containers(make_pod, make_view, make_record):
+    mains = [container('a', 'Never', (ALL, 'In', [42])), container('b')]
+    pod = make_pod(restartPolicy='Never', containers=mains, ephemeralContainers=[container('debug')])
+    first = [make_record('a', ended=42, age=60), make_record('debug', facts={'kind': 'ephemeral'})]
+    [stop] = decide(with_round(make_view(pod, *first, make_record('b')))).actions
+    assert stop.record.name == 'b'
+    assert started(with_round(make_view(pod, *first, make_record('b', ended=137)))) == ['a', 'b']
+
+
 def run(tmp_path, seconds, notes, *, gates=(), **spec):
     node = VirtualNode(tmp_path, gates=gates_of(*gates))
 

@@ -196,3 +196,22 @@ async def test_a_static_pod_that_refers_to_an_api_object_is_ignored(env, tmp_pat
         assert await told.next() == names
         following.cancel()
     assert len(told.events) == 2 - len(names)
+
+
+@pytest.mark.parametrize(
+    ('spec', 'complaint'),
+    [
+        ('containers: {name: c, image: i}', 'there has to be one'),
+        ('containers: []', 'there has to be one'),
+        ('containers: [c]', 'each needs a name and an image'),
+        ('containers: [{name: c}]', 'each needs a name and an image'),
+        ('containers: [{name: ../c, image: i}]', 'each needs a name and an image'),
+        ('containers: [{name: c, image: i}], initContainers: [{image: i}]', 'each needs a name and an image'),
+        ('containers: [{name: c, image: i}], initContainers: [{name: c, image: i}]', "'c' twice"),
+        ('containers: [{name: c, image: i}], ephemeralContainers: [{name: d}]', 'not in a static pod'),
+    ],
+)
+def test_each_container_of_a_manifest_needs_an_image_and_a_name_of_its_own(spec, complaint):
+    text = f'{{apiVersion: v1, kind: Pod, metadata: {{name: p}}, spec: {{{spec}}}}}'
+    with pytest.raises(ManifestError, match=complaint):
+        static_pod(text.encode(), 'p.yaml', 'n1', NOW)

@@ -73,10 +73,10 @@ class Node:
         if self.refusal:
             raise CsiError(self.refusal, 'no')
 
-    async def publish(self, uid):
+    async def publish(self, uid, persistent=PERSISTENT):
         (self.directory / 'pods' / uid).mkdir(parents=True)
         pod = {'metadata': {'name': uid, 'namespace': 'default', 'uid': uid}, 'spec': {}}
-        await self.csi.publish(pod, {'name': 'v', 'persistentVolumeClaim': {'claimName': 'c'}}, PERSISTENT)
+        await self.csi.publish(pod, {'name': 'v', 'persistentVolumeClaim': {'claimName': 'c'}}, persistent)
         self.methods.clear()
 
 
@@ -200,3 +200,14 @@ async def test_an_attached_volume_is_in_use_from_before_its_staging_until_its_un
     await node.csi.unpublish('a')
     assert reported == [True] * 5
     assert not await in_use()
+
+
+async def test_a_new_agent_releases_a_block_volume_at_the_paths_of_a_block_volume(node):
+    await node.publish('a', PERSISTENT | {'spec': PERSISTENT['spec'] | {'volumeMode': 'Block'}})
+    assert not [*node.root.directory.rglob('vol_data.json')]
+    node.start_agent()
+    [use] = node.csi.of_pod('a')
+    assert (use.target, use.staging) == (f'{plan.DEVICES}/publish/pv/a', f'{plan.DEVICES}/staging/pv')
+    await node.csi.unpublish('a')
+    assert node.methods == ['NodeUnpublishVolume', 'NodeUnstageVolume']
+    assert [*node.root.outside(plan.DEVICES).glob('*/*')] == []

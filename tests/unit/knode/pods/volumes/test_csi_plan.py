@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import random
 from dataclasses import replace
 
@@ -88,3 +89,34 @@ def test_a_damaged_reply_is_read_or_refused_but_never_crashes():
         for read in (protocol.plugin_info, protocol.node_info, protocol.capabilities):
             with contextlib.suppress(CsiError):
                 assert read(bytes(damaged)) is not None
+
+
+@pytest.mark.parametrize(
+    ('mode', 'settings', 'needed'),
+    [
+        ('ReadWriteOnce', None, True),
+        ('ReadWriteOnce', {'attachRequired': True}, True),
+        ('ReadWriteOnce', {'attachRequired': False}, False),
+        (None, {'attachRequired': True}, False),
+    ],
+)
+def test_only_a_persistent_volume_is_attached_unless_its_driver_declines(mode, settings, needed):
+    assert csi(mode, settings).needs_attachment is needed
+
+
+def test_an_inline_volume_has_a_handle_of_its_pod_and_tells_its_driver_so():
+    told = {'podInfoOnMount': True}
+    inline = csi(None, told)
+    assert (inline.name, inline.handle) == ('v', f'csi-{hashlib.sha256(b"uv").hexdigest()}')
+    assert (csi().name, csi().handle) == ('pv', 'h')
+    assert [one.context()['csi.storage.k8s.io/ephemeral'] for one in (inline, csi(settings=told))] == ['true', 'false']
+    assert csi(volumeAttributes={'a': 'b'}).context() == {'a': 'b'}
+    assert (csi(ref={'name': 's', 'namespace': 'other'}).secret('ref'), csi().secret('ref')) == (('s', 'other'), None)
+
+
+def test_mount_options_reach_the_driver_and_a_block_volume_has_no_mount_and_no_group():
+    volume = csi(settings={'fsGroupPolicy': 'File'})
+    volume.persistent['spec']['mountOptions'] = ['ro']
+    assert volume.capability(()) == bytes.fromhex('12041202726f 1a020801')
+    volume.persistent['spec']['volumeMode'] = 'Block'
+    assert (volume.capability(()), volume.gets_group(())) == (bytes.fromhex('0a00 1a020801'), False)
