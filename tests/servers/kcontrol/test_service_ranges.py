@@ -71,3 +71,17 @@ async def test_a_range_with_reserved_addresses_gives_none_and_does_not_become_re
     assert [await state(admin, name) for name in ('localhost', 'pods')] == [('False', 'Reserved')] * 2
     with pytest.raises(Invalid, match='not in the valid range'):
         await address(admin, 'b', clusterIP='10.244.0.5')
+
+
+async def test_an_unused_range_is_released_after_ten_seconds_and_keeps_the_finalizers_of_others(admin, controllers):
+    await controllers('servicecidr')
+    await admin.create(
+        SERVICECIDRS,
+        {'metadata': {'name': 'held', 'finalizers': ['example.com/x']}, 'spec': {'cidrs': ['10.7.0.0/24']}},
+    )
+    assert await state(admin, 'held') == ('True', '')
+    await admin.delete(SERVICECIDRS, 'held')
+    await asyncio.sleep(8)
+    assert len((await admin.get(SERVICECIDRS, 'held'))['metadata']['finalizers']) == 2
+    await asyncio.sleep(3)
+    assert (await admin.get(SERVICECIDRS, 'held'))['metadata']['finalizers'] == ['example.com/x']
