@@ -199,6 +199,22 @@ def test_a_dead_leader_is_replaced_soon_and_sooner_when_its_connections_broke() 
     play(body)
 
 
+def test_members_that_find_each_other_at_their_start_elect_before_the_timeout() -> None:
+    async def body(c: SimCluster) -> None:
+        assert not any(n.running for n in c.nodes.values())
+        for n in c.nodes.values():  # a link may come up or break while the log is still being read
+            n.peer_found()
+            n.peer_lost(1)
+        await until(lambda: all(n.running for n in c.nodes.values()))
+        began = asyncio.get_running_loop().time()
+        for n in c.nodes.values():
+            n.peer_found()
+        leader = await leader_of(c)
+        assert asyncio.get_running_loop().time() - began < 0.75 * leader.config.election_ticks * leader.config.tick_s
+
+    play(body)
+
+
 def test_a_member_that_was_away_catches_up_through_a_snapshot() -> None:
     async def body(c: SimCluster) -> None:
         leader = await leader_of(c)

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import random
+import zlib
 from pathlib import Path
 
 import pytest
 
 from kcore.sim import SimDisk
-from kstore.datadir import check_owner, claim, hold
+from kstore.datadir import ANYONE, OWNER, VERSION, check_owner, claim, damage, hold, note_damage
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine, Table
 from kstore.errors import Corrupt, Refused
@@ -48,3 +50,38 @@ async def test_tables_that_were_cut_short_are_refused_instead_of_ending_the_proc
             LmdbBackend(tmp_path)
     file.write_bytes(whole)
     LmdbBackend(tmp_path).close()
+
+
+def owner_file(member: int, version: int = VERSION) -> bytes:
+    text = b'%d in format %d, which is new' % (member, version)
+    return b'%s [%08x]\n' % (text, zlib.crc32(text))
+
+
+@pytest.mark.parametrize(
+    ('text', 'refusal'),
+    [
+        (owner_file(3), ''),
+        (owner_file(ANYONE), ''),
+        (owner_file(4), 'holds the data of member 4, not of 3'),
+        (owner_file(3, VERSION + 1), 'a newer release wrote'),
+        (b'3\n', ''),
+        (b'4\n', 'holds the data of member 4, not of 3'),
+        # A flipped bit must not make a member's own directory another's, or a newer release's.
+        (owner_file(3).replace(b'3 in', b'7 in'), ''),
+        (owner_file(3).replace(b'format ', b'format 9'), ''),
+        (b'', ''),
+    ],
+)
+def test_only_an_undamaged_owner_file_keeps_a_member_out(tmp_path: Path, text: bytes, refusal: str):
+    disk = SimDisk(random.Random(1))
+    disk.replace(tmp_path / OWNER, text)
+    with pytest.raises(Refused, match=refusal) if refusal else contextlib.nullcontext():
+        check_owner(tmp_path, disk, 3)
+
+
+def test_the_last_note_of_damage_is_kept(tmp_path: Path):
+    disk = SimDisk(random.Random(1))
+    assert damage(tmp_path, disk) == ''
+    for text in ('the log is damaged', 'the tables are damaged'):
+        note_damage(tmp_path, disk, text)
+        assert damage(tmp_path, disk) == text

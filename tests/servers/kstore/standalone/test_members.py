@@ -76,6 +76,15 @@ async def test_a_cluster_grows_by_a_voter_and_a_learner_and_loses_its_leader(mem
     await b.call('KV/Put', key=b'k')
 
 
+async def test_the_leader_is_not_removed_while_the_others_would_have_no_majority(members: Members):
+    await asyncio.gather(*(members.start(name, members.cluster(*'abc')) for name in 'ab'))
+    client = await members.client('a')
+    leader = (await client.call('Maintenance/Status')).leader
+    assert await refusal(client.call('Cluster/MemberRemove', ID=leader)) == 'unhealthy cluster'
+    assert (await client.call('Maintenance/Status')).leader == leader
+    assert len(await members.listed('a')) == 3
+
+
 async def test_wrong_changes_of_members_get_the_errors_of_etcd(members: Members):
     await members.start('a')
     a = await members.client('a')
