@@ -147,7 +147,7 @@ def _scale_down(view: StatefulSetView) -> list[Obj] | None:
     fine = view.available if view.gates.is_open('StatefulSets wait for available pods to scale down') else view.healthy
     unhealthy = [o for o in sorted(view.pods) if not fine(view.pods[o])]
     # The one that holds everything up may itself be the one to go.
-    if deleting(highest) or (not view.available(highest) and unhealthy and unhealthy[0] != condemned[0]):
+    if deleting(highest) or (not view.available(highest) and unhealthy[:1] != condemned[:1]):
         return []
     return [highest]
 

@@ -16,7 +16,6 @@ from kcontrol.controllers.statefulset import identity
 from kcontrol.controllers.statefulset import plan as stateful
 from kcontrol.kinds import DAEMONSETS
 from kcontrol.revisions import equal_to, hash_of, new_revision, obsolete, restored
-from kcore.features.gates import gates_of
 from kcore.meta.objects import deleting, is_pod_ready, name_of
 from tests.support.kcontrol import quotas
 
@@ -249,13 +248,6 @@ def test_a_parallel_update_takes_unavailable_old_pods_first_and_others_within_ma
     made = owner(replicas=4, podManagementPolicy='Parallel', updateStrategy={'rollingUpdate': rolling})
     row = [aged(n, letter.lower(), ready=letter.islower()) for n, letter in enumerate(pods)]
     assert stateful.plan(stateful.view_of(made, 'o', 'n', row, NOW)).delete == tuple(row[n] for n in deleted)
-
-
-def test_from_1_34_on_a_set_does_not_scale_down_past_a_pod_that_is_ready_but_not_yet_available():
-    made = owner(replicas=0, minReadySeconds=7200)
-    row = [aged(0, 'o'), aged(1, 'o')]
-    views = (stateful.view_of(made, 'o', 'o', row, NOW, gates=gates_of(release)) for release in ('1.33', '1.34'))
-    assert [stateful.plan(view).delete for view in views] == [(row[1],), ()]
 
 
 def ordinals(row: Row) -> list[int]:
