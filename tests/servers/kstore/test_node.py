@@ -74,6 +74,18 @@ def test_a_proposal_is_answered_with_the_state_machines_result() -> None:
     play(body)
 
 
+def test_a_write_is_answered_when_the_disk_has_synced_it_and_waits_for_no_tick() -> None:
+    async def body(c: SimCluster) -> None:
+        leader = await leader_of(c)
+        c.world.host(f'h{leader.config.id}').disk.latency_s = 0.001
+        began = asyncio.get_running_loop().time()
+        for _ in range(5):
+            await put(leader, b'x')
+        assert asyncio.get_running_loop().time() - began < leader.config.tick_s
+
+    play(body, 1)
+
+
 def test_proposals_of_one_loop_iteration_share_one_sync() -> None:
     async def body(c: SimCluster) -> None:
         leader = await leader_of(c)

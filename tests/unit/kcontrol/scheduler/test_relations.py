@@ -59,6 +59,24 @@ def test_affinity_looks_only_into_its_own_namespace_unless_told_otherwise(zones,
     assert placed['q'][0] == placed['r'][0] == 'b'
 
 
+def test_affinity_follows_the_labels_of_a_namespace(zones, pod):
+    labelled = {'metadata': {'name': 'data', 'labels': {'team': 'd'}}}
+    rule = {'podAffinity': {REQUIRED: [term(app='db') | {'namespaceSelector': {'matchLabels': {'team': 'd'}}}]}}
+    zones.core.namespace_changed(None, labelled)
+    zones.pods(pod('db', namespace='data', labels={'app': 'db'}, nodeName='b1'), pod('p', affinity=rule))
+    assert zones.run()['p'][0] == 'b'
+    zones.core.namespace_changed(labelled, {'metadata': {'name': 'data'}})
+    assert 'affinity rules' in zones.failure(pod('q', affinity=rule)).message
+
+
+def test_a_later_pod_of_a_self_affine_group_does_not_preempt_the_only_member_of_its_zone(bench, node, pod):
+    bench.nodes(node('a1', cpu='1', labels={ZONE: 'a'}), node('b1', cpu='1', labels={ZONE: 'b'}))
+    member = {'labels': {'app': 'x'}, 'cpu': '1'}
+    bench.pods(pod('low', nodeName='a1', **member), pod('high', nodeName='b1', priority=9, **member))
+    failure = bench.failure(pod('p', priority=5, affinity={'podAffinity': {REQUIRED: [term(app='x')]}}, **member))
+    assert not failure.nominated
+
+
 def test_anti_affinity_puts_one_pod_on_each_host(zones, pod):
     rule = {'podAntiAffinity': {REQUIRED: [term(HOST, app='x')]}}
     zones.pods(*(pod(f'p{i}', labels={'app': 'x'}, affinity=rule) for i in range(5)))

@@ -266,3 +266,10 @@ def test_only_read_only_pods_share_an_inline_disk(verdict, node, pod, *, iqn, re
     present = pod('q', nodeName='a', volumes=[{'name': 'v', 'iscsi': {'iqn': 'x', 'readOnly': True}}])
     wanted = pod('p', volumes=[{'name': 'v', 'iscsi': {'iqn': iqn, 'readOnly': read_only}}])
     assert verdict(wanted, node('a'), [present]) == (() if fits else ('node(s) had no available disk',))
+
+
+def test_a_profile_without_volume_binding_binds_a_pod_and_none_of_its_claims(world, pod):
+    world.configure('profiles: [{plugins: {multiPoint: {disabled: [{name: VolumeBinding}]}}}]')
+    world.add(claim('c'), volume('v'))
+    world.pods(pod('p', volumes=uses('c')))
+    assert isinstance(world.core.next(), Bind)

@@ -31,7 +31,7 @@ async def serving(*heads):
         lines.append((await reader.read(1 << 16)).partition(b'\r\n')[0].decode(errors='replace'))
         head = heads[min(len(lines), len(heads)) - 1]
         if head is not None:
-            writer.write(f'HTTP/1.1 {head}\r\nContent-Length: 0\r\n\r\n'.encode())
+            writer.write(f'HTTP/1.1 {head}\r\nContent-Length: 1\r\n\r\n'.encode() + b'\xff')  # a body need not be text
         writer.close()
 
     async with await asyncio.start_server(serve, LOCAL, 0) as server:

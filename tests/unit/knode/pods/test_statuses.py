@@ -14,6 +14,7 @@ from kcore.env import Env
 from kcore.metrics import render
 from kcore.tasks import start_detached, stop
 from knode.pods.metrics import KubeletMetrics
+from knode.pods.status import NOT_FOUND
 from knode.pods.statuses import Statuses
 
 READY = {'type': 'Ready', 'status': 'True', 'lastProbeTime': None}
@@ -151,3 +152,25 @@ async def test_the_last_exit_comes_before_the_terminal_phase_which_no_retry_take
     _, *sent = (call.args[2]['status'] for call in api.patch.call_args_list)
     assert [status['phase'] for status in sent] == ['Running', 'Succeeded', 'Succeeded']
     assert sent[0]['containerStatuses'] == exited
+
+
+RUNS = {'name': 'a', 'state': {'running': {}}}
+ENDED = {'name': 'a', 'state': {'terminated': {'exitCode': 1}}}
+WAITS = {'name': 'b', 'state': {'waiting': {}}}
+NEVER_RAN = {'name': 'b', 'state': {'terminated': NOT_FOUND}}
+
+
+@pytest.mark.parametrize(
+    ('reason', 'before', 'final', 'interim'),
+    [
+        (None, [RUNS], [ENDED], [('Running', [ENDED])]),
+        ('Evicted', [RUNS, WAITS], [ENDED, NEVER_RAN], [('Failed', [ENDED, WAITS])]),
+        ('Evicted', [RUNS], [ENDED], []),
+    ],
+)
+async def test_the_end_of_a_pod_is_reported_in_the_steps_of_a_kubelet(*, reason, before, final, interim):
+    api = Api()
+    statuses = Statuses(api, Env.real(seed=1), KubeletMetrics())  # type: ignore[arg-type]
+    await report(statuses, STATUS | {'containerStatuses': before})
+    await report(statuses, STATUS | {'phase': 'Failed', 'reason': reason, 'containerStatuses': final})
+    assert [(patch['phase'], patch['containerStatuses']) for patch in api.patches[1:]] == [*interim, ('Failed', final)]
