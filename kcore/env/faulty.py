@@ -137,6 +137,8 @@ class _Connection(asyncio.Protocol):
         self._received = _Flow(self._receive_now)
         self._is_connected = True
         """Whether the real transport still takes bytes."""
+        self._has_hung_up = False
+        """Whether the protocol has called `close` or `abort`."""
         self._has_ended = False
         """Whether the protocol has been told of the end. Across a faulty link, the two ends learn of it apart."""
 
@@ -177,7 +179,7 @@ class _Connection(asyncio.Protocol):
         return self._sent.size + (self._transport.get_write_buffer_size() if self._is_connected else 0)
 
     def is_closing(self) -> bool:
-        return self._has_ended
+        return self._has_hung_up or self._has_ended
 
     def close(self) -> None:
         self._hang_up(self._transport.close)
@@ -188,6 +190,7 @@ class _Connection(asyncio.Protocol):
         self._hang_up(self._transport.abort)
 
     def _hang_up(self, close: Callable[[], None]) -> None:
+        self._has_hung_up = True
         if self._outgoing.is_clear and self._incoming.is_clear:
             close()
         else:

@@ -80,6 +80,18 @@ def test_a_cut_wire_holds_bytes_dials_and_the_close_until_it_is_healed(on_a_link
         assert far.is_lost
 
 
+@pytest.mark.parametrize('quality', [SOUND, CUT], ids=['sound', 'cut'])
+@pytest.mark.parametrize('end', ['close', 'abort'])
+def test_a_connection_is_closing_as_soon_as_its_owner_ends_it(on_a_link, quality, end):
+    @on_a_link
+    async def _(link, connect):
+        near, _ = await connect()
+        link.outgoing.set(quality)
+        assert not near.transport.is_closing()
+        getattr(near.transport, end)()
+        assert near.transport.is_closing()
+
+
 def test_new_bytes_do_not_overtake_those_that_waited(on_a_link):
     @on_a_link
     async def _(link, connect):
