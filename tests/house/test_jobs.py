@@ -48,7 +48,8 @@ def test_the_table_of_cpu_times_has_every_job():
 def test_the_presubmit_runs_the_quick_tests_the_checks_and_its_jobs():
     commands = re.findall(r'^(?:CI= )?(\.\S*/.*)', (ROOT / '.ci/run').read_text(), re.MULTILINE)
     presubmit = [name for name in JOBS.by_name if name not in JOBS.areas]
-    assert commands == ['./scripts/test', './scripts/check', ' '.join(('.ci/jobs', *presubmit))]
+    assert commands == ['./scripts/test', './scripts/check &', ' '.join(('.ci/jobs', *presubmit))]
+    assert (ROOT / '.ci/run').read_text().endswith('wait "$checks"\n'), 'or failed checks would not fail the run'
 
 
 def test_the_workflow_runs_the_quick_tests_the_checks_and_all_jobs():
