@@ -43,8 +43,9 @@ def as_library() -> Iterator[None]:
         return
     gc.disable()
     try:
+        known = len(sys.modules)
         yield
-        if not gc.get_freeze_count():
+        if len(sys.modules) > known and not gc.get_freeze_count():  # the count walks over all frozen objects
             gc.freeze()
             gc.unfreeze()  # the modules are now in the oldest generation, and no collection had to walk over them
     finally:
