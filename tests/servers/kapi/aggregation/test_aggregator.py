@@ -215,12 +215,11 @@ async def test_the_aggregated_server_learns_the_client_and_the_audit_id(aggregat
     assert 'X-Remote-User' in heard
 
 
-async def test_an_unavailable_server_is_503_and_the_others_are_unaffected(
-    aggregated: Any, sample: Any, world: Any
-) -> None:
+async def test_an_unavailable_server_is_503_and_the_others_are_unaffected(aggregated: Any, sample: Any) -> None:
     await available(aggregated, 'True')
     sample.up = False
-    await loop_of(world.server)._probe(world.server.aggregator.remotes()[0])
+    change = {'metadata': {'labels': {'any': 'change'}}}  # it starts the next probe
+    assert (await aggregated.patch(f'{SERVICES}/v1alpha1.wardle.example.com', change)).status == 200
     assert (await available(aggregated, 'False'))['reason'] == 'FailedDiscoveryCheck'
     refused = await aggregated.get(PEARS)
     assert (refused.status, refused.text) == (503, 'service unavailable\n')
