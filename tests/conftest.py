@@ -18,7 +18,7 @@ from tests.support.registry.fixture import registry
 __all__ = ['aiohttp_way', 'registry']
 pytest_plugins = [
     f'tests.support.{name}'
-    for name in ('garbage', 'isolation', 'logs', 'tiers', 'repetitions', 'scheduling', 'skipping')
+    for name in ('garbage', 'isolation', 'logs', 'loops', 'tiers', 'repetitions', 'scheduling', 'skipping')
 ]
 
 settings.register_profile(

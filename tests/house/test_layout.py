@@ -2,11 +2,22 @@
 
 from __future__ import annotations
 
+import ast
 import re
 
+from tests.support import sources
 from tests.support.paths import ROOT, TESTS
 
 FOLDERS = ('house', 'unit', 'servers', 'processes')
+OTHER_LOOPS = ('asyncio.run', 'asyncio.new_event_loop', 'uvloop.run', 'uvloop.new_event_loop')
+USERS_PROGRAMS = {
+    'tests/servers/testing/test_guard.py',
+    'tests/servers/testing/test_lifetime.py',
+    'tests/support/containers/prober.py',
+    'tests/support/desk_operator.py',
+    'tests/support/planted_operator.py',
+}
+"""These files stand for a user's program, which chooses its own event loop."""
 
 
 def files_with(pattern):
@@ -25,6 +36,16 @@ def test_nothing_imports_a_test_or_a_conftest():
 
 def test_no_test_skips_without_declaring_a_need():
     assert files_with(r'pytest\.(skip|importorskip|mark\.skip)') == ['tests/support/skipping.py']
+
+
+def test_only_the_programs_of_users_choose_another_loop_than_the_shipped_one():
+    """Other code calls `tests.support.loops.run`, or has the mark `both_loops`."""
+
+    def names_another_loop(file):
+        return any(ast.unparse(node) in OTHER_LOOPS for node in sources.read(ROOT / file).find(ast.Attribute))
+
+    candidates = [file for file in files_with('|'.join(OTHER_LOOPS)) if file.startswith('tests/')]
+    assert set(filter(names_another_loop, candidates)) == USERS_PROGRAMS
 
 
 def test_the_benchmarks_build_on_the_scripts_and_not_the_other_way():

@@ -62,6 +62,7 @@ def test_keeps():
 
 def test_drops_beside_many_survivors():
     kept[0] = [[] for _ in range(30_000)]
+    gc.collect(1)  # only a test with old objects ends with a freeze
 
 def test_keeps_again():
     kept.append(cycle())
@@ -70,6 +71,15 @@ def test_drops():
     kept.pop()
 
 def test_last(): pass
+"""
+HANGING = """
+import asyncio, pytest
+
+@pytest.mark.timeout(1, func_only=True)
+async def test_hangs():
+    await asyncio.sleep(60)
+
+async def test_next(): pass
 """
 
 
@@ -114,6 +124,13 @@ def test_a_leak_of_an_earlier_tests_object_is_found_before_it_is_frozen_or_its_f
         'drops_beside_many_survivors',
         'last',
     ]
+
+
+def test_a_test_that_hangs_on_uvloop_is_ended_by_its_timeout(run):
+    plugins = ('-ppytest_asyncio.plugin', '-ppytest_timeout', '-ptests.support.loops')
+    outcomes, text = run(HANGING, *plugins, '--asyncio-mode=auto', '-oasyncio_default_fixture_loop_scope=function')
+    assert outcomes == {'hangs': 'FAILED', 'next': 'PASSED'}, text
+    assert 'Timeout (>1.0s)' in text
 
 
 def test_a_failed_test_shows_the_end_of_its_logs(run):

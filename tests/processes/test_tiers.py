@@ -46,6 +46,13 @@ def test_of_unit(): pass
 @pytest.mark.hypothesis
 def test_of_property(): pass
 """
+STARTING = """
+import asyncio, os, subprocess
+from tests.support import loops
+
+async def spawn():
+    await (await asyncio.create_subprocess_exec('true')).wait()
+"""
 BUSY_DAEMON = """
 import subprocess, sys
 
@@ -140,10 +147,10 @@ def test_a_keyword_finds_a_test_in_any_tier(run):
     assert 'test_of_servers PASSED' in run('-k', 'of_servers')
 
 
-@pytest.mark.parametrize('start', ["subprocess.run('true')", 'os.fork() or os._exit(0)'])
+@pytest.mark.parametrize('start', ["subprocess.run('true')", 'os.fork() or os._exit(0)', 'loops.run(spawn())'])
 def test_only_the_last_tier_may_start_a_process(run, tmp_path, start):
     for folder in FOLDERS:
-        (tmp_path / 'tests' / folder / 'test_it.py').write_text(f'import os, subprocess\ndef test_it(): {start}')
+        (tmp_path / 'tests' / folder / 'test_it.py').write_text(f'{STARTING}def test_it(): {start}')
     text = run('--full')
     assert re.findall(r'(?m)^ERROR tests/(\w+)', text) == ['servers', 'unit'], text
     assert 'This test starts a process, so it belongs in tests/processes/' in text

@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 from kclient.kubeconfig import load
 from kcore.env import Env
 from scripts.lab.apiserver import Connection, request
+from tests.support import loops
 
 ANSWERS = 100
 
@@ -42,4 +43,4 @@ async def main(kubeconfig: Path, connections: int) -> None:
 
 
 if __name__ == '__main__':
-    asyncio.run(main(Path(sys.argv[1]), int(sys.argv[2])))
+    loops.run(main(Path(sys.argv[1]), int(sys.argv[2])))

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from kcore.env.loop import Loop
 from tests.support import jobs
 
 UNIT = 'tests/unit/'
@@ -114,6 +115,8 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
         if item.nodeid.startswith((UNIT, SERVERS)):
             patch.setattr(subprocess.Popen, '__init__', recording(subprocess.Popen.__init__))
             patch.setattr(os, 'fork', recording(os.fork))
+            patch.setattr(Loop, 'subprocess_exec', recording(Loop.subprocess_exec))  # uvloop forks in C
+            patch.setattr(Loop, 'subprocess_shell', recording(Loop.subprocess_shell))
         return (yield)
 
 

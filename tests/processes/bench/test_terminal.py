@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import io
 import json
@@ -20,6 +19,7 @@ from bench.figures import Figures, Result
 from kcore.env import Env
 from kstore.client import StoreClient
 from scripts.lab.waiting import until_sync
+from tests.support import loops
 from tests.support.commands import started
 from tests.support.ports import free_port
 
@@ -88,7 +88,7 @@ def contents(endpoints) -> dict[bytes, int]:
         async with StoreClient(endpoints, Env.real(), deadline_s=60) as client:
             return {kv.key: kv.mod_revision for kv in (await client.range(b'\0', b'\xff')).kvs}
 
-    return asyncio.run(read())
+    return loops.run(read())
 
 
 @pytest.fixture(scope='module')

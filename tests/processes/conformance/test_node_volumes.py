@@ -7,7 +7,6 @@ run at once when the first of them is asked for; a test then looks at its own.
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import os
 from collections.abc import Iterator
@@ -18,6 +17,7 @@ import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.meta.objects import Obj
+from tests.support import loops
 from tests.support.clusters import LocalCluster
 from tests.support.conformance.pods import WITH_IMAGES, World, first, open_world
 from tests.support.conformance.scenarios import at_once, judge, selected
@@ -249,7 +249,7 @@ async def run_all(cluster: LocalCluster, rows: list[Row]) -> dict[str, str | Bas
 
 @pytest.fixture(scope='module')
 def outcomes(request: pytest.FixtureRequest, cluster: LocalCluster) -> dict[str, str | BaseException]:
-    return asyncio.run(run_all(cluster, [item.callspec.params['row'] for item in selected(request)]))
+    return loops.run(run_all(cluster, [item.callspec.params['row'] for item in selected(request)]))
 
 
 def marks(row: Row) -> list[pytest.MarkDecorator]:

@@ -9,6 +9,8 @@ import pytest
 
 from kcore.env import Env
 
+pytestmark = pytest.mark.both_loops
+
 ENV = Env.real()
 
 

@@ -13,6 +13,8 @@ from kcore.env import Env, net
 from kcore.network import http
 from scripts.lab.machines import Lab
 
+pytestmark = pytest.mark.both_loops
+
 
 @pytest.mark.needs('lab')
 async def test_a_request_without_a_deadline_fails_after_the_cable_is_pulled(tmp_path, monkeypatch):

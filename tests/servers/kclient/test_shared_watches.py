@@ -23,6 +23,8 @@ from kcore.network.http2 import frames
 from kcore.network.http2.streams import STREAMS_MAX
 from scripts.lab.waiting import until
 
+pytestmark = pytest.mark.both_loops
+
 EVENT = b'{"type": "ADDED", "object": {}}\n'
 
 

@@ -17,6 +17,7 @@ from scripts.lab.waiting import until
 Stores = Callable[..., Awaitable[Any]]
 
 
+@pytest.mark.both_loops
 async def test_a_backup_restores_into_a_new_cluster(stores: Stores, env: Env, tmp_path: Path):
     store = await stores(3)
     client = await store.client()

@@ -183,6 +183,7 @@ async def test_a_client_that_names_its_cluster_never_talks_to_another(stores: St
         await until(lambda: str(storage.client.unavailable()), lambda why: 'does not belong to the cluster ours' in why)
 
 
+@pytest.mark.both_loops
 async def test_a_link_that_breaks_after_its_waiter_has_left_logs_no_traceback():
     logged: list[Any] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: logged.append(context))

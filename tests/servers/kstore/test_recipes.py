@@ -12,6 +12,8 @@ from kstore.model import Do
 from kstore.recipes import Barrier, Election, Lock, LockLost, Session
 from scripts.lab.waiting import until
 
+pytestmark = pytest.mark.both_loops
+
 Stores = Callable[..., Awaitable[Any]]
 
 

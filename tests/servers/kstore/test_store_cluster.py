@@ -101,6 +101,7 @@ async def test_bad_requests_get_errors_and_keep_the_connection_open(stores: Stor
     assert (await client.get(b'/big')).kv.value == bytes(VALUE_BYTES_MAX)
 
 
+@pytest.mark.both_loops
 async def test_a_long_range_comes_in_pieces_at_one_revision(stores: Stores):
     client = await (await stores(1)).client()
     for n in range(12):
@@ -188,6 +189,7 @@ async def test_a_watch_filtered_to_deletions_or_from_a_future_revision_sees_noth
         assert [(e.type, e.kv.mod_revision) for e in await take(later, 1)] == [('delete', start + 3)]
 
 
+@pytest.mark.both_loops
 async def test_a_transaction_is_one_batch_of_a_watch_even_when_it_is_large(stores: Stores):
     client = await (await stores(1)).client()
     async with client.watch(b'/', b'0') as live:
@@ -244,6 +246,7 @@ async def test_a_slow_reader_gets_the_missed_events_from_history(
     assert [e.kv.mod_revision for e in events] == list(range(2, 203))
 
 
+@pytest.mark.both_loops
 async def test_a_connection_that_stops_reading_is_served_from_history_when_it_resumes(
     stores: Stores, monkeypatch: pytest.MonkeyPatch
 ):
@@ -304,6 +307,7 @@ async def test_every_member_serves_every_request(stores: Stores):
             assert (await take(stream, 1))[0].kv.key == key
 
 
+@pytest.mark.both_loops
 async def test_the_death_of_the_leader_loses_no_write_and_no_event(stores: Stores):
     store = await stores(3)
     client = await store.client(deadline_s=20.0)
@@ -351,6 +355,7 @@ async def test_without_a_majority_writes_and_reads_fail_and_stale_reads_work(sto
     assert (await client.get(b'/a', serializable=True)).kv.value == b'1'
 
 
+@pytest.mark.both_loops
 async def test_a_reply_that_is_lost_does_not_make_the_write_happen_twice(stores: Stores):
     store = await stores(1)
     client = await store.client(deadline_s=10.0)
@@ -374,6 +379,7 @@ async def test_a_reply_that_is_lost_does_not_make_the_write_happen_twice(stores:
     assert (kv.version, kv.mod_revision) == (2, reply.revision)
 
 
+@pytest.mark.both_loops
 async def test_a_closed_client_and_an_unreachable_store_give_clear_errors(stores: Stores, env: Env):
     client = await (await stores(1)).client()
     await client.close()

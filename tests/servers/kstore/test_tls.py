@@ -37,6 +37,7 @@ async def test_three_members_and_their_clients_communicate_only_over_tls(stores:
     await client.put(b'/a', b'2')
 
 
+@pytest.mark.both_loops
 async def test_a_rejected_certificate_is_explained_to_the_client(stores: Stores, tmp_path: Path):
     ours = Authority(tmp_path, 'ours')
     theirs = Authority(tmp_path, 'theirs')

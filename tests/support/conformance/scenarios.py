@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from tests.support import loops
 from tests.support.clusters import LocalCluster
 from tests.support.conformance.pods import World, open_world
 from tests.support.needs import is_met
@@ -74,7 +75,7 @@ def run_together(request: pytest.FixtureRequest, cluster: LocalCluster) -> Ends:
         async with open_world(cluster) as world:
             await body(world, **arguments)
 
-    return asyncio.run(at_once({item: functools.partial(run, item) for item in selected(request)}))
+    return loops.run(at_once({item: functools.partial(run, item) for item in selected(request)}))
 
 
 class Scenarios:
@@ -107,7 +108,7 @@ class Scenarios:
             async with open_world(cluster) as world:
                 return await at_once({run: functools.partial(run, world, f's{n}') for n, run in enumerate(runs)})
 
-        return asyncio.run(main())
+        return loops.run(main())
 
     def judge(self, ends: Ends, name: str) -> None:
         judge(ends[self._by_name[name]])

@@ -41,6 +41,7 @@ from knode.runtime.shim.contract import MARK
 from knode.runtime.shim.state import latest
 from scripts.lab.live_files import paths_below, paths_matching
 from scripts.lab.waiting import until
+from tests.support import loops
 from tests.support.knode.agent_world import World, connected, pod
 from tests.support.registry.fixture import LocalRegistry
 from tests.support.registry.recipes import PYTHON
@@ -508,7 +509,7 @@ def main() -> int:
     with tempfile.TemporaryDirectory(prefix='kills-') as root:
         try:
             work = storm(Path(root), given.steps, given.seed, partial(print, flush=True), private=given.private)
-            if not asyncio.run(until_stopped(work)):
+            if not loops.run(until_stopped(work)):
                 print(f'seed {given.seed}: stopped', file=sys.stderr)
                 return 130
         except Found as e:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import shutil
 import sys
 from pathlib import Path
@@ -14,6 +13,7 @@ from knode.images.registry.images import ImageSettings, RegistryImages
 from knode.images.registry.keyring import Keyring
 from knode.images.registry.progress import Progress
 from knode.node.errors import ImageError
+from tests.support import loops
 from tests.support.registry.content import Entry
 from tests.support.registry.server import RegistryServer
 
@@ -40,4 +40,4 @@ async def main(disk: Path, registry: RegistryServer) -> None:
 
 if __name__ == '__main__':
     with RegistryServer() as served:
-        asyncio.run(main(Path(sys.argv[1]), served))
+        loops.run(main(Path(sys.argv[1]), served))

@@ -33,6 +33,8 @@ from kclient.transport import OPENING_MAX
 from kcore.meta.gvk import CONFIGMAPS, NODES, Resource
 from tests.support.ports import free_port
 
+pytestmark = pytest.mark.both_loops
+
 
 def config(name: str) -> dict:
     return {'metadata': {'name': name, 'namespace': 'default'}, 'data': {'v': '1'}}

@@ -192,6 +192,7 @@ async def test_offload_runs_on_another_thread_and_passes_its_error_back() -> Non
         await ENV.disk.offload(fail)
 
 
+@pytest.mark.both_loops
 async def test_a_taken_port_is_an_error_with_the_address_in_it() -> None:
     server = await ENV.net.listen(asyncio.Protocol, '127.0.0.1', 0)
     with pytest.raises(OSError, match=str(server.address[1])):

@@ -11,8 +11,8 @@ import structlog
 from structlog.testing import capture_logs
 
 from kcore import loop_delay, metrics, tasks
-from kcore.env.loop import Loop
 from kcore.loop_metrics import LoopCollector
+from tests.support import loops
 
 LONG_S = 0.04
 
@@ -50,8 +50,8 @@ def watch(work):
             return {s.name: s.value for family in registry.collect() for s in family.samples}
 
     gc.collect(1)
-    with capture_logs() as lines, asyncio.Runner(loop_factory=Loop) as runner:
-        return lines, runner.run(main())
+    with capture_logs() as lines:
+        return lines, loops.run(main())
 
 
 def test_a_long_hold_is_logged_with_its_task_request_and_function(holds_file):

@@ -23,6 +23,7 @@ from kstore.raft.messages import ConfState, Entry, EntryKind, SnapshotMeta
 from kstore.state import session
 from kstore.state.auth import READ_WRITE
 from kstore.wire import frame, pack
+from tests.support import loops
 from tests.support.kstore.machine import Machine
 
 commands = st.lists(
@@ -218,7 +219,7 @@ def _small_snapshot() -> bytes:
     async def whole() -> bytes:
         return b''.join([piece async for piece in machine.fsm.snapshot()])
 
-    return asyncio.run(whole())
+    return loops.run(whole())
 
 
 SNAPSHOT = _small_snapshot()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import random
 from typing import Any
 
@@ -90,7 +89,7 @@ class Model:
 
 @settings(max_examples=150, deadline=None)
 @given(steps)
-def test_any_history_reads_like_the_model_at_every_retained_revision(history: list[tuple[str, Any, Any]]):
+async def test_any_history_reads_like_the_model_at_every_retained_revision(history: list[tuple[str, Any, Any]]):
     image = Image()
     store = Store(Engine(MemoryBackend(image)))
     model = Model()
@@ -108,7 +107,7 @@ def test_any_history_reads_like_the_model_at_every_retained_revision(history: li
                 store.sweep()
         elif what in ('flush', 'restart'):
             store.save()
-            asyncio.run(store.engine.flush(1))
+            await store.engine.flush(1)
             if what == 'restart':
                 store = Store(Engine(MemoryBackend(image)))
     assert store.revision == model.revision

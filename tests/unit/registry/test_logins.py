@@ -197,6 +197,7 @@ def server_context(authority, *, wants_client=False):
 
 @pytest.mark.parametrize('scheme', ['https', 'http'])
 @pytest.mark.parametrize('network', ['', '127.0.0.0/24'])
+@pytest.mark.both_loops
 async def test_an_insecure_registry_has_any_certificate_or_no_tls(serve, connect, home, scheme, network):
     registry = await serve(server_context(Authority(home)) if scheme == 'https' else None)
     repository = connect(registry, VALID, insecure=[network or registry.address])

@@ -21,6 +21,8 @@ from knode.images.registry.reach import Reach
 from knode.images.registry.routes import add_routes
 from knode.node.errors import RegistryUnreachable
 
+pytestmark = pytest.mark.both_loops
+
 
 @pytest.fixture(autouse=True)
 def no_proxies(monkeypatch):

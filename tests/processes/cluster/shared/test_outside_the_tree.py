@@ -13,6 +13,7 @@ from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS
+from tests.support import loops
 from tests.support.clusters import LocalCluster
 from tests.support.paths import ROOT
 
@@ -46,7 +47,7 @@ def test_the_example_controller_runs_as_documented_and_copies_into_every_namespa
             meta = {'name': NAME, 'namespace': 'default', 'labels': {'example.com/replicate': 'true'}}
             original = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'metadata': meta, 'data': {'a': '1'}}
             cluster.kctl('create', '-f', '-', stdin=json.dumps(original))
-            assert asyncio.run(told(cluster, namespace)) == '1'
+            assert loops.run(told(cluster, namespace)) == '1'
             assert running.poll() is None, running.stderr and running.stderr.read()
         finally:
             running.terminate()

@@ -24,6 +24,7 @@ from typing import Any
 
 import pytest
 
+from tests.support import loops
 from tests.support.clusters import LocalCluster
 from tests.support.kubectl import KUBECTLS
 from tests.support.paths import ROOT
@@ -254,7 +255,7 @@ def forwarding(argv: Sequence[str], env: dict[str, str]) -> None:
     found = re.search(rb'127\.0\.0\.1:(\d+)', line)
     assert found, (line, child.stderr.read() if child.stderr else '')
     try:
-        asyncio.run(twenty(int(found[1])))
+        loops.run(twenty(int(found[1])))
     finally:
         child.kill()
         child.communicate()

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from urllib.parse import urlsplit
 
 from bench.common import kstore
 from kapi.storage.kstore import Members
 from kcore.env import Env
+from tests.support import loops
 
 
 def test_members_that_the_url_does_not_name_are_discovered() -> None:
@@ -21,4 +21,4 @@ def test_members_that_the_url_does_not_name_are_discovered() -> None:
 
     with kstore(3) as store:
         wanted = [f'{host}:{port}' for host, port in store.endpoints]
-        assert asyncio.run(addresses(wanted[0])) == wanted
+        assert loops.run(addresses(wanted[0])) == wanted

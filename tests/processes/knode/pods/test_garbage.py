@@ -19,6 +19,7 @@ import pytest
 from kclient.api import Client
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, EVENTS, PODS, RUNTIMECLASSES, SECRETS
+from tests.support import loops
 from tests.support.hush import hushed
 from tests.support.knode.agent_world import World, connected, pod
 
@@ -259,7 +260,7 @@ async def run(root: Path) -> dict[str, tuple[dict[str, Any], list[dict[str, Any]
 
 @pytest.fixture(scope='module')
 def found(tmp_path_factory: pytest.TempPathFactory) -> dict[str, tuple[dict[str, Any], list[dict[str, Any]]]]:
-    return asyncio.run(run(tmp_path_factory.mktemp('garbage')))
+    return loops.run(run(tmp_path_factory.mktemp('garbage')))
 
 
 @pytest.mark.parametrize(

@@ -118,6 +118,7 @@ async def test_a_user_with_a_thousand_groups_is_served_on_each_protocol(
 
 
 @pytest.mark.parametrize(('small_group', 'names'), [(16, 'abc'), (0, 'abcdefg')], ids=['alone', 'in rounds'])
+@pytest.mark.both_loops
 async def test_a_watch_ends_when_it_is_reset_or_too_slow_and_its_connection_stays(
     world: Any, api: Any, authority: Any, monkeypatch: Any, *, small_group: int, names: str
 ) -> None:
@@ -285,6 +286,7 @@ async def test_a_body_larger_than_the_window_is_relayed_by_aiohttps_client(world
         assert (await client.post(f'https://127.0.0.1:{port}/', content=body)).content == body
 
 
+@pytest.mark.both_loops
 async def test_a_reset_in_the_middle_of_a_body_is_an_error_for_its_reader(world, authority):
     read = asyncio.Queue()
 
@@ -317,6 +319,7 @@ async def test_a_client_that_expects_100_continue_gets_it_before_the_response(wo
 
 
 @pytest.mark.parametrize('protocol', ['h2', 'http/1.1'])
+@pytest.mark.both_loops
 async def test_a_write_that_waits_for_the_store_is_cancelled_when_its_client_leaves(
     aiohttp_way: str, world: Any, authority: Any, monkeypatch: pytest.MonkeyPatch, protocol: str
 ) -> None:

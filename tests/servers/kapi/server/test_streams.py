@@ -146,6 +146,7 @@ async def test_an_unscheduled_pod_has_no_logs(api: Any) -> None:
     assert (await api.get(f'{PODS}/p/log?container=a')).text == ''
 
 
+@pytest.mark.both_loops
 async def test_exec_relays_between_the_clients_and_the_agents_web_socket(api: Any, agent: Any) -> None:
     await run_pod(api)
     url = f'{api.base}{PODS}/p/exec?command=ls&command=-l&container=a&stdout=true'
@@ -191,6 +192,7 @@ async def ask_for_spdy(api: Any, authority: Any, path: str) -> Any:
     return await dial(Env.real().net, Address(url.host, url.port, tls), ('POST', url.raw_path_qs), headers)
 
 
+@pytest.mark.both_loops
 async def test_a_spdy_connection_is_passed_on_byte_for_byte(api: Any, agent: Any, authority: Any) -> None:
     await run_pod(api)
     answer = await ask_for_spdy(api, authority, 'p/exec?command=cat&container=a&stdin=true&stdout=true')

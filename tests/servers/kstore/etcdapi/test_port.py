@@ -26,6 +26,7 @@ def http(address: str, **options: object) -> httpx.AsyncClient:
     )
 
 
+@pytest.mark.both_loops
 async def test_one_port_serves_the_native_protocol_grpc_and_json_over_both_versions_of_http(stores):
     store = await stores(1)
     native = await store.client()

@@ -15,6 +15,7 @@ import pytest
 from kapi.app import run as run_api
 from kapi.config import ApiConfig
 from kcore.env import Env
+from kcore.env.loop import Loop
 from kctl.main import main
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf, kubeconfig
@@ -39,7 +40,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     pems = [env.disk.read(p) for p in admin]
     path.write_bytes(kubeconfig([f'https://127.0.0.1:{port}'], authority.certificate_pem, *pems, 'kubernetes-admin'))
     ready = threading.Event()
-    loop = asyncio.new_event_loop()
+    loop = Loop()
     task = loop.create_task(run_api(config, env, ready.set))
 
     def serve() -> None:

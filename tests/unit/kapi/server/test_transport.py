@@ -9,11 +9,12 @@ import ssl
 import threading
 
 import pytest
-import uvloop
 
 from kcore import tasks
 from kcore.env.net import RealNetwork
 from kcore.network.upgrade import Duplex
+
+pytestmark = pytest.mark.both_loops
 
 
 @contextlib.asynccontextmanager
@@ -40,28 +41,22 @@ async def accepting(authority, handshake_s=30.0):
     await asyncio.sleep(0)  # transports close in the next iteration
 
 
-@pytest.mark.parametrize('new_loop', [asyncio.new_event_loop, uvloop.new_event_loop], ids=['asyncio', 'uvloop'])
 @pytest.mark.parametrize('version', [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
-def test_megabytes_pass_both_ways_and_closing_delivers_the_rest(authority, new_loop, version):
+async def test_megabytes_pass_both_ways_and_closing_delivers_the_rest(authority, version):
     data = random.Random(0).randbytes(8 << 20)
-
-    async def main():
-        async with accepting(authority) as (_, client, connect):
-            client.maximum_version = version
-            duplex, reader, writer = await connect(client)
-            writer.write(data)
-            received = bytearray()
-            while len(received) < len(data):
-                received += await duplex.receive()
-            sending = tasks.start_detached('send', duplex.send(received))
-            await asyncio.sleep(0)
-            duplex.close()
-            writer.write(b'never read')
-            assert await reader.read() == data
-            await asyncio.gather(sending, duplex.lost.wait())
-
-    with asyncio.Runner(loop_factory=new_loop) as runner:
-        runner.run(main())
+    async with accepting(authority) as (_, client, connect):
+        client.maximum_version = version
+        duplex, reader, writer = await connect(client)
+        writer.write(data)
+        received = bytearray()
+        while len(received) < len(data):
+            received += await duplex.receive()
+        sending = tasks.start_detached('send', duplex.send(received))
+        await asyncio.sleep(0)
+        duplex.close()
+        writer.write(b'never read')
+        assert await reader.read() == data
+        await asyncio.gather(sending, duplex.lost.wait())
 
 
 async def test_a_connection_is_served_while_a_handshake_computes(authority):

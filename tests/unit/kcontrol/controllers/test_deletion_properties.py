@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
@@ -237,13 +236,13 @@ async def looked(server: Server, discovery: bool) -> dict[str, str]:
 
 
 @given(CONTENT, TROUBLE)
-def test_a_namespace_keeps_its_finalizer_while_content_remains_or_is_not_known(content, trouble):
+async def test_a_namespace_keeps_its_finalizer_while_content_remains_or_is_not_known(content, trouble):
     server = Server({kind: {f'{kind}-{n}': looks for n, looks in enumerate(held)} for kind, held in content.items()})
     for failing, discovery in trouble:
         if server.finalized:
             return
         server.failing = failing
-        conditions = asyncio.run(looked(server, discovery))
+        conditions = await looked(server, discovery)
         assert not server.finalized or (discovery and not failing), 'not all is known'
         assert (conditions.get('NamespaceDeletionDiscoveryFailure', 'False') == 'True') is not discovery
         waits_for_pods = server.content.get('pods')
@@ -252,7 +251,7 @@ def test_a_namespace_keeps_its_finalizer_while_content_remains_or_is_not_known(c
     server.failing = set()
     for _ in range(12):
         if not server.finalized:
-            asyncio.run(looked(server, True))
+            await looked(server, True)
             server.pass_time()
     assert server.finalized
 

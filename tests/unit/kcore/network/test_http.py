@@ -14,6 +14,8 @@ from kcore.network.http import failure_text
 from tests.support.ports import free_port
 from tests.support.wire import awkward_json, server
 
+pytestmark = pytest.mark.both_loops
+
 
 async def test_a_refused_connection_is_reported_in_the_words_of_go():
     port = free_port()

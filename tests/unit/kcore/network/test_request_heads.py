@@ -18,6 +18,8 @@ from kcore.network.request_heads import HEAD_BYTES_MAX
 from kcore.network.serving import serving
 from scripts.lab.waiting import until
 
+pytestmark = pytest.mark.both_loops
+
 Client = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 POST = b'POST / HTTP/1.1\r\nHost: x\r\n'
 LONG_HEADER = b'Long: %b\r\n' % (b'x' * 1016)

@@ -13,7 +13,7 @@ from kcore.env import Env
 from kcore.network import http
 from kcore.network.route import open_route
 
-pytestmark = pytest.mark.usefixtures('aiohttp_way')
+pytestmark = [pytest.mark.both_loops, pytest.mark.usefixtures('aiohttp_way')]
 
 OK = b'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok'
 

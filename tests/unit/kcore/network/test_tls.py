@@ -15,6 +15,8 @@ from kcore.network.tls import BadCertificate, Identity, trouble
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
 
+pytestmark = pytest.mark.both_loops
+
 SERVER = Leaf('server', 'server', serves=('127.0.0.1',))
 CLIENT = Leaf('client', 'client')
 

@@ -16,6 +16,8 @@ from kcore.network.trust import foreign_client
 from tests.support.certificates import DAY, IS_CA, certificate, new_key, pem
 from tests.support.wire import server
 
+pytestmark = pytest.mark.both_loops
+
 CA_KEY, KEY, OTHER_KEY = (new_key() for _ in range(3))
 HOST = x509.SubjectAlternativeName([x509.DNSName('hook.test')])
 CLIENTS_ONLY = x509.ExtendedKeyUsage([x509.ExtendedKeyUsageOID.CLIENT_AUTH])

@@ -7,8 +7,8 @@ import socket
 
 import pytest
 
-from kcore.env.loop import Loop
 from knode.runtime.shim_client import ShimConnection
+from tests.support import loops
 
 PATIENCE_S = 30
 
@@ -25,8 +25,7 @@ def test_a_connection_that_is_cancelled_while_it_is_made_is_closed_once(turns):
 
     agent, shim = socket.socketpair()
     with agent, shim:
-        with asyncio.Runner(loop_factory=Loop) as runner:
-            runner.run(cancel(agent))
+        loops.run(cancel(agent))
         assert agent.detach() == -1, 'the socket would close the descriptor again'
         shim.settimeout(PATIENCE_S)
         assert shim.recv(1) == b''

@@ -187,5 +187,6 @@ async def on_a_full_disk(root: Path, restart: bool) -> None:
 def test_a_full_disk_drops_the_oldest_lines_and_says_so(tmp_path: Path, restart: bool):
     (tmp_path / 'logstore').mkdir()
     mounted = ['unshare', '-rm', 'sh', '-c', 'mount -t tmpfs -o size=32m none "$0" && "$@"', tmp_path / 'logstore']
-    code = f'from {__name__} import *; asyncio.run(on_a_full_disk(Path(sys.argv[1]), {restart}))'
+    imports = f'from {__name__} import *; from tests.support import loops'
+    code = f'{imports}; loops.run(on_a_full_disk(Path(sys.argv[1]), {restart}))'
     subprocess.run([*mounted, sys.executable, '-c', code, tmp_path], cwd=ROOT, check=True)

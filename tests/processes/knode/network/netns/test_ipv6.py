@@ -24,6 +24,7 @@ from knode.node.addresses import AddressPool
 from knode.node.errors import NetworkError
 from knode.node.linux.permits import API_CLIENT, Permit, merged
 from scripts.lab.waiting import until
+from tests.support import loops
 from tests.support.knode.network.netns.fixtures import IDS
 
 pytestmark = pytest.mark.needs('userns')
@@ -102,7 +103,7 @@ async def test_the_agent_relays_to_pods_and_to_translated_addresses_but_not_to_l
         program.bind(('127.191.0.1', 0))
 
         async def answer():
-            _, client = await work.loop.sock_recvfrom(program, 100)
+            _, client = await loops.receive_from(program, 100)
             program.sendto(client[0].encode(), client)
 
         asking = a.do('ask', in_family(IPV6, '127.191.0.1'), program.getsockname()[1], 'hello')

@@ -144,9 +144,10 @@ async def test_agents_share_one_holder_that_ends_with_the_last_pod(networks: Pod
 
 
 PRINT_ROUTER = """
-import asyncio, sys
+import sys
+from tests.support import loops
 from tests.support.knode.network.netns.fixtures import IDS, Env, PodNetworks
-asyncio.run((networks := PodNetworks(Env.real(), sys.argv[1], IDS)).prepare())
+loops.run((networks := PodNetworks(Env.real(), sys.argv[1], IDS)).prepare())
 print(networks._spaces().router_id)
 """
 

@@ -23,6 +23,7 @@ from kcore.etcd import messages as pb
 from kcore.etcd.methods import METHODS
 from kubeling.cluster.errors import ClusterError
 from scripts.lab.genuine import require_real_program
+from tests.support import loops
 from tests.support.kstore.etcdapi.differential import large
 from tests.support.kstore.etcdapi.differential.accounts import ROOT, USERS, Accounts
 from tests.support.kstore.etcdapi.differential.requests import LEASES, LONG_S, Requests
@@ -211,7 +212,7 @@ def main() -> int:
     except ClusterError as error:
         parser.error(str(error))
     try:
-        counts = asyncio.run(compare(etcds, args.operations, args.seed))
+        counts = loops.run(compare(etcds, args.operations, args.seed))
     except Difference as e:
         print(e)
         return 1

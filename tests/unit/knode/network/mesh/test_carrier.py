@@ -32,6 +32,7 @@ from knode.network.proxy.work import Work
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
 from scripts.lab.waiting import until
+from tests.support import loops
 from tests.support.knode.network.mesh.addresses import CLIENT, FAR, NEAR, NET, POD, VIP
 
 PORT = 14_000 + os.getpid() // 20 % 2_000
@@ -196,7 +197,7 @@ async def test_datagrams_reach_the_udp_port_of_a_gateway_on_a_server(pair):
     frontend = Frontend('UDP', VIP, PORT)
     pair.ports.set('d/s', Plan({frontend: dict(targets(service, ['dead', 'far']))[frontend]}, {}))
     client.sendto(b'question', (VIP, PORT))
-    data, sender = await pair.loop.sock_recvfrom(server, 100)
+    data, sender = await loops.receive_from(server, 100)
     assert (data, sender[0]) == (b'question', CLIENT)
     server.sendto(b'answer', sender)
     assert await pair.loop.sock_recv(client, 100) == b'answer'
@@ -230,7 +231,7 @@ async def test_datagrams_keep_their_boundaries_and_skip_a_backend_that_refuses(p
     pair.lead_to(str(FAR[4]), POD)
     for data in (b'first', b'', bytes(60_000)):
         client.sendto(data, (VIP, PORT))
-        got, sender = await pair.loop.sock_recvfrom(server, 1 << 16)
+        got, sender = await loops.receive_from(server, 1 << 16)
         assert (got, sender[0]) == (data, CLIENT)
         server.sendto(data, sender)
         assert await pair.loop.sock_recv(client, 1 << 16) == data

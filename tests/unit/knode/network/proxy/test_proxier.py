@@ -11,7 +11,6 @@ from typing import Any
 
 import orjson
 import pytest
-import uvloop
 from prometheus_client import CollectorRegistry
 
 from kclient.informer import Informer
@@ -26,6 +25,7 @@ from knode.network.proxy.plan import Facts
 from knode.network.proxy.proxier import SERVICE_INDEX, Proxier, service_of
 from knode.network.proxy.remote import Nowhere
 from scripts.lab.waiting import until
+from tests.support import loops
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
 VIP = f'{NET}.101'
@@ -203,7 +203,7 @@ def test_the_health_check_port_answers_on_the_event_loop_of_an_agent():
                 writer.write(b'GET /healthz HTTP/1.1\r\n\r\n')
                 return await reader.readline()
 
-    assert uvloop.run(asyncio.wait_for(ask(), 30)) == b'HTTP/1.1 200 OK\r\n'
+    assert loops.run(asyncio.wait_for(ask(), 30)) == b'HTTP/1.1 200 OK\r\n'
 
 
 async def test_a_local_external_policy_refuses_outsiders_but_leads_pods_to_other_nodes(world):

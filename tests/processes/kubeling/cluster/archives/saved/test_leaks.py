@@ -1,6 +1,5 @@
 """A save changes nothing of the cluster, and its file gets no key and no deleted image."""
 
-import asyncio
 import base64
 import gzip
 import hashlib
@@ -19,6 +18,7 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
+from tests.support import loops
 from tests.support.ports import port_base
 
 ENV = Env.real()
@@ -46,7 +46,7 @@ def put(layout, fields):
         async with builtin.opened(layout, ENV, running=False) as storage:
             await storage.client.put(b'/registry/configmaps/default/x', json.dumps(obj).encode())
 
-    asyncio.run(write())
+    loops.run(write())
 
 
 def saved(layout):

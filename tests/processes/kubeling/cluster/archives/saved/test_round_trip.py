@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 import os
 from pathlib import Path
@@ -23,6 +22,7 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.settings.overrides import override
+from tests.support import loops
 from tests.support.kubeling.cluster.archives.saved.craft import Craft
 
 pytestmark = pytest.mark.needs('userns')
@@ -45,7 +45,7 @@ async def stored(layout: Layout) -> dict[str, bytes]:
 
 
 def test_only_secrets_are_encrypted_in_the_new_store(layout):
-    values = asyncio.run(stored(layout))
+    values = loops.run(stored(layout))
     assert b'"password"' not in values['/registry/secrets/default/password']
     assert b'"Namespace"' in values['/registry/namespaces/default']
 
