@@ -17,7 +17,7 @@ from collections.abc import Generator
 import pytest
 
 MOST_SURVIVORS = 20_000
-"""More surviving objects than this are imports and caches. They are frozen, or each later test would walk them."""
+"""More surviving objects than this are imports and caches. They are frozen, or each full collection would walk them."""
 ALLOCATIONS_PER_COLLECTION = 50_000
 """The collector seldom needs to run by itself, because it runs after every test."""
 YOUNG = 1
@@ -48,9 +48,10 @@ def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> 
     getattr(item, 'funcargs', {}).clear()  # pytest keeps the values of fixtures until after the report
     ends_file = nextitem is None or nextitem.path != item.path
     has_old_objects = _promotions() != item.stash[_PROMOTIONS_BEFORE]
-    leaks = _collect(ALL if ends_file or has_old_objects else YOUNG)
-    if len(gc.get_objects()) > MOST_SURVIVORS:
-        leaks += _collect(ALL)  # a frozen leak would never be found
+    generation = ALL if ends_file or has_old_objects else YOUNG
+    leaks = _collect(generation)
+    # A frozen leak would never be found, so only a full collection is followed by a freeze.
+    if generation == ALL and len(gc.get_objects()) > MOST_SURVIVORS:
         gc.freeze()
     if leaks:
         pytest.fail('\n'.join(['The test leaked:', *leaks]), pytrace=False)
