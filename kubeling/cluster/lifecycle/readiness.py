@@ -11,6 +11,7 @@ import os
 import re
 import sys
 from collections import Counter
+from contextlib import closing
 from typing import NoReturn
 
 from kclient.api import Client
@@ -63,7 +64,11 @@ class Reports:
         """Read reports until the supervisor ends, which is a failure while `up` waits."""
         loop = asyncio.get_running_loop()
         reader = asyncio.StreamReader()
-        await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), os.fdopen(self._fd, 'rb'))
+        pipe, _ = await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), os.fdopen(self._fd, 'rb'))
+        with closing(pipe):
+            await self._follow(reader)
+
+    async def _follow(self, reader: asyncio.StreamReader) -> None:
         while line := await reader.readline():
             what, name, *detail = line.decode().strip().split(' ', 2)
             async with self._changed:

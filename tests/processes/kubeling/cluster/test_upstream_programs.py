@@ -195,6 +195,7 @@ def test_a_mounted_path_inside_a_file_is_refused_with_its_flag_and_its_replaceme
         with_a_mounted_file(tmp_path, 'apiServer', 'admission-control-config-file', 'plugins: [{path: /mnt/limits}]')
 
 
+@pytest.mark.both_loops
 @pytest.mark.parametrize(('version', 'lines'), [('1.34.9', 0), ('1.35.2', 1)])
 async def test_even_a_quiet_start_that_fails_names_an_untested_release(layout, tmp_path, capsys, version, lines):
     install(tmp_path / 'path', version)
