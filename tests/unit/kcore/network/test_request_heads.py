@@ -94,8 +94,9 @@ async def test_endless_headers_end_the_connection(client: Client, start: bytes, 
         await asyncio.wait_for(reader.read(), 20)
 
 
-@pytest.mark.parametrize(('count', 'size'), [(1, 3_000_000), (20, 100_000)])
+@pytest.mark.parametrize(('count', 'size'), [(1, 3_000_000), (30, 100_000)])
 async def test_bodies_that_wait_behind_a_running_request_are_served(client: Client, count: int, size: int):
+    """The bodies exceed twice the limit, because uvloop reads up to the limit before the first request begins."""
     reader, writer = client
     writer.write(b'GET /until-paused HTTP/1.1\r\nHost: x\r\n\r\n')
     writer.write((POST + b'Content-Length: %d\r\n\r\n' % size + bytes(size)) * count)
