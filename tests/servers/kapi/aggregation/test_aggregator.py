@@ -219,7 +219,7 @@ async def test_an_unavailable_server_is_503_and_the_others_are_unaffected(aggreg
     await available(aggregated, 'True')
     sample.up = False
     change = {'metadata': {'labels': {'any': 'change'}}}  # it starts the next probe
-    assert (await aggregated.patch(f'{SERVICES}/v1alpha1.wardle.example.com', change)).status == 200
+    assert (await aggregated.patch(f'{SERVICES}/v1alpha1.orchard.example.com', change)).status == 200
     assert (await available(aggregated, 'False'))['reason'] == 'FailedDiscoveryCheck'
     refused = await aggregated.get(PEARS)
     assert (refused.status, refused.text) == (503, 'service unavailable\n')
@@ -298,13 +298,13 @@ async def test_the_aggregated_server_gets_no_wider_request_than_was_authorized(
     aggregated: Any, sample: Any, world: Any
 ) -> None:
     await available(aggregated, 'True')
-    eve = await user_with(world, [rule('list', 'flunders', 'mine')])
+    eve = await user_with(world, [rule('list', 'pears', 'mine')])
     own = 'fieldSelector=metadata.name=mine'
     # Go would drop the whole selector for a raw semicolon, or for a percent sign that begins no escape.
     for sent, passed_on in (('a%2Fb', 'a%2Fb'), (';', '%3B'), ('%zz%4', '%25zz%254')):
-        url = URL(f'{eve.base}{FLUNDERS}?{own},metadata.name!={sent}', encoded=True)
+        url = URL(f'{eve.base}{PEARS}?{own},metadata.name!={sent}', encoded=True)
         async with eve.session.get(url) as reply:
             assert (await reply.json())['query'] == f'{own},metadata.name!={passed_on}'
-    document = '/openapi/v3/apis/wardle.example.com/v1alpha1'
+    document = '/openapi/v3/apis/orchard.example.com/v1alpha1'
     sample.pages = {document: {}, f'{document}/more': {}}
     assert [(await eve.get(path)).status for path in sample.pages] == [200, 404]
