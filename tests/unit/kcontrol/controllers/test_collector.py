@@ -49,7 +49,7 @@ class Site(MemoryApi):
                 self.world.run(main())
         except* Finished:
             self.c.queue.close()
-        assert [entry for entry in logs if entry['log_level'] == 'error'] == [], 'a crash is only logged'
+        assert [entry for entry in logs if entry.get('exc_info')] == [], 'a crash is only logged'
 
     async def settle(self, seconds=1):
         """Let virtual time pass, which it does only when every task waits."""
