@@ -35,7 +35,7 @@ RATES = [{'type': 'Pods', 'value': 4, 'periodSeconds': 60}, {'type': 'Percent', 
     ],
 )
 def test_an_autoscaler_with_80_replicas_keeps_to_its_policies(now, *, change, select, desired, allowed, reason):
-    behavior = dict.fromkeys(('scaleUp', 'scaleDown'), {'policies': RATES, 'selectPolicy': select})
+    behavior = {side: {'policies': RATES, 'selectPolicy': select} for side in ('scaleUp', 'scaleDown')}
     past = Past()
     if change:
         past.scaled(change[0], 80, now - timedelta(seconds=change[1]), behavior)

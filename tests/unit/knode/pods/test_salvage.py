@@ -1,0 +1,87 @@
+"""The checkpoint that a node rebuilds for a pod whose own is damaged, and the files that an ended pod leaves."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+
+from knode.pods import leftovers
+from knode.pods.checkpoint import FILE, Checkpoints
+from knode.pods.memory_volumes import Memory
+from knode.pods.paths import Paths
+from knode.pods.salvage import Salvage
+from knode.runtime.shim.state import STATE_FILE
+
+REPORTED = {'containerStatuses': [{'name': 'c', 'containerID': 'process://1'}]}
+
+
+@pytest.fixture
+def node(env, tmp_path):
+    return SimpleNamespace(
+        env=env,
+        checkpoints=Checkpoints(env, tmp_path),
+        memory=Memory(),
+        log_directory=None,
+        addresses=SimpleNamespace(has=lambda address: False),
+        metrics=SimpleNamespace(orphan_found=lambda: None),
+        emit=lambda *event: None,
+    )
+
+
+def damage(node, uid, *files):
+    node.checkpoints.directory(uid).mkdir(parents=True)
+    for name in files:
+        (node.checkpoints.directory(uid) / name).write_text('{')
+
+
+@pytest.mark.parametrize(
+    ('files', 'policy', 'status', 'reason'),
+    [
+        ([FILE, STATE_FILE], 'Never', {}, 'RecordsLost'),
+        ([FILE, STATE_FILE], 'Never', {'containerStatuses': [{'name': 'c'}]}, 'RecordsLost'),
+        ([FILE, STATE_FILE], 'Never', REPORTED, None),
+        ([FILE, STATE_FILE], 'OnFailure', {}, None),
+        ([FILE], 'Never', {}, None),
+        ([FILE], 'Always', {'phase': 'Failed', 'reason': 'Evicted'}, 'Evicted'),
+    ],
+)
+async def test_a_pod_fails_only_if_it_had_or_a_container_might_run_twice(
+    node, make_pod, *, files, policy, status, reason
+):
+    damage(node, 'u1', *files)
+    salvage = Salvage(node)
+    assert await salvage.load() == []
+    rebuilt = salvage.rebuild(
+        make_pod(restartPolicy=policy) | {'status': {'podIP': '127.64.0.2', 'startTime': 'T', **status}}
+    )
+    assert (rebuilt.failure and rebuilt.failure.reason) == reason
+    assert (rebuilt.handle, rebuilt.address, rebuilt.start_time, salvage.is_waiting) == (None, '', 'T', False)
+
+
+async def test_a_directory_in_which_something_may_have_run_waits_for_the_api(node):
+    for uid, files in (('half-made', []), ('damaged', [FILE]), ('lost', [STATE_FILE])):
+        damage(node, uid, *files)
+    salvage = Salvage(node)
+    await salvage.load()
+    assert sorted(path.name for path in node.checkpoints.root.iterdir()) == ['damaged', 'lost']
+    await salvage.remove_unclaimed(but={'lost'})
+    assert [path.name for path in node.checkpoints.root.iterdir()] == ['lost']
+
+
+def test_an_ended_pod_keeps_only_its_last_logs_its_termination_messages_and_what_links_lead_to(make_pod, tmp_path):
+    kept = ['outside/file', 'pod/volumes/claim/file', 'pod/containers/c/.termination-0', 'pod/logs/c/0.log']
+    dropped = [
+        'pod/volumes/scratch/file',
+        'pod/containers/c/.upper/file',
+        'pod/containers/c/file',
+        'pod/logs/c/0.log.1',
+    ]
+    for name in (*kept, *dropped):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).touch()
+    for link in ('pod/containers/init', 'pod/containers/c/link'):
+        (tmp_path / link).symlink_to(tmp_path / 'outside')
+    volumes = [{'name': 'scratch', 'emptyDir': {}}, {'name': 'claim', 'persistentVolumeClaim': {}}]
+    leftovers.discard(make_pod(volumes=volumes, initContainers=[{'name': 'init'}]), Paths(tmp_path / 'pod'))
+    assert [name for name in (*kept, *dropped) if (tmp_path / name).exists()] == kept
