@@ -90,9 +90,8 @@ class Run:
             outcomes = without_mutants(pool.run, tests[file])
             self.record.set_baseline(file, Baseline(digest=digests[file], outcomes=outcomes))
 
-        self._for_each(
-            [file for file in tests if known.get(file) != digests[file]], update, pool, 'files without mutants'
-        )
+        changed = [file for file in tests if known.get(file) != digests[file]]
+        self._for_each(changed, update, pool, 'files without mutants')
 
     def _for_each(self, items: Sequence[T], work: Callable[[T], None], pool: workers.Workers, what: str) -> None:
         threads = ThreadPoolExecutor(pool.count)
