@@ -49,6 +49,10 @@ async def test_a_copy_is_created_with_its_namespace_changed_and_deleted_without_
     assert (member.is_current(OURS), member.copy(OURS)['data']) == (True, {'k': '2', 'added': '1'})
     assert labels_of(await admin.get(NAMESPACES, 'shop'))[ENFORCE] == 'restricted'
 
+    await admin.patch(NAMESPACES, 'shop', {'metadata': {'labels': {ENFORCE: 'privileged'}}})
+    await asyncio.sleep(1)
+    assert labels_of(await admin.get(NAMESPACES, 'shop'))[ENFORCE] == 'restricted'
+
     member.answers.clear()
     await want(member, OURS)
     assert await exists(admin, CONFIGMAPS, 'ours', 'shop')
@@ -77,3 +81,10 @@ async def test_a_copy_waits_for_a_strict_namespace_and_for_its_kind_and_says_so(
     await want(member, widget, k='1')
     assert member.errors == {widget: 'it does not serve Widget in example.com/v1'}
     assert member.is_current(THEIRS)
+
+
+async def test_an_imported_object_creates_no_namespace(member, admin, exists):
+    member.want(OURS, OURS.new({'annotations': {copies.IMPORT_KEY: 'shop/ours'}}))
+    await asyncio.sleep(1)
+    assert member.errors == {OURS: 'namespaces "shop" not found'}
+    assert not await exists(admin, NAMESPACES, 'shop')

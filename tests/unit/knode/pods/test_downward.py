@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from kclient.api import Client
+from kclient.kubeconfig import ClientConfig
 from knode.node.errors import ContainerConfigError
 from knode.pods.environment import Downward, field_value, resource_value, service_variables
+from knode.pods.objects import ApiObjects
 
 FACTS = Downward(('10.0.0.2', 'fd00::2'), ('10.1.0.1', 'fd01::1'), 'n1', {'cpu': '4', 'hugepages-2Mi': '8Mi'})
 
@@ -88,3 +91,30 @@ def test_a_pod_is_told_the_services_of_its_namespace_and_always_the_api(*, key, 
     }
     told = dict(service_variables([service], 'team', links=links))
     assert told.get(f'{name.upper()}_SERVICE_HOST') == (address if is_told else None)
+
+
+def test_a_service_has_variables_for_its_first_port_and_for_each_one():
+    ports = [{'name': 'dns-udp', 'port': 53, 'protocol': 'UDP'}, {'port': 80}]
+    service = {'metadata': {'name': 'my-dns', 'namespace': 'team'}, 'spec': {'clusterIP': 'fd00::a', 'ports': ports}}
+    told = dict(service_variables([service], 'team', links=True))
+    names = ('SERVICE_PORT', 'SERVICE_PORT_DNS_UDP', 'PORT', 'PORT_80_TCP', 'PORT_53_UDP_PROTO')
+    assert [told[f'MY_DNS_{name}'] for name in names] == ['53', '53', 'udp://[fd00::a]:53', 'tcp://[fd00::a]:80', 'udp']
+
+
+@pytest.mark.parametrize(
+    ('own_network', 'server', 'address'),
+    [
+        (True, 'https://127.0.0.1:6443', ('10.96.0.1', '8')),
+        (False, 'https://127.0.0.1:6443', ('127.0.0.1', '6443')),
+        (False, 'https://api.test', ('api.test', '443')),
+    ],
+)
+def test_a_pod_on_the_machines_network_is_told_the_address_at_which_its_node_reaches_the_api(
+    env, own_network, server, address
+):
+    objects = ApiObjects(Client(ClientConfig((server,)), env, user_agent='test'))
+    assert [*objects.services('team', own_network=own_network)] == []
+    spec = {'clusterIP': '10.96.0.1', 'ports': [{'port': 8}]}
+    objects.service_informer.store.put({'metadata': {'name': 'kubernetes', 'namespace': 'default'}, 'spec': spec})
+    told = dict(service_variables(objects.services('team', own_network=own_network), 'team', links=True))
+    assert (told['KUBERNETES_SERVICE_HOST'], told['KUBERNETES_SERVICE_PORT']) == address

@@ -301,3 +301,28 @@ def test_an_init_container_that_runs_again_has_a_state_that_the_api_takes(
     first = make_record('i', ended=0)
     pod['status'] = status(make_view(pod, first), PLACE)
     assert [*status(make_view(pod, first, make_record('i', 1)), PLACE)['initContainerStatuses'][0]['state']] == [shown]
+
+
+SIDECAR = {'restartPolicy': 'Always'}
+
+
+@pytest.mark.parametrize(
+    ('init', 'record', 'is_ready', 'main_ends'),
+    [
+        ({}, {'ended': 0}, True, True),
+        ({}, {'ended': 1}, False, False),
+        ({}, {'ended': 0, 'stopping': True}, True, False),
+        (SIDECAR, {'ended': 0, 'stopping': True}, False, True),
+        (SIDECAR, {'ended': 1}, False, False),
+        (SIDECAR | {'startupProbe': {}}, {'ended': 0, 'stopping': True}, False, False),
+        (SIDECAR | {'startupProbe': {}}, {'ended': 0, 'stopping': True, 'facts': {'started': True}}, False, True),
+    ],
+)
+def test_a_main_container_that_never_ran_is_shown_as_terminated_only_if_its_deleted_pod_had_initialized(
+    make_pod, make_view, make_record, *, init, record, is_ready, main_ends
+):
+    pod = make_pod(initContainers=[{'name': 'i', 'image': 'x', **init}])
+    shown = status(make_view(pod, make_record('i', **record), grace_s=1.0), PLACE)
+    assert shown['initContainerStatuses'][0]['ready'] == is_ready
+    assert [*shown['containerStatuses'][0]['state']] == ['terminated' if main_ends else 'waiting']
+    assert 'AllContainersRestarting' not in [condition['type'] for condition in shown['conditions']]

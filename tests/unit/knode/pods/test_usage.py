@@ -9,13 +9,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from knode.node.linux.userns import Ids
 from knode.pods.stats import network
 from knode.pods.stats.collector import Collector
 from knode.pods.stats.disks import Disks, Found, PodSpace, Space
 from knode.pods.stats.exposition import AgentMetrics, CadvisorMetrics, Counts, ResourceMetrics, SpaceMetrics
 from knode.pods.stats.model import NS, ContainerUse, Meter, PodUse, Reading, Snapshot, Use
 from knode.pods.stats.summary import summary, with_disks
-from knode.runtime.driver import Stats
+from knode.runtime.driver import Capabilities, Stats
 from tests.support.knode.fixtures import NOW
 
 AT = datetime.fromtimestamp(NOW, UTC)
@@ -108,6 +109,22 @@ async def test_a_pod_keeps_the_time_of_its_ended_containers_and_a_node_with_a_bu
         2.0,
         state.handle.pid,
     )
+
+
+async def test_a_running_container_gets_a_rate_and_a_traced_pod_has_no_network_of_its_own(env, make_state, make_record):
+    clock = SimpleNamespace(monotonic=lambda: 0, wall=lambda: AT)
+    can = Capabilities(ids=Ids.TRACED)
+    state = make_state(
+        None, make_record(ran=60.0), can=can, stats=lambda _: {'c0': Stats(clock.monotonic() * NS, 0, 1)}
+    )
+    state.checkpoint = replace(state.checkpoint, handle=replace(state.handle, own_network=True))
+    collector = Collector(
+        SimpleNamespace(stats_period_s=5.0, cpu='', memory=''), replace(env, clock=clock), lambda: [state]
+    )
+    await collector.sample()
+    clock.monotonic = lambda: 5
+    [pod] = (await collector.sample()).pods
+    assert (pod.use.nano_cores, pod.network_pid) == (NS, 0)
 
 
 async def test_disks_are_measured_once_a_minute_for_the_volumes_that_the_node_holds(

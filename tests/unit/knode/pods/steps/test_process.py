@@ -72,6 +72,13 @@ async def test_an_empty_home_is_left_to_the_account_of_an_images_user(start, ima
     assert (await start(variables(HOME=given), image=image)).spec.env.get('HOME') == home
 
 
+async def test_a_variable_may_come_from_a_file_in_an_empty_dir(start):
+    pod = {'volumes': [{'name': 'v', 'emptyDir': {}}]}
+    ((await start(pod=pod)).state.paths.volumes / 'v/settings').write_text("KEY='1'")
+    source = {'fileKeyRef': {'volumeName': 'v', 'path': 'settings', 'key': 'KEY'}}
+    assert (await start({'env': [{'name': 'A', 'valueFrom': source}]}, pod=pod)).spec.env['A'] == '1'
+
+
 async def test_a_pod_with_two_addresses_is_told_both(start):
     addresses = SimpleNamespace(host_ips=lambda ip: (ip,), addresses_of=lambda ip: (ip, 'fd00::2'))
     env = (await start(node={'addresses': addresses})).spec.env
@@ -183,6 +190,7 @@ async def test_a_container_gets_its_own_limits_and_the_totals_of_its_pod(start):
     totals = {'pod_pids': 50, 'pod_cpu_milli': 3000, 'pod_memory_bytes': 150 * MI, 'pod_cpu_request_milli': 200}
     assert spec.limits == Limits(1000, 100, 100 * MI, **totals)
     assert (spec.oom_score_adj, spec.resizable) == (900, True)
+    assert spec.facts.resources['limits'] == {'cpu': '1', 'memory': '100Mi'}
     spec = (await start(node=node)).spec
     assert (spec.limits, spec.oom_score_adj, spec.resizable) == (Limits(pod_pids=50), 1000, False)
 
@@ -267,7 +275,8 @@ def with_privileged_init(**init):
     ],
 )
 async def test_without_root_a_privileged_init_container_writes_sysctls_into_files(start, can, pod, is_covered):
-    started = await start(can=can, pod=pod, files={'/proc/sys/vm/swappiness': '60\n'})
+    for attempt, value in enumerate(('10\n', '60\n')):
+        started = await start(can=can, pod=pod, attempt=attempt, files={'/proc/sys/vm/swappiness': value})
     covers = {path: Path(file).read_text() for path, file in started.spec.root.sysctls.items()}
     assert covers == ({'/proc/sys/vm/swappiness': '60\n'} if is_covered else {})
 

@@ -267,6 +267,17 @@ def test_a_sandbox_holds_secrets_in_memory_on_mount_points_that_begin_empty(make
     assert os.listdir(state.paths.volumes) == ['secret']
 
 
+def test_a_volume_is_lost_when_its_directory_in_the_machines_memory_is_gone(make_pod, make_state, tmp_path):
+    sources = {'gone': {'emptyDir': {'medium': 'Memory'}}, 'there': {'secret': {}}, 'host': {'hostPath': {}}}
+    volumes = [{'name': name, **source} for name, source in sources.items()]
+    state = make_state(make_pod(volumes=[*volumes, {'name': 'unmade', 'secret': {}}]))
+    state.paths.volumes.mkdir(parents=True)
+    (tmp_path / 'there').mkdir()
+    for name in sources:
+        (state.paths.volumes / name).symlink_to(tmp_path / name)
+    assert held.lost_volumes(state) == {'gone'}
+
+
 def test_a_sandbox_shares_only_the_volumes_whose_mounts_propagate(make_pod, make_state):
     modes = {'both': 'Bidirectional', 'node': 'Bidirectional', 'in': 'HostToContainer'}
     mounts = [{'name': name, 'mountPropagation': mode} for name, mode in modes.items()]
