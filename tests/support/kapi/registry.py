@@ -70,10 +70,11 @@ def status_write(**fields):
 
 
 class Objects:
-    """Writes the object `NAME` of one resource. The methods return objects, and raise the API's errors."""
+    """Writes one object of a resource. The methods return objects, and raise the API's errors."""
 
-    def __init__(self, registry, plural):
+    def __init__(self, registry, plural, name=NAME):
         self.registry = registry
+        self.name = name
         self.kind = STORED[plural]
         self._namespace = NAMESPACE if self.kind.resource.namespaced else ''
 
@@ -81,7 +82,7 @@ class Objects:
         """Create the smallest valid object, with these fields in place of its own."""
         r = self.kind.resource
         obj = {'apiVersion': r.api_version, 'kind': r.kind, **VALID[r.plural], **fields}
-        obj['metadata'] = {key: value for key, value in {'name': NAME, **(metadata or {})}.items() if value}
+        obj['metadata'] = {key: value for key, value in {'name': self.name, **(metadata or {})}.items() if value}
         return (await self.registry.create(self.kind, self._namespace, copy.deepcopy(obj), how or write())).obj
 
     async def update(self, metadata=None, how=None, **fields):
@@ -90,18 +91,19 @@ class Objects:
         async def transform(draft):
             return draft | copy.deepcopy(fields | {'metadata': draft['metadata'] | (metadata or {})})
 
-        return (await self.registry.update(self.kind, self._namespace, NAME, transform, how or write())).obj
+        return (await self.registry.update(self.kind, self._namespace, self.name, transform, how or write())).obj
 
-    async def delete(self, how=None, name=NAME, **options):
+    async def delete(self, how=None, name=None, **options):
         """Returns the object, and whether it was removed."""
         how = how or write(dry_run=options.get('dry_run', False))
+        name = name or self.name
         entry, is_gone = await self.registry.delete(self.kind, self._namespace, name, DeleteOptions(**options), how)
         return entry.obj, is_gone
 
     async def stored(self):
         """The object in the store, or None. Reading it lets the cache catch up."""
         await self.registry.cache.fresh()
-        entry = self.registry.cache.peek(self.registry.key(self.kind, self._namespace, NAME))
+        entry = self.registry.cache.peek(self.registry.key(self.kind, self._namespace, self.name))
         return entry and entry.obj
 
 

@@ -59,26 +59,32 @@ class Row:
         new = self.patched(
             {'kind': STORED[self.plural].resource.kind, 'metadata': metadata, **VALID[self.plural]}, self.patches[0]
         )
-        old = None
         status = new.get('status')
         self.strategy.default(new)
         warnings = self.strategy.adapt(new, None)
         self.strategy.prepare(new, None)
-        if len(self.patches) == 2:
-            old = new | {'status': status} if status else new
-            new = self.patched(old, self.patches[1])
-            if self.resizes:
-                new = CONTAINER_RESOURCES.shape(self.kind, new, old)
-                CONTAINER_RESOURCES.default(self.kind, new, old)
-                return new, old, list(CONTAINER_RESOURCES.check(self.kind, new, old)), []
-            of_status = (self.path or self.patches[1]).startswith('status')
-            (self.strategy.default_status if of_status else self.strategy.default)(new)
-            warnings = self.strategy.adapt(new, old)
-            if of_status:
-                self.strategy.prepare_status(new, old)
-                return new, old, list(self.strategy.validate_status(new, old)), warnings
-            self.strategy.prepare(new, old)
-        return new, old, list(self.strategy.validate(new, old)), warnings
+        if len(self.patches) == 1:
+            return new, None, list(self.strategy.validate(new, None)), warnings
+        old = new | {'status': status} if status else new
+        stored = copy.deepcopy(old)
+        new, errors, warnings = self._updated(old)
+        assert old == stored, 'admission gets this object as `oldObject`'
+        return new, old, errors, warnings
+
+    def _updated(self, old):
+        new = self.patched(old, self.patches[1])
+        if self.resizes:
+            new = CONTAINER_RESOURCES.shape(self.kind, new, old)
+            CONTAINER_RESOURCES.default(self.kind, new, old)
+            return new, list(CONTAINER_RESOURCES.check(self.kind, new, old)), []
+        of_status = (self.path or self.patches[1]).startswith('status')
+        (self.strategy.default_status if of_status else self.strategy.default)(new)
+        warnings = self.strategy.adapt(new, old)
+        if of_status:
+            self.strategy.prepare_status(new, old)
+            return new, list(self.strategy.validate_status(new, old)), warnings
+        self.strategy.prepare(new, old)
+        return new, list(self.strategy.validate(new, old)), warnings
 
 
 def merge(target, patch):

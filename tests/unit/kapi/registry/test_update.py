@@ -1,5 +1,6 @@
 """What the registry makes of an update. Source: apiserver pkg/registry/generic/registry/store.go, Update."""
 
+import copy
 from functools import partial
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 from kapi.errors import Conflict, Forbidden, InvalidObject, NotFound
 from kapi.storage.base import CONFLICT_RETRIES_MAX
 from tests.support.kapi.cached import StoppedClock
+from tests.support.kapi.kinds.valid import VALID, valid_name
 from tests.support.kapi.registry import HELD, NAME, NAMESPACE, Objects, status_write, write
 
 UNHELD = {'finalizers': []}
@@ -72,6 +74,21 @@ async def test_a_handler_that_edits_its_draft_in_place_does_not_change_the_old_o
     await maps.create(immutable=True, data={'a': 'b'})
     with pytest.raises(InvalidObject, match='immutable'):
         await registry.update(maps.kind, NAMESPACE, NAME, edit, write())
+
+
+@WITH_AND_WITHOUT_A_WEBHOOK
+async def test_admission_sees_the_stored_object_of_each_kind_as_the_old_one(registry, reviewer, is_matching):
+    reviewer.is_matching = is_matching
+    for plural in VALID:
+        objects = Objects(registry, plural, valid_name(plural, NAME))
+        fields = {'involvedObject': {'namespace': NAMESPACE}} if plural == 'events' else {}
+        await objects.create({'labels': {'changed': '1', 'removed': '1'}, 'annotations': {'removed': '1'}}, **fields)
+        changes = {'labels': {'changed': '2', 'added': '2'}, 'annotations': {'added': '2'}, **HELD}
+        before = copy.deepcopy(await objects.stored())
+        for how in (status_write(dry_run=True), write(dry_run=True), write(replaces=True)):
+            reviewer.seen.clear()
+            await objects.update(changes, how)
+            assert [seen.old for seen in reviewer.seen] == [before], plural
 
 
 async def test_an_update_whose_request_was_admitted_gets_only_its_own_review(maps, reviewer):
