@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 
 import pytest
 
@@ -111,16 +112,32 @@ async def test_a_compacted_revision_leads_to_a_new_list_that_reports_deletions(a
     assert sorted(changes, key=str) == [('a', None), (None, 'c')]
 
 
-async def test_a_replaced_object_of_the_same_name_is_reported_as_a_deletion_and_a_creation(client):
+FIRST, EDITED, REPLACED = (
+    {'metadata': {'name': 'a', 'uid': uid, 'resourceVersion': version}}
+    for uid, version in (('u', '5'), ('u', '7'), ('v', '9'))
+)
+
+
+@pytest.mark.parametrize(
+    ('before', 'after', 'heard'),
+    [
+        ([], [FIRST], [(None, FIRST)]),
+        ([FIRST], [FIRST], []),
+        ([FIRST], [EDITED], [(FIRST, EDITED)]),
+        ([EDITED], [FIRST], [(EDITED, FIRST)]),
+        ([FIRST], [REPLACED], [(FIRST, None), (None, REPLACED)]),
+        ([FIRST], [], [(FIRST, None)]),
+    ],
+    ids=['created', 'unchanged', 'edited', 'restored from a backup', 'replaced', 'deleted'],
+)
+def test_handlers_hear_of_each_difference_that_a_new_list_brings(client, before, after, heard):
     informer = Informer(client, CONFIGMAPS)
     changes = []
-    informer.on_change(
-        lambda old, new: changes.append((old and old['metadata']['uid'], new and new['metadata']['uid']))
-    )
-    for uid, rv in (('1', '5'), ('2', '9')):
-        made = {'metadata': {'name': 'a', 'uid': uid, 'resourceVersion': rv}}
-        informer.apply([Begin(), Put(made), Commit(rv)])
-    assert changes == [(None, '1'), ('1', None), (None, '2')]
+    informer.apply([Begin(), *map(Put, copy.deepcopy(before)), Commit('8')])
+    informer.on_later_change(lambda old, new: changes.append((old, new)))
+    informer.apply([Begin(), *map(Put, copy.deepcopy(after)), Commit('9')])
+    assert changes == heard
+    assert informer.store.list() == after
 
 
 async def test_a_failing_handler_does_not_stop_the_others(client):

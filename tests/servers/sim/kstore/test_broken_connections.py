@@ -137,3 +137,35 @@ async def test_a_watch_skips_no_event_when_its_member_catches_up_by_a_snapshot(s
         while len(heard) < len(written):
             heard += [event.kv.mod_revision for event in (await anext(stream)).events]
     assert heard == written
+
+
+@simulated(3)
+async def test_an_etcd_watch_keeps_its_start_revision_when_its_member_catches_up_by_a_snapshot(store):
+    follower = store.follower
+    writer = await store.etcd()
+    reader = await store.etcd(follower)
+
+    async def write(times):
+        return [(await writer.call('KV/Put', key=b'k')).header.revision for _ in range(times)]
+
+    past, _, present = await write(3)
+    await reader.call('KV/Range', key=b'k')  # a read waits until the follower has these writes
+    # The snapshot has the next 40 writes, which are more than the leader keeps in its log.
+    starts = [past, present, present + 1, present + 20, present + 40, present + 41, present + 43]
+    streams = [reader.stream('Watch/Watch') for _ in starts]
+    for stream, start in zip(streams, starts, strict=True):
+        stream.send(create_request={'key': b'k', 'start_revision': start})
+        assert (await stream.read()).created
+    store.isolate(follower)
+    store.world.net.break_connections(store.leader().host.name)
+    writer = await store.etcd()
+    await write(40)
+    await asyncio.sleep(1)
+    store.world.net.heal()
+    await until(lambda: follower.member.store.revision == present + 40)
+    *_, last = await write(4)
+    for stream, start in zip(streams, starts, strict=True):
+        heard = []
+        while last not in heard:
+            heard += [event.kv.mod_revision for event in (await stream.read()).events]
+        assert heard == list(range(start, last + 1))
