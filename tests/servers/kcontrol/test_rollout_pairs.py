@@ -7,11 +7,11 @@ import asyncio
 import pytest
 
 from kcontrol.kinds import DAEMONSETS, STATEFULSETS
-from kcore.meta.gvk import DEPLOYMENTS, SERVICEACCOUNTS
-from kcore.meta.objects import deleting, get_condition, name_of
+from kcore.meta.gvk import DEPLOYMENTS, PODS, SERVICEACCOUNTS
+from kcore.meta.objects import deleting, get_condition, labels_of, name_of
 from kcore.meta.times import parse_time
-from tests.support.kcontrol.user import User
-from tests.support.kcontrol.workloads import workload
+from tests.support.kcontrol.user import User, play
+from tests.support.kcontrol.workloads import template, workload
 from tests.support.plane import Agent, run_virtually
 
 MIN_READY_S = 10
@@ -82,3 +82,27 @@ def test_rollouts_reach_the_bounds_of_their_strategy_and_never_pass_them(
         assert (min(available), max(existing)) == (fewest, most)
 
     run_virtually(scenario, kubernetes=release)
+
+
+def test_recreate_waits_for_an_old_pod_until_it_has_finished_or_is_gone():
+    @play('deployment', 'replicaset')
+    async def _(user):
+        async def pods_of(release):
+            """The name of each Deployment's pod."""
+            found = await user.api.list(PODS, 'default', label_selector=f'release={release}')
+            return {labels_of(pod)['app']: name_of(pod) for pod in found.items}
+
+        # Each Deployment is named after the phase that its old pod gets. No agent runs, so a deleted pod stays.
+        phases = ['pending', 'running', 'unknown', 'succeeded', 'failed']
+        for name in phases:
+            spec = workload(name, strategy={'type': 'Recreate'}, template=template(name, nodeName='n'))
+            spec['template']['metadata']['labels']['release'] = 'old'
+            await user.make(DEPLOYMENTS, name, spec=spec)
+            await user.patch(DEPLOYMENTS, name, spec={'template': {'metadata': {'labels': {'release': 'new'}}}})
+        old = await pods_of('old')
+        for name in phases:
+            await user.patch(PODS, old[name], 'status', status={'phase': name.title()})
+        assert await pods_of('old') == old
+        assert sorted(await pods_of('new')) == ['failed', 'succeeded']
+        await user.delete(PODS, old['unknown'], grace_period_s=0)
+        assert sorted(await pods_of('new')) == ['failed', 'succeeded', 'unknown']

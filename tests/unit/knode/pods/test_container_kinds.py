@@ -96,6 +96,68 @@ def test_a_container_stays_started_and_ready_when_its_agent_restarts(node, kind)
     assert {condition_is({'status': status}, 'Ready') for *_, status in node.told} == {True}
 
 
+def first_seen(node, is_so):
+    """For each run of the container `it`, the second of its first status for which `is_so` holds."""
+    seconds = {}
+    for at, _, status in node.told:
+        for c in (*status.get('initContainerStatuses', ()), *status['containerStatuses']):
+            if c['name'] == 'it' and is_so(c):
+                seconds.setdefault(c['restartCount'], at)
+    return list(seconds.values())
+
+
+@pytest.mark.parametrize(('probe', 'field'), [('startupProbe', 'started'), ('readinessProbe', 'ready')])
+@pytest.mark.parametrize('kind', ['main', 'sidecar'])
+def test_a_restarted_container_must_pass_its_probe_again_after_the_initial_delay(node, kind, probe, field):
+    run(node, kind, 'Always', {'run-for.it': '25'}, **{probe: PROBE | {'initialDelaySeconds': 15}})
+    running = first_seen(node, lambda c: 'running' in c['state'])
+    passed = first_seen(node, lambda c: c[field])
+    assert [end - start for start, end in zip(running, passed, strict=True)] == pytest.approx([15, 15], abs=1.5)
+
+
+@pytest.mark.parametrize('probe', ['livenessProbe', 'startupProbe'])
+@pytest.mark.parametrize('kind', ['main', 'sidecar'])
+def test_the_failures_of_a_probe_are_counted_anew_after_a_restart(node, kind, probe):
+    patient = PROBE | {'initialDelaySeconds': 12, 'periodSeconds': 10, 'failureThreshold': 3}
+    run(node, kind, 'Always', {'run-for.it': '25', 'live.it': 'false'}, **{probe: patient})
+    assert len(node.heard('p', 'Unhealthy')) == 4
+    assert node.heard('p', 'Killing') == []
+
+
+@pytest.mark.parametrize(
+    ('hook_s', 'stop_s', 'grace_s', 'total_s'),
+    [
+        (0, 5, 30, 5),
+        (0, 500, 30, 30),
+        (10, 5, 30, 15),
+        (25, 500, 30, 30),
+        # The signal gets two seconds, however little the hook has left.
+        (29, 500, 30, 31),
+        (500, 500, 30, 32),
+        (500, 1, 30, 31),
+        (0, 500, 1, 2),
+    ],
+)
+@pytest.mark.parametrize('cause', ['deletion', 'livenessProbe'])
+@pytest.mark.parametrize('kind', ['main', 'sidecar'])
+def test_the_prestop_hook_and_the_signal_share_one_grace_period(node, *, kind, cause, hook_s, stop_s, grace_s, total_s):
+    fields = {'lifecycle': {'preStop': {'sleep': {'seconds': hook_s}}}} if hook_s else {}
+    if cause == 'livenessProbe':
+        fields[cause] = PROBE | {'terminationGracePeriodSeconds': grace_s}
+
+    async def script():
+        create(node, kind, 'Always', {'stop-for.it': str(stop_s), 'live.it': 'false'}, **fields)
+        await asyncio.sleep(5)
+        if cause == 'deletion':
+            node.delete('p', grace_s)
+        await asyncio.sleep(40)
+
+    node.run(script)
+    began, *_ = node.heard('p', 'Killing')[0]
+    ended = first_seen(node, lambda c: 'terminated' in c['state'] or c['restartCount'])[0]
+    assert ended - began == pytest.approx(total_s, abs=0.5)
+
+
 @pytest.mark.parametrize('is_in_backoff', [False, True], ids=['has not started', 'is in back-off'])
 @pytest.mark.parametrize(
     ('exits', 'sandbox', 'starts'),
