@@ -30,7 +30,8 @@ _EMPTY_VALUES = {
     r'tuple\[.*, \.\.\.\]': '()',
     'str': "''",
     'bytes': "b''",
-    'int|float': '0',
+    'int': '0',
+    'float': '0.0',
 }
 
 

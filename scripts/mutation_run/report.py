@@ -25,14 +25,21 @@ def report(record: Record, mutants: Sequence[Mutant], sites: Mapping[int, Site])
             site = sites[mutant.number]
             place = f'{mutant.path}:{site.lines.start}'
             yield f'{place}: {_shortened(site.change)} (mutant {mutant.number}; {_evidence(tests, mutant.passed)})'
-    for baseline in record.baselines.values():
-        for outcome in baseline.outcomes:
-            if outcome.status in ('failed', 'hung'):
-                yield f'left out, because it {outcome.status} without a mutant: {outcome.test}'
+    yield from _unused_tests(record)
     for part, counts in verdicts.items():
         imported = counts.pop('imported', 0)
         more = f'; {imported} more run only at import, where none can be tried' if imported else ''
         yield f'{part}: {counts["caught"]} of {counts.total()} caught{more}'
+
+
+def _unused_tests(record: Record) -> Iterator[str]:
+    outcomes = [outcome for baseline in record.baselines.values() for outcome in baseline.outcomes]
+    for outcome in outcomes:
+        if outcome.status in ('failed', 'hung'):
+            yield f'left out, because it {outcome.status} without a mutant: {outcome.test}'
+    skipped = sum(outcome.status == 'skipped' for outcome in outcomes)
+    if skipped:
+        yield f'skipped tests: {skipped}. They have unmet needs; the sandbox sees no program below /tmp.'
 
 
 def _shortened(change: str) -> str:

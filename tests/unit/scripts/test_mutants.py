@@ -60,7 +60,7 @@ def reached(switches):
 
 def test_required_arguments_assertions_and_code_outside_functions_have_no_mutants():
     assert CHANGES == [
-        '`0` is returned for `count * each + extra`',
+        '`0.0` is returned for `count * each + extra`',
         '`count > 10 and member` is always false',
         '`count > 10` is always true',
         '`count > 10` has `>=`',
@@ -79,7 +79,7 @@ def test_required_arguments_assertions_and_code_outside_functions_have_no_mutant
 @pytest.mark.parametrize(
     ('change', 'call', 'original', 'mutated'),
     [
-        ('`0` is returned for `count * each + extra`', 'price(11, True)', 23, 0),
+        ('`0.0` is returned for `count * each + extra`', 'price(11, True)', 23, 0),
         ('`count > 10 and member` is always false', 'price(11, True)', 23, 100),
         ('`count > 10` is always true', 'price(1, True)', 100, 3),
         ('`count > 10` has `>=`', 'price(10, True)', 100, 21),

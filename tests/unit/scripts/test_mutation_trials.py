@@ -89,9 +89,11 @@ def test_a_changed_test_file_has_to_catch_its_mutants_again():
     suite = Suite(lambda test, mutants, _: mutants)
     assert len(suite.second_pass()) == 8
     failing = Outcome(test=FIRST, status='failed', reached=[0])
-    suite.record.set_baseline('test_a.py', Baseline(digest='2', outcomes=[failing]))
-    assert suite.report()[-3:] == [
+    skipped = Outcome(test=SECOND, status='skipped')
+    suite.record.set_baseline('test_a.py', Baseline(digest='2', outcomes=[failing, skipped]))
+    assert suite.report()[-4:] == [
         'shop.py:7: is changed (mutant 7; no test reaches it)',
         f'left out, because it failed without a mutant: {FIRST}',
+        'skipped tests: 1. They have unmet needs; the sandbox sees no program below /tmp.',
         'shop: 0 of 8 caught',
     ]
