@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+from kclient.causes import CURRENT
 from kcontrol.config import ControlConfig
 from kcontrol.controller import Controller, Result
 from kcontrol.runner import Runner
@@ -32,3 +33,20 @@ async def test_only_a_routine_pass_rests_while_the_cluster_is_idle(plane, tmp_pa
     activity.note_change()
     await asyncio.sleep(1)
     assert passes == {'default': 10, 'kube-system': 4}
+
+
+async def test_a_repeated_pass_keeps_its_trigger_until_any_new_change_replaces_it(plane, tmp_path):
+    versions = []
+
+    async def note(c, key):
+        if key == 'default':
+            versions.append(CURRENT.get().trigger.rpartition('@')[2])
+        return Result(10.0)
+
+    config = ControlConfig(kubeconfig=tmp_path, identity='test')
+    first = await plane.admin.get(NAMESPACES, 'default')
+    plane.start(Runner(plane.admin, plane.env, config, [Controller('noting', NAMESPACES, note)]).run())
+    await asyncio.sleep(15)
+    second = await plane.admin.patch(NAMESPACES, 'default', {'metadata': {'labels': {'new': 'yes'}}})
+    await asyncio.sleep(1)
+    assert versions == [one['metadata']['resourceVersion'] for one in (first, first, second)]

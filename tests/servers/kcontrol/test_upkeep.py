@@ -378,3 +378,21 @@ async def test_endpoints_written_by_hand_are_mirrored_and_nodes_have_a_ttl(admin
         return annotations_of(await admin.get(NODES, 'n1')).get('node.alpha.kubernetes.io/ttl') == '0'
 
     await until(ttl)
+
+
+async def test_a_warning_counts_the_addresses_of_a_subset_beyond_the_thousand_that_are_mirrored(
+    admin, controllers, until
+):
+    await controllers('endpointslicemirroring')
+    meta = {'name': 'db', 'namespace': 'default'}
+    addresses = [{'ip': f'198.18.{n // 250}.{n % 250 + 1}'} for n in range(1002)]
+    await admin.create(SERVICES, {'metadata': meta, 'spec': {'ports': [{'port': 1}]}})
+    await admin.create(ENDPOINTS, {'metadata': meta, 'subsets': [{'addresses': addresses, 'ports': [{'port': 1}]}]})
+
+    async def events() -> list[dict]:
+        return (await admin.list(EVENTS, 'default')).items
+
+    await until(events)
+    [event] = await events()
+    assert (event['type'], event['reason']) == ('Warning', 'TooManyAddressesToMirror')
+    assert event['message'].endswith('. 2 addresses were skipped')

@@ -353,3 +353,9 @@ def test_dependencies_follow_a_template_only_on_request():
     assert (decision.spec['dependencies'], decision.scheduled[2]) == (['serviceaccounts/shop/robot'], 'placed on b (2)')
     ingress = in_shop(obj('Ingress', 'web', spec={'tls': [{'secretName': 'key'}, {}]}))
     assert bindings.dependencies(ingress) == ['secrets/shop/key']
+
+
+def test_a_frozen_placement_keeps_its_shares_and_ends_a_move():
+    moving = decided(ON_A).spec | {'requiredIn': [{'name': 'a'}]}
+    assert bindings.running(moving) == {'a': 2, 'b': 2}
+    assert bindings.running(bindings.frozen(moving, {'a': member('a'), 'b': member('b')})) == {'b': 2}

@@ -10,6 +10,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from kclient.api import Client
+from kclient.errors import failure, from_status
 from kclient.events import (
     BURST,
     QUEUE_MAX,
@@ -314,3 +315,27 @@ def test_a_new_object_with_an_old_name_has_its_own_events_and_its_own_bucket():
 def test_an_event_names_its_component_and_its_host_if_there_is_one(host, source):
     _, event, _ = Correlator('me', host).take(fact('x'), 0, 'a')
     assert (event['source'], event['reportingComponent'], event['reportingInstance']) == (source, 'me', host)
+
+
+def test_an_event_with_an_action_has_a_series_from_its_second_occurrence_on():
+    """The API refuses a series whose count is below 2."""
+    correlator = Correlator('me', '')
+    first, second = (correlator.take(replace(fact('x'), action='Binding'), 0, 'a')[1] for _ in range(2))
+    assert 'series' not in first
+    assert second['series'] == {'count': 2, 'lastObservedTime': '2026-01-02T03:04:05.000000Z'}
+
+
+@pytest.mark.parametrize(('code', 'attempts'), [(400, 1), (422, 1), (429, 2), (500, 2)])
+def test_a_refused_event_is_sent_again_only_if_the_server_was_busy_or_at_fault(code, attempts):
+    world = World(1)
+    create = AsyncMock(side_effect=[from_status(failure(code, '', 'refused')), None])
+
+    async def record() -> None:
+        recorder = EventRecorder(Mock(create=create), world.host('127.0.0.1').env, 'me')
+        task = asyncio.ensure_future(recorder.run())
+        recorder.event(POD, 'Normal', 'Why', 'x')
+        await asyncio.sleep(60)
+        await tasks.stop(task)
+
+    world.run(record())
+    assert create.await_count == attempts

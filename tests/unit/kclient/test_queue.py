@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kclient.queue import Delays, ThreeSets, WorkQueue
+from kcore.sim import World
 
 
 def test_a_key_added_while_in_work_is_queued_again_exactly_once():
@@ -144,3 +145,22 @@ def test_superseded_delays_do_not_pile_up():
         assert delays.due(now) == ['a']
     assert len(delays._heap) <= 4
     assert delays.due(10**6) == ['other']
+
+
+def test_after_a_quiet_time_the_retries_of_all_keys_share_a_burst_of_a_hundred_and_then_come_ten_a_second():
+    """These are the figures of client-go's DefaultControllerRateLimiter."""
+    world = World(1)
+
+    async def seconds_until_taken() -> list[float]:
+        queue: WorkQueue[int] = WorkQueue(world.host('127.0.0.1').env)
+        await asyncio.sleep(60)
+        began = world.clock.monotonic()
+        for key in range(103):
+            queue.add_rate_limited(key)
+        seconds = []
+        for _ in range(103):
+            await queue.get()
+            seconds.append(round(world.clock.monotonic() - began, 3))
+        return seconds
+
+    assert world.run(seconds_until_taken()) == [0.005] * 100 + [0.1, 0.2, 0.3]

@@ -312,6 +312,15 @@ def test_an_ignored_failure_does_not_count_and_a_fatal_one_ends_the_job(now):
     assert types(fatal.status) == {'FailureTarget': 'PodFailurePolicy'}
 
 
+def test_the_running_pods_of_a_failed_job_count_as_failed_unless_its_policy_ignores_them(now):
+    disrupted = [{'type': 'DisruptionTarget', 'status': 'True'}]
+    made = job(backoffLimit=0, podFailurePolicy={'rules': [{'action': 'Ignore', 'onPodConditions': disrupted}]})
+    evicted = pod('evicted', 'Running')
+    evicted['status']['conditions'] = disrupted
+    decided = jobs.plan(made, [pod('failed', 'Failed'), pod('running', 'Running'), evicted], now)
+    assert decided.status['uncountedTerminatedPods'] == {'failed': ['failed', 'running']}
+
+
 def test_a_success_policy_ends_an_indexed_job_early():
     made = job(successPolicy={'rules': [{'succeededIndexes': '0,2'}, {'succeededIndexes': '1-3', 'succeededCount': 2}]})
     assert success_rule(made, {0}) == ''

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import socket
+from pathlib import PurePosixPath
 
 import pytest
 
@@ -78,3 +79,22 @@ def test_a_download_that_stalls_is_given_up(monkeypatch):
         url = f'http://127.0.0.1:{silent.getsockname()[1]}/in.yaml'
         with pytest.raises(CommandError, match=f'unable to read URL "{url}": .*timed out'):
             manifests.read([url])
+
+
+@pytest.mark.parametrize(
+    ('recursive', 'read'),
+    [(False, ['a.json', 'b.yaml', 'c.yml']), (True, ['a.json', 'b.yaml', 'c.yml', 'd.yaml/e.yaml'])],
+)
+def test_a_directory_gives_its_json_and_yaml_files_in_order_and_those_below_on_request(tmp_path, recursive, read):
+    (tmp_path / 'd.yaml').mkdir()
+    for name in ('c.yml', 'a.json', 'b.yaml', 'b.yaml.orig', 'README', 'd.yaml/e.yaml'):
+        (tmp_path / name).write_text('{"apiVersion": "v1", "kind": "ConfigMap"}')
+    found = manifests.read([str(tmp_path)], recursive=recursive)
+    assert [manifest.source for manifest in found] == [str(tmp_path / name) for name in read]
+
+
+def test_python_values_that_json_lacks_become_text_and_bytes_are_refused():
+    plain = [None, True, 1, 1.5, 'a']
+    assert manifests.jsonable({80: plain, True: PurePosixPath('/data')}, 'dict') == {'80': plain, 'true': '/data'}
+    with pytest.raises(CommandError, match='dict: binary values must be base64 text'):
+        manifests.jsonable({'data': {'key': b'raw'}}, 'dict')

@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from kclient.blocking.errors import Refused
+from kclient.blocking.errors import Refused, refusal
 from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig
 from tests.support.servers import serving
@@ -54,3 +54,10 @@ def test_a_status_is_a_refusal_from_400_on(web, ask):
         with pytest.raises(Refused) as raised:
             ask(web, f'/{code}')
         assert raised.value.code == code
+
+
+@pytest.mark.parametrize(
+    ('body', 'message'), [(b' no upstream\n', 'no upstream'), (b'[]', '[]'), (b'\n', 'Bad Gateway')]
+)
+def test_a_failure_without_a_status_is_told_by_its_body_or_else_by_its_code(body, message):
+    assert refusal(502, body).text() == f'Error from server: {message}'

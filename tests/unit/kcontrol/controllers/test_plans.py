@@ -109,6 +109,13 @@ def test_scale_down_victims_are_chosen_in_upstreams_order(pod, now, rule):
         assert names(replicas.rank_victims(given_order, siblings, now)) == ['b-goes', 'a-stays']
 
 
+@pytest.mark.parametrize('ended', [{'phase': 'Succeeded'}, {'phase': 'Failed'}, {'deleting': True}])
+def test_a_pod_that_has_ended_or_is_being_deleted_does_not_make_its_node_fuller(pod, now, ended):
+    pods = [pod('older', node='n1', age=90_000), pod('younger', node='n2')]
+    siblings = [*pods, pod('neighbour', node='n1', **ended)]
+    assert names(replicas.rank_victims(pods, siblings, now)) == ['younger', 'older']
+
+
 @given(st.permutations(range(6)))
 def test_the_order_of_scale_down_victims_does_not_depend_on_the_order_of_the_input(order):
     from datetime import UTC, datetime

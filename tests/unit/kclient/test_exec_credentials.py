@@ -1,0 +1,50 @@
+"""Which output of an exec plugin is a credential. Source: Kubernetes' "client-go credential plugins"."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from subprocess import CompletedProcess
+from unittest.mock import patch
+
+import pytest
+
+from kclient.errors import ConfigError
+from kclient.execplugin import Credential, ask
+from kclient.kubefile import Entry, KubeFiles
+from kcore.env import Env
+
+V1 = 'client.authentication.k8s.io/v1'
+
+
+def credential(**fields):
+    """The credential from a plugin of v1 that prints these fields."""
+    output = json.dumps({'apiVersion': V1, 'kind': 'ExecCredential', 'status': {'token': 't'}} | fields).encode()
+    user = Entry('u', {'exec': {'apiVersion': V1, 'command': 'plugin'}}, Path('config'))
+    with patch('subprocess.run', return_value=CompletedProcess((), 0, output)):
+        return ask(KubeFiles((), Env.real(), missing_ok=True), user, Entry('c', {}, user.file))
+
+
+@pytest.mark.parametrize(
+    ('status', 'expected'),
+    [
+        ({'token': 't'}, Credential(token='t')),
+        ({'clientCertificateData': 'c', 'clientKeyData': 'k'}, Credential(certificate=b'c', key=b'k')),
+    ],
+)
+def test_a_plugin_gives_a_token_or_a_certificate_with_its_key(status, expected):
+    assert credential(status=status) == expected
+
+
+@pytest.mark.parametrize(
+    ('fields', 'complaint'),
+    [
+        ({'kind': 'Status'}, 'did not answer with an ExecCredential'),
+        ({'apiVersion': f'{V1}beta1'}, 'did not answer with an ExecCredential'),
+        ({'status': {'clientCertificateData': 'c'}}, 'neither a token nor a certificate with its key'),
+        ({'status': {'clientKeyData': 'k'}}, 'neither a token nor a certificate with its key'),
+    ],
+)
+def test_another_kind_another_version_and_half_a_key_pair_are_refused(fields, complaint):
+    with pytest.raises(ConfigError, match=complaint):
+        credential(**fields)
