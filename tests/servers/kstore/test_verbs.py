@@ -50,6 +50,12 @@ async def test_keys_are_written_compared_listed_and_deleted(run):
     assert await run('get /a') == (1, "kstore: there is no key '/a'\n")
 
 
+async def test_members_and_usage_need_no_argument(run):
+    assert column(await run('members'), 'member') == [1]
+    await run('put /a/b/c 1')
+    assert column(await run('usage'), 'keys') == [1]
+
+
 async def test_a_lease_holds_its_keys_until_it_is_revoked(run):
     [lease] = column(await run('lease grant 600'), 'lease')
     await run(f'put /a 1 --lease {lease}')

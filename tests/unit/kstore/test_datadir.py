@@ -8,13 +8,17 @@ import random
 import zlib
 from pathlib import Path
 
+import lmdb
 import pytest
 
 from kcore.sim import SimDisk
+from kstore import server
+from kstore.config import StoreConfig
 from kstore.datadir import ANYONE, OWNER, VERSION, check_owner, claim, damage, hold, note_damage
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine, Table
 from kstore.errors import Corrupt, Refused
+from tests.support.ports import free_port
 
 
 def test_a_data_directory_is_locked_by_one_process_at_a_time(tmp_path: Path):
@@ -50,6 +54,31 @@ async def test_tables_that_were_cut_short_are_refused_instead_of_ending_the_proc
             LmdbBackend(tmp_path)
     file.write_bytes(whole)
     LmdbBackend(tmp_path).close()
+
+
+@pytest.mark.parametrize('evidence', ['owner', 'tables', 'flag'])
+async def test_a_member_that_has_run_before_does_not_start_without_its_log(tmp_path: Path, env, evidence: str):
+    def ready(*_):
+        raise AssertionError('the member serves')
+
+    if evidence == 'owner':
+        claim(tmp_path, env.disk, 1)
+    elif evidence == 'tables':
+        (tmp_path / 'state').mkdir()
+    config = StoreConfig(data_dir=tmp_path, listen=f'127.0.0.1:{free_port()}', existing=evidence == 'flag')
+    with pytest.raises(server.Unusable, match='has run before, but its log is missing'):
+        await server.run(config, env, ready)
+
+
+def test_tables_of_the_first_format_are_converted_whole_also_if_they_hold_megabytes(tmp_path: Path):
+    records = [(b'%d' % n, bytes([n]) * 500_000) for n in range(4)]
+    with lmdb.open(str(tmp_path), map_size=1 << 23, max_dbs=len(Table), sync=False) as old:
+        tables = {table: old.open_db(table.name.lower().encode()) for table in Table}
+        with old.begin(write=True, db=tables[Table.META]) as txn:
+            for key, value in (*records, (b'\xffapplied', (7).to_bytes(8, 'big'))):
+                txn.put(key, value)
+    with contextlib.closing(LmdbBackend(tmp_path)) as converted:
+        assert list(converted.scan(Table.META, b'', None)) == records
 
 
 def owner_file(member: int, version: int = VERSION) -> bytes:

@@ -15,14 +15,24 @@ from hypothesis import strategies as st
 
 from kstore.command import STAMPED, Action, Caller, Command
 from kstore.engine.layers import Table
-from kstore.errors import OK, BadRequest, LeaseExists, LeaseNotFound, SessionExpired, Stopped, TooLarge
-from kstore.model import Do, RangeQuery, Relation, Target
+from kstore.errors import (
+    OK,
+    BadRequest,
+    Denied,
+    KeyNotFound,
+    LeaseExists,
+    LeaseNotFound,
+    SessionExpired,
+    Stopped,
+    TooLarge,
+)
+from kstore.model import Do, KeyValue, PutFlag, RangeQuery, Relation, Target
 from kstore.mvcc import txn
 from kstore.mvcc.store import Change
 from kstore.raft.messages import ConfState, Entry, EntryKind, SnapshotMeta
 from kstore.state import session
 from kstore.state.auth import READ_WRITE
-from kstore.wire import frame, pack
+from kstore.wire import frame, pack, unpack
 from tests.support import loops
 from tests.support.kstore.machine import Machine
 
@@ -350,6 +360,50 @@ def populated(*, with_auth: bool) -> Machine:
     ]
     assert {machine.do(*command)[0] for command in setup} == {OK}
     return machine
+
+
+@pytest.mark.parametrize(
+    ('key', 'end', 'code', 'writable'),
+    [
+        (b'a', b'z', OK, [b'z']),
+        (b'z', b'', OK, [b'a', b'b']),
+        (b'a', b'', Denied.code, [b'a', b'b', b'z']),
+        (b'a', b'c', Denied.code, [b'a', b'b', b'z']),
+        (b'b', b'z', Denied.code, [b'a', b'b', b'z']),
+    ],
+)
+def test_a_revocation_takes_only_the_permission_with_exactly_its_range(key, end, code, writable):
+    def may_write(name: bytes) -> bool:
+        return machine.raw(Command(Action.PUT, (name, b''), caller=Caller('ann')).encode())[0] == OK
+
+    def as_root(*change: Any) -> int:
+        return machine.raw(Command(Action.AUTH, change, caller=Caller('root')).encode())[0]
+
+    machine = populated(with_auth=True)
+    keys = [b'a', b'b', b'z']
+    assert as_root('grant permission', 'all', READ_WRITE, b'z', b'') == OK
+    assert all(map(may_write, keys))
+    assert as_root('revoke permission', 'all', key, end) == code
+    assert list(filter(may_write, keys)) == writable
+
+
+@pytest.mark.parametrize(
+    ('flag', 'value', 'stored', 'previous', 'code_without_key'),
+    [
+        (0, b'new', (b'new', 0), None, OK),
+        (PutFlag.PREV_KV, b'new', (b'new', 0), b'old', OK),
+        (PutFlag.IGNORE_VALUE, b'', (b'old', 0), None, KeyNotFound.code),
+        (PutFlag.IGNORE_LEASE, b'new', (b'new', 7), None, KeyNotFound.code),
+    ],
+)
+def test_a_put_that_names_no_lease_obeys_its_flags(*, flag, value, stored, previous, code_without_key):
+    machine = populated(with_auth=False)
+    machine.do(Action.PUT, b'a', b'old', 7)
+    _, (_, replaced) = machine.do(Action.PUT, b'a', value, 0, int(flag))
+    (now,) = [KeyValue(*unpack(kv)) for kv in machine.fsm.store.range(RangeQuery(b'a', None)).kvs]
+    assert (now.value, now.lease) == stored
+    assert (replaced and KeyValue(*replaced).value) == previous
+    assert machine.do(Action.PUT, b'missing', value, 0, int(flag))[0] == code_without_key
 
 
 def damaged(values: list[Any]) -> Iterator[list[Any]]:

@@ -283,6 +283,22 @@ def test_a_range_can_be_sorted_and_filtered(store: Store):
         read(store, b'a', b'z', sort_target=9)
 
 
+@pytest.mark.parametrize(
+    ('bounds', 'keys'),
+    [
+        ({'min_mod': 4}, [b'a', b'c']),
+        ({'max_mod': 4}, [b'b', b'c']),
+        ({'min_create': 3}, [b'b', b'c']),
+        ({'max_create': 3}, [b'a', b'b']),
+        ({'max_mod': 4, 'max_create': 3}, [b'b']),
+    ],
+)
+def test_each_filter_of_a_range_works_alone_and_includes_its_bound(store: Store, bounds, keys):
+    for key in (b'a', b'b', b'c', b'a'):  # at the revisions 2 to 5
+        put(store, key)
+    assert [kv.key for kv in kvs(store, b'a', b'z', **bounds)] == keys
+
+
 def transact(store: Store, compares: list[Any], success: list[Any], failure: list[Any]) -> tuple[bool, list[Any]]:
     _, good, results = unpack(at_once(txn.execute(operations.parse(compares, success, failure), store, [])))
     return good, results
