@@ -64,6 +64,22 @@ def test_after_a_reboot_a_container_starts_only_when_the_api_has_listed_its_pod(
     node.run(script)
 
 
+def test_pods_that_the_node_has_no_record_of_keep_their_addresses_and_no_new_pod_gets_one_of_them(node):
+    recorded = {'first': '127.64.9.2', 'later': '127.64.9.40'}
+
+    async def script():
+        async with node.agent_away():
+            node.create('new')
+            for name, address in recorded.items():
+                node.write(node.create(name) | {'status': {'phase': 'Running', 'podIP': address}})
+        node.listed.set()
+        await asyncio.sleep(5)
+
+    node.run(script)
+    assert {name: node.status(name)['podIP'] for name in recorded} == recorded
+    assert node.status('new')['podIP'] not in recorded.values()
+
+
 def test_a_container_that_has_exited_for_the_deletion_of_its_pod_is_not_started_again(node):
     async def script():
         node.create('p', {'stop-for': '1'})

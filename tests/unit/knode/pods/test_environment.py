@@ -92,9 +92,12 @@ def test_a_missing_reference_is_named(make_pod, ref, message):
         env_of(make_pod, Sources({'m': {'data': {'K': 'v'}}}), env=[{'name': 'A', 'valueFrom': ref}])
 
 
-def test_an_optional_reference_may_be_missing(make_pod):
-    ref = {'configMapKeyRef': {'name': 'no', 'key': 'K', 'optional': True}}
-    assert env_of(make_pod, env=[{'name': 'A', 'valueFrom': ref}]) == {}
+@pytest.mark.parametrize('source', ['configMapKeyRef', 'secretKeyRef'])
+@pytest.mark.parametrize('name', ['missing', 'empty'])
+def test_an_optional_reference_may_lack_its_object_or_its_key(make_pod, source, name):
+    sources = Sources({'empty': {'data': {}}}, {'empty': {'data': {}}})
+    ref = {source: {'name': name, 'key': 'K', 'optional': True}}
+    assert env_of(make_pod, sources, env=[{'name': 'A', 'valueFrom': ref}]) == {}
 
 
 def test_services_of_the_namespace_appear_as_variables(make_pod):

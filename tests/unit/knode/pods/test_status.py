@@ -219,6 +219,13 @@ def test_a_pod_with_a_failure_becomes_unready_and_fails_when_nothing_runs(make_p
     assert (gone['phase'], gone['reason']) == ('Failed', 'Terminated')
 
 
+def test_a_crashed_container_of_a_failed_pod_does_not_wait_for_a_restart(make_pod, make_view, make_record):
+    crashed = make_record(attempt=3, ended=2, backoff_s=40.0, age=1.0)
+    got = status(make_view(make_pod(), crashed, failure=PodFailure('DeadlineExceeded', 'too long')), PLACE)
+    state = got['containerStatuses'][0]['state']
+    assert (list(state), state['terminated']['exitCode']) == (['terminated'], 2)
+
+
 def test_the_last_reported_status_wins_over_a_lagging_copy_in_the_api(make_pod, make_view, make_record):
     failure = PodFailure('Terminated', 'over', disruption='TerminationByKubelet')
     record = make_record(ended=0)

@@ -90,6 +90,7 @@ async def test_a_pod_keeps_the_time_of_its_ended_containers_and_a_node_with_a_bu
         return Reading(clock.wall(), now.s, 0, 700), Reading(clock.wall(), now.s, 0, 10)
 
     collector = Collector(config, replace(env, clock=clock), lambda: [state, unopened], host)
+    assert collector.available_bytes == collector.capacity_bytes
     first = await collector.sample()
     [pod] = first.pods
     assert (pod.start_time, pod.network_pid, pod.use.nano_cores) == ('2026-01-02T00:00:00Z', 0, None)
