@@ -88,6 +88,7 @@ async def test_bad_requests_are_refused_with_the_reason(site):
         reply = await server.get(path)
         assert reply.status == 400, (path, reply.text)
         assert text in reply.json['message'], (path, reply.text)
+    assert (await server.get('/kubeling/diff?from=1s&resources=pods')).status == 200  # only a name needs a namespace
 
 
 @virtual

@@ -10,6 +10,7 @@ from tests.support.kapi.cached import store
 DEFAULT = '/api/v1/namespaces/default'
 SECURITY = 'pod-security.kubernetes.io'
 ROLES = '/apis/rbac.authorization.k8s.io/v1/namespaces/default/roles'
+READY = {'type': 'Ready', 'status': 'True', 'reason': 'Up', 'message': '', 'lastTransitionTime': '2026-01-01T00:00:00Z'}
 
 
 async def findings(api, release):
@@ -29,6 +30,10 @@ async def test_the_check_names_the_objects_and_clients_that_a_later_release_obje
             assert reply.status == 201, reply.text
 
         await create(f'{DEFAULT}/services', 'outer', spec={'ports': [{'port': 80}], 'externalIPs': ['192.0.2.9']})
+        outer = (await api.get(f'{DEFAULT}/services/outer')).json
+        outer['status'] = {'conditions': [READY]}
+        reply = await api.put(f'{DEFAULT}/services/outer/status?fieldManager=writes-only-status', outer)
+        assert reply.status == 200, reply.text
         await create(f'{DEFAULT}/services', 'plain', spec={'ports': [{'port': 80}]})
         pod = {'containers': [{'name': 'c', 'image': 'i'}], 'dnsConfig': {'nameservers': ['127.0.0.010']}}
         await create(f'{DEFAULT}/podtemplates', 'zeros', template={'spec': pod})

@@ -43,6 +43,8 @@ async def test_aggregated_discovery_answers_the_version_asked_and_revalidates(ap
     assert orjson.loads(found.text)['apiVersion'] == f'apidiscovery.k8s.io/{version}'
     again = await api.get('/apis', headers={**headers, 'If-None-Match': found.headers['ETag']})
     assert (again.status, again.text) == (304, '')
+    (core,) = orjson.loads((await api.get('/api', headers=headers)).text)['items']
+    assert 'name' not in core['metadata']
 
 
 async def test_openapi_has_what_kubectl_looks_for(api: Any) -> None:

@@ -453,3 +453,28 @@ def test_an_env_variable_that_hides_another_gets_a_warning_with_its_path():
         f'spec.initContainers[0].env[2]: {hides}',
         f'spec.containers[1].env[2]: {hides}',
     ]
+
+
+@pytest.mark.parametrize(
+    ('name', 'complaints'),
+    [
+        ('ContainerUser', []),
+        ('NT AUTHORITY\\NETWORK SERVICE', []),
+        ('shop\\', ['User cannot be empty']),
+        ('shop\\. .', ['User cannot contain only periods or spaces']),
+        ('a\\b\\c', ['cannot contain more than one backslash']),
+        ('a\tb', ['cannot contain control characters']),
+    ],
+)
+def test_a_windows_user_name_gets_only_the_complaint_that_applies(name, complaints):
+    found = broken(pod(securityContext={'windowsOptions': {'runAsUserName': name}}))
+    assert [message.rpartition('runAsUserName')[2].removeprefix("'s").strip() for _, message in found] == complaints
+
+
+@pytest.mark.parametrize(
+    ('address', 'complaint'), [('10.01.0.1', 'must not have leading 0s'), ('300.01.0.1', 'must be a valid IP address')]
+)
+def test_leading_zeros_are_blamed_only_in_a_text_that_is_otherwise_an_address(address, complaint):
+    strict = KIND.strategy.under(gates_of('1.37'))
+    (error,) = strict.validate(pod(dnsConfig={'nameservers': [address]}), None)
+    assert complaint in error.message

@@ -1,11 +1,11 @@
-"""The message for a wrong URL of etcd, and what a count or a list asks of it."""
+"""The message for a wrong URL of etcd, what a count or a list asks of it, and a write whose reply is lost."""
 
 from __future__ import annotations
 
 import pytest
 
 from kapi.storage.etcd.keyspace import State
-from kapi.storage.etcd.messages import pb
+from kapi.storage.etcd.messages import TXN, KeyChange, KeyValue, pb
 from kapi.storage.urls import open_storage
 from kcore.env import Env
 
@@ -57,3 +57,26 @@ async def test_a_list_may_take_a_minute_and_the_read_of_one_key_may_not(monkeypa
     await storage.get('/registry/pods/a')
     list_s, get_s = waits_s
     assert get_s < 60 <= list_s
+
+
+@pytest.mark.parametrize(('writers', 'revision'), [(['we'], 5), (['other', 'we', 'other'], 6), (['other'] * 2, None)])
+async def test_after_a_lost_reply_the_history_tells_whether_the_write_took_effect(monkeypatch, writers, revision):
+    marks = {'other': b'other'}
+
+    async def call(path, request, *, on_doubt=None, **_options):
+        if path == TXN:
+            marks['we'] = pb.TxnRequest.FromString(request).success[-1].request_put.value
+            on_doubt()
+            return pb.TxnResponse(succeeded=False).SerializeToString()
+        last = 4 + len(writers)
+        head_and_state = [{'mod_revision': last}, {'mod_revision': storage.keyspace.floor}]
+        return pb.RangeResponse(header={'revision': last}, kvs=head_and_state).SerializeToString()
+
+    async def watch(key, *_):
+        yield [KeyChange(KeyValue(key, marks[who], at, 1), None) for at, who in enumerate(writers, 5)]
+        raise AssertionError('the write waits for a change that may never come')
+
+    storage = open_storage('etcd://127.0.0.1', Env.real())
+    monkeypatch.setattr(storage.client, 'call', call)
+    monkeypatch.setattr(storage.client, 'watch', watch)
+    assert await storage.keyspace.commit(b'') == revision
