@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ssl
+import tempfile
 from collections import defaultdict
 from collections.abc import Callable
 from pathlib import Path
@@ -98,12 +99,15 @@ class Etcds(Members):
 
 async def etcdctl(*argv: str, stdin: bytes = b'') -> tuple[int, str]:
     """The exit code and the output of etcdctl, without the lines of its log."""
-    child = await spawn_etcdctl(*argv)
-    output, _ = await child.communicate(stdin)
+    with tempfile.TemporaryFile() as file:  # on uvloop, a write to the pipe of a child that has ended raises an error
+        file.write(stdin)
+        file.seek(0)
+        child = await spawn_etcdctl(*argv, stdin=file.fileno())
+    output, _ = await child.communicate()
     return child.returncode, ''.join(line for line in output.decode().splitlines(True) if '"level":' not in line)
 
 
-async def spawn_etcdctl(*argv: str) -> asyncio.subprocess.Process:
+async def spawn_etcdctl(*argv: str, stdin: int = asyncio.subprocess.PIPE) -> asyncio.subprocess.Process:
     patience = '--dial-timeout=60s', '--command-timeout=60s'
-    pipes = {'stdin': asyncio.subprocess.PIPE, 'stdout': asyncio.subprocess.PIPE, 'stderr': asyncio.subprocess.STDOUT}
+    pipes = {'stdin': stdin, 'stdout': asyncio.subprocess.PIPE, 'stderr': asyncio.subprocess.STDOUT}
     return await asyncio.create_subprocess_exec('etcdctl', *patience, *argv, **pipes)
