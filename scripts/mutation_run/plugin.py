@@ -64,7 +64,8 @@ def _unhindered_time() -> float:
 
 def _clean_up() -> None:
     """End all other processes of the sandbox, and remove the files of their tests."""
-    assert os.getpid() == 1, 'outside of a sandbox this would end every process of the machine'
+    if os.getpid() != 1:
+        raise RuntimeError('outside of a sandbox this would end every process of the machine')
     with contextlib.suppress(ProcessLookupError):
         os.kill(-1, signal.SIGKILL)
     with contextlib.suppress(ChildProcessError):
