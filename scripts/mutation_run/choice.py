@@ -12,7 +12,7 @@ from pathlib import Path
 
 from scripts.mutation_run.mutants import Site, sites
 from scripts.mutation_run.signatures import required_arguments
-from scripts.suite.changes import changed_files, changed_lines
+from scripts.suite.changes import changed_files, changed_lines, changed_tests
 from tests.support import jobs
 from tests.support.tiers import MISSION, SERVERS, UNIT
 
@@ -108,4 +108,4 @@ def tests_near(paths: Collection[str], since: str) -> list[str]:
     """The changed test files, and those of the lower tiers in a folder that is named as one of these modules'."""
     folders = {folder for path in paths for folder in Path(path).parts[:-1]}
     near = {file for file in lower_tiers() if folders.intersection(Path(file).parts)}
-    return sorted(near.union(set(_test_files()).intersection(changed_files(Path.cwd(), since))))
+    return sorted(near.union(changed_tests(Path.cwd(), since)))

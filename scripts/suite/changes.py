@@ -23,6 +23,12 @@ def changed_files(checkout: Path, since: str) -> list[str]:
     return sorted(changed + untracked)
 
 
+def changed_tests(checkout: Path, since: str) -> list[str]:
+    """The test files that are new or differ from a commit. Raises CalledProcessError, or OSError without Git."""
+    files = [file for file in changed_files(checkout, since) if file.startswith('tests/')]
+    return [file for file in files if Path(file).match('test_*.py') and (checkout / file).exists()]
+
+
 def changed_lines(checkout: Path, since: str, path: str) -> set[int]:
     """The numbers of the new or edited lines of one of the `changed_files`. A deletion counts as the line before it."""
     words = ['diff', '--unified=0', '--no-ext-diff', '--no-color', '--merge-base', '--end-of-options', since]

@@ -5,17 +5,10 @@ from __future__ import annotations
 import argparse
 import subprocess
 import sys
-from pathlib import Path
 
 from scripts.lab import guard
-from scripts.suite.changes import changed_files
+from scripts.suite.changes import changed_tests
 from scripts.suite.run import CORES, PYTEST, ROOT, guarded, run_tests
-
-
-def changed_tests(checkout: Path, since: str) -> list[str]:
-    """The test files that are new or differ from a commit. Raises CalledProcessError, or OSError without Git."""
-    files = [file for file in changed_files(checkout, since) if file.startswith('tests/')]
-    return [file for file in files if Path(file).match('test_*.py') and (checkout / file).exists()]
 
 
 def repeat(tests: list[str], times: int) -> int:

@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 from scripts.suite import jobs
-from scripts.suite.repeat import changed_tests
+from scripts.suite.changes import changed_tests
 from scripts.suite.run import run_commands
 from tests.support.commands import started
 from tests.support.jobs import Job
