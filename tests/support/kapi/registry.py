@@ -27,7 +27,7 @@ class Reviewer(DynamicPlugin):
 
     def __init__(self):
         self.is_matching = True
-        """Whether the registry is told that a webhook matches. The plugin is called either way."""
+        """What `matches` returns to the registry. The plugin is called either way."""
         self.patch = None
         """A function that changes the object of each write in place."""
         self.steps = []

@@ -1,4 +1,4 @@
-"""What a webhook or a policy is told about a write, and what it can add to the response and the audit log."""
+"""The attributes of a write that webhooks and policies get, and what they add to the response and the audit log."""
 
 from dataclasses import replace
 

@@ -89,7 +89,7 @@ def test_an_object_that_waits_stops_blocking_its_owners_only_if_it_is_part_of_a_
         (node('x', 'owner'), node('child', 'x')),
         (node('x', 'owner', unblocked=['owner']), node('child', 'x', waits=True)),
     ],
-    ids=['no dependent waits', 'it blocks nobody'],
+    ids=['no dependent waits', 'it blocks no owner'],
 )
 def test_a_deletion_in_the_foreground_is_handed_down_without_a_patch_where_no_cycle_can_arise(x, child):
     assert g.decide(graph_of(x, child), x, {'owner': 'waiting'}) == [g.Delete('Foreground')]

@@ -62,7 +62,7 @@ def start_error(mounts='', env=None, pod=None, **fields):
         ('empty /sys/fs/cgroup', ''),
         ('host /sys/new', ''),
         ('other /sys, empty /sys/new', ''),
-        # A mount point cannot be created in a volume to which nobody can write.
+        # A mount point cannot be created in a volume that has only read-only mounts.
         ('empty /a, other /a/b', ''),
         ('empty /a ro, other /a/b', READ_ONLY),
         ('empty /a ro, other /a/b, empty /writable', ''),
