@@ -16,6 +16,7 @@ from collections.abc import Callable
 import structlog
 
 from kcore.env.net import BACKLOG, Incoming, RealAcceptor
+from kcore.env.readiness import Watcher, readable, watch_readable
 
 log = structlog.get_logger('kcore.common_port')
 
@@ -50,15 +51,15 @@ class CommonPort(RealAcceptor):
     def __init__(self, listener: socket.socket, is_fit: Callable[[], bool]) -> None:
         super().__init__(listener)
         self._is_fit = is_fit
-        self._loop = asyncio.get_running_loop()
+        self._watcher: Watcher | None = None
         self._offer = _unix_socket()
         if any(_claim(self._offer, _name(self.address[1], number)) for number in range(OFFERS_MAX)):
             self._offer.listen()
-            self._loop.add_reader(self._offer.fileno(), self._lend)
+            self._watcher = watch_readable(self._offer, self._lend)
 
     async def accept(self) -> Incoming:
         while True:
-            await _readable(self._socket)
+            await readable(self._socket)
             if not self._is_fit():
                 await asyncio.sleep(HESITATION_S)
             with contextlib.suppress(BlockingIOError):  # another process was quicker
@@ -67,7 +68,8 @@ class CommonPort(RealAcceptor):
                 return self._incoming(connection)
 
     def close(self) -> None:
-        self._loop.remove_reader(self._offer.fileno())
+        if self._watcher is not None:
+            self._watcher.close()
         self._offer.close()
         super().close()
 
@@ -88,7 +90,7 @@ async def _borrow(port: int) -> socket.socket | None:
                 continue
             try:
                 async with asyncio.timeout(PATIENCE_S):
-                    await _readable(peer)
+                    await readable(peer)
                 _, descriptors, _, _ = socket.recv_fds(peer, 1, 1)
             except OSError as e:
                 log.warning('a process did not pass on the common port', err=repr(e))
@@ -120,13 +122,3 @@ def _claim(sock: socket.socket, name: str) -> bool:
 def _is_same_user(peer: socket.socket) -> bool:
     _, user, _ = _CREDENTIALS.unpack(peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size))
     return bool(user == os.geteuid())
-
-
-async def _readable(sock: socket.socket) -> None:
-    loop = asyncio.get_running_loop()
-    ready = asyncio.Event()
-    loop.add_reader(sock.fileno(), ready.set)
-    try:
-        await ready.wait()
-    finally:
-        loop.remove_reader(sock.fileno())

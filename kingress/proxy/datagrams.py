@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import socket
 from collections.abc import Callable, Mapping
@@ -12,6 +11,7 @@ from random import Random
 
 import structlog
 
+from kcore.env.readiness import Watcher, watch_readable
 from kcore.ip import family_of
 from kcore.tasks import start_detached
 from kingress.proxy.pool import Pool
@@ -46,6 +46,7 @@ class _Flow:
         self.address = address
         self._reply = reply
         self._sock: socket.socket | None = None
+        self._watcher: Watcher | None = None
         self._waiting: list[bytes] = []
         self.idle_s = 0
         self.is_closed = False
@@ -57,7 +58,7 @@ class _Flow:
         except OSError as e:
             self._fail(e)
             return
-        asyncio.get_running_loop().add_reader(self._sock, self._read, self._sock)
+        self._watcher = watch_readable(self._sock, partial(self._read, self._sock))
         waiting, self._waiting = self._waiting, []
         for data in waiting:
             self.send(data)
@@ -94,8 +95,9 @@ class _Flow:
     def close(self) -> None:
         self.is_closed = True
         self._task.cancel()
+        if self._watcher is not None:
+            self._watcher.close()
         if self._sock is not None:
-            asyncio.get_running_loop().remove_reader(self._sock)
             self._sock.close()
             self._sock = None
 
@@ -110,6 +112,7 @@ class Datagrams:
         self.flows_max = flows_max
         self._true_client = true_client
         self._ports: dict[Address, _Port] = {}
+        self._watchers: dict[Address, Watcher] = {}
         self.flows: dict[tuple[_Port, Address], _Flow] = {}
         """The flows, ordered by their client's last datagram."""
 
@@ -118,7 +121,7 @@ class Datagrams:
         for address in self._ports.keys() - sites.keys():
             port = self._ports.pop(address)
             port.site = Site()
-            asyncio.get_running_loop().remove_reader(port.sock)
+            self._watchers.pop(address).close()
             port.sock.close()
         failed = {}
         for address, site in sites.items():
@@ -143,7 +146,7 @@ class Datagrams:
             sock.bind(address)
             on_error.pop_all()
         self._ports[address] = port = _Port(sock, site)
-        asyncio.get_running_loop().add_reader(sock, self._read, port)
+        self._watchers[address] = watch_readable(sock, partial(self._read, port))
         log.info('listening', address=address[0], port=address[1], protocol='UDP')
 
     def _read(self, port: _Port) -> None:

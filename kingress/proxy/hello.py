@@ -9,6 +9,8 @@ import ssl
 from functools import cache
 from weakref import WeakKeyDictionary
 
+from kcore.env.readiness import readable
+
 HELLO_BYTES_MAX = 32 * 1024
 POLL_MIN_S = 0.001
 POLL_MAX_S = 0.5
@@ -46,13 +48,7 @@ def _server_name(hello: bytes) -> bytes | None:
 
 async def peek_server_name(sock: socket.socket) -> bytes:
     """Wait for the ClientHello, and return its server name, which may be empty. Raises OSError."""
-    loop = asyncio.get_running_loop()
-    readable = asyncio.Event()
-    loop.add_reader(sock, readable.set)
-    try:
-        await readable.wait()
-    finally:
-        loop.remove_reader(sock)
+    await readable(sock)
     pause_s = POLL_MIN_S
     while True:
         hello = sock.recv(HELLO_BYTES_MAX, socket.MSG_PEEK | socket.MSG_DONTWAIT)

@@ -14,6 +14,7 @@ from weakref import WeakKeyDictionary
 
 import structlog
 
+from kcore.env.readiness import READABLE, Watcher, watch_readable
 from kcore.ip import family_of
 from kcore.tasks import start_detached
 from kingress.proxy import subrequests
@@ -181,10 +182,10 @@ class Server:
         self._pool = pool
         self._rng = rng
         self._connections_max = connections_max
-        self._loop = asyncio.get_running_loop()
         self._open: dict[Address, tuple[socket.socket, ListenerState]] = {}
         self._listeners: list[ListenerState] = []
         """The open listeners, and closed ones that still have connections."""
+        self._watchers: dict[Address, Watcher] = {}
         self._paused: set[Address] = set()
         self.true_client: Callable[[str], str] = lambda peer: peer
         """Returns the address in the cluster of a peer that a listener has accepted."""
@@ -225,13 +226,13 @@ class Server:
             listener.tls.sni_callback = partial(_choose_certificate, listener)
         self._open[address] = sock, listener
         self._listeners.append(listener)
-        self._loop.add_reader(sock, self._accept, address)
+        self._watchers[address] = watch_readable(sock, partial(self._accept, address))
         log.info('listening', address=address[0], port=address[1])
 
     def _close(self, address: Address) -> None:
         self._accept(address)  # the kernel would reset what is queued
         sock, listener = self._open.pop(address)
-        self._loop.remove_reader(sock)
+        self._watchers.pop(address).close()
         self._paused.discard(address)
         sock.close()
         for connection in [*listener.connections]:
@@ -257,7 +258,7 @@ class Server:
             return
         except OSError as e:
             log.warning('new connections wait', err=str(e))
-            self._loop.remove_reader(listening)
+            self._watchers[address].want(0)
             self._paused.add(address)
 
     def tick(self) -> None:
@@ -269,8 +270,7 @@ class Server:
             for connection in [*listener.connections]:
                 connection.tick()
         while self._paused:
-            address = self._paused.pop()
-            self._loop.add_reader(self._open[address][0], self._accept, address)
+            self._watchers[self._paused.pop()].want(READABLE)
 
     async def run(self) -> NoReturn:
         while True:

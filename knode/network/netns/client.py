@@ -15,6 +15,7 @@ from typing import Any
 import structlog
 
 from kcore.env import Env
+from kcore.env.readiness import watch_readable
 from knode.network.netns import wire
 from knode.network.netns.spaces import NO_USER, Spaces
 from knode.node.errors import NetworkError
@@ -52,7 +53,7 @@ class Connection:
         self._lost = lost
         self._loop = asyncio.get_running_loop()
         self._waiting: deque[asyncio.Future[Answer]] = deque()
-        self._loop.add_reader(sock, self._readable)
+        self._watcher = watch_readable(sock, self._readable)
 
     @property
     def alive(self) -> bool:
@@ -92,7 +93,7 @@ class Connection:
 
     def close(self) -> None:
         if self.alive:
-            self._loop.remove_reader(self._sock)
+            self._watcher.close()
             self._sock.close()
             self._lost()
         while self._waiting:

@@ -5,9 +5,10 @@ The router's namespace has a route for each pod, and the kernel reports route ch
 
 from __future__ import annotations
 
-import asyncio
+import errno
 import socket
 
+from kcore.env.readiness import watch_readable
 from knode.network.netns.links import DELLINK, DELROUTE, NEWROUTE, all_routes, index_of_link, pod_of_route
 from knode.network.netns.netlink import Netlink
 
@@ -28,13 +29,21 @@ class Members:
         sock.bind((0, GROUP_LINK | GROUP_IPV4_ROUTE | GROUP_IPV6_ROUTE))
         self._netlink.send(all_routes())
         self._on_readable()
-        self._loop = asyncio.get_running_loop()
-        self._loop.add_reader(sock, self._on_readable)
+        self._watcher = watch_readable(sock, self._on_readable)
 
     def __contains__(self, address: str) -> bool:
         return address in self._known
 
     def _on_readable(self) -> None:
+        while not self._read_news():
+            # The older news must go first: a full socket has no room for the list, and they may be outdated.
+            self._read_news()
+            self._known.clear()
+            self._by_link.clear()
+            self._netlink.send(all_routes())
+
+    def _read_news(self) -> bool:
+        """Apply the kernel's messages. False if there were more than the socket holds."""
         try:
             for kind, body in self._netlink.received():
                 pod = pod_of_route(body) if kind in {NEWROUTE, DELROUTE} else None
@@ -46,10 +55,12 @@ class Members:
                     self._known.discard(pod[0])
                 elif kind == DELLINK:  # its IPv4 route goes without a message
                     self._known -= self._by_link.pop(index_of_link(body), set())
-        except OSError:  # more news than the socket holds
-            self._known.clear()
-            self._netlink.send(all_routes())
+        except OSError as e:
+            if e.errno != errno.ENOBUFS:
+                raise
+            return False
+        return True
 
     def close(self) -> None:
-        self._loop.remove_reader(self._sock)
+        self._watcher.close()
         self._sock.close()

@@ -12,6 +12,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Self
 
+from kcore.env.readiness import watch_readable
+
 IN_MODIFY = 0x2
 IN_MOVED_TO = 0x80
 IN_CREATE = 0x100
@@ -44,7 +46,7 @@ class DirectoryWatch:
             error = _failure(self._path)
             os.close(self._fd)
             raise error
-        asyncio.get_running_loop().add_reader(self._fd, self._read)
+        self._watcher = watch_readable(self._fd, self._read)
         return self
 
     def _read(self) -> None:
@@ -56,7 +58,7 @@ class DirectoryWatch:
         self.changed.set()
 
     def __exit__(self, *_: object) -> None:
-        asyncio.get_running_loop().remove_reader(self._fd)
+        self._watcher.close()
         os.close(self._fd)
 
 
@@ -77,7 +79,7 @@ class DirectoryAlarms:
             self._fd = _libc.inotify_init1(_FLAGS)
             if self._fd < 0:
                 return False
-            asyncio.get_running_loop().add_reader(self._fd, self.poll)
+            self._watcher = watch_readable(self._fd, self.poll)
         watch: int = _libc.inotify_add_watch(self._fd, os.fsencode(path), ctypes.c_uint32(_EVENTS | IN_ONESHOT))
         if watch >= 0:
             self._armed[watch] = path
@@ -99,7 +101,7 @@ class DirectoryAlarms:
 
     def close(self) -> None:
         if self._fd >= 0:
-            asyncio.get_running_loop().remove_reader(self._fd)
+            self._watcher.close()
             os.close(self._fd)
             self._fd = -1
 

@@ -2,29 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 import fcntl
 import os
 import struct
 import termios
 
+from kcore.env.readiness import readable, writable
+
 READ_BYTES = 32 * 1024
-
-
-async def _ready(fd: int, *, write: bool) -> None:
-    loop = asyncio.get_running_loop()
-    future: asyncio.Future[None] = loop.create_future()
-    add, remove = (loop.add_writer, loop.remove_writer) if write else (loop.add_reader, loop.remove_reader)
-    add(fd, _resolve, future)
-    try:
-        await future
-    finally:
-        remove(fd)
-
-
-def _resolve(future: asyncio.Future[None]) -> None:
-    if not future.done():
-        future.set_result(None)
 
 
 async def read(fd: int) -> bytes:
@@ -33,7 +18,7 @@ async def read(fd: int) -> bytes:
         try:
             return os.read(fd, READ_BYTES)
         except BlockingIOError:
-            await _ready(fd, write=False)
+            await readable(fd)
         except OSError:
             return b''
 
@@ -45,7 +30,7 @@ async def write(fd: int, data: bytes) -> bool:
         try:
             view = view[os.write(fd, view) :]
         except BlockingIOError:
-            await _ready(fd, write=True)
+            await writable(fd)
         except OSError:
             return False
     return True

@@ -25,6 +25,7 @@ import structlog
 
 from kcore import linux, log, process, tasks
 from kcore.env import Env
+from kcore.env.readiness import watch_readable
 from kcore.replaced_files import restart_stale_fork
 from kubeling.cluster.directory.logs import NEW, LogFile
 from kubeling.cluster.settings.components import SHARED_PROCESS, STOP_ORDER, Component
@@ -102,13 +103,12 @@ class Host:
             from knode.runtime.door.machine import delegation  # noqa: PLC0415 — a cluster without nodes needs none of the agent
 
             await delegation.share(env, self._layout.data)
-        loop = asyncio.get_running_loop()
-        loop.add_reader(self._line, self._obey, ready)
+        self._watcher = watch_readable(self._line, lambda: self._obey(ready))
         try:
-            await loop.create_future()
+            await asyncio.get_running_loop().create_future()
         finally:
             self._stopping = True
-            loop.remove_reader(self._line)
+            self._watcher.close()
             await stop_in_stages([self._tasks[role].values() for role in STOP_ORDER])
 
     def _obey(self, all_ready: process.Ready) -> None:
@@ -118,7 +118,7 @@ class Host:
             message = b''
             descriptors = []
         if not message:  # the supervisor has died, so the kernel sends SIGTERM
-            asyncio.get_running_loop().remove_reader(self._line)
+            self._watcher.close()
             return
         component: Component = pickle.loads(message)  # noqa: S301 — from our supervisor
         hosted = self._tasks[component.role].setdefault(component.name, ComponentTask(component.name))

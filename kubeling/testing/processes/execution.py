@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from kcore import linux
+from kcore.env.readiness import watch_readable
 from kcore.sim.live import LiveLoop
 from kubeling.guard.own import Endpoint, normal_host
 from kubeling.lockstep.contract import MEMORY_BYTES, WAKE, Plan, SharedMemory
@@ -48,9 +49,8 @@ class _Lines:
         self._line = line
         self._end = end
         self._rest = b''
-        self._loop = asyncio.get_running_loop()
         os.set_blocking(descriptor, False)
-        self._loop.add_reader(descriptor, self.read)
+        self._watcher = watch_readable(descriptor, self.read)
 
     def read(self) -> None:
         try:
@@ -63,7 +63,7 @@ class _Lines:
         if len(self._rest) > _READ_BYTES:
             self._flush()
         if not data:
-            self._loop.remove_reader(self._descriptor)
+            self._watcher.close()
             self._end()
 
     def _flush(self) -> None:
@@ -73,7 +73,7 @@ class _Lines:
 
     def close(self) -> None:
         self._flush()
-        self._loop.remove_reader(self._descriptor)
+        self._watcher.close()
         os.close(self._descriptor)
 
 

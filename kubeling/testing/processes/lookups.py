@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
+from kcore.env.readiness import watch_readable
 from kcore.ip import IPV4
 from kubeling.cluster.settings.layout import LOCALHOST
 
@@ -14,14 +14,13 @@ from kubeling.cluster.settings.layout import LOCALHOST
 @contextmanager
 def name_server(asked: Callable[[str], None]) -> Iterator[int]:
     """Serve during the block, which gets the port. `asked` gets `NAME:53` for each lookup."""
-    loop = asyncio.get_running_loop()
     with socket.socket(IPV4.domain, socket.SOCK_DGRAM) as server:
         server.bind((LOCALHOST, 0))
-        loop.add_reader(server, _answer, server, asked)
+        watcher = watch_readable(server, lambda: _answer(server, asked))
         try:
             yield server.getsockname()[1]
         finally:
-            loop.remove_reader(server)
+            watcher.close()
 
 
 def _answer(server: socket.socket, asked: Callable[[str], None]) -> None:
