@@ -74,7 +74,7 @@ async def backend(ready: Connection) -> None:
 
 
 async def proxy(ready: Connection) -> None:
-    ports = Ports(Work(Env.real().clock, lambda: 24), lambda *_: None)
+    ports = Ports(Work(Env.real(), lambda: 24), lambda *_: None)
     target = Target('d/s', 'd/s:x', (Backend(BACKEND, PORT),))
     ports.set('d/s', Plan({Frontend(p, FRONT, PORT): target for p in ('TCP', 'UDP')}, {}))
     ready.send(True)

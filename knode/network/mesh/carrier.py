@@ -64,7 +64,7 @@ class Carrier:
         if opened is None:
             then(None)
             return
-        stream = Stream(*opened, self._work)
+        stream = Stream(*opened)
 
         def answered(accepted: bool) -> None:
             timer.cancel()

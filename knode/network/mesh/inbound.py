@@ -16,8 +16,9 @@ from knode.network.mesh.link import Link
 from knode.network.mesh.offers import Offers
 from knode.network.mesh.streams import Channel, Stream
 from knode.network.proxy.dial import Dial
+from knode.network.proxy.end import End
 from knode.network.proxy.model import Address, Backend, Frontend
-from knode.network.proxy.remote import Sink
+from knode.network.proxy.relay import Relay
 from knode.network.proxy.udp import Flow
 from knode.network.proxy.work import Work
 from knode.node.callers import subject
@@ -156,17 +157,16 @@ class Inbound(Link):
             _InboundFlow(self, number, request, work)
         else:
             work.connections += 1
-            answered = partial(self._answered, Stream(self, number, work), number, request.client)
+            answered = partial(self._answered, Stream(self, number), number, request.client)
             Dial(request.client, [Backend(*request.server)], work, answered, CONNECT_S)
 
-    def _answered(self, stream: Stream, number: int, client: str, sink: Sink | None, backend: Backend) -> None:
-        if sink is None:
+    def _answered(self, stream: Stream, number: int, client: str, pod_end: End | None, backend: Backend) -> None:
+        if pod_end is None:
             self._work.connections -= 1
             stream.close()
             return
-        assert isinstance(sink, socket.socket), 'a pod of this node is not behind a link'
         self.send(Kind.OPENED, number)
-        stream.attach(sink, client)
+        Relay(stream, pod_end, client, self._work)
 
 
 class _InboundFlow:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from typing import Protocol, cast
 
 import structlog
@@ -76,7 +77,9 @@ class Link(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
         self._transport.set_write_buffer_limits(BACKLOG_BYTES)
-        keep_alive(transport.get_extra_info('socket'))
+        sock = transport.get_extra_info('socket')
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # asyncio's loop omits it for an accepted link
+        keep_alive(sock)
 
     def data_received(self, data: bytes) -> None:
         if not self.connected:

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import contextlib
-import socket
 from collections.abc import Callable
 
 from knode.network.mesh.frames import WINDOW_BYTES, BadFrame, Kind
 from knode.network.mesh.link import Link
-from knode.network.proxy.sockets import abort
-from knode.network.proxy.work import Work
+from knode.network.proxy.end import End
+from knode.network.proxy.work import CHUNK_BYTES
 
 
 class _End:
@@ -20,10 +18,6 @@ class _End:
 
     def receive(self, kind: int, payload: bytes) -> None:
         raise NotImplementedError
-
-    @property
-    def open(self) -> bool:
-        return self._number in self._link.streams
 
     def close(self) -> None:
         """Reset the other end."""
@@ -38,55 +32,112 @@ class _End:
 
 
 class Stream(_End):
-    """Relays between a link and a socket. Bytes that arrive before `attach` are kept."""
+    """The `End` of a relayed connection that leads over a link. What arrives before `start` is kept."""
 
-    def __init__(self, link: Link, number: int, work: Work) -> None:
+    def __init__(self, link: Link, number: int) -> None:
         super().__init__(link, number)
         self.on_answer: Callable[[bool], None] | None = None
         """Called once, when the other agent has connected to its pod or failed to."""
-        self._work = work
-        self._sock: socket.socket | None = None
         self._credit = WINDOW_BYTES
-        self._pending = bytearray()
-        self._delivered = 0
-        """Bytes for which no credit has been sent yet."""
-        self._end_received = self._end_delivered = self._end_sent = self._waiting = False
+        self.room = CHUNK_BYTES
+        self._uncredited = 0
+        """Received bytes for which no credit has been sent yet."""
+        self._early = bytearray()
+        self._is_started = self._has_received_end = self._has_sent_end = self._was_reset = False
+        self._on_closed: Callable[[], None] | None = None
 
-    def attach(self, sock: socket.socket, client: str) -> None:
-        """Start relaying to a connected socket, which the caller has already counted in `work.connections`."""
-        self._sock = sock
-        sock.setblocking(False)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._work.relays.add(self, client)
-        self._work.loop.add_reader(sock.fileno(), self._readable, sock)
-        self._deliver(sock)
-        if not self.open:
-            self.abort()
+    @property
+    def held_bytes(self) -> int:
+        return 0
+
+    def join(self, other: End, on_closed: Callable[[], None]) -> None:
+        self._other = other
+        self._on_closed = on_closed
+
+    def start(self) -> None:
+        self._is_started = True
+        if self._early:
+            self._deliver(bytes(self._early))
+            self._early.clear()
+        if self._has_received_end:
+            self._deliver_end()
+        if self._was_reset:
+            self._deliver_reset()
+
+    def write(self, data: memoryview | bytes) -> None:
+        self._send(Kind.DATA, bytes(data))
+        self._add_credit(-len(data))
+
+    def write_end(self) -> None:
+        self._send(Kind.END)
+        self._has_sent_end = True
+        if self._has_received_end and self._is_started:
+            self._finish()
+
+    def reset(self) -> None:
+        self.abort()  # the link keeps the order, and the other agent delivers what came before
+
+    def resume(self) -> None:
+        delivered = self._uncredited - self._other.held_bytes
+        if delivered >= WINDOW_BYTES // 4 and not self._has_received_end:
+            self._uncredited -= delivered
+            self._send(Kind.CREDIT, delivered.to_bytes(4))
 
     def abort(self) -> None:
         self.close()
-        self._release(abort)
+        self._finish()
 
     def receive(self, kind: int, payload: bytes) -> None:
-        sock = self._sock
-        if kind in (Kind.DATA, Kind.END):
-            self._pending += payload
-            self._end_received |= kind == Kind.END
-            if len(self._pending) > WINDOW_BYTES:
-                raise BadFrame(f'a stream exceeds its window of {WINDOW_BYTES} bytes')
-            if sock is not None and not self._waiting:
-                self._deliver(sock)
-        elif kind == Kind.CREDIT and any(payload[:4]):
-            if sock is not None and not self._credit:
-                self._work.loop.add_reader(sock.fileno(), self._readable, sock)
-            self._credit += int.from_bytes(payload[:4])
+        if kind == Kind.CREDIT:
+            self._on_credit(int.from_bytes(payload[:4]))
         elif kind == Kind.OPENED:
             self._answer(opened=True)
         elif kind == Kind.RESET:
             self._leave()
-            if not (self._end_received and self._end_sent):  # else all bytes are here, and only the link is lost
-                self._release(abort)
+            self._was_reset = True
+            if self._is_started:
+                self._deliver_reset()
             self._answer(opened=False)
+        elif kind in (Kind.DATA, Kind.END) and self._has_received_end:
+            raise BadFrame('a stream goes on after its end')
+        elif kind == Kind.DATA:
+            self._on_data(payload)
+        elif kind == Kind.END:
+            self._has_received_end = True
+            if self._is_started:
+                self._deliver_end()
+
+    def _on_data(self, data: bytes) -> None:
+        self._uncredited += len(data)
+        if self._uncredited > WINDOW_BYTES:
+            raise BadFrame(f'a stream exceeds its window of {WINDOW_BYTES} bytes')
+        if self._is_started:
+            self._deliver(data)
+        else:
+            self._early += data
+
+    def _deliver(self, data: bytes) -> None:
+        self._other.write(data)
+        self.resume()
+
+    def _deliver_end(self) -> None:
+        self._other.write_end()
+        if self._has_sent_end:
+            self._finish()
+
+    def _deliver_reset(self) -> None:
+        self._finish()
+        self._other.reset()
+
+    def _on_credit(self, credit: int) -> None:
+        was_full = not self.room
+        self._add_credit(credit)
+        if was_full:
+            self._other.resume()
+
+    def _add_credit(self, credit: int) -> None:
+        self._credit += credit
+        self.room = min(self._credit, CHUNK_BYTES)
 
     def _answer(self, *, opened: bool) -> None:
         answer = self.on_answer
@@ -94,63 +145,12 @@ class Stream(_End):
         if answer is not None:
             answer(opened)
 
-    def _readable(self, sock: socket.socket) -> None:
-        view = self._work.scratch[: self._credit]
-        try:
-            read = sock.recv_into(view)
-        except BlockingIOError:
-            return
-        except OSError:
-            self.abort()
-            return
-        self._credit -= read
-        self._work.bytes += read
-        self._send(Kind.DATA if read else Kind.END, bytes(view[:read]))
-        if not read or not self._credit:
-            self._work.loop.remove_reader(sock.fileno())
-        if not read:
-            self._end_sent = True
-            self._finish()
-
-    def _deliver(self, sock: socket.socket) -> None:
-        try:
-            sent = sock.send(self._pending) if self._pending else 0
-        except BlockingIOError:
-            sent = 0
-        except OSError:
-            self.abort()
-            return
-        del self._pending[:sent]
-        self._work.bytes += sent
-        self._delivered += sent
-        if self._delivered >= WINDOW_BYTES // 4:
-            self._send(Kind.CREDIT, self._delivered.to_bytes(4))
-            self._delivered = 0
-        if self._pending and not self._waiting:
-            self._work.loop.add_writer(sock.fileno(), self._deliver, sock)
-        elif self._waiting and not self._pending:
-            self._work.loop.remove_writer(sock.fileno())
-        self._waiting = bool(self._pending)
-        if self._end_received and not self._pending:
-            with contextlib.suppress(OSError):  # the socket was reset, as reading will find
-                sock.shutdown(socket.SHUT_WR)
-            self._end_delivered = True
-            self._finish()
-
     def _finish(self) -> None:
-        if self._end_sent and self._end_delivered:
-            self._leave()
-            self._release(socket.socket.close)
-
-    def _release(self, close: Callable[[socket.socket], None]) -> None:
-        sock = self._sock
-        self._sock = None
-        if sock is not None:
-            self._work.loop.remove_reader(sock.fileno())
-            self._work.loop.remove_writer(sock.fileno())
-            close(sock)
-            self._work.connections -= 1
-            self._work.relays.discard(self)
+        self._leave()
+        on_closed = self._on_closed
+        self._on_closed = None
+        if on_closed is not None:
+            on_closed()
 
 
 class Channel(_End):

@@ -10,8 +10,11 @@ import socket
 import struct
 from collections import defaultdict
 from collections.abc import Callable
+from functools import partial
 
+from kcore.env.readiness import watch_readable
 from kcore.ip import IPV4, IPV6, unpacked
+from knode.network.proxy.first_datagrams import FirstDatagrams
 from knode.network.proxy.model import Address, Frontend
 from knode.network.proxy.route import Route
 from knode.network.proxy.sockets import Then
@@ -41,14 +44,14 @@ class Datagrams:
         self._between = between
         self._route = route
         self._work = work
-        self._ports: defaultdict[Address, dict[Address, UdpPort | None]] = defaultdict(dict)
-        """The port of each flow, by server and then client; None while its socket is being created."""
-        work.loop.add_reader(listener.fileno(), self._readable)
+        self._ports: defaultdict[Address, dict[Address, UdpPort | FirstDatagrams]] = defaultdict(dict)
+        """The port of each flow, by server and then client; while its socket is being created, its datagrams."""
+        self._watcher = watch_readable(listener, self._readable)
         self._sweep = work.loop.call_later(SWEEP_S, self._end_silent)
 
     def close(self) -> None:
         self._sweep.cancel()
-        self._work.loop.remove_reader(self._listener.fileno())
+        self._watcher.close()
         self._listener.close()
         for server in [*self._ports]:
             self._end(server)
@@ -62,12 +65,12 @@ class Datagrams:
             self._end(server)
             return
         for port in self._ports[server].values():
-            if port is not None:
+            if isinstance(port, UdpPort):
                 port.follow(route)
 
     def _end(self, server: Address) -> None:
         for port in self._ports.pop(server).values():
-            if port is not None:
+            if isinstance(port, UdpPort):
                 port.close()
 
     def _readable(self) -> None:
@@ -81,36 +84,39 @@ class Datagrams:
             self._dispatch(view[:read], client[:2], (unpacked(ip), port))
 
     def _dispatch(self, data: memoryview, client: Address, server: Address) -> None:
-        """Pass a datagram to its flow. While the flow's socket is being created, all but the first are dropped."""
-        known = self._ports.get(server, {})
-        if client in known:
-            port = known[client]
-            if port:
-                port.receive(data, client)
+        """Pass a datagram to its flow, or begin that."""
+        known = self._ports.get(server, {}).get(client)
+        if isinstance(known, UdpPort):
+            known.receive(data, client)
+            return
+        if known is not None:
+            known.keep(data)
             return
         route = self._route(server)
-        first = bytes(data)
         if route is None or route.forbids(client[0]) or not self._work.has_capacity(client[0], udp=True):
             self._work.refused += 1
             return
+        first = self._ports[server][client] = FirstDatagrams()
+        first.keep(data)
+        self._between(server, client, partial(self._serve, client, server, first))
 
-        def serve(sock: socket.socket | None) -> None:
-            waited = client in self._ports.get(server, {})
-            if sock is not None and waited:
-                port = self._ports[server][client] = UdpPort(server, route, self._work, sock)
-                port.receive(memoryview(first), client)
-            elif sock is not None:
-                sock.close()
-            elif waited:
-                del self._ports[server][client]
-
-        self._ports[server][client] = None
-        self._between(server, client, serve)
+    def _serve(self, client: Address, server: Address, first: FirstDatagrams, sock: socket.socket | None) -> None:
+        is_waiting = self._ports.get(server, {}).get(client) is first
+        route = self._route(server)  # it may have changed meanwhile
+        if is_waiting and sock is not None and route is not None:
+            port = self._ports[server][client] = UdpPort(server, route, self._work, sock)
+            for data in first.take():
+                port.receive(memoryview(data), client)
+            return
+        if sock is not None:
+            sock.close()
+        if is_waiting:
+            del self._ports[server][client]
 
     def _end_silent(self) -> None:
         for server, ports in [*self._ports.items()]:
             for client, port in [*ports.items()]:
-                if port is not None and port.idle:
+                if isinstance(port, UdpPort) and port.idle:
                     del ports[client]
                     port.close()
             if not ports:

@@ -1,21 +1,24 @@
-"""Connects to a backend, trying each in order until one accepts."""
+"""Connects to a backend. Only the cluster's own Services have further backends to try; see `Route.order`."""
 
 from __future__ import annotations
 
 import socket
 from collections.abc import Callable
 
+from kcore.env.readiness import ERROR, WRITABLE, Watcher
+from knode.network.proxy.end import End
 from knode.network.proxy.model import Backend
-from knode.network.proxy.remote import Nowhere, Sink
-from knode.network.proxy.sockets import IN_PROGRESS
+from knode.network.proxy.relay import SocketEnd
+from knode.network.proxy.remote import Nowhere
+from knode.network.proxy.sockets import IN_PROGRESS, is_connected
 from knode.network.proxy.work import Work
 
-CONNECT_S = 5.0
-"""The time after which a silent backend is given up for the next one."""
+FAILOVER_S = 5.0
+"""The time after which a silent backend is given up, if there is another."""
 
 
 class Dial:
-    """Calls `then` with a socket connected to the first backend that answers, or with None if none does."""
+    """Calls `then` with a connection to the first backend that answers, or with None if none does."""
 
     __slots__ = ('_client', '_order', '_patience_s', '_server', '_then', '_work', 'backend')
 
@@ -24,10 +27,10 @@ class Dial:
         client: str,
         order: list[Backend],
         work: Work,
-        then: Callable[[Sink | None, Backend], None],
-        patience_s: float = CONNECT_S,
+        then: Callable[[End | None, Backend], None],
+        patience_s: float,
     ) -> None:
-        """client: the address that backends shall see."""
+        """client: the address that backends shall see. patience_s: how long the last backend may be silent."""
         self._client = client
         self._order = order
         self._work = work
@@ -35,60 +38,73 @@ class Dial:
         self._patience_s = patience_s
         self._next()
 
+    @property
+    def _wait_s(self) -> float:
+        return FAILOVER_S if self._order else self._patience_s
+
     def _next(self) -> None:
         self.backend = backend = self._order.pop(0)
         if backend.through:
             carrier = self._work.remote or Nowhere()
             server = backend.via or backend.address
-            carrier.connect(self._client, server, self._patience_s, self._carried, backend.through)
+            carrier.connect(self._client, server, self._wait_s, self._answered, backend.through)
             return
         remote = self._work.carrier_to((backend.via or backend.address)[0])
         if remote:
-            remote.connect(self._client, backend.address, self._patience_s, self._carried)
+            remote.connect(self._client, backend.address, self._wait_s, self._answered)
         elif self._work.is_dropped(self._client, 'TCP', backend.address):
-            self._work.loop.call_later(self._patience_s, self._fail, None)
+            self._work.loop.call_later(self._wait_s, self._answered, None)
         else:
             self._server = self._work.real(socket.SOCK_STREAM, backend.via or backend.address)
             self._work.toward(socket.SOCK_STREAM, self._client, self._server, self._connect)
 
-    def _carried(self, sink: Sink | None) -> None:
-        if sink is None:
-            self._fail(None)
-        else:
-            self._then(sink, self.backend)
-
-    def _connect(self, sink: socket.socket | None) -> None:
-        if sink is None:  # no descriptors: others would fare no better
+    def _connect(self, sock: socket.socket | None) -> None:
+        if sock is None:  # no descriptors: others would fare no better
             self._then(None, self.backend)
             return
-        code = sink.connect_ex(self._server)
-        if code == 0:
-            self._then(sink, self.backend)
-        elif code in IN_PROGRESS:
-            self._wait(sink)
+        code = sock.connect_ex(self._server)
+        if code and code not in IN_PROGRESS:
+            self._fail(sock)
+        elif is_connected(sock):  # within one machine the handshake has usually ended already
+            self._answered(SocketEnd(sock, self._work))
         else:
-            self._fail(sink)
+            self._wait(sock)
 
-    def _wait(self, sink: socket.socket) -> None:
-        loop = self._work.loop
-        fd = sink.fileno()
-
-        def done(*, late: bool = False) -> None:
+    def _wait(self, sock: socket.socket) -> None:
+        def on_events(events: int) -> None:
             timer.cancel()
-            loop.remove_writer(fd)
-            if late or sink.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
-                self._fail(sink)
+            watcher.close()
+            if events & ERROR:
+                self._on_error(sock)
             else:
-                self._then(sink, self.backend)
+                self._answered(SocketEnd(sock, self._work))
 
-        timer = loop.call_later(self._patience_s, lambda: done(late=True))
-        loop.add_writer(fd, done)
+        def on_timeout() -> None:
+            watcher.close()
+            self._fail(sock)
 
-    def _fail(self, sink: socket.socket | None) -> None:
-        if sink is not None:
-            sink.close()
-        self._work.failed += 1
-        if self._order:
+        timer = self._work.loop.call_later(self._wait_s, on_timeout)
+        watcher = Watcher(sock, on_events, WRITABLE)
+
+    def _on_error(self, sock: socket.socket) -> None:
+        """Tell a refusal from a backend that has accepted, perhaps answered, and reset already."""
+        try:
+            sock.recv(1, socket.MSG_PEEK)  # other than SO_ERROR, it leaves an error that is behind data unread
+        except ConnectionResetError:
+            self._answered(SocketEnd(sock, self._work, was_cut=True))
+        except OSError:
+            self._fail(sock)
+        else:
+            self._answered(SocketEnd(sock, self._work))
+
+    def _fail(self, sock: socket.socket) -> None:
+        sock.close()
+        self._answered(None)
+
+    def _answered(self, end: End | None) -> None:
+        if end is None:
+            self._work.failed += 1
+        if end is None and self._order:
             self._next()
         else:
-            self._then(None, self.backend)
+            self._then(end, self.backend)

@@ -14,20 +14,21 @@ from dataclasses import replace
 from functools import partial
 
 from kcore.contracts.nat64 import is_translated, untranslated
+from kcore.env.readiness import watch_readable
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, family_of
 from knode.network.netns.aliases import client_of
 from knode.network.netns.outlet import Outlet
 from knode.network.netns.queue import Packet
-from knode.network.proxy import dial
 from knode.network.proxy.choice import Choice
 from knode.network.proxy.datagrams import Datagrams
 from knode.network.proxy.dial import Dial
+from knode.network.proxy.end import End
 from knode.network.proxy.model import MACHINE, MACHINE_IPV6, Address, Backend, Frontend, Target
-from knode.network.proxy.remote import Sink
+from knode.network.proxy.relay import Relay, SocketEnd
 from knode.network.proxy.route import Route
 from knode.network.proxy.shares import Shares
-from knode.network.proxy.sockets import Then
-from knode.network.proxy.tcp import Acceptor, join, relay
+from knode.network.proxy.sockets import Then, abort
+from knode.network.proxy.tcp import Acceptor, join
 from knode.network.proxy.work import Work
 
 CONNECT_S = 60.0
@@ -75,14 +76,14 @@ class Gate:
         self._egress = egress
         self._held = Shares[tuple[Address, Address]]()
         """The client and server of each held SYN packet."""
-        self._answered: dict[tuple[Address, Address], tuple[Sink, asyncio.TimerHandle]] = {}
+        self._answered: dict[tuple[Address, Address], tuple[End, asyncio.TimerHandle]] = {}
         """Connections to servers whose clients are about to be accepted, and when they are given up."""
         self._acceptor = Acceptor(outlet.listener, work, self._take)
         self._datagrams = Datagrams(outlet.datagrams, between, partial(self._route, 'UDP'), work)
-        work.loop.add_reader(outlet.queue.fileno(), self._on_queued)
+        self._watcher = watch_readable(outlet.queue.fileno(), self._on_queued)
 
     def close(self) -> None:
-        self._work.loop.remove_reader(self._outlet.queue.fileno())
+        self._watcher.close()
         self._outlet.queue.close()
         self._acceptor.close()
         self._datagrams.close()
@@ -120,44 +121,42 @@ class Gate:
             self._outlet.queue.drop(packet)
             return
         order = route.order(client, work) if route else []
-        if route is None or not order or not work.has_capacity(client):
+        if not order or not work.has_capacity(client):
             work.refused += 1
             self._outlet.refuse(packet)
             return
         work.connections += 1
         self._held.add((packet.client, packet.server), client)
-        patience_s = dial.CONNECT_S if route.target.service else CONNECT_S
-        Dial(client, order, work, partial(self._open, packet, route), patience_s)
+        Dial(client, order, work, partial(self._open, packet), CONNECT_S)
 
-    def _open(self, packet: Packet, route: Route, sink: Sink | None, backend: Backend) -> None:
+    def _open(self, packet: Packet, server_end: End | None, _backend: Backend) -> None:
         ends = packet.client, packet.server
         self._held.discard(ends)
-        if sink is None:
+        if server_end is None:
             self._work.connections -= 1
             self._outlet.refuse(packet)
             return
-        route.keep(client_of(packet.client[0]), backend, self._work)
         if ends in self._answered:  # the pod has sent its first packet again
             self._forget(ends)
-        self._answered[ends] = sink, self._work.loop.call_later(ACCEPTED_S, self._forget, ends)
+        self._answered[ends] = server_end, self._work.loop.call_later(ACCEPTED_S, self._forget, ends)
         self._outlet.queue.accept(packet)
 
     def _forget(self, ends: tuple[Address, Address]) -> None:
-        sink, timer = self._answered.pop(ends)
+        server_end, timer = self._answered.pop(ends)
         timer.cancel()
-        sink.close()
+        server_end.abort()
         self._work.connections -= 1
 
     def _take(self, sock: socket.socket, client: Address) -> None:
         server: Address = sock.getsockname()[:2]
         answered = self._answered.pop((client, server), None)
         if answered:
-            sink, timer = answered
+            server_end, timer = answered
             timer.cancel()
-            relay(sock, sink, client[0], self._work)
+            Relay(SocketEnd(sock, self._work), server_end, client[0], self._work)
             return
         route = self._route('TCP', server)
         if route:  # its first packet passed without being queued
             join(sock, client_of(client[0]), route, self._work)
         else:
-            sock.close()
+            abort(sock)

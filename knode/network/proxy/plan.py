@@ -263,7 +263,7 @@ class _Planner:
         key = self._key
         name = f'{key}:{entry["name"]}' if entry.get('name') else key
         sources = self._clients(name, offered)
-        if family is not self._of_machine:  # each family takes its own turns
+        if family is not self._of_machine:  # each family has its own session affinity
             name += f'/{family}'
         backends = anywhere(offered, facts.zone, facts.node)
         if key == DNS_SERVICE and facts.name_server and [b.ip for b in backends] == [facts.api_address]:

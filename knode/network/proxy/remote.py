@@ -2,23 +2,14 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Callable
 from typing import Protocol
 
+from knode.network.proxy.end import End
 from knode.network.proxy.model import Address
 
 REMOTE_POD = 'remote pod'
 """The name that takes a Service's place in a frontend that stands for a pod of another machine."""
-
-
-class RemoteStream(Protocol):
-    """An established connection to a pod of another machine."""
-
-    def attach(self, sock: socket.socket, client: str) -> None:
-        """Relay between the pod and this client."""
-
-    def close(self) -> None: ...
 
 
 class RemoteChannel(Protocol):
@@ -40,7 +31,7 @@ class Remote(Protocol):
         client: str,
         server: Address,
         patience_s: float,
-        then: Callable[[RemoteStream | None], None],
+        then: Callable[[End | None], None],
         node: str = '',
     ) -> None:
         """Call `then` once; with None if the pod refuses or cannot be reached. node: see `Backend.through`."""
@@ -56,10 +47,6 @@ class Remote(Protocol):
         """Open a UDP flow to a pod; None if the pod's machine cannot be reached."""
 
 
-Sink = socket.socket | RemoteStream
-"""An established connection to a backend."""
-
-
 class Nowhere:
     """A `Remote` that refuses everything."""
 
@@ -71,7 +58,7 @@ class Nowhere:
         client: str,
         server: Address,
         patience_s: float,
-        then: Callable[[RemoteStream | None], None],
+        then: Callable[[End | None], None],
         node: str = '',
     ) -> None:
         then(None)

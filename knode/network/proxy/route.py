@@ -7,8 +7,11 @@ from dataclasses import dataclass
 
 from knode.network.proxy.choice import Choice
 from knode.network.proxy.model import Backend, Target
-from knode.network.proxy.plan import near, on_node_of
+from knode.network.proxy.plan import API_SERVICE, DNS_SERVICE, near, on_node_of
 from knode.network.proxy.work import Work
+
+TRIES_MAX = 4
+"""Backends of one of the cluster's own Services that a client tries before it is refused."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,7 +20,7 @@ class Route:
 
     target: Target
     choice: Choice
-    """The balancing state, shared by all frontends of the same port of a Service."""
+    """The session affinity, shared by all frontends of the same port of a Service."""
     permits: Callable[[str, Backend], bool] | None = None
     """Whether a client's egress policies allow a backend; None: they do not apply here."""
 
@@ -26,7 +29,11 @@ class Route:
         return self.permits is not None and not any(self.permits(client, b) for b in self.target.backends)
 
     def order(self, client: str, work: Work) -> list[Backend]:
-        """The backends to try for this client, in order; empty if the client is refused."""
+        """The backends to try for this client, in order; empty if the client is refused.
+
+        That is one backend, as with kube-proxy: a second try would hide a broken endpoint. But the API, the name
+        servers and the ingress fail over, because they are parts of Kubeling that end with an agent or a server.
+        """
         target = self.target
         if not target.allows(client):
             return []
@@ -37,9 +44,10 @@ class Route:
             backends = tuple(b for b in backends if not work.remote.has(b.ip))
         if self.permits is not None:
             backends = tuple(b for b in backends if self.permits(client, b))
-        return self.choice.order(backends, client, target.affinity_s, work.now())
-
-    def keep(self, client: str, backend: Backend, work: Work) -> None:
-        """Remember the client's backend, if the Service has session affinity."""
-        if self.target.affinity_s:
-            self.choice.keep(client, backend, work.now())
+        if not backends:
+            return []
+        first = self.choice.pick(backends, client, target.affinity_s, work.now(), work.rng)
+        if first.through or target.service in {API_SERVICE, DNS_SERVICE}:
+            others = [backend for backend in backends if backend != first]
+            return [first, *work.rng.sample(others, min(len(others), TRIES_MAX - 1))]
+        return [first]

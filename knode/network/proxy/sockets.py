@@ -11,8 +11,10 @@ import bisect
 import contextlib
 import ctypes
 import errno
+import fcntl
 import socket
 import struct
+import sys
 from collections.abc import Callable
 
 from kcore.ip import IPV4_LOOPBACK_PREFIX, Family, family_of
@@ -28,7 +30,10 @@ SO_DETACH_REUSEPORT_BPF = 68
 IP_BIND_ADDRESS_NO_PORT = 24
 RETURN_ZERO = struct.pack('=HBBI', 0x06, 0, 0, 0)
 """The BPF instruction `BPF_RET | BPF_K, 0`, which selects the first socket of the group."""
-_ON_ABORT = struct.pack('ii', 1, 0)
+SIOCOUTQNSD = 0x894B
+PROBE_AFTER_S = 60
+_RESET_ON_CLOSE = struct.pack('ii', 1, 0)
+_ORDERLY_CLOSE = struct.pack('ii', 0, 0)
 IN_PROGRESS = frozenset({errno.EINPROGRESS, errno.EWOULDBLOCK})
 
 
@@ -94,8 +99,6 @@ def from_source(kind: socket.SocketKind, source: str, family: Family | None = No
     """Create a socket bound to `source`, an address of this machine; if empty, the kernel chooses. Raises OSError."""
     sock = socket.socket((family or family_of(source)).domain, kind | socket.SOCK_NONBLOCK)
     try:
-        if kind == socket.SOCK_STREAM:
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if source:
             sock.setsockopt(socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, 1)
             sock.bind((source, 0))
@@ -117,8 +120,47 @@ def has_address(ip: str) -> bool:
 def abort(sock: socket.socket) -> None:
     """Close with a reset instead of an orderly end."""
     with contextlib.suppress(OSError):
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _ON_ABORT)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
     sock.close()
+
+
+def is_connected(sock: socket.socket) -> bool:
+    """Whether the handshake has ended, and the connection has not."""
+    try:
+        sock.getpeername()
+    except OSError:
+        return False
+    return True
+
+
+def prepare_to_relay(sock: socket.socket) -> None:
+    """Make a connected socket send at once, and reset its peer when it is closed.
+
+    So the peers of an agent that is killed get a reset, and do not take a part of a stream for all of it.
+    """
+    sock.setblocking(False)
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
+
+
+def allow_orderly_close(sock: socket.socket) -> None:
+    """Let the kernel deliver the rest and end the connection when the socket is closed."""
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _ORDERLY_CLOSE)
+
+
+def probe_peer(sock: socket.socket) -> None:
+    """Give an idle socket an error once its peer's kernel has forgotten the connection."""
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, PROBE_AFTER_S)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+
+
+def unsent_bytes(sock: socket.socket) -> int:
+    """What the kernel has taken for a TCP socket and not sent yet. The end of the direction counts as a byte."""
+    try:
+        answer = fcntl.ioctl(sock, SIOCOUTQNSD, bytes(4))
+    except OSError:  # an emulated kernel may lack the request
+        return 0
+    return int.from_bytes(answer, sys.byteorder)
 
 
 def lowest_port(ip: str) -> int:

@@ -1,16 +1,19 @@
 """UDP through the proxy: a flow for each client of a frontend, with a socket of its own toward its backend.
 
-A flow ends with its backend, and after half a minute of silence; its client's next datagram begins another. A backend
-that refuses a flow's first datagram is given up for the next one, which gets that datagram.
+A flow ends with its backend, and after half a minute of silence; its client's next datagram begins another. If the
+name server of an agent refuses a flow's first datagram, the next one gets it; see `Route.order`.
 """
 
 from __future__ import annotations
 
 import contextlib
 import socket
+from functools import partial
 from typing import Protocol
 
+from kcore.env.readiness import Watcher, watch_readable
 from knode.network.netns.aliases import client_of
+from knode.network.proxy.first_datagrams import FirstDatagrams
 from knode.network.proxy.model import Address, Backend
 from knode.network.proxy.remote import Nowhere, RemoteChannel
 from knode.network.proxy.route import Route
@@ -21,8 +24,6 @@ IDLE_S = 30.0
 SWEEP_S = 10.0
 DATAGRAMS_MAX = 64
 """Datagrams taken from one socket before others have their turn."""
-RETRY_BYTES_MAX = 4096
-"""A first datagram up to this length is kept until it is answered."""
 
 
 class UdpPort:
@@ -34,7 +35,7 @@ class UdpPort:
         self._work = work
         self._sock = sock or work.listeners.udp(address)
         self._flows: dict[Address, Flow] = {}
-        work.loop.add_reader(self._sock.fileno(), self._readable)
+        self._watcher = watch_readable(self._sock, self._readable)
         self._sweep = work.loop.call_later(SWEEP_S, self._end_silent)
         self._sweep.cancel()
 
@@ -54,7 +55,7 @@ class UdpPort:
         self._sweep.cancel()
         for flow in [*self._flows.values()]:
             self.drop(flow)
-        self._work.loop.remove_reader(self._sock.fileno())
+        self._watcher.close()
         self._sock.close()
 
     def drop(self, flow: Flow) -> None:
@@ -89,13 +90,11 @@ class UdpPort:
     def _begin(self, client: Address) -> Flow | None:
         route = self._route
         work = self._work
-        sender = work.shown(client[0])
-        order = route.order(sender, work) if self._make_capacity(client[0]) else []
+        order = route.order(work.shown(client[0]), work) if self._make_capacity(client[0]) else []
         flow = Flow(self, client, order, work) if order else None
         if flow is None or flow.closed:
             work.refused += 1
             return None
-        route.keep(sender, flow.backend, work)
         if not self._flows:
             self._sweep = work.loop.call_later(SWEEP_S, self._end_silent)
         work.flows += 1
@@ -131,7 +130,19 @@ class Origin(Protocol):
 class Flow:
     """One client's datagrams to one backend, and its answers."""
 
-    __slots__ = ('_first', '_order', '_port', '_server', '_sock', '_work', 'backend', 'client', 'closed', 'seen')
+    __slots__ = (
+        '_first',
+        '_order',
+        '_port',
+        '_server',
+        '_sock',
+        '_watcher',
+        '_work',
+        'backend',
+        'client',
+        'closed',
+        'seen',
+    )
 
     def __init__(self, port: Origin, client: Address, order: list[Backend], work: Work) -> None:
         """The flow is `closed` at once if there are no descriptors, or no backend can be reached."""
@@ -139,8 +150,9 @@ class Flow:
         self.client = client
         self._order = order
         self._work = work
-        self._first = b''
-        """The first datagram, kept until it is answered so that it can be sent to another backend."""
+        self._first = FirstDatagrams()
+        """Kept until there is a socket. If there is another backend to try, they are kept until one is answered."""
+        self._watcher: Watcher | None = None
         self._sock: socket.socket | RemoteChannel | None = None
         self.closed = False
         work.flowing.add(self, client[0])
@@ -170,21 +182,19 @@ class Flow:
                 sock.close()
             self.abort()
             return
-        self._work.loop.add_reader(sock.fileno(), self._readable, sock)
+        self._watcher = watch_readable(sock, partial(self._readable, sock))
         self._use(sock)
 
     def _use(self, sock: socket.socket | RemoteChannel) -> None:
         self._sock = sock
-        first = self._first
-        self._first = b''
-        if first:
-            self.send(memoryview(first))
+        for data in self._first.take():
+            self.send(memoryview(data))
 
     def send(self, data: memoryview) -> None:
         self.seen = self._work.now()
-        if (self._order or self._sock is None) and not self._first and len(data) <= RETRY_BYTES_MAX:
-            self._first = bytes(data)
-        if self._sock is None:  # it comes soon, and the first datagram goes then
+        if self._order or self._sock is None:
+            self._first.keep(data)
+        if self._sock is None:
             return
         try:
             self._sock.send(data)
@@ -203,8 +213,8 @@ class Flow:
         self._port.drop(self)
 
     def _let_go(self) -> None:
-        if isinstance(self._sock, socket.socket):
-            self._work.loop.remove_reader(self._sock.fileno())
+        if self._watcher is not None:
+            self._watcher.close()
         if self._sock is not None:
             self._sock.close()
             self._sock = None
@@ -222,14 +232,15 @@ class Flow:
             self._answered(view[:read])
 
     def _answered(self, data: memoryview) -> None:
-        self._first = b''
-        self._order = []  # the flow stays with this backend
+        if self._order:  # the flow stays with this backend
+            self._order = []
+            self._first.take()
         self.seen = self._work.now()
         self._work.bytes += len(data)
         self._port.reply(data, self.client)
 
     def _refused(self) -> None:
-        """Handle a backend's refusal: send the unanswered datagram to the next backend."""
+        """Handle a backend's refusal: end the flow, or send the unanswered datagrams to the next backend."""
         self._work.failed += 1
         if not self._order:
             self.abort()

@@ -10,7 +10,7 @@ from typing import Protocol
 from kcore.contracts.clusterset import MAPPED
 from kcore.contracts.nat64 import is_translated, untranslated
 from kcore.contracts.private import on_machine
-from kcore.env import Clock
+from kcore.env import Env
 from kcore.env.openfiles import raise_open_files
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX
 from knode.network.netns.listening import has_listener
@@ -50,7 +50,7 @@ class Work:
 
     def __init__(
         self,
-        clock: Clock,
+        env: Env,
         prefix: Callable[[], int],
         networks: PodNetworks | None = None,
         listeners: Listeners | None = None,
@@ -63,7 +63,8 @@ class Work:
         self.flows_max = min(FLOWS_MAX, descriptors // 16)
         self.ports_max = min(PORTS_MAX, descriptors // 8)
         self.loop = asyncio.get_running_loop()
-        self.now = clock.monotonic
+        self.now = env.clock.monotonic
+        self.rng = env.rng
         self.prefix = prefix
         self._networks = networks
         self.traced = traced

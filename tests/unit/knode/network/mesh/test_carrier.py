@@ -1,123 +1,30 @@
-"""Two agents' proxies in one process, joined by a real TLS link."""
+"""Connections and flows between the proxies of two agents."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import random
 import socket
-from functools import partial
 from ipaddress import IPv4Network
 
 import pytest
 from hypothesis import given, seed
 from hypothesis import strategies as st
 
-from kclient.informer import Store
 from kcore.contracts.ingress import LABELS
-from kcore.env import Env
-from kcore.network.tls import Identity
-from knode.network.mesh import ingress, offers
-from knode.network.mesh.carrier import Carrier
+from knode.network.mesh import offers
 from knode.network.mesh.frames import HEAD, PAYLOAD_BYTES_MAX, WINDOW_BYTES, BadFrame, Kind, Open, Reader
-from knode.network.mesh.inbound import Listener
-from knode.network.mesh.outbound import Dialler
+from knode.network.mesh.link import Link
 from knode.network.mesh.peers import Peer, Table, cluster_mode
+from knode.network.mesh.streams import Stream
 from knode.network.proxy.ingress import targets
 from knode.network.proxy.model import Backend, Frontend, Plan, Target
-from knode.network.proxy.ports import Ports
-from knode.network.proxy.sockets import abort
-from knode.network.proxy.work import Work
-from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import Leaf
+from knode.network.proxy.plan import DNS_SERVICE
 from scripts.lab.waiting import until
 from tests.support import loops
 from tests.support.knode.network.mesh.addresses import CLIENT, FAR, NEAR, NET, POD, VIP
-
-PORT = 14_000 + os.getpid() // 20 % 2_000
-
-
-@pytest.fixture(scope='module')
-def identity(tmp_path_factory):
-    folder = tmp_path_factory.mktemp('pki')
-    env = Env.real()
-    signer = Authority(folder, env)
-
-    def make(user, *groups, serves=()):
-        return Identity(env, signer.ensure(Leaf(user + ''.join(groups), user, groups, serves)), [folder / 'ca.crt'])
-
-    return make
-
-
-class Pair:
-    def __init__(self, identity, stack):
-        env = Env.real()
-        self.identity = identity
-        self.stack = stack
-        self.loop = asyncio.get_running_loop()
-        self.near, self.far = (Work(env.clock, lambda: 24) for _ in range(2))
-        self.ports = Ports(self.near, lambda *why: None)
-        self.offers = offers.Offers()
-        self.nodes = {'near'}
-        self.sock = stack.enter_context(socket.create_server(('127.0.0.1', 0)))
-        self.table = Table([NEAR], [Peer('far', FAR, *self.sock.getsockname())], ())
-        tls = identity('system:node:near', 'system:nodes').client
-        dialler = partial(Dialler, env=env, ports=self.ports, tls=tls, warn=lambda *event: None)
-        self.near.remote = self.carrier = Carrier('10.99.0.1', self.table, self.near, dialler)
-        self.services, self.far_ports = (
-            Store({ingress.INDEX: ingress.proxy_addresses}),
-            Ports(self.far, lambda *why: None),
-        )
-        stack.callback(self.far_ports.close)
-        self.pod = self.keep(socket.create_server((POD, PORT)))
-
-    def keep(self, sock):
-        sock.setblocking(False)
-        return self.stack.enter_context(sock)
-
-    async def listen(self):
-        is_ingress = partial(ingress.is_ingress, self.services, self.far_ports)
-        self.listener = Listener(
-            self.far, self.offers, is_node=self.nodes.__contains__, is_pod=POD.__eq__, is_ingress=is_ingress
-        )
-        self.stack.callback(self.listener.close)
-        await self.listener.start(self.sock.dup(), self.identity('far', serves=('127.0.0.1',)).server())
-
-    def lead_to(self, *addresses):
-        target = Target('d/s', 'd/s', tuple(Backend(ip, PORT) for ip in addresses))
-        self.ports.set('d/s', Plan({Frontend(protocol, VIP, PORT): target for protocol in ('TCP', 'UDP')}, {}))
-
-    def dial(self):
-        return self.keep(socket.create_connection((VIP, PORT), source_address=(CLIENT, 0)))
-
-    async def connect(self):
-        return self.dial(), self.keep((await self.loop.sock_accept(self.pod))[0])
-
-    async def read(self, sock):
-        found = bytearray()
-        while data := await self.loop.sock_recv(sock, 1 << 16):
-            found += data
-        return found
-
-    async def write(self, sock, data):
-        await self.loop.sock_sendall(sock, data)
-        sock.shutdown(socket.SHUT_WR)
-
-
-@pytest.fixture
-async def pair(identity):
-    with contextlib.ExitStack() as stack:
-        made = Pair(identity, stack)
-        await made.listen()
-        await made.carrier.follow(made.table)
-        await made.carrier.tried()
-        made.lead_to(POD)
-        yield made
-        made.ports.close()
-        await made.carrier.close()
-    await until(lambda: not made.listener.links)
-    await until(lambda: not any(work.connections or work.flows or work.relays for work in (made.near, made.far)))
+from tests.support.knode.network.mesh.pair import PORT
 
 
 async def test_many_connections_share_one_link_and_the_pod_sees_the_client(pair):
@@ -151,9 +58,6 @@ async def test_a_program_of_the_machine_never_answers_for_a_remote_address(pair,
     pair.lead_to(address)
     with pytest.raises(ConnectionResetError):
         await pair.read(pair.dial())
-    pair.lead_to(address, POD)
-    for _ in range(2):
-        await pair.connect()
     with pytest.raises(BlockingIOError):
         impostor.accept()
 
@@ -203,15 +107,6 @@ async def test_datagrams_reach_the_udp_port_of_a_gateway_on_a_server(pair):
     assert await pair.loop.sock_recv(client, 100) == b'answer'
 
 
-async def test_a_tcp_reset_is_passed_on_as_a_reset(pair):
-    client, server = await pair.connect()
-    server.send(b'x')
-    await pair.loop.sock_recv(client, 1)
-    abort(server)
-    with pytest.raises(ConnectionResetError):
-        await pair.read(client)
-
-
 async def test_a_deleted_node_loses_its_link_until_it_is_back(pair):
     ends = await pair.connect()
     pair.nodes.clear()
@@ -224,11 +119,11 @@ async def test_a_deleted_node_loses_its_link_until_it_is_back(pair):
     await pair.connect()
 
 
-async def test_datagrams_keep_their_boundaries_and_skip_a_backend_that_refuses(pair):
+async def test_datagrams_keep_their_boundaries_and_skip_a_name_server_that_refuses(pair):
     client, server = (pair.keep(socket.socket(type=socket.SOCK_DGRAM)) for _ in range(2))
     client.bind((CLIENT, 0))
     server.bind((POD, PORT))
-    pair.lead_to(str(FAR[4]), POD)
+    pair.lead_to(str(FAR[4]), str(FAR[6]), str(FAR[7]), POD, service=DNS_SERVICE)
     for data in (b'first', b'', bytes(60_000)):
         client.sendto(data, (VIP, PORT))
         got, sender = await loops.receive_from(server, 1 << 16)
@@ -282,6 +177,22 @@ async def test_a_wrong_user_or_a_bad_frame_ends_the_link(pair, user, sent):
         await reader.read()
     with pytest.raises(BlockingIOError):
         pair.pod.accept()
+
+
+@pytest.mark.parametrize(
+    'frames',
+    [
+        [(Kind.END, b''), (Kind.DATA, b'a')],
+        [(Kind.END, b'')] * 2,
+        [(Kind.DATA, bytes(WINDOW_BYTES)), (Kind.DATA, b'a')],
+    ],
+    ids=['data after the end', 'two ends', 'past the window'],
+)
+async def test_a_stream_refuses_a_frame_that_breaks_its_order_or_its_window(frames):
+    stream = Stream(Link(), 1)
+    stream.receive(*frames[0])
+    with pytest.raises(BadFrame):
+        stream.receive(*frames[1])
 
 
 @seed(1)

@@ -89,7 +89,7 @@ class Exporter:
 async def exporter(tmp_path):
     with contextlib.ExitStack() as stack:
         made = Exporter(tmp_path, stack)
-        work = Work(ENV.clock, lambda: 24)
+        work = Work(ENV, lambda: 24)
         cert, key = made.pair('own', 'server', made.address[:1])
         agent = ClusterSet(
             SimpleNamespace(name='n', tls_cert=cert, tls_key=key),
@@ -137,7 +137,5 @@ async def test_access_ends_with_the_endpoint_the_export_or_the_membership(export
 async def test_a_mapped_address_is_never_dialled_on_this_machine():
     with socket.create_server((moved(POD, RANGES['b']), 0)) as local:
         done = asyncio.Future()
-        Dial(
-            CLIENT, [Backend(*local.getsockname())], Work(ENV.clock, lambda: 24), lambda sink, _: done.set_result(sink)
-        )
+        Dial(CLIENT, [Backend(*local.getsockname())], Work(ENV, lambda: 24), lambda sink, _: done.set_result(sink), 5)
         assert await done is None

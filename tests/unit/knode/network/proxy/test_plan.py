@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
+from random import Random
 from types import SimpleNamespace
 from typing import Any
 
@@ -339,6 +340,6 @@ def test_hints_for_nodes_come_before_those_for_zones(endpoints, wanted):
 
 def test_a_pod_on_the_machines_network_gets_its_own_nodes_endpoints_from_any_agent():
     target = plan(service(), [piece(hinted(2, 'n1', 'east'), hinted(3, 'n2', 'east'))], FACTS).targets[PORT]
-    work: Any = SimpleNamespace(prefix=lambda: 24, now=lambda: 0.0)
+    work: Any = SimpleNamespace(prefix=lambda: 24, now=lambda: 0.0, rng=Random(1))
     chosen = [[b.node for b in Route(target, Choice()).order(client, work)] for client in ('127.64.2.9', '127.0.0.1')]
     assert chosen == [['n2'], ['n1']]

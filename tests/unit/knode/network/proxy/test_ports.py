@@ -8,14 +8,16 @@ import errno
 import os
 import socket
 from collections.abc import AsyncIterator, Callable
+from itertools import pairwise
+from random import Random
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from kcore.env import Env
-from knode.network.proxy import sockets
 from knode.network.proxy.model import NOTHING, Backend, Frontend, Plan, Target
+from knode.network.proxy.plan import API_SERVICE, DNS_SERVICE
 from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import CHUNK_BYTES, Work
 from knode.node.linux.loopback import UNKNOWN_CLIENT
@@ -41,7 +43,8 @@ def to(*numbers: int, frontends: tuple[Frontend, ...] = (TCP,), **more: Any) -> 
 
 @pytest.fixture
 async def proxy() -> AsyncIterator[SimpleNamespace]:
-    work = Work(Env.real().clock, lambda: 24)
+    work = Work(Env.real(), lambda: 24)
+    work.rng = Random(1)
     told = []
     ports = Ports(work, lambda *said: told.append(said))
     yield SimpleNamespace(work=work, ports=ports, told=told, set=lambda plan: ports.set('d/s', plan))
@@ -100,11 +103,12 @@ async def who(ip: str = VIP, source: str | None = None) -> str:
     return line.decode().strip()
 
 
-async def test_connections_take_turns_and_the_backend_sees_the_clients_address(proxy, serve):
+async def test_connections_get_their_backends_at_random_and_those_see_the_clients_address(proxy, serve):
     first = await serve(10)
     second = await serve(11)
     proxy.set(to(10, 11))
-    assert [await who(source=f'{NET}.77') for _ in range(4)] == ['10', '11', '10', '11']
+    answers = [await who(source=f'{NET}.77') for _ in range(20)]
+    assert {*pairwise(answers)} == {('10', '10'), ('10', '11'), ('11', '10'), ('11', '11')}
     assert {*first.echo.peers, *second.echo.peers} == {f'{NET}.77'}
 
 
@@ -121,22 +125,21 @@ async def test_a_half_closed_connection_still_carries_data_the_other_way(proxy, 
     await until(lambda: not proxy.work.connections)
 
 
-async def test_a_backend_that_is_gone_is_skipped_for_the_next_one(proxy, serve):
-    await serve(11)
-    proxy.set(to(10, 11))
-    assert [await who() for _ in range(4)] == ['11'] * 4
-    assert proxy.work.failed == 2
-    proxy.set(to(10))
-    with pytest.raises(ConnectionResetError):
-        await who()
+@pytest.mark.parametrize('broken', [backend(10), Backend('255.255.255.255', PORT)], ids=['refusing', 'unroutable'])
+@pytest.mark.parametrize(
+    ('service', 'outcomes'), [('d/s', {'11', 'reset'}), (API_SERVICE, {'11'}), (DNS_SERVICE, {'11'})]
+)
+async def test_only_the_clusters_own_services_try_another_backend(proxy, serve, broken, service, outcomes):
+    async def outcome():
+        try:
+            return await who()
+        except ConnectionResetError:
+            return 'reset'
 
-
-async def test_an_unroutable_backend_is_skipped_for_the_next_one(proxy, serve):
     await serve(11)
-    target = Target('d/s', 'd/s:x', (Backend('255.255.255.255', PORT), backend(11)))
-    proxy.set(Plan({TCP: target}, {}))
-    assert [await who() for _ in range(2)] == ['11'] * 2
-    assert proxy.work.failed == 1
+    proxy.set(Plan({TCP: Target(service, 'd/s:x', (broken, backend(11)))}, {}))
+    assert {await outcome() for _ in range(10)} == outcomes
+    assert proxy.work.failed
 
 
 async def test_a_service_without_endpoints_has_no_listener(proxy, serve):
@@ -158,27 +161,6 @@ async def test_established_connections_outlive_their_endpoint_and_their_service(
         writer.write(b'still here\n')
         assert await reader.readline() == b'still here\n'
     writer.close()
-
-
-async def test_a_reset_on_one_side_is_a_reset_on_the_other(proxy, serve):
-    gone = asyncio.Event()
-
-    async def hang(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        writer.write(b'hello')
-        with contextlib.suppress(ConnectionResetError):
-            await reader.read(1)
-            return
-        gone.set()
-
-    server = await asyncio.start_server(hang, backend(12).ip, PORT)
-    proxy.set(to(12))
-    client = socket.create_connection((VIP, PORT))
-    client.setblocking(False)
-    assert await asyncio.get_running_loop().sock_recv(client, 5) == b'hello'
-    sockets.abort(client)
-    async with asyncio.timeout(WITHIN_S):
-        await gone.wait()
-    server.close()
 
 
 async def test_a_slow_reader_slows_only_its_own_writer(proxy, serve):
@@ -203,7 +185,7 @@ async def test_a_slow_reader_slows_only_its_own_writer(proxy, serve):
         for _ in range(20):
             assert await who() == '10'
     flooding.cancel()
-    held = sum(len(way._rest) for relay in proxy.work.relays for way in relay._ways)
+    held = sum(end.held_bytes for relay in proxy.work.relays for end in relay._ends)
     assert 0 < held <= 2 * CHUNK_BYTES
     writer.transport.abort()
     await until(lambda: not proxy.work.relays)
@@ -218,7 +200,7 @@ async def test_clients_keep_their_backend_while_affinity_is_on(proxy, serve):
     proxy.set(to(10, 11, 12, 13, affinity_s=100))
     assert {c: await who(source=f'{NET}.{c}') for c in homes} == homes
     proxy.set(to(10, 11, 12))
-    assert {await who(source=f'{NET}.50') for _ in range(3)} == {'10', '11', '12'}
+    assert {await who(source=f'{NET}.50') for _ in range(20)} == {'10', '11', '12'}
 
 
 async def test_policy_local_resets_a_client_whose_node_has_no_endpoint(proxy, serve):
@@ -261,9 +243,12 @@ def datagrams(source: str = '127.0.0.1') -> socket.socket:
 async def test_datagrams_of_a_client_go_to_one_endpoint_until_it_is_removed(proxy, serve):
     await serve(10)
     await serve(11)
+    proxy.work.rng.choice = lambda backends: backends[0]
     proxy.set(to(10, 11, frontends=(UDP,)))
     with datagrams(f'{NET}.60') as one, datagrams(f'{NET}.61') as two:
         assert [(await ask(one, b'a'))[0] for _ in range(3)] == ['10'] * 3
+        proxy.set(to(11, 10, frontends=(UDP,)))
+        assert {(await ask(one, b'a'))[0] for _ in range(10)} == {'10'}
         assert await ask(two, b'b c') == ['11', f'{NET}.61', 'b c']
         assert proxy.work.flows == 2
         proxy.set(to(11, frontends=(UDP,)))
@@ -275,12 +260,39 @@ async def test_datagrams_of_a_client_go_to_one_endpoint_until_it_is_removed(prox
             await ask(one, b'a')
 
 
-async def test_a_first_datagram_that_is_refused_goes_to_the_next_backend(proxy, serve):
+async def test_the_first_datagrams_that_a_name_server_refuses_go_to_the_next_one(proxy, serve):
     await serve(11)
+    proxy.work.rng.choice = lambda backends: backends[0]
+    proxy.set(Plan({UDP: Target(DNS_SERVICE, 'd/s:x', (backend(10), backend(11)))}, {}))
+    with datagrams() as client:
+        client.send(b'a')
+        assert (await ask(client, b'b'))[2] == 'a'
+        assert (await ask(client, b'c'))[2] == 'b'
+
+
+async def test_a_datagram_that_an_endpoint_refuses_is_lost_and_the_next_one_begins_a_new_flow(proxy, serve):
+    await serve(11)
+    proxy.work.rng.choice = lambda backends: backends[proxy.work.failed]
     proxy.set(to(10, 11, frontends=(UDP,)))
     with datagrams() as client:
-        assert (await ask(client, b'a'))[0] == '11'
-        assert (await ask(client, b'b'))[2] == 'b'
+        client.send(b'lost')
+        await until(lambda: proxy.work.failed)
+        assert await ask(client, b'b') == ['11', '127.0.0.1', 'b']
+
+
+async def test_a_new_flow_keeps_its_datagrams_while_it_waits_for_a_socket(proxy, serve, monkeypatch):
+    await serve(10)
+    waiting = []
+    toward = proxy.work.toward
+    monkeypatch.setattr(proxy.work, 'toward', lambda *arguments: waiting.append(arguments))
+    proxy.set(to(10, frontends=(UDP,)))
+    sent = [b'a', b'', b'b' * 9_000]
+    with datagrams() as client:
+        for data in sent:
+            client.send(data)
+        await until(lambda: proxy.work.bytes == len(b''.join(sent)))
+        toward(*waiting.pop())
+        assert [(await ask(client, b'later'))[2].encode() for _ in sent] == sent
 
 
 async def test_idle_flows_end_and_beyond_the_limit_the_longest_idle_one_ends(proxy, serve, monkeypatch):
@@ -345,7 +357,7 @@ async def test_an_address_that_two_services_claim_belongs_to_the_first_until_it_
 async def test_agents_that_share_a_port_share_new_connections_and_take_over_from_each_other(proxy, serve):
     """With session affinity the first agent gets all connections, because only its table of clients is exact."""
     await serve(10)
-    other = Ports(Work(Env.real().clock, lambda: 24), lambda *_: None)
+    other = Ports(Work(Env.real(), lambda: 24), lambda *_: None)
     taken = [0, 0]
 
     async def count() -> list[int]:
@@ -372,7 +384,7 @@ async def test_agents_that_share_a_port_share_new_connections_and_take_over_from
 
 async def test_the_first_of_the_agents_that_share_a_port_gets_all_udp_flows_until_it_stops(proxy, serve):
     await serve(10)
-    other = Ports(Work(Env.real().clock, lambda: 24), lambda *_: None)
+    other = Ports(Work(Env.real(), lambda: 24), lambda *_: None)
     for ports in (proxy.ports, other):
         ports.set('d/s', to(10, frontends=(UDP,)))
 

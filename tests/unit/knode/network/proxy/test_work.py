@@ -28,7 +28,7 @@ async def test_the_soft_limit_of_descriptors_is_raised_as_far_as_the_hard_one_al
     given: list[Any] = []
     monkeypatch.setattr(resource, 'getrlimit', lambda kind: limits)
     monkeypatch.setattr(resource, 'setrlimit', lambda kind, new: given.append(new))
-    made = Work(Env.real().clock, lambda: 24)
+    made = Work(Env.real(), lambda: 24)
     assert given == ([raised] if raised else [])
     assert 2 * made.connections_max + made.flows_max + made.ports_max <= room // 2
     assert made.connections_max == min(work.CONNECTIONS_MAX, room // 8)
