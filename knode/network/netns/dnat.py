@@ -1,7 +1,7 @@
 """Kernel rules that lead a node's pods from a Service's address straight to other pods.
 
 Such a connection does not pass the agent, so it is faster and outlives it. One map finds the chain of an address, which
-takes the backends in turn. Whatever these rules leave alone comes out at the node's `Outlet`.
+picks a backend at random. Whatever these rules leave alone comes out at the node's `Outlet`.
 """
 
 from __future__ import annotations
@@ -34,37 +34,47 @@ class KernelRoute(NamedTuple):
 NOWHERE = KernelRoute('', ())
 
 
+def _without_routes(table: nft.Table, pods: IPRange) -> Iterator[Message]:
+    """The messages that create the table, in the place of any that has its name."""
+    yield from (nft.table(table), nft.no_table(table), nft.table(table))
+    yield nft.destination_map(table, MAP)
+    yield nft.base_chain(table, 'services', nft.Hook.PREROUTING, PRIORITY, 'nat')
+    from_pods = nft.source_in(pods), nft.protocol(socket.IPPROTO_TCP), nft.tracked()
+    yield nft.rule(table, 'services', *from_pods, nft.by_destination(table.family, MAP))
+
+
 class Dnat:
     """The kernel's rules that translate the addresses of Services for one node's pods, in one IP family."""
 
     def __init__(self, sock: socket.socket, pods: IPRange) -> None:
-        """Replaces the rules of the node's previous agent; established connections stay. Raises OSError.
+        """The rules of the node's previous agent stay until the first `update`. Raises OSError.
 
         sock: a NETLINK_NETFILTER socket in the router's namespace.
         """
         self._netlink = Netlink(sock)
         family = family_of(pods)
-        self._table = table = nft.Table(family, f'services-{pods.network_address}')
+        self._table = nft.Table(family, f'services-{pods.network_address}')
         self._routes: dict[Address, KernelRoute] = {}
         self._counts = Counter[str]()
-        dispatch = nft.source_in(pods), nft.protocol(socket.IPPROTO_TCP), nft.tracked(), nft.by_destination(family, MAP)
-        nft.commit(
+        self._replacement = [*_without_routes(self._table, pods)]
+        """What the first transaction begins with."""
+        trial = nft.Table(family, f'trial-{pods.network_address}')
+        nft.commit(  # a kernel that lacks something refuses now
             self._netlink,
-            nft.table(table),
-            nft.no_table(table),
-            nft.table(table),
-            nft.destination_map(table, MAP),
-            nft.base_chain(table, 'services', nft.Hook.PREROUTING, PRIORITY, 'nat'),
-            nft.rule(table, 'services', *dispatch),
-            nft.chain(table, 'trial'),
-            nft.rule(table, 'trial', nft.one_in(2)),  # a kernel without it refuses now
+            *_without_routes(trial, pods),
+            nft.chain(trial, 'trial'),
+            nft.rule(trial, 'trial', nft.one_in(2)),
+            nft.no_table(trial),
         )
 
     def update(self, routes: Mapping[Address, KernelRoute]) -> None:
-        """Apply the routes in one transaction, because the kernel checks the whole table each time. Raises OSError."""
+        """Apply the routes in one transaction, because the kernel checks the whole table each time.
+
+        The first call also removes the rules of the previous agent. Established connections stay. Raises OSError.
+        """
         counts = self._counts.copy()
         changed = {}
-        messages: list[Message] = []
+        messages = [*self._replacement]
         for frontend, route in routes.items():
             before = self._routes.get(frontend, NOWHERE)
             counts[before.namespace] -= len(before.backends)
@@ -76,6 +86,7 @@ class Dnat:
                 messages += self._change(frontend, before.backends, route.backends)
         if messages:
             nft.commit(self._netlink, *messages)
+        self._replacement = []
         self._counts = +counts
         for frontend, route in changed.items():
             self._routes[frontend] = route

@@ -45,6 +45,7 @@ ACCEPT = 1
 GOTO = 0xFFFFFFFC
 SET_MAP = 8
 DATA_VERDICT = 0xFFFFFF00
+NUMGEN_RANDOM = 1
 NAT_DNAT = 1
 FIB_ADDRESS_TYPE = 3
 FIB_DESTINATION = 2
@@ -295,8 +296,9 @@ def snat(family: Family) -> bytes:
 
 
 def one_in(count: int) -> bytes:
-    """Matches every `count`th packet."""
-    return _expression('numgen', _number(1, REGISTER), _number(2, count), _number(3, 0)) + equal(bytes(4))
+    """Matches a packet with a chance of one in `count`."""
+    numgen = _expression('numgen', _number(1, REGISTER), _number(2, count), _number(3, NUMGEN_RANDOM))
+    return numgen + equal(bytes(4))
 
 
 def dnat(ip: str, port: int) -> bytes:

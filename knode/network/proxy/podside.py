@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from contextlib import ExitStack
 from functools import partial
 from typing import NoReturn
@@ -61,10 +61,13 @@ class PodSide:
         self.routes = networks.ids is not None
         """Whether the kernel lets pods have networks of their own."""
 
-    async def run(self, ports: Ports, work: Work) -> NoReturn:
-        """Serve the pods' outgoing traffic and expose their ports, until cancelled."""
+    async def run(self, ports: Ports, work: Work, routes_known: Callable[[], Awaitable[None]]) -> NoReturn:
+        """Serve the pods' outgoing traffic and expose their ports, until cancelled.
+
+        routes_known: returns when `ports` has all Services. Until then the previous agent's kernel rules serve them.
+        """
         async with asyncio.TaskGroup() as group:
-            start_restarting(group, 'way out of pods', lambda: self._let_out(ports, work), self._env)
+            start_restarting(group, 'way out of pods', lambda: self._let_out(ports, work, routes_known), self._env)
             if self.networks.node is not None and not self._publish:
                 await asyncio.Event().wait()
             pods = PodPorts(self.networks, ports, self._env.clock, self._named, self.found, exposed=self._exposed)
@@ -88,7 +91,7 @@ class PodSide:
         if self.networks.pods:
             await self._open.wait()
 
-    async def _let_out(self, ports: Ports, work: Work) -> NoReturn:
+    async def _let_out(self, ports: Ports, work: Work, routes_known: Callable[[], Awaitable[None]]) -> NoReturn:
         while True:
             router = await self.networks.router()
             cidrs = await self._addresses('')
@@ -103,7 +106,7 @@ class PodSide:
                     outlet = await self.networks.outlet(pods)
                     gates.append(Gate(outlet, self.networks.between, ports.route_of_pods, work, self._egress))
                     opened.callback(gates[-1].close)
-                kernel = start_detached('kernel rules of services', self._translate(dnats, ports))
+                kernel = start_detached('kernel rules of services', self._translate(dnats, ports, routes_known))
                 try:
                     ports.on_change = partial(self._follow, gates, ports)
                     self.networks.rerouted = ports.announce
@@ -130,11 +133,13 @@ class PodSide:
         if frontend.protocol == 'TCP' and in_router:
             self._changed.put(namespace_in(route.target.service) if route else '', frontend)
 
-    async def _translate(self, dnats: dict[Family, Dnat | None], ports: Ports) -> NoReturn:
+    async def _translate(
+        self, dnats: dict[Family, Dnat | None], ports: Ports, routes_known: Callable[[], Awaitable[None]]
+    ) -> NoReturn:
         """Keep the kernel's DNAT rules current. The gate serves frontends that have no rules yet."""
         slicer = Slicer(self._env.clock)
+        await routes_known()
         while True:
-            await self._changed.wait()
             routes: dict[Family, dict[Address, KernelRoute]] = {family: {} for family in FAMILIES}
             size = 0
             while self._changed and size < BATCH:
@@ -150,6 +155,7 @@ class PodSide:
                 except OSError as e:
                     log.error('kernel rules of services not changed', frontends=len(routes[family]), err=str(e))
             await slicer.pause()
+            await self._changed.wait()
 
     def _for_kernel(self, route: Route | None, family: Family) -> KernelRoute:
         """The kernel's route: all backends if the router reaches each and the choice ignores the client, else none."""

@@ -165,7 +165,7 @@ class Proxier:
     async def run(self) -> NoReturn:
         """Serve until cancelled. Relayed connections end with the cancellation."""
         networks = self._side.networks if self._side else None
-        work = Work(self._env.clock, self._prefix, networks, self._listeners, self._traced)
+        work = Work(self._env, self._prefix, networks, self._listeners, self._traced)
         work.has_service = partial(self._services.store.by_index, PRIVATE_INDEX)
         work.on_reset = self._warn_of_reset
         ports = Ports(work, self._refused)
@@ -192,7 +192,12 @@ class Proxier:
     async def _serve_pods(self, side: PodSide, ports: Ports, work: Work) -> None:
         if work.listeners.shared:  # the previous agent serves them until all Services are known here
             await self._planned.wait()
-        await side.run(ports, work)
+        await side.run(ports, work, self._routes_known)
+
+    async def _routes_known(self) -> None:
+        await self._planned.wait()
+        for machines in self._machines:
+            await machines.dialled.wait()
 
     async def _follow(self, ports: Ports, work: Work) -> None:
         await self._services.synced()

@@ -7,6 +7,7 @@ import errno
 import os
 import signal
 import socket
+from functools import partial
 from ipaddress import IPv4Network
 
 import pytest
@@ -72,7 +73,7 @@ async def test_the_agent_listens_in_the_nodes_network_and_dials_no_private_addre
     networks = await agent()
     refused = []
     a, b, node = [await pod(networks, address) for address in (A, B, NODE)]
-    work = Work(Env.real().clock, lambda: 24, networks)
+    work = Work(Env.real(), lambda: 24, networks)
     ports = Ports(work, lambda key, frontend, why: refused.append((frontend.port, why)))
     gate = Gate(await networks.outlet(IPv4Network('10.0.0.0/24')), networks.between, ports.route, work)
     await b.do('listen', 'web', '0.0.0.0', 80)
@@ -144,9 +145,9 @@ async def test_a_node_that_gets_another_pod_cidr_moves_its_network_and_its_way_o
     pool = AddressPool(*RANGES[0])
     networks = PodNetworks(env, name, IDS, Private('n1', lambda: pool.node, *RANGES))
     await networks.prepare()
-    work = Work(env.clock, lambda: 24, networks)
+    work = Work(env, lambda: 24, networks)
     side = PodSide(env, networks, pool.assigned, str)
-    running = start_detached('pods', side.run(Ports(work, lambda *_: None), work))
+    running = start_detached('pods', side.run(Ports(work, lambda *_: None), work, partial(asyncio.sleep, 0)))
     server, _ = await asyncio.get_running_loop().create_datagram_endpoint(Echo, (HOST, 0))
     try:
         for subnet in (3, 4):

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import ctypes
 import os
+import socket
 from collections.abc import AsyncIterator, Iterator
+from itertools import pairwise
 from types import SimpleNamespace
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -29,22 +33,34 @@ CAP_NET_BIND_SERVICE = 10
 PREFIX = f'127.{70 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
 A = f'{PREFIX}.2'
 """A pod's address. The host's network sees it, so no other test may use it."""
+B = f'{PREFIX}.3'
+SERVICE = Frontend('TCP', '127.96.0.7', 80)
 
 
-@pytest.fixture
-async def side(networks: PodNetworks) -> AsyncIterator[Any]:
-    work = Work(Env.real().clock, lambda: 24, networks)
+@contextlib.asynccontextmanager
+async def agent(networks: PodNetworks, routes_known: asyncio.Event) -> AsyncIterator[Any]:
+    work = Work(Env.real(), lambda: 24, networks)
     refused: list[tuple[str, int]] = []
     ports = Ports(work, lambda name, frontend, why: refused.append((name, frontend.port)))
     pool = AddressPool()
     pool.set_cidr(f'{PREFIX}.0/24')
     pods = PodSide(Env.real(), networks, pool.assigned, lambda uid: f'pod {uid}')
-    task = start_detached('side', pods.run(ports, work))
-    yield SimpleNamespace(ports=ports, refused=refused)
-    await stop(task)
-    ports.close()
-    for relay in [*work.relays]:
-        relay.abort()
+    task = start_detached('side', pods.run(ports, work, routes_known.wait))
+    try:
+        yield SimpleNamespace(ports=ports, refused=refused, pods=pods, work=work)
+    finally:
+        await stop(task)
+        ports.close()
+        for relay in [*work.relays]:
+            relay.abort()
+
+
+@pytest.fixture
+async def side(networks: PodNetworks) -> AsyncIterator[Any]:
+    routes_known = asyncio.Event()
+    routes_known.set()
+    async with agent(networks, routes_known) as started:
+        yield started
 
 
 async def hear(address: str, port: int) -> str:
@@ -136,3 +152,64 @@ async def test_kernel_rules_change_in_batches_and_one_namespace_has_a_limit(netw
         True,
         False,
     ]
+
+
+async def lead_to(side, *backends):
+    """Lead the Service to these backends, and wait for the kernel's rules."""
+    await side.pods.serving()
+    side.ports.set('d/s', Plan({SERVICE: Target('d/s', 'd/s', backends, pods_only=True)}, {}))
+    await until(lambda: not side.pods.has_work())
+
+
+async def test_the_kernel_picks_the_backends_at_random(networks, pod, side) -> None:
+    a = await pod(networks, A)
+    b = await pod(networks, B)
+    await b.do('listen', 'web', '0.0.0.0', 80)
+    await lead_to(side, Backend(B, 80), Backend(B, 81))
+
+    async def connects():
+        with await networks.inside(a.uid) as client:
+            try:
+                await asyncio.get_running_loop().sock_connect(client, (SERVICE.ip, SERVICE.port))
+            except ConnectionRefusedError:
+                return False
+        return True
+
+    assert len({*pairwise([await connects() for _ in range(100)])}) == 4
+    assert not side.work.failed, 'the agent has had no part in it'
+
+
+async def test_the_kernels_rules_serve_until_the_next_agent_knows_the_services(networks, pod) -> None:
+    a = await pod(networks, A)
+    b = await pod(networks, B)
+    await b.do('listen', 'web', '0.0.0.0', 80)
+    routes_known = asyncio.Event()
+    routes_known.set()
+    async with agent(networks, routes_known) as first:
+        await lead_to(first, Backend(B, 80))
+    routes_known.clear()
+    async with agent(networks, routes_known) as second:
+        await second.pods.serving()
+        connecting = a.do('connect', 'it', SERVICE.ip, SERVICE.port)
+        assert (await asyncio.gather(connecting, b.do('accept', 'web', 'b')))[0] == 'b'
+        routes_known.set()  # the Service has been deleted meanwhile
+        await until(lambda: not second.pods.has_work())
+        with pytest.raises(ConnectionRefusedError):
+            await a.do('connect', 'it', SERVICE.ip, SERVICE.port)
+
+
+async def test_the_list_of_pods_is_right_after_more_news_than_its_socket_holds(name, networks, pod) -> None:
+    gone = await pod(networks, A)
+    other = PodNetworks(Env.real(), name, networks.ids)
+    await other.prepare()
+    with contextlib.closing(other):
+        members = other._members
+        members._sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1)
+        added = [f'{PREFIX}.{n}' for n in range(10, 14)]
+        with mock.patch.object(members, '_read_news'):  # as if its agent were busy
+            for address in added:
+                await pod(networks, address)
+            await networks.remove(gone.uid)
+        await until(lambda: [*filter(other.has, [A, *added])] == added)
+        await pod(networks, B)
+        await until(lambda: other.has(B))
