@@ -200,6 +200,15 @@ def loose_tasks(m: Module) -> Iterator[str]:
                 yield f'{m.name}:{node.lineno} calls {called}'
 
 
+def loop_callbacks(m: Module) -> Iterator[str]:
+    """uvloop ends such a callback after an error on its socket."""
+    if m.name == 'kcore.env.readiness':
+        return
+    for node in m.nodes:
+        if isinstance(node, ast.Attribute) and node.attr in {'add_reader', 'add_writer'}:
+            yield f'{m.name}:{node.lineno} uses {node.attr}; use kcore.env.readiness'
+
+
 def formatted_events(m: Module) -> Iterator[str]:
     for node in m.nodes:
         if not isinstance(node, ast.Call) or not isinstance(node.func, ast.Attribute) or not node.args:

@@ -25,6 +25,7 @@ APPEND = 0x800
 NLMSG_ERROR = 2
 NLMSG_DONE = 3
 SOL_NETLINK = 270
+NETLINK_NO_ENOBUFS = 5
 NETLINK_EXT_ACK = 11
 NLM_F_CAPPED = 0x100
 NLM_F_ACK_TLVS = 0x200
@@ -32,6 +33,8 @@ NLMSGERR_ATTR_MSG = 1
 NESTED = 0x8000
 KIND_MASK = 0x3FFF
 RECEIVE_BYTES = 1 << 16
+BURST_BYTES = 4 << 20
+"""The buffer of a socket that all pods of a node fill. The kernel grants at most `net.core.rmem_max`."""
 
 _HEAD = struct.Struct('=IHHII')
 _ATTRIBUTE = struct.Struct('=HH')

@@ -19,7 +19,7 @@ from knode.network.netns import nft
 from knode.network.netns.aliases import alias_of
 from knode.network.netns.features import Features
 from knode.network.netns.links import LOOPBACK
-from knode.network.netns.netlink import Message, Netlink
+from knode.network.netns.netlink import BURST_BYTES, Message, Netlink
 from knode.network.netns.queue import Packet, PacketQueue
 from knode.network.netns.uplink import UPLINK
 
@@ -58,6 +58,7 @@ class Outlet:
         listener.bind((family.wildcard, 0))  # every address of the router is a destination of pods
         listener.listen(BACKLOG)
         number = listener.getsockname()[1]  # an IPv6 listener has its port in both families, so the number is unique
+        datagrams.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BURST_BYTES)
         datagrams.setsockopt(*RECVORIGDSTADDR[family], 1)
         if family is IPV6:
             datagrams.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)

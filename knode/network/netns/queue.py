@@ -12,7 +12,15 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from kcore.ip import IPV4, unpacked
-from knode.network.netns.netlink import Message, Netlink, attribute, attributes
+from knode.network.netns.netlink import (
+    BURST_BYTES,
+    NETLINK_NO_ENOBUFS,
+    SOL_NETLINK,
+    Message,
+    Netlink,
+    attribute,
+    attributes,
+)
 
 SUBSYSTEM = 3
 PACKET = 0
@@ -20,6 +28,7 @@ VERDICT = 1
 CONFIG = 2
 COMMAND = 1
 PARAMETERS = 2
+LENGTH = 3
 MASK = 4
 FLAGS = 5
 FAIL_OPEN = struct.pack('>I', 1)
@@ -33,6 +42,8 @@ PAYLOAD = 10
 DROP = 0
 ACCEPT = 1
 IPV6_HEADER_BYTES = 40
+LENGTH_MAX = 8_192
+"""The packets that may wait. That is more than an agent's connections, each of which holds one at most."""
 COPIED_BYTES = 64
 """Bytes copied from each packet: its IP header and the ports after it."""
 
@@ -50,10 +61,14 @@ class PacketQueue:
     def __init__(self, sock: socket.socket, number: int) -> None:
         """sock: a non-blocking NETLINK_NETFILTER socket in the namespace whose packets are queued. Raises OSError."""
         self._netlink = Netlink(sock)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BURST_BYTES)
+        # Otherwise a socket that has overflowed takes nothing until it is empty, and has an error.
+        sock.setsockopt(SOL_NETLINK, NETLINK_NO_ENOBUFS, 1)
         self._number = number
         self._netlink.ask(
             self._message(CONFIG, attribute(COMMAND, struct.pack('>BxH', BIND, IPV4.domain))),
             self._message(CONFIG, attribute(PARAMETERS, struct.pack('>IB', COPIED_BYTES, COPY_PACKET))),
+            self._message(CONFIG, attribute(LENGTH, struct.pack('>I', LENGTH_MAX))),
             self._message(CONFIG, attribute(MASK, FAIL_OPEN) + attribute(FLAGS, FAIL_OPEN)),
         )
 
@@ -66,10 +81,9 @@ class PacketQueue:
 
     def packets(self) -> Iterator[Packet]:
         """All packets that have arrived since the last call."""
-        with contextlib.suppress(OSError):  # lost ones are sent again by their clients
-            for kind, body in self._netlink.received():
-                if kind == SUBSYSTEM << 8 | PACKET:
-                    yield _parse(body)
+        for kind, body in self._netlink.received():
+            if kind == SUBSYSTEM << 8 | PACKET:
+                yield _parse(body)
 
     def accept(self, packet: Packet, mark: int = 0) -> None:
         """Let the packet pass, with this mark."""

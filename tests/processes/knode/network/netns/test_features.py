@@ -41,7 +41,7 @@ async def test_a_kernel_without_the_expressions_socket_and_fib_gives_pods_their_
     assert networks.features.missing == {'CONFIG_NFT_SOCKET', 'CONFIG_NFT_FIB_IPV4'}
     a = await pod(networks, A)
     loop = asyncio.get_running_loop()
-    work = Work(Env.real().clock, lambda: 24, networks)
+    work = Work(Env.real(), lambda: 24, networks)
     gate = Gate(await networks.outlet(PODS), networks.between, lambda frontend: None, work)
     names, _ = await loop.create_datagram_endpoint(Echo, sock=await networks.listen(DNS, 53, kind=socket.SOCK_DGRAM))
     outside, _ = await loop.create_datagram_endpoint(Echo, (HOST, 0))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import os
 import socket
 from collections.abc import AsyncIterator, Callable
 from ipaddress import IPv4Network
@@ -23,6 +24,7 @@ from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
 from scripts.lab.waiting import until
 from tests.support.knode.network.netns.echo import HOST, A, B, Echo
+from tests.support.tcp_steps import compare_with_direct
 
 pytestmark = pytest.mark.needs('userns')
 SERVICE = Frontend('TCP', '127.96.0.9', 80)
@@ -31,7 +33,7 @@ REFUSED = str(errno.ECONNREFUSED)
 
 @pytest.fixture
 async def gate(networks: PodNetworks) -> AsyncIterator[SimpleNamespace]:
-    work = Work(Env.real().clock, lambda: 24, networks)
+    work = Work(Env.real(), lambda: 24, networks)
     ports = Ports(work, lambda *_: None)
 
     async def open_() -> Gate:
@@ -122,14 +124,51 @@ async def test_a_service_leads_to_pods_and_to_programs_of_the_host(networks, pod
     b = await pod(networks, B)
     await b.do('listen', 'web', '0.0.0.0', 8080)
     port = await serve(HOST)
-    target = Target('d/s', 'd/s:x', (Backend(B, 8080), Backend(HOST, port)))
-    gate.ports.set('d/s', Plan({SERVICE: target}, {}))
+    gate.ports.set('d/s', Plan({SERVICE: Target('d/s', 'd/s:x', (Backend(B, 8080),))}, {}))
     _, heard = await asyncio.gather(b.do('accept', 'web', 'b'), a.do('connect', 'it', SERVICE.ip, SERVICE.port))
     assert heard == 'b'
+    gate.ports.set('d/s', Plan({SERVICE: Target('d/s', 'd/s:x', (Backend(HOST, port),))}, {}))
     assert await a.do('connect', 'it', SERVICE.ip, SERVICE.port) == A
     gate.ports.set('d/s', Plan({}, {}))
     with pytest.raises(OSError, match=REFUSED):
         await a.do('connect', 'it', SERVICE.ip, SERVICE.port)
+
+
+async def test_a_pods_connection_to_the_host_ends_as_a_direct_one(networks, pod, gate) -> None:
+    a = await pod(networks, A)
+    loop = asyncio.get_running_loop()
+    with socket.create_server((HOST, 0)) as listener:
+        listener.setblocking(False)
+        for seed in range(100):
+            client = await networks.inside(a.uid)
+            await loop.sock_connect(client, listener.getsockname())
+            await compare_with_direct(seed, client, (await loop.sock_accept(listener))[0])
+            await until(lambda: not gate.work.connections, every_s=0)
+
+
+async def test_a_service_without_endpoints_still_refuses_after_the_queue_has_overflowed(networks, pod, gate) -> None:
+    a = await pod(networks, A)
+    with socket.socket(fileno=os.dup(gate.gate._outlet.queue.fileno())) as queue:
+        queue.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1)
+    burst = [await networks.inside(a.uid) for _ in range(50)]
+    for client in burst:
+        client.connect_ex((SERVICE.ip, SERVICE.port))
+    endings = set()
+    for client in burst:
+        with client, pytest.raises(ConnectionError) as ending:
+            await asyncio.get_running_loop().sock_recv(client, 1)
+        endings.add(ending.type)
+    assert endings == {ConnectionRefusedError, ConnectionResetError}, 'some have passed the full queue'
+    with pytest.raises(OSError, match=REFUSED):
+        await a.do('connect', 'it', SERVICE.ip, SERVICE.port)
+
+
+async def test_new_flows_keep_all_their_first_datagrams(networks, pod, gate) -> None:
+    a = await pod(networks, A)
+    transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(Echo, (HOST, 0))
+    with contextlib.closing(transport):
+        answers = await a.do('ask_at_once', *transport.get_extra_info('sockname'), 80, ['one', 'two'])
+    assert answers == [[f'{A} one', f'{A} two']] * 80
 
 
 async def test_a_udp_flow_on_the_port_of_the_new_listener_does_not_block_the_agents_start(

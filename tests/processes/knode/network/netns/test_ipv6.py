@@ -94,7 +94,7 @@ async def test_the_kernel_leads_from_a_service_to_a_pod(networks, pods):
 
 async def test_the_agent_relays_to_pods_and_to_translated_addresses_but_not_to_localhost(networks, pods):
     _, a, b = pods
-    work = Work(Env.real().clock, lambda: 24, networks)
+    work = Work(Env.real(), lambda: 24, networks)
     ports = Ports(work, lambda *why: pytest.fail(str(why)))
     ports.set('s', Plan({Frontend('TCP', SERVICE, 80): Target('s', 's', (Backend(B, 80),))}, {}))
     gate = Gate(await networks.outlet(PODS), networks.between, ports.route, work)
@@ -116,7 +116,7 @@ async def test_the_agent_relays_to_pods_and_to_translated_addresses_but_not_to_l
 
 async def test_a_connection_with_an_extension_header_is_judged_by_its_true_port(networks, pods):
     _, a, b = pods
-    work = Work(Env.real().clock, lambda: 24, networks)
+    work = Work(Env.real(), lambda: 24, networks)
     ports = Ports(work, lambda *why: pytest.fail(str(why)))
     ports.set('s', Plan({Frontend('TCP', SERVICE, n): Target('s', 's', (Backend(B, 80),)) for n in (80, 81)}, {}))
     outlet = await networks.outlet(PODS)

@@ -63,6 +63,16 @@ def ask(address: str, port: int, what: str) -> str:
         return sock.recv(100).decode()
 
 
+def ask_at_once(address: str, port: int, flows: int, questions: list[str]) -> list[list[str]]:
+    """Send these datagrams from each of some new sockets, and then return the answers of each."""
+    clients = [socket.socket(family_of(address).domain, socket.SOCK_DGRAM) for _ in range(flows)]
+    for client in clients:
+        client.settimeout(5)
+        for question in questions:
+            client.sendto(question.encode(), (address, port))
+    return [[client.recv(100).decode() for _ in questions] for client in clients]
+
+
 def send_as(source: str, address: str, port: int) -> None:
     """Send a datagram from any address."""
     with socket.socket(family_of(address).domain, socket.SOCK_DGRAM) as sock:
