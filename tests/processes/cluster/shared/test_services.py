@@ -1,4 +1,4 @@
-"""Services on a cluster of real processes: rollouts fail no request, and a killed agent only those in flight."""
+"""Services on real processes: a rollout with `preStop` fails no request, and a killed agent only those in flight."""
 
 from __future__ import annotations
 
@@ -118,11 +118,19 @@ def node_addresses(cluster: LocalCluster) -> list[str]:
     return [a['address'] for n in nodes for a in n['status']['addresses'] if a['type'] == 'InternalIP']
 
 
+async def three_pods_at(ip: str, port: int) -> set[str]:
+    """Ask until three pods have answered. Each connection picks one at random."""
+    pods = set()
+    async with asyncio.timeout(WITHIN_S):
+        while len(pods) < 3:
+            pods.add(await ask(ip, port))
+    return pods
+
+
 async def test_all_pods_answer_at_the_cluster_ip_and_at_the_node_port_of_each_node(cluster, served):
-    pods = {await ask(served['clusterIP'], 8000) for _ in range(12)}
-    assert len(pods) == 3
+    pods = await three_pods_at(served['clusterIP'], 8000)
     for address in node_addresses(cluster):
-        assert {await ask(address, served['ports'][0]['nodePort']) for _ in range(12)} == pods
+        assert await three_pods_at(address, served['ports'][0]['nodePort']) == pods
 
 
 async def test_a_rolling_restart_under_load_fails_no_request(cluster, namespace, served):
