@@ -31,7 +31,7 @@ TAKE_PRIORITY = -80
 """The netfilter priority of the chain that hands packets to the outlet's sockets."""
 TRANSPARENT = {IPV4: (socket.IPPROTO_IP, 19), IPV6: (socket.IPPROTO_IPV6, 75)}
 RECVORIGDSTADDR = {IPV4: (socket.IPPROTO_IP, 20), IPV6: (socket.IPPROTO_IPV6, 74)}
-BACKLOG = 1024
+BACKLOG = 4096
 
 
 class Outlet:

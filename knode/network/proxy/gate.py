@@ -107,8 +107,11 @@ class Gate:
 
     def _on_queued(self) -> None:
         for packet in self._outlet.queue.packets():
-            if (packet.client, packet.server) in self._held:  # sent again
+            ends = packet.client, packet.server
+            if ends in self._held:  # sent again
                 self._outlet.queue.drop(packet)
+            elif ends in self._answered:  # sent again because the listener was full; the server shall see it once
+                self._outlet.queue.accept(packet)
             else:
                 self._try(packet)
 
@@ -136,8 +139,6 @@ class Gate:
             self._work.connections -= 1
             self._outlet.refuse(packet)
             return
-        if ends in self._answered:  # the pod has sent its first packet again
-            self._forget(ends)
         self._answered[ends] = server_end, self._work.loop.call_later(ACCEPTED_S, self._forget, ends)
         self._outlet.queue.accept(packet)
 

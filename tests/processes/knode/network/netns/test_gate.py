@@ -163,6 +163,27 @@ async def test_a_service_without_endpoints_still_refuses_after_the_queue_has_ove
         await a.do('connect', 'it', SERVICE.ip, SERVICE.port)
 
 
+async def test_a_server_sees_one_connection_although_the_pod_has_to_repeat_its_first_packet(
+    networks, pod, gate
+) -> None:
+    a = await pod(networks, A)
+    gate.gate._outlet.listener.listen(0)
+    loop = asyncio.get_running_loop()
+    with contextlib.ExitStack() as stack:
+        listener = stack.enter_context(socket.create_server((HOST, 0)))
+        listener.setblocking(False)
+        clients = [stack.enter_context(await networks.inside(a.uid)) for _ in range(2)]
+        await asyncio.gather(*(loop.sock_connect(client, listener.getsockname()) for client in clients))
+        for client in clients:
+            client.send(b'a')
+        for _ in clients:
+            server = stack.enter_context(listener.accept()[0])
+            server.setblocking(False)
+            assert await loop.sock_recv(server, 1) == b'a'
+        with pytest.raises(BlockingIOError):
+            listener.accept()
+
+
 async def test_new_flows_keep_all_their_first_datagrams(networks, pod, gate) -> None:
     a = await pod(networks, A)
     transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(Echo, (HOST, 0))
