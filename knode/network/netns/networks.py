@@ -70,8 +70,11 @@ def _bind_source(kind: socket.SocketKind, source: str, then: Then, sock: socket.
 def _join_ends(server: tuple[str, int], client: tuple[str, int], then: Then, sock: socket.socket | None) -> None:
     if sock is not None:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        # Until it is connected, it would attract the datagrams of other clients and lose some. No pod sends by `lo`.
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b'lo')
         sock.bind(server)
         sock.connect(client)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b'')
     then(sock)
 
 
