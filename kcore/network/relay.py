@@ -1,46 +1,141 @@
-"""Copies bytes between two asyncio transports, no faster than the receiver takes them."""
+"""Copies bytes between two asyncio transports, no faster than the receiver takes them.
+
+What was received is delivered before the end of a connection is passed on.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import cast
+
+from kcore.network.endings import Ending, close_in_order, reset, unsent_bytes, until_sent
+from kcore.tasks import start_detached
 
 
 class End(asyncio.Protocol):
-    """One side of a relayed connection. It holds what arrives before `attach`, and closes its peer when it is lost."""
+    """One side of a relayed connection. It holds what arrives before `attach`.
+
+    When its input ends in any way, both connections are closed in order, as by nginx.
+    """
 
     transport: asyncio.Transport
     peer: End | None = None
+    _ending: Ending
+    _has_ended = False
+    _delivery: asyncio.Task[None] | None = None
+    """Waits until the last data of the peer are sent."""
 
     def __init__(self) -> None:
         self._early: list[bytes] = []
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
+        self._ending = Ending(transport)
 
     def attach(self, peer: End) -> None:
         self.peer = peer
-        if self.transport.is_closing():
-            peer.transport.close()
-        elif self._early:
-            self.transport.resume_reading()
+        if self._early:
+            self._read(True)
             self.data_received(b''.join(self._early))
+            self._early.clear()
+        if self._has_ended:
+            self._pass_end(peer)
 
     def data_received(self, data: bytes) -> None:
-        if self.peer is None:
+        peer = self.peer
+        if peer is None:
             self._early.append(data)
-            self.transport.pause_reading()
-        elif not self.peer.transport.is_closing():
-            self.peer.transport.write(data)
+            self._read(False)
+        elif not peer.transport.is_closing():
+            peer.transport.write(data)
 
     def pause_writing(self) -> None:
-        if self.peer is not None and not self.peer.transport.is_closing():
-            self.peer.transport.pause_reading()
+        if self.peer is not None:
+            self.peer._read(False)
 
     def resume_writing(self) -> None:
-        if self.peer is not None and not self.peer.transport.is_closing():
-            self.peer.transport.resume_reading()
+        if self.peer is not None:
+            self.peer._read(True)
+
+    def _read(self, on: bool) -> None:
+        if not (self._has_ended or self.transport.is_closing()):
+            (self.transport.resume_reading if on else self.transport.pause_reading)()
+
+    def eof_received(self) -> bool:
+        self._ending.on_eof()
+        self._end()
+        return False
 
     def connection_lost(self, exc: Exception | None) -> None:
+        if rest := self._ending.on_lost(exc):
+            self.data_received(rest)
+        if self._delivery is not None:
+            self._delivery.cancel()
+        self._end()
+
+    def _end(self) -> None:
+        self._has_ended = True
         if self.peer is not None:
-            self.peer.transport.close()
+            self._pass_end(self.peer)
+
+    def _pass_end(self, peer: End) -> None:
+        peer._finish(by_reset=False)
+
+    def _finish(self, *, by_reset: bool) -> None:
+        """End the connection once all data are sent. Its input is dropped meanwhile."""
+        if self._delivery is not None or self.transport.is_closing():
+            return
+        if by_reset or unsent_bytes(self.transport):
+            self._read(True)
+            self._delivery = start_detached('delivery', until_sent(self.transport))
+            self._delivery.add_done_callback(lambda _: self._close(by_reset=by_reset))
+        else:
+            close_in_order(self.transport)
+
+    def _close(self, *, by_reset: bool) -> None:
+        if not self.transport.is_closing():
+            (reset if by_reset else close_in_order)(self.transport)
+
+
+class TransparentEnd(End):
+    """One side of a relay that also passes on half-closes and resets. See `carry`."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.lost = asyncio.Event()
+
+    def eof_received(self) -> bool:
+        self._ending.on_eof()
+        if self._ending.is_cut:
+            self.transport.abort()
+        self._end()
+        return self.transport.can_write_eof()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.lost.set()
+        super().connection_lost(exc)
+
+    def _pass_end(self, peer: End) -> None:
+        if self._ending.is_cut:
+            peer._finish(by_reset=True)
+        elif self.lost.is_set() or not peer.transport.can_write_eof():
+            peer._finish(by_reset=False)
+        elif peer._has_ended:
+            peer._finish(by_reset=False)
+            self._finish(by_reset=False)
+        elif not peer.transport.is_closing():
+            with contextlib.suppress(OSError):  # the peer was reset, which it reads next
+                peer.transport.write_eof()
+
+    def reset(self) -> None:
+        if not self.lost.is_set():
+            reset(self.transport)
+
+
+async def carry(client: TransparentEnd, server: TransparentEnd) -> None:
+    """Relay between two connections until both are closed."""
+    client.attach(server)
+    server.attach(client)
+    await client.lost.wait()
+    await server.lost.wait()

@@ -8,6 +8,7 @@ Source: RFC 9110 §7.8; apimachinery pkg/util/proxy/upgradeaware.go.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import re
 import ssl
 from collections.abc import Callable, Iterable
@@ -19,6 +20,7 @@ from multidict import CIMultiDict
 
 from kcore import tasks
 from kcore.env.net import Network, keep_alive
+from kcore.network.endings import Ending, close_in_order, connect, reset, until_sent
 
 READ_BUFFER_BYTES = 256 * 1024
 """Most received bytes that are buffered. More is left in the kernel, which slows the sender."""
@@ -34,14 +36,20 @@ class UpgradeError(Exception):
 class Duplex(asyncio.Protocol):
     """A two-way byte stream on an upgraded connection."""
 
-    def __init__(self) -> None:
+    ending: Ending
+
+    def __init__(self, *, half_open: bool = False) -> None:
+        """half_open: sending may go on after the other side has ended its own. TLS does not allow that."""
+        self._half_open = half_open
         self._transport: asyncio.Transport | None = None
         self._before: asyncio.BaseProtocol | None = None
         self._buffer = bytearray()
         self._arrived = asyncio.Event()
         self._writable = asyncio.Event()
         self._writable.set()
-        self._ended = False
+        self._discards = False
+        self.ended = asyncio.Event()
+        """All input has arrived. Some may not have been received yet."""
         self.lost = asyncio.Event()
         """The connection is gone. While reading is paused, only a write detects that."""
 
@@ -49,17 +57,23 @@ class Duplex(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
+        self.ending = Ending(transport)
 
     def data_received(self, data: bytes) -> None:
+        if self._discards:
+            return
         self._buffer += data
         if len(self._buffer) >= READ_BUFFER_BYTES and self._transport is not None:
             self._transport.pause_reading()
         self._arrived.set()
 
-    def eof_received(self) -> None:
+    def eof_received(self) -> bool:
+        self.ending.on_eof()
         self._end()
+        return self._half_open and not self.ending.is_cut
 
     def connection_lost(self, exc: Exception | None) -> None:
+        self._buffer += self.ending.on_lost(exc)
         self._end()
         self._transport = None
         self._writable.set()
@@ -74,7 +88,7 @@ class Duplex(asyncio.Protocol):
         self._writable.set()
 
     def _end(self) -> None:
-        self._ended = True
+        self.ended.set()
         self._arrived.set()
 
     # — the user's side —
@@ -82,7 +96,7 @@ class Duplex(asyncio.Protocol):
     def adopt(self, transport: asyncio.Transport, before: asyncio.BaseProtocol) -> None:
         """Take over a transport from another protocol, which is still told when the connection ends."""
         self._before = before
-        self._transport = transport
+        self.connection_made(transport)
         transport.set_protocol(self)
         transport.resume_reading()
 
@@ -98,12 +112,16 @@ class Duplex(asyncio.Protocol):
 
     async def receive(self) -> bytes:
         """Everything that has arrived, at least a byte; empty at the end."""
-        while not self._buffer and not self._ended:
+        while not self._buffer and not self.ended.is_set():
             self._arrived.clear()
             await self._arrived.wait()
+        return self.receive_nowait()
+
+    def receive_nowait(self) -> bytes:
+        """Everything that has arrived, which may be nothing."""
         data = bytes(self._buffer)
         self._buffer.clear()
-        if self._transport is not None and not self._ended:
+        if self._transport is not None and not self.ended.is_set():
             self._transport.resume_reading()
         return data
 
@@ -113,13 +131,30 @@ class Duplex(asyncio.Protocol):
 
     async def send(self, data: bytes) -> None:
         """Send data, and wait while too much is unsent. Raises ConnectionResetError when the other side is gone."""
+        self.send_nowait(data)
+        await self.drain()
+
+    def send_nowait(self, data: bytes) -> None:
+        """Send data, however much is unsent. Raises ConnectionResetError when the other side is gone."""
         if self._transport is None or self._transport.is_closing():
             raise ConnectionResetError('the connection is closed')
         self._transport.write(data)
+
+    async def drain(self) -> None:
+        """Wait while too much is unsent."""
         await self._writable.wait()
 
+    async def finish(self, *, by_reset: bool = False) -> None:
+        """Wait until all data are sent, and end the connection. Input is dropped from now on."""
+        self._discards = True
+        self.receive_nowait()
+        if self._transport is not None:
+            await until_sent(self._transport)
+        if self._transport is not None:
+            (reset if by_reset else close_in_order)(self._transport)
+
     def close(self) -> None:
-        """Close the connection. What was sent is still delivered, as far as the other side takes it."""
+        """Close the connection. If the other side still sends, it may miss the last data; see `finish`."""
         if self._transport is not None:
             self._transport.close()
 
@@ -222,8 +257,8 @@ async def dial(network: Network, address: Address, request: tuple[str, str], hea
     request:  method and target.
     Raises:   OSError (also for TLS), UpgradeError.
     """
-    transport, duplex = await network.connect(Duplex, address.host, address.port, tls=address.tls)
-    assert isinstance(duplex, Duplex)
+    duplex = Duplex()
+    transport = await connect(network, duplex, address.host, address.port, address.tls)
     try:
         sock = transport.get_extra_info('socket')
         if sock is not None:
@@ -253,22 +288,34 @@ async def _answer(duplex: Duplex) -> Answer:
     return Answer(int(status[:3]), headers, duplex)
 
 
-async def join(a: Duplex, b: Duplex, *, split: Callable[[bytes], Iterable[bytes]] | None = None) -> None:
-    """Pass bytes between two connections until either ends, then close both. `split` cuts the writes to `a`."""
+async def join(
+    a: Duplex, b: Duplex, *, split: Callable[[bytes], Iterable[bytes]] | None = None, passes_resets: bool = False
+) -> None:
+    """Pass bytes between two connections until either ends. Then deliver what was received, and close both.
+
+    split:          cuts the writes to `a`.
+    passes_resets:  if one connection breaks off, the other is reset. Upstream's API server closes it in order.
+    """
+
+    def write(sink: Duplex, data: bytes) -> None:
+        for piece in split(data) if split and sink is a else (data,):
+            sink.send_nowait(piece)
 
     async def pump(source: Duplex, sink: Duplex) -> None:
         try:
             while data := await source.receive():
-                for piece in split(data) if split and sink is a else (data,):
-                    await sink.send(piece)
+                write(sink, data)
+                await sink.drain()
         except ConnectionError:
-            return
+            await sink.ended.wait()  # its last data arrive after the failed write
 
-    forth = tasks.start_detached('tunnel forth', pump(a, b))
-    back = tasks.start_detached('tunnel back', pump(b, a))
     try:
-        await asyncio.wait({forth, back}, return_when=asyncio.FIRST_COMPLETED)
+        await tasks.first(pump(a, b), pump(b, a))
+        for source, sink in ((a, b), (b, a)):
+            with contextlib.suppress(ConnectionError):
+                write(sink, source.receive_nowait())
+        by_reset = passes_resets and (a.ending.is_cut or b.ending.is_cut)
+        await asyncio.gather(a.finish(by_reset=by_reset), b.finish(by_reset=by_reset))
     finally:
         a.close()
         b.close()
-        await tasks.stop(forth, back)

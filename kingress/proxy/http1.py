@@ -90,9 +90,6 @@ def tunnel(first: object, second: object) -> None:
     down = _Tunnel(second)
     up.attach(down)
     down.attach(up)
-    for own, other in ((first, second), (second, first)):
-        own._write(other.rest)
-        own.flush()
 
 
 class _Tunnel(End):
@@ -101,7 +98,9 @@ class _Tunnel(End):
     def __init__(self, own: Http1) -> None:
         super().__init__()
         self._own = own
-        self.transport = own.transport
+        self._early = [own.rest] if own.rest else []
+        self._has_ended = own.transport.is_closing()
+        self.connection_made(own.transport)
         own.transport.set_protocol(self)
         own._read(True)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import cast
 
+from kcore.network.endings import Ending
 from kingress.proxy.http1 import CHUNKED, Http1, Outbox, chunk
 from kingress.proxy.parser import ResponseParser
 from kingress.proxy.peers import Caller
@@ -27,6 +28,7 @@ class Http1Backend(Http1):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast('asyncio.Transport', transport)
+        self._ending = Ending(transport)
 
     def begin(self, request: Request) -> None:
         self._request = request
@@ -103,15 +105,20 @@ class Http1Backend(Http1):
 
     def eof_received(self) -> None:
         self.idle.pop(self, None)
+        if self.caller is not None:
+            self._ending.on_eof()
+            self.transport.abort()  # closing would wait until the backend has read the rest of the request
 
     def connection_lost(self, exc: Exception | None) -> None:
+        if self.caller is not None and (rest := self._ending.on_lost(exc)):
+            self.data_received(rest)  # such as a refusal of the upload whose write has failed
         self.idle.pop(self, None)
         self._parser.close()
         caller = self.caller
         self.caller = None
         if caller is None:
             return
-        if self._response is not None and self._parser.until_close and exc is None:
+        if self._response is not None and self._parser.until_close and not self._ending.is_cut:
             self._response.ended = True
             caller.on_response(self._response)
         else:

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from typing import TypeVar
 
+from kcore.network.endings import connect_socket
 from kingress.proxy.backend_tls import check_names, client_context
 from kingress.proxy.http1 import Outbox
 from kingress.proxy.http1_backend import Http1Backend
@@ -16,7 +17,7 @@ from kingress.proxy.http2_backend import Http2Backend
 from kingress.proxy.peers import Caller, Upstream
 from kingress.routing.table import Address, Backend, Wire
 
-P = TypeVar('P', bound=asyncio.BaseProtocol)
+P = TypeVar('P', bound=asyncio.Protocol)
 IDLE_S = 4
 """How long an idle connection is kept: less than Node.js and Apache do (5 s), so no request meets one as it closes."""
 SHUNNED_S = 3
@@ -93,9 +94,8 @@ class Pool:
         try:
             async with asyncio.timeout(timeout_s or None):
                 sock = await self.dial(*address, socket.SOCK_STREAM)
-                transport, protocol = await asyncio.get_running_loop().create_connection(
-                    factory, sock=sock, ssl=tls, server_hostname=name if tls else None
-                )
+                protocol = factory()
+                transport = await connect_socket(sock, protocol, tls, name)
             if trust and trust.names:
                 check_names(transport, trust.names)
         except OSError:

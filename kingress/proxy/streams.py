@@ -5,13 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
-import struct
 from random import Random
 
 import structlog
 
 from kcore.contracts.balancer import INGRESS_CLIENT
-from kcore.network.relay import End
+from kcore.network.relay import TransparentEnd, carry
 from kcore.tasks import start_detached
 from kingress.proxy.exchange import ENDPOINTS_TRIED_MAX, IDLE_S, ListenerState
 from kingress.routing.table import Address, Backend, Limits, Stream
@@ -20,7 +19,6 @@ log = structlog.get_logger('kingress.proxy')
 
 HANDSHAKE_S = 20.0
 """A connection whose TLS handshake takes longer is closed."""
-_RESET_ON_CLOSE = struct.pack('ii', 1, 0)
 
 
 def choose_backend(stream: Stream, client: str, rng: Random) -> Backend | None:
@@ -32,57 +30,6 @@ def choose_backend(stream: Stream, client: str, rng: Random) -> Backend | None:
         return None
     [backend] = rng.choices(stream.backends, [one.weight for one in stream.backends])
     return backend if backend.service else None
-
-
-class _Side(End):
-    """One side of a relay. Unlike its base, it passes on half-closes and resets, also those before `start`."""
-
-    peer: _Side | None
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.lost = asyncio.Event()
-        self._error: Exception | None = None
-        self._has_ended = False
-
-    def start(self) -> None:
-        """Pass on what has happened so far. Both sides must have their `peer`."""
-        if self._early:
-            if not self.transport.is_closing():
-                self.transport.resume_reading()
-            self.data_received(b''.join(self._early))
-            self._early.clear()
-        if self.lost.is_set():
-            self.connection_lost(self._error)
-        elif self._has_ended:
-            self.eof_received()
-
-    def eof_received(self) -> bool:
-        self._has_ended = True
-        peer = self.peer
-        if peer is not None and not peer.transport.is_closing():
-            if peer.transport.can_write_eof() and not peer._has_ended:
-                peer.transport.write_eof()
-            else:
-                peer.transport.close()
-        return self.transport.can_write_eof()
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        self._error = exc
-        self.lost.set()
-        if exc is not None and self.peer is not None:
-            self.peer.reset()
-        else:
-            super().connection_lost(exc)
-
-    def reset(self) -> None:
-        if self.lost.is_set():
-            return
-        if not self.transport.is_closing():
-            with contextlib.suppress(OSError):  # the connection has just ended
-                sock = self.transport.get_extra_info('socket')
-                sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
-        self.transport.abort()
 
 
 class Relay:
@@ -101,7 +48,7 @@ class Relay:
             sock.close()
             return
         tls = self._listener.tls if stream.terminates else None
-        down = _Side()
+        down = TransparentEnd()
         with contextlib.ExitStack() as cleanup:
             try:
                 await asyncio.get_running_loop().connect_accepted_socket(
@@ -113,14 +60,9 @@ class Relay:
             except OSError as e:
                 log.debug('connection not relayed', client=client, service=backend.service, err=str(e))
                 return
-            down.peer = up
-            up.peer = down
-            down.start()
-            up.start()
-            await down.lost.wait()
-            await up.lost.wait()
+            await carry(down, up)
 
-    async def _connect(self, backend: Backend) -> _Side:
+    async def _connect(self, backend: Backend) -> TransparentEnd:
         pool = self._listener.pool
         tried: list[Address] = []
         error: OSError = ConnectionError('no endpoint is ready')
@@ -130,7 +72,7 @@ class Relay:
                 break
             tried.append(address)
             try:
-                return await pool.connect(address, backend.wire, _Side, Limits().connect_s)
+                return await pool.connect(address, backend.wire, TransparentEnd, Limits().connect_s)
             except OSError as e:
                 error = e
         raise error

@@ -17,6 +17,8 @@ import psutil
 from kcore.env import Env
 from kcore.env.openfiles import raise_open_files
 from kcore.ip import IPV4, IPRange, ip_address, ip_range
+from kcore.network.relay import TransparentEnd, carry
+from kcore.tasks import start_detached
 from kubeling.cluster.container.ports import RELAY_PORT_BASE, Port
 
 CHUNK_BYTES = 1 << 16
@@ -24,6 +26,8 @@ FLOWS_MAX = 256
 """How many UDP clients of a port get answers at a time. A further one displaces the longest silent."""
 _ALL_ADDRESSES = '0.0.0.0'  # noqa: S104 — the engine publishes it on loopback only
 Address = tuple[str, int]
+_carrying: set[asyncio.Task[None]] = set()
+"""The tasks of the open connections, which the loop would not keep alive."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,25 +59,34 @@ async def listen(ports: Sequence[Port], neighbours: Neighbours) -> None:
         if port.protocol == 'udp':
             await loop.create_datagram_endpoint(partial(_Datagrams, target, neighbours), (_ALL_ADDRESSES, number))
         else:
-            await asyncio.start_server(partial(_carry, target, neighbours), _ALL_ADDRESSES, number)
+            await loop.create_server(partial(_Client, target, neighbours), _ALL_ADDRESSES, number)
 
 
-async def _carry(
-    target: Address, neighbours: Neighbours, from_client: asyncio.StreamReader, to_client: asyncio.StreamWriter
-) -> None:
-    """Carry one connection. The client learns of an error at the other end by the close."""
-    with contextlib.closing(to_client), contextlib.suppress(OSError):
-        if to_client.get_extra_info('peername')[0] not in neighbours:
-            from_server, to_server = await asyncio.open_connection(*target)
-            with contextlib.closing(to_server):
-                await asyncio.gather(_copy(from_client, to_server), _copy(from_server, to_client))
+class _Client(TransparentEnd):
+    """Carries one TCP connection. It is reset if the target refuses it."""
 
+    def __init__(self, target: Address, neighbours: Neighbours) -> None:
+        super().__init__()
+        self._target = target
+        self._neighbours = neighbours
 
-async def _copy(source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
-    while chunk := await source.read(CHUNK_BYTES):
-        sink.write(chunk)
-        await sink.drain()
-    sink.write_eof()
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        source = transport.get_extra_info('peername')
+        if source is None or source[0] in self._neighbours:
+            transport.close()
+        else:
+            task = start_detached('published port', self._carry())
+            _carrying.add(task)
+            task.add_done_callback(_carrying.discard)
+
+    async def _carry(self) -> None:
+        try:
+            _, server = await asyncio.get_running_loop().create_connection(TransparentEnd, *self._target)
+        except OSError:
+            self.reset()
+        else:
+            await carry(self, server)
 
 
 class _Datagrams(asyncio.DatagramProtocol):
