@@ -17,14 +17,16 @@ from kcore.env.openfiles import raise_open_files
 from kcore.ip import join_address
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, status_of
+from kcore.tasks import first, start_detached
 from kctl.verbs.lib import completing
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import named
 
 if TYPE_CHECKING:
-    from kctl.verbs.lib.tunnel import Tunnel
+    from kcore.network.upgrade import Duplex
+    from kctl.verbs.lib.tunnel import Connection, Tunnel
 
-READ_BYTES = 32 * 1024
+SEND_BYTES = 32 * 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,13 +121,21 @@ async def _run(session: Session, path: str, forwards: list[Forward], addresses: 
 
 
 async def _listen(tunnel: Tunnel, forward: Forward, address: str) -> asyncio.Server:
-    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        say(f'Handling connection for {port}')
-        await _pass(tunnel, forward.remote, reader, writer)
+    from kcore.network.upgrade import Duplex  # noqa: PLC0415 — slow to import, as the tunnel is
+
+    passing: set[asyncio.Task[None]] = set()
+
+    class Local(Duplex):
+        def connection_made(self, transport: asyncio.BaseTransport) -> None:
+            super().connection_made(transport)
+            say(f'Handling connection for {port}')
+            task = start_detached('forward', pass_connection(tunnel, forward.remote, self))
+            passing.add(task)
+            task.add_done_callback(passing.discard)
 
     raise_open_files()
     try:
-        server = await asyncio.start_server(serve, address, forward.local)
+        server = await asyncio.get_running_loop().create_server(lambda: Local(half_open=True), address, forward.local)
     except OSError as e:
         raise CommandError(f'unable to listen on port {forward.local}: {e.strerror or e}') from None
     port = server.sockets[0].getsockname()[1]
@@ -133,25 +143,34 @@ async def _listen(tunnel: Tunnel, forward: Forward, address: str) -> asyncio.Ser
     return server
 
 
-async def _pass(tunnel: Tunnel, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Relay one connection until both sides have closed."""
-    try:
-        async with tunnel.connection(port) as remote, asyncio.TaskGroup() as group:
+async def pass_connection(tunnel: Tunnel, port: int, local: Duplex) -> None:
+    """Relay one connection. As with kubectl, it ends with the pod's side, or when the local side fails."""
+    with contextlib.closing(local):
+        try:
+            async with tunnel.connection(port) as remote:
+                await _relay(local, remote)
+        except (ConnectionError, Refused) as e:
+            warn(f'a connection to port {port} was lost: {e}')
+        else:
+            if remote.problem:
+                warn(f'an error occurred forwarding to port {port}: {remote.problem}')
+        await local.finish()
 
-            async def forth() -> None:
-                while data := await reader.read(READ_BYTES):
-                    await remote.send(data)
-                await remote.end()
 
-            sending = group.create_task(forth())
-            while data := await remote.receive():
-                writer.write(data)
-                await writer.drain()
-            sending.cancel()
-        if remote.problem:
-            warn(f'an error occurred forwarding to port {port}: {remote.problem}')
-    except* (ConnectionError, Refused) as e:
-        warn(f'a connection to port {port} was lost: {e.exceptions[0]}')
-    finally:
-        with contextlib.suppress(OSError):
-            writer.close()
+async def _relay(local: Duplex, remote: Connection) -> None:
+    """Copy both directions. Raises ConnectionError if the tunnel is lost."""
+
+    async def forth() -> None:
+        while data := await local.receive():
+            for at in range(0, len(data), SEND_BYTES):
+                await remote.send(data[at : at + SEND_BYTES])
+        await remote.end()
+        await local.lost.wait()
+
+    async def back() -> None:
+        while data := await remote.receive():
+            with contextlib.suppress(ConnectionError):  # `forth` ends after the local program's last bytes
+                await local.send(data)
+        await remote.reported.wait()
+
+    await first(forth(), back())

@@ -50,13 +50,8 @@ import asyncio, os, sys
 async def one():
     reader, writer = await asyncio.open_connection('127.0.0.1', int(sys.argv[1]))
     payload = os.urandom(1 << 20)
-    async def send():
-        writer.write(payload)
-        await writer.drain()
-        writer.write_eof()
-    sending = asyncio.ensure_future(send())
-    assert await reader.read(-1) == payload
-    await sending
+    writer.write(payload)
+    assert await reader.readexactly(len(payload)) == payload
     writer.close()
 
 async def main():

@@ -33,6 +33,8 @@ class Connection:
         self.over = False
         """Whether the local side has finished, so that incoming data are dropped."""
         self.problem = ''
+        self.reported = asyncio.Event()
+        """The error stream has ended, so `problem` is complete."""
 
     async def receive(self) -> bytes:
         """Receive the pod's next bytes; empty at the end of the connection."""
@@ -92,6 +94,7 @@ class Tunnel:
             yield made
         finally:
             made.over = True
+            self._streams.pop(error, None)
             if self._streams.pop(data, None) is not None:  # the local program left first
                 with contextlib.suppress(ConnectionError):
                     await self.send(control(RST_STREAM, 0, struct.pack('>II', data, CANCEL)))
@@ -113,12 +116,15 @@ class Tunnel:
             raise Unreachable(f'port-forward: {e}') from None
         finally:
             for connection in set(self._streams.values()):
+                connection.reported.set()
                 if not connection.arrived.full():
                     connection.arrived.put_nowait(b'')
 
     async def _take(self, connection: Connection, stream: int, data: bytes, *, last: bool) -> None:
         if stream == connection.error:
             connection.problem += data.decode(errors='replace')
+            if last:
+                connection.reported.set()
         elif not connection.over:
             if data:
                 await connection.arrived.put(data)

@@ -16,6 +16,7 @@ from aiohttp import web
 
 from kcore.ip import join_address
 from kcore.network import upgrade
+from kcore.network.endings import connect_socket
 from kcore.network.trust import foreign_client
 from knode.node.errors import os_text
 from knode.node.linux.permits import API_CLIENT
@@ -24,7 +25,6 @@ from knode.runtime.driver import LOCALHOST
 
 CONNECT_TIMEOUT_S = 5.0
 """The time for connecting to a pod's port. Port forwarding reports a timeout on its error channel."""
-Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class PodPorts:
@@ -35,11 +35,13 @@ class PodPorts:
         """The text for the client's error stream. Tools look for its first words."""
         return f'error forwarding port {port} to pod {self._state.uid}, uid : {reason}'
 
-    async def connect(self, port: int) -> Connection:
+    async def connect(self, port: int) -> upgrade.Duplex:
         """Connect to a port of the pod. Raises OSError with the text for the client."""
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
-                return await self._connect(port)
+                connection = upgrade.Duplex(half_open=True)
+                await connect_socket(await self._dial_inside(port), connection)
+                return connection
         except TimeoutError:
             reason = 'i/o timeout'
         except OSError as e:
@@ -47,12 +49,12 @@ class PodPorts:
         target = join_address(self._state.address, port)
         raise OSError(self.error(port, f'failed to connect to {target} inside the pod: dial tcp {target}: {reason}'))
 
-    async def _connect(self, port: int) -> Connection:
+    async def _dial_inside(self, port: int) -> socket.socket:
         """Connect to the pod's localhost if it has its own, and otherwise to its IP address."""
         if self._state.own_network:
             with contextlib.suppress(ConnectionRefusedError):  # the program may listen on the pod's IP address alone
-                return await asyncio.open_connection(sock=await self._dial(port, LOCALHOST))
-        return await asyncio.open_connection(sock=await self._dial(port))
+                return await self._dial(port, LOCALHOST)
+        return await self._dial(port)
 
     async def _dial(self, port: int, client: str = '') -> socket.socket:
         """Connect to a pod.
@@ -76,15 +78,12 @@ async def relay(
     """Upgrade the request to the connection that `dial` opens. As upstream, the certificate is not verified."""
     try:
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
-            _, pod = await asyncio.get_running_loop().create_connection(
-                upgrade.Duplex,
-                sock=await dial(),
-                ssl=foreign_client(insecure=True) if tls else None,
-                server_hostname=address if tls else None,
-            )
+            pod = upgrade.Duplex()
+            await connect_socket(await dial(), pod, foreign_client(insecure=True) if tls else None, address)
     except OSError as e:
         text = str(e) if isinstance(e, ssl.SSLError) else os_text(e)
         return web.Response(status=502, text=text or 'i/o timeout')
     with contextlib.closing(pod):
-        await upgrade.join(await upgrade.take_over(request, [('Connection', 'Upgrade'), ('Upgrade', 'tcp')]), pod)
+        client = await upgrade.take_over(request, [('Connection', 'Upgrade'), ('Upgrade', 'tcp')])
+        await upgrade.join(client, pod, passes_resets=True)
     return upgrade.Upgraded()

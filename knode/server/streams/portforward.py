@@ -1,7 +1,8 @@
 """Port forwarding over SPDY: each pair of streams (error, data) is one TCP connection to the pod.
 
 Newer clients put the SPDY frames into a WebSocket, older ones speak SPDY on the upgraded connection; the frames are
-the same. Source: kubelet cri/streaming/portforward/httpstream.go, apimachinery pkg/util/portforward.
+the same. Source: kubelet cri/streaming/portforward/httpstream.go, apimachinery pkg/util/portforward; for the end of a
+connection, containerd internal/cri/server/sandbox_portforward_linux.go.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from dataclasses import dataclass
 import structlog
 from aiohttp import web
 
-from kcore.network.upgrade import Upgraded
+from kcore.network.upgrade import Duplex, Upgraded
 from kcore.tasks import first, start_detached, stop
 from knode.server.streams.channels import next_message, web_socket
 from knode.server.streams.podports import PodPorts
@@ -30,7 +31,9 @@ CONNECTIONS_MAX = 2048
 """Most open connections of one forwarder. A further one gets an error that names this limit."""
 WAITING_FRAMES_MAX = 4
 """Most frames per connection that the pod has not taken yet. Then the forwarder stops reading."""
-READ_BYTES = 32 * 1024
+SEND_BYTES = 32 * 1024
+GRACE_S = 1.0
+"""After one direction of a connection has ended, the other may go on for this long."""
 DELIVERY_S = 5.0
 """How long the pod may take to accept the remaining bytes of a client that has left."""
 
@@ -67,83 +70,97 @@ async def serve(request: web.Request, pod: PodPorts) -> web.StreamResponse:
 
 
 class Relay:
-    """One connection to the pod, and the client's bytes on their way to it."""
+    """One connection to the pod, and the client's bytes on their way to it.
+
+    No half-close is passed on. The connection ends with both directions, or GRACE_S after the first.
+    """
 
     def __init__(self) -> None:
-        self._waiting: asyncio.Queue[bytes | None] = asyncio.Queue(WAITING_FRAMES_MAX)
-        self._over = False
+        self._waiting: asyncio.Queue[bytes] = asyncio.Queue()
+        """The client's frames. An empty one marks their end."""
+        self._taken = asyncio.Event()
+        self._takes_input = True
+        self._is_abandoned = asyncio.Event()
 
-    async def put(self, data: bytes | None) -> None:
-        """Queue the client's bytes, or None for their end. Waits while the pod does not take them."""
-        if not self._over:
-            await self._waiting.put(data)
+    async def put(self, data: bytes) -> None:
+        """Queue the client's bytes. Waits while the pod does not take them."""
+        while self._takes_input and self._waiting.qsize() >= WAITING_FRAMES_MAX:
+            self._taken.clear()
+            await self._taken.wait()
+        if self._takes_input:
+            self._waiting.put_nowait(data)
+
+    def end_input(self) -> None:
+        """Take no further bytes of the client. The pod still gets the queued ones."""
+        self._takes_input = False
+        self._waiting.put_nowait(b'')
+        self._taken.set()
+
+    def abandon(self) -> None:
+        """End both directions, because the client has reset its stream."""
+        self.end_input()
+        self._is_abandoned.set()
 
     async def run(self, pod: PodPorts, port: int, send: Callable[[bytes], Awaitable[None]]) -> str:
-        """Relay, and return the error on the pod's side or an empty string.
-
-        Raises ConnectionError if the client is gone.
-        """
+        """Relay, and return the error on the pod's side or an empty string. `send` may raise ConnectionError."""
         try:
-            return await self._run(pod, port, send)
-        finally:
-            self._over = True
-            while not self._waiting.empty():
-                self._waiting.get_nowait()  # unblocks a waiting `put`
-
-    async def _run(self, pod: PodPorts, port: int, send: Callable[[bytes], Awaitable[None]]) -> str:
-        try:
-            reader, writer = await pod.connect(port)
+            connection = await pod.connect(port)
         except OSError as e:
+            self.end_input()
             return str(e)
-        forth = start_detached('forward input', self._feed(writer))
         try:
-            while data := await _read(reader):
-                try:
-                    await send(data)
-                except ConnectionError:
-                    await asyncio.wait({forth}, timeout=DELIVERY_S)
-                    raise
-            writer.close()
+            await self._copy(connection, send)
+            error = connection.ending.error
+            await connection.finish()
         except BaseException:
-            writer.transport.abort()
+            connection.abort()
             raise
-        finally:
-            await stop(forth)
-        return pod.error(port, 'read: connection reset by peer') if data is None else ''
+        if error is None:
+            return ''
+        return pod.error(port, 'read: connection reset by peer' if connection.ending.is_cut else 'write: broken pipe')
 
-    async def _feed(self, writer: asyncio.StreamWriter) -> None:
-        """Write the client's bytes to the pod. It empties the queue even after the pod has closed the connection."""
-        listening = True
-        while (data := await self._waiting.get()) is not None:
-            if listening:
-                try:
-                    writer.write(data)
-                    await writer.drain()
-                except ConnectionError:
-                    listening = False
-        if listening and writer.can_write_eof():
-            with contextlib.suppress(OSError):
-                writer.write_eof()
+    async def _copy(self, connection: Duplex, send: Callable[[bytes], Awaitable[None]]) -> None:
+        """Copy both directions until the connection is to be closed."""
+        forth = start_detached('forward input', self._feed(connection))
+        back = start_detached('forward output', first(_pass_back(connection, send), self._is_abandoned.wait()))
+        try:
+            await asyncio.wait({forth, back}, return_when=asyncio.FIRST_COMPLETED)
+            has_client_left = back.done() and not connection.ended.is_set()
+            await asyncio.wait({forth, back}, timeout=DELIVERY_S if has_client_left else GRACE_S)
+            self.end_input()
+            if connection.ended.is_set():
+                await back  # the client gets all that the pod has sent
+        finally:
+            self.end_input()
+            await stop(forth, back)
+        with contextlib.suppress(ConnectionError):
+            while not self._waiting.empty():
+                connection.send_nowait(self._waiting.get_nowait())
+
+    async def _feed(self, connection: Duplex) -> None:
+        """Write the client's bytes to the pod, until they end or the pod refuses them."""
+        try:
+            while data := await self._waiting.get():
+                self._taken.set()
+                await connection.send(data)
+        except ConnectionError:
+            self.end_input()
+
+
+async def _pass_back(connection: Duplex, send: Callable[[bytes], Awaitable[None]]) -> None:
+    """Send the pod's bytes to the client, until they end or the client is gone."""
+    with contextlib.suppress(ConnectionError):
+        while data := await connection.receive():
+            for at in range(0, len(data), SEND_BYTES):
+                await send(data[at : at + SEND_BYTES])
 
 
 async def wind_down(relays: Mapping[Relay, asyncio.Task[None]]) -> None:
     """Give the pod the remaining bytes of a client that has left, and their end. Each relay comes with its task."""
-
-    async def finish(relay: Relay) -> None:
-        await relay.put(None)
-        await asyncio.wait({relays[relay]})
-
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(DELIVERY_S):
-            await asyncio.gather(*map(finish, relays))
-
-
-async def _read(reader: asyncio.StreamReader) -> bytes | None:
-    """Read from the pod. The result is empty at the end, and None after a reset."""
-    try:
-        return await reader.read(READ_BYTES)
-    except ConnectionError:
-        return None
+    for relay in relays:
+        relay.abandon()
+    if relays:
+        await asyncio.wait(relays.values(), timeout=DELIVERY_S)
 
 
 @dataclass(slots=True)
@@ -189,7 +206,7 @@ class PortForwarder:
             if frame.data:
                 await self._stalls.watch(pair.relay.put(frame.data))
             if frame.fin:
-                await self._stalls.watch(pair.relay.put(None))
+                pair.relay.end_input()
 
     async def _open(self, frame: Frame) -> None:
         request = frame.headers.get('requestid', '')
@@ -212,9 +229,8 @@ class PortForwarder:
             pair.task = start_detached('forward', self._relay(frame.stream, pair, int(port)))
 
     def _drop(self, stream: int) -> None:
-        pair = self._pairs.pop(stream, None)
-        if pair is not None and pair.task is not None:
-            pair.task.cancel()
+        if stream in self._pairs:
+            self._pairs[stream].relay.abandon()  # kubectl then waits for the end of the error stream
         self._errors = {k: v for k, v in self._errors.items() if v != stream}
 
     async def _relay(self, stream: int, pair: _Pair, port: int) -> None:

@@ -232,12 +232,10 @@ def test_a_long_command_runs_with_three_descriptors(cluster: LocalCluster, pod: 
 async def echoed(port: int, payload: bytes) -> bytes:
     reader, writer = await asyncio.open_connection('127.0.0.1', port)
 
-    async def send() -> None:
-        writer.write(payload)
-        await writer.drain()
-        writer.write_eof()
-
-    _, got = await asyncio.gather(send(), reader.read(-1))
+    writer.write(payload)
+    got = await reader.readexactly(len(payload))
+    writer.write_eof()  # not earlier: the connection ends a second later
+    got += await reader.read()
     writer.close()
     return got
 

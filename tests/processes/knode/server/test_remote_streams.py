@@ -346,10 +346,11 @@ async def test_twenty_connections_are_forwarded_at_once(node: Any, echo: int) ->
         for at in range(0, MIB, 32768):
             for (_, data), payload in zip(pairs, payloads, strict=True):
                 await client.duplex.send(data_frame(data, payload[at : at + 32768]))
-        for _, data in pairs:
-            await client.duplex.send(data_frame(data, b'', fin=True))
 
     pouring = asyncio.ensure_future(pour())
+    await client.until(lambda: all(len(client.data[data]) == MIB for _, data in pairs))
+    for _, data in pairs:
+        await client.duplex.send(data_frame(data, b'', fin=True))
     assert await client.all_ended(*(data for _, data in pairs)) == payloads
     assert await client.all_ended(*(error for error, _ in pairs)) == [b''] * 20
     await pouring
