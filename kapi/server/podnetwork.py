@@ -29,7 +29,7 @@ from kcore.env.net import Network, ProtocolFactory, RealNetwork
 from kcore.ip import IPAddress, ip_address, ip_range, parse_ip
 from kcore.meta.addresses import pod_cidrs, pod_ips
 from kcore.meta.objects import Obj, annotations_of, condition_is, spec_of
-from kcore.network import upgrade
+from kcore.network import endings, upgrade
 from kcore.network.http import CONNECT_TIMEOUT_S, NetworkConnector
 from kcore.network.trust import foreign_client
 
@@ -99,11 +99,29 @@ class PodNetwork(RealNetwork):
         return NetworkConnector(self, force_close=True)
 
 
-class DirectNetwork(RealNetwork):
+class MachineNetwork(RealNetwork):
+    """The proxy's connections from this machine to a workload."""
+
+    def __init__(self, net: Network) -> None:
+        self._net = net
+
+    async def connect(
+        self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
+    ) -> tuple[asyncio.Transport, asyncio.Protocol]:
+        """Connect a protocol that also learns of a reset below TLS. Raises OSError."""
+        protocol = factory()
+        return await endings.connect(self._net, protocol, host, port, tls), protocol
+
+    def connector(self, connections: int, idle_s: float) -> aiohttp.BaseConnector:
+        """The proxy's connector. As upstream, it does not verify a workload's certificate."""
+        return NetworkConnector(self, partial(foreign_client, insecure=True), force_close=True)
+
+
+class DirectNetwork(MachineNetwork):
     """Connections from this machine to one pod of upstream's kubelet."""
 
     def __init__(self, net: Network, address: str) -> None:
-        self._net = net
+        super().__init__(net)
         self._address = address
 
     @classmethod
@@ -117,7 +135,7 @@ class DirectNetwork(RealNetwork):
         """Connect a protocol to a port of the pod; `host` is ignored. Raises OSError."""
         if not is_dialable(self._address):
             raise OSError(f'address not allowed: "{self._address}"')
-        return await self._net.connect(factory, self._address, port, tls=tls)
+        return await super().connect(factory, self._address, port, tls=tls)
 
     async def dial(self, port: int) -> upgrade.Duplex:
         """Open a connection to a port of the pod. Raises OSError."""
@@ -125,10 +143,6 @@ class DirectNetwork(RealNetwork):
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
             await self.connect(lambda: connection, self._address, port)
         return connection
-
-    def connector(self, connections: int, idle_s: float) -> aiohttp.BaseConnector:
-        """The proxy's connector. As upstream, it does not verify a pod's certificate."""
-        return NetworkConnector(self, partial(foreign_client, insecure=True), force_close=True)
 
 
 class NamedPods(RealNetwork):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Mapping
 
 import aiohttp
@@ -13,6 +14,7 @@ from kapi.server import audit, browsers
 from kapi.server.context import Context
 from kapi.server.streamed import Streamed
 from kapi.server.websockets import Sink
+from kcore.network.http import read_after_break
 from kcore.network.served_request import HttpRequest
 
 CLIENT_CHECK_S = 1.0
@@ -51,10 +53,7 @@ async def pass_back(
     """Stream another server's answer to our client, with `more` headers. `begun`: what was read of its body."""
     response = Streamed(status=answer.status, reason=answer.reason, headers=end_to_end(answer.headers))
     browsers.confine(ctx.raw, response.headers).update(more or {})
-    if answer.content_length is not None and ctx.raw.method != 'HEAD':
-        response.content_length = answer.content_length
-    elif ctx.raw.method != 'HEAD':
-        response.enable_chunked_encoding()
+    response.content_length = answer.content_length
     await pour(ctx, answer, response, begun=begun)
     return response
 
@@ -62,7 +61,7 @@ async def pass_back(
 async def pour(ctx: Context, answer: aiohttp.ClientResponse, sink: Sink, *, begun: bytes = b'') -> None:
     """Stream another server's response body to the client.
 
-    If that server breaks off, so does the client's connection.
+    If that server breaks off, so does the client's connection, after the data that have arrived.
     """
     audit.started(ctx, sink.status)
     await sink.prepare(ctx.raw)
@@ -75,6 +74,9 @@ async def pour(ctx: Context, answer: aiohttp.ClientResponse, sink: Sink, *, begu
     except ConnectionResetError:
         pass  # the client left
     except aiohttp.ClientPayloadError:
+        with contextlib.suppress(ConnectionResetError):
+            if rest := read_after_break(answer):
+                await sink.write(rest)
         if ctx.raw.transport is not None:  # without the final chunk
             ctx.raw.transport.close()
 

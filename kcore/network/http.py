@@ -23,6 +23,7 @@ from kcore.env.connector import NetworkConnector as NetworkConnector  # noqa: PL
 from kcore.env.connector import connect as connect  # noqa: PLC0414 — a released name
 from kcore.ip import join_address
 from kcore.network import trust
+from kcore.network.endings import Ending, unread
 from kcore.network.socks import add_socks
 from kcore.network.tls import trouble
 from kcore.turns import Turns
@@ -39,7 +40,7 @@ HEAD_LIMITS: Mapping[str, Any] = {
     'max_field_size': HEAD_BYTES_MAX,
     'max_headers': HEADERS_MAX,
 }
-"""The limits for aiohttp's parser, where `_BoundedHead` limits the sum of the headers."""
+"""The limits for aiohttp's parser, where `_Handler` limits the sum of the headers."""
 PUBLIC_HEAD_LIMITS: Mapping[str, Any] = {'max_line_size': 64 * 1024, 'max_field_size': 64 * 1024, 'max_headers': 320}
 """The limits with an untested release of aiohttp, where only their product of 20 MiB limits the sum."""
 CONNECT_TIMEOUT_S = 5.0
@@ -79,7 +80,7 @@ def session(
     head_limits = PUBLIC_HEAD_LIMITS
     if aiohttp_internals.ALLOWED:
         # aiohttp limits each header but not their sum, and has no public way to choose the protocol.
-        connector._factory = partial(_BoundedHead, loop=asyncio.get_running_loop())  # type: ignore[assignment]
+        connector._factory = partial(_Handler, loop=asyncio.get_running_loop())  # type: ignore[assignment]
         head_limits = HEAD_LIMITS
     if opening:
         _open_by_turns(connector, Turns(opening, OPENING_PATIENCE_S))
@@ -151,6 +152,13 @@ async def read_prefix(answer: aiohttp.ClientResponse, size: int) -> bytes:
         return e.partial
 
 
+def read_after_break(answer: aiohttp.ClientResponse) -> bytes:
+    """The unread part of a body that broke off. aiohttp raises the error in its place."""
+    if not aiohttp_internals.ALLOWED:
+        return b''
+    return answer.content._read_nowait(-1)
+
+
 def failure_text(e: BaseException) -> str:
     """Why a request failed, in Go's form: `dial tcp 10.0.0.1:443: connect: connection refused`."""
     if isinstance(e, aiohttp.ClientConnectorCertificateError):
@@ -181,18 +189,33 @@ class _Request(aiohttp.ClientRequest):
         return _system_authorities() if given is True and uses_tls else given
 
 
-class _BoundedHead(ResponseHandler):
-    """Ends the connection when the head of an answer grows past HEAD_BYTES_MAX."""
+class _Handler(ResponseHandler):
+    """aiohttp's protocol, with three rules of Go's client.
 
+    - The connection ends when the head of an answer grows past HEAD_BYTES_MAX.
+    - An answer counts although the upload has failed.
+    - A reset does not complete a body that has no length.
+    """
+
+    _ending: Ending | None = None
+    _may_decompress = True
+    """Whether the present body is decompressed. Only pauses limit its size."""
+    _parses_all = False
+    """Whether the parser goes on although the body is not read. No further data can arrive."""
+    _ends_with_connection = False
+    """Whether the present body has neither a length nor chunks."""
     _head_bytes: int | None = None
     """The size of the response head so far; None while no head is expected."""
 
     def set_response_params(self, **options: Any) -> None:
         self._head_bytes = 0
+        self._may_decompress = options.get('auto_decompress', True)
         super().set_response_params(**options)
 
     def feed_data(self, data: Any, size: int = 0) -> None:
-        message, _ = data
+        message, body = data
+        self._may_decompress = self._may_decompress and bool(message.compression)
+        self._ends_with_connection = not (message.chunked or 'Content-Length' in message.headers or body.is_eof())
         if message.code >= 200 or message.code == 101:
             self._head_bytes = None
         super().feed_data(data, size)
@@ -204,6 +227,43 @@ class _BoundedHead(ResponseHandler):
             if self._head_bytes > HEAD_BYTES_MAX and self.transport is not None:
                 self.set_exception(TooLarge(f'the response headers exceed {HEAD_BYTES_MAX} bytes'))
                 self.transport.abort()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        self._ending = Ending(transport)
+
+    def set_exception(self, exc: Any, *cause: Any, **options: Any) -> None:
+        # The task that uploads may report its failed write before the transport does.
+        transport = self.transport
+        if transport is not None and transport.is_closing() and self._head_bytes is not None:
+            is_plain = transport.get_extra_info('ssl_object') is None
+            if is_plain and isinstance(exc, aiohttp.ClientOSError) and (rest := unread(transport)):
+                self.data_received(rest)
+        super().set_exception(exc, *cause, **options)
+
+    def pause_reading(self) -> None:
+        if not self._parses_all:
+            super().pause_reading()
+
+    def eof_received(self) -> None:
+        if self._ending is not None:
+            self._ending.on_eof()
+        super().eof_received()
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        ending = self._ending
+        if ending is not None and self.transport is not None:  # otherwise this side has closed it
+            self._parse_rest(ending.on_lost(exc if isinstance(exc, Exception) else None))
+            if ending.is_cut and self._ends_with_connection and self._payload is not None:
+                self._payload.set_exception(aiohttp.ClientPayloadError(f'the response broke off: {ending.error}'))
+        super().connection_lost(exc)
+
+    def _parse_rest(self, rest: bytes) -> None:
+        """Parse the last data, and those that a paused parser holds. It would take the body for incomplete."""
+        if rest or self._reading_paused:
+            self._parses_all = not self._may_decompress
+            self.data_received(rest)
+            self.data_received(b'')  # the first call may have met an earlier pause
 
 
 async def verified_as_go(

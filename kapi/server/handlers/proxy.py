@@ -30,7 +30,7 @@ from kapi.server import browsers, tunnel
 from kapi.server.context import Context
 from kapi.server.kubelet import checked_host, has_real_kubelet, url_of
 from kapi.server.links import PAGE_BYTES_MAX, Links
-from kapi.server.podnetwork import DirectNetwork, PodNetwork
+from kapi.server.podnetwork import DirectNetwork, MachineNetwork, PodNetwork
 from kapi.server.relay import end_to_end, forwarded, pass_back
 from kapi.server.websockets import offered
 from kcore.contracts.programs import enforced_level
@@ -134,15 +134,17 @@ async def _pod(ctx: Context, kind: Kind, named: Named) -> Target:
 async def _service(ctx: Context, kind: Kind, named: Named) -> Target:
     service = (await ctx.server.registry.get(kind, ctx.info.namespace, named.name)).obj
     ports = spec_of(service).get('ports') or []
-    if named.port:
-        ports = [p for p in ports if named.port in {p.get('name'), str(p['port'])}]
-    if not ports or (len(ports) > 1 and not named.port):
-        raise Unavailable(f'no service port "{named.port}" found for service "{named.name}"')
+    ports = [p for p in ports if named.port in {p.get('name') or '', str(p['port'])}]
+    if not ports and named.port.isdecimal():
+        raise Unavailable(f'no service port {named.port} found for service "{named.name}"')
+    unserved = Unavailable(f'no endpoints available for service "{ctx.info.name}"')
+    if not ports:  # as upstream, also without a port in the name if the only one is named
+        raise unserved
     ready = await _ready_endpoints(ctx, service, ports[0])
     confined = await _is_confined(ctx)
     found = [one for one in ready if not is_simulated_address(one.host) and (not confined or one.pod)]
     if not found:
-        raise Unavailable(f'no endpoints available for service "{named.name}"')
+        raise unserved
     chosen = ctx.server.env.rng.choice(found)
     if not confined and (_is_direct(ctx, chosen.host, chosen.port) or not chosen.pod):
         return _at(ctx, named.scheme, chosen.host, chosen.port)
@@ -199,11 +201,14 @@ async def proxy(ctx: Context, kind: Kind) -> web.StreamResponse:
         headers['Content-Length'] = str(raw.content_length)
     send_continue(raw)
     body = raw.content if raw.can_read_body else None
+    net = target.net
+    if net is None and url.scheme == 'https' and not target.is_kubelet:
+        net = MachineNetwork(ctx.server.env.net)
     try:
         async with contextlib.AsyncExitStack() as stack:
             request: Callable[..., Any] = ctx.server.kubelets.request
-            if target.net is not None:
-                request = (await stack.enter_async_context(session(replace(ctx.server.env, net=target.net)))).request
+            if net is not None:
+                request = (await stack.enter_async_context(session(replace(ctx.server.env, net=net)))).request
             answer = await stack.enter_async_context(
                 request(raw.method, url, headers=headers, data=body, allow_redirects=False, **VERBATIM, **check)
             )
