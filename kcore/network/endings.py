@@ -3,7 +3,7 @@
 The transports of asyncio and uvloop lose data there, or misreport it:
 
 - After a failed write they close the socket, although it holds unread data, such as the answer to an upload.
-- uvloop reports a reset as an orderly end if it arrives together with data.
+- uvloop 0.21 reports a reset as an orderly end if it arrives together with data.
 - uvloop's TLS drops what it has received while reading was paused.
 - Closing a socket with unread input resets the connection, and the kernel drops what it has not sent yet.
 """
@@ -50,9 +50,13 @@ class Ending:
 
     def on_eof(self) -> None:
         """Find out whether the reported end is a reset."""
-        if self._tls is None:
-            self.error = _pending_error(self._transport)
+        self.check_socket()
         self._is_orderly = not self.is_cut
+
+    def check_socket(self) -> None:
+        """Take the error that the socket holds for its next read or write."""
+        if self._tls is None and self.error is None:
+            self.error = _pending_error(self._transport)
 
     def on_lost(self, exc: Exception | None) -> bytes:
         """Return what was received, but not reported. The transport closes its socket after `connection_lost`."""
@@ -126,7 +130,8 @@ def close_in_order(transport: asyncio.WriteTransport) -> None:
     if transport.is_closing():
         return
     sock = transport.get_extra_info('socket')
-    if sock is not None and transport.can_write_eof() and not transport.get_write_buffer_size():
+    is_plain = sock is not None and transport.get_extra_info('ssl_object') is None
+    if is_plain and not transport.get_write_buffer_size():
         # uvloop's `write_eof` takes effect too late. The call fails if the connection has just ended.
         with contextlib.suppress(OSError), sock.dup() as own:
             own.shutdown(socket.SHUT_WR)

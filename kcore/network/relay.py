@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 from typing import cast
 
+from kcore.env.readiness import Watcher
 from kcore.network.endings import Ending, close_in_order, reset, unsent_bytes, until_sent
 from kcore.tasks import start_detached
 
@@ -104,29 +105,43 @@ class TransparentEnd(End):
     def __init__(self) -> None:
         super().__init__()
         self.lost = asyncio.Event()
+        self._errors: Watcher | None = None
+        """Notices a reset after the end of the input, when the transport no longer reads."""
 
     def eof_received(self) -> bool:
         self._ending.on_eof()
-        if self._ending.is_cut:
+        stays_open = self.transport.can_write_eof()
+        if self._ending.error is not None:
             self.transport.abort()
+        elif stays_open and self._errors is None:
+            self._errors = Watcher(self.transport.get_extra_info('socket').fileno(), self._on_hang_up, 0)
         self._end()
-        return self.transport.can_write_eof()
+        return stays_open
+
+    def _on_hang_up(self, _events: int) -> None:
+        self._ending.check_socket()
+        if self._ending.error is not None:
+            self.transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
+        if self._errors is not None:
+            self._errors.close()
         self.lost.set()
         super().connection_lost(exc)
 
     def _pass_end(self, peer: End) -> None:
         if self._ending.is_cut:
             peer._finish(by_reset=True)
-        elif self.lost.is_set() or not peer.transport.can_write_eof():
+        elif not peer.transport.can_write_eof():
             peer._finish(by_reset=False)
-        elif peer._has_ended:
-            peer._finish(by_reset=False)
-            self._finish(by_reset=False)
         elif not peer.transport.is_closing():
-            with contextlib.suppress(OSError):  # the peer was reset, which it reads next
+            with contextlib.suppress(OSError):  # the peer was reset, which it notices next
                 peer.transport.write_eof()
+            if self._ending.error is not None or self.lost.is_set():
+                peer._finish(by_reset=self._ending.error is not None)
+            elif peer._has_ended:
+                peer._finish(by_reset=False)
+                self._finish(by_reset=False)
 
     def reset(self) -> None:
         if not self.lost.is_set():

@@ -16,6 +16,7 @@ import psutil
 
 from kcore.env import Env
 from kcore.env.openfiles import raise_open_files
+from kcore.env.readiness import Watcher, watch_readable
 from kcore.ip import IPV4, IPRange, ip_address, ip_range
 from kcore.network.relay import TransparentEnd, carry
 from kcore.tasks import start_detached
@@ -95,7 +96,7 @@ class _Datagrams(asyncio.DatagramProtocol):
     def __init__(self, target: Address, neighbours: Neighbours) -> None:
         self._target = target
         self._neighbours = neighbours
-        self._flows: dict[Address, socket.socket] = {}
+        self._flows: dict[Address, tuple[socket.socket, Watcher]] = {}
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast('asyncio.DatagramTransport', transport)
@@ -104,18 +105,18 @@ class _Datagrams(asyncio.DatagramProtocol):
         if addr[0] not in self._neighbours:
             with contextlib.suppress(OSError):
                 self._flows[addr] = self._flows.pop(addr) if addr in self._flows else self._open(addr)
-                self._flows[addr].send(data)
+                flow, _ = self._flows[addr]
+                flow.send(data)
 
-    def _open(self, client: Address) -> socket.socket:
-        loop = asyncio.get_running_loop()
+    def _open(self, client: Address) -> tuple[socket.socket, Watcher]:
         if len(self._flows) >= FLOWS_MAX:
-            with self._flows.pop(next(iter(self._flows))) as oldest:
-                loop.remove_reader(oldest)
+            oldest, its_answers = self._flows.pop(next(iter(self._flows)))
+            its_answers.close()
+            oldest.close()
         flow = socket.socket(type=socket.SOCK_DGRAM)
         flow.setblocking(False)
         flow.connect(self._target)
-        loop.add_reader(flow, self._answer, flow, client)
-        return flow
+        return flow, watch_readable(flow, partial(self._answer, flow, client))
 
     def _answer(self, flow: socket.socket, client: Address) -> None:
         with contextlib.suppress(OSError):
