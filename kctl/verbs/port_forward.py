@@ -6,27 +6,22 @@ Over SPDY/3.1, as every Kubernetes speaks it: one tunnel, and two streams in it 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 import click
 
-from kclient.blocking.errors import CommandError, Refused, Unreachable
+from kclient.blocking.errors import CommandError, Unreachable
 from kcore.env.openfiles import raise_open_files
 from kcore.ip import join_address
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, status_of
-from kcore.tasks import first, start_detached
 from kctl.verbs.lib import completing
-from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
+from kctl.verbs.lib.session import Session, Verb, say, with_session
 from kctl.verbs.lib.targets import named
 
 if TYPE_CHECKING:
-    from kcore.network.upgrade import Duplex
-    from kctl.verbs.lib.tunnel import Connection, Tunnel
-
-SEND_BYTES = 32 * 1024
+    from kctl.verbs.lib.tunnel import Tunnel
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,56 +116,17 @@ async def _run(session: Session, path: str, forwards: list[Forward], addresses: 
 
 
 async def _listen(tunnel: Tunnel, forward: Forward, address: str) -> asyncio.Server:
-    from kcore.network.upgrade import Duplex  # noqa: PLC0415 — slow to import, as the tunnel is
+    from kctl.verbs.lib.local_connection import LocalConnection  # noqa: PLC0415 — slow to import, as the tunnel is
 
-    passing: set[asyncio.Task[None]] = set()
-
-    class Local(Duplex):
-        def connection_made(self, transport: asyncio.BaseTransport) -> None:
-            super().connection_made(transport)
-            say(f'Handling connection for {port}')
-            task = start_detached('forward', pass_connection(tunnel, forward.remote, self))
-            passing.add(task)
-            task.add_done_callback(passing.discard)
+    def accept() -> LocalConnection:
+        say(f'Handling connection for {port}')
+        return LocalConnection(tunnel, forward.remote)
 
     raise_open_files()
     try:
-        server = await asyncio.get_running_loop().create_server(lambda: Local(half_open=True), address, forward.local)
+        server = await asyncio.get_running_loop().create_server(accept, address, forward.local)
     except OSError as e:
         raise CommandError(f'unable to listen on port {forward.local}: {e.strerror or e}') from None
     port = server.sockets[0].getsockname()[1]
     say(f'Forwarding from {join_address(address, port)} -> {forward.remote}')
     return server
-
-
-async def pass_connection(tunnel: Tunnel, port: int, local: Duplex) -> None:
-    """Relay one connection. As with kubectl, it ends with the pod's side, or when the local side fails."""
-    with contextlib.closing(local):
-        try:
-            async with tunnel.connection(port) as remote:
-                await _relay(local, remote)
-        except (ConnectionError, Refused) as e:
-            warn(f'a connection to port {port} was lost: {e}')
-        else:
-            if remote.problem:
-                warn(f'an error occurred forwarding to port {port}: {remote.problem}')
-        await local.finish()
-
-
-async def _relay(local: Duplex, remote: Connection) -> None:
-    """Copy both directions. Raises ConnectionError if the tunnel is lost."""
-
-    async def forth() -> None:
-        while data := await local.receive():
-            for at in range(0, len(data), SEND_BYTES):
-                await remote.send(data[at : at + SEND_BYTES])
-        await remote.end()
-        await local.lost.wait()
-
-    async def back() -> None:
-        while data := await remote.receive():
-            with contextlib.suppress(ConnectionError):  # `forth` ends after the local program's last bytes
-                await local.send(data)
-        await remote.reported.wait()
-
-    await first(forth(), back())
