@@ -65,7 +65,7 @@ RELAYS = {
 
 
 async def test_a_transparent_relay_cannot_be_told_from_a_direct_connection():
-    for seed in range(200):
+    for seed in SEEDS:
         async with RELAYS['transparent']() as (client, server):
             await compare_with_direct(seed, client, server)
 
