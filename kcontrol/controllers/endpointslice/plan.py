@@ -10,12 +10,14 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from kcontrol.controllers.endpoints.plan import ENDPOINT_ROWS, Port, by_ports, hostname_of, publishes_unready
+from kcontrol.controllers.gc.graph import ORPHAN
 from kcore.ip import IPV4, Family
 from kcore.meta.addresses import pod_ip, service_families
 from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import (
     Obj,
     deleting,
+    finalizers_of,
     is_pod_finished,
     is_pod_ready,
     labels_of,
@@ -71,17 +73,28 @@ def _hints(service: Obj, zone: str, node: str | None) -> Obj:
     return {key: [{'name': name}] for key, name in places.items() if name}
 
 
+def is_owned(piece: Obj, service: Obj) -> bool:
+    """Whether this very Service is one of the slice's owners. It need not be the controller."""
+    return any(ref.get('uid') == uid_of(service) for ref in piece['metadata'].get('ownerReferences') or ())
+
+
 def plan(service: Obj, pods: Iterable[Obj], slices: Iterable[Obj], zones: dict[str, str]) -> Steps[SlicePlan]:
     """Plan a Service's slices.
 
-    `slices` are those that this controller manages for it, and `zones` maps node names to zones.
+    `slices` are those whose labels name it and this controller, and `zones` maps node names to zones.
+    One that the Service does not own is deleted, never reused: the garbage collector may be about to delete it.
 
     A Service that is being deleted gets no new slices, as in k8s.io/endpointslice (`finalize`).
     """
     running = [pod for pod in sorted(pods, key=name_of) if not is_pod_finished(pod)]
     by_type: dict[str, list[Obj]] = {}
+    is_orphaning = deleting(service) and ORPHAN in finalizers_of(service)  # its slices are meant to stay
+    unowned = []
     for piece in sorted(slices, key=name_of):
-        by_type.setdefault(piece.get('addressType', IPV4.name), []).append(piece)
+        if is_owned(piece, service):
+            by_type.setdefault(piece.get('addressType', IPV4.name), []).append(piece)
+        elif not is_orphaning:
+            unowned.append(piece)
     parts = []
     for family in service_families(service):
         part = yield from _plan(service, family, running, by_type.pop(family.name, []), zones)
@@ -90,7 +103,7 @@ def plan(service: Obj, pods: Iterable[Obj], slices: Iterable[Obj], zones: dict[s
     return SlicePlan(
         tuple(piece for part in parts for piece in part.create),
         tuple(change for part in parts for change in part.update),
-        (*released, *(piece for part in parts for piece in part.delete)),
+        (*unowned, *released, *(piece for part in parts for piece in part.delete)),
     )
 
 
@@ -227,4 +240,4 @@ def _slice_port(port: Port) -> Obj:
     return {'name': name, 'port': number, 'protocol': protocol} | ({'appProtocol': app} if app else {})
 
 
-__all__ = ['MANAGED_LABEL', 'MANAGER', 'SERVICE_LABEL', 'SLICE_MAX', 'SlicePlan', 'change_to', 'plan']
+__all__ = ['MANAGED_LABEL', 'MANAGER', 'SERVICE_LABEL', 'SLICE_MAX', 'SlicePlan', 'change_to', 'is_owned', 'plan']

@@ -5,11 +5,20 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterable
 
+from kclient.confirm import confirm
 from kclient.errors import ApiError, Conflict, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.endpoints.matching import SELECTORS, pods_of, services_of_pod
 from kcontrol.controllers.endpoints.trigger import TRIGGER_TIME, forget_triggers, trigger_time
-from kcontrol.controllers.endpointslice.plan import MANAGED_LABEL, MANAGER, SERVICE_LABEL, SLICE_MAX, SlicePlan, plan
+from kcontrol.controllers.endpointslice.plan import (
+    MANAGED_LABEL,
+    MANAGER,
+    SERVICE_LABEL,
+    SLICE_MAX,
+    SlicePlan,
+    is_owned,
+    plan,
+)
 from kcontrol.figures import (
     ENDPOINTS_ADDED,
     ENDPOINTS_REMOVED,
@@ -19,8 +28,10 @@ from kcontrol.figures import (
     SLICES,
     SLICES_WANTED,
 )
+from kcontrol.selecting import LABEL_INDEX, by_label, selected
 from kcore.meta.gvk import ENDPOINTSLICES, NODES, PODS, SERVICES
-from kcore.meta.objects import Obj, labels_of, name_of, namespace_of, spec_of
+from kcore.meta.objects import Obj, deleting, labels_of, name_of, namespace_of, spec_of, split_key
+from kcore.meta.selectors import from_labels
 from kcore.pacing import run_in_slices
 
 CATCH_UP_S = 5.0
@@ -28,10 +39,20 @@ CATCH_UP_S = 5.0
 ZONE = 'topology.kubernetes.io/zone'
 
 
-def service_of_slice(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    obj = new if new is not None else old
-    name = labels_of(obj).get(SERVICE_LABEL) if obj is not None else None
-    return (f'{namespace_of(obj)}/{name}',) if obj is not None and name else ()
+def watching_slices(manager: str) -> Watching:
+    """The watch that maps a slice of this manager to the Service that its labels name, before and after an edit."""
+
+    def services(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
+        managed = (piece for piece in (old, new) if piece and labels_of(piece).get(MANAGED_LABEL) == manager)
+        return {f'{namespace_of(piece)}/{name}' for piece in managed if (name := labels_of(piece).get(SERVICE_LABEL))}
+
+    return Watching(ENDPOINTSLICES, services, {LABEL_INDEX: by_label})
+
+
+def labelled_slices(c: Ctx, key: str, manager: str) -> list[Obj]:
+    """The slices whose labels name this Service and manager. Proxies route to them, whoever owns them."""
+    namespace, name = split_key(key)
+    return selected(c, ENDPOINTSLICES, namespace, from_labels({SERVICE_LABEL: name, MANAGED_LABEL: manager}))
 
 
 @controller(
@@ -40,7 +61,7 @@ def service_of_slice(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     watches=[
         SELECTORS,
         Watching(PODS, services_of_pod),
-        Watching(ENDPOINTSLICES, service_of_slice),
+        watching_slices(MANAGER),
         Watching(NODES, no_keys),
     ],
     workers=5,
@@ -60,8 +81,11 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     c.pace(key, len(pods), weight=3)
     hosts = {spec_of(pod).get('nodeName') or '' for pod in pods}
     zones = {name: labels_of(nodes.get(name) or {}).get(ZONE, '') for name in hosts}
-    there = _slices(c, service)
+    there = [piece for piece in labelled_slices(c, key, MANAGER) if not deleting(piece)]
     step = await run_in_slices(plan(service, pods, there, zones))
+    if not all(is_owned(piece, service) for piece in step.delete):
+        # The cached Service may be gone: such a slice is then an orphan that is to stay, or belongs to a namesake.
+        await confirm(c.client, SERVICES, service)
     triggered = trigger_time(c, service, pods)
     try:
         for piece in step.create:
@@ -119,8 +143,3 @@ def _tally(c: Ctx, key: str, counts: tuple[int, int, int] | None) -> None:
 
 def _members(slices: Iterable[Obj]) -> set[tuple[str, ...]]:
     return {tuple(e.get('addresses') or ()) for s in slices for e in s.get('endpoints') or ()}
-
-
-def _slices(c: Ctx, service: Obj) -> list[Obj]:
-    wanted = {SERVICE_LABEL: name_of(service), MANAGED_LABEL: MANAGER}.items()
-    return [s for s in c.owned(ENDPOINTSLICES, service) if wanted <= labels_of(s).items()]

@@ -3,31 +3,19 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable
 
 from kclient.errors import Forbidden, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller, own_key
-from kcontrol.controllers.endpointslice.plan import MANAGED_LABEL, SERVICE_LABEL
-from kcontrol.controllers.endpointslice.reconcile import CATCH_UP_S
+from kcontrol.controllers.endpointslice.reconcile import CATCH_UP_S, labelled_slices, watching_slices
 from kcontrol.controllers.endpointslicemirroring.plan import MANAGER, SUBSET_MAX, mirrored, plan, skipped
 from kcontrol.figures import MIRROR_CHANGES
-from kcontrol.selecting import LABEL_INDEX, by_label, selected
 from kcore.meta.gvk import ENDPOINTS, ENDPOINTSLICES, SERVICES
-from kcore.meta.objects import Obj, labels_of, namespace_of, split_key
-from kcore.meta.selectors import from_labels
-
-
-def of_slice(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    piece = new if new is not None else old
-    if piece is None or labels_of(piece).get(MANAGED_LABEL) != MANAGER:
-        return ()
-    return (f'{namespace_of(piece)}/{labels_of(piece).get(SERVICE_LABEL, "")}',)
 
 
 @controller(
     'endpointslicemirroring',
     primary=ENDPOINTS,
-    watches=[Watching(SERVICES, own_key), Watching(ENDPOINTSLICES, of_slice, {LABEL_INDEX: by_label})],
+    watches=[Watching(SERVICES, own_key), watching_slices(MANAGER)],
     workers=2,
 )
 async def reconcile(c: Ctx, key: str) -> Result | None:
@@ -35,9 +23,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         return Result(CATCH_UP_S)
     endpoints = c.get(ENDPOINTS, key)
     service = c.get(SERVICES, key)
-    namespace, name = split_key(key)
-    mine = from_labels({SERVICE_LABEL: name, MANAGED_LABEL: MANAGER})
-    step = plan(endpoints, service, selected(c, ENDPOINTSLICES, namespace, mine))
+    step = plan(endpoints, service, labelled_slices(c, key, MANAGER))
     if endpoints is not None and mirrored(endpoints, service):
         over = skipped(endpoints)
         if over:

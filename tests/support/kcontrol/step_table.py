@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+from kcontrol.controllers.endpointslice import plan as slices
 from kcontrol.controllers.localstorage.snapshots import SNAPSHOTS
 from kcontrol.kinds import CONTROLLERREVISIONS, CRONJOBS, DAEMONSETS, JOBS, STATEFULSETS
 from kcore.contracts import localvolumes, tokensecrets
@@ -15,6 +16,7 @@ from kcore.meta.gvk import (
     CONFIGMAPS,
     DEPLOYMENTS,
     ENDPOINTS,
+    ENDPOINTSLICES,
     NODES,
     PODS,
     REPLICASETS,
@@ -164,6 +166,7 @@ PODS_AND_DEVICES = {
 }  # fmt: skip
 
 TOKEN_OF_APP = {'annotations': {tokensecrets.ACCOUNT: 'app'}}
+SLICE_OF_S = {'labels': {slices.SERVICE_LABEL: 's', slices.MANAGED_LABEL: slices.MANAGER}}
 LONG_AGO = '2001-01-01'
 TRACKED_FOR_LONG = Change('edited', CONFIGMAPS, lambda user: user.api.patch(
     CONFIGMAPS, tokensecrets.TRACKING, {'data': {tokensecrets.SINCE: LONG_AGO}}, 'kube-system'))  # fmt: skip
@@ -199,6 +202,11 @@ OTHERS = {
         'endpoints', deletion(ENDPOINTS, 's'),
         given=[made(ENDPOINTS, 's', {'labels': {'endpoints.kubernetes.io/managed-by': 'endpoint-controller'}})],
         unless=[made(SERVICES, 's', spec={'ports': [{'port': 80}]})]),
+    'delete a slice that its Service does not own': Step(
+        'endpointslice', deletion(ENDPOINTSLICES, 'old'),
+        given=[made(SERVICES, 's', spec={'selector': {'app': 'a'}, 'ports': [{'port': 80}]}),
+               made(ENDPOINTSLICES, 'old', SLICE_OF_S, addressType='IPv4', endpoints=[])],
+        unless=[deleted(SERVICES, 's'), replaced(SERVICES, 's', selector=None)]),
 }  # fmt: skip
 
 CSI_DISK = DISK | {'nfs': None, 'csi': {'driver': 'disks.example.com', 'volumeHandle': 'h'}}
