@@ -178,6 +178,8 @@ class Ctx:
     only: FieldSelectors = field(default_factory=dict)
     pacer: SharedPacer = field(default_factory=SharedPacer)
     """All controllers of a manager share it, because one change of a pod can start a large pass in several."""
+    has_started: bool = False
+    """False while the watches report the objects that were there before this term of leadership."""
     _indexed: dict[Resource, Informer] = field(default_factory=dict, init=False)
     """The results of `informer`, which the handlers ask for at every event."""
 

@@ -156,6 +156,7 @@ class Runner:
                 yield from _feed(ctx, declared, self._triggers[declared.name])
 
     def _start(self, group: asyncio.TaskGroup, declared: Controller | Loop, ctx: Ctx) -> None:
+        ctx.has_started = True
         if isinstance(declared, Loop):
             with caused_by(Cause(controller=declared.name)):
                 start_restarting(group, declared.name, lambda: _loop(declared, ctx), self._env)

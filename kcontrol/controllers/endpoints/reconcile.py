@@ -4,23 +4,27 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kclient.confirm import confirm_absent
+from kclient.confirm import confirm_absent, read
 from kclient.errors import AlreadyExists, ApiError, Conflict, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.endpoints.matching import SELECTORS, pods_of, services_of_pod
 from kcontrol.controllers.endpoints.plan import OVER_CAPACITY, ours, plan
 from kcontrol.controllers.endpoints.trigger import TRIGGER_TIME, forget_triggers, trigger_time
 from kcore.meta.gvk import ENDPOINTS, PODS, SERVICES
-from kcore.meta.objects import Obj, annotations_of, key_of, labels_of, name_of, namespace_of, spec_of
+from kcore.meta.objects import Obj, annotations_of, key_of, labels_of, name_of, namespace_of, spec_of, split_key
 from kcore.pacing import run_in_slices
 
 
-def of_endpoints(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """The key of Endpoints that changed, were deleted or are ours.
+def of_endpoints(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
+    """The key of changed Endpoints.
 
-    Those that a user creates before the Service are left alone.
+    Ours that have no Service at the start are leftovers. Those that come later without one stay, whatever their labels:
+    a restore creates Endpoints before their Service.
     """
-    return (key_of(new or old or {}),) if old is not None or (new is not None and ours(new)) else ()
+    key = key_of(new or old or {})
+    if not c.has_started and new is not None and ours(new) and c.get(SERVICES, key) is None:
+        _gone(c).add(key)
+    return (key,)
 
 
 def of_service(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
@@ -48,11 +52,12 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     service = c.get(SERVICES, key)
     held = c.get(ENDPOINTS, key)
     if service is None:
-        if held is not None and (ours(held) or key in _gone(c)):
-            await _drop(c, held)
+        if key in _gone(c):
+            await _drop(c, held or await _uncached(c, key))
         _gone(c).discard(key)
         forget_triggers(c, key)
         return None
+    _gone(c).discard(key)
     if not spec_of(service).get('selector') or service['spec'].get('type') == 'ExternalName':
         return None
     pods = pods_of(c, service)
@@ -96,7 +101,16 @@ async def _create(c: Ctx, service: Obj, wanted: Obj) -> None:
         raise
 
 
-async def _drop(c: Ctx, held: Obj) -> None:
+async def _uncached(c: Ctx, key: str) -> Obj | None:
+    """Endpoints that this controller created just before it saw their Service go, and that the cache still lacks."""
+    namespace, name = split_key(key)
+    found = await read(c.client, ENDPOINTS, name, namespace)
+    return found if found is not None and ours(found) else None
+
+
+async def _drop(c: Ctx, held: Obj | None) -> None:
+    if held is None:
+        return
     # A new Service without a selector may rely on these Endpoints, and nothing would create them again.
     await confirm_absent(c.client, SERVICES, name_of(held), namespace_of(held))
     try:
