@@ -44,9 +44,8 @@ async def _create(c: Ctx, owner: Obj, resource: Resource, number: int) -> Obj | 
         return await c.client.create(CONTROLLERREVISIONS, wanted)
     except AlreadyExists:
         there = await c.client.get(CONTROLLERREVISIONS, name_of(wanted), namespace_of(wanted))
-    uids = {r.get('uid') for r in there['metadata'].get('ownerReferences') or ()}
-    if holds(there, data_of(owner)) and owner['metadata']['uid'] in uids:
-        return there  # our own write, which the cache does not show yet
+    if holds(there, data_of(owner)):
+        return there  # whoever owns it: another name for the same template would replace every pod
     collisions = int(status_of(owner).get('collisionCount') or 0)
     await c.patch_status(resource, owner, {**status_of(owner), 'collisionCount': collisions + 1})
     return None

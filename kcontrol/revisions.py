@@ -61,8 +61,10 @@ def hash_of(revision: Obj) -> str:
 
 
 def by_number(revisions: Iterable[Obj]) -> list[Obj]:
-    """Sort revisions by number, oldest first."""
-    return sorted(revisions, key=lambda r: (int(r.get('revision') or 0), name_of(r)))
+    """Sort revisions by number, oldest first. Adopted ones can repeat a number."""
+    return sorted(
+        revisions, key=lambda r: (int(r.get('revision') or 0), r['metadata'].get('creationTimestamp') or '', name_of(r))
+    )
 
 
 def next_number(revisions: Sequence[Obj]) -> int:

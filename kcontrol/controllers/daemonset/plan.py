@@ -7,15 +7,26 @@ available). Source: pkg/controller/daemon/daemon_controller.go (podsShouldBeOnNo
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import partial
 
-from kcontrol.controllers.daemonset.placement import fits, node_of
+from kcontrol.controllers.daemonset.placement import GENERATION_ANNOTATION, GENERATION_LABEL, fits, node_of
 from kcontrol.controllers.replicaset.plan import available_in_s, next_available_s
 from kcontrol.numbers import resolve
 from kcontrol.revisions import HASH_LABEL
-from kcore.meta.objects import Obj, deleting, is_pod_finished, is_pod_ready, labels_of, name_of, spec_of, status_of
+from kcore.meta.objects import (
+    Obj,
+    annotations_of,
+    deleting,
+    is_pod_finished,
+    is_pod_ready,
+    labels_of,
+    name_of,
+    spec_of,
+    status_of,
+)
 
 BURST_MAX = 250
 """The most pods that one pass creates or deletes. The rest follows once the cache shows these writes."""
@@ -74,6 +85,22 @@ def bounds(ds: Obj, desired: int) -> tuple[int, int]:
     return surge, unavailable
 
 
+def is_updated(ds: Obj, revision_hash: str, pod: Obj) -> bool:
+    """Whether a pod counts as made from the present template: by its hash, or by the template's generation.
+
+    So a DaemonSet that is created anew keeps the orphans of generation 1, even if they have another template.
+    Source: `IsPodUpdated` in pkg/controller/daemon/util/daemonset_util.go.
+    """
+    labels = labels_of(pod)
+    if labels.get(HASH_LABEL) == revision_hash:
+        return True
+    generation = annotations_of(ds).get(GENERATION_ANNOTATION)
+    if generation is None or labels.get(GENERATION_LABEL) != generation:
+        return False
+    # Only an adopted pod is judged so. Kubeling 0.1.0 gave its pods another count, which the generation may reach.
+    return bool(pod['metadata']['creationTimestamp'] <= ds['metadata']['creationTimestamp'])
+
+
 def plan(ds: Obj, nodes: Sequence[Obj], pods: Sequence[Obj], revision_hash: str, now: datetime) -> DaemonSetPlan:
     """Plan one pass over a DaemonSet. `pods` are those it has claimed, and `revision_hash` is that of its template."""
     placed = group(pods)
@@ -83,7 +110,7 @@ def plan(ds: Obj, nodes: Sequence[Obj], pods: Sequence[Obj], revision_hash: str,
     is_rolling = (ds['spec'].get('updateStrategy') or {}).get('type') != 'OnDelete'
     # A percentage of no nodes is 0, but a surge that has begun must still end as one.
     may_surge = is_rolling and bounds(ds, 1)[0] > 0
-    surging = revision_hash if may_surge else ''
+    surging = partial(is_updated, ds, revision_hash) if may_surge else None
     for name, (should, may_stay) in wanted.items():
         _tend(work, name, placed.get(name, []), should=should, may_stay=may_stay, surging=surging)
     for name, lost in placed.items():
@@ -103,10 +130,12 @@ def plan(ds: Obj, nodes: Sequence[Obj], pods: Sequence[Obj], revision_hash: str,
     )
 
 
-def _tend(work: _Nodes, name: str, pods: list[Obj], *, should: bool, may_stay: bool, surging: str) -> None:
+def _tend(
+    work: _Nodes, name: str, pods: list[Obj], *, should: bool, may_stay: bool, surging: Callable[[Obj], bool] | None
+) -> None:
     """Plan the pods of one node, apart from the rollout.
 
-    `surging` is the current hash if the strategy allows a surge.
+    `surging` tells updated pods from old ones, if the strategy allows a surge.
     """
     living = [p for p in pods if not deleting(p)]
     if not may_stay:
@@ -126,14 +155,14 @@ def _tend(work: _Nodes, name: str, pods: list[Obj], *, should: bool, may_stay: b
     if should and not running:
         work.create[name] = None
     for current in (True, False):  # one pod of the present template may run beside one of an older template
-        work.delete += by_age(p for p in running if (labels_of(p).get(HASH_LABEL) == surging) == current)[1:]
+        work.delete += by_age(p for p in running if surging(p) == current)[1:]
 
 
 class _Rollout:
     """Replace pods of older templates."""
 
     def __init__(self, ds: Obj, revision_hash: str, now: datetime, homes: dict[str, list[Obj]], work: _Nodes) -> None:
-        self._hash = revision_hash
+        self._is_updated = partial(is_updated, ds, revision_hash)
         self._now = now
         self._homes = homes
         self._work = work
@@ -149,7 +178,7 @@ class _Rollout:
         for pod in pods:
             if deleting(pod) or id(pod) in self._going:
                 continue
-            if labels_of(pod).get(HASH_LABEL) == self._hash:
+            if self._is_updated(pod):
                 new = pod
             else:
                 old = pod
@@ -219,7 +248,7 @@ def plan_status(ds: Obj, nodes: Iterable[Obj], pods: Iterable[Obj], revision_has
         for pod in there[:1]:
             ready += is_pod_ready(pod)
             available += available_in_s(pod, min_ready_s, now) == 0
-            updated += labels_of(pod).get(HASH_LABEL) == revision_hash
+            updated += is_updated(ds, revision_hash, pod)
     counts = {
         'currentNumberScheduled': current,
         'numberMisscheduled': misplaced,

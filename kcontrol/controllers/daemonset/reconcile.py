@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterable, Sequence
 
+from kclient.confirm import confirm_spec
+from kclient.errors import NotFound
 from kcontrol.adoption import adopt_and_release
 from kcontrol.claim import plan_claim, selector_of
 from kcontrol.controller import Ctx, Result, Watching, controller
@@ -12,7 +15,7 @@ from kcontrol.controllers.daemonset.plan import plan, plan_status
 from kcontrol.history import forget_old, sync_revisions
 from kcontrol.kinds import CONTROLLERREVISIONS, DAEMONSETS
 from kcontrol.pods import PodWritesFailed, create_pods, delete_pods
-from kcontrol.revisions import HASH_LABEL, hash_of
+from kcontrol.revisions import HASH_LABEL, data_of, hash_of, holds
 from kcore.backoff import Backoff
 from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, deleting, key_of, labels_of, name_of, namespace_of, spec_of, status_of, uid_of
@@ -59,6 +62,11 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     revisions, newest = found
     candidates = [*c.owned(PODS, ds), *c.orphans(PODS, namespace_of(ds))]
     pods = await adopt_and_release(c, plan_claim(ds, candidates), ds, DAEMONSETS, PODS)
+    template = data_of(ds)
+    duplicates = [r for r in revisions if r is not newest and not deleting(r) and holds(r, template)]
+    if duplicates:
+        await _merge_revisions(c, ds, newest, duplicates, pods)
+        return Result(CATCH_UP_S)
     nodes = c.list(NODES)
     mark = hash_of(newest)
     c.pace(key, len(nodes) + len(candidates))
@@ -80,6 +88,18 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     await forget_old(c, ds, DAEMONSETS, revisions, {name_of(r) for r in revisions if hash_of(r) in live})
     waits = [w for w in (wait, step.recheck_s) if w is not None]
     return Result(min(waits)) if waits else None
+
+
+async def _merge_revisions(c: Ctx, ds: Obj, newest: Obj, duplicates: Sequence[Obj], pods: Sequence[Obj]) -> None:
+    """Delete the revisions that repeat the newest, as adopted ones can. Their pods get its hash, and so stay."""
+    await confirm_spec(c.client, DAEMONSETS, ds)
+    hashes = {hash_of(revision) for revision in duplicates}
+    for pod in pods:
+        if labels_of(pod).get(HASH_LABEL) in hashes:
+            await c.patch(PODS, pod, {'metadata': {'labels': {HASH_LABEL: hash_of(newest)}}}, owner=key_of(ds))
+    for revision in duplicates:
+        with contextlib.suppress(NotFound):
+            await c.delete(CONTROLLERREVISIONS, revision)
 
 
 def _paced(c: Ctx, ds: Obj, failed: Sequence[Obj]) -> tuple[list[Obj], float | None]:

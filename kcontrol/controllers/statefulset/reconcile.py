@@ -94,7 +94,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         await _tend(c, view, {name_of(pod) for pod in step.delete})
         await delete_pods(c, STATEFULSETS, owner, step.delete, _words(c, owner))
         made = await _prepare(c, owner, step.create, by_name.get(current, newest), newest)
-        await create_pods(c, owner, made, _words(c, owner))
+        await _own_claims(c, owner, await create_pods(c, owner, made, _words(c, owner)))
     except PodWritesFailed as e:
         failed = e
     await c.patch_status(STATEFULSETS, owner, plan_status(view))
@@ -178,6 +178,16 @@ async def _create_claims(c: Ctx, owner: Obj, ordinal: int, *, from_server: bool 
             raise PodWritesFailed('FailedCreate', e) from e
         c.event(owner, 'Normal', 'SuccessfulCreate', f'{create} Claim {name_of(claim)} {pod} success')
     return True
+
+
+async def _own_claims(c: Ctx, owner: Obj, new_pods: Iterable[Obj]) -> None:
+    """Apply the retention policy to claims that were there before their pods. That is no update of those pods."""
+    pacer = Pacer()
+    for pod in new_pods if any(retention(owner)) else ():
+        await pacer.spend(TENDED_POD_ROWS)
+        ordinal = ordinal_of(owner, pod)
+        if ordinal is not None:
+            await _keep_claims(c, owner, ordinal, pod, is_reached=True, leaves=False)
 
 
 async def _tend(c: Ctx, view: StatefulSetView, leaving: set[str]) -> None:
