@@ -6,7 +6,7 @@ twice. Source: pkg/controller/cronjob/cronjob_controllerv2.go, utils.go.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
@@ -42,9 +42,18 @@ def outcome(job: Obj) -> str:
     return next((k for k in ('Complete', 'Failed') if condition_is(job, k)), '')
 
 
-def plan(cron: Obj, jobs: Sequence[Obj], now: datetime) -> CronJobPlan:
-    """Plan one pass over a CronJob. `jobs` are all the Jobs that it controls."""
-    status, notes = _status(cron, jobs)
+def missing_jobs(cron: Obj, jobs: Sequence[Obj]) -> list[str]:
+    """The names in `status.active` that none of the CronJob's `jobs` has."""
+    names = {name_of(job) for job in jobs}
+    return sorted({str(ref.get('name') or '') for ref in status_of(cron).get('active') or ()} - names)
+
+
+def plan(cron: Obj, jobs: Sequence[Obj], now: datetime, unowned: Sequence[Obj] = ()) -> CronJobPlan:
+    """Plan one pass over a CronJob. `jobs` are all the Jobs that it controls.
+
+    unowned: the other Jobs that `status.active` names, as after a restore. They stay active for as long as they exist.
+    """
+    status, notes = _status(cron, jobs, {name_of(job) for job in unowned})
     old = _history(cron, jobs)
     if deleting(cron):
         return CronJobPlan(status)
@@ -70,7 +79,7 @@ def plan(cron: Obj, jobs: Sequence[Obj], now: datetime) -> CronJobPlan:
         status = status | {'lastScheduleTime': format_time(now)}
     if due is None:
         return CronJobPlan(status, delete=old, recheck_s=wait, notes=notes)
-    running = [j for j in jobs if not outcome(j) and _scheduled(cron, j)]
+    running = [*unowned, *(j for j in jobs if not outcome(j) and _scheduled(cron, j))]
     return _start(cron, running, due.astimezone(schedule.zone), CronJobPlan(status, None, (), old, wait, notes))
 
 
@@ -156,20 +165,22 @@ def with_active(status: Obj, job: Obj) -> Obj:
     return {**status, 'active': [*status.get('active', ()), reference(job)]}
 
 
-def _status(cron: Obj, jobs: Sequence[Obj]) -> tuple[Obj, tuple[Note, ...]]:
+def _status(cron: Obj, jobs: Sequence[Obj], unowned: Collection[str]) -> tuple[Obj, tuple[Note, ...]]:
     """The CronJob's status (active Jobs and last success) as its Jobs show it, and the events to emit."""
     old = status_of(cron)
     by_uid = {uid_of(j): j for j in jobs}
     notes: list[Note] = []
+    active = []
     for ref in old.get('active') or ():
         job = by_uid.get(ref.get('uid'))
-        if job is None:
+        if ref.get('name') in unowned:
+            active.append(ref)
+        elif job is None:
             notes.append(('Normal', 'MissingJob', f'Active job went missing: {ref.get("name")}'))
         elif outcome(job):
             text = f'Saw completed job: {name_of(job)}, condition: {outcome(job)}'
             notes.append(('Normal', 'SawCompletedJob', text))
     held = {r.get('uid'): r for r in old.get('active') or ()}
-    active = []
     for job in sorted((j for j in jobs if not outcome(j)), key=name_of):
         if _scheduled(cron, job):
             active.append(held.get(uid_of(job)) or reference(job))

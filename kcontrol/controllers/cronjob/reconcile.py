@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from kclient.confirm import confirm
+from kclient.confirm import confirm, read
 from kclient.errors import AlreadyExists, ApiError, Conflict, Forbidden, NotFound
 from kcontrol.controller import Ctx, Result, controller
-from kcontrol.controllers.cronjob.plan import SCHEDULED_AT, plan, with_active
+from kcontrol.controllers.cronjob.plan import SCHEDULED_AT, missing_jobs, plan, with_active
 from kcontrol.figures import CRONJOB_SKEW_S
 from kcontrol.kinds import CRONJOBS, JOBS
 from kcore.meta.objects import Obj, annotations_of, controller_of, name_of, namespace_of, uid_of
@@ -22,7 +22,9 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         return None
     if not c.caught_up(key, JOBS):
         return Result(CATCH_UP_S)
-    step = plan(cron, c.owned(JOBS, cron), c.now())
+    jobs = c.owned(JOBS, cron)
+    named = [await read(c.client, JOBS, name, namespace_of(cron)) for name in missing_jobs(cron, jobs)]
+    step = plan(cron, jobs, c.now(), [job for job in named if job is not None])
     if step.create is not None or step.delete or step.stop:
         await confirm(c.client, CRONJOBS, cron)
     for kind, reason, message in step.notes:
