@@ -8,6 +8,7 @@ lasts ten years.
 from __future__ import annotations
 
 import base64
+import contextlib
 from collections.abc import Iterable
 
 from kclient.confirm import read
@@ -18,8 +19,6 @@ from kcore.meta.gvk import SECRETS, SERVICEACCOUNTS
 from kcore.meta.objects import Obj, annotations_of, deleting, key_of, name_of, namespace_of, uid_of
 
 LASTS_S = 10 * 365 * 86400
-WAIT_S = 10.0
-"""How long a token Secret may wait for its ServiceAccount to appear before it is deleted."""
 
 
 def secrets_of(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
@@ -47,34 +46,19 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     name = annotations_of(secret).get(ACCOUNT, '')
     namespace = namespace_of(secret)
     account = await read(c.client, SERVICEACCOUNTS, name, namespace)
-    if account is None:
-        return await _without_account(c, secret, key)
-    c.state.pop(key, None)
     known = annotations_of(secret).get(ACCOUNT_UID)
-    if known and known != uid_of(account):
-        await c.delete(SECRETS, secret)  # its account was deleted; this is a namesake
+    if account is None or (known and known != uid_of(account)):  # a namesake does not count
+        with contextlib.suppress(NotFound):
+            await c.delete(SECRETS, secret)
         return None
     ca = c.client.config.ca_data or b''
-    data = {'ca.crt': _encode(ca), 'namespace': _encode(namespace.encode())}
     held = secret.get('data') or {}
-    if known != uid_of(account) or not held.get('token') or any(held.get(k) != v for k, v in data.items()):
+    data = {'ca.crt': _encode(ca), 'namespace': held.get('namespace') or _encode(namespace.encode())}
+    if not held.get('token') or any(held.get(k) != v for k, v in data.items()):
         mark = {'metadata': {'annotations': {ACCOUNT_UID: uid_of(account)}}}
         secret = await c.patch(SECRETS, secret, {'data': data, **mark})
         if not secret['data'].get('token'):
             await c.patch(SECRETS, secret, {'data': {'token': _encode((await _token(c, secret, account)).encode())}})
-    return None
-
-
-async def _without_account(c: Ctx, secret: Obj, key: str) -> Result | None:
-    since = c.state.setdefault(key, c.env.clock.monotonic())
-    left = WAIT_S - (c.env.clock.monotonic() - since)
-    if left > 0 and not annotations_of(secret).get(ACCOUNT_UID):
-        return Result(left)
-    c.state.pop(key, None)
-    try:
-        await c.delete(SECRETS, secret)
-    except NotFound:
-        return None
     return None
 
 
