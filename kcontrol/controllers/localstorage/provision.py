@@ -214,7 +214,8 @@ async def _keep(c: Ctx, volume: Obj, local: Obj | None) -> Result | None:
     if claim is not None and not is_claim_of(volume, claim):
         claim = None
     local = local and await hand_over(c, local)
-    doomed = volume['spec'].get('persistentVolumeReclaimPolicy') == 'Delete'
+    # The policy applies to a volume that has lost its claim. One that waits for a claim, as after a restore, is spared.
+    doomed = bool(uid) and volume['spec'].get('persistentVolumeReclaimPolicy') == 'Delete'
     if deleting(volume) and claim is None and phase != 'Bound':
         await confirm_released(c, volume)
         local = await read(c.client, LOCALVOLUMES, name)
@@ -236,7 +237,7 @@ async def _keep(c: Ctx, volume: Obj, local: Obj | None) -> Result | None:
         await spare(c, local)
         _report_condition(c, claim, local)
         return await _expand(c, claim, volume, local) if needs_growth(claim) else None
-    elif doomed and uid and phase == 'Released':
+    elif doomed and phase == 'Released':
         await confirm_released(c, volume)
         await c.delete(PERSISTENTVOLUMES, volume)
     return None

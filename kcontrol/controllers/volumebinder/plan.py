@@ -111,7 +111,9 @@ def _bound(claim: Obj, volume: Obj | None) -> ClaimPlan:
         text = 'Bound claim has lost its PersistentVolume. Data on the volume is lost!'
         return ClaimPlan('Lost', note=('Warning', 'ClaimLost', text))
     ref = get_path(volume, 'spec.claimRef')
-    if ref is None or ref.get('uid') == uid_of(claim) or refers_to(volume, claim):
+    # A claim in use outlasts the removal of its uid. One that was restored with its annotations does not bind by name.
+    is_in_use = get_path(claim, 'status.phase') == 'Bound' and refers_to(volume, claim)
+    if ref is None or ref.get('uid') == uid_of(claim) or is_in_use:
         return ClaimPlan('Bound', volume)
     text = 'Two claims are bound to the same volume, this one is bound incorrectly'
     return ClaimPlan('Lost', note=('Warning', 'ClaimMisbound', text))

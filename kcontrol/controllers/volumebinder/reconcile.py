@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kclient.confirm import read
+from kclient.confirm import confirm, read
 from kclient.errors import ApiError
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.volumebinder import plan as p
@@ -103,6 +103,9 @@ async def bind_claims(c: Ctx, key: str) -> Result | None:
     step = p.plan_claim(claim, volumes, storage, waiting=waiting, node=node)
     if step.phase is None:
         return None
+    if step.phase == 'Lost' != get_path(claim, 'status.phase'):
+        for volume in volumes.values():  # the cache may lack the uid that an interrupted pass gave its claimRef
+            await confirm(c.client, PERSISTENTVOLUMES, volume)
     if step.bind is not None and _returns_to_another(c, step.bind, claim):
         return Result(1.0)
     if step.bind is None and step.phase == 'Pending' and not get_path(claim, 'spec.volumeName'):

@@ -189,6 +189,20 @@ def test_retained_data_outlive_every_object_and_can_be_claimed_again(play):
         assert file.read_text() == 'first'
 
 
+def test_a_deleted_volume_that_waited_for_a_claim_keeps_its_files_despite_the_policy_delete(play):
+    @play
+    async def _(site):
+        file = await site.filled()
+        volume = await site.volume('c')
+        await site.patch(VOLUMES, volume, persistentVolumeReclaimPolicy='Retain')
+        await site.delete(CLAIMS, 'c')
+        await site.patch(VOLUMES, volume, claimRef={'uid': None})  # as a restore leaves it
+        await site.patch(VOLUMES, volume, persistentVolumeReclaimPolicy='Delete')
+        await site.delete(VOLUMES, volume)
+        assert not (await site.api.list(VOLUMES)).items
+        assert file.read_text() == 'first'
+
+
 def test_recycling_empties_a_volume_once_on_the_machine_that_used_it(play, tmp_path):
     @play
     async def _(site):

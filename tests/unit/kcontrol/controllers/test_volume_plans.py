@@ -104,7 +104,8 @@ def test_a_reserved_volume_comes_before_a_free_one_with_fewer_access_modes():
 
 def test_a_bound_claim_keeps_a_volume_whose_reference_has_lost_its_uid():
     edited = volume('v', claimRef={'namespace': 'default', 'name': 'c'})
-    step = binding.plan_claim(claim('c', completed=True, volumeName='v'), {'v': edited}, None)
+    bound = claim('c', completed=True, volumeName='v') | {'status': {'phase': 'Bound'}}
+    step = binding.plan_claim(bound, {'v': edited}, None)
     assert (step.phase, step.bind) == ('Bound', edited)
 
 
