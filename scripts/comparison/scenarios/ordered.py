@@ -27,6 +27,18 @@ async def with_claims(p: Play, **retention: str) -> None:
     await stateful(p, 2, volumeClaimTemplates=claims, persistentVolumeClaimRetentionPolicy=retention)
 
 
+async def with_bound_claims(p: Play, **retention: str) -> None:
+    """Like `with_claims`, but the claims are bound first, so that the scheduler does not race with the binder."""
+    for ordinal in (0, 1):
+        target = await volume(p, str(ordinal))
+        claim = f'PersistentVolumeClaim/data-db-{ordinal}'
+        await p.create(claim, claim_spec(p, volumeName=target.split('/')[1]))
+        await p.status(claim, phase='Bound')
+    await p.look()
+    claims = [{'metadata': {'name': 'data'}, 'spec': claim_spec(p)}]
+    await stateful(p, 2, volumeClaimTemplates=claims, persistentVolumeClaimRetentionPolicy=retention)
+
+
 @scenario()
 async def stateful_set_scales_in_order(p: Play) -> None:
     await stateful(p, 3)

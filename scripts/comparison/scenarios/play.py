@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
@@ -137,7 +138,8 @@ class Play:
     def record(self) -> Record:
         objects = [*(obj for kind in self._side.informers for obj in self.all(kind)), *self._answers]
         if objects != self._recorded[0]:
-            names = {self.namespace: 'NS', **self._side.hashes.get(self.namespace, {})}
+            encoded = base64.b64encode(self.namespace.encode()).decode()  # as in the Secret of a token
+            names = {self.namespace: 'NS', encoded: 'NS', **self._side.hashes.get(self.namespace, {})}
             self._recorded = objects, record(objects, names)
         return self._recorded[1]
 

@@ -18,6 +18,8 @@ from scripts.comparison.scenarios import (  # noqa: F401
     devices,
     network,
     ordered,
+    orphans,
+    restores,
     scheduling,
     storage,
 )
