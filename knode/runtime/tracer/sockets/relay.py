@@ -17,7 +17,6 @@ import errno
 import select
 import signal
 import socket
-import struct
 import threading
 from collections.abc import Callable, Hashable
 
@@ -25,6 +24,7 @@ from kcore.ip import IPV4
 from kcore.tracing.system import failure
 from knode.node.linux import host
 from knode.node.linux.loopback import Endpoint, bind_error
+from knode.runtime.tracer.sockets.joining import CHUNK_BYTES, join, reset_on_close
 
 Way = tuple[str, Endpoint]
 """The real address from which a relay dials, which may be empty, and the real endpoint of its server."""
@@ -42,11 +42,9 @@ ASK_AGAIN_S = 0.45
 """The shortest pause between two looks at the policies. It grows, as that between TCP's attempts does."""
 _FILLERS = 2
 """The connections that fill a barrier's queue, which holds one more than its backlog."""
-CHUNK_BYTES = 65_536
-_RESET = struct.pack('ii', 1, 0)
 
 
-def _start(function: Callable[..., None], *arguments: object) -> threading.Thread:
+def _start(function: Callable[..., None], *arguments: object) -> None:
     thread = threading.Thread(target=function, args=arguments, daemon=True)
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # signals must wake the main thread
     try:
@@ -55,7 +53,6 @@ def _start(function: Callable[..., None], *arguments: object) -> threading.Threa
         raise failure(errno.ENOBUFS) from e
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-    return thread
 
 
 class Relays:
@@ -187,31 +184,13 @@ def _carry_first_client(listener: socket.socket, server: Endpoint) -> None:
 
 def _carry_connection(client: socket.socket, source: str, server: Endpoint) -> None:
     """Join a client to the server. The client is reset if the server does not accept."""
-    with client:
-        try:
-            with socket.socket(IPV4.domain) as outer:
-                if source:
-                    outer.bind((source, 0))
-                outer.connect(server)
-                answers = _start(_copy, outer, client)
-                _copy(client, outer)
-                answers.join()
-        except OSError:
-            client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
-
-
-def _copy(source: socket.socket, sink: socket.socket) -> None:
-    """Copy one direction of a connection. A failure ends the other direction too, and resets both sides."""
-    try:
-        sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        while chunk := source.recv(CHUNK_BYTES):
-            sink.sendall(chunk, socket.MSG_NOSIGNAL)
-        sink.shutdown(socket.SHUT_WR)
-    except OSError:
-        for sock in (source, sink):
-            with contextlib.suppress(OSError):  # one of them is disconnected already
-                sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
-                sock.shutdown(socket.SHUT_RD)
+    with client, contextlib.suppress(OSError):  # closing resets both programs then
+        reset_on_close(client)
+        with socket.socket(IPV4.domain) as outer:
+            if source:
+                outer.bind((source, 0))
+            outer.connect(server)
+            join(client, outer)
 
 
 def _carry_datagrams(inner: socket.socket, find_way: FindWay) -> None:
