@@ -17,6 +17,7 @@ from kapi.kinds.discovery import endpointslice
 from kapi.loops.triggers import every
 from kapi.registry.catalog import key_prefix
 from kapi.registry.own import OwnWrites
+from kapi.storage import runs
 from kapi.storage.base import KeyExists, KeyMissing, StorageError, Versioned
 from kapi.storage.cache import MASTER_LEASES
 from kcore.contracts.nat64 import in_family
@@ -45,7 +46,8 @@ async def _renew(own: OwnWrites, address: str) -> None:
     key = MASTER_LEASES + address
     # The value changes with every renewal, because an equal one would not be written and the key would expire.
     stamp = own.clock.wall().isoformat()
-    value = orjson.dumps({'metadata': {'name': address}, 'renewed': stamp, 'release': own.gates.release})
+    lease = {'metadata': {'name': address}, 'renewed': stamp, 'release': own.gates.release}
+    value = orjson.dumps(lease | {runs.FIELD: own.cache.runs.own})
 
     async def change(_: Versioned) -> bytes:
         return value

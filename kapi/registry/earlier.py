@@ -104,7 +104,7 @@ class EarlierObjects:
     async def watch(self, prefix: str, *, from_rv: int) -> AsyncIterator[Batch]:
         async with aclosing(cast('AsyncGenerator[Batch, None]', self._inner.watch(prefix, from_rv=from_rv))) as batches:
             async for batch in batches:
-                yield Batch(batch.rv, [*map(self._seen_event, batch.events)])
+                yield Batch(batch.rv, [*map(self._seen_event, batch.events)], batch.is_resumed)
 
     def _seen_event(self, event: Event) -> Event:
         if not (

@@ -54,6 +54,13 @@ class StorageUnavailable(StorageError):
     is_transient = True
 
 
+class Replaced(StorageError):
+    """The store no longer continues what this client has read: it went back, was replaced, or its members differ.
+
+    An API server exits, and loads the objects at its next start.
+    """
+
+
 class StorageFull(StorageError):
     """The store refuses to grow."""
 
@@ -91,6 +98,8 @@ class Batch:
 
     rv: int
     events: Sequence[Event]
+    is_resumed: bool = False
+    """Whether the watch has gone on over a new connection. The store may have gone back in between."""
 
 
 @dataclass(frozen=True, slots=True)

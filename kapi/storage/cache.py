@@ -8,14 +8,20 @@ store otherwise. The cache is itself a `Storage`, so the conformance suite runs 
 Losing the watch with its place (`Compacted`) is the one case that cannot be bridged: the cache reads everything
 again and ends all watchers, who then find their revision too old and list. Differs from upstream: one cache, not one
 per resource with its own progress; see docs/reference/divergences.md.
+
+A store can go back behind a lost connection, as when it returns from a disk image. So each new watch begins with the
+last change that the cache has, which the store must repeat. If it does not, the server exits, because much that it has
+derived from the cache is wrong too. Clients then notice its new run (`kcore.contracts.continuity`).
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import aclosing
 from contextvars import ContextVar
 from heapq import heapify, heappop, heappush
+from typing import cast
 
 import structlog
 
@@ -29,6 +35,7 @@ from kapi.storage.base import (
     FutureRevision,
     KeyMissing,
     Page,
+    Replaced,
     Storage,
     StorageUnavailable,
     Versioned,
@@ -37,6 +44,7 @@ from kapi.storage.batching import WriteBatches
 from kapi.storage.entries import CacheEntry, CacheEvent
 from kapi.storage.history import HISTORY_BYTES_MAX, Total, WatchHistory, trim
 from kapi.storage.resource import ResourceCache
+from kapi.storage.runs import Runs
 from kapi.storage.watchers import Filter, Watcher, wake
 from kcore.env import Env
 
@@ -111,6 +119,9 @@ class Cache:
         self._barrier = Barrier(self._ask_revision)
         self._base = 0
         """Revision of the last load; every change after it has been seen."""
+        self._last_change: Event | None = None
+        """The latest change since the last load."""
+        self.runs = Runs(env.clock, 0)
 
     # — keeping up —
 
@@ -158,6 +169,8 @@ class Cache:
         fresh: dict[str, dict[str, CacheEntry]] = {}
         page = await self.storage.list(REGISTRY, limit=LOAD_PAGE_KEYS)
         rv = page.rv
+        if rv < self.revision:
+            raise Replaced(f'the store went back from revision {self.revision} to {rv}, as after a disk image')
         while True:
             for item in page.items:
                 fresh.setdefault(resource_prefix(item.key), {})[item.key] = CacheEntry(item.key, item.value, item.rv)
@@ -170,23 +183,47 @@ class Cache:
             resource.replace(fresh.get(resource.prefix, {}))  # in place: other parts hold references to it
             resource.history.restart(rv)
         self._base = rv
+        self._last_change = None
+        self.runs = Runs(self._env.clock, rv)
         self._advance(rv)
         for observer in self.observers:
             observer.reloaded()
         log.info('registry loaded', rv=rv, resources=len(fresh))
 
     async def run(self) -> None:
-        """Follow the store for ever; resumes after lost connections, reads all again after a compaction."""
+        """Follow the store for ever; resumes after lost connections, reads all again after a compaction.
+
+        Raises Replaced.
+        """
         while True:
             try:
-                async for batch in self.storage.watch(REGISTRY, from_rv=self.revision):
-                    self._absorb(batch)
+                await self._follow()
             except Compacted:
                 log.warning('watch of the store lost its place', rv=self.revision)
                 await self._reload()
             except StorageUnavailable as e:
                 log.warning('watch of the store broke', err=str(e), rv=self.revision)
                 await asyncio.sleep(RETRY_S)
+
+    async def _follow(self) -> None:
+        """Apply the store's changes until its watch has lost a connection. Raises what the watch does, and Replaced."""
+        last = self._last_change
+        position = last.rv - 1 if last else self.revision
+        batches = self.storage.watch(REGISTRY, from_rv=position)
+        async with aclosing(cast('AsyncGenerator[Batch, None]', batches)):
+            async for batch in batches:
+                if batch.is_resumed:
+                    return
+                if last is not None and position < self.revision:
+                    self._confirm_repeated(last, position, batch)
+                position = batch.rv
+                self._absorb(batch)
+
+    def _confirm_repeated(self, last: Event, position: int, batch: Batch) -> None:
+        """Raise Replaced unless the batch after `position` agrees that `last` is the latest change in the cache."""
+        is_lost = position < last.rv <= batch.rv and not any(_is_same(last, event) for event in batch.events)
+        if is_lost or any(last.rv < event.rv <= self.revision for event in batch.events):
+            raise Replaced(f'the store went back, as after a disk image: its changes up to {self.revision} differ')
 
     async def _reload(self) -> None:
         while True:
@@ -197,7 +234,11 @@ class Cache:
                 await asyncio.sleep(RETRY_S)
 
     def _absorb(self, batch: Batch) -> None:
-        events = [e for e in batch.events if e.rv > self.revision]  # a resumed watch may repeat its last revision
+        events = [e for e in batch.events if e.rv > self.revision]  # a new watch repeats the last change
+        for event in events:
+            self._last_change = event
+            if event.key.startswith(MASTER_LEASES):
+                self.runs.observe(event)
         resources = [self.resource(resource_prefix(event.key)) for event in events]
         self.notified += sum(map(ResourceCache.apply, resources, events))
         for resource in resources:
@@ -399,6 +440,13 @@ class Cache:
                     yield Batch(events[-1].rv, events)
         finally:
             self.unsubscribe(own, prefix, watcher)
+
+
+def _is_same(one: Event, other: Event) -> bool:
+    """Whether two events are one change. A compaction can take the previous value, which a deletion carries."""
+    if (one.key, one.rv, one.deleted) != (other.key, other.rv, other.deleted):
+        return False
+    return one.deleted or one.value == other.value
 
 
 def _versioned(entry: CacheEntry | None) -> Versioned | None:

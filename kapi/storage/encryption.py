@@ -298,7 +298,8 @@ class EncryptedStorage:
         async for batch in self._inner.watch(prefix, from_rv=from_rv):
             if any(_covered(e.key) for e in batch.events):
                 events = [e for e in batch.events if not (e.deleted and self._is_skipped(e.key, e.value))]
-                yield Batch(batch.rv, [self._clear_event(e) if _covered(e.key) else e for e in events])
+                cleared = [self._clear_event(e) if _covered(e.key) else e for e in events]
+                yield Batch(batch.rv, cleared, batch.is_resumed)
             else:
                 yield batch
 

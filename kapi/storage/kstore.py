@@ -22,6 +22,7 @@ from kapi.storage.base import (
     KeyExists,
     KeyMissing,
     Page,
+    Replaced,
     StorageError,
     StorageFull,
     StorageUnavailable,
@@ -91,6 +92,10 @@ class KstoreStorage:
         self._leases = Leases(self.client.lease_grant, env)
         self._streams: list[WatchStream] = []
         self._started = False
+        self._watched = 0
+        """The highest revision that a watch has delivered."""
+        self._setback = ''
+        """How the store has gone back; empty while it has not."""
 
     async def start(self) -> None:
         if not self._started:
@@ -139,10 +144,22 @@ class KstoreStorage:
         return await delete_loop(key, check, origin, self.get, delete_if)
 
     async def current_revision(self) -> int:
+        watched = self._watched
         with _translated:
-            return await self.client.revision()
+            revision = await self.client.revision()
+        if revision < watched and not self._setback:
+            self._setback = f'the store went back from revision {watched} to {revision}, as after a disk image'
+            for stream in self._streams:
+                stream.close()  # it would be silent until the store has reached its revision again
+        self._refuse_after_setback()
+        return revision
+
+    def _refuse_after_setback(self) -> None:
+        if self._setback:
+            raise Replaced(self._setback)
 
     async def watch(self, prefix: str, *, from_rv: int) -> AsyncIterator[Batch]:
+        self._refuse_after_setback()
         start = prefix.encode()
         with _translated:
             watch = self.client.watch(start, prefix_end(start), revision=from_rv + 1, progress=True)
@@ -150,7 +167,9 @@ class KstoreStorage:
                 self._streams.append(stream)
                 try:
                     async for batch in stream:
-                        yield Batch(batch.revision, [_event(e.type, e.kv, e.prev) for e in batch.events])
+                        self._watched = max(self._watched, batch.revision)
+                        events = [_event(e.type, e.kv, e.prev) for e in batch.events]
+                        yield Batch(batch.revision, events, stream.has_lost_connection)
                 finally:
                     self._streams.remove(stream)
 

@@ -58,6 +58,8 @@ class WatchStream:
         self.fed_by = 0
         """The id of the feed that serves this watch on the current connection; 0 while catching up."""
         self.suspended = False
+        self.has_lost_connection = False
+        """Whether a connection has ended since the watch was registered."""
         self._batches: deque[tuple[WatchBatch, int]] = deque()
         """The unread batches, each with the size of its values."""
         self._events = 0
@@ -211,6 +213,7 @@ class WatchTable:
         """Forget the feeds of a connection that has ended."""
         self._feeds.clear()
         for stream in self.streams.values():
+            stream.has_lost_connection = True
             stream.reset()
 
     def drop(self, stream: WatchStream) -> None:

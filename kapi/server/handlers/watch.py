@@ -42,6 +42,7 @@ from kapi.storage.scans import selected
 from kapi.storage.watchers import Deliveries, Delivery, Ended, Matches, Overflow, Watcher, replay
 from kcore import routine
 from kcore.contracts.catchup import QUESTION
+from kcore.contracts.continuity import HEADER as RUNS_HEADER
 from kcore.features.gates import HEADER as RELEASE_HEADER
 from kcore.meta.objects import Obj
 from kcore.pacing import Pacer
@@ -73,10 +74,11 @@ async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
     await ctx.server.cache.resource(prefix).prepare(selection.filter)
     await settle(ctx.server.cache, options)
     watcher, initial, failure = _subscribe(ctx, options, selection, prefix, scope)
+    runs = ctx.server.cache.runs.header()  # before any await, during which the cache could be loaded again
     try:
         if initial:
             initial = await _initial_objects(kind.conversion, selection, initial)
-        response = _opened(ctx, options, watcher)
+        response = _opened(ctx, options, watcher, runs)
         try:
             audit.started(ctx, response.status)
             await response.prepare(ctx.raw)
@@ -98,7 +100,7 @@ async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
     return response.socket if isinstance(response, Messages) else response
 
 
-def _opened(ctx: Context, options: ListOptions, watcher: Watcher | None) -> Sink:
+def _opened(ctx: Context, options: ListOptions, watcher: Watcher | None, runs: str) -> Sink:
     if websockets.wanted(ctx.raw):
         return Lines(ctx.raw, on_left=watcher.wake if watcher is not None else None)
     media = JSON if ctx.form.media == JSON else f'{PROTOBUF};stream=watch'
@@ -108,6 +110,7 @@ def _opened(ctx: Context, options: ListOptions, watcher: Watcher | None) -> Sink
     zipped = is_list and takes_gzip(ctx) and ctx.server.gates.is_open('WatchListCompression')
     response = GzipStream(ctx.server.env, headers) if zipped else Streamed(headers=headers)
     response.headers[RELEASE_HEADER] = ctx.server.gates.text
+    response.headers[RUNS_HEADER] = runs
     for value in warning_headers(ctx.warnings):
         response.headers.add('Warning', value)
     response.enable_chunked_encoding()

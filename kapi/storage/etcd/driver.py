@@ -19,12 +19,13 @@ from kapi.storage.base import (
     KeyExists,
     KeyMissing,
     Page,
+    Replaced,
     StorageError,
     Versioned,
 )
 from kapi.storage.etcd import messages
 from kapi.storage.etcd.client import LIST_S, Client
-from kapi.storage.etcd.keyspace import Keyspace, Replaced, State
+from kapi.storage.etcd.keyspace import Keyspace, State
 from kapi.storage.etcd.settings import parse
 from kapi.storage.leases import Leases
 from kapi.storage.retry import delete_loop, update_loop
@@ -114,9 +115,9 @@ class EtcdStorage:
         after = self._revision(from_rv)
         try:
             async with contextlib.aclosing(self.keyspace.changes(after)) as watch:
-                async for changes in watch:
+                async for changes, is_resumed in watch:
                     events = [self._event(*change) for change in changes if change.now.key.startswith(scope)]
-                    yield Batch(changes[-1].now.revision + self._offset, events)
+                    yield Batch(changes[-1].now.revision + self._offset, events, is_resumed)
         except Compacted as e:
             raise Compacted(oldest=e.oldest + self._offset) from e
 

@@ -18,7 +18,7 @@ from typing import Literal
 
 from pydantic import BaseModel
 
-from kapi.storage.base import Compacted, StorageError, StorageUnavailable
+from kapi.storage.base import Compacted, Replaced, StorageError, StorageUnavailable
 from kapi.storage.etcd import messages
 from kapi.storage.etcd.client import Client, EtcdDenied
 from kapi.storage.etcd.settings import Settings
@@ -137,11 +137,12 @@ class Keyspace:
                         yield head
             await asyncio.sleep(REWATCH_S)
 
-    async def changes(self, after: int) -> AsyncGenerator[list[messages.KeyChange], None]:
-        """Yield the cluster's changes after a revision, across failures of members.
+    async def changes(self, after: int) -> AsyncGenerator[tuple[list[messages.KeyChange], bool], None]:
+        """Yield the cluster's changes after a revision, across failures of members, and whether there has been one.
 
         Raises Compacted, Replaced, StorageUnavailable.
         """
+        is_resumed = False
         while True:
             await self.head()
             # One revision early: a watch that starts at the compacted revision misses its deletions (etcd issue 19179).
@@ -153,12 +154,6 @@ class Keyspace:
                             await self.head()
                         after = fresh[-1].now.revision
                         self._seen = max(self._seen, after)
-                        yield fresh
+                        yield fresh, is_resumed
+            is_resumed = True
             await asyncio.sleep(REWATCH_S)
-
-
-class Replaced(StorageError):
-    """etcd no longer continues what this client has read: its data were replaced, or its members differ.
-
-    An API server exits, and loads them at its next start.
-    """

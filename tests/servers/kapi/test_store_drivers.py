@@ -4,14 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import itertools
 
 import pytest
 
-from kapi.storage.base import Compacted, KeyExists
+from kapi.loops.staleness import end_stale_watches
+from kapi.storage.base import Compacted, KeyExists, Replaced
+from kapi.storage.cache import Cache
 from kapi.storage.urls import open_storage
+from kcore.sim import SimDisk
 from tests.support.kapi.storage.drivers import PODS, setting, take
 from tests.support.kstore.etcdapi.simulated import simulated
+from tests.support.sim.kstore.ledger import Ledger
 from tests.support.sim.kstore.store_world import PORT
 
 KEY = f'{PODS}default/a'
@@ -74,3 +79,70 @@ async def test_a_watch_from_a_compacted_revision_ends_with_an_error(store, schem
         await client.compact(await client.revision())
         with pytest.raises(Compacted):
             await take(storage.watch(PODS, from_rv=first.rv), 1)
+
+
+@contextlib.asynccontextmanager
+async def following(store, scheme):
+    """A loaded watch cache, and the task in which it follows the store."""
+    async with driver(store, scheme) as storage:
+        cache = Cache(storage, store.world.host('api').env)
+        await cache.load()
+        running = asyncio.ensure_future(cache.run())
+        try:
+            yield cache, running
+        finally:
+            running.cancel()
+            await asyncio.wait([running])
+
+
+@pytest.mark.parametrize('new_writes', [0, 20], ids=['behind', 'ahead'])
+@simulated()
+async def test_a_cache_refuses_to_go_on_in_a_store_that_has_returned_from_an_image(store, scheme, new_writes):
+    [machine] = store.machines
+    disk = SimDisk(store.rng)
+    async with following(store, scheme) as (cache, running):
+        await cache.create(KEY, b'kept')
+        await asyncio.sleep(2)
+        disk.copy_from(machine.host.disk)
+        image = copy.deepcopy(machine.image)
+        for number in range(5):
+            await cache.create(f'{KEY}-{number}', b'lost')
+        await cache.fresh()
+
+        store.world.net.cut('api', machine.host.name)
+        await store.kill(machine)
+        machine.host.disk.copy_from(disk)
+        machine.image = image
+        store.ledger = Ledger(store.history.now, store.world.clock.monotonic)  # the old one would see a violation
+        await store.boot()
+        async with driver(store, scheme, 'writer') as writer:
+            for number in range(new_writes):
+                await writer.create(f'{KEY}-{number}', b'new')
+        store.world.net.heal()
+        store.world.net.break_connections('api')
+
+        checking = asyncio.ensure_future(end_stale_watches(cache))
+        with pytest.raises(Replaced):
+            await running
+        checking.cancel()
+    assert cache.peek(f'{KEY}-5') is None
+
+
+@pytest.mark.parametrize('is_compacted', [False, True], ids=['whole history', 'compacted'])
+@pytest.mark.parametrize('last', ['create', 'delete'])
+@simulated()
+async def test_a_cache_goes_on_in_the_same_store_after_a_lost_connection(store, scheme, last, is_compacted):
+    async with following(store, scheme) as (cache, running):
+        await cache.create(KEY, b'first')
+        await (cache.delete(KEY) if last == 'delete' else cache.create(f'{KEY}-2', b'second'))
+        await cache.fresh()
+        run = cache.runs.own
+        if is_compacted:
+            client = await store.native()
+            await client.compact(await client.revision())
+        store.world.net.break_connections('api')
+        await asyncio.sleep(1)
+        await cache.create(f'{KEY}-3', b'third')
+        assert (await cache.get(f'{KEY}-3')).value == b'third'
+        assert not running.done()
+        assert is_compacted or cache.runs.own == run

@@ -9,11 +9,19 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from kapi.storage.base import Compacted, KeyExists, StorageError, StorageFull, StorageUnavailable, ValueTooLarge
+from kapi.storage.base import (
+    Compacted,
+    KeyExists,
+    Replaced,
+    StorageError,
+    StorageFull,
+    StorageUnavailable,
+    ValueTooLarge,
+)
 from kapi.storage.cache import Cache
 from kapi.storage.etcd import messages
 from kapi.storage.etcd.client import Client, EtcdDenied
-from kapi.storage.etcd.keyspace import Replaced, State
+from kapi.storage.etcd.keyspace import State
 from kapi.storage.etcd.members import EtcdMembers
 from kapi.storage.etcd.settings import parse
 from kapi.storage.urls import open_storage
