@@ -16,6 +16,7 @@ from urllib.parse import quote
 import aiohttp
 import orjson
 
+from kclient.continuity import Continuity
 from kclient.errors import ApiError, BadRequest, Timeout, Unavailable, failure, from_status
 from kclient.failover import Response
 from kclient.kubeconfig import ClientConfig
@@ -24,6 +25,7 @@ from kclient.progress import Progress
 from kclient.release import Release
 from kclient.transport import READS, Call, HttpTransport, Observer
 from kcore.contracts import catchup
+from kcore.contracts.continuity import HEADER as RUNS_HEADER
 from kcore.env import Env
 from kcore.features.gates import HEADER as RELEASE_HEADER
 from kcore.meta.gvk import BadNameError, Resource
@@ -268,11 +270,13 @@ class Client:
         bookmarks: bool = True,
         initial_events: bool = False,
         metadata_only: bool = False,
+        continuity: Continuity | None = None,
     ) -> AsyncGenerator[WatchEvent, None]:
         """Events after `resource_version` ('' or '0': first ADDED for what exists), until the server ends the watch.
 
         initial_events: what exists comes first, at least as new as now, then a bookmark with the annotation
-        `k8s.io/initial-events-end`. metadata_only: objects are PartialObjectMetadata.
+        `k8s.io/initial-events-end`. metadata_only: objects are PartialObjectMetadata. continuity: an informer's check
+        that the store has not gone back.
 
         An ERROR event carries a Status; 410 means: list again. Raises Unavailable when the connection breaks, and
         ApiError when the watch is refused.
@@ -304,6 +308,8 @@ class Client:
                 self.progress.aggregated.discard(r)
             else:
                 self.progress.aggregated.add(r)
+            if continuity is not None:
+                continuity.opened(response.headers.get(RUNS_HEADER, ''))
             decode = self.decoders.get(r, decode_event)
             async for line in _frames(response):
                 yield decode(line)

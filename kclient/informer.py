@@ -4,6 +4,9 @@ Handlers run synchronously on the event loop right after the store has changed, 
 After a relist they receive exactly the differences, deletions included, which repairs a lost watch event.
 A long list is applied in steps between which other tasks run (`kcore.steps`). Those tasks can see a part of a
 relist's differences, as in client-go. Unlike client-go's informers, these have no periodic resync.
+
+An informer also lists again if the store may have gone back (`kclient.continuity`). Handlers can then get an object
+with an older resourceVersion, one with the same version and other content, and a uid that was deleted.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ from typing import Any, NoReturn
 import structlog
 
 from kclient.api import Client
+from kclient.continuity import Continuity
 from kclient.errors import BadRequest, ClientError, Expired, Invalid, NotFound, TooManyRequests
 from kclient.progress import Position
 from kclient.reflector import Begin, Commit, Delete, List, Lost, Put, Reflector, Refused, StoreOp, Stream, Watch
@@ -95,6 +99,7 @@ class Informer:
         self._label_selector = label_selector
         self._field_selector = field_selector
         self._handlers: list[Handler] = []
+        self._relist_handlers: list[Callable[[], None]] = []
         self._staged: dict[str, Obj] | None = None
         """The objects of the list that is being received, by key; None between lists."""
         self._synced = asyncio.Event()
@@ -118,6 +123,13 @@ class Informer:
     def on_later_change(self, handler: Handler) -> None:
         """Like `on_change`, but the cached objects are not delivered."""
         self._handlers.append(handler)
+
+    def on_relist(self, handler: Callable[[], None]) -> None:
+        """Add a handler that is called after each list but the first, and after its differences were delivered.
+
+        The store may have gone back, and lost writes that this cache had not shown yet. Those make no difference.
+        """
+        self._relist_handlers.append(handler)
 
     def subscribing(self, handler: Handler) -> Steps[None]:
         """Like `on_change`, but in steps, so that a large cache does not block the event loop.
@@ -159,20 +171,21 @@ class Informer:
 
     async def _list_and_watch(self) -> NoReturn:
         reflector = Reflector()
+        continuity = Continuity()
         backoff = Backoff(RELIST_BASE_S, RELIST_CAP_S, self._client.env.rng)
         while True:
             began = self._client.env.clock.monotonic()
             target_revision = self._client.progress.target_revision
             progressed = is_unserved = False
             try:
-                progressed = await self._request_once(reflector)
+                progressed = await self._request_once(reflector, continuity)
             except ClientError as e:
                 is_unserved = self.resource.optional and isinstance(e, NotFound)
                 if is_unserved:
                     self.apply((Begin(), Commit('')))
                     self._position.revision = target_revision
                 gone = is_unserved or isinstance(e, Expired)
-                reflector.feed(Lost(gone=gone))
+                reflector.feed(Lost(gone=gone, doubted=continuity.is_broken_by(e)))
                 if not (gone or isinstance(e, TooManyRequests)):
                     self._client.failing_since.setdefault(self.resource, self._client.env.clock.monotonic())
                 log_failure = log.debug if gone else log.warning
@@ -187,9 +200,10 @@ class Informer:
             else:
                 await asyncio.sleep(backoff.next())
 
-    async def _request_once(self, reflector: Reflector) -> bool:
+    async def _request_once(self, reflector: Reflector, continuity: Continuity) -> bool:
         """Make the reflector's next request. Returns whether that made progress."""
         call = reflector.next_call()
+        continuity.requesting(resumes=isinstance(call, Watch))
         if isinstance(call, List):
             page = await self._client.list(
                 self.resource,
@@ -204,14 +218,14 @@ class Informer:
             await run_in_slices(self._apply_in_steps(reflector.feed(page)))
             return True
         try:
-            return await self._watch(reflector, call)
+            return await self._watch(reflector, call, continuity)
         except (BadRequest, Invalid):
             if not isinstance(call, Stream):
                 raise
             reflector.feed(Refused())
             return True
 
-    async def _watch(self, reflector: Reflector, call: Stream | Watch) -> bool:
+    async def _watch(self, reflector: Reflector, call: Stream | Watch, continuity: Continuity) -> bool:
         """Apply a watch's events until it ends. Returns whether it delivered any but an error."""
         is_streamed_list = isinstance(call, Stream)
         events = self._client.watch(
@@ -222,6 +236,7 @@ class Informer:
             field_selector=self._field_selector,
             initial_events=is_streamed_list,
             metadata_only=self._metadata_only,
+            continuity=continuity,
         )
         progressed = False
         with contextlib.suppress(TimeoutError):
@@ -294,6 +309,9 @@ class Informer:
         staged = self._staged or {}
         self._staged = None
         self.is_unserved = not resource_version
+        if resource_version.isdigit():  # the store may have gone back
+            self.seen_revision = min(self.seen_revision, int(resource_version))
+            self._position.revision = min(self._position.revision, int(resource_version))
         for key in sorted(self.store.keys() - staged.keys()):
             self._remove(key)
             yield OBJECT_STEP_COST
@@ -302,6 +320,8 @@ class Informer:
             yield OBJECT_STEP_COST
         self.resource_version = resource_version
         self._advance_seen_revision(resource_version)
+        for handler in self._relist_handlers if self.has_synced else ():
+            handler()
         self._synced.set()
 
     def _advance_seen_revision(self, revision: str | None) -> None:
@@ -309,12 +329,12 @@ class Informer:
             self.seen_revision = max(self.seen_revision, int(revision))
 
     def _put(self, key: str, obj: Obj) -> None:
-        """Add or update an object in the store and call the handlers, unless its resourceVersion is the cached one."""
+        """Add or update an object in the store and call the handlers, unless it equals the cached one."""
         known = self.store.get(key)
         if known is not None:
             before = known['metadata']
             after = obj['metadata']
-            if before.get('resourceVersion') == after.get('resourceVersion'):
+            if before.get('resourceVersion') == after.get('resourceVersion') and known == obj:
                 return
             if before.get('uid') != after.get('uid'):
                 self._remove(key)  # deleted and recreated during a gap in the watch

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from kclient.errors import ApiError
 from kclient.model import ObjectList, WatchEvent
 from kcore.meta.objects import Obj
 
@@ -19,6 +20,8 @@ PAGE_ITEMS = 500
 """Objects asked for in one page of a list."""
 INITIAL_END = 'k8s.io/initial-events-end'
 """Annotation of the bookmark after which a streamed list is complete."""
+TOO_LARGE = 'ResourceVersionTooLarge'
+"""The cause in a Status by which a server says that its store has not reached the requested version."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +52,8 @@ class Lost:
     """The call failed or the watch ended; `gone` when the server no longer knows the revision (410)."""
 
     gone: bool = False
+    doubted: bool = False
+    """Whether the store may have gone back, so that the revision would belong to another past."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +153,7 @@ class Reflector:
             case Lost(gone=gone), Empty() | Streaming():
                 self._broken = not gone
                 self.state = Empty()
-            case Lost(gone=True), _:
+            case Lost(gone=True) | Lost(doubted=True), _:
                 self.state = Empty()
             case ObjectList() as page, Empty() | Listing():
                 return self._page(page)
@@ -182,7 +187,8 @@ class Reflector:
 
     def _event(self, event: WatchEvent) -> list[StoreOp]:
         if event.type == 'ERROR':
-            return self.feed(Lost(gone=event.object.get('code') == 410))
+            is_too_large = ApiError(event.object).has_cause(TOO_LARGE)
+            return self.feed(Lost(gone=event.object.get('code') == 410, doubted=is_too_large))
         self.state = Watching(str(event.object['metadata']['resourceVersion']))
         return [] if event.type == 'BOOKMARK' else [_change(event)]
 

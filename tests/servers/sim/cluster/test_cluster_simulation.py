@@ -72,10 +72,10 @@ def test_a_leader_that_cannot_watch_pods_steps_down(monkeypatch):
         blind = [manager.address for manager in leaders(cluster)]
         step = Informer._request_once
 
-        async def refuse(informer, reflector):
+        async def refuse(informer, *state):
             if HOST.get() in blind and informer.resource == PODS:
                 raise Unavailable(failure(503, 'ServiceUnavailable', 'the test refuses it'))
-            return await step(informer, reflector)
+            return await step(informer, *state)
 
         monkeypatch.setattr(Informer, '_request_once', refuse)
         for address in blind:
