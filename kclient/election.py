@@ -7,6 +7,9 @@ candidate can have taken over, even if this process was stopped (SIGSTOP) meanwh
 
 Source: client-go tools/leaderelection/leaderelection.go. It differs in three ways: `check` fences writes, a leader
 that cannot do its work steps down (`hindrance`), and one that loses the lease campaigns again instead of exiting.
+
+A Lease with an older version than before shows that the store has gone back. That ends the leader's term, since its
+work remembers writes that are lost. The older record says nothing about who leads, so others wait for a whole duration.
 """
 
 from __future__ import annotations
@@ -66,11 +69,22 @@ class Observer:
         self._timing = timing
         self._observed_record: tuple[str, str] | None = None
         self._observed_at = 0.0
+        self._revision = 0
+        self._barred_until = float('-inf')
+        """Until then a holder may lead whom the store has forgotten."""
+        self.setbacks = 0
+        """How often the Lease has gone back to an older version."""
 
     def observe(self, lease: Obj, now: float) -> None:
         """Record a Lease that was read at `now`, in monotonic seconds. An unchanged record keeps its earlier time."""
         spec = spec_of(lease)
         record = (str(spec.get('holderIdentity') or ''), str(spec.get('renewTime') or ''))
+        revision = int(lease.get('metadata', {}).get('resourceVersion') or 0)
+        if revision < self._revision:
+            self.setbacks += 1
+            if self.holder != self._identity:
+                self._barred_until = now + self._timing.lease_duration_s
+        self._revision = revision
         if record != self._observed_record:
             self._observed_record = record
             self._observed_at = now
@@ -87,6 +101,8 @@ class Observer:
     def may_take(self, lease: Obj, now: float) -> bool:
         """Whether the lease is free, ours, or expired: unchanged for longer than its holder's duration and ours."""
         holder = self.holder
+        if now < self._barred_until:
+            return False
         if holder in ('', self._identity):
             return True
         spec = spec_of(lease)
@@ -220,6 +236,7 @@ class LeaderElector:
         """
         monotonic = self._env.clock.monotonic
         retry_at = monotonic() + self.timing.retry_period_s
+        setbacks = self._observer.setbacks
         while monotonic() < self._valid_until:
             done, _ = await asyncio.wait({task}, timeout=max(0.0, min(retry_at, self._valid_until) - monotonic()))
             if done:
@@ -230,6 +247,9 @@ class LeaderElector:
                 async with asyncio.timeout(self._valid_until - monotonic()):
                     renewed = await self._try_acquire_or_renew()
             except TimeoutError:
+                break
+            if self._observer.setbacks != setbacks:
+                log.warning('the store has gone back', object=f'{self._namespace}/{self._name}')
                 break
             if renewed and (step_down_reason := hindrance()):
                 return step_down_reason

@@ -379,3 +379,25 @@ def test_work_that_returns_ends_the_election_with_an_error_and_frees_the_lease(e
         with pytest.raises(RuntimeError, match='the work under lease lock returned'):
             await asyncio.wait_for(e.start(lambda: asyncio.sleep(1)), 5)
         assert e.holder == ''
+
+
+def test_a_term_ends_when_the_lease_has_gone_back_and_the_next_one_begins_at_once(e):
+    @e.play
+    async def _():
+        running = e.start()
+        await e.at(3)
+        imaged = e.lease
+        await e.at(9)
+        e.lease = imaged
+        await e.at(14)
+        assert (e.started, e.stopped) == (about(0, 12), about(12))
+        await tasks.stop(running)
+
+
+@pytest.mark.parametrize('imaged_holder', ['me', ''])
+def test_a_lease_that_has_gone_back_is_not_taken_while_its_forgotten_holder_may_lead(imaged_holder):
+    observer = Observer('me', Timing())
+    observer.observe({'metadata': {'resourceVersion': '9'}, 'spec': {'holderIdentity': 'other'}}, 0)
+    imaged = {'metadata': {'resourceVersion': '4'}, 'spec': {'holderIdentity': imaged_holder}}
+    observer.observe(imaged, 2)
+    assert [observer.may_take(imaged, now) for now in (2, 16, 17)] == [False, False, True]
