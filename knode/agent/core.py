@@ -114,6 +114,7 @@ class AgentParts:
         self._statuses = Statuses(client, env, metrics, events)
         self._pods = Informer(client, PODS, field_selector=f'spec.nodeName={config.name}')
         self._pods.on_change(self._statuses.observe)
+        self._pods.on_relist(lambda: self._statuses.compare_list(self._pods.store.list()))
         self._pods.on_change(events.forget_deleted)
         self._mirrors = Mirrors(client, env, self._pods, self._statuses, keeper.known_node)
         self._workers = workers = Workers()

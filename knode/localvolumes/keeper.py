@@ -66,6 +66,7 @@ class VolumeKeeper:
             client, LOCALVOLUMES, field_selector=f'spec.nodeName={config.name}', transform=strip_managed_fields
         )
         self._informer.on_change(self._changed)
+        self._informer.on_relist(self._look_at_all)
 
     def open(self) -> None:
         """Open the store and announce it. Raises OSError."""
@@ -95,6 +96,11 @@ class VolumeKeeper:
     def _changed(self, old: Obj | None, new: Obj | None) -> None:
         if new is not None and (old is None or old['spec'] != new['spec']) and self._next_call(new):
             self._queue.add(name_of(new))
+
+    def _look_at_all(self) -> None:
+        """Queue each volume that has work left. A store that has gone back may have lost the report of it."""
+        for volume in self._informer.store.list():
+            self._changed(None, volume)
 
     def _next_call(self, volume: Obj) -> Call | None:
         name = name_of(volume)

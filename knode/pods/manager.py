@@ -354,10 +354,18 @@ class PodManager:
                 self._mirrors.drop(state.pod)
                 if worker.is_cleaned_up:
                     self.static.follow()
+            elif worker.is_cleaned_up:
+                self._take_if_returned(state)
             self._resize_others()
             self._gone += 1
             if self._gone % COLLECT_AFTER == 0:
                 gc.collect()
+
+    def _take_if_returned(self, state: PodState) -> None:
+        """Begin anew with a pod that has returned while its worker was removing it, because the store went back."""
+        listed = self._informer.store.get(state.key)
+        if listed is not None and uid_of(listed) == state.uid:
+            self._changed(None, listed)
 
 
 def _counts(state: PodState) -> bool:

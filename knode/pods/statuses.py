@@ -10,8 +10,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Collection, Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
 from typing import Any, NoReturn
 
 import structlog
@@ -123,6 +123,14 @@ class Statuses:
         ):
             log.info('status was changed by another writer', uid=uid)
             self.push(new, reported.status, finished=False)
+
+    def compare_list(self, pods: Iterable[Obj]) -> None:
+        """Compare a new list with the reported statuses, whatever their revisions. The store may have lost writes."""
+        for pod in pods:
+            reported = self._reported.get(uid_of(pod))
+            if reported is not None:
+                self._reported[uid_of(pod)] = replace(reported, revision=_revision(pod))
+                self.observe(None, pod)
 
     async def run(self) -> NoReturn:
         async with asyncio.TaskGroup() as group:

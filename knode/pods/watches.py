@@ -22,7 +22,10 @@ WATCHES_MAX = 64
 Ref = tuple[Resource, str, str]
 """An object's resource, namespace and name. Without a name, it is all objects of the resource."""
 OnChange = Callable[[Ref, str], None]
-"""Called with the resourceVersion that an object has now; also with the one it had when the watch began."""
+"""Called with the resourceVersion that an object has now; also with the one it had when the watch began.
+
+The version is empty if the object has to be read in any case.
+"""
 
 
 class ObjectWatches:
@@ -95,6 +98,11 @@ class ObjectWatches:
                 for on_change in [*self._followers.get(ref, ())]:
                     on_change(ref, new['metadata']['resourceVersion'] if new else '')
 
+        def relisted() -> None:  # if the store has gone back, the same version can have other content
+            for on_change in [*self._followers.get(ref, ())] if informer.store else ():
+                on_change(ref, '')
+
         informer.on_change(changed)
+        informer.on_relist(relisted)
         task = start_restarting(group, f'watch {resource.plural} {namespace}/{name}', informer.run, self._client.env)
         return informer, task

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from kapi.registry.catalog import key_prefix
 from kcontrol.controllers import CONTROLLERS
 from kcontrol.controllers.localstorage.snapshots import SNAPSHOTS
 from kcontrol.kinds import STORAGECLASSES
@@ -491,3 +492,29 @@ def test_a_claim_gets_and_changes_its_attributes_class_which_stays_while_it_is_n
         await add_class(site, 'fast')
         assert await state(site) == ('fast', None)
         assert [name_of(one) for one in await site.api.list(CLASSES)] == ['fast', 'foreign']
+
+
+def test_a_node_reports_a_volume_again_if_the_store_has_lost_the_report(play):
+    @play
+    async def _(site):
+        file = await site.filled()
+        name = await site.volume('c')
+        await site.api.patch(LOCALVOLUMES, name, {'status': None}, subresource='status')
+        await site.plane.server.cache.load()  # every informer lists again
+        await asyncio.sleep(5)
+        assert (await site.get(LOCALVOLUMES, name))['status']['phase'] == 'Ready'
+        assert file.read_text() == 'first'
+
+
+def test_the_files_of_a_volume_stay_if_the_store_has_forgotten_all_its_objects(play):
+    @play
+    async def _(site):
+        file = await site.filled()
+        cache = site.plane.server.cache
+        for r in (CLAIMS, VOLUMES, LOCALVOLUMES):
+            for key in [*cache.resource(key_prefix(r)).keys]:
+                await cache.storage.delete(key)
+        await cache.load()
+        await asyncio.sleep(600)
+        assert not (await site.api.list(LOCALVOLUMES)).items
+        assert file.read_text() == 'first'

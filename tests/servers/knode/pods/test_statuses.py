@@ -35,7 +35,7 @@ async def reporting():
             await statuses.sent({made['metadata']['uid']})
             return (await cluster.get('pod/p'))['status']
 
-        yield SimpleNamespace(cluster=cluster, client=client, send=send, event=events.event)
+        yield SimpleNamespace(cluster=cluster, client=client, send=send, statuses=statuses, event=events.event)
         await stop(running)
 
 
@@ -126,3 +126,12 @@ async def test_a_node_never_writes_back_the_condition_of_another_writer(kind):
         found = {condition['type']: condition['status'] for condition in conditions}
         assert (found[kind], found['Ready']) == ('False', 'False')
         assert conditions[0]['type'] == kind
+
+
+async def test_a_status_that_the_store_has_lost_is_sent_again_although_the_listed_pod_is_older(reporting):
+    imaged = await reporting.cluster.get('pod/p')
+    await reporting.send(phase='Running')
+    await reporting.client.patch(PODS, 'p', {'status': {'phase': 'Pending'}}, 'default', subresource='status')
+    reporting.statuses.compare_list([imaged])
+    await reporting.statuses.sent({imaged['metadata']['uid']})
+    assert (await reporting.cluster.get('pod/p'))['status']['phase'] == 'Running'

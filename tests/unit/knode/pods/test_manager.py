@@ -480,3 +480,17 @@ def test_the_directory_of_a_pod_is_closed_to_other_users(node):
         assert oct(state.paths.root.stat().st_mode) == '0o40700'
 
     node.run(script)
+
+
+def test_a_pod_that_returns_from_an_older_store_while_it_is_being_removed_runs_again(node):
+    async def script():
+        pod = node.create('p', {'stop-for': '1'})
+        await asyncio.sleep(10)
+        node.statuses.finish_unknown(pod)  # the API forgets it
+        await asyncio.sleep(0.5)
+        node.write(pod)
+        await asyncio.sleep(10)
+
+    node.run(script)
+    assert node.status('p')['phase'] == 'Running'
+    assert len(node.heard('p', 'Started')) == 2

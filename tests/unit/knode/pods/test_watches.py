@@ -7,7 +7,7 @@ import contextlib
 
 import pytest
 
-from kclient.model import WatchEvent
+from kclient.model import ObjectList, WatchEvent
 from kclient.progress import Progress
 from kclient.reflector import INITIAL_END
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
@@ -25,10 +25,15 @@ class Api:
         self.env = env
         self.open: dict[str, asyncio.Queue[WatchEvent]] = {}
         self.begun = 0
+        self.failing_since = {}
+        self.listed = []
+
+    async def list(self, *_, **__):
+        return ObjectList(self.listed, '9')
 
     async def watch(self, resource, namespace, *, field_selector, metadata_only, initial_events, **_):
         assert metadata_only
-        assert initial_events
+        assert initial_events or self.listed
         name = f'{resource.plural}/{namespace}/{field_selector.removeprefix("metadata.name=")}'
         queue = self.open[name] = asyncio.Queue()
         self.begun += 1
@@ -137,3 +142,13 @@ async def test_the_root_ca_is_read_once_for_each_version_that_its_watch_reports(
     await objects.read(CONFIGMAPS, 'a', 'default')
     await objects.read(CONFIGMAPS, 'a', 'default')
     assert len(reads) == 5
+
+
+async def test_an_object_is_read_again_after_a_new_list_although_its_version_is_the_same(api, followed, eventually):
+    changes: list[str] = []
+    followed.follow(frozenset({A}), lambda ref, version: changes.append(version))
+    await eventually(lambda: api.open)
+    api.change('configmaps/default/a', '5', 'ADDED')
+    api.listed = [{'metadata': {'name': 'a', 'namespace': 'default', 'uid': 'u', 'resourceVersion': '5'}}]
+    api.open['configmaps/default/a'].put_nowait(WatchEvent('ERROR', {'code': 410}))
+    await eventually(lambda: changes == ['5', ''])
