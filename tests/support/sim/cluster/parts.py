@@ -162,6 +162,18 @@ class Store(Part):
         self.disk = disk
         self._image = deepcopy(self._image)
 
+    def take_image(self):
+        """A copy of the disk as a power cut would leave it."""
+        disk = SimDisk(self.env.rng)
+        disk.copy_from(self.disk)
+        disk.crash()
+        return disk, deepcopy(self._image)
+
+    def put_back(self, image) -> None:
+        """Cut the power, and replace the disk by an image."""
+        self.crash()
+        self.disk, self._image = image
+
 
 class Api(Part):
     role = 'api'
@@ -208,6 +220,13 @@ class Node(Part):
         async with client_of(self.env, self._site, NODE_USER + self.name) as client:
             agent = Agent(self._config, self.env, client, KubeletMetrics(), platform=self._machine.platform())
             await agent.serve(self.task.ready.set)
+
+    def running(self) -> list[str]:
+        """The names of the pods in which a container runs."""
+        pods = self._machine.driver.save()
+        return sorted(
+            sandbox.name for sandbox, _, alive, states in pods if alive and any(s.record.running for s in states)
+        )
 
     def crash(self) -> None:
         super().crash()
