@@ -116,6 +116,8 @@ async def _informer(c: Ctx, name: str) -> Informer | None:
     informer = watched.get(name)
     if informer is not None and not informer.is_dropped:
         return informer
+    for gone in [one for one, cached in watched.items() if cached.is_dropped]:  # those of deleted definitions
+        del watched[gone]
     served = (await discover(c.client)).with_verbs(*VERBS)
     found = next((r for r in served if r.qualified == name and (r.namespaced or name in WEIGHED)), None)
     if found is None or (c.config.pace == KUBERNETES and await _is_new_kind(c, name)):
