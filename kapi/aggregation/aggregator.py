@@ -92,6 +92,12 @@ class Aggregator:
             self._remotes = found
             self.generation += 1
 
+    def forget_outages_of_deleted(self) -> None:
+        """Drop the counts of APIServices that no longer exist."""
+        for name, reason in [*self.outages]:
+            if self._cache.peek(PREFIX + name) is None:
+                del self.outages[name, reason]
+
     def learned(self, group: str, version: str, resources: list[Obj] | None, openapi_url: str) -> None:
         """Record the resources and the OpenAPI URL that a remote server reported."""
         remote = self._remotes.get((group, version))

@@ -49,7 +49,10 @@ class Catalog:
     def remove(self, resource: Resource) -> None:
         kind = self._kinds.pop((resource.group, resource.version, resource.plural), None)
         if kind is not None:
-            self._stored[key_prefix(kind.storage or kind.resource)].pop((resource.group, resource.version))
+            prefix = key_prefix(kind.storage or kind.resource)
+            del self._stored[prefix][resource.group, resource.version]
+            if not self._stored[prefix]:
+                del self._stored[prefix]
         self._named.clear()
         self.generation += 1
 
@@ -64,6 +67,10 @@ class Catalog:
         if not self._named:
             self._named = {(g, v, k.resource.kind): k for (g, v, _), k in reversed(self._kinds.items())}
         return self._named.get((group, version, kind))
+
+    def stores(self, prefix: str) -> bool:
+        """Whether a served kind keeps its objects under this key prefix."""
+        return prefix in self._stored
 
     def serves(self, group: str, version: str) -> bool:
         return any(g == group and v == version for g, v, _ in self._kinds)

@@ -45,7 +45,7 @@ def record_metrics(ctx: Context, code: int, seconds: float, *, terminated: bool)
     info = ctx.info
     metrics = ctx.server.metrics
     if terminated:
-        metrics.terminations.labels(*_labels(ctx), code).inc()
+        metrics.terminations[*_labels(ctx), str(code)] += 1
     if terminated or ctx.kind is not None:
         dry_run = 'All' if 'dryRun' in info.query else ''
         queued_s = ctx.seat.queued_s if ctx.seat is not None else 0.0

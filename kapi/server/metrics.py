@@ -6,8 +6,9 @@ Names, labels and buckets are those of kube-apiserver 1.33.4, which the dashboar
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
+from typing import Any, TypeVar
 
 from prometheus_client import Counter, Gauge, ProcessCollector
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
@@ -22,6 +23,8 @@ from kcore.buckets import Buckets
 from kcore.features.gates import Gates
 from kcore.meta.objects import condition_is, name_of
 from kcore.metrics import CollectorRegistry, describe_process
+
+K = TypeVar('K')
 
 SLI_BUCKETS_S = (0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2, 3, 4, 5, 6, 8, 10, 15, 20, 30, 45, 60)
 EXPIRY_BUCKETS_S = (
@@ -76,12 +79,8 @@ class Metrics(Collector):
         self.registry = registry = CollectorRegistry()
         describe_process(registry, lambda: gates)
         self.health = HealthMetrics()
-        self.terminations = Counter(
-            'apiserver_request_terminations',
-            'Requests ended by flow control or their deadline.',
-            (*LABELS, 'code'),
-            registry=registry,
-        )
+        self.terminations: dict[Labels, int] = defaultdict(int)
+        """The number of requests that flow control or their deadline has ended, by LABELS and code."""
         self.longrunning: dict[Labels, int] = defaultdict(int)
         """The number of open watches and streams."""
         self.watch_events: dict[Labels, int] = defaultdict(int)
@@ -103,7 +102,23 @@ class Metrics(Collector):
         series.duration.add(seconds)
         series.sli.add(seconds - queued_s)
 
+    def forget_unserved(self, catalog: Catalog) -> None:
+        """Drop the series of kinds that are no longer served, except the counts of watches that are still open."""
+
+        def is_gone(labels: Labels) -> bool:
+            _, group, version, plural, *_ = labels
+            return bool(plural) and catalog.find(group, version, plural) is None
+
+        _drop(self._series, lambda key: is_gone(key[0]))
+        _drop(self._durations, is_gone)
+        _drop(self._slis, is_gone)
+        _drop(self.terminations, is_gone)
+        _drop(self.longrunning, lambda labels: is_gone(labels) and not self.longrunning[labels])
+        _drop(self.watch_events, lambda labels: catalog.by_kind(*labels) is None)
+
     def collect(self) -> Iterator[Metric]:
+        text = 'Requests ended by flow control or their deadline.'
+        yield _counter('request_terminations', text, (*LABELS, 'code'), self.terminations)
         running = GaugeMetricFamily('apiserver_longrunning_requests', 'Open watches and streams.', labels=LABELS)
         for labels, count in self.longrunning.items():
             running.add_metric(labels, count)
@@ -117,6 +132,11 @@ class Metrics(Collector):
         )
         text = "Time left to each request's client certificate."
         yield from _histogram('client_certificate_expiration', text, (), {(): self.certificate_expiry})
+
+
+def _drop(series: dict[K, Any], is_gone: Callable[[K], bool]) -> None:
+    for key in [*filter(is_gone, series)]:
+        del series[key]
 
 
 def _counter(name: str, text: str, labels: Labels, series: Mapping[Labels, int]) -> Metric:

@@ -36,6 +36,7 @@ from kapi.loops.apiservices import ApiServices
 from kapi.loops.definitions import DefinitionLoop
 from kapi.loops.faults import FaultRules
 from kapi.loops.legacytokens import note_use
+from kapi.loops.removed import forget_removed
 from kapi.loops.repair import AddressRepair
 from kapi.loops.staleness import end_stale_watches
 from kapi.registry.addresses import ServiceAddresses
@@ -257,6 +258,7 @@ class ApiServer(Services):
             'address repair': AddressRepair(self.own, self.addresses).run,
             'flow schemas': partial(flows.report_dangling, self.own),
             'staleness': partial(end_stale_watches, self.cache),
+            'removed kinds': partial(forget_removed, self.cache, self.catalog, self.metrics, self.aggregator),
             'seats': partial(flows.lend_seats, self.fairness),
         }
 

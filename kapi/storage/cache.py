@@ -99,6 +99,8 @@ class Cache:
     def __init__(self, storage: Storage, env: Env, history_bytes: int = HISTORY_BYTES_MAX) -> None:
         self.storage = storage
         self.observers: list[Observer] = []
+        self.on_forget: list[Callable[[str], None]] = []
+        """Functions that get the prefix of each resource whose cache is dropped."""
         self._env = env
         self._resources: dict[str, ResourceCache] = {}
         self._remembered = Total(history_bytes)
@@ -118,7 +120,7 @@ class Cache:
         self.batches = WriteBatches()
         self._barrier = Barrier(self._ask_revision)
         self._base = 0
-        """Revision of the last load; every change after it has been seen."""
+        """The revision after which a resource without a cache has had no change. At first it is the last load's."""
         self._last_change: Event | None = None
         """The latest change since the last load."""
         self.runs = Runs(env.clock, 0)
@@ -263,9 +265,21 @@ class Cache:
     def resource(self, prefix: str) -> ResourceCache:
         cache = self._resources.get(prefix)
         if cache is None:
-            # Nothing of the resource existed up to now, so its history is complete from the last load on.
             cache = self._resources[prefix] = ResourceCache(prefix, WatchHistory(self._base, self._remembered))
         return cache
+
+    def forget_if_unused(self, resource: ResourceCache) -> None:
+        """Drop the cache of a resource that has no objects and no watchers. Nobody may keep a reference to it."""
+        if resource.entries or resource.coming or resource.hub.everyone():
+            return
+        history = resource.history
+        latest = history.latest(1)
+        # If the resource returns, a watch from before these changes must get 410, and not miss them.
+        self._base = max(self._base, latest[0].rv if latest else history.floor)
+        history.restart(self._base)  # which takes its size off the total
+        del self._resources[resource.prefix]
+        for forget in self.on_forget:
+            forget(resource.prefix)
 
     async def reach(self, rv: int, *, within_s: float = 0) -> None:
         """Wait until the cache reflects `rv`. Raises FutureRevision after `within_s`, by default FUTURE_WAIT_S."""

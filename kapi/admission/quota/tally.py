@@ -57,6 +57,10 @@ class Tallies:
     def __init__(self, cache: Cache) -> None:
         self._cache = cache
         self._tallies: dict[tuple[str, bytes], _Tally] = {}
+        cache.on_forget.append(self._forget)
+
+    def _forget(self, prefix: str) -> None:
+        self._tallies = {key: tally for key, tally in self._tallies.items() if not key[0].startswith(prefix)}
 
     def used(self, quota: Obj, resource: Resource) -> Amounts:
         """What the stored objects of a resource count towards a quota. Do not change the result."""
