@@ -168,6 +168,8 @@ class AgentParts:
         client = self._client
         cluster_dns, name_server = self._network.name_server() if self._network else ('', '')
         self._csi = _csi_volumes(config, client, platform)
+        if self._csi is not None:
+            self._keeper.informer.on_relist(self._csi.report_again)
         claims, self._device_tasks = self._open_devices(client, platform)
         host = NodeServices(
             env,

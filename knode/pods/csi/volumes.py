@@ -268,6 +268,10 @@ class CsiVolumes:
                 log.warning('volumes in use not reported', err=f'{type(e).__name__}: {e}')
             await routine.sleep(SWEEP_S)
 
+    def report_again(self) -> None:
+        """Let the next sweep report the volumes in use. A store that has gone back may have lost the last report."""
+        self._reported = None
+
     async def _report(self) -> None:
         async with self._reporting:
             names = sorted({use.volume for use in self._uses.values() if use.attached})

@@ -211,3 +211,13 @@ async def test_a_new_agent_releases_a_block_volume_at_the_paths_of_a_block_volum
     await node.csi.unpublish('a')
     assert node.methods == ['NodeUnpublishVolume', 'NodeUnstageVolume']
     assert [*node.root.outside(plan.DEVICES).glob('*/*')] == []
+
+
+async def test_the_volumes_in_use_are_reported_again_when_the_store_may_have_gone_back(node):
+    sweeping = asyncio.ensure_future(node.csi.run())
+    await asyncio.sleep(10)  # virtual time
+    await node.client.patch(NODES, 'n', {'status': {'volumesInUse': ['of-the-image']}}, subresource='status')
+    node.csi.report_again()
+    await asyncio.sleep(10)
+    await stop(sweeping)
+    assert 'volumesInUse' not in (await node.client.get(NODES, 'n'))['status']
