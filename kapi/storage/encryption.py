@@ -11,9 +11,11 @@ Source of the scheme: apiserver storage/value/encrypt/envelope (KMS v2), reduced
 from __future__ import annotations
 
 import base64
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
+from contextlib import aclosing
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import cast
 
 import structlog
 from cryptography.exceptions import InvalidTag
@@ -295,13 +297,13 @@ class EncryptedStorage:
         return self._clear(await self._inner.delete(key, check=clear_check, origin=origin))
 
     async def watch(self, prefix: str, *, from_rv: int) -> AsyncIterator[Batch]:
-        async for batch in self._inner.watch(prefix, from_rv=from_rv):
-            if any(_covered(e.key) for e in batch.events):
-                events = [e for e in batch.events if not (e.deleted and self._is_skipped(e.key, e.value))]
-                cleared = [self._clear_event(e) if _covered(e.key) else e for e in events]
-                yield Batch(batch.rv, cleared, batch.is_resumed)
-            else:
-                yield batch
+        async with aclosing(cast('AsyncGenerator[Batch, None]', self._inner.watch(prefix, from_rv=from_rv))) as batches:
+            async for batch in batches:
+                yield self._clear_batch(batch) if any(_covered(e.key) for e in batch.events) else batch
+
+    def _clear_batch(self, batch: Batch) -> Batch:
+        events = [e for e in batch.events if not (e.deleted and self._is_skipped(e.key, e.value))]
+        return replace(batch, events=[self._clear_event(e) if _covered(e.key) else e for e in events])
 
     def _clear_event(self, event: Event) -> Event:
         prev = self.open(event.key, event.prev) if event.prev is not None else None
