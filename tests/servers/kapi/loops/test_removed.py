@@ -68,11 +68,13 @@ def test_a_quota_counts_from_zero_when_the_definition_returns():
         await api.create(RESOURCEQUOTAS, {'metadata': {'name': 'q', 'namespace': 'default'}, 'spec': {'hard': hard}})
         status = {'status': {'hard': hard, 'used': dict.fromkeys(hard, '0')}}
         await api.patch(RESOURCEQUOTAS, 'q', status, 'default', subresource='status')
-        await use_and_delete(api)
-        await define(api)
-        await api.create(CRONTABS, {'metadata': {'name': 'b', 'namespace': 'default'}})
-        with pytest.raises(Forbidden, match='exceeded quota'):
-            await api.create(CRONTABS, {'metadata': {'name': 'c', 'namespace': 'default'}})
+        for _ in range(2):
+            await define(api)
+            await api.create(CRONTABS, {'metadata': {'name': 'a', 'namespace': 'default'}})
+            with pytest.raises(Forbidden, match='exceeded quota'):
+                await api.create(CRONTABS, {'metadata': {'name': 'b', 'namespace': 'default'}})
+            await api.delete(CRDS, NAME)
+            await asyncio.sleep(4 * PERIOD_S)  # also until the quota's reservation has lapsed
 
 
 def test_a_deleted_apiservice_leaves_no_series():
