@@ -13,6 +13,7 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from kcore.children import communicate
 from kubeling.cluster.access.environment import variables
 from kubeling.testing import guarding
 from kubeling.testing.errors import CommandFailed, failure_of_command
@@ -67,7 +68,7 @@ async def output_of(argv: Sequence[str], kubeconfig: Path, stdin: str) -> str:
     pipe = asyncio.subprocess.PIPE
     async with _started(argv, kubeconfig, stdin=pipe, stdout=pipe, stderr=pipe) as child:
         try:
-            out, err = await child.communicate(stdin.encode())
+            out, err = await communicate(child, stdin.encode())
         finally:
             if child.returncode is None:
                 child.kill()

@@ -21,6 +21,7 @@ from dataclasses import dataclass
 from subprocess import PIPE
 from typing import Any
 
+from kcore.children import communicate
 from knode.node.linux import callee
 from knode.node.linux.userns import Ids
 
@@ -52,7 +53,7 @@ class RootCall:
             *COMMAND, stdin=PIPE, stdout=PIPE, stderr=PIPE, pass_fds=self.fds, start_new_session=True
         )
         try:
-            outcome, errors = await child.communicate(self._request())
+            outcome, errors = await communicate(child, self._request())
         finally:
             if child.returncode is None:
                 child.kill()

@@ -12,6 +12,7 @@ from typing import Any
 import orjson
 import pytest
 
+from kcore.children import communicate
 from tests.support.clusters import LocalCluster
 from tests.support.conformance.pods import WITH_IMAGES
 from tests.support.kubectl import KUBECTL
@@ -42,7 +43,7 @@ class Kubectl:
         body = stdin if isinstance(stdin, str) or stdin is None else orjson.dumps(stdin).decode()
         process = await self.start(*words, stdin=pipe, stdout=pipe, stderr=asyncio.subprocess.STDOUT)
         async with asyncio.timeout(KUBECTL_TIMEOUT_S):
-            out, _ = await process.communicate(body.encode() if body is not None else None)
+            out, _ = await communicate(process, (body or '').encode())
         assert (process.returncode != 0) is fails, out.decode()
         return out.decode()
 
