@@ -20,6 +20,7 @@ from kcore.ip import join_address
 from kcore.meta.objects import Obj
 from kcore.network import http
 from knode.node.errors import NodeError, os_text
+from knode.pods.probes.urls import request_target, split_reference
 
 Outcome = tuple[bool, str]
 """Whether a check passed, and a message. The message of a check that passed is a warning."""
@@ -69,8 +70,7 @@ async def http_get(env: Env, get: Obj, host: str, port: int, timeout_s: float, *
 async def request(env: Env, get: Obj, host: str, port: int, timeout_s: float | None, *, agent: str) -> tuple[int, str]:
     """Send the request of an `httpGet`, and return the response's status and body. Raises NoResponse."""
     scheme = (get.get('scheme') or 'HTTP').lower()
-    path = get.get('path') or '/'
-    url = f'{scheme}://{join_address(host, port)}{path if path.startswith("/") else "/" + path}'
+    url = f'{scheme}://{join_address(host, port)}{request_target(get.get("path") or "")}'
     try:
         async with http.session(env, idle_s=0, **http.VERBATIM) as session, asyncio.timeout(timeout_s):
             return await _follow(session, URL(url, encoded=True), _headers(get, agent))
@@ -107,7 +107,7 @@ async def _follow(session: aiohttp.ClientSession, url: URL, headers: Mapping[str
             target = response.headers.get('Location', '')
             if response.status not in REDIRECTS or not target:
                 return response.status, body
-            url = url.join(URL(target))
+            url = url.join(URL(''.join(split_reference(target)), encoded=True))
             if url.host != host:
                 return response.status, body
     raise ValueError(f'stopped after {REDIRECTS_MAX} redirects')

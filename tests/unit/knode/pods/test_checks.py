@@ -75,8 +75,34 @@ async def test_an_http_probe_passes_from_200_to_399(env, heads, passes, words):
     assert words in message if words else message == ''
 
 
-@pytest.mark.parametrize(('path', 'sent'), [('', '/'), ('live', '/live'), ('/a%2Fb?x=1', '/a%2Fb?x=1')])
-async def test_an_http_probe_asks_for_its_path_as_it_is_written(env, path, sent):
+async def test_a_redirect_is_escaped_as_by_a_kubelet(env):
+    async with serving('302 Found\r\nLocation: to here/%7e?k=%7e#f', '200 OK') as (port, lines):
+        assert await http_get(env, {'path': '/a/b'}, LOCAL, port, 60.0) == (True, '')
+    assert lines[1] == 'GET /a/to%20here/~?k=%7e HTTP/1.1'
+
+
+@pytest.mark.parametrize(
+    ('path', 'sent'),
+    [
+        ('', '/'),
+        ('live', '/live'),
+        ('/a%2Fb?x=1', '/a%2Fb?x=1'),
+        ('/is up', '/is%20up'),
+        ('/ü{a}', '/%C3%BC%7Ba%7D'),
+        ('/a%2Fb c', '/a/b%20c'),
+        ('/100%', '/100%25'),
+        ('/q?a=b c&ü', '/q?a=b c&ü'),
+        ('/f#part', '/f'),
+        ('/x%zz?a#b', '/x%25zz%3Fa%23b'),
+        ('/line\nbreak', '/line%0Abreak'),
+        ('//host/p', '/p'),
+        ('http://host/p', '/p'),
+        ('/a/../b', '/a/../b'),
+        ("/s!'(*)[x]", "/s!'(*)[x]"),
+        ("/s!'(*)[x] y", '/s%21%27%28%2A%29%5Bx%5D%20y'),
+    ],
+)
+async def test_an_http_probe_escapes_its_path_as_a_kubelet_does(env, path, sent):
     async with serving('200 OK') as (port, lines):
         await http_get(env, {'path': path}, LOCAL, port, 60.0)
     assert lines == [f'GET {sent} HTTP/1.1']
@@ -118,7 +144,7 @@ def hook(env, make_state, make_record):
     async def hook(action, *, code=0, can=None):
         """The message with which a preStop hook fails, or else the commands that it has run."""
 
-        async def run(handle, container_id, argv, streams):
+        async def run(handle, container_id, argv, streams, **_):
             if code is None:
                 raise ShimError('the container has gone')
             commands.append(argv)
@@ -156,7 +182,7 @@ async def test_a_simulated_container_runs_no_hook_but_fails_one_that_is_impossib
 
 
 async def test_only_the_start_of_a_commands_output_is_kept(make_state, make_record):
-    async def run(handle, container_id, argv, streams):
+    async def run(handle, container_id, argv, streams, **_):
         os.write(streams.stdout, b'x' * OUTPUT_BYTES_MAX + b'more')
         return 0
 
