@@ -17,7 +17,7 @@ from knode.pods.noticing import unnoticed
 from knode.pods.phase import phase, phase_of_containers
 from knode.pods.plan import EXIT_SHOWN_S, is_in_crash_loop_backoff
 from knode.pods.resources import qos_class
-from knode.pods.restarts import RESTARTING_ALL, is_from_earlier_round, is_restarting_all, will_restart
+from knode.pods.restarts import RESTARTING_ALL, is_finished, is_from_earlier_round, is_restarting_all, will_restart
 from knode.runtime.driver import NS, ContainerRecord
 
 RUNTIME = 'process'
@@ -288,7 +288,7 @@ def _states(
     if view.grace_s is not None or has_completed_retry:
         return ended, {}  # a kubelet has removed the earlier attempt by now
     is_final = view.failure is not None or not will_restart(view, c, kind, latest)
-    if is_final:
+    if is_final or (kind == 'sidecar' and is_finished(view)):
         return ended, last
     if is_from_earlier_round(view, latest):
         return {

@@ -185,6 +185,17 @@ def test_an_unmet_readiness_gate_holds_the_pod_back(make_pod, make_view, make_re
     assert ready['message'] == 'the status of pod readiness gate "example.com/gate" is not "True", but Unknown'
 
 
+def test_a_sidecar_in_its_back_off_is_terminated_once_the_pod_has_finished(make_pod, make_view, make_record):
+    pod = make_pod(restartPolicy='Never', initContainers=[{'name': 's', 'image': 'x', 'restartPolicy': 'Always'}])
+
+    def state_beside(main):
+        view = make_view(pod, make_record('s', 1, ended=7, backoff_s=10.0, age=5.0), main)
+        return status(view, PLACE)['initContainerStatuses'][0]['state']
+
+    assert state_beside(make_record())['waiting']['reason'] == 'CrashLoopBackOff'
+    assert state_beside(make_record(ended=0))['terminated']['exitCode'] == 7
+
+
 def test_an_unready_sidecar_holds_the_pod_back(make_pod, make_view, make_record):
     side = make_record('side')
     init = make_record('init', ended=0)
