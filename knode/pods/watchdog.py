@@ -22,11 +22,11 @@ from knode.pods.resources import limit
 from knode.pods.sizes import suspects
 from knode.pods.state import PodState
 from knode.runtime.driver import ContainerRecord, Handle, RuntimeDriver, Stats
+from knode.runtime.shim.oom import OOM_KILLED
 
 log = structlog.get_logger('knode.watchdog')
 
 PERIOD_S = 1.0
-OOM_KILLED = 'OOMKilled'
 
 
 def is_limited(pod: Obj) -> bool:

@@ -16,6 +16,7 @@ from kcore.meta.times import parse_time
 from knode.pods.paths import Paths
 from knode.runtime.driver import NS, UNSEEN_REASON, ContainerRecord
 from knode.runtime.facts import Facts
+from knode.runtime.shim.oom import OOM_KILLED
 
 LISTS = ('initContainerStatuses', 'containerStatuses', 'ephemeralContainerStatuses')
 UNKNOWN = {
@@ -64,6 +65,7 @@ def _with_reported_end(record: ContainerRecord, told: ContainerRecord) -> Contai
     taken the record's last write.
     """
     is_vague = record.reason == UNSEEN_REASON or (record.reason == 'Error' and record.signal == signal.SIGKILL)
+    is_vague |= told.reason == OOM_KILLED and told.exit_code == record.exit_code and bool(record.finished_ns)
     is_known_better = told.reason != UNKNOWN['reason'] and (told.reason, told.exit_code) != ('Error', record.exit_code)
     if record.id != told.id or not (is_vague and is_known_better):
         return record

@@ -1,4 +1,4 @@
-"""Control groups of containers, version 1 or 2: limits, counters, and whether the kernel killed for memory.
+"""Control groups of containers, version 1 or 2: limits and counters.
 
 Theory: a container's group is `<root>/pod<uid>/<container id>` in every hierarchy that can be written; what cannot is
 done without, and `Cgroups.controllers` says what is left. The agent makes the groups and reads them, the shim's child
@@ -293,13 +293,6 @@ class Cgroups:
             return Stats(cpu_ns, max(0, used - _table(read('memory.stat')).get(cold, 0)), int(read('pids.current')))
         except (OSError, ValueError, KeyError):  # a controller is missing, or it has just ended
             return None
-
-    def oom_killed(self, entries: Sequence[str]) -> bool:
-        path = _find(entries, 'memory.events' if self._unified else 'memory.oom_control')
-        try:
-            return path is not None and _table(_read(path))['oom_kill'] > 0
-        except (OSError, ValueError, KeyError):
-            return False
 
     def remove(self, entries: Iterable[str]) -> None:
         """Remove the groups of a container. Groups that still have processes stay for `sweep`."""

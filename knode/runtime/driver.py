@@ -255,6 +255,8 @@ class ContainerSpec:
     host_ipc: bool = False
     """As in the pod's `Sandbox`. A tracer learns both from its containers."""
     mounts: Sequence[Mount] = ()
+    hidden_pods: str = ''
+    """For a container without a `root`: the node's /var/lib/kubelet/pods, whose view of volumes it must not get."""
     staging: str = ''
     """A directory that the driver may create for arranging the mounts. If it exists, it is empty."""
     facts: Facts = field(default_factory=Facts)
@@ -379,10 +381,13 @@ class RuntimeDriver(Protocol):
         None if the driver does not decide that: the agent then runs the probe.
         """
 
-    async def exec(self, handle: Handle, container_id: str, argv: Sequence[str], io: Streams) -> int:
+    async def exec(
+        self, handle: Handle, container_id: str, argv: Sequence[str], io: Streams, *, spare_children: bool = False
+    ) -> int:
         """Run a command beside the container, with its user, environment and working directory, until it ends.
 
-        Returns the exit code. Cancelling kills it. Raises ShimError when it cannot be started.
+        Returns the exit code. Raises ShimError when it cannot be started.
+        Cancelling kills it, and its process group unless `spare_children` is set.
         """
 
     def terminal(self, handle: Handle, container_id: str) -> tuple[int, int]:

@@ -48,6 +48,7 @@ from knode.runtime.limiter import Limiter
 from knode.runtime.networked import Networked, TracedNetworked
 from knode.runtime.shim.contract import SOCKET_FILE
 from knode.runtime.shim.liveness import is_running
+from knode.runtime.shim.oom import OOM_KILLED, had_oom_kill
 from knode.runtime.shim.state import STATE_FILE, State, entry, latest
 from knode.runtime.shim_client import FdChannel, ShimConnection
 from knode.runtime.zygote import Zygote
@@ -93,8 +94,9 @@ class _Pod:
 
     def take(self, data: Mapping[str, Any]) -> ContainerRecord:
         record = ContainerRecord.from_json(data)
-        if record.signal == signal.SIGKILL and self.cgroups.oom_killed(record.facts.cgroups):
-            record = replace(record, reason='OOMKilled')
+        # A shim records this itself, unless it was killed too or is of release 0.7.0 or earlier.
+        if record.reason in {'Completed', 'Error'} and had_oom_kill(record.facts.cgroups):
+            record = replace(record, reason=OOM_KILLED)
         if record.reason == 'StartError':
             record = replace(record, message=_explained(record.message, record.facts))
         known = self.records.get(record.id)
@@ -322,12 +324,20 @@ class ProcessDriver:
     def probe_result(self, uid: str, container_id: str, probe: str) -> bool | None:
         return None
 
-    async def exec(self, handle: Handle, container_id: str, argv: Sequence[str], io: Streams) -> int:
+    async def exec(
+        self, handle: Handle, container_id: str, argv: Sequence[str], io: Streams, *, spare_children: bool = False
+    ) -> int:
         pod = self._pod(handle)
         record = pod.records.get(container_id)
         spec = shim_v1.exec_spec(record, argv) if pod.protocol == 1 and record else {'argv': list(argv)}
         channel = FdChannel(handle.directory, SOCKET_FILE)
-        request = {'op': 'exec', 'container': container_id, 'spec': spec, 'tty': io.tty}
+        request = {
+            'op': 'exec',
+            'container': container_id,
+            'spec': spec,
+            'tty': io.tty,
+            'spare_children': spare_children,
+        }
         try:
             await channel.call(request, (io.stdin, io.stdout, io.stderr))
             while True:

@@ -211,7 +211,9 @@ class SimulatedDriver:
     async def annotate(self, handle: Handle, container_id: str, changes: Mapping[str, Any]) -> None:
         self._pod(handle).attempts[container_id].annotate(changes)
 
-    async def exec(self, handle: Handle, container_id: str, argv: Sequence[str], io: Streams) -> int:
+    async def exec(
+        self, handle: Handle, container_id: str, argv: Sequence[str], io: Streams, *, spare_children: bool = False
+    ) -> int:
         raise ShimError('simulated containers run no commands')
 
     def terminal(self, handle: Handle, container_id: str) -> tuple[int, int]:

@@ -271,8 +271,7 @@ class Prober:
         if handle is None:
             raise ProbeError('container not running')
         try:
-            async with asyncio.timeout(timeout_s):
-                code, output = await capture(self._pod.driver, handle, r, argv)
+            code, output = await capture(self._pod.driver, handle, r, argv, timeout_s=timeout_s)
         except TimeoutError:
             return False, f'command timed out: "{" ".join(argv)}" timed out after {timeout_s:g}s'
         except ShimError as e:

@@ -29,6 +29,8 @@ class Session(NamedTuple):
     """The id of the request, with which the exit code is sent."""
     container: Container
     host_pid: int
+    spares_children: bool
+    """Whether only the command is killed if its client leaves, and not its process group."""
 
 
 class Children:

@@ -23,6 +23,7 @@ from knode.runtime.shim.client import Client
 from knode.runtime.shim.container import Container, Record
 from knode.runtime.shim.contract import SOCKET_FILE, TERM_GRACE_S
 from knode.runtime.shim.loop import Loop
+from knode.runtime.shim.oom import OOM_KILLED, had_oom_kill
 from knode.runtime.shim.outputs import Outputs
 from knode.runtime.shim.pids import KILL, kill, kill_group
 from knode.runtime.shim.sandbox import StartError
@@ -153,6 +154,8 @@ class Shim:
             signal=-code if code < 0 else 0,
             reason='Completed' if code == 0 else 'Error',
         )
+        if had_oom_kill(c.record['meta'].get('cgroups', ())):  # a starting agent removes the empty groups
+            c.record['reason'] = OOM_KILLED
         c.deadline = None
         c.close_stdin()
         self._save(sync=True)
@@ -200,7 +203,8 @@ class Shim:
     def _end_sessions(self, client: Client) -> None:
         for pid, session in self._children.sessions.items():
             if session.client is client:
-                kill_group(pid, KILL)
+                send = kill if session.spares_children else kill_group
+                send(pid, KILL)
 
     def _container(self, request: dict[str, Any]) -> Container:
         c = self._containers.get(request['container'])
@@ -282,7 +286,7 @@ class Shim:
             raise BadRequest('container not running')
         if len(fds) != 3:
             raise BadRequest('exec needs three descriptors')
-        session = Session(client, request['id'], c, 0)
+        session = Session(client, request['id'], c, 0, bool(request.get('spare_children')))
         return {'pid': self._children.run_beside(session, request['spec'], fds, tty=bool(request['tty']))}
 
     def op_attach(self, client: Client, request: dict[str, Any], fds: list[int]) -> dict[str, Any]:

@@ -7,10 +7,13 @@ from pathlib import Path
 import pytest
 
 from kcore.meta.gvk import PODS
+from kcore.meta.objects import is_pod_finished, uid_of
 from knode.runtime.limit_files import UNLIMITED
+from knode.runtime.shim.state import STATE_FILE, latest
 from scripts.lab.waiting import until
-from tests.support.conformance.pods import PATIENTLY, first
+from tests.support.conformance.pods import PATIENTLY, ended, first
 from tests.support.containers.limits import HEAP, READ, RESIZED, check_limits_usage_and_resize, limited
+from tests.support.containers.volumes import host_paths, mounted
 
 
 async def test_a_container_reads_its_limits_its_usage_and_a_resize(pods):
@@ -59,6 +62,28 @@ async def test_the_kernel_limits_the_memory_of_a_pods_containers_together(pods):
     }
     await pods.create('p', containers=[{'name': name, **hold} for name in 'ab'], **limited('64Mi', '1'))
     await pods.until('p', lambda p: 'OOMKilled' in str(p['status']))
+
+
+@pytest.mark.needs('root', 'cgroups')
+@pytest.mark.parametrize('user', ['root'], indirect=True)
+async def test_a_container_whose_child_was_killed_for_memory_is_oom_killed_although_the_agent_was_away(pods):
+    place = Path(pods.host_path())
+    hungry = 'dd if=/dev/zero of=/dev/null bs=200M count=1'
+    more = {'volumes': host_paths(v=str(place)), 'container': limited('40Mi', '1') | mounted(('v', '/v'))}
+    await pods.create('at-once', 'sh', '-c', f'{hungry}; exit 0', **more)
+    assert ended(await pods.until('at-once', is_pod_finished))['reason'] == 'OOMKilled'
+
+    script = f'until [ -e /v/go ]; do sleep 0.1; done; {hungry}; exit 255'
+    await pods.create('unseen', 'sh', '-c', script, **more)
+    pod = await pods.running('unseen')
+    node = pod['spec']['nodeName']
+    pods.machine.kill(node, 'STOP')
+    (place / 'go').touch()
+    state = pods.machine.data / node / 'pods' / uid_of(pod) / STATE_FILE
+    await until(lambda: latest(state.read_bytes())['containers'][0]['finished_ns'], **PATIENTLY)
+    pods.machine.kill(node)
+    end = ended(await pods.phase('unseen', 'Failed'))
+    assert (end['reason'], end['exitCode']) in {('OOMKilled', 255), ('OOMKilled', 137)}  # cgroup v2 kills all
 
 
 async def test_a_container_on_the_machines_network_reads_its_limits_and_cannot_change_them(pods):

@@ -14,6 +14,7 @@ import psutil
 import pytest
 
 from knode.node.errors import ShimError
+from knode.pods.execute import capture
 from knode.runtime.driver import Handle, Streams
 from knode.runtime.process import ProcessDriver
 from knode.runtime.remains import end_all
@@ -270,6 +271,22 @@ async def test_a_cancelled_exec_is_killed(rig, eventually):
     finally:
         os.close(null)
     await eventually(lambda: marked(r.id) == [str(r.pid)])
+
+
+async def test_a_captured_command_lasts_until_its_children_close_its_output(rig):
+    handle = await rig.open()
+    r = await rig.start(handle, 'sleep', '1000')
+    script = '(while kill -0 $$ 2>&-; do :; done; sleep 0.2; echo late) & exit 3'
+    assert await capture(rig.driver, handle, r, ['sh', '-c', script]) == (3, 'late\n')
+
+
+async def test_a_timeout_kills_a_captured_command_and_waits_for_its_children(rig, tmp_path):
+    handle = await rig.open()
+    r = await rig.start(handle, 'sleep', '1000')
+    script = f'(while kill -0 $$ 2>&-; do sleep 0.05; done; touch {tmp_path}/outlived) & wait'
+    with pytest.raises(TimeoutError):
+        await capture(rig.driver, handle, r, ['sh', '-c', script], timeout_s=1.0)
+    assert (tmp_path / 'outlived').exists()
 
 
 async def test_a_dead_zygote_is_replaced(rig, eventually):

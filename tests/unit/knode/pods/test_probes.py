@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import os
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -54,7 +55,7 @@ class Subject:
     async def annotate(self, record, changes) -> None:
         return None
 
-    async def _exec(self, handle, container_id, argv, io) -> int:
+    async def _exec(self, handle, container_id, argv, io, **_) -> int:
         self.asked.append((self.age, argv[0]))
         answer = self.answer(argv)
         if isinstance(answer, Exception):
@@ -200,7 +201,7 @@ def test_readiness_changes_only_at_the_success_or_failure_threshold(subject):
 def test_an_exec_probe_that_times_out_fails(subject):
     s = subject(livenessProbe=probe('slow', periodSeconds=10, timeoutSeconds=2, failureThreshold=1))
 
-    async def forever(handle, container_id, spec, io):
+    async def forever(handle, container_id, spec, io, **_):
         await asyncio.sleep(1000)
 
     s.driver.exec = forever
@@ -234,7 +235,7 @@ def test_probes_run_at_the_ticks_and_syncs_of_a_kubelet(subject, key, delay_s, t
 @pytest.mark.parametrize(('timeout_s', 'failures'), [(4, [9, 14, 19]), (12, [17, 29, 41])])
 def test_the_time_that_a_probe_takes_is_part_of_its_period(subject, timeout_s, failures):
     s = subject(startupProbe=probe('slow', periodSeconds=5, timeoutSeconds=timeout_s))
-    s.driver.exec = lambda *_: asyncio.sleep(1000)
+    s.driver.exec = lambda *_, **__: asyncio.sleep(1000)
     s.run(lambda: asyncio.sleep(60))
     assert [at for at, _ in s.events] == failures
 
@@ -331,3 +332,19 @@ async def test_a_probe_sends_repeated_headers_and_accepts_a_long_response_header
         assert sent == [('Host', 'shop'), ('X-A', '1'), ('X-A', '2'), ('User-Agent', 'mine'), ('Connection', 'close')]
         await http_get(Env.real(), {}, '127.0.0.1', port, 5.0, gates=gates_of('1.35'))
     assert ('User-Agent', 'kube-probe/1.35') in sent
+
+
+@pytest.mark.parametrize('command_s', [0, 1000])
+def test_an_exec_probe_whose_output_stays_open_fails_two_minutes_after_its_timeout(subject, command_s):
+    s = subject(livenessProbe=probe('daemon', periodSeconds=10, timeoutSeconds=2, failureThreshold=1))
+    kept = []
+
+    async def leave_a_child(handle, container_id, spec, io, **_):
+        kept.append(os.dup(io.stdout))
+        await asyncio.sleep(command_s)
+        return 0
+
+    s.driver.exec = leave_a_child
+    s.run(lambda: asyncio.sleep(140))
+    os.close(kept.pop())
+    assert s.events == [(132.0, 'Liveness probe failed: command timed out: "daemon" timed out after 2s')]

@@ -25,3 +25,9 @@ def test_an_end_that_the_api_has_outlasts_a_reboot(own, reason, code):
 @pytest.mark.parametrize('told', [{'reason': 'ContainerStatusUnknown'}, {'id': 'b', 'reason': 'OOMKilled'}])
 def test_the_status_of_a_running_or_of_another_container_changes_no_record(told):
     assert with_witnessed([KILLED], replace(KILLED, **told)) == [KILLED]
+
+
+@pytest.mark.parametrize(('reason', 'code'), [('Completed', 0), ('Error', 255)])
+def test_the_oom_kill_of_a_child_outlasts_its_control_group(reason, code):
+    own = replace(KILLED, exit_code=code, signal=0, reason=reason)
+    assert with_witnessed([own], replace(own, reason='OOMKilled')) == [replace(own, reason='OOMKilled')]

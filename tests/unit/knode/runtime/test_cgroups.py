@@ -12,6 +12,7 @@ from knode.runtime.cgroups import Cgroups, Hierarchies, delegated, files, mounte
 from knode.runtime.driver import ContainerRecord, Handle, Limits
 from knode.runtime.facts import Facts
 from knode.runtime.limiter import Limiter
+from knode.runtime.shim.oom import had_oom_kill
 
 HALF = Limits(cpu_milli=500, cpu_request_milli=250, memory_bytes=1 << 26, pod_pids=20)
 
@@ -121,9 +122,9 @@ def test_cgroup_counters_and_oom_kills_are_read(unified, tmp_path):
         (group / name).write_text(text)
     found = unified.stats(entries)
     assert (found.cpu_ns, found.rss_bytes, found.processes) == (7000, 4000, 3)
-    assert not unified.oom_killed(entries)
+    assert not had_oom_kill(entries)
     (group / 'memory.events').write_text('oom 1\noom_kill 2\n')
-    assert unified.oom_killed(entries)
+    assert had_oom_kill(entries)
     assert unified.stats([f'{tmp_path}/k/podu1/other/cgroup.procs']) is None
 
 
