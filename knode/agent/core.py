@@ -46,6 +46,7 @@ from knode.pods.static.mirrors import Mirrors
 from knode.pods.static.source import StaticSource
 from knode.pods.stats.collector import Collector
 from knode.pods.statuses import Statuses
+from knode.pods.volumes.view import VolumeView
 from knode.pods.watchdog import Watchdog
 from knode.pods.workers import Workers
 from knode.runtime.capabilities import encoded, notices, table
@@ -171,6 +172,8 @@ class AgentParts:
         if self._csi is not None:
             self._keeper.informer.on_relist(self._csi.report_again)
         claims, self._device_tasks = self._open_devices(client, platform)
+        root = platform.node_root
+        self._volume_view = VolumeView(root) if root is not None and root.can_show_pods else None
         host = NodeServices(
             env,
             config.name,
@@ -202,7 +205,8 @@ class AgentParts:
             machine_programs=config.machine_programs,
             trust_traced_pods=config.trust_traced_pods,
             log_directory=platform.log_directory,
-            node_root=platform.node_root,
+            node_root=root,
+            volume_view=self._volume_view,
             csi=self._csi,
             claims=claims,
             states=self._workers.states,
@@ -370,6 +374,8 @@ class Agent(AgentParts):
             components = ComponentPods(self._env, folder, self._config.name, self._keeper.address, self._mirrors)
             components.follow(self._pods)
             self._server.find_component = components.find
+            if self._volume_view is not None:
+                self._volume_view.without_worker = components.uids
             tasks['component pods'] = components.run
         if self._csi is not None:
             tasks |= {'csi plugins': self._csi.plugins.run, 'csi volumes': self._csi.run}

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Callable
+from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
 import structlog
@@ -27,6 +28,7 @@ from knode.localvolumes.pauser import Pauser
 from knode.localvolumes.store import Call, Store, perform
 from knode.node.config import NodeConfig
 from knode.node.errors import ShimError
+from knode.runtime.shim.contract import KUBELET_PODS
 
 if TYPE_CHECKING:
     from knode.runtime.node_root import NodeRoot
@@ -172,6 +174,8 @@ class VolumeKeeper:
         keep = [*self._kept(), *map(str, root.mount_points())]
         try:
             async with root.open(path) as found:
+                if Path(found.path).is_relative_to(KUBELET_PODS):
+                    return {'error': f"{path} lies among the pods' volumes in {KUBELET_PODS}, which are never recycled"}
                 objection = await self._objection(volume, str(root.outside(found.path)))
                 return objection or (await perform(('recycle', found.pinned, keep), fds=[found.fd]))[0]
         except FileNotFoundError:  # no pod has used it on this node

@@ -50,6 +50,19 @@ USUAL_HANDLER = 'runc'
 """The name of containerd's default runtime. A RuntimeClass names it to add only overhead or scheduling rules."""
 
 
+class KubeletPods(Protocol):
+    """The node's /var/lib/kubelet/pods. See `knode.pods.volumes.view`."""
+
+    def add(self, host: NodeServices, state: PodState) -> None:
+        """Note a pod whose sandbox has all its volumes."""
+
+    async def update(self, host: NodeServices, state: PodState) -> None:
+        """Show the volumes that are missing there, if a pod of the node looks for them."""
+
+    async def remove(self, uid: str) -> None:
+        """Take a pod's volumes away."""
+
+
 class Objects(Protocol):
     """Reads of the API that a pod's start needs."""
 
@@ -130,6 +143,8 @@ class NodeServices:
     log_directory: LogDirectory | None = None
     node_root: NodeRoot | None = None
     """The node's own root directory, in which host paths are resolved; None unless the node is private."""
+    volume_view: KubeletPods | None = None
+    """None if the node cannot show its pods' volumes in /var/lib/kubelet/pods."""
     csi: CsiVolumes | None = None
     slow_keys: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Held while an RSA key is made, so that pod certificates take one thread at most."""

@@ -99,6 +99,8 @@ class Salvage:
         killed = await self._host.env.disk.offload(end_all, [shim], [directory]) if shim else 0
         self._host.metrics.orphan_found()
         log.warning('directory of an unknown pod removed', directory=uid, killed=killed)
+        if self._host.volume_view is not None:
+            await self._host.volume_view.remove(uid)
         await self._host.checkpoints.remove(uid)
         await remove_logs(self._host, {uid})
         self._host.memory.remove(uid)

@@ -15,7 +15,7 @@ import contextlib
 import errno
 import glob
 import os
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
@@ -26,8 +26,8 @@ from kcore.contracts import nodemounts
 from kcore.env import Env
 from knode.node.config import NodeConfig
 from knode.node.errors import ShimError
-from knode.runtime.driver import Mount
-from knode.runtime.shim.contract import NODE_ROOT_FD
+from knode.runtime.driver import Handle, Mount
+from knode.runtime.shim.contract import KUBELET_PODS, NODE_ROOT_FD
 from knode.runtime.shim.liveness import is_running
 from knode.runtime.shim.state import STATE_FILE, latest
 from knode.runtime.shim_client import ShimConnection
@@ -147,7 +147,7 @@ class NodeRoot:
 
     def mount_points(self) -> list[Path]:
         """The places in the directory that lead to files of the machine or of other pods."""
-        targets = (f'{KUBELET}/pods', *(target for _, target, _ in self._contents()['mounts']))
+        targets = (KUBELET_PODS, *(target for _, target, _ in self._contents()['mounts']))
         return [*map(self.outside, targets), *map(Path, OF_KERNEL)]
 
     @contextlib.asynccontextmanager
@@ -173,6 +173,38 @@ class NodeRoot:
         """Remove these directories in turn. Raises OSError if one is not empty or is still mounted, and ShimError."""
         await self.prepare()
         async with self._run({'remove': paths}):
+            return
+
+    @property
+    def can_show_pods(self) -> bool:
+        """Whether `show_pod` works. A directory of the machine in its place may be shared by several nodes."""
+        return not any(Path(KUBELET_PODS).is_relative_to(mount.node) for mount in self._mounts)
+
+    async def show_pod(
+        self,
+        uid: str,
+        shim: Handle | None = None,
+        volumes: Sequence[Mount] = (),
+        links: Mapping[str, str] | None = None,
+    ) -> None:
+        """Give a pod its directory in /var/lib/kubelet/pods; idempotent. Raises OSError, ShimError.
+
+        volumes:  mounts from the namespace of `shim` to paths of the node.
+        links:    the target of each link to make, by its path in the node.
+        """
+        await self.prepare()
+        described = {'shim': shim and shim.to_json(), 'volumes': volumes, 'links': links or {}}
+        async with self._run({'show': f'{KUBELET_PODS}/{uid}', **described}):
+            return
+
+    def has_pod(self, uid: str) -> bool:
+        """Whether a pod has a directory in /var/lib/kubelet/pods."""
+        return os.path.lexists(self.outside(f'{KUBELET_PODS}/{uid}'))
+
+    async def hide_pod(self, uid: str) -> None:
+        """Undo `show_pod`. Raises OSError, ShimError."""
+        await self.prepare()
+        async with self._run({'hide': f'{KUBELET_PODS}/{uid}'}):
             return
 
     async def prepare(self) -> None:

@@ -25,6 +25,10 @@ TOP = Path('/')
 class TracedNodeRoot(NodeRoot):
     """A `NodeRoot` without a mount namespace."""
 
+    @property
+    def can_show_pods(self) -> bool:
+        return False
+
     @contextlib.asynccontextmanager
     async def open(self, path: str, missing: Missing = '') -> AsyncIterator[Opened]:
         await self.prepare()

@@ -72,6 +72,10 @@ class ComponentPods:
         if runs:
             self._mirrors.push(pod, status(runs, self._address), finished=False)
 
+    def uids(self) -> list[str]:
+        """The uids of the components' static pods, and of the pods that stand for a part of one."""
+        return [uid_of(pod) for pod in (*(pod for pod, _ in self._shown.values()), *self._parts.values())]
+
     def find(self, namespace: str, name: str) -> Runs | None:
         part = self._parts.get(f'{namespace}/{name}')
         if part is not None:

@@ -18,13 +18,14 @@ from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.steps.command import variables
 from knode.pods.steps.step import Container, Described, Note
-from knode.pods.volumes import claims, mount_options
+from knode.pods.volumes import claims, mount_options, sharing, view
 from knode.pods.volumes.mountable import CONTENT_KINDS
 from knode.pods.volumes.pinned import pin
 from knode.pods.volumes.types.content import credential_users
 from knode.pods.volumes.types.empty_dir import in_memory
 from knode.pods.volumes.types.host_path import below_logs
 from knode.runtime.driver import Capabilities, ContainerSpec, Mount
+from knode.runtime.shim.contract import KUBELET_PODS
 from knode.runtime.shim.mounts import MountError, open_beneath
 
 log = structlog.get_logger('knode.volumes')
@@ -57,10 +58,14 @@ class Mounts:
         can = state.driver.capabilities
         env: dict[str, str] = {}
         mounts: list[Mount] = []
+        notes = []
         for m in container.spec.get('volumeMounts') or ():
             self._check(m, known, can)
             volume = known[m['name']]
             sub = sub_path(m, given)
+            why = view.refusal(self._host, state, f'{volume["hostPath"]["path"]}/{sub}') if 'hostPath' in volume else ''
+            if why:
+                notes.append(Note(view.NOT_SHOWN, f"{KUBELET_PODS} does not show the pods' volumes: {why}"))
             variable = f'KUBELING_MOUNT_{m["name"].upper().replace("-", "_")}'
             env[variable] = m['mountPath'] if spec.layer else str(state.paths.volumes / m['name'] / sub)
             mount = _mount(state, m, volume, sub)
@@ -77,13 +82,20 @@ class Mounts:
             if can.simulated:
                 _prepare(state, mount, m['name'], spec.name)
         if spec.root is None:
-            spec = replace(spec, env={**env, **spec.env})
+            spec = replace(spec, env={**env, **spec.env}, hidden_pods=self._hidden_pods(state))
         if can.is_traced:
             updated = [str(state.paths.volumes / name) for name, v in known.items() if v.keys() & CONTENT_KINDS]
             mounts = pin(mounts, updated, spec.name)
         if can.has_mounts or can.simulated:
-            return replace(spec, mounts=(*spec.mounts, *mounts)), ()
-        return spec, [NO_MOUNTS] if mounts else ()
+            return replace(spec, mounts=(*spec.mounts, *mounts)), notes
+        return spec, [NO_MOUNTS, *notes] if mounts else ()
+
+    def _hidden_pods(self, state: PodState) -> str:
+        """The node's view of volumes, if the pod's namespace has it although the pod has not asked for it."""
+        host = self._host
+        if host.node_root is None or not sharing.uses_node_root(host, state) or view.is_viewer(host, state):
+            return ''
+        return str(host.node_root.outside(KUBELET_PODS))
 
     def _add(self, mounts: list[Mount], mount: Mount, volume: Obj, state: PodState, container: str) -> None:
         """Add the mounts for a volume. Those that the node adds come first, so that the container's own cover them."""

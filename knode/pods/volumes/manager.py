@@ -83,6 +83,8 @@ class Volumes:
         """Set up the pod's volumes; idempotent. Raises VolumeError with the FailedMount event's text."""
         used = _used(pod)
         devices = named_in(pod, 'volumeDevices')
+        await self._leave_view()  # it may still hold the disks and the memory of the previous sandbox
+        await self._update_view()  # a host path may lie in it
         async with self._writing:
             self._nested = nesting.mount_points(pod['spec'])
             for volume in pod['spec'].get('volumes') or ():
@@ -137,10 +139,25 @@ class Volumes:
                     await self._host.env.disk.sync_soon(write, inside)
                 except OSError as e:
                     raise VolumeError(f'MountVolume.SetUp failed for volume "{path.name}" : {os_text(e)}') from e
+        self._join_view()
+        await self._update_view()
+
+    def _join_view(self) -> None:
+        if self._host.volume_view is not None:
+            self._host.volume_view.add(self._host, self._state)
+
+    async def _update_view(self) -> None:
+        if self._host.volume_view is not None:
+            await self._host.volume_view.update(self._host, self._state)
+
+    async def _leave_view(self) -> None:
+        if self._host.volume_view is not None:
+            await self._host.volume_view.remove(self._state.uid)
 
     def resume(self) -> None:
         """Take over the volumes that a previous agent set up. Their sources may have changed since."""
         self._made = True
+        self._join_view()
         self.stale.set()
 
     def release(self) -> None:
@@ -221,7 +238,7 @@ class Volumes:
     async def keep_fresh(self) -> NoReturn:
         """Refresh the volumes when a mounted object or the pod's metadata changes, and when a token is due.
 
-        Each turn also expands the volumes whose PersistentVolume has grown.
+        Each turn also expands the volumes whose PersistentVolume has grown, and completes the node's view of volumes.
         """
         clock = self._host.env.clock
         period_s = self._host.sync_frequency_s
@@ -243,6 +260,8 @@ class Volumes:
             if lost and complete:
                 lost = False
                 self._after_loss()
+            if self._made:
+                await self._update_view()
             await self._expand()
 
     async def _expand(self) -> None:
@@ -312,11 +331,12 @@ class Volumes:
         return complete
 
     async def unpublish(self) -> None:
-        """Have CSI drivers unmount the volumes of a pod that has ended.
+        """Take the volumes of a pod that has ended out of the node's view, and have CSI drivers unmount theirs.
 
         Raises VolumeError, so that the pod's deletion waits, unless the API has forgotten the pod already.
         """
         self._certificates.close()
+        await self._leave_view()
         if self._host.csi is None or not self._host.csi.of_pod(self._state.uid):
             return
         self.release()
@@ -330,6 +350,7 @@ class Volumes:
 
     async def remove(self) -> None:
         """Remove the pod's volumes. Host paths are unlinked first, so that nothing outside its directory is deleted."""
+        await self._leave_view()
         for name in self._host.env.disk.listdir(self._paths.volumes):
             path = self.path(name)
             if path.is_symlink():

@@ -23,12 +23,16 @@ def in_node(host: NodeServices, state: PodState, name: str) -> str:
     return host.node_root.inside(state.paths.volumes / name) if host.node_root is not None else ''
 
 
-def node_namespace(host: NodeServices, state: PodState) -> int:
-    """The mount namespace of the node's root directory if a volume or a device of the pod lies in it; else -1."""
+def uses_node_root(host: NodeServices, state: PodState) -> bool:
+    """Whether a volume or a device of the pod may lie in the node's root directory."""
     used = any(in_node(host, state, volume['name']) for volume in state.pod['spec'].get('volumes') or ())
     used |= bool(left_out(state))  # an ephemeral container may need them
-    used |= any(claim['plugins'] for claim in state.checkpoint.claims)
-    return host.node_root.namespace if host.node_root is not None and used else -1
+    return used or any(claim['plugins'] for claim in state.checkpoint.claims)
+
+
+def node_namespace(host: NodeServices, state: PodState) -> int:
+    """The mount namespace of the node's root directory if the pod uses that; else -1."""
+    return host.node_root.namespace if host.node_root is not None and uses_node_root(host, state) else -1
 
 
 def shared(host: NodeServices, state: PodState) -> list[str]:

@@ -15,9 +15,9 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 
-from knode.node.linux import host, kernel
+from knode.node.linux import kernel
 from knode.runtime.shim import cgroup_view, devices, mounts, rootfs
 from knode.runtime.shim.sandbox import Spec
 
@@ -26,13 +26,12 @@ PLACES_MAX = 32
 _OF_SYSTEM = ('/etc', '/run', '/usr', '/var')
 _TEMPORARY = ('/tmp', '/var/tmp')  # noqa: S108 — no file is created here
 _OF_KERNEL = ('/dev', '/proc', '/sys')
-_ESCAPES = (('\\040', ' '), ('\\011', '\t'), ('\\012', '\n'), ('\\134', '\\'))
-"""How the mount table writes the characters that it uses itself."""
 
 
 def enter(spec: Spec) -> None:
     """Give the caller a stand-in's files, in a new mount namespace. Raises OSError, MountError."""
     volumes = list(mounts.separate(spec['mounts']))
+    mounts.hide_pod_volumes(spec.get('hidden_pods', ''))
     groups = spec.get('cgroup_view')
     cgroup_view.separate(groups)
     # These are taken now, while the machine's mounts are still writable.
@@ -71,7 +70,7 @@ class _Layer:
     def __init__(self, directory: str) -> None:
         os.makedirs(directory, 0o700, exist_ok=True)
         self._directory = directory
-        self._mount_points = _mount_points()
+        self._mount_points = mounts.mount_points()
         self._places: dict[str, int | None] = {}
         """The directories that become writable, each with its detached overlay, or with None if it gets a cover."""
 
@@ -158,17 +157,6 @@ def _may_write(path: str) -> bool:
     if any(path == top or _is_below(path, top) for top in _OF_KERNEL):
         return False
     return os.access(f'{path}/.', os.R_OK | os.W_OK)
-
-
-def _mount_points() -> Sequence[str]:
-    """The caller's mount points. Each is directly followed by those below it."""
-    paths = set()
-    for line in host.read_file('/proc/self/mountinfo').split(b'\n')[:-1]:
-        path = os.fsdecode(line.split(b' ')[4])
-        for escape, character in _ESCAPES:
-            path = path.replace(escape, character)
-        paths.add(path)
-    return sorted(paths, key=lambda path: path.split('/'))
 
 
 def _new_overlay(lower: str, *, upper: str, work: str) -> int:

@@ -18,14 +18,17 @@ import stat
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from knode.node.linux import kernel
+from knode.node.linux import host, kernel
 from knode.node.linux.dev import USUAL
 from knode.node.linux.kernel import MS_BIND, MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_PRIVATE, MS_RDONLY, MS_REC, MS_SLAVE
 from knode.runtime.shim import cgroup_view, devices
+from knode.runtime.shim.contract import OF_CSI
 from knode.runtime.tracer.filesystem import stored
 
 UNDER = '.host'
 """The entry of a covering tmpfs under which the covered directory is mounted."""
+_ESCAPES = (('\\040', ' '), ('\\011', '\t'), ('\\012', '\n'), ('\\134', '\\'))
+"""How the mount table writes the characters that it uses itself."""
 
 
 class MountError(Exception):
@@ -40,13 +43,13 @@ def separate(mounts: Sequence[Mapping[str, Any]], namespaces: int = 0, shift: in
     shift: the user namespace by whose ids images show their files; -1 for none. Raises OSError, MountError.
     """
     kernel.unshare(kernel.CLONE_NEWNS | namespaces)
-    trees = {n: _copy_source(m) for n, m in enumerate(mounts) if m.get('propagation')}
+    trees = {n: copy_source(m) for n, m in enumerate(mounts) if m.get('propagation')}
     kernel.mount('none', '/', flags=MS_REC | MS_PRIVATE)
     return (trees[n] if n in trees else _detached(m, shift) for n, m in enumerate(mounts))
 
 
 def _detached(mount: Mapping[str, Any], shift: int) -> int:
-    return _stack_image(mount, shift) if mount.get('layers') else _copy_source(mount)
+    return _stack_image(mount, shift) if mount.get('layers') else copy_source(mount)
 
 
 def normal_target(path: str) -> str:
@@ -85,7 +88,8 @@ def _stack_image(mount: Mapping[str, Any], shift: int) -> int:
     return tree
 
 
-def _copy_source(mount: Mapping[str, Any]) -> int:
+def copy_source(mount: Mapping[str, Any]) -> int:
+    """A detached copy of a mount's source, with its flags. Raises OSError, MountError."""
     source = open_beneath(mount['source'], mount['sub_path'], within=mount.get('within', ''))
     tree = kernel.copy_tree(f'/proc/self/fd/{source}')
     os.close(source)
@@ -98,6 +102,41 @@ def _copy_source(mount: Mapping[str, Any]) -> int:
     return tree
 
 
+def mount_points() -> Sequence[str]:
+    """The caller's mount points. Each is directly followed by those below it."""
+    paths = set()
+    for line in host.read_file('/proc/self/mountinfo').split(b'\n')[:-1]:
+        path = os.fsdecode(line.split(b' ')[4])
+        for escape, character in _ESCAPES:
+            path = path.replace(escape, character)
+        paths.add(path)
+    return sorted(paths, key=lambda path: path.split('/'))
+
+
+def detach_all(target: str) -> None:
+    """Detach every mount that is stacked on a path. Raises OSError."""
+    try:
+        while True:
+            kernel.detach(target)
+    except OSError as e:
+        if e.errno not in {errno.EINVAL, errno.ENOENT}:  # it is no mount point any more
+            raise
+
+
+def hide_pod_volumes(pods: str) -> None:
+    """Take the view of volumes in `pods` out of the caller's private namespace, if a directory is given.
+
+    A container that sees the machine's files would find the Secrets of other pods there. Raises OSError.
+    """
+    if not pods:
+        return
+    top = os.path.realpath(pods) + '/'
+    for path in mount_points():
+        match path.removeprefix(top).split('/'):
+            case [uid, 'volumes', plugin, _] if uid and plugin != OF_CSI:
+                detach_all(path)
+
+
 def mount_all(
     mounts: Sequence[Mapping[str, Any]],
     staging: str,
@@ -105,6 +144,7 @@ def mount_all(
     read_only_root: bool,
     own_proc: bool,
     groups: Mapping[str, Any] | None = None,
+    hidden_pods: str = '',
 ) -> None:
     """Enter a new mount namespace and put every mount in its place. Only for a child that will exec. Raises OSError.
 
@@ -112,8 +152,10 @@ def mount_all(
     staging:   a directory that becomes the root where a mount path is right below it; made when it is missing.
     own_proc:  /proc shows the PID namespace of the caller, not the machine's.
     groups:    the view of control groups, for a container with limits.
+    hidden_pods:  see `hide_pod_volumes`.
     """
     trees = list(separate(mounts))
+    hide_pod_volumes(hidden_pods)
     cgroup_view.separate(groups)
     cgroup_view.show(groups)
     if own_proc:

@@ -62,4 +62,5 @@ def _arrange_mounts(spec: Spec, beside: int, *, tty: bool) -> None:
             read_only_root=bool(spec.get('read_only_root')),
             own_proc=bool(spec['own_proc']),
             groups=spec.get('cgroup_view'),
+            hidden_pods=spec.get('hidden_pods', ''),
         )

@@ -18,6 +18,7 @@ from typing import Any
 
 from knode.node.linux import host, kernel
 from knode.node.linux.kernel import MS_BIND, MS_NODEV, MS_NOSUID, MS_RDONLY, MS_REC, MS_SHARED, MS_SLAVE
+from knode.runtime.shim import pod_volumes
 from knode.runtime.shim.contract import NODE_ROOT_FD
 from knode.runtime.shim.mounts import UNDER, cover, open_within
 
@@ -38,8 +39,15 @@ def run(operation: Mapping[str, Any], namespace: int) -> dict[str, Any]:
         if 'contents' in operation:
             failed = _populate(operation['root'], operation['contents'], namespace)
             return {'pid': os.getpid(), 'failed': failed}
+        trees = pod_volumes.copy_volumes(operation['shim'], operation['volumes']) if operation.get('volumes') else {}
         enter(namespace)
         _confine(operation['root'])
+        if 'show' in operation:
+            pod_volumes.show(operation['show'], trees, operation['links'])
+            return {}
+        if 'hide' in operation:
+            pod_volumes.hide(operation['hide'])
+            return {}
         if 'remove' in operation:
             for path in operation['remove']:
                 with contextlib.suppress(FileNotFoundError):

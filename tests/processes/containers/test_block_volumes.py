@@ -2,28 +2,16 @@
 
 from __future__ import annotations
 
-import errno
-import os
 from pathlib import Path
 
 import pytest
 
-from tests.support.containers.loop_devices import CLAIMED, RAW, as_administrator, claim, device
+from tests.support.containers.loop_devices import CLAIMED, RAW, as_administrator, claim, device, is_free
 from tests.support.containers.nodes import soon
 from tests.support.containers.volumes import mounted
 
 __all__ = ['device']
 pytestmark = pytest.mark.needs('root', 'loop-devices', 'mount', 'e2fsprogs')
-
-
-def is_free(path):
-    try:
-        os.close(os.open(path, os.O_RDONLY | os.O_EXCL))
-    except OSError as e:
-        if e.errno != errno.EBUSY:
-            raise
-        return False
-    return True
 
 
 async def test_a_container_writes_to_a_raw_device_which_no_pod_can_mount(pods, device):

@@ -171,3 +171,9 @@ async def test_a_pod_starts_over_after_a_logout_has_deleted_its_files_in_memory(
     pods.kubectl('label', 'pod', 'p', 'changed=true')  # the agent then looks at once, and not within a minute
     await pods.until('p', lambda p: first(p)['restartCount'] == 1 and first(p)['ready'])
     assert pods.sh('p', 'cat /dev/shm/f; grep -c nameserver /etc/resolv.conf') == 'filled\n1'
+
+
+async def test_a_mount_of_the_kubelets_pods_directory_gets_a_warning(private_pods):
+    more = {'volumes': host_paths(p='/var/lib/kubelet/pods'), 'container': mounted(('p', '/p'))}
+    assert await private_pods.script('ls /p', **more) == []
+    await private_pods.event('PodVolumesNotShown', 'without tracing')

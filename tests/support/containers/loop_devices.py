@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import os
 import subprocess
 
 import pytest
@@ -38,3 +40,13 @@ async def claim(pods, mode, *, annotations=None, **volume):
     metadata = {'name': name, 'annotations': annotations}
     await pods.client.create(PERSISTENTVOLUMES, {'metadata': metadata, 'spec': common | volume})
     await pods.make(PERSISTENTVOLUMECLAIMS, 'c', spec=common | {'resources': {'requests': {'storage': '1Mi'}}})
+
+
+def is_free(path):
+    try:
+        os.close(os.open(path, os.O_RDONLY | os.O_EXCL))
+    except OSError as e:
+        if e.errno != errno.EBUSY:
+            raise
+        return False
+    return True

@@ -5,6 +5,7 @@ from __future__ import annotations
 EXCEPTIONS = {
     'a traced container cannot mount': (
         'test_csi.py',
+        'test_volume_view.py',
         'test_a_privileged_container_may_mount',
         'test_a_sidecars_mount_in_an_empty_dir_reaches_the_containers_that_ask_for_it',
         'test_a_bidirectional_mount_of_the_machine_is_refused_with_advice',

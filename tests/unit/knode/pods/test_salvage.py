@@ -23,6 +23,7 @@ def node(env, tmp_path):
         checkpoints=Checkpoints(env, tmp_path),
         memory=Memory(),
         log_directory=None,
+        volume_view=None,
         addresses=SimpleNamespace(has=lambda address: False),
         metrics=SimpleNamespace(orphan_found=lambda: None),
         emit=lambda *event: None,

@@ -47,6 +47,7 @@ def opening(env, tmp_path, make_pod, make_state):
             pod_network='auto',
             log_directory=None,
             node_root=None,
+            volume_view=None,
         )
         volumes = SimpleNamespace(
             set_up=AsyncMock(), fill=AsyncMock(side_effect=fill_error), release=Mock(), file_systems={}

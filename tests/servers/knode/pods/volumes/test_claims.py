@@ -53,6 +53,7 @@ class Node:
             objects=ApiObjects(self.client),
             csi=self.csi,
             node_root=root,
+            volume_view=None,
             root=None,
             node=lambda: None,
             node_name='n',

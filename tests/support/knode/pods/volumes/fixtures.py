@@ -49,6 +49,7 @@ def volumes(env, tmp_path, make_state):
         cluster_dns='',
         name_server='',
         csi=None,
+        volume_view=None,
     )
     made = Volumes(host, make_state())
     made.objects = objects

@@ -31,6 +31,7 @@ class Node:
             emit=lambda pod, level, reason, text: self.events.append(reason),
             node=lambda: None,
             node_root=None,
+            volume_view=None,
             root=None,
             store=None,
             is_paced=False,

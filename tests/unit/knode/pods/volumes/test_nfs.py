@@ -35,7 +35,7 @@ def set_up(env, make_pod, make_state, monkeypatch):
         pod = make_pod(volumes=[{'name': 'v', 'nfs': {'server': server, 'path': '/data', **source}}])
         state = make_state(mounted(pod) if is_used else pod, can=can, alive=lambda handle: False)
         state.checkpoint = replace(state.checkpoint, level=level)
-        nothing = dict.fromkeys(('node_network', 'node_root'))
+        nothing = dict.fromkeys(('node_network', 'node_root', 'volume_view'))
         volumes = Volumes(SimpleNamespace(env=env, objects=Objects(), is_paced=False, root=root, **nothing), state)
         await volumes.set_up(pod)
         return tried, volumes.path('v')
