@@ -10,6 +10,7 @@ import asyncio
 import os
 from collections.abc import Sequence
 
+from kcore.env.readiness import watch_readable
 from knode.runtime.driver import ContainerRecord, Handle, RuntimeDriver, Streams
 
 OUTPUT_BYTES_MAX = 10 * 1024
@@ -30,7 +31,6 @@ async def capture(
 
     Raises ShimError and TimeoutError.
     """
-    loop = asyncio.get_running_loop()
     read, write = os.pipe()
     os.set_blocking(read, False)
     null = os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC)
@@ -44,9 +44,9 @@ async def capture(
         except BlockingIOError:
             return
         closed.set()
-        loop.remove_reader(read)
+        watcher.close()
 
-    loop.add_reader(read, drain)
+    watcher = watch_readable(read, drain)
     try:
         async with asyncio.timeout(None if timeout_s is None else timeout_s + RUNTIME_TIMEOUT_S):
             try:
@@ -62,6 +62,6 @@ async def capture(
             raise TimeoutError
         return code, kept.decode(errors='replace')
     finally:
-        loop.remove_reader(read)
+        watcher.close()
         for fd in (read, null):
             os.close(fd)

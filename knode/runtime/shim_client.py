@@ -13,6 +13,7 @@ from typing import Any
 
 import orjson
 
+from kcore.env.readiness import readable
 from knode.node.errors import ShimError, ShimGone
 
 ANSWER_TIMEOUT_S = 30.0
@@ -179,13 +180,7 @@ class FdChannel:
                 return message
 
     async def _receive(self) -> bytes:
-        loop = asyncio.get_running_loop()
-        ready: asyncio.Future[None] = loop.create_future()
-        loop.add_reader(self._sock, _resolve, ready)
-        try:
-            await ready
-        finally:
-            loop.remove_reader(self._sock)
+        await readable(self._sock)
         try:
             data, fds, _, _ = socket.recv_fds(self._sock, 1 << 16, 4)
         except OSError as e:
@@ -198,11 +193,6 @@ class FdChannel:
     def close(self) -> None:
         with contextlib.suppress(OSError):
             self._sock.close()
-
-
-def _resolve(future: asyncio.Future[None]) -> None:
-    if not future.done():
-        future.set_result(None)
 
 
 def _encode(request: dict[str, Any]) -> bytes:

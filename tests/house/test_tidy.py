@@ -274,6 +274,7 @@ def undescribed(m: Module) -> Iterator[str]:
         ambient_calls,
         impure,
         loose_tasks,
+        loop_callbacks,
         formatted_events,
         raw_addresses,
         undescribed,
@@ -346,6 +347,7 @@ BROKEN: tuple[tuple[str, str, object], ...] = (
     ('kstore.raft.core', 'import asyncio', impure),
     ('kcontrol.controllers.job.plan', 'async def f(): ...', impure),
     ('kapi.x', 'import asyncio\nasyncio.create_task(x)', loose_tasks),
+    ('knode.x', 'loop.add_reader(sock, read)', loop_callbacks),
     ('kapi.x', 'log.info(f"made {n}")', formatted_events),
 )
 

@@ -50,7 +50,8 @@ class _Gone(Exception):
 
 def join(first: socket.socket, second: socket.socket) -> None:
     """Return when the connection is over. The caller closes both sockets. Raises OSError."""
-    one, other = _Side(first), _Side(second)
+    one = _Side(first)
+    other = _Side(second)
     try:
         while not (one.has_ended and other.has_ended):
             _serve_once(one, other)
