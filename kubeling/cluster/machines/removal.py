@@ -78,7 +78,8 @@ async def remove(layout: MachineLayout, name: str, env: Env, *, force: bool, tim
     if claims:
         say(
             f'! The volumes of these claims stay on {name}, so their pods cannot start: {", ".join(claims)}.\n'
-            f'  To use the data, join a machine named {name} that has its `persistent-volumes` directory.\n'
+            f'  To use the data, join {name} again in its own directory, with a new token.\n'
+            f'  If its disk is lost, join a machine named {name}, and run `kctl volume restore CLAIM BACKUP`.\n'
             '  To give the data up, delete the claim and then its pod.'
         )
     if server:

@@ -9,6 +9,7 @@ from kclient.blocking.http import Http
 from kcore.env import Env
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import is_pod_finished, name_of
+from kubeling.cluster.archives.backup import new_disk
 from kubeling.cluster.archives.backup.file import contents, reading, writing
 from kubeling.cluster.archives.backup.relocation import claims_of
 from kubeling.cluster.archives.backup.volumes import Fleet, Volume, disowned, torn
@@ -46,8 +47,11 @@ def restore(http: Http, fleet: Fleet, volume: Volume, file: Path, passphrase: st
 
     source: the volume or claim in the file; empty for the one of the same name.
     """
-    if volume.snapshot:
+    is_lost = not volume.nodes
+    if volume.snapshot and not is_lost:
         raise ClusterError(f'{volume} is a snapshot, which never changes; restore into a claim.')
+    if is_lost:
+        volume = new_disk.destination(http, volume)
     _require_unused(http, volume)
     head, parts = contents(file, passphrase)
     saved = {n: Volume.of(part) for n, part in parts.items() if part.about.get('kind') == 'volume'}
@@ -64,6 +68,9 @@ def restore(http: Http, fleet: Fleet, volume: Volume, file: Path, passphrase: st
 
     outcome = fleet.replace(volume, archive())
     kept = [f'Its earlier data are kept on {volume.nodes[0]} in {outcome["kept"]}.'] if outcome['kept'] else []
+    if is_lost:
+        new_disk.rebind(http, volume)
+        kept.append(f'It is in the new volume store of {volume.nodes[0]}. Newer data on the old disk are not used.')
     position = next(n for n, one in saved.items() if one is wanted)
     return kept + disowned(volume, outcome) + torn(wanted, parts[position].outcome)
 

@@ -111,7 +111,7 @@ class Fleet:
         outcomes: dict[str, Obj] = {}
         for together in stores.values():
             waiting = {volume.name: volume for volume in together}
-            error = 'no node has its volume store'
+            error = 'no node has its volume store; `kctl volume restore` puts it onto a new disk'
             for node in together[0].nodes:
                 if waiting and node not in self._silent:
                     try:
@@ -149,8 +149,6 @@ class Fleet:
 
     def replace(self, volume: Volume, archive: Iterator[bytes]) -> Obj:
         """Send an archive to a node to replace the volume's data, and return the outcome. Raises ClusterError."""
-        if not volume.nodes:
-            raise ClusterError(f'no node has the volume store of {volume}.')
         node = volume.nodes[0]
         try:
             frames = self._post(node, f'{volume.name}/import', {'size': volume.size}, archive)
