@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 from functools import cache
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -37,12 +36,16 @@ TOKEN_FILE = click.option(
     type=click.Path(dir_okay=False, allow_dash=True, path_type=Path),
     help='File with the join token, or - for standard input: other users of this machine see the flags of processes.',
 )
+MOVED = click.option(
+    '--moved', is_flag=True, help='The data directory has moved here, and is no clone. No other copy of it may run.'
+)
 
 
 @click.group('agent', cls=Commands, invoke_without_command=True, subcommand_metavar='[install]')
 @click.option('--server', 'servers', default='', help='URL of an API server; several with commas.')
 @TOKEN
 @TOKEN_FILE
+@MOVED
 @click.option(
     '--data-dir',
     type=DIRECTORY,
@@ -66,6 +69,7 @@ def command(
     servers: str,
     token: str,
     token_file: Path | None,
+    moved: bool,
     data_dir: Path,
     listen: str,
     cluster_dns: str,
@@ -92,19 +96,26 @@ def command(
                 from kubeling.cluster.machines.lone_node import LoneNode  # noqa: PLC0415
 
             ctx.exit(LoneNode(data_dir, urls[0], given, listen, cluster_dns).run(found, env))
-    return _run_machine(urls, secret, data_dir, given, listen)
+    with imports.quickly():
+        from kubeling.cluster.machines import launch  # noqa: PLC0415
+
+    start = launch.Start(
+        data=data_dir.resolve(),
+        server=False,
+        given=_of_machine(given, listen),
+        urls=urls,
+        token=secret,
+        has_token=bool(token or token_file),
+        moved=moved,
+    )
+    return launch.run(start, env)
 
 
 command.add_command(install)
 
 
-def _run_machine(
-    urls: tuple[str, ...], token: Callable[[], str], data_dir: Path, given: Overrides, listen: str
-) -> None:
-    """Run as an agent in a cluster of `kctl server`, whose roster also gives the address of the name server."""
-    with imports.quickly():
-        from kubeling.cluster.machines import launch  # noqa: PLC0415
-
+def _of_machine(given: Overrides, listen: str) -> Overrides:
+    """The settings of an agent in a cluster of `kctl server`, whose roster gives the address of the name server."""
     host, _, port = listen.partition(':')
     if port not in ('', str(KUBELET_PORT)):
         raise CommandError(f'--listen: the machines of this cluster use port {KUBELET_PORT}')
@@ -112,7 +123,7 @@ def _run_machine(
         given |= override(address=host)
     if not given.values.labels:  # an agent keeps its labels if the option is empty
         given = given.without('labels')
-    launch.run(launch.Start(data=data_dir.resolve(), server=False, given=given, urls=urls, token=token), Env.real())
+    return given
 
 
 def join_token(token: str, file: Path | None, env: Env) -> str:

@@ -101,8 +101,7 @@ def delete(data_dir: Path, *, yes: bool) -> None:
     if not yes:
         what = f'the cluster {layout.context}' if is_whole else 'the remains of a cluster'
         if isinstance(layout, MachineLayout):
-            _say(f'Other machines keep counting {layout.machine} until `kctl machines remove {layout.machine}`.')
-            what = f'the machine {layout.machine} of {layout.context}'
+            what = _announce_machine(layout, env)
         click.confirm(f'Delete {what} and its data in {layout.data}, volumes included?', abort=True, err=True)
     record.discard(layout.data, env)
     stop(layout, env, _say)
@@ -116,3 +115,15 @@ def delete(data_dir: Path, *, yes: bool) -> None:
         _say(f'The cluster is deleted. {layout.data} has other files, so these stay: {", ".join(kept)}')
     else:
         _say(f'{layout.data} is deleted')
+
+
+def _announce_machine(layout: MachineLayout, env: Env) -> str:
+    """Say what is left to do after a machine's directory is deleted, and return what it holds."""
+    with imports.quickly():
+        from kubeling.cluster.machines.identity import Identity  # noqa: PLC0415
+
+    name = layout.machine
+    if Identity.load(layout, env).objection:  # `machines remove` would remove the original
+        return f'this copy of the machine {name}'
+    _say(f'Other machines keep counting {name} until `kctl machines remove {name}`.')
+    return f'the machine {name} of {layout.context}'

@@ -8,7 +8,7 @@ import click
 
 from kcore import imports
 from kcore.env import Env
-from kctl.verbs.agent import TOKEN, TOKEN_FILE, join_token, url
+from kctl.verbs.agent import MOVED, TOKEN, TOKEN_FILE, join_token, url
 from kctl.verbs.lib.clusters import (
     NOT_EMPTY,
     data_dir_option,
@@ -29,6 +29,7 @@ from kubeling.cluster.settings.systems import require_linux
 )
 @TOKEN
 @TOKEN_FILE
+@MOVED
 @click.option('--recover', is_flag=True, help='After the quorum is lost for good: continue with this server alone.')
 @click.pass_context
 @one_line_errors
@@ -41,6 +42,7 @@ def command(
     join: str | None,
     token: str,
     token_file: Path | None,
+    moved: bool,
     recover: bool,
     given: Overrides,
 ) -> None:
@@ -71,6 +73,8 @@ def command(
         urls=urls,
         recover=recover,
         token=lambda: join_token(token, token_file, env),
+        has_token=bool(token or token_file),
+        moved=moved,
     )
     return launch.run(start, env)
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from kubeling.cluster.settings.configfile import ConfigFile, Key
 
 R = TypeVar('R')
-COMMAND_LINE_ONLY = frozenset({'config', 'data-dir', 'from', 'recover', 'trust', 'user-ids'})
+COMMAND_LINE_ONLY = frozenset({'config', 'data-dir', 'from', 'moved', 'recover', 'trust', 'user-ids'})
 """The options that kubeling.yaml cannot give."""
 
 

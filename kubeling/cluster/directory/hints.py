@@ -36,10 +36,11 @@ def shown(path: Path, here: str = '$PWD') -> Path:
 
 def cluster(layout: Layout, verb: str) -> str:
     """The command that does `verb` with this cluster."""
-    return f'{kctl()} cluster {verb}{_where(layout)}'
+    return f'{kctl()} cluster {verb}{data_dir_option(layout)}'
 
 
-def _where(layout: Layout) -> str:
+def data_dir_option(layout: Layout) -> str:
+    """The option that names this data directory, after a space; empty for the default one."""
     return '' if layout.data == Path(os.getcwd()) / '.kubeling' else f' --data-dir {shlex.quote(str(layout.data))}'
 
 
@@ -54,7 +55,7 @@ def what_to_try(layout: Layout, *, hello: bool) -> str:
         more += f'  {kubectl} port-forward service/hello 8080:80\n' if hello else ''
     elif layout.settings.is_private and has_real_pods:
         inside = '-- curl http://hello' if hello else "   # a shell in the cluster's network"
-        more += f'  {kctl()} shell{_where(layout)} {inside}\n'
+        more += f'  {kctl()} shell{data_dir_option(layout)} {inside}\n'
     elif hello and has_real_pods:
         more += CURL.format(kubectl=kubectl)
     return f"""

@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import socket
 import zlib
+from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
@@ -29,7 +30,7 @@ from kcore.tasks import start_essential, start_restarting
 from knode.agent.discovery import JoinError
 from kstore.errors import StoreError
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.machines import clocks, programs, registry, retirement, split
+from kubeling.cluster.machines import clocks, identity, programs, registry, retirement, split, trust
 from kubeling.cluster.machines.balancer import Balancer
 from kubeling.cluster.machines.duties import AgentDuties, ServerDuties
 from kubeling.cluster.machines.plan import api_client, load_machine
@@ -106,6 +107,7 @@ class Coordinator:
     async def run(self) -> None:
         self._balance()
         parts = {'roster': self._info.run, 'node': self._node.run, 'survey': self._survey, 'duties': self._work}
+        parts['lockout'] = partial(trust.watch, self._layout, self._client)
         async with asyncio.TaskGroup() as group:
             tasks = [start_restarting(group, name, part, self._env) for name, part in parts.items()]
             tasks.append(start_essential(group, 'balancer', self._balancer.run()))
@@ -191,6 +193,8 @@ class Coordinator:
             if published and published.epoch == self._roster.epoch:
                 self._learn(newest(self._roster, published))
             try:
+                if node := self._node.store.get(self._layout.machine):
+                    await identity.defend(self._client, self._layout, node)
                 settled = await self._duties.perform(self._roster, published=published == self._roster)
                 await self._report()
                 await self._apply_taints()

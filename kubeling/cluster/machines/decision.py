@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import date
 
 from kubeling.cluster.machines.retirement import REMOVED
@@ -18,6 +18,7 @@ class Asked:
     urls: tuple[str, ...] = ()
     """The servers that --join or --server names."""
     recover: bool = False
+    has_token: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +27,10 @@ class Heard:
 
     server: tuple[str, int] | None = None
     """The address of a server that has answered."""
+    urls: tuple[str, ...] = ()
+    """The URLs of the servers that have answered, and that accept this machine."""
+    lockout: str = ''
+    """Why this machine and its cluster do not accept each other's certificates, and the remedy; empty if they do."""
     changes_sides: bool = False
     """Whether the command line tells this server to join a cluster that has split from its own."""
 
@@ -76,7 +81,7 @@ class Join:
 
     defaults: Layout
     only_its_own: bool = False
-    """Whether the machine may join only the cluster whose authority is in the directory's roster."""
+    """Whether the machine may join only the cluster of the directory's roster."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,6 +159,8 @@ def _for_machine(found: Machine, asked: Asked) -> Decision:
         return AskServers(layout)
     if asked.urls and (found.uncertified_on or found.heard.changes_sides):
         return join
+    if asked.urls and asked.has_token and found.heard.lockout:
+        return replace(join, only_its_own=True)
     if found.uncertified_on:
         return Refuse(
             f'the certificates in {layout.pki} are missing, or have expired by the clock of this machine '

@@ -5,10 +5,12 @@ from __future__ import annotations
 from kclient.api import Client
 from kclient.errors import Forbidden, NotFound
 from kcore import __version__
+from kcore.contracts.localvolumes import store_of_node
 from kcore.contracts.private import machine_address
 from kcore.env import Env
 from kcore.meta.gvk import NODES, SECRETS
 from knode.agent.discovery import Discovery
+from knode.localvolumes.store import AGENTS, Store
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.preparation import check_storage
 from kubeling.cluster.machines import keys, members, registry, retirement, split
@@ -51,7 +53,10 @@ async def join(base: Layout, given: Overrides, found: Discovery, env: Env, *, se
         check_version(layout, roster)
         registry.require_only(layout, roster)
         await _check_name(client, layout, roster)
+        await _check_volumes(client, layout)
     check_storage(layout, env, new=False)
+    if isinstance(base, MachineLayout) and base.is_server and not retirement.reason(base, env):
+        retirement.record(base, env, 'this server has begun to join again')  # its store must not start with new keys
     roster.save(layout, env)
     if shared is None:
         await credentials(layout, env).request(found)
@@ -102,3 +107,19 @@ async def _check_name(client: Client, layout: MachineLayout, roster: Roster) -> 
             f'the name {name} is taken by the machine at {address}; '
             f'give another --name, or run `kctl machines remove {name}` on a server.'
         )
+
+
+async def _check_volumes(client: Client, layout: MachineLayout) -> None:
+    """Refuse a copy of another machine's volume store. Its id would bring that machine's pods to outdated data."""
+    store = Store(layout.volumes)
+    for name in client.env.disk.listdir(store.root / AGENTS):
+        try:
+            node = await client.get(NODES, name)
+        except NotFound:
+            continue
+        if name != layout.machine and store_of_node(node) == store.id() and machine_address(node) != layout.ip:
+            raise ClusterError(
+                f'{store.root} has the volumes of the machine {name}. If this is a clone, move that directory away. '
+                f'If it is {name} itself, run `kctl machines remove {name} --force` on a server first. '
+                f'If both machines mount that directory, delete the link {AGENTS}/{name} in it.'
+            )

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from kcore.env import Env
-from knode.agent.discovery import Invitation, JoinError, authority_of, cluster_info, discover, fingerprints
+from knode.agent.discovery import Invitation, discover
 from kubeling.cluster import release
 from kubeling.cluster.directory import claims, hints, intact, supervisors
 from kubeling.cluster.directory.lock import exclusive
@@ -18,7 +18,18 @@ from kubeling.cluster.directory.stopping import stop_leftovers
 from kubeling.cluster.directory.supervisors import SUPERVISOR
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.preparation import check_storage
-from kubeling.cluster.machines import founding, joining, members, narrator, programs, registry, retirement, split
+from kubeling.cluster.machines import (
+    founding,
+    identity,
+    joining,
+    members,
+    narrator,
+    programs,
+    registry,
+    retirement,
+    split,
+    trust,
+)
 from kubeling.cluster.machines.coordinator import listen
 from kubeling.cluster.machines.decision import (
     Asked,
@@ -65,6 +76,8 @@ class Start(Asked):
     given: Overrides
     token: Callable[[], str] = str
     """Returns the join token. It is called only if the machine has to join."""
+    moved: bool = False
+    """Whether the owner says that this directory is the machine, and no copy of it."""
 
 
 def run(start: Start, env: Env) -> None:
@@ -84,6 +97,7 @@ def run(start: Start, env: Env) -> None:
             layout = _prepare(start, env)
             if layout.is_server:
                 release.leave(layout, requested, env, new=is_new)
+        identity.record_machine(layout, env)
         plan = plan_of(layout, env)
         plan.prepare()
         if not inherited:
@@ -101,6 +115,8 @@ def run(start: Start, env: Env) -> None:
         say(retirement.finish(layout, env))
     elif retirement.reason(layout, env):
         raise retirement.Retired(retirement.finish(layout, env))
+    elif why := identity.Identity.load(layout, env).objection:
+        raise identity.refusal(layout, why)
 
 
 def require_stopped(data: Path, env: Env) -> None:
@@ -153,10 +169,12 @@ def _prepare(start: Start, env: Env, heard: Heard | None = None) -> MachineLayou
 
 
 async def _join(join: Join, start: Start, env: Env) -> MachineLayout:
-    if join.only_its_own:
-        await _check_authority(join.defaults, Roster.load(join.defaults, env), start.urls, env)
     found = await discover(Invitation(start.urls, start.token()), env)
-    layout = await joining.join(join.defaults, start.given, found, env, server=start.server)
+    old = join.defaults
+    uid = old.uid if isinstance(old, MachineLayout) else ''
+    if join.only_its_own and not trust.is_own_cluster(Roster.load(old, env), uid, found.data):
+        raise _other_cluster(old, start.urls[0])
+    layout = await joining.join(old, start.given, found, env, server=start.server)
     release.forget(layout, env)
     say(f'✓ joined the cluster at {start.urls[0]}')
     return layout
@@ -165,6 +183,10 @@ async def _join(join: Join, start: Start, env: Env) -> MachineLayout:
 async def _restart(layout: MachineLayout, heard: Heard, start: Start, env: Env) -> MachineLayout:
     roster = Roster.load(layout, env)
     before = layout.settings
+    if heard.lockout:
+        say(f'! {heard.lockout}')
+    signs = await identity.look_around(layout, start.given.values.address, heard.urls, env)
+    confirmed = identity.require_original(layout, signs, env, moved=start.moved)
     layout = _updated(layout, start.given, heard)
     if layout.settings.storage != before.storage:  # otherwise a server also starts while etcd is down
         check_storage(layout, env, new=False)
@@ -176,6 +198,7 @@ async def _restart(layout: MachineLayout, heard: Heard, start: Start, env: Env) 
     if layout.settings.stores and intact.is_lost(layout, 1, env):
         layout = await members.enrol(layout, env)  # under its old id, an empty member could vote twice
     layout = programs.at_start(layout, roster, env, given='machine_programs' in start.given)
+    confirmed.save(layout, env)
     layout.save(env)
     return layout
 
@@ -205,12 +228,13 @@ async def _refresh(layout: MachineLayout, urls: tuple[str, ...], env: Env) -> He
     known = Roster.load(layout, env)
     authority = await usable_authority(known, env)
     answers = await survey(layout, {*urls, *known.urls(without=layout.machine)}, authority, env)
-    if urls and layout.is_server and not answers and list(known.servers) == [layout.machine]:
+    lockout, url = await trust.first_lockout(layout, urls or sorted(answers), env)
+    if lockout is trust.Lockout.OTHER_CLUSTER and urls:
+        raise _other_cluster(layout, url)
+    if urls and layout.is_server and not (answers or lockout) and list(known.servers) == [layout.machine]:
         raise ClusterError(
             f'{layout.data} holds a cluster of its own; start it without --join, or name another --data-dir.'
         )
-    if urls and not answers.keys() & urls:
-        await _check_authority(layout, known, urls, env)
     latest = split.choose(known, answers, named=urls, recorded=bool(split.load(layout, env)))
     if latest.epoch != known.epoch:
         if layout.is_server and urls:  # nothing changes unless its token is accepted
@@ -221,19 +245,16 @@ async def _refresh(layout: MachineLayout, urls: tuple[str, ...], env: Env) -> He
         retirement.record(layout, env, why)
     else:
         latest.save(layout, env)
-    return Heard(next((latest.api(s) for s in latest.servers.values() if latest.url(s) in answers), None))
+    own_side = sorted(one for one, theirs in answers.items() if theirs is None or theirs.epoch == latest.epoch)
+    return Heard(
+        next((latest.api(s) for s in latest.servers.values() if latest.url(s) in answers), None),
+        urls=() if lockout is trust.Lockout.REFUSED else tuple(own_side),
+        lockout=trust.advice(layout, lockout, url) if lockout else '',
+    )
 
 
-async def _check_authority(layout: Layout, known: Roster, urls: tuple[str, ...], env: Env) -> None:
-    with contextlib.suppress(JoinError):  # a machine also starts while that server is down
-        data, _ = await cluster_info(urls, env)
-        if set(fingerprints(authority_of(data.get('kubeconfig', '')))).isdisjoint(
-            fingerprints(known.authority.encode())
-        ):
-            raise ClusterError(
-                f'{layout.data} belongs to another cluster: {urls[0]} has a different certificate authority; '
-                'name another --data-dir.'
-            )
+def _other_cluster(layout: Layout, url: str) -> ClusterError:
+    return ClusterError(f'{layout.data} belongs to another cluster than the server at {url}; name another --data-dir.')
 
 
 def _supervise(layout: MachineLayout, listener: int, env: Env, *, named: tuple[str, ...], resumed: bool) -> None:

@@ -59,6 +59,8 @@ class Server(BaseModel, extra='allow'):
 class Roster(BaseModel, extra='allow'):
     """The cluster's signed list of servers. Unknown fields are kept, since a newer release may have written them."""
 
+    origin: str = ''
+    """The cluster's id, which no rotation, recovery or restore changes; empty if release 0.7.0 began this epoch."""
     epoch: int
     """A number that grows when a restore or a recovery starts a new history of the store."""
     serial: int = 0
@@ -82,6 +84,16 @@ class Roster(BaseModel, extra='allow'):
     def cluster(self) -> str:
         """The name of the store's cluster. Members and clients refuse those of another epoch."""
         return f'kubeling-{self.epoch}'
+
+    @property
+    def cluster_id(self) -> str:
+        """The cluster's id. All machines of an earlier release derive the same one, and the next epoch keeps it."""
+        return self.origin or f'{self.name}-{self.epoch}'
+
+    @property
+    def uids(self) -> set[str]:
+        """The uids of the servers and of the removed machines."""
+        return {*self.removed, *(server.uid for server in self.servers.values())}
 
     @property
     def settings(self) -> Overrides:

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from kcore.env import Env
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.machines import retirement, split
+from kubeling.cluster.machines import identity, retirement, split, trust
 from kubeling.cluster.machines.greeting import say
 from kubeling.cluster.machines.plan import load_machine, plan_of
 from kubeling.cluster.settings.components import Component
@@ -26,6 +26,7 @@ class MachineUpkeep(Upkeep):
         self._coordinator_flags = f'--listener={listener}', f'--named={",".join(named)}'
         self._backups = Scheduler(layout, env, self.report)
         self._rivals: set[str] = set()
+        self._lockout = self._read_lockout()
 
     def report(self, what: str, component: str, detail: str) -> None:
         """Print the supervisor's failures, unless they follow from the machine's retirement."""
@@ -44,9 +45,20 @@ class MachineUpkeep(Upkeep):
             say(f'! {component.name} keeps its flags: {e}')
         return component
 
+    def _read_lockout(self) -> str:
+        try:
+            return self._env.disk.read(trust.lockout_file(self._layout)).decode(errors='replace')
+        except FileNotFoundError:
+            return ''
+
     def look(self) -> str:
         before = self._rivals
         self._rivals = split.load(self._layout, self._env)
         for name in sorted(self._rivals - before):
             say(f'! {split.alarm(name)}')
-        return self._loss() or retirement.reason(self._layout, self._env) or self._backups.tick()
+        lockout = self._read_lockout()
+        if lockout and lockout != self._lockout:
+            say(f'! {lockout}')
+        self._lockout = lockout
+        objection = identity.Identity.load(self._layout, self._env).objection
+        return self._loss() or retirement.reason(self._layout, self._env) or objection or self._backups.tick()

@@ -16,6 +16,7 @@ LOCAL = Layout(Path('/data'))
 SERVER = MachineLayout(Path('/data'), machine='a', uid='1', ip='10.0.0.1')
 AGENT = SERVER.changed(override(apis=0, stores=0))
 HEARD = d.Heard(('10.0.0.2', 6443))
+LOCKED_OUT = d.Heard(lockout='new keys')
 DAY = date(2030, 1, 2)
 LEFT_BEHIND = 'the cluster was recovered'
 COMMANDS = {
@@ -24,6 +25,7 @@ COMMANDS = {
     'server --recover': d.Asked(server=True, recover=True),
     'agent': d.Asked(server=False),
     'agent --server': d.Asked(server=False, urls=('https://b',)),
+    'agent --server --token': d.Asked(server=False, urls=('https://b',), has_token=True),
 }
 
 
@@ -52,6 +54,9 @@ COMMANDS = {
         (d.Machine(AGENT, uncertified_on=DAY), 'agent', d.AskServers(AGENT)),
         (d.Machine(AGENT, uncertified_on=DAY, heard=HEARD), 'agent', 'by the clock of this machine (2030-01-02)'),
         (d.Machine(AGENT, uncertified_on=DAY, heard=HEARD), 'agent --server', d.Join(AGENT)),
+        (d.Machine(AGENT, heard=HEARD), 'agent --server --token', d.Restart(AGENT, HEARD)),
+        (d.Machine(AGENT, heard=LOCKED_OUT), 'agent --server', d.Restart(AGENT, LOCKED_OUT)),
+        (d.Machine(AGENT, heard=LOCKED_OUT), 'agent --server --token', d.Join(AGENT, only_its_own=True)),
         (d.Machine(AGENT, REMOVED, DAY, HEARD), 'agent', d.StayRetired(AGENT)),
         (d.Machine(SERVER, REMOVED), 'server --recover', d.StayRetired(SERVER)),
         (d.Machine(SERVER, REMOVED), 'agent --server', d.Join(SERVER)),

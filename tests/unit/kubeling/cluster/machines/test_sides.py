@@ -162,6 +162,8 @@ def test_a_roster_of_the_first_version_opens_and_allows_machine_programs(tmp_pat
     (tmp_path / 'roster.json').write_text(json.dumps(first))
     read = Roster.load(Layout(tmp_path), Env.real())
     network = {'pod_network': 'loopback', 'pod_range': '', 'service_range': ''}
-    assert read.model_dump() == first | {'servers': {}, 'signals': {}, 'machine_programs': 'allow'} | network
+    assert (
+        read.model_dump() == first | {'origin': '', 'servers': {}, 'signals': {}, 'machine_programs': 'allow'} | network
+    )
     read.save(Layout(tmp_path), Env.real())
     assert Roster.load(Layout(tmp_path), Env.real()) == read
