@@ -17,7 +17,7 @@ from knode.agent.discovery import JoinError, cluster_info
 from knode.node.keeper import LEASE_NAMESPACE
 from kubeling.cluster import release
 from kubeling.cluster.directory import hints
-from kubeling.cluster.machines import overview, tokens
+from kubeling.cluster.machines import overview, tokens, trust
 from kubeling.cluster.machines.plan import api_client
 from kubeling.cluster.machines.roster import KEYS_ANNOTATION, Roster
 from kubeling.cluster.reports import admission
@@ -84,6 +84,9 @@ class Greeting:
 
     async def _delay(self, client: Client) -> str:
         lay = self._layout
+        lockout = await trust.explain(lay, self._env)
+        if lockout:
+            return lockout
         found = await overview.servers(self._layout, self._env)
         if found.apis:
             refused = await admission.refusals(client, [lay.machine]) if lay.is_server else []
