@@ -14,7 +14,7 @@ from kcore.env.disk import read_text
 from kcore.meta.gvk import SECRETS
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.registry import publish
-from kubeling.cluster.machines import keys, members, programs
+from kubeling.cluster.machines import holds, keys, members, programs
 from kubeling.cluster.machines.keys import SharedKeys
 from kubeling.cluster.machines.plan import ServerPlan, credentials, entry
 from kubeling.cluster.machines.roster import Roster, change
@@ -61,6 +61,7 @@ class ServerDuties:
         self._urls: list[str] = []
         self._granted = False
         self._announced: str | None = None
+        self._releaser = holds.Releaser(client)
 
     async def perform(self, roster: Roster, *, published: bool) -> bool:
         """Do a server's duties, and return whether nothing is left to do. published: the API has this roster."""
@@ -82,6 +83,10 @@ class ServerDuties:
         if lay.settings.stores and len(roster.servers) >= 3:
             await self._promote()
         await self._announce_registry(roster)
+        try:
+            await self._releaser.release_due()
+        except ClientError as e:  # a webhook may refuse that, which must not keep the server from being ready
+            log.warning('held pods not released', err=str(e))
         return True
 
     async def _announce_registry(self, roster: Roster) -> None:

@@ -35,23 +35,33 @@ class Relocation:
     """The names of this machine's nodes."""
     gone: Collection[str]
     """Nodes that a cluster of one machine no longer has."""
+    hold: Callable[[Obj, set[str]], bool] = lambda pod, nodes: False
+    """Changes a pod that these other nodes may still run, so that it waits for them. Returns whether it did."""
 
     def changes(self, listed: Listing) -> Iterator[tuple[bytes, Obj | None]]:
         """The keys to change, each with its new object, or with None to delete it."""
-        claims = set[str]()
+        claims: dict[str, str] = {}
+        homes: dict[str, str] = {}
+        others = {name_of(node) for _, node in listed('nodes')} - {*self.nodes, *self.gone}
         for key, volume in listed('persistentvolumes'):
             moved = name_of(volume) in self.volumes
             if moved:
-                claims.add(claim_key(volume))
+                claims[claim_key(volume)] = name_of(volume)
                 volume['metadata'].setdefault('annotations', {})[STORE] = self.store
             if self._pin(volume, moved=moved) or moved:
                 yield key, volume
         for key, local in listed(f'{LOCALVOLUMES.group}/{LOCALVOLUMES.plural}'):
             if name_of(local) in self.volumes:
+                homes[name_of(local)] = local['spec']['nodeName']
                 local['spec'] |= {'store': self.store, 'nodeName': self._here(local['spec']['nodeName'])}
                 yield key, local
         for key, pod in listed('pods'):
-            if self._must_move(pod, claims):
+            used = [claims[claim] for claim in claims_of(pod) if claim in claims]
+            # A pod that had no node at the time of the backup may have started since, where its volumes were.
+            survivors = others.intersection(pod['spec'].get('nodeName') or homes.get(volume, '') for volume in used)
+            if survivors and not is_pod_finished(pod) and self.hold(pod, survivors):
+                yield key, pod
+            elif self._must_move(pod, has_moved_volume=bool(used)):
                 pod['spec']['nodeName'] = self.nodes[0]
                 pod['status'] = {'phase': 'Pending'}
                 yield key, None if controller_of(pod) else pod  # its controller and the scheduler do better
@@ -73,11 +83,11 @@ class Relocation:
                 changed |= rule['values'] != values
         return changed
 
-    def _must_move(self, pod: Obj, claims: set[str]) -> bool:
+    def _must_move(self, pod: Obj, *, has_moved_volume: bool) -> bool:
         node = pod['spec'].get('nodeName')
         if not node or node in self.nodes or is_pod_finished(pod):
             return False
-        return node in self.gone or bool(claims_of(pod) & claims)
+        return node in self.gone or has_moved_volume
 
     async def apply(self, member: Path) -> None:
         """Edit the directory of a stopped member. Equal members stay equal. Raises OSError."""

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from kcore.env import Env
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, key_of
 from kcore.tasks import BadSetting
 from knode.images.door.directories import remove_tree
 from knode.localvolumes import operations, ownership
@@ -24,7 +24,7 @@ from kubeling.cluster.archives.backup.relocation import Relocation
 from kubeling.cluster.archives.backup.volumes import Volume, disowned
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.preparation import check_storage
-from kubeling.cluster.machines import founding
+from kubeling.cluster.machines import founding, holds, trust
 from kubeling.cluster.machines.keys import SharedKeys
 from kubeling.cluster.machines.members import new_id
 from kubeling.cluster.machines.roster import FILE as ROSTER_FILE
@@ -73,11 +73,14 @@ async def restore(file: Path, passphrase: str, data: Path, options: RestoreOptio
             if saved.has_peers:
                 require_linux('the backup of a `kctl server`')
             layout = _layout(saved, here, options, env)
+            if roster is not None:
+                unpacked.notes += await _check_namesake(layout, roster, env)
             await unpacked.take(parts, layout)
         if here is not None:  # a new directory can get another --storage at its first start
             check_storage(layout, env, new=False)
         done = Restored(layout, notes=unpacked.notes)
-        relocation = unpacked.destination(saved, done)
+        waiting = _HeldPods(layout, env)
+        relocation = replace(unpacked.destination(saved, done), hold=waiting.hold)
         await _make_members(layout, unpacked.snapshot, relocation, env)
         agents = [c.name for c in everyone(here or layout) if c.role == 'node']
         await env.disk.offload(stop_pods, data, agents, env)  # they outlive a killed supervisor, and would write on
@@ -93,9 +96,22 @@ async def restore(file: Path, passphrase: str, data: Path, options: RestoreOptio
     lost = _shared_with_machine(saved)
     if lost and not _shared_with_machine(layout):
         done.notes.append(f'The original had {" ".join(lost)}. Give these options again if you need them.')
-    if roster is not None and (others := sorted(roster.servers.keys() - relocation.nodes)):
+    done.notes += waiting.notes()
+    if roster is not None and (others := sorted(roster.servers.keys() - {*relocation.nodes, *waiting.by_node})):
         done.notes.append(f'Once it runs, `kctl machines remove NAME --force` frees the pods of {", ".join(others)}.')
     return done
+
+
+async def _check_namesake(layout: Layout, roster: Roster, env: Env) -> list[str]:
+    """Refuse the name of a server that runs elsewhere, whose pods would start here at once. Warn of a silent one."""
+    name = layout.node_name(1)
+    address, port = layout.address('node', 1)
+    server = roster.servers.get(name)
+    if server is None or server.ip == address:
+        return []
+    if await trust.runs_node((server.ip, port), name, roster.authority, env):
+        raise ClusterError(f'{name} still runs at {server.ip}; stop it, or give this machine another --name.')
+    return [f'This machine takes the place of {name} at {server.ip}, and starts its pods. Make sure that one is off.']
 
 
 def _shared_with_machine(layout: Layout) -> list[str]:
@@ -114,6 +130,39 @@ def describe(file: Path, passphrase: str) -> list[str]:
         else:
             lines.append(str(part.about.get('text', 'It holds the API objects.')))
     return lines
+
+
+class _HeldPods:
+    """The pods that wait for the nodes from which the restore takes their volumes."""
+
+    def __init__(self, layout: Layout, env: Env) -> None:
+        self._layout = layout
+        self._now = env.clock.wall()  # one time for all store members, which must stay equal
+        self.by_node: dict[str, set[str]] = {}
+
+    def hold(self, pod: Obj, nodes: set[str]) -> bool:
+        if self._layout.has_peers:
+            holds.hold(pod, nodes, self._now)
+        elif holds.can_terminate(pod):  # a local cluster has no coordinator to release a pod
+            holds.mark_terminating(pod, self._now)
+        else:
+            return False
+        for node in nodes:
+            self.by_node.setdefault(node, set()).add(key_of(pod))
+        return True
+
+    def notes(self) -> list[str]:
+        if not self.by_node:
+            return []
+        lines = ['These pods start only after their former machine has stopped them, since it may still run them:']
+        lines += [f'  {node}: {", ".join(sorted(pods))}' for node, pods in sorted(self.by_node.items())]
+        if not self._layout.has_peers:
+            return [*lines, 'For a node that no longer runs, start the cluster and run `kubectl delete node NAME`.']
+        return [
+            *lines,
+            'If such a machine is lost or switched off, start the cluster and run `kctl machines remove NAME --force`.',
+            f'An agent that runs stops them when it connects: restart it with `--server {self._layout.api_urls()[0]}`.',
+        ]
 
 
 class _Unpacked:
