@@ -118,6 +118,7 @@ NEEDS: dict[str, Need] = {
     'userns': Need(_user_namespaces, 'allow user namespaces: see docs/run/containers.md'),
     'linux-6.12': Need(lambda: _linux(6, 12) and Path('/proc/self/sched').exists(), 'boot Linux 6.12 or later'),
     'autogroups': Need(Path('/proc/self/autogroup').exists, 'boot a kernel with CONFIG_SCHED_AUTOGROUP'),
+    'machine-id': Need(Path('/etc/machine-id').exists, 'create the file /etc/machine-id'),
     'boot-id': Need(Path('/proc/sys/kernel/random/boot_id').exists, 'run the tests on Linux, outside gVisor'),
     'low-ports': Need(
         lambda: int(Path('/proc/sys/net/ipv4/ip_unprivileged_port_start').read_text()) > 80,
