@@ -73,7 +73,6 @@ def command(
         urls=urls,
         recover=recover,
         token=lambda: join_token(token, token_file, env),
-        has_token=bool(token or token_file),
         moved=moved,
     )
     return launch.run(start, env)

@@ -19,6 +19,7 @@ class Asked:
     """The servers that --join or --server names."""
     recover: bool = False
     has_token: bool = False
+    """Whether an agent was given a token."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,7 +160,8 @@ def _for_machine(found: Machine, asked: Asked) -> Decision:
         return AskServers(layout)
     if asked.urls and (found.uncertified_on or found.heard.changes_sides):
         return join
-    if asked.urls and asked.has_token and found.heard.lockout:
+    # Without a token an agent starts, since earlier keys may still work. A server would run a cluster of its own.
+    if asked.urls and found.heard.lockout and (asked.has_token or layout.is_server):
         return replace(join, only_its_own=True)
     if found.uncertified_on:
         return Refuse(

@@ -64,7 +64,7 @@ class Identity:
     @staticmethod
     def load(layout: MachineLayout, env: Env) -> Identity:
         """The saved identity. A missing or damaged file, or one from before the last join, tells nothing."""
-        with contextlib.suppress(FileNotFoundError, ValueError):
+        with contextlib.suppress(FileNotFoundError, ValueError, KeyError):
             saved = read_state(env.disk, layout.data / FILE)
             if saved.get('uid') == layout.uid:
                 return Identity(layout.uid, saved['machine_id'], saved['moves'], saved['objection'])
@@ -223,7 +223,8 @@ async def defend(client: Client, layout: MachineLayout, node: Obj) -> None:
     own = Move(known.moves, layout.ip)
     published = last_move(layout, node)
     if published and published > own:
-        replace(known, objection=_superseded(layout.machine, published)).save(layout, client.env)
+        if published.address != layout.ip:  # otherwise this machine has made that move, and has lost its record
+            replace(known, objection=_superseded(layout.machine, published)).save(layout, client.env)
     elif known.moves and published != own:
         annotations = {MOVE_ANNOTATION: f'{layout.uid} {own.number} {own.address}'}
         metadata = {'resourceVersion': node['metadata']['resourceVersion'], 'annotations': annotations}

@@ -16,6 +16,8 @@ from kubeling.cluster.supervisor.upkeep import Upkeep
 
 
 class MachineUpkeep(Upkeep):
+    _layout: MachineLayout
+
     def __init__(self, layout: MachineLayout, env: Env, *, listener: int, named: tuple[str, ...]) -> None:
         """Prepare the periodic duties of a machine's supervisor.
 

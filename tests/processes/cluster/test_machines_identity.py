@@ -173,6 +173,9 @@ def test_a_disk_moves_to_another_computer_and_its_earlier_copy_gives_way(site):
     assert site.processes[new].wait(120) == NO_RESTART
     assert f'km2 has moved to {twin.address}' in site.output(new)
     assert site.processes[twin].poll() is None
+    (site.journals / 'db').unlink()
+    until('more records', lambda: site.runs('db') and (site.journals / 'db').read_text().count('\n') > 10)
+    assert site.await_run('db', 1) == written
 
 
 def test_machines_join_again_in_their_directories_after_a_rotation_and_after_an_older_backup(site):
@@ -232,6 +235,20 @@ def test_a_restore_starts_a_pod_only_after_its_machine_has_stopped_it_or_is_remo
     site.up(agent, 'agent', f'--server=https://{fresh.address}:6443')
     assert {name: site.await_run(name, 2) for name in written} == written
     assert {pod['spec']['nodeName'] for pod in site.get(fresh, 'pods')['items']} == {fresh.name}
+
+
+def test_an_agent_that_reconnects_by_itself_stops_a_later_pod_before_the_restored_one_starts(site):
+    server, agent = site.form(1, 1)
+    written = site.deploy(server, 'db', agent)
+    site.kctl(server, 'backup', 'cluster.backup')
+    site.kctl(server, 'delete', 'pod', 'db-0')
+    site.await_run('db', 2)
+    site.down(server)
+    assert 'km2: default/db-0' in site.kctl(server, 'restore', 'cluster.backup', '--force')
+    site.up(server, 'server')
+    assert site.await_run('db', 3) == written
+    assert site.get(server, 'pod', 'db-0')['spec']['nodeName'] == server.name
+    assert len(site.runs('db')) == 3
 
 
 def test_volumes_and_a_snapshot_are_restored_onto_a_new_disk_and_backups_are_complete_again(site):

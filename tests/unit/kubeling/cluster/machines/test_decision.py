@@ -57,6 +57,7 @@ COMMANDS = {
         (d.Machine(AGENT, heard=HEARD), 'agent --server --token', d.Restart(AGENT, HEARD)),
         (d.Machine(AGENT, heard=LOCKED_OUT), 'agent --server', d.Restart(AGENT, LOCKED_OUT)),
         (d.Machine(AGENT, heard=LOCKED_OUT), 'agent --server --token', d.Join(AGENT, only_its_own=True)),
+        (d.Machine(SERVER, heard=LOCKED_OUT), 'server --join', d.Join(SERVER, only_its_own=True)),
         (d.Machine(AGENT, REMOVED, DAY, HEARD), 'agent', d.StayRetired(AGENT)),
         (d.Machine(SERVER, REMOVED), 'server --recover', d.StayRetired(SERVER)),
         (d.Machine(SERVER, REMOVED), 'agent --server', d.Join(SERVER)),

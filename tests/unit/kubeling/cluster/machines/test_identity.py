@@ -3,10 +3,13 @@
 import base64
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
 from kclient.blocking.jointokens import ROSTER_ENTRY, description
+from kcore.env import Env
 from kubeling.cluster.machines import founding, identity, trust
 from kubeling.cluster.machines.identity import Identity, Move, Signs
 from kubeling.cluster.machines.retirement import Retired
@@ -60,6 +63,26 @@ def test_a_refusal_lasts_until_the_owner_moves_the_machine_or_it_joins_again(tmp
 def test_a_damaged_file_keeps_no_machine_from_starting(tmp_path, env):  # noqa: F811
     (tmp_path / identity.FILE).write_text('{')
     assert identity.require_original(replace(KM4, data=tmp_path), IN_PLACE, env, moved=False).machine_id == 'own'
+
+
+@pytest.mark.parametrize(
+    ('annotation', 'gives_way', 'publishes'),
+    [
+        ('', False, True),
+        ('1 1 10.0.0.4', False, False),
+        ('1 0 10.0.0.9', False, True),
+        ('1 2 10.0.0.1', True, False),
+        ('1 2 10.0.0.4', False, False),
+        ('earlier-uid 2 10.0.0.1', False, True),
+    ],
+)
+async def test_a_running_machine_gives_way_only_to_a_later_move_of_a_copy(tmp_path, annotation, gives_way, publishes):
+    client = SimpleNamespace(env=Env.real(), patch=AsyncMock())
+    here = replace(KM4, data=tmp_path)
+    KNOWN.save(here, client.env)
+    node = {'metadata': {'resourceVersion': '7', 'annotations': {identity.MOVE_ANNOTATION: annotation}}}
+    await identity.defend(client, here, node)
+    assert (bool(Identity.load(here, client.env).objection), client.patch.called) == (gives_way, publishes)
 
 
 def published(server, roster, env):  # noqa: F811
