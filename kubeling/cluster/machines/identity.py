@@ -123,7 +123,7 @@ def refusal(layout: MachineLayout, why: str) -> Retired:
         move = how_to_move(layout)
     return Retired(
         f'{why}, so {layout.data} counts as a copy. Two copies would run the same pods.\n'
-        f'If this is a clone, delete its copy of the keys and volumes, and join it as a new machine with a token:\n'
+        'If this is a clone whose volumes you do not need, delete its data and join it as a new machine with a token:\n'
         f'  {hints.cluster(layout, "delete")}\n'
         f'  kctl {join} URL --token-file - --name NEW{where}\n'
         f'If this machine is to be {name} from now on, stop every other copy; {move}'
@@ -180,7 +180,7 @@ async def look_around(layout: MachineLayout, address: str, servers: Collection[s
             return replace(signs, runs_elsewhere=await _is_lease_renewed(client, layout, node, signs))
     except NotFound:
         return signs
-    except ClientError as e:
+    except (ClientError, OSError) as e:
         if is_new:
             raise ClusterError(f'{layout.machine} cannot move before a server says whether it still runs: {e}') from e
         return signs  # a machine that is where it was also starts without any server

@@ -19,6 +19,7 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 
 from kclient.api import Client
+from kclient.confirm import read
 from kclient.errors import ClientError, Unauthorized
 from kclient.kubeconfig import ClientConfig, load
 from kcore.contracts.users import NODE_USER
@@ -31,7 +32,8 @@ from kubeling.cluster.machines.plan import credentials
 from kubeling.cluster.machines.roster import ANSWER_S, Roster, verified
 from kubeling.cluster.settings.layout import MachineLayout
 
-WATCH_S = 15.0
+WATCH_S, FIRST_CONTACT_S = 15.0, 1.0
+"""The intervals at which a running machine checks that it is admitted: after its first success, and before."""
 UNKNOWN_ISSUER = frozenset({2, 7, 19, 20, 21})
 """OpenSSL's errors X509_V_ERR_* for a certificate that no trusted authority has signed."""
 
@@ -104,7 +106,7 @@ async def watch(layout: MachineLayout, client: Client) -> NoReturn:
     while True:
         why = ''
         try:
-            await client.within(ANSWER_S).get(NODES, layout.machine)
+            await read(client.within(ANSWER_S), NODES, layout.machine)
             was_admitted = True
         except ClientError:
             why = await explain(layout, env) if was_admitted else ''
@@ -112,7 +114,7 @@ async def watch(layout: MachineLayout, client: Client) -> NoReturn:
             env.disk.replace(lockout_file(layout), why.encode())
         else:
             env.disk.remove(lockout_file(layout))
-        await asyncio.sleep(WATCH_S)
+        await asyncio.sleep(WATCH_S if was_admitted else FIRST_CONTACT_S)
 
 
 def advice(layout: MachineLayout, why: Lockout, url: str) -> str:
