@@ -24,6 +24,7 @@ from kstore.engine.layers import Engine
 from kstore.errors import Corrupt, Refused
 from kstore.etcdapi.lazy import LazyFrontend
 from kstore.member.member import Member
+from kstore.member.shutdown import shut_down
 from kstore.raft.errors import LogCorrupt
 from kstore.raft.messages import ConfState
 from kstore.replication import wal
@@ -56,8 +57,10 @@ class Site(NamedTuple):
     """A task that runs beside the member."""
 
 
-async def run(config: StoreConfig, env: Env, ready: Ready, site: Site | None = None) -> None:
+async def run(config: StoreConfig, env: Env, ready: Ready, site: Site | None = None, *, drains: bool = True) -> None:
     """Serve until cancelled; `ready` is called once a leader is known. `site` replaces `--listen` and the TLS flags.
+
+    drains: whether a cancellation begins an orderly stop (see `kstore.member.shutdown`). A second one cuts that short.
 
     Raises Unusable; OSError when the address is taken; Refused when the data directory is in use, or another member's.
     """
@@ -69,7 +72,7 @@ async def run(config: StoreConfig, env: Env, ready: Ready, site: Site | None = N
         datadir.check_owner(config.data_dir, env.disk, config.id)
         try:
             _ensure_log(config, env)
-            await _serve(config, env, ready, site or _one_port(config, env))
+            await _serve(config, env, ready, site or _one_port(config, env), drains=drains)
         except Exception as e:
             found = next((cause for cause in causes(e) if isinstance(cause, Corrupt | LogCorrupt)), None)
             if found is None:
@@ -100,7 +103,7 @@ def _one_port(config: StoreConfig, env: Env) -> Site:
     return Site([Port(config.listen, listening)], dialling)
 
 
-async def _serve(config: StoreConfig, env: Env, ready: Ready, site: Site) -> None:
+async def _serve(config: StoreConfig, env: Env, ready: Ready, site: Site, *, drains: bool) -> None:
     claim = partial(datadir.claim, config.data_dir, env.disk, config.id)
     backend = LmdbBackend(config.data_dir / 'state', converting=claim)
     with contextlib.ExitStack() as on_error:
@@ -118,15 +121,23 @@ async def _serve(config: StoreConfig, env: Env, ready: Ready, site: Site) -> Non
                 listeners.callback((await env.net.listen(accept, *split_address(port.address), tls=port.tls)).close)
             async with asyncio.TaskGroup() as group:
                 start_essential(group, 'tables', _guard_tables(backend, member))
-                start_essential(group, 'member', member.run(site.dialling))
+                running = start_essential(group, 'member', member.run(site.dialling))
                 if site.attend is not None:
                     start(group, 'attendant', site.attend(member))
                 if config.http is not None:
                     start_essential(group, 'http', frontend.serve_probes(config.http))
                 log.info('store member serving', member=config.id, listen=config.listen, rv=member.store.revision)
-                await member.leader_known.wait()
-                env.disk.remove(config.data_dir / datadir.DAMAGE)
-                ready()
+                try:
+                    await member.leader_known.wait()
+                    env.disk.remove(config.data_dir / datadir.DAMAGE)
+                    ready()
+                    await asyncio.Event().wait()
+                except asyncio.CancelledError:
+                    has_failed = running.done() or running.cancelling()  # then it is the group that cancels
+                    if drains and not has_failed:
+                        # In a task that is being cancelled, `asyncio.timeout` of Python 3.11.2 raises no TimeoutError.
+                        await start(group, 'shutdown', shut_down(member, stop_listening=listeners.close))
+                    raise
     finally:
         await member.close()
 

@@ -113,7 +113,7 @@ class Http1Connection(asyncio.Protocol, ABC):
         self._refusal: HTTPStatus | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._patience_s = 0.0
-        self._is_paused = self.is_full = False
+        self._is_paused = self._is_draining = self.is_full = False
 
     @abstractmethod
     def on_request(self, exchange: Http1Exchange, head: Head) -> None:
@@ -140,6 +140,13 @@ class Http1Connection(asyncio.Protocol, ABC):
 
     def resume_writing(self) -> None:
         self.is_full = False
+        self.advance_soon()
+
+    def close_gracefully(self) -> None:
+        """Close the connection after the request that has begun to arrive, or at once if there is none."""
+        self._is_draining = True
+        if self._current is not None:
+            self._current.keeps_alive = False
         self.advance_soon()
 
     def advance_soon(self) -> None:
@@ -179,7 +186,7 @@ class Http1Connection(asyncio.Protocol, ABC):
         self._allow(0)
         if is_modern and dict(head.headers).get(b'expect', b'').lower() == b'100-continue':
             self.transport.write(b'HTTP/1.1 100 Continue\r\n\r\n')
-        self._current = Http1Exchange(self, may_chunk=is_modern, keeps_alive=keeps_alive)
+        self._current = Http1Exchange(self, may_chunk=is_modern, keeps_alive=keeps_alive and not self._is_draining)
         self.on_request(self._current, head)
 
     def _wait(self) -> None:
@@ -190,6 +197,9 @@ class Http1Connection(asyncio.Protocol, ABC):
             if current is None or not current.has_begun:
                 text = f'{self._refusal.value} {self._refusal.phrase}'.encode()
                 self.transport.write(b'HTTP/1.1 %b\r\nconnection: close\r\n\r\n%b' % (text, text))
+            self.transport.close()
+            return
+        if self._is_draining and current is None and not (events or self._parser.is_in_head):
             self.transport.close()
             return
         if self._is_paused != (bool(events) or (current is not None and current.is_throttled)):

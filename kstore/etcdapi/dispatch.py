@@ -20,6 +20,7 @@ from kcore.etcd.methods import METHODS, Method
 from kcore.network.grpc.calls import Call
 from kcore.network.grpc.status import Code, GrpcError
 from kstore.etcdapi.core import EtcdApi, Handler, reply
+from kstore.etcdapi.failures import end_at_stop
 
 ENVELOPE_BYTES = 17
 """What etcd adds to a write before it compares the size with its limit."""
@@ -33,6 +34,12 @@ LEADERLESS_S = 3.0
 Until then they are admitted. Clients resume their watches just when a member has died or started, and kube-apiserver
 lists everything again if one is refused. At such moments etcd still names the old leader, or does not serve yet.
 """
+ELECTION_S = 1.0
+"""For this long after a new term has begun, single calls that ask for a leader wait for it, and are not refused.
+
+So a handover fails none. A member that is cut off begins no term, because its pre-vote fails.
+"""
+_ENDLESS = frozenset({'Watch/Watch', 'Election/Observe'})
 _WRITES = frozenset({'KV/Put', 'KV/DeleteRange', 'KV/Txn'})
 _OF_LEARNERS = frozenset({'KV/Range', 'Maintenance/Status', 'Maintenance/Snapshot'})
 _OF_CORRUPT = ('Maintenance/', 'Cluster/', 'Auth/Authenticate')
@@ -60,6 +67,9 @@ class Dispatcher:
         """The open streams whose clients require the member to have a leader."""
         self._leaderless: asyncio.TimerHandle | None = None
         self._admits_led = True
+        self._term = self._node.term
+        self._election_ends_at = 0.0
+        self._node.on_leader_change(self._leader_changed)
         self._member.troubles.listeners.append(self._hindrance_changed)
         self._hindrance_changed(self._member.troubles.hindrance)
 
@@ -120,6 +130,8 @@ class Dispatcher:
             call.on_message = lambda message: take(_decode(method, message))
         else:
             call.on_message = partial(self._handle, method, handler, call)
+        if method.streams_responses and method.name in _ENDLESS:
+            end_at_stop(call)
 
     @staticmethod
     def labels(name: str) -> tuple[str, ...]:
@@ -139,7 +151,7 @@ class Dispatcher:
         if self._member.verifier.corrupt and not method.name.startswith(_OF_CORRUPT):
             raise errors.CORRUPT()
         if call.metadata.get(b'hasleader') == b'true':
-            is_led = self._admits_led if method.streams_responses else self._node.leader_id
+            is_led = self._admits_led if method.streams_responses else self._expects_leader()
             if not is_led:
                 raise errors.NO_LEADER()
             if method.streams_responses:
@@ -156,6 +168,16 @@ class Dispatcher:
             self._api.serve(call, result)
         else:
             reply(call, result)
+
+    def _expects_leader(self) -> bool:
+        return bool(self._node.leader_id) or self._api.env.clock.monotonic() < self._election_ends_at
+
+    def _leader_changed(self, leader: int, term: int) -> None:
+        if leader:
+            self._election_ends_at = 0.0
+        elif term > self._term:
+            self._election_ends_at = self._api.env.clock.monotonic() + ELECTION_S
+        self._term = term
 
     def _hindrance_changed(self, hindrance: str) -> None:
         if not hindrance and self._leaderless is not None:

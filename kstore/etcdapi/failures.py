@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kcore.etcd import errors
+from kcore.network.grpc.calls import Call
 from kcore.network.grpc.status import Code, GrpcError
 from kstore import errors as ours
 
@@ -44,6 +45,11 @@ _DENIALS = {
     )
 }
 """etcd's status for each message of a `Denied` error. The messages are etcd's own."""
+
+
+def end_at_stop(call: Call) -> None:
+    """End an endless call when this member stops, with a status at which etcd's clients resume it at another."""
+    call.when_draining(lambda: call.end(errors.STOPPED()))
 
 
 def status_of(error: Exception) -> GrpcError | None:

@@ -53,6 +53,7 @@ class Frontend:
         self.server.ping_interval_s = self.config.grpc_keepalive_interval_s
         self.server.ping_timeout_s = self.config.grpc_keepalive_timeout_s
         self.connections: dict[_Http1 | _Http2, OnLost] = {}
+        self._is_draining = False
         self._api: EtcdApi | None = None
         self._dispatcher: Dispatcher | None = None
 
@@ -65,10 +66,22 @@ class Frontend:
             connection.connection_made(transport)
         self.connections[connection] = on_lost
         connection.data_received(first)
+        if self._is_draining:
+            connection.close_gracefully()
 
     def probe_connection(self) -> asyncio.Protocol:
         """A connection that gets only health and metrics."""
         return _Http1(self, has_api=False)
+
+    def drain(self) -> None:
+        """Send the clients away. Each connection closes once its calls are answered."""
+        self._is_draining = True
+        for connection in tuple(self.connections):
+            connection.close_gracefully()
+
+    @property
+    def has_clients(self) -> bool:
+        return any(isinstance(connection, _Http2) or connection.has_api for connection in self.connections)
 
     def close(self) -> None:
         for connection in tuple(self.connections):
@@ -139,6 +152,8 @@ class Frontend:
         if path in _OF_HEALTH:
             answer = call.reply if path == health.CHECK else call.send
             call.on_message = lambda request: answer(health.answer(path, request))
+            if path == health.WATCH:
+                failures.end_at_stop(call)
             return
         if self._dispatcher is None:
             from kstore.etcdapi import core, dispatch, services  # noqa: PLC0415
@@ -165,7 +180,7 @@ class _Http1(Http1Connection):
     def __init__(self, frontend: Frontend, *, has_api: bool) -> None:
         super().__init__()
         self._frontend = frontend
-        self._has_api = has_api
+        self.has_api = has_api
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
@@ -175,7 +190,11 @@ class _Http1(Http1Connection):
             self.transport.abort()
 
     def on_request(self, exchange: Exchange, head: Head) -> None:
-        self._frontend.serve(self._client, exchange, head, has_api=self._has_api)
+        self._frontend.serve(self._client, exchange, head, has_api=self.has_api)
+
+    def close_gracefully(self) -> None:
+        super().close_gracefully()
+        self._client.begin_draining()
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)

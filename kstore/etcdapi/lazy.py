@@ -21,6 +21,7 @@ class LazyFrontend:
         self._member = member
         self._env = env
         self._frontend: Frontend | None = None
+        self._is_draining = False
 
     def accept(self, transport: asyncio.Transport, first: bytes, on_lost: Callable[[Exception | None], None]) -> None:
         self._opened().accept(transport, first, on_lost)
@@ -37,6 +38,15 @@ class LazyFrontend:
         if self._frontend is not None:
             self._frontend.server.outbox.flush()
 
+    def drain(self) -> None:
+        self._is_draining = True
+        if self._frontend is not None:
+            self._frontend.drain()
+
+    @property
+    def has_clients(self) -> bool:
+        return self._frontend is not None and self._frontend.has_clients
+
     def close(self) -> None:
         if self._frontend is not None:
             self._frontend.close()
@@ -46,4 +56,6 @@ class LazyFrontend:
             from kstore.etcdapi.frontend import Frontend  # noqa: PLC0415
 
             self._frontend = Frontend(self._member, self._env)
+            if self._is_draining:
+                self._frontend.drain()
         return self._frontend

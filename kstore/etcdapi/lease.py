@@ -102,8 +102,9 @@ class _Renewals:
         self._gave_up = partial(has_ended, call)
         self._slots: deque[list[bytes]] = deque()
         """For each unanswered request its header, and then also the rest of its response."""
-        self._is_last = False
+        self._is_last = self._has_answered = self._is_draining = False
         call.on_half_close = self._half_closed
+        call.when_draining(self._drain)
         api.callers.keep(call)
 
     def take(self, request: pb.LeaseKeepAliveRequest) -> None:
@@ -122,8 +123,18 @@ class _Renewals:
         self._is_last = True
         self._send()
 
+    def _drain(self) -> None:
+        """End the stream between two renewals. Not before the first, because some clients open one for each."""
+        self._is_draining = True
+        self._send()
+
     def _send(self) -> None:
         while self._slots and len(self._slots[0]) > 1:
             self._call.send(b''.join(self._slots.popleft()))
-        if self._is_last and not self._slots:
+            self._has_answered = True
+        if self._slots:
+            return
+        if self._is_last:
             self._call.end()
+        elif self._is_draining and self._has_answered:
+            self._call.end(errors.STOPPED())

@@ -54,7 +54,7 @@ class Admin:
             if ticket.gave_up():
                 self._tickets.drop(ticket)
                 return
-            if error is not None or not self._node.is_leader:
+            if error is not None or not self._node.is_leader or self._node.is_handing_over:
                 self._tickets.retry(ticket, uncertain=False)
                 return
             try:

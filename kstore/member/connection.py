@@ -101,6 +101,12 @@ class HttpFrontend(Protocol):
     def flush(self) -> None:
         """Write the replies that would wait for the end of the event-loop iteration."""
 
+    def drain(self) -> None:
+        """Send the clients away. Each connection closes once its calls are answered."""
+
+    @property
+    def has_clients(self) -> bool: ...
+
     def close(self) -> None:
         """End all calls and connections at once."""
 
@@ -169,7 +175,7 @@ class Connection(asyncio.Protocol):
         self._receive: Callable[[bytes], None] = self._on_hello
         self._timer: asyncio.TimerHandle | None = None
         self._stuck = False
-        self._is_client = False
+        self.is_client = False
         """Whether the other side has greeted as a client of our own protocol."""
         self._receiving_noted_at = self._loop.time()
         self._first: bytes | None = b''
@@ -265,7 +271,7 @@ class Connection(asyncio.Protocol):
 
     def note(self, kind: Stream, *body: str) -> None:
         """Send a note about the connection, if the other side is a client of our own protocol."""
-        if self._is_client:
+        if self.is_client:
             self.send(frame(pack([0, int(kind), 0, *body])))
 
     def send_events(self, frames: bytes) -> None:
@@ -300,6 +306,10 @@ class Connection(asyncio.Protocol):
 
     def call_soon_pump(self) -> None:
         self._handler.pumps.add(self._pump)
+
+    def ignore_requests(self) -> None:
+        """Serve no further request of a client. It sends those that are unanswered again, on its next connection."""
+        self._dispatch = lambda connection, request: None
 
     def close(self) -> None:
         if self._transport is not None:
@@ -363,7 +373,7 @@ class Connection(asyncio.Protocol):
         self.peer = theirs.member if theirs.role is Role.PEER else 0
         self._receive = self._on_peer_frame if theirs.role is Role.PEER else self._on_request
         self.send(ours.encode())
-        self._is_client = not theirs.member
+        self.is_client = not theirs.member
         if self.peer:
             self._secret = theirs.proof
             self._handler.peer_joined(self)

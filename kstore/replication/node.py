@@ -352,6 +352,11 @@ class Node:
         return self._core is not None and self._core.leading is not None
 
     @property
+    def is_handing_over(self) -> bool:
+        """Whether this member leads, but drops proposals because of a leadership transfer."""
+        return self._core is not None and self._core.leading is not None and self._core.leading.transferee != NO_ONE
+
+    @property
     def hears_leader(self) -> bool:
         """Whether this member leads, or has lately heard from a leader."""
         return self._core is not None and self._core.has_live_leader

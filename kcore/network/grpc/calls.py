@@ -104,10 +104,18 @@ class ClientState:
         self.unsent = Share(server.unsent)
         self.waiting: OrderedDict[Call, None] = OrderedDict()
         """The calls that must wait to write only because other calls have too much unsent data."""
+        self.is_draining = False
+        """Whether the connection takes no further calls, and closes after the last open one."""
+        self.drain_callbacks: dict[Call, Callable[[], object]] = {}
 
     @cached_property
     def certificate(self) -> dict[str, Any] | None:
         return self.transport.get_extra_info('peercert') or None
+
+    def begin_draining(self) -> None:
+        self.is_draining = True
+        for call, callback in tuple(self.drain_callbacks.items()):
+            call.run(callback)
 
     def wake(self) -> None:
         for _ in range(WAKES_AT_ONCE):
@@ -201,6 +209,15 @@ class Call(ABC):
             callback()
         else:
             self._closers += (callback,)
+
+    def when_draining(self, callback: Callable[[], object]) -> None:
+        """Set the callback for when the connection takes no further calls. An endless call must then end itself."""
+        client = self._client
+        if client.is_draining:
+            self.run(callback)
+        else:
+            client.drain_callbacks[self] = callback
+            self.when_closed(lambda: client.drain_callbacks.pop(self, None))
 
     def when_writable(self, callback: Callable[[], object]) -> None:
         """Call back once the call is writable; at once if it is, and never after it has closed."""

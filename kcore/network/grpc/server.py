@@ -50,6 +50,18 @@ class GrpcConnection(ServerConnection):
         self._pings.close()
         super().connection_lost(exc)
 
+    def on_last_request(self) -> None:
+        self.client.begin_draining()
+
+    def _on_reset(self, number: int) -> None:
+        """Ignore the reset of a stream that the client has yet to open, as grpc-go does. It still costs credit.
+
+        RFC 9113 makes it an error of the connection. But gRPC's C core sent it for a call that was cancelled before
+        its headers had left (grpc/grpc#38758).
+        """
+        if number <= self._highest or not number % 2:
+            super()._on_reset(number)
+
     def _on_ping(self, payload: bytes) -> None:
         self._pings.answer(payload)
 

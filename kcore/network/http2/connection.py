@@ -206,10 +206,7 @@ class Connection(asyncio.Protocol, ABC):
             case frames.CONTINUATION:
                 self._on_block(flags, payload)
             case frames.RST_STREAM:
-                stream = self._stream(number)
-                if stream:
-                    stream.is_received = True
-                    stream.lose()
+                self._on_reset(number)
             case frames.PING if not flags & frames.ACK:
                 self._on_ping(payload)
             case frames.SETTINGS if flags & frames.ACK:
@@ -221,6 +218,12 @@ class Connection(asyncio.Protocol, ABC):
                 raise Violation('a stream depends on itself')
             case frames.GOAWAY:
                 self._on_ending()
+
+    def _on_reset(self, number: int) -> None:
+        stream = self._stream(number)
+        if stream:
+            stream.is_received = True
+            stream.lose()
 
     def _on_ping(self, payload: bytes) -> None:
         self._output.add(frame(frames.PING, frames.ACK, 0, payload))

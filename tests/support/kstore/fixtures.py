@@ -42,7 +42,10 @@ async def flushed(client: StoreClient) -> None:
 
 
 class LocalStores:
-    """Members as tasks; `kill` is a cancellation, so what is not synced stays in the page cache."""
+    """Members as tasks; `kill` is a cancellation, so what is not synced stays in the page cache.
+
+    It neither hands over nor finishes a call. For an orderly stop, use `tests.support.kstore.standalone.members`.
+    """
 
     def __init__(self, env: Env, directory: Path, members: int) -> None:
         self._env = env
@@ -70,7 +73,7 @@ class LocalStores:
                 listen=self.addresses[i],
                 **{'peers': self.addresses, **self.options, **options},
             )
-            self._tasks[i] = asyncio.create_task(server.run(config, self._env, lambda: None))
+            self._tasks[i] = asyncio.create_task(server.run(config, self._env, lambda: None, drains=False))
         for i in ids or tuple(self.addresses):
             await self._listening(i)
 

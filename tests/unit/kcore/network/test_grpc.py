@@ -13,11 +13,13 @@ from kcore.network.grpc import calls
 from kcore.network.grpc.calls import MIB, Call, GrpcServer, MemoryBudget
 from kcore.network.grpc.client import WINDOW_BYTES, Channel
 from kcore.network.grpc.pings import BDP_DELAY_S, BDP_PING, BDP_QUIET_DELAY_S
-from kcore.network.grpc.server import GrpcConnection
+from kcore.network.grpc.server import CREDITS, GrpcConnection
 from kcore.network.grpc.status import PREFIX, Code, Ended, GrpcError, prefixed
 from kcore.network.http2 import frames
 from kcore.network.http2.connection import CONNECTION_WINDOW
+from kcore.network.http2.streams import CREDIT_MAX
 from kcore.sim import World
+from scripts.lab.waiting import until
 from tests.support.grpc_paths import grpc_path  # noqa: F401 — fixture
 from tests.support.wires import Wire, damaged
 
@@ -361,6 +363,25 @@ async def test_only_the_ping_with_which_go_measures_bandwidth_is_answered_late_a
         assert (answers(BDP_PING), answers(keepalive)) == (earlier, earlier + 1)
         await asyncio.sleep(0.2 * delay_s)
         assert answers(BDP_PING) == earlier + 1
+
+
+@pytest.mark.parametrize(
+    ('stream', 'count', 'refusal'),
+    [(3, 1, None), (2, 1, b'was never opened'), (3, 2 * CREDITS * CREDIT_MAX, b'too many frames')],
+    ids=['one', 'of a stream of the server', 'a flood'],
+)
+async def test_a_reset_of_a_stream_that_was_not_opened_only_costs_credit(stream, count, refusal, monkeypatch):
+    monkeypatch.setattr('kcore.network.http2.streams.CREDIT_PER_S', 0)  # a slow machine would earn credit
+    app = App()
+    wire = Wire()
+    calls = requests([b'/echo'] * 3, [b't'] * 3)
+    before_second = len(requests([b'/echo'], [b't']))
+    before_third = len(requests([b'/echo'] * 2, [b't'] * 2))
+    resets = frames.frame(frames.RST_STREAM, 0, stream, frames.Code.CANCEL.to_bytes(4)) * count
+    Connection(wire, app.server, 100).data_received(calls[:before_second] + resets + calls[before_third:])
+    await until(lambda: wire.closed or len(app.calls) == 2)
+    assert [call.code for call in app.calls] == [Code.OK] * (1 if refusal else 2)
+    assert refusal in wire.written if refusal else not wire.closed
 
 
 async def test_short_replies_keep_to_the_window_of_the_connection():

@@ -16,8 +16,9 @@ from kcore.network.http2 import fields, frames
 from kcore.network.http2.connection import FRAMES_AT_ONCE, HEAD_BYTES_MAX, HELD_BYTES_MAX
 from kcore.network.http2.fields import Field, Head
 from kcore.network.http2.frames import END_HEADERS, END_STREAM, Code, frame
-from kcore.network.http2.server import ServerConnection
+from kcore.network.http2.server import DRAIN_PATIENCE_S, ServerConnection
 from kcore.network.http2.streams import CREDIT_MAX, STREAM_WINDOW, STREAMS_MAX, Stream
+from kcore.sim import World
 from tests.support.wires import Wire
 
 GET = [(b':method', b'GET'), (b':scheme', b'https'), (b':path', b'/'), (b':authority', b'x')]
@@ -227,6 +228,44 @@ async def test_a_flood_ends_its_connection(name: str, monkeypatch: pytest.Monkey
     assert (await server.endings())[-1] == (0, Code.ENHANCE_YOUR_CALM)
     assert server.wire.closed
     assert all(r.lost for r in server.requests)
+
+
+def last_streams(seen: bytes) -> list[int]:
+    """The last stream that each GOAWAY names."""
+    found = []
+    while seen:
+        first, _, _ = frames.HEAD.unpack_from(seen)
+        if first & 0xFF == frames.GOAWAY:
+            found.append(int.from_bytes(seen[9:13]))
+        seen = seen[9 + (first >> 8) :]
+    return found
+
+
+@pytest.mark.parametrize('answers_ping', [True, False])
+def test_a_graceful_close_takes_the_requests_on_their_way_and_waits_for_their_responses(answers_ping: bool) -> None:
+    async def main() -> None:
+        server = Server()
+        server.close_gracefully()
+        announcement = await server.output()
+        assert last_streams(announcement) == [frames.ID_MASK]
+        server.data_received(frame(frames.PING, frames.ACK, 0, bytes(8)) + request(1))  # the answer to another ping
+        if answers_ping:
+            server.data_received(frame(frames.PING, frames.ACK, 0, announcement[-8:]))
+        else:
+            await asyncio.sleep(1.1 * DRAIN_PATIENCE_S)
+        assert last_streams(await server.output()) == [1]
+        server.data_received(request(3))
+        assert await server.endings() == [(3, Code.REFUSED_STREAM)]
+        await asyncio.sleep(10 * DRAIN_PATIENCE_S)
+        [taken] = server.requests
+        assert not taken.lost
+        taken.stream.begin(OK, end=True)
+        assert await server.output()
+        assert not server.wire.closed, 'the client gets the time to close first'
+        await asyncio.sleep(1.1 * DRAIN_PATIENCE_S)
+        assert server.wire.closed
+
+    World(1).run(main())
 
 
 async def test_the_server_stops_reading_from_a_client_that_does_not_read() -> None:
