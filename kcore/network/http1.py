@@ -24,6 +24,8 @@ PATIENCE_S = 30.0
 """The time for a request's headers, and for the rest of a body whose response is complete."""
 IDLE_S = 300.0
 """A connection without a request is closed after this long."""
+GOODBYE_S = 1.0
+"""How long a graceful close waits for the client's part of TLS's shutdown. An idle client never sends it."""
 REQUESTS_AT_ONCE = 16
 """Most pipelined requests that begin in one event-loop iteration."""
 
@@ -125,6 +127,7 @@ class Http1Connection(asyncio.Protocol, ABC):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._allow(0)
+        self._is_draining = False
         self._parser.events.clear()
         exchange = self._current
         if exchange is not None:
@@ -181,6 +184,8 @@ class Http1Connection(asyncio.Protocol, ABC):
                     current.receive(event)
         if not self.transport.is_closing():
             self._wait()
+        if self._is_draining and self.transport.is_closing():
+            self._allow(GOODBYE_S)
 
     def _begin(self, head: Head, is_modern: bool, keeps_alive: bool) -> None:
         self._allow(0)

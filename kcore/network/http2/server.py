@@ -18,7 +18,7 @@ log = structlog.get_logger('kcore.http2')
 
 DEFAULT = Limits()
 DRAIN_PATIENCE_S = 1.0
-"""How long a draining connection waits for its client: first to answer a ping, and after the last stream to close."""
+"""How long a draining connection waits for its client: to answer a ping, and after the last stream to close."""
 _DRAIN_PING = b'draining'
 
 
@@ -100,7 +100,11 @@ class ServerConnection(Connection):
         elif self._is_ending and not self.streams:
             # The client should close first. A frame of its own that met a closed socket would cause a TCP reset, and
             # it could lose the last responses.
-            self._wait_for_client(self.close)
+            self._wait_for_client(self._close_first)
+
+    def _close_first(self) -> None:
+        self.close()
+        self._wait_for_client(self.transport.abort)  # an idle client never does its part of TLS's shutdown
 
     def _on_fields(self, number: int, found: Fields, *, end: bool) -> None:
         if number > self._highest and number % 2:

@@ -77,3 +77,4 @@ def test_rolling_restarts_fail_no_write_of_kube_apiserver(tmp_path, scheme):
         assert 1 + listed['metadata']['remainingItemCount'] == len(outcomes)
     logs = ''.join(path.read_text() for path in tmp_path.glob('etcd-*.log'))
     assert 'leadership is handed over' in logs
+    assert 'member stops before its calls' not in logs

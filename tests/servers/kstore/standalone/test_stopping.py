@@ -181,3 +181,13 @@ async def test_members_that_stop_together_do_not_wait_for_each_other(members, mo
     await asyncio.gather(*map(members.stop, 'abc'))
     with pytest.raises(ConnectionError):
         await waiting
+
+
+async def test_a_change_of_members_waits_for_a_handover_that_is_under_way(stores):
+    store = await stores(3)
+    absent = min({1, 2, 3} - {await store.leader()})
+    await store.kill(absent)
+    client = await store.client(deadline_s=60)
+    await client.move_leader(absent)
+    await client.member_add(4, store.add(4))
+    assert (await client.status())['learners'] == [4]
