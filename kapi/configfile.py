@@ -1,34 +1,73 @@
-"""The configuration files that flags name: their strict parsing, and their reload when their content changes."""
+"""The configuration files that flags name: their parsing, and their reload when their content changes.
+
+A file is as strict as in kube-apiserver. What that skips in silence is skipped here with a warning.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 from typing import Any, Generic, NoReturn, TypeVar
 
 import structlog
 
-from kcore import goyaml, routine, yamlplace
+from kcore import gostruct, goyaml, routine, yamlplace
 from kcore.env import Env
 from kcore.tasks import BadSetting
 
+S = TypeVar('S')
 T = TypeVar('T')
 log = structlog.get_logger('kapi.configfile')
 POLL_S = 1.0
 """How often a file is compared. kube-apiserver watches it with inotify, and also polls once a minute."""
 RETRY_S = 10.0
 """How long a valid file that could not be applied waits for its next attempt, unless it changes."""
+_SECOND_DOCUMENT = 'only the first document is read'
 
 
-def parse_strictly(content: bytes, source: object, parse: Callable[[Any], T]) -> T:
+def warn_of_ignored(source: object, what: str) -> None:
+    log.warning('a part of a file is ignored, as by kube-apiserver', file=str(source), why=what)
+
+
+def parse_strictly(content: bytes, source: object, parse: Callable[[Any], T], *, skips_rest: bool = False) -> T:
     """The value that `parse` makes of a file's only document. Raises BadSetting, which names the source and the line.
 
     `parse` raises ValueError. If its text begins with the path of a field and a colon, the line is that field's.
+
+    skips_rest: warn of further documents, instead of refusing them.
     """
+    on_second_document = partial(warn_of_ignored, source, _SECOND_DOCUMENT) if skips_rest else None
     try:
-        document = goyaml.load_settings(content)
+        document = goyaml.load_settings(content, on_second_document=on_second_document)
     except goyaml.ERRORS as e:
         raise BadSetting(goyaml.complaint(e, source)) from None
+    return _parse(document, content, source, parse)
+
+
+def parse_leniently(content: bytes, source: object, kind: type[S], parse: Callable[[S], T]) -> T:
+    """As `parse_strictly`, but with warnings for unknown fields, repeated keys and further documents.
+
+    `parse` gets the first document as a `kind`: see `kcore.gostruct`.
+    """
+    documents = goyaml.load_all_leniently(content, lambda e: warn_of_ignored(source, goyaml.complaint(e, source)))
+    try:
+        document = next(documents, None)
+    except goyaml.ERRORS as e:
+        raise BadSetting(goyaml.complaint(e, source)) from None
+    try:
+        has_more = any(documents)
+    except goyaml.ERRORS:
+        has_more = True
+    if has_more:
+        warn_of_ignored(source, _SECOND_DOCUMENT)
+    known = _parse(document, content, source, partial(gostruct.read, kind))
+    for field in gostruct.unknown_fields(kind, document):
+        warn_of_ignored(source, f'{source}{yamlplace.place(content, field)}: {field}: unknown field')
+    return _parse(known, content, source, parse)
+
+
+def _parse(document: Any, content: bytes, source: object, parse: Callable[[Any], T]) -> T:
     try:
         return parse(document)
     except ValueError as e:
@@ -82,4 +121,4 @@ class ConfigFile(Generic[T]):
     def _parsed(self) -> T:
         if isinstance(self._content, str):
             raise BadSetting(f'{self._source}: {self._content}')
-        return parse_strictly(self._content, self._source, self._parse)
+        return parse_strictly(self._content, self._source, self._parse, skips_rest=True)

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import base64
 import dataclasses
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from datetime import timedelta
 from functools import cache, partial
 from types import NoneType, UnionType
@@ -58,6 +58,23 @@ def read_json(kind: type[T], text: bytes | str, *, any_case: bool = False) -> T:
     return read(kind, value, any_case=any_case)
 
 
+def unknown_fields(kind: Any, value: Any, path: str = '') -> Iterator[str]:
+    """The paths of the fields that `read` has skipped in a value. This descends into dataclasses and their tuples."""
+    if get_origin(kind) is tuple:
+        for index, item in enumerate(value or ()):
+            yield from unknown_fields(get_args(kind)[0], item, f'{path}[{index}]')
+    elif isinstance(kind, type) and dataclasses.is_dataclass(kind):
+        known = {_json_name(*field): field[1] for field in get_type_hints(kind, include_extras=True).items()}
+        for key, given in (value or {}).items():
+            inner = f'{path}.{key}' if path else str(key)
+            yield from unknown_fields(known[key], given, inner) if key in known else [inner]
+
+
+def _json_name(name: str, annotation: Any) -> str:
+    first, *rest = name.split('_')
+    return get_args(annotation)[1] if get_origin(annotation) is Annotated else first + ''.join(map(str.title, rest))
+
+
 @cache
 def _reader(annotation: Any, strict: bool, any_case: bool) -> _Reader:
     origin = get_origin(annotation)
@@ -81,8 +98,7 @@ def _reader(annotation: Any, strict: bool, any_case: bool) -> _Reader:
 def _struct_reader(kind: type, strict: bool, any_case: bool) -> _Reader:
     fields: dict[str, tuple[str, _Reader]] = {}
     for name, annotation in get_type_hints(kind, include_extras=True).items():
-        first, *rest = name.split('_')
-        key = get_args(annotation)[1] if get_origin(annotation) is Annotated else first + ''.join(map(str.title, rest))
+        key = _json_name(name, annotation)
         fields[key.lower() if any_case else key] = name, _reader(annotation, strict, any_case)
 
     def read_struct(value: Any) -> Any:

@@ -214,7 +214,8 @@ def load_settings(
             return documents[0]
     found = None
     for document in _documents(yamltree.Reader(_text_of if as_text else value_of, merges_override=False), text):
-        _refuse_repetitions(document)
+        for repetition in _repetitions(document):
+            raise repetition
         if document.value is None:
             continue
         if found is not None and on_second_document:
@@ -228,18 +229,28 @@ def load_settings(
 
 def load_all_strictly(text: bytes | str) -> list[Any]:
     """The documents of a stream, in which no key may be repeated. Raises one of ERRORS."""
+
+    def refuse(repetition: Exception) -> None:
+        raise repetition
+
+    return list(load_all_leniently(text, refuse))
+
+
+def load_all_leniently(text: bytes | str, on_repetition: Callable[[Exception], None]) -> Iterator[Any]:
+    """As `load_all`, but `on_repetition` gets an error for `complaint` for each repeated key. Raises one of ERRORS."""
     found = _json(text, _JSON_WITHOUT_REPETITIONS)
     if found is not None:
-        return found
-    documents = list(_documents(yamltree.Reader(value_of), text))
-    for document in documents:
-        _refuse_repetitions(document)
-    return [document.value for document in documents]
+        yield from found
+        return
+    for document in _documents(yamltree.Reader(value_of), text):
+        for repetition in _repetitions(document):
+            on_repetition(repetition)
+        yield document.value
 
 
-def _refuse_repetitions(document: yamltree.Document) -> None:
+def _repetitions(document: yamltree.Document) -> Iterator[Exception]:
     for key, first_line, event in document.repetitions:
-        raise yamltree.Refused(f'key "{key[:100]}" is repeated; line {first_line} has it too', event)
+        yield yamltree.Refused(f'key "{key[:100]}" is repeated; line {first_line} has it too', event)
 
 
 ERRORS = (yaml.YAMLError, ValueError)

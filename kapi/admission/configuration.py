@@ -13,7 +13,7 @@ from typing import Any
 
 from kapi.admission.manifests import FLAG, KINDS
 from kapi.admission.podsecurity.settings import PodSecuritySettings, read_settings
-from kapi.configfile import parse_strictly
+from kapi.configfile import parse_strictly, warn_of_ignored
 from kcore import gostruct
 from kcore.env import Disk
 from kcore.tasks import BadSetting
@@ -58,7 +58,7 @@ def load_settings(file: Path | None, disk: Disk, locate: Callable[[str], Path] =
     if file is None:
         return settings
     try:
-        for plugin in parse_strictly(disk.read(file), file, partial(_configure_inline, settings)):
+        for plugin in parse_strictly(disk.read(file), file, partial(_configure_inline, settings, file)):
             own = file.parent / locate(plugin.path)
             parse_strictly(disk.read(own), own, partial(_configure, settings, plugin.name))
     except (OSError, BadSetting) as e:
@@ -67,7 +67,7 @@ def load_settings(file: Path | None, disk: Disk, locate: Callable[[str], Path] =
     return settings
 
 
-def _configure_inline(settings: AdmissionSettings, document: Any) -> list[_Plugin]:
+def _configure_inline(settings: AdmissionSettings, file: Path, document: Any) -> list[_Plugin]:
     """Apply an AdmissionConfiguration, and return the plugins that have a file of their own. Raises ValueError."""
     found = gostruct.read(_File, document, strict=True)
     if found.api_version not in _API_VERSIONS or found.kind != 'AdmissionConfiguration':
@@ -78,7 +78,8 @@ def _configure_inline(settings: AdmissionSettings, document: Any) -> list[_Plugi
         if plugin.name not in ('PodSecurity', *KINDS):
             raise ValueError(f'{at}.name: only PodSecurity, {", ".join(KINDS)} can be configured, not "{plugin.name}"')
         if any(earlier.name == plugin.name for earlier in found.plugins[:index]):
-            raise ValueError(f'{at}.name: {plugin.name} is configured twice')
+            warn_of_ignored(file, f'{at}: {plugin.name} is configured twice, and the first entry counts')
+            continue
         if plugin.configuration is None and plugin.path:
             with_files.append(plugin)
             continue

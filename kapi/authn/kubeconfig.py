@@ -8,8 +8,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated, Any
 
-from kcore import gostruct
-
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
@@ -69,7 +67,7 @@ class _NamedContext:
 
 
 @dataclass(frozen=True, slots=True)
-class _Kubeconfig:
+class Kubeconfig:
     api_version: str = ''
     kind: str = ''
     clusters: tuple[_NamedCluster, ...] = ()
@@ -80,9 +78,8 @@ class _Kubeconfig:
     extensions: Any = None
 
 
-def current(document: Any) -> tuple[Cluster, Login]:
+def current(file: Kubeconfig) -> tuple[Cluster, Login]:
     """The cluster and the user of a kubeconfig's current context. Raises ValueError, KeyError."""
-    file = gostruct.read(_Kubeconfig, document, strict=True)
     for field, items in (('clusters', file.clusters), ('users', file.users), ('contexts', file.contexts)):
         names = [item.name for item in items]
         for index, name in enumerate(names):

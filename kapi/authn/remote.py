@@ -19,7 +19,7 @@ import orjson
 import structlog
 
 from kapi.authn import kubeconfig
-from kapi.configfile import parse_strictly
+from kapi.configfile import parse_leniently
 from kcore import gostruct
 from kcore.backoff import Backoff
 from kcore.env import Env
@@ -148,7 +148,7 @@ def from_kubeconfig(
         return env.disk.read(path.parent / locate(name)) if name else b''
 
     try:
-        cluster, user = parse_strictly(env.disk.read(path), path, kubeconfig.current)
+        cluster, user = parse_leniently(env.disk.read(path), path, kubeconfig.Kubeconfig, kubeconfig.current)
         if not cluster.server:
             raise ValueError('the cluster has no server')
         if user.exec or user.auth_provider:

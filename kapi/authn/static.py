@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from kapi.authn.user import AUTHENTICATED, User, authenticated
+from kapi.configfile import warn_of_ignored
 from kapi.storage.cache import Cache
 from kcore.contracts.jointoken import TOKEN
 from kcore.env import Env
@@ -36,7 +37,7 @@ class StaticTokens:
         """Read the token file. Raises BadTokenFile."""
         self._users: dict[bytes, User] = {}
         try:
-            for token, name, uid, *rest in _records(env.disk.read(path).decode('utf-8-sig')):
+            for token, name, uid, *rest in _records(env.disk.read(path).decode('utf-8-sig'), path):
                 groups = tuple(rest[0].split(',')) if rest else ()
                 self._users[hashlib.sha256(token.encode()).digest()] = authenticated(User(name, groups, uid))
         except (OSError, ValueError) as e:
@@ -46,7 +47,7 @@ class StaticTokens:
         return self._users.get(hashlib.sha256(token.encode()).digest())
 
 
-def _records(text: str) -> Iterator[list[str]]:
+def _records(text: str, path: Path) -> Iterator[list[str]]:
     """The records of a token file, read as Go reads CSV. Python's reader lets a stray quote pass. Raises ValueError."""
     text = f'{text}\n'.replace('\r\n', '\n')
     record: list[str] = []
@@ -64,9 +65,9 @@ def _records(text: str) -> Iterator[list[str]]:
             if len(record) < 3:
                 raise ValueError(f'line {line}: token,user,uid expected')
             if any(record[4:]):
-                raise ValueError(f'line {line}: several groups must be in one pair of quotes')
+                warn_of_ignored(path, f'line {line}: several groups must be in one pair of quotes, or the first counts')
             if record[0] and record[0] in tokens:
-                raise ValueError(f'line {line}: the token is repeated')
+                warn_of_ignored(path, f'line {line}: the token is repeated, and its last line counts')
             tokens.add(record[0])
             yield record
             record = []

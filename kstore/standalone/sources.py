@@ -61,7 +61,7 @@ def collect(
         elif is_etcds(name):
             warn(f'{label} is ignored' + (f': this store always works as with {FIXED[name]}' if name in FIXED else ''))
         elif file:  # etcd skips the unknown keys of a file, but refuses unknown flags
-            warn(f'{label} is unknown and ignored')
+            warn(f'{label} is unknown and ignored{_tls_consequence(name, values)}')
         elif name in _NATIVE:
             problems.append(f"{label} is a flag of `python -m kstore`, and does not go together with etcd's flags")
         else:
@@ -69,6 +69,17 @@ def collect(
     if problems:
         raise BadFlags(*problems)
     return {name.replace('-', '_'): value for name, value in values.items() if name in SUPPORTED}
+
+
+def _tls_consequence(name: str, values: Mapping[str, str]) -> str:
+    """For a key in a section of TLS: whether certificates are required without it. It may be meant to require them."""
+    for section, prefix in _SECTIONS.items():
+        others = 'peer' if prefix else 'client'
+        if name.startswith(f'{section}.') and 'https:' in values.get(f'listen-{others}-urls', ''):
+            if f'{prefix}trusted-ca-file' in values:
+                return f'; {others}s need a certificate anyway, because of trusted-ca-file'
+            return f'; without trusted-ca-file, {others}s need no certificate'
+    return ''
 
 
 def is_etcds(flag: str) -> bool:
@@ -115,11 +126,10 @@ def _variables(environ: Mapping[str, str]) -> dict[str, tuple[str, str]]:
 
 
 def _file(path: Path, disk: Disk) -> dict[str, tuple[str, str]]:
-    from kcore import goyaml, yamlplace  # noqa: PLC0415 — few members have a file
+    from kcore import goyaml  # noqa: PLC0415 — few members have a file
 
     try:
-        text = disk.read(path)
-        document = goyaml.load_settings(text) or {}
+        document = goyaml.load_settings(disk.read(path)) or {}
     except OSError as e:
         raise BadFlags(f'--config-file {path}: {e.strerror}') from None
     except goyaml.ERRORS as e:
@@ -133,9 +143,7 @@ def _file(path: Path, disk: Disk) -> dict[str, tuple[str, str]]:
                 name = f'{_SECTIONS[key]}{inner}'
                 name = _SECTION_KEYS.get(name, name)
                 field = f'{key}.{inner}'
-                if not is_etcds(name):  # etcd skips it, but a misspelt key here can admit clients without certificates
-                    raise BadFlags(f'{path}{yamlplace.place(text, field)}: {field} is unknown')
-                found[name] = f'{path}: {field}', _text(item)
+                found[name if is_etcds(name) else field] = f'{path}: {field}', _text(item)
         elif key in _SECTIONS and value is not None:
             raise BadFlags(f'{path}: {key} is no mapping')
         else:

@@ -1,10 +1,12 @@
-"""Every file that configures the API server's security is read strictly, and an error names its file and line."""
+"""Every file that configures the API server's security is as strict as upstream, and no slip goes unreported."""
 
 import re
 from typing import NamedTuple
 
 import pytest
+from structlog.testing import capture_logs
 
+from kapi.admission.configuration import load_settings
 from kapi.config import ApiConfig
 from kapi.server.service import ApiServer
 from kapi.storage.encryption import encrypted
@@ -91,6 +93,13 @@ YAML_READERS = {
     'token webhook': Reader('authentication_token_webhook_config_file', KUBECONFIG),
     'authorization webhook': Reader('authorization_webhook_config_file', KUBECONFIG),
 }
+WARNED = {
+    'authentication': ('second document',),
+    'authorization': ('second document',),
+    'token webhook': ('unknown field', 'is repeated', 'second document'),
+    'authorization webhook': ('unknown field', 'is repeated', 'second document'),
+}
+"""The slips that do not stop the start, because kube-apiserver and Kubeling 0.6.0 start with them."""
 TOKENS = Reader('token_auth_file', 'one,ann,1,"a,b"\n')
 KEYS = Reader('encryption_key_file', f'one {"A" * 43}=\n')
 READERS = YAML_READERS | {'tokens': TOKENS, 'keys': KEYS}
@@ -123,22 +132,70 @@ def test_each_setting_that_names_a_file_of_rules_has_a_row():
 
 @pytest.mark.parametrize('name', READERS)
 async def test_a_valid_file_is_accepted(start, name):
-    await start(READERS[name], READERS[name].text)
+    assert await ignored_parts(start(READERS[name], READERS[name].text)) == []
 
 
-@pytest.mark.parametrize('slip', ['unknown field', 'is repeated', 'wrong type', 'second document'])
-@pytest.mark.parametrize('name', YAML_READERS)
-async def test_a_slip_stops_the_start_and_is_named_with_its_file_and_line(start, tmp_path, name, slip):
-    reader = YAML_READERS[name]
+SLIPS = ('unknown field', 'is repeated', 'wrong type', 'second document')
+
+
+def lines_with(slip, reader):
+    """The lines of a reader's file, of which the last has a slip."""
     *lines, last = reader.text.splitlines()
     indent, key = re.match(r'([- ]*)(\w+)', last).groups()
     indent = indent.replace('-', ' ')
-    lines += {
-        'unknown field': [last, f'{indent}colour: ""'],
-        'is repeated': [last, f'{indent}{key}: again'],
-        'wrong type': [f'{last.partition(":")[0]}: [1]'],
-        'second document': [last, '--- {a: b}'],
-    }[slip]
+    return (
+        lines
+        + {
+            'unknown field': [last, f'{indent}colour: ""'],
+            'is repeated': [last, f'{indent}{key}: again'],
+            'wrong type': [f'{last.partition(":")[0]}: [1]'],
+            'second document': [last, '--- {a: b}'],
+        }[slip]
+    )
+
+
+async def ignored_parts(starting):
+    with capture_logs() as logs:
+        await starting
+    return [f'{line["file"]} {line["why"]}' for line in logs if line['log_level'] == 'warning' and 'why' in line]
+
+
+@pytest.mark.parametrize(('name', 'slip'), [(name, slip) for name, slips in WARNED.items() for slip in slips])
+async def test_a_slip_that_upstream_skips_gets_a_warning(start, tmp_path, name, slip):
+    lines = lines_with(slip, READERS[name])
+    [warning] = await ignored_parts(start(READERS[name], '\n'.join(lines).replace('again', 'https://127.0.0.1:2')))
+    if slip == 'second document':
+        assert warning.endswith(f'{tmp_path / "file"} only the first document is read')
+    else:
+        assert re.search(f'{tmp_path / "file"}:{len(lines)}:.*{slip}', warning), warning
+
+
+@pytest.mark.parametrize(
+    ('name', 'text', 'message'),
+    [
+        ('admission', INLINE + '- name: PodSecurity', 'plugins[1]: PodSecurity is configured twice'),
+        ('token webhook', KUBECONFIG + '--- [', 'only the first document is read'),
+        ('tokens', TOKENS.text + 'one,bob,2', 'line 2: the token is repeated'),
+        ('tokens', TOKENS.text + 'two,bob,2,a,b', 'line 2: several groups must be in one pair of quotes'),
+    ],
+    ids=['plugin', 'broken second document', 'token', 'groups'],
+)
+async def test_a_part_that_has_no_effect_upstream_gets_a_warning(start, name, text, message):
+    [warning] = await ignored_parts(start(READERS[name], text))
+    assert message in warning
+
+
+def test_the_first_entry_of_a_plugin_counts(tmp_path, env):
+    (tmp_path / 'file').write_text(INLINE + '- name: PodSecurity')
+    assert load_settings(tmp_path / 'file', env.disk).pod_security.defaults == {'enforce': 'restricted'}
+
+
+@pytest.mark.parametrize(
+    ('name', 'slip'), [(name, slip) for name in YAML_READERS for slip in SLIPS if slip not in WARNED.get(name, ())]
+)
+async def test_a_slip_stops_the_start_and_is_named_with_its_file_and_line(start, tmp_path, name, slip):
+    reader = YAML_READERS[name]
+    lines = lines_with(slip, reader)
     with pytest.raises(BadSetting) as refusal:
         await start(reader, '\n'.join(lines))
     assert f'{tmp_path / reader.name}:{len(lines)}:' in str(refusal.value)
@@ -151,13 +208,10 @@ async def test_a_slip_stops_the_start_and_is_named_with_its_file_and_line(start,
         ('admission', INLINE.replace('\n    ', '\n  '), ':6:3: plugins[0].apiVersion: unknown field'),
         ('admission', INLINE.replace('configuration:', 'config:'), ':5:3: plugins[0].config: unknown field'),
         ('admission', INLINE.replace('name: PodSecurity', 'name: PodSecurty'), ':4:3: plugins[0].name: only Pod'),
-        ('admission', INLINE + '- name: PodSecurity', ':10:3: plugins[1].name: PodSecurity is configured twice'),
         ('admission', '{"kind": "AdmissionConfiguration",\n"plugin": []}', ':2:1: plugin: unknown field'),
         ('audit', AUDIT.replace('Metadata', 'Meta'), ':5:3: rules[0].level'),
         ('authorization', AUTHORIZATION.replace('RBAC', 'ABAC'), ':5:3: authorizers[0].type'),
         ('token webhook', KUBECONFIG + '- name: c', ':14:3: clusters[1].name: is repeated'),
-        ('tokens', TOKENS.text + 'one,bob,2', ': line 2: the token is repeated'),
-        ('tokens', TOKENS.text + 'two,bob,2,a,b', ': line 2: several groups must be in one pair of quotes'),
         ('keys', KEYS.text * 2, ': line 2:'),
     ],
     ids=lambda value: value if value.startswith(':') else '',

@@ -97,7 +97,7 @@ def merged(*levels: Patched, warn: Warn) -> dict[str, Obj]:
     """The documents by their kinds, with the patches of each level in turn. Raises ClusterError."""
     documents = dict(_EMPTY)
     for level in levels:
-        for patch in (patch for text in level.kubeadm_config_patches for patch in load(text, SOURCE, dict)):
+        for patch in (patch for text in level.kubeadm_config_patches for patch in load(text, SOURCE, dict, warn)):
             kind = str(patch.get('kind', 'a patch without a kind'))
             content = {key: value for key, value in patch.items() if key not in ('apiVersion', 'kind', 'metadata')}
             documents[kind] = _with_merge_patch(documents.get(kind, {}), _with_maps(_without_null_lists(content)), warn)
@@ -128,10 +128,11 @@ def _with_merge_patch(document: Obj, patch: Obj, warn: Warn) -> Obj:
     return patched
 
 
-def load(text: str, source: str, shape: type) -> list[Any]:
-    """The YAML documents of a patch. Raises ClusterError."""
+def load(text: str, source: str, shape: type, warn: Warn) -> list[Any]:
+    """The YAML documents of a patch. As in kind, the last of repeated keys counts. Raises ClusterError."""
+    documents = goyaml.load_all_leniently(text, lambda e: warn(f'{goyaml.complaint(e, source)}. The last one counts.'))
     try:
-        found = [document for document in goyaml.load_all_strictly(text) if document is not None]
+        found = [document for document in documents if document is not None]
     except goyaml.ERRORS as e:
         raise ClusterError(f'{goyaml.complaint(e, source)}.') from None
     if not all(isinstance(document, shape) for document in found):
@@ -141,7 +142,7 @@ def load(text: str, source: str, shape: type) -> list[Any]:
 
 def with_json_patch(document: Obj, text: str, source: str, warn: Warn) -> Obj:
     """Apply a JSON patch to a document that lacks kind's own values. Raises ClusterError."""
-    for operation in (operation for patch in load(text, source, list) for operation in patch):
+    for operation in (operation for patch in load(text, source, list, warn) for operation in patch):
         if not isinstance(operation, dict):
             raise ClusterError(f'{source}: each operation must be a map.')
         try:

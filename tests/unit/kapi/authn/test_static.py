@@ -23,6 +23,8 @@ def token_file(text):
     ('\n\nt,ada,1\n\n', 'ada', '1', []),
     ('t,"a ""d"", a",1,"x,y",,', 'a "d", a', '1', ['x', 'y']),
     (',bob,2\n,eve,3\nt,ada,1,x', 'ada', '1', ['x']),  # lines without a token are no repetitions
+    ('t,ada,1,x,y', 'ada', '1', ['x']),
+    ('t,bob,2,y\nt,ada,1', 'ada', '1', []),
 ])  # fmt: skip
 async def test_a_token_file_is_read_as_csv(text, name, uid, groups):
     assert await token_file(text).user_of('t') == User(name, (*groups, AUTHENTICATED), uid)
@@ -31,8 +33,7 @@ async def test_a_token_file_is_read_as_csv(text, name, uid, groups):
 @pytest.mark.parametrize(('text', 'why'), [
     ('t,ada', 'line 1: token,user,uid expected'),
     ('\nt,a"da,1', 'line 2: a quote'),
-    ('t,ada,1,x,y', 'line 1: several groups'),
-    ('t,"a\nda",1\nt,bob,2', 'line 3: the token is repeated'),
+    ('t,"a\nda",1\nu,bob', 'line 3: token,user,uid expected'),
 ])  # fmt: skip
 def test_a_mistake_in_a_token_file_is_named_with_its_line(text, why):
     with pytest.raises(BadTokenFile, match=why):

@@ -148,11 +148,37 @@ def test_variables_and_files_get_the_same_warnings(warnings_of, monkeypatch, tmp
     assert warnings_of(f'--config-file {file}') == [f'{file}: {line}' for line in wanted]
 
 
-def test_an_unknown_key_in_a_section_of_tls_is_refused_with_its_line(tmp_path: Path):
+PAIR = 'cert-file: crt, key-file: key'
+
+
+@pytest.mark.parametrize(
+    ('side', 'scheme', 'known', 'unknown', 'consequence'),
+    [
+        ('peer', 'https', f'{PAIR}, trusted-ca-file: ca', 'peer-client-cert-auth', '; peers need a certificate anyway'),
+        (
+            'peer',
+            'https',
+            'auto-tls: true',
+            'peer-client-cert-auth',
+            '; without trusted-ca-file, peers need no certificate',
+        ),
+        ('client', 'https', PAIR, 'trusted-ca', '; without trusted-ca-file, clients need no certificate'),
+        ('peer', 'http', 'auto-tls: false', 'peer-client-cert-auth', ''),
+    ],
+)
+def test_an_unknown_key_of_tls_gets_a_warning_that_says_who_is_admitted(
+    *, side, scheme, known, unknown, consequence, warnings_of, tmp_path
+):
     file = tmp_path / 'etcd.yml'
-    file.write_text('client-transport-security:\n  trusted-ca: ca.crt\n')
-    with pytest.raises(sources.BadFlags, match=r'etcd.yml:2:3: client-transport-security.trusted-ca is unknown'):
-        sources.collect(['--config-file', str(file)], {}, Env.real().disk)
+    advertised = 'initial-advertise-peer-urls' if side == 'peer' else 'advertise-client-urls'
+    file.write_text(f"""
+        listen-{side}-urls: {scheme}://127.0.0.1:1
+        {advertised}: {scheme}://127.0.0.1:1
+        {side}-transport-security: {{{known}, {unknown}: true}}""")
+    [warning] = warnings_of(f'--config-file {file}')
+    assert warning.partition(', because')[0] == (
+        f'{file}: {side}-transport-security.{unknown} is unknown and ignored{consequence}'
+    )
 
 
 def test_a_file_replaces_flags_and_variables(tmp_path: Path):

@@ -83,6 +83,12 @@ def patched(patch: str, role: str = 'control-plane'):
     return planned(f'nodes: {json.dumps(nodes)}')
 
 
+def test_the_last_of_repeated_keys_counts_as_in_kind():
+    found, warnings = patched('kind: ClusterConfiguration\nnetworking: {dnsDomain: a}\nnetworking: {dnsDomain: b}')
+    assert found.settings == patched('kind: ClusterConfiguration\nnetworking: {dnsDomain: b}')[0].settings
+    assert any(':3:1: key "networking" is repeated' in warning for warning in warnings), warnings
+
+
 def test_patches_reach_the_components(tmp_path):
     found, warnings = planned(EVERYTHING)
     for warning, text in zip(warnings, ('claim is repeated', 'and so drops A', 'B=false here'), strict=True):
