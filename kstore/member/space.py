@@ -42,7 +42,7 @@ class Space:
         """Called once each time that the disk becomes full."""
         self.began_over = 0 < quota_bytes <= used_bytes
         """Whether the state has been over the quota since the start. Its owner may want to raise the quota instead of
-        losing the history, so the quota causes no compaction."""
+        losing a long history, so the quota does not cause its compaction."""
         if self.began_over:
             log.error('the state is larger than its quota: raise the quota, or delete keys and compact')
             self.flushed(used_bytes)

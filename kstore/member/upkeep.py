@@ -25,6 +25,8 @@ from kstore.wire import failure, pack, success
 log = structlog.get_logger('kstore.member')
 
 COMPACT_CHECK_S = 10.0
+BRIEF_HISTORY_S = 300
+"""A history that is kept no longer than this is compacted at the quota, even in a store that started above it."""
 COMPACT_SAMPLES = 64
 """Points of (time, revision) remembered for compaction by age: revisions are kept up to 1/64 longer than asked."""
 FEW_ENTRIES = 128
@@ -153,7 +155,8 @@ async def compact_history(config: StoreConfig, store: Store, node: Node, space: 
                 target = samples.popleft()[1]
         if count:
             target = max(target, revision - count)
-        if space.over_quota and not space.began_over:  # deletes free space only once the old revisions are compacted
+        spares_history = space.began_over and not 0 < age <= BRIEF_HISTORY_S
+        if space.over_quota and not spares_history:  # deletes free space only once the old revisions are compacted
             target = max(target, previous)
         previous = revision
         least = 1 if space.over_quota else min(config.compact_step, count or config.compact_step)

@@ -26,7 +26,7 @@ from kubeling.cluster.errors import ClusterError, LeftRunning
 from kubeling.cluster.lifecycle.registry import announce
 from kubeling.cluster.lifecycle.simulated import delete_surplus
 from kubeling.cluster.lifecycle.surplus import surplus_warnings
-from kubeling.cluster.reports import admission
+from kubeling.cluster.reports import admission, space
 from kubeling.cluster.reports.capabilities import tables
 from kubeling.cluster.reports.crashes import Crashes
 from kubeling.cluster.reports.progress import Progress
@@ -108,6 +108,9 @@ class Reports:
     def is_ready(self, name: str) -> bool:
         return name in self._ready
 
+    def has_api_server(self) -> bool:
+        return self.is_ready(name_of('api', 1)) or self.is_ready(name_of(API_SERVER, 1))
+
     def warnings(self) -> list[str]:
         """A line for each component that died and has not come back; the cluster works without it."""
         return [f'! {name}: {what}' for name, what in self._trouble.items()]
@@ -123,7 +126,7 @@ class Reports:
 async def up(layout: Layout, reports_fd: int, env: Env, progress: Progress) -> None:
     """Wait until the cluster is up. Raises ClusterError that says what did not come up and which log tells why.
 
-    If admission refuses the components' writes, the error is LeftRunning.
+    If admission or a full store refuses the components' writes, the error is LeftRunning.
     """
     reports = Reports(reports_fd)
     refusals = Refusals(layout, env, progress)
@@ -137,7 +140,8 @@ async def up(layout: Layout, reports_fd: int, env: Env, progress: Progress) -> N
             await _components(layout, reports, progress)
             async with _client(layout, env) as client:
                 await _objects(layout, client, env, progress)
-                await refusals.check(client)  # a manager reports that it is ready before it has its Lease
+                # A manager reports that it is ready before it has its Lease.
+                await asyncio.gather(refusals.check(client), refusals.check_space())
                 for warning in await surplus_warnings(layout, client, env):
                     progress.say(f'! {warning}')
             for task in observers:
@@ -146,7 +150,9 @@ async def up(layout: Layout, reports_fd: int, env: Env, progress: Progress) -> N
         failure = causes(errors)[0]
         if isinstance(failure, LeftRunning):
             raise failure from None
-        if refusals.current:
+        if reports.has_api_server():  # a write of `up` itself may have failed before the first look
+            await refusals.check_space()
+        if refusals.current or (refusals.shortages and reports.has_api_server()):
             raise LeftRunning(
                 'the cluster is not ready, because the writes named above are refused. It keeps running, and '
                 f'becomes ready once they are admitted. Use it with KUBECONFIG={layout.kubeconfig}'
@@ -161,28 +167,41 @@ def _client(layout: Layout, env: Env) -> Client:
 
 
 class Refusals:
-    """Prints what admission refuses during a start. The start goes on, since a webhook's pod may still come up."""
+    """Prints what admission or a full store refuses during a start.
+
+    The start goes on, since a webhook's pod may still come up, and a compaction may make room.
+    """
 
     def __init__(self, layout: Layout, env: Env, progress: Progress) -> None:
         self._layout = layout
         self._env = env
         self._progress = progress
         self.current: list[str] = []
+        """What admission refuses."""
+        self.shortages: list[str] = []
 
     async def follow(self, reports: Reports) -> NoReturn:
         while True:
             await asyncio.sleep(REFUSALS_S)
-            # Until an API server is ready, the roles of the components may be missing.
-            if reports.is_ready(name_of('api', 1)) or reports.is_ready(name_of(API_SERVER, 1)):
+            await self.check_space()
+            if reports.has_api_server():  # until then, the roles of the components may be missing
                 async with _client(self._layout, self._env) as client:
                     await self.check(client, always=True)
 
     async def check(self, client: Client, *, always: bool = False) -> None:
         found = await admission.refusals(client, admission.nodes_of(self._layout), always=always)
-        for refusal in found:
-            if refusal not in self.current:
-                self._progress.say(f'! {refusal}')
+        self._say_new(found, self.current)
         self.current = found
+
+    async def check_space(self) -> None:
+        found = await space.shortages(self._layout, self._env)
+        self._say_new(found, self.shortages)
+        self.shortages = found
+
+    def _say_new(self, found: list[str], known: list[str]) -> None:
+        for message in found:
+            if message not in known:
+                self._progress.say(f'! {message}')
 
 
 async def _objects(layout: Layout, client: Client, env: Env, progress: Progress) -> None:

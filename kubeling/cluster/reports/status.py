@@ -29,7 +29,7 @@ from kubeling.cluster.directory.processes import running
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS
 from kubeling.cluster.plan import Plan
-from kubeling.cluster.reports import admission
+from kubeling.cluster.reports import admission, space
 from kubeling.cluster.reports.capabilities import tables
 from kubeling.cluster.reports.checks import check_all, local_parts
 from kubeling.cluster.reports.health import Part
@@ -129,7 +129,9 @@ async def show_health(parts: Sequence[Part], layout: Layout, env: Env) -> None:
     """Print what is wrong with the parts, and what that means."""
     for warning in (await check_all(parts, layout, env)).warnings():
         print(f'! {warning}')
-    if layout.is_server:  # an agent may not act in the name of others
+    if layout.is_server:  # an agent has no store, and may not act in the name of others
+        for shortage in await space.shortages(layout, env):
+            print(f'! {shortage}')
         async with Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client:
             for refusal in await admission.refusals(client, admission.nodes_of(layout)):
                 print(f'! {refusal}')

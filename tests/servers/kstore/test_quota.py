@@ -33,6 +33,23 @@ async def test_a_store_that_starts_above_its_quota_keeps_its_history(store):
     await etcd.call('KV/Put', key=b'b')
 
 
+@simulated(quota_mb=0, compact_age_s=300)
+async def test_deleting_keys_frees_space_after_a_start_above_the_quota_if_the_history_is_brief(store):
+    etcd = await store.etcd()
+    for key in (b'a', b'b', b'c'):
+        await etcd.call('KV/Put', key=key, value=bytes(500_000))
+    await asyncio.sleep(2)
+    await store.kill(store.machines[0])
+    store.options['quota_mb'] = 1
+    await store.boot()
+    etcd = await store.etcd()
+    with pytest.raises(GrpcError, match='database space exceeded'):
+        await etcd.call('KV/Put', key=b'd')
+    await etcd.call('KV/DeleteRange', key=b'a', range_end=b'c')
+    await asyncio.sleep(20)
+    await etcd.call('KV/Put', key=b'd')
+
+
 @simulated()
 async def save_as_etcd(store, path: Path) -> None:
     etcd = await store.etcd()
