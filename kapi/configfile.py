@@ -1,7 +1,4 @@
-"""The configuration files that flags name: their parsing, and their reload when their content changes.
-
-A file is as strict as in kube-apiserver. What that skips in silence is skipped here with a warning.
-"""
+"""The configuration files that flags name: their parsing, and their reload when their content changes."""
 
 from __future__ import annotations
 

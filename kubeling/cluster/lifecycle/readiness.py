@@ -26,7 +26,7 @@ from kubeling.cluster.errors import ClusterError, LeftRunning
 from kubeling.cluster.lifecycle.registry import announce
 from kubeling.cluster.lifecycle.simulated import delete_surplus
 from kubeling.cluster.lifecycle.surplus import surplus_warnings
-from kubeling.cluster.reports import admission, space
+from kubeling.cluster.reports import admission
 from kubeling.cluster.reports.capabilities import tables
 from kubeling.cluster.reports.crashes import Crashes
 from kubeling.cluster.reports.progress import Progress
@@ -140,8 +140,7 @@ async def up(layout: Layout, reports_fd: int, env: Env, progress: Progress) -> N
             await _components(layout, reports, progress)
             async with _client(layout, env) as client:
                 await _objects(layout, client, env, progress)
-                # A manager reports that it is ready before it has its Lease.
-                await asyncio.gather(refusals.check(client), refusals.check_space())
+                await refusals.check(client)  # a manager reports that it is ready before it has its Lease
                 for warning in await surplus_warnings(layout, client, env):
                     progress.say(f'! {warning}')
             for task in observers:
@@ -194,6 +193,8 @@ class Refusals:
         self.current = found
 
     async def check_space(self) -> None:
+        from kubeling.cluster.reports import space  # noqa: PLC0415 — a start without trouble needs no store client
+
         found = await space.shortages(self._layout, self._env)
         self._say_new(found, self.shortages)
         self.shortages = found

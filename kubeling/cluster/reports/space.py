@@ -15,7 +15,7 @@ from kubeling.cluster.directory import hints
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings.layout import Layout, MachineLayout
 
-ASK_TIMEOUT_S = 1.0
+ASK_TIMEOUT_S = 3.0
 MIB = 1 << 20
 
 
