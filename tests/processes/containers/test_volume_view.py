@@ -11,6 +11,7 @@ from kcore.meta.objects import annotations_of, uid_of
 from tests.support.containers.loop_devices import CLAIMED, RAW, claim, device, is_free
 from tests.support.containers.nodes import NODE, soon
 from tests.support.containers.volumes import host_paths, mounted
+from tests.support.hush import hushed
 
 __all__ = ['device']
 
@@ -40,7 +41,7 @@ async def start_with_claim(pods, name):
 async def test_a_viewer_reads_and_writes_the_volumes_of_earlier_and_later_pods(private_pods):
     pods = private_pods
     await pods.make(CONFIGMAPS, 'm', data={'file': 'map'})
-    await pods.make(SECRETS, 's', stringData={'file': 'word'})
+    await pods.make(SECRETS, 's', stringData={'file': hushed('word')})
     volumes = {
         'disk': {'emptyDir': {}},
         'memory': {'emptyDir': {'medium': 'Memory'}},
@@ -63,7 +64,7 @@ async def test_a_viewer_reads_and_writes_the_volumes_of_earlier_and_later_pods(p
             'empty-dir/disk disk',
             'empty-dir/memory memory',
             'projected/both map',
-            'secret/secret word',
+            f'secret/secret {hushed("word")}',
         ]
         pods.sh('viewer', f'for d in /p/{uid}/volumes/*empty-dir/*; do echo restored > $d/new; done')
         assert pods.sh(name, 'cat /m/disk/new /m/memory/new').split() == ['restored', 'restored']
@@ -112,7 +113,7 @@ async def test_a_path_in_the_view_is_never_recycled(private_pods):
 @pytest.mark.parametrize('image', ['host:/bin/sh', 'docker.io/library/busybox'])
 async def test_a_container_with_the_machines_files_does_not_get_the_view(private_pods, image):
     pods = private_pods
-    await pods.make(SECRETS, 's', stringData={'file': 'word'})
+    await pods.make(SECRETS, 's', stringData={'file': hushed('word')})
     await pods.idle('viewer', nodeName=NODE, **VIEWER)
     uid = await start(pods, 'owner', {'s': {'secret': {'secretName': 's'}}})
     outside = f'{pods.machine.data}/{NODE}/root{VIEW}/{uid}/volumes/kubernetes.io~secret'
