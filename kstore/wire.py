@@ -135,11 +135,14 @@ class Hello:
     """In the answer to a member, the store's origin (`kstore.state.origin`). None if unknown, and up to 0.5.0."""
     disputes: Any = None
     """In the answer to a member, whether the sender's log is at odds with a third member. None up to 0.5.0."""
+    log_end: Any = None
+    """From a dialling peer, the term and the index of its last entry. Only reports use it. None up to 0.7.0."""
 
     def encode(self) -> bytes:
         rest = [self.address, self.level, self.proof] if self.address or self.level > 1 else []
         if self.mark is not None:
             rest = [self.address, self.level, self.proof, self.mark, self.past, self.origin, self.disputes]
+            rest.append(self.log_end)
         return frame(pack([MAGIC, VERSION, int(self.role), self.cluster, self.member, *rest]))
 
     @staticmethod
@@ -155,7 +158,7 @@ class Hello:
             raise ProtocolError('malformed hello')
         address = address if isinstance(address, str) else ''
         proof = proof if isinstance(proof, bytes) else b''
-        return Hello(Role(role), cluster, member, address, level, proof, *value[8:12])
+        return Hello(Role(role), cluster, member, address, level, proof, *value[8:13])
 
 
 def frame(payload: bytes) -> bytes:

@@ -34,6 +34,7 @@ from kcore.tasks import set_within
 from kstore.config import StoreConfig
 from kstore.datadir import PEER_HISTORIES
 from kstore.errors import ProtocolError, Refused
+from kstore.member.disputes import Dispute, Disputes, LogEnd
 from kstore.raft import marks
 from kstore.raft.errors import LogCorrupt
 from kstore.raft.marks import Mark
@@ -41,7 +42,7 @@ from kstore.replication.node import Node
 from kstore.replication.peers import Peers
 from kstore.state import origin
 from kstore.state.fsm import StoreFsm
-from kstore.wire import Hello
+from kstore.wire import Hello, Role
 
 log = structlog.get_logger('kstore.member')
 
@@ -78,6 +79,8 @@ class HistoryCheck:
         """The peers that were at odds with this member while it had a leader."""
         self._refused: set[int] = set()
         """The peers whose last answer in this run had a conflict or an accusation."""
+        self.disputes = Disputes(peers)
+        self.disputes.refused |= dict.fromkeys(self._accusations, Dispute.OWN_LOG_OLD)
         self.vetted: set[int] = set()
         """The peers whose Raft messages this member accepts."""
         self._vetted_at = 0.0
@@ -98,6 +101,10 @@ class HistoryCheck:
             return Mark()  # the log is not read yet, or begins with a snapshot that is not installed yet
         return marks.mark_at(self._node.log, applied if at_most is None else min(applied, at_most))
 
+    def own_log_end(self) -> LogEnd | None:
+        """The end of this member's log; None while that is not read."""
+        return (self._node.log.last_term, self._node.log.last) if self._node.running else None
+
     def _past_of(self, peer: int) -> Mark:
         """The entry that a peer must hold. A learner need hold none, since it may have the id of a removed member."""
         if self._node.running and not self._node.is_voter(peer):
@@ -115,6 +122,8 @@ class HistoryCheck:
         """Add to our answer what the dialling member needs to vet us. Raises ProtocolError."""
         if theirs.mark is None:
             return ours
+        if theirs.role is Role.PEER and self._node.running:
+            self._note_hello(theirs)
         mark = self.own_mark(at_most=parse_mark(theirs.mark).index)
         past = self._past_of(theirs.member)
         if self._fsm.auth.enabled:  # the asker is not proved yet, and a checksum would help to guess a short value
@@ -122,6 +131,21 @@ class HistoryCheck:
             past = past._replace(checksum=None)
         disputes = any(self._is_at_odds(peer) for peer in self._peers.addresses if peer != theirs.member)
         return replace(ours, mark=mark, past=past, origin=self._origin(), disputes=disputes)
+
+    def _note_hello(self, theirs: Hello) -> None:
+        """Keep for reports what a peer's hello shows of its log. Raises ProtocolError."""
+        peer = theirs.member
+        match theirs.log_end:
+            case [int(term), int(index)]:
+                self.disputes.log_ends[peer] = term, index
+            case _:
+                return
+        if marks.contradicts(self._node.log, parse_mark(theirs.mark)):
+            self.disputes.shown[peer] = Dispute.DIVERGED
+        elif index < self._past_of(peer).index:
+            self.disputes.shown[peer] = Dispute.PEER_LOG_OLD
+        else:
+            self.disputes.shown.pop(peer, None)
 
     def _is_at_odds(self, peer: int) -> bool:
         return peer in self._refused or peer in self._accusations or peer in self._strays
@@ -143,13 +167,16 @@ class HistoryCheck:
             self._accusations.pop(peer, None)
             self._save_soon()
         if self._accusations and not theirs.disputes:
+            self.disputes.refused[peer] = Dispute.OWN_LOG_OLD
             raise ProtocolError(f'{min(self._accusations.values())}. {self._config.advice}')
+        self.disputes.refused.pop(peer, None)
         self.vetted.add(peer)
         self._vetted_at = self._now()
 
     def _check_origin(self, peer: int, theirs: object) -> None:
         ours = self._origin()
         if None not in (ours, theirs) and ours != theirs:
+            self.disputes.refused[peer] = Dispute.OTHER_STORE
             raise ProtocolError(
                 f'member {peer} belongs to another store: it was {theirs or "not restored"}, and this member was '
                 f'{ours or "not restored"}. Restore all members alike, or replace the one that differs'
@@ -165,6 +192,7 @@ class HistoryCheck:
             f'{self._config.data_dir}: this member and member {peer} have committed different histories, so some '
             'directory was emptied or replaced. Keep a copy of both, since each may hold writes that the other lacks'
         )
+        self.disputes.refused[peer] = Dispute.DIVERGED
         self._refuse(peer, evidence)
         if shares_term:
             self._node.begin_new_term()  # only an entry of a later term shows the conflict to our followers
@@ -191,6 +219,7 @@ class HistoryCheck:
         self._refuse(peer, evidence)
         # If this member has committed another entry in that place, it has lost none: the histories conflict.
         is_conflict = marks.contradicts(self._node.log, past)
+        self.disputes.refused[peer] = Dispute.DIVERGED if is_conflict else Dispute.OWN_LOG_OLD
         if not (is_conflict or peer in self._strays or peer in self._accusations):
             self._accusations[peer] = evidence
             self._save_soon()
@@ -274,6 +303,7 @@ class HistoryCheck:
         if self._node.running and (self._is_of_another_leader(mark) or marks.contradicts(self._node.log, mark)):
             self._vet_again(peer)
             self._check_history(peer, mark)
+        self.disputes.shown.pop(peer, None)  # it announces only on a link that it has accepted
         known = self._past_of(peer)
         if mark.index > known.index:  # after a restart, a member applies entries again
             self._marks[peer] = mark

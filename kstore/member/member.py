@@ -94,8 +94,8 @@ class Member:
         self.tracer = Tracer(clock, config.trace_ms / 1000) if config.trace_ms else None
         self.node = Node(_node_config(config), env, self.fsm, self.peers, self.tracer)
         self._build_request_path(config, env, engine)
-        self.troubles = Troubles(self.node, self.peers, clock)
         self.histories = HistoryCheck(config, env, self.node, self.peers, self.fsm)
+        self.troubles = Troubles(self.node, self.peers, self.histories.disputes, clock)
         self.is_replaying = True
         """Whether clients must wait, because the state may lack writes that were acknowledged before the start."""
         self.outbox = Outbox()
@@ -176,6 +176,7 @@ class Member:
         self.node.on_leader_change(self._leader_changed)
         self.node.on_ticks = self._ticked
         self.peers.own_mark = self.histories.own_mark
+        self.peers.own_log_end = self.histories.own_log_end
         self.peers.vet = self.histories.vet
         self.troubles.listeners.append(self._tell_clients)
 
@@ -431,11 +432,13 @@ def _status(member: Member, elections: list[dict[str, Any]], own_alarms: list[st
         'leader': node.leader,
         'hindrance': node.hindrance,
         'troubles': member.troubles.texts,
+        'disputes': member.histories.disputes.rows(),
         'elections': elections,
         'commit_index': node.commit,
         'applied_index': node.applied,
         'durable_index': member.fsm.durable_index,
         'last_index': node.last,
+        'last_term': member.node.log.last_term,
         'first_index': node.first,
         'revision': member.store.revision,
         'compacted': member.store.compacted,

@@ -15,6 +15,7 @@ import structlog
 
 from kcore.env import Clock
 from kcore.ip import join_address
+from kstore.member.disputes import Disputes
 from kstore.replication.node import Node
 from kstore.replication.peers import Peers
 from kstore.replication.ports import NodeStatus
@@ -47,8 +48,9 @@ class _Trouble:
 class Troubles:
     """The troubles of one member. The node's ticks drive the checks, so an idle member is not woken for them."""
 
-    def __init__(self, node: Node, peers: Peers, clock: Clock) -> None:
+    def __init__(self, node: Node, peers: Peers, disputes: Disputes, clock: Clock) -> None:
         self._node = node
+        self._disputes = disputes
         self._peers = peers
         self._now = clock.monotonic
         self._checked_at = 0.0
@@ -89,7 +91,10 @@ class Troubles:
     def _find(self, status: NodeStatus, now: float) -> Iterator[tuple[str, str]]:
         """The present troubles, each with a key that stays the same while it lasts."""
         for peer, address in self._peers.addresses.items():
-            if not self._peers.up(peer):
+            dispute = self._disputes.text(peer)
+            if dispute:
+                yield f'dispute {peer}', f'member {peer} at {join_address(*address)} {dispute}'
+            elif not self._peers.up(peer):
                 yield f'peer {peer}', f'member {peer} at {join_address(*address)} is unreachable'
             elif peer in status.peers and not status.peers[peer].active:
                 yield f'peer {peer}', f'member {peer} at {join_address(*address)} does not answer'

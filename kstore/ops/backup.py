@@ -28,7 +28,7 @@ from kstore.errors import BadRequest, Corrupt, ProtocolError
 from kstore.etcdfile import bolt
 from kstore.raft import confchange
 from kstore.raft.messages import NO_ONE, ConfState, HardState, SnapshotMeta
-from kstore.replication.wal import Wal
+from kstore.replication.wal import Wal, begun
 from kstore.state import origin
 from kstore.state.fsm import SNAPSHOT_MAGIC, SNAPSHOT_VERSIONS, StoreFsm, load_snapshot
 from kstore.state.transfer import Contents, build
@@ -205,6 +205,19 @@ def _bump(fsm: StoreFsm, revisions: int) -> None:
 async def _pieces(data: bytes) -> AsyncIterator[bytes]:
     for at in range(0, len(data), READ_BYTES):
         yield data[at : at + READ_BYTES]
+
+
+def log_end(data_dir: Path, env: Env) -> tuple[int, int]:
+    """The term and the index of the last entry of a member that is not running.
+
+    Raises LogCorrupt, BadRequest, OSError; Refused while the member runs.
+    """
+    if not begun(data_dir / 'wal', env.disk):  # opening it would make an empty log
+        raise BadRequest(f'{data_dir} has no log')
+    with hold(data_dir), contextlib.closing(Wal(data_dir / 'wal', env.disk)) as wal:
+        found = wal.open(ConfState(()))
+    last = found.entries[-1] if found.entries else found.snapshot
+    return last.term, last.index
 
 
 async def recover(data_dir: Path, member: int, address: str, env: Env, *, bump: int = 0) -> BackupSummary:

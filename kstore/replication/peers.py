@@ -169,10 +169,11 @@ class Peers:
         self.secret_for: Callable[[int], bytes] = lambda peer: b''
         """Returns the secret by which this member proves its identity to a peer that it dials."""
         self.own_mark: Callable[[], Mark] = Mark
+        self.own_log_end: Callable[[], tuple[int, int] | None] = lambda: None
         self.vet: Callable[[Hello], None] = lambda theirs: None
-        """These two compare the histories of both ends of a new link: see `kstore.member.histories`."""
+        """These three compare the histories of both ends of a new link: see `kstore.member.histories`."""
         self._env = env
-        self._new_link: Callable[[int], PeerLink] = self._link
+        self._new_link: Callable[[int], PeerLink] = lambda peer: self._link(peer, self.own_log_end())
         self._links: dict[int, PeerLink] = {}
         self._sent_bytes: dict[int, int] = {}
         """The bytes sent to each peer over links that have closed."""
@@ -184,7 +185,7 @@ class Peers:
     def second_links(self) -> Peers:
         """Another set of links, at first to no peer, which greet and vet their peers as these do."""
         second = Peers(self._hello, {}, self._env)
-        second._new_link = self._link
+        second._new_link = self._link  # without the log's end, which a mark on the first link could overtake
         return second
 
     def send(self, messages: Sequence[Message]) -> None:
@@ -256,8 +257,9 @@ class Peers:
                 await self._changed.wait()
         raise AssertionError('the group never ends by itself')
 
-    def _link(self, peer: int) -> PeerLink:
-        return PeerLink(replace(self._hello, proof=self.secret_for(peer), mark=self.own_mark()), peer, self.vet)
+    def _link(self, peer: int, log_end: tuple[int, int] | None = None) -> PeerLink:
+        hello = replace(self._hello, proof=self.secret_for(peer), mark=self.own_mark(), log_end=log_end)
+        return PeerLink(hello, peer, self.vet)
 
     async def _keep(self, peer: int, address: tuple[str, int], tls: ClientTls) -> NoReturn:
         """Keep the link to one peer up until cancelled."""
