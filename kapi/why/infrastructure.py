@@ -6,6 +6,7 @@ from kapi.history.changes import Ref
 from kapi.history.reader import Reader
 from kapi.kinds.policy import poddisruptionbudget
 from kapi.why.findings import Finding, Findings, ago, counted
+from kcore.contracts.machines import UID_LABEL
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, condition_is, get_condition, labels_of, namespace_of, spec_of, status_of
 from kcore.meta.selectors import from_label_selector
@@ -23,7 +24,11 @@ def node_failure(reader: Reader, ref: Ref, node: Obj) -> Finding | None:
     advice = ['Check the machine, its network and its node agent. For a local cluster: `kctl cluster status`.']
     if ready.get('status') == 'False':
         return Finding(ref, 'NodeNotReady', f'Node {ref.name} reported {when} that it is not ready.', details, advice)
-    advice.append(f'If the machine is gone for good, release its pods: `kctl delete {ref.args}`.')
+    if UID_LABEL in labels_of(node):  # deleting its Node would leave its store member and its certificates
+        remove = f'`kctl machines remove {ref.name} --force` on a server'
+        advice.append(f'If the machine is off for good, release its pods: run {remove}.')
+    else:
+        advice.append(f'If the machine is gone for good, release its pods: `kctl delete {ref.args}`.')
     return Finding(ref, 'NodeLost', f'Node {ref.name} stopped reporting and was marked lost {when}.', details, advice)
 
 

@@ -8,6 +8,8 @@ NETWORK_ANNOTATION = 'kubeling.dev/machine-network'
 """The Node annotation with the network mode in effect: carrier, routes or vxlan."""
 ROLE_LABEL = 'node-role.kubernetes.io/control-plane'
 """The label of the Nodes of servers."""
+UID_LABEL = 'kubeling.dev/machine-uid'
+"""The label of the Nodes of `kctl server` and `kctl agent`, with the machine's uid."""
 NO_PODS_TAINT = 'kubeling.dev/no-pods:NoExecute'
 """The taint of a server that runs with `--disable-agent`."""
 TAINT_EFFECTS = ('NoSchedule', 'PreferNoSchedule', 'NoExecute')

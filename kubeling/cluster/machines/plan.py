@@ -10,13 +10,14 @@ from pathlib import Path
 from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore import __version__
+from kcore.contracts.machines import UID_LABEL
 from kcore.contracts.nat64 import in_family
 from kcore.contracts.revocation import SERVER_GROUP
 from kcore.env import Env
 from knode.agent.join import Credentials
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import keys, registry
-from kubeling.cluster.machines.roster import UID_LABEL, Roster, Server
+from kubeling.cluster.machines.roster import Roster, Server
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
 from kubeling.cluster.plan import Plan

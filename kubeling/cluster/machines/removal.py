@@ -14,6 +14,7 @@ from kclient.api import Client
 from kclient.errors import AlreadyExists, Conflict, NotFound, TooManyRequests
 from kclient.kubeconfig import load
 from kcore.contracts import revocation
+from kcore.contracts.machines import ROLE_LABEL, UID_LABEL
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, NODES, PERSISTENTVOLUMES, PODS
 from kcore.meta.objects import (
@@ -33,7 +34,7 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import members, overview
 from kubeling.cluster.machines.greeting import say
 from kubeling.cluster.machines.report import agent_of
-from kubeling.cluster.machines.roster import REMOVED_MAX, UID_LABEL, Roster, change
+from kubeling.cluster.machines.roster import REMOVED_MAX, Roster, change
 from kubeling.cluster.settings.layout import MachineLayout, join
 
 POLL_S = 0.5
@@ -82,10 +83,12 @@ async def remove(layout: MachineLayout, name: str, env: Env, *, force: bool, tim
             f'  If its disk is lost, join a machine named {name}, and run `kctl volume restore CLAIM BACKUP`.\n'
             '  To give the data up, delete the claim and then its pod.'
         )
-    if server:
+    was_server = server is not None or ROLE_LABEL in labels_of(node)  # a recovery takes it out of the roster
+    if was_server:
         say('! Copies of its kubeconfig are revoked; `kctl cluster kubeconfig --user NAME` prints one that lasts.')
+    if server:
         say((await overview.settled(layout, env, STOP_S)).tolerance())
-    if server and not stopped:
+    if was_server and not stopped:
         say(f"! {name} still holds the cluster's keys. `kctl cluster rotate --authorities --forget-old` revokes them.")
 
 

@@ -37,7 +37,6 @@ from kubeling.cluster.settings.overrides import Overrides
 NAMESPACE = 'kube-public'
 NAME = 'cluster-info'
 FILE = 'roster.json'
-UID_LABEL = 'kubeling.dev/machine-uid'
 KEYS_ANNOTATION = 'kubeling.dev/keys-generation'
 """The Node annotation with the generation of keys that its machine has installed."""
 ANSWER_S = 4.0

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from kclient.api import Client
+from kcore.contracts.machines import UID_LABEL
 from kcore.env import Env
 from kcore.meta.gvk import NODES, SECRETS
 from kcore.meta.objects import annotations_of, condition_is, name_of
@@ -19,7 +20,7 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines.greeting import say
 from kubeling.cluster.machines.keys import NAMESPACE, TRANSFER_KEY, SharedKeys, secret_name
 from kubeling.cluster.machines.plan import api_client
-from kubeling.cluster.machines.roster import KEYS_ANNOTATION, UID_LABEL, Roster, change
+from kubeling.cluster.machines.roster import KEYS_ANNOTATION, Roster, change
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings.layout import Layout, MachineLayout
 from kubeling.cluster.settings.model import ClusterSettings

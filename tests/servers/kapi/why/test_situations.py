@@ -14,7 +14,8 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from kclient.errors import ApiError
-from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, PODS
+from kcore.contracts.machines import UID_LABEL
+from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, NODES, PODS
 from kcore.meta.objects import name_of, owner_ref
 from tests.support.kapi.lockouts import dead_webhook
 from tests.support.kapi.why.stage import PROBE, WEB, Stage, make, pod, service, template, workload
@@ -232,6 +233,13 @@ async def test_a_paused_rollout_names_who_paused_it(cluster):
     await cluster.connect('release').patch(DEPLOYMENTS, 'web', {'spec': {'paused': True}}, 'default')
     await cluster.set_up(workload(image='httpd'))
     await cluster.says('deploy/web', 'is paused', '0 of 2', 'kctl rollout resume', 'Who paused it?', '(release)')
+
+
+async def test_a_lost_machine_of_several_is_to_be_removed_with_its_member_and_certificates(cluster):
+    await cluster.connect('agent').patch(NODES, 'node-2', {'metadata': {'labels': {UID_LABEL: 'u'}}})
+    cluster.nodes['node-2'].crash()
+    await cluster.clock.advance('90s')
+    await cluster.says('node/node-2', 'node-2 stopped reporting', 'kctl machines remove node-2 --force')
 
 
 async def test_a_lost_node_explains_its_pods_before_and_after_their_eviction(cluster):
