@@ -103,7 +103,7 @@ class Http:
                 self._kept = None
                 if method == 'GET' and attempt == 0:  # anything else may have been done
                     continue
-                raise Unreachable(f'{method} {path}: {_why(e)}') from None
+                raise Unreachable(f'{method} {path}: {self._why(e)}') from None
             if response.status == 429 and response.getheader('Retry-After') and attempt < TRIES_MAX - 1:
                 asked = response.getheader('Retry-After', '1')
                 threading.Event().wait(min(RETRY_AFTER_MAX_S, float(asked) if asked.isdigit() else 1.0))
@@ -154,7 +154,7 @@ class Http:
             if self.timeout_s and clock.monotonic() >= give_up and (params or {}).get('watch'):
                 return  # the server ends it at the same time
             self.close()  # the kept connection may lead to the same failed server
-            raise Unreachable(f'{method} {path}: {_why(e)}') from None
+            raise Unreachable(f'{method} {path}: {self._why(e)}') from None
         finally:
             connection.close()
 
@@ -167,7 +167,7 @@ class Http:
             if response.status >= 400:
                 raise refusal(response.status, response.read())
         except (http.client.HTTPException, ConnectionError, TimeoutError, ssl.SSLError) as e:
-            raise Unreachable(f'GET {path}: {_why(e)}') from None
+            raise Unreachable(f'GET {path}: {self._why(e)}') from None
         finally:
             connection.close()
 
@@ -233,11 +233,31 @@ class Http:
             except ConnectionRefusedError:
                 problem = problem or self._refusal(join_address(host, port))
             except ssl.SSLError as e:
-                problem = problem or f'Unable to connect to the server: tls: {e.reason or e}'
+                problem = problem or self._expiry(e) or f'Unable to connect to the server: tls: {e.reason or e}'
             except OSError as e:
                 self._silent.add(server)
                 problem = problem or f'Unable to connect to the server: {join_address(host, port)}: {e}'
         raise Unreachable(problem or 'the kubeconfig names no server')
+
+    def _why(self, e: Exception) -> str:
+        """Describe a connection error. With TLS 1.3, a server refuses a client certificate only after the request."""
+        if isinstance(e, ssl.SSLError):
+            return self._expiry(e) or f'the server closed the connection: tls: {e.reason or e}'
+        return (isinstance(e, ConnectionError) and self._expiry(e)) or str(e) or type(e).__name__
+
+    def _expiry(self, e: OSError) -> str:
+        """The date and the remedy if the client certificate has expired; else empty. Some servers send no alert."""
+        if not self.config.client_cert or isinstance(e, ssl.SSLCertVerificationError):
+            return ''
+        from kclient.certificates import validity  # noqa: PLC0415 — it loads `cryptography`, which a command can spare
+
+        _, end = validity(self.config.client_cert)
+        if end > RealClock().wall():
+            return ''
+        return (
+            f"the kubeconfig's client certificate expired on {end:%Y-%m-%d}. "
+            'For a Kubeling cluster, `kctl cluster kubeconfig --user NAME` on its server prints a new kubeconfig'
+        )
 
     def _refusal(self, address: str) -> str:
         refused = f'The connection to the server {address} was refused'
@@ -264,13 +284,6 @@ def for_command(config: ClientConfig, command: str, acting_as: Headers = ()) -> 
     """A connection whose writes name the command as their cause."""
     own = ('User-Agent', f'kctl/{__version__}'), (causes.HEADER, causes.Cause(command).header())
     return Http(config, [*own, *acting_as])
-
-
-def _why(e: Exception) -> str:
-    """Describe a connection error. With TLS 1.3, a server refuses a client certificate only after the request."""
-    if isinstance(e, ssl.SSLError):
-        return f'the server closed the connection: tls: {e.reason or e}'
-    return str(e) or type(e).__name__
 
 
 def _readable(kept: socket.socket) -> bool:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import http.server
 import socket
+import ssl
 from collections.abc import Iterator
+from datetime import UTC, datetime
 
 import pytest
 
@@ -12,6 +14,7 @@ from kclient.blocking.errors import Unreachable
 from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig
 from kctl.verbs.lib.session import Flags, Session
+from tests.support.certificates import Authority, certificate, new_key, pem, subject_of
 from tests.support.servers import serving
 
 
@@ -91,3 +94,29 @@ def test_a_server_behind_a_proxy_is_reached_through_it(server):
     assert tunnel[:2] == ('CONNECT', '10.255.255.1:99')
     assert tunnel[2]['Proxy-Authorization'] == 'Basic bWU6d29yZA=='
     web.close()
+
+
+@pytest.mark.parametrize('version', [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
+@pytest.mark.parametrize(
+    ('end', 'said'),
+    [
+        (datetime(2021, 3, 4, tzinfo=UTC), r'certificate expired on 2021-03-04.* `kctl cluster kubeconfig --user'),
+        (None, '^(?!.*expired)'),
+    ],
+)
+def test_only_an_expired_client_certificate_is_reported_with_its_date_and_a_remedy(tmp_path, version, end, said):
+    authority = Authority(tmp_path)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.maximum_version = version
+    tls.verify_mode = ssl.CERT_REQUIRED
+    tls.load_cert_chain(*authority.issue('server', 'server'))
+    tls.load_verify_locations(authority.file)
+    key = new_key()
+    signer = authority.key if end else new_key()  # a certificate in date is refused for its signature
+    begin = datetime(2020, 1, 1, tzinfo=UTC)
+    own = certificate(subject_of('ada'), key, issuer=authority.name, signer=signer, start=begin, end=end)
+    server = http.server.ThreadingHTTPServer(('127.0.0.1', 0), Kept)
+    server.socket = tls.wrap_socket(server.socket, server_side=True)
+    config = ClientConfig((f'https://127.0.0.1:{server.server_port}',), pem(authority.cert), pem(own), pem(key))
+    with serving(server), pytest.raises(Unreachable, match=said):
+        Http(config, ()).get('/version')
