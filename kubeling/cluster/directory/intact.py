@@ -84,6 +84,8 @@ def require_majority(layout: Layout, env: Env) -> None:
 
 def remedy(layout: Layout, n: int) -> str:
     """The advice for a store member whose data are damaged."""
-    if layout.settings.stores == 1 and not layout.has_peers:
+    if layout.has_peers:  # the remedy depends on the other servers
+        return 'Run `kctl machines` on this server for the way back'
+    if layout.settings.stores == 1:
         return f'To repair it, {RESTORE}'
     return f'Run `kctl cluster replace store-{n}` while a majority of the members works; otherwise {RESTORE}'

@@ -17,8 +17,8 @@ from knode.agent.discovery import JoinError, cluster_info
 from knode.node.keeper import LEASE_NAMESPACE
 from kubeling.cluster import release
 from kubeling.cluster.directory import hints
-from kubeling.cluster.machines import overview, tokens, trust
-from kubeling.cluster.machines.plan import api_client
+from kubeling.cluster.machines import overview, tokens, trust, ways_back
+from kubeling.cluster.machines.plan import api_client, load_machine
 from kubeling.cluster.machines.roster import KEYS_ANNOTATION, Roster
 from kubeling.cluster.reports import admission
 from kubeling.cluster.settings.layout import MachineLayout, join
@@ -27,6 +27,8 @@ from kubeling.text.durations import seconds
 POLL_S = 0.25
 PATIENCE_S = 20.0
 """How long `kctl` waits before it prints why the machine is not ready yet."""
+SLOW_POLL_S = 3.0
+"""The pause between two looks at all servers, once the reason is printed. Each look makes new connections."""
 
 
 def say(text: str) -> None:
@@ -71,6 +73,7 @@ class Greeting:
                     except ClientError as e:
                         self._is_refused = isinstance(e, Unauthorized)
                     else:
+                        self._is_refused = False
                         roster = Roster.load(self._layout, self._env)
                         if (
                             parse_time(lease['spec']['renewTime']) >= self._began
@@ -88,24 +91,52 @@ class Greeting:
         if lockout:
             return lockout
         found = await overview.servers(self._layout, self._env)
+        if found.has_old_keys:
+            return found.missed_rotation()
+        refusal = found.refusal()
+        if refusal:
+            return refusal
+        if self._is_refused:
+            return self._refused_certificate(found.roster.urls()[0])
         if found.apis:
             refused = await admission.refusals(client, [lay.machine]) if lay.is_server else []
             return '\n'.join(refused) or f'The node is not Ready yet; see {lay.log("node-1")}.'
-        if self._is_refused:
-            return "The cluster refuses this machine's certificate, as it does after `kctl machines remove`."
         if lay.machine in found.stores and found.spare < 0:
             return found.tolerance()
         hint = f'; see {lay.log("api-1")}' if lay.is_server else ''
         return f'No API server answers yet at {", ".join(found.roster.urls())}{hint}.'
 
-    async def _tolerance(self) -> str:
+    def _refused_certificate(self, url: str) -> str:
         lay = self._layout
-        while not (found := await overview.settled(lay, self._env, PATIENCE_S)).settled(lay):
-            if lay.machine in found.apis:
-                self._warn(f'The store is behind; check that all servers reach {join(lay.address("store", 1))}.')
-            else:
-                self._warn(f'The API server does not answer yet; see {lay.log("api-1")}.')
-        return found.tolerance()
+        rejoin = ways_back.rejoin_server(lay.machine, 'URL') if lay.is_server else ways_back.rejoin_agent(url)
+        return (
+            "The cluster refuses this machine's certificate, as it does after `kctl machines remove`.\n"
+            f'To join it again, {rejoin}'
+        )
+
+    async def _tolerance(self) -> str:
+        """Wait until this server's parts have settled, and return which failures the cluster survives."""
+        patient_until = self._env.clock.monotonic() + PATIENCE_S
+        while True:
+            lay = load_machine(self._layout.data, self._env)  # `kctl cluster replace` gives the member a new id
+            found = await overview.servers(lay, self._env)
+            if found.settled(lay):
+                return found.tolerance()
+            reason = found.refusal()
+            if not reason and self._env.clock.monotonic() > patient_until:
+                reason = self._unsettled(found)
+            if reason:
+                self._warn(reason)
+            await asyncio.sleep(SLOW_POLL_S if reason else POLL_S)
+
+    def _unsettled(self, found: overview.Overview) -> str:
+        lay = self._layout
+        if lay.machine not in found.apis:
+            return f'The API server does not answer yet; see {lay.log("api-1")}.'
+        if lay.machine in found.silent:
+            return f'The store member does not answer yet; see {lay.log("store-1")}.'
+        address = join(lay.address('store', 1))
+        return f'The store member has not caught up yet. If that lasts, check that all servers reach {address}.'
 
     def _warn(self, text: str) -> None:
         if text != self._warning:

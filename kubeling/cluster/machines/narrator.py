@@ -6,11 +6,14 @@ import asyncio
 import gc
 from dataclasses import replace
 from functools import partial
+from typing import NoReturn
 
 from kclient.errors import ClientError
 from kcore import log
 from kcore.env import Env
+from kcore.tasks import start_restarting
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.machines import overview
 from kubeling.cluster.machines.greeting import Greeting, say
 from kubeling.cluster.machines.roster import Roster
 from kubeling.cluster.reports.checks import local_parts
@@ -20,6 +23,9 @@ from kubeling.cluster.settings.layout import MachineLayout
 from kubeling.cluster.supervisor import terminal_supervisor
 from kubeling.cluster.supervisor.child import detach, fork
 from kubeling.cluster.supervisor.terminal_supervisor import NARRATOR
+
+EXPLAIN_S = 5.0
+"""The pause before each look at all servers. There are looks only after news, and while a server has a fault."""
 
 
 def parts(layout: MachineLayout, env: Env) -> list[Part]:
@@ -60,4 +66,28 @@ async def _tell(layout: MachineLayout, greeting: Greeting | None, env: Env) -> N
             await greeting.run()
         except (ClusterError, ClientError) as e:
             say(f'! {e}')
-    await narrate(layout, partial(parts, layout, env), env, partial(terminal_supervisor.say, env))
+    news = asyncio.Event()
+
+    def tell(text: str) -> None:
+        terminal_supervisor.say(env, text)
+        news.set()
+
+    async with asyncio.TaskGroup() as group:
+        start_restarting(group, 'refusals', partial(_explain_refusals, layout, news, env), env)
+        await narrate(layout, partial(parts, layout, env), env, tell)
+
+
+async def _explain_refusals(layout: MachineLayout, news: asyncio.Event, env: Env) -> NoReturn:
+    """Print the reason and the way back when machines refuse each other. A check of one part cannot tell those."""
+    told = ''
+    while True:
+        await news.wait()
+        await asyncio.sleep(EXPLAIN_S)
+        news.clear()
+        found = await overview.servers(layout, env)
+        refusal = found.refusal()
+        if refusal and refusal != told:
+            say(f'! {refusal}')
+        told = refusal
+        if refusal or found.silent or not found.apis:  # a server that is away may return with another disk
+            news.set()

@@ -9,26 +9,32 @@ import asyncio
 import contextlib
 from collections import Counter
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import combinations
 
 from kcore.env import Env
 from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, get_path, is_pod_finished, name_of
+from kcore.network.trust import foreign_client
 from kstore.datadir import damage
 from kstore.errors import StoreError
-from kubeling.cluster.machines import split
+from kubeling.cluster.directory import intact
+from kubeling.cluster.machines import split, ways_back
+from kubeling.cluster.machines.keys import SharedKeys
+from kubeling.cluster.machines.logs import StoreLogs
 from kubeling.cluster.machines.members import CONNECT_S, Status, promotions, store_client
 from kubeling.cluster.machines.plan import api_client
-from kubeling.cluster.machines.probe import Contact, probe
+from kubeling.cluster.machines.probe import Contact, is_stranger, probe
 from kubeling.cluster.machines.roster import Roster, newest, survey
 from kubeling.cluster.machines.versions import Release
+from kubeling.cluster.plan import Plan
 from kubeling.cluster.reports.status import LEASE_OF, lease_holder
 from kubeling.cluster.settings.layout import MachineLayout
 
 POLL_S = 0.25
 DISABLING = frozenset({'DISK_FULL', 'CORRUPT'})
 """Alarms of a member that cannot help to commit."""
+PODS_WAIT = 'Pods that run keep running. No other pod starts until a majority of the servers is up.'
 
 
 @dataclass(slots=True)
@@ -42,6 +48,14 @@ class Overview:
     """By server: what a connection tells about the members that did not answer."""
     rivals: set[str] = field(default_factory=set)
     """Servers that have become a separate cluster; see `split`."""
+    strangers: set[str] = field(default_factory=set)
+    """The servers that run with a certificate from an authority which this machine does not know."""
+    here: str = ''
+    """The machine that has gathered the overview."""
+    is_damaged: bool = False
+    """Whether this server's store member has stopped because of its data."""
+    has_old_keys: bool = False
+    """Whether the servers that answer use another generation of the shared keys than this one."""
     manager: str | None = None
     nodes: dict[str, Obj] = field(default_factory=dict)
     pods: Counter[str] = field(default_factory=Counter)
@@ -55,6 +69,10 @@ class Overview:
     @property
     def leader(self) -> str | None:
         return next((name for name, s in self.stores.items() if s['leader'] == s['member']), None)
+
+    @property
+    def logs(self) -> StoreLogs:
+        return StoreLogs.compare(self.roster, self.stores)
 
     @property
     def voting(self) -> list[str]:
@@ -111,7 +129,8 @@ class Overview:
             return '\n'.join((head, *faults, *self._without_majority()))
         if self.spare < 0:
             head = f'The store cannot commit, although {up} of {voters} voting members answer.'
-        elif self.spare:
+            return '\n'.join((head, *faults, *(self._after_refusals() if self._is_deadlocked() else ())))
+        if self.spare:
             some = 'one server' if self.spare == 1 else f'{self.spare} servers'
             head = f'Any {some} may fail now: {up} of {voters} voting members answer.'
         else:
@@ -119,19 +138,76 @@ class Overview:
             head = f'The API stops if {needed} fails.' + ('' if faults else ' Three servers survive the loss of one.')
         return '\n'.join((head, *faults))
 
+    def refusal(self) -> str:
+        """What to tell the owner if certificates or store members are refused; else empty."""
+        if self.here in self.roster.servers:
+            return self.tolerance() if self.strangers or self.is_damaged or self.logs.involved else ''
+        if self.apis or not self.strangers:
+            return ''
+        return (
+            f'This machine does not trust the certificate of {ways_back.listed(self.strangers)}: '
+            'the disk of one side is from before a rotation of the keys, or that is another cluster.\n'
+            f'To join this machine again, {ways_back.rejoin_agent(self._url_of(self.strangers))}'
+        )
+
+    def missed_rotation(self) -> str:
+        """The advice for this server if it `has_old_keys`."""
+        rejoin = ways_back.rejoin_server(self.here, self._url_of(self.apis - {self.here}))
+        return f'This server has missed a rotation of the keys. To get them, {rejoin}'
+
+    def _url_of(self, servers: Collection[str]) -> str:
+        return self.roster.url(self.roster.servers[min(servers)])
+
     def faults(self) -> Iterator[str]:
-        for name, contact in sorted(self.silent.items()):
-            yield f'  {name}: {contact.problem or "its store member accepts connections, but gives no status"}.'
-            if name in self.apis and 'refuses' in contact.problem:
-                yield '    If `kctl cluster status` there reports damage, run `kctl cluster replace store-1` there.'
+        apart = self.apart()
+        for name in sorted(self.silent.keys() - apart):
+            yield from self._silence(name)
         for name in sorted(self.rivals):
             yield f'  {name}: it is a separate cluster.'
+        yield from self._disputes(apart)
         for name in self.voting:
             for alarm in sorted(DISABLING.intersection(self.stores[name]['alarms'])):
                 yield f'  {name}: its store member has the alarm {alarm}; `kctl help operations` has the remedy.'
         for one, other in combinations(self.voting, 2):
-            if not self._linked(one, other):
+            if not self._linked(one, other) and apart.isdisjoint((one, other)):
                 yield f'  {one} and {other}: their store members do not reach each other.'
+
+    def apart(self) -> set[str]:
+        """The servers whose member is in a dispute, and follows no leader."""
+        leader = self.stores[self.leader]['member'] if self.leader else None
+        following = {name for name, status in self.stores.items() if status['leader'] == leader}
+        return self.logs.involved - following
+
+    def _silence(self, name: str) -> Iterator[str]:
+        problem = self.silent[name].problem
+        yield f'  {name}: {problem or "its store member accepts connections, but gives no status"}.'
+        if not self.leader:
+            return
+        if name in self.strangers and self.apis:
+            rejoin = ways_back.rejoin_server(name, self._url_of(self.apis))
+            yield f'    Its disk has other keys. To take it back, {rejoin}'
+        elif name == self.here and self.is_damaged:
+            yield f'    Run {ways_back.replace_on(name)}.'
+        elif name in self.apis and 'refuses' in problem:
+            yield '    If `kctl cluster status` there reports damage, run `kctl cluster replace store-1` there.'
+
+    def _disputes(self, apart: set[str]) -> Iterator[str]:
+        if not self.leader:
+            yield from ways_back.reasons(self.logs)
+            return
+        for name in sorted(apart):
+            if name == self.here and self.has_old_keys:
+                yield f'  {name}: its store member is an old copy. {self.missed_rotation()}'
+            else:
+                yield from ways_back.beside_leader(self.logs, name, self.leader)
+
+    def _is_deadlocked(self) -> bool:
+        """Whether members refuse each other, and have no leader."""
+        return bool(self.logs.involved) and not self.leader
+
+    def _after_refusals(self) -> Iterator[str]:
+        unseen = self.silent.keys() - self.logs.ends.keys() - self.strangers
+        return ways_back.without_leader(self.logs, unseen, self.strangers)
 
     def _without_majority(self) -> Iterator[str]:
         """The advice when no majority answers. A server that is cut off sees the same as one whose peers are lost."""
@@ -139,38 +215,74 @@ class Overview:
             yield f'The API still answers at {min(self.apis)}, so the cluster has a majority.'
         elif self.rivals:
             yield f'{min(self.rivals)} has been recovered already.'
+        elif self._is_deadlocked():
+            yield from self._after_refusals()
+        elif self.strangers:
+            rejoin = ways_back.rejoin_server(self.here, self._url_of(self.strangers))
+            yield f'Run `kctl machines` on {min(self.strangers)}. If the cluster works there, this disk has old keys.'
+            yield f'In that case, {rejoin}'
+            yield 'If it does not, stop the servers with the older disks, and follow `kctl machines` on the newest.'
         elif any(contact.expires for contact in self.silent.values()):
-            yield 'Pods keep running. A member that runs is not lost, so fix the fault above instead of recovering.'
-        else:
-            yield 'Pods keep running. The others may still work without this server: run `kctl machines` there first.'
-            if self.voting:
-                yield f'Only if they are lost for good, stop {self.voting[0]} and run `kctl server --recover` there.'
-                yield 'That loses the writes which it has not received.'
+            yield f'{PODS_WAIT} A member that runs is not lost, so fix the fault above instead of recovering.'
+        elif len(self.roster.servers) > 1:
+            yield PODS_WAIT
+            yield 'The others may still work without this server: run `kctl machines` there first.'
+            yield from self._last_resort()
+        elif self.is_damaged:
+            yield f'No other server has a copy. Put back an image of this disk, or {intact.RESTORE}.'
+
+    def _last_resort(self) -> Iterator[str]:
+        longest = self.logs.longest
+        if longest:
+            yield f'Only if they are lost for good, stop {longest} and run `kctl server --recover` there.'
+            yield 'That loses the writes which it has not received.'
+        elif self.is_damaged:
+            yield f'Only if they are lost for good, {intact.RESTORE}.'
 
 
 async def servers(layout: MachineLayout, env: Env) -> Overview:
     """The overview without Nodes and pods."""
     known = Roster.load(layout, env)
-    found = Overview(known)
-
-    async def ask(name: str) -> None:
-        address = known.store(known.servers[name])
-        with contextlib.suppress(StoreError):
-            async with store_client(layout, [address], env, CONNECT_S) as store:
-                found.stores[name] = await store.status()
-            return
-        damaged = damage(layout.store_data(1), env.disk) if name == layout.machine else ''
-        found.silent[name] = Contact(damaged.rstrip('.')) if damaged else await probe(address, env)
-
-    members = asyncio.gather(*map(ask, known.servers if layout.settings.stores else ()))
-    answers, _ = await asyncio.gather(survey(layout, known.urls(), known.authority, env), members)
+    found = Overview(known, here=layout.machine)
+    asked = (_ask_member(found, name, layout, env) for name in known.servers if layout.settings.stores)
+    answers, *_ = await asyncio.gather(survey(layout, known.urls(), known.authority, env), *asked)
     found.roster = roster = newest(known, *(r for r in answers.values() if r and r.epoch == known.epoch))
     found.rivals = split.rivals(roster, answers, split.load(layout, env))
     found.apis = {name for name, server in roster.servers.items() if roster.url(server) in answers} - found.rivals
-    found.silent = {
-        name: contact for name, contact in found.silent.items() if name in roster.servers.keys() - found.rivals
-    }
+    present = roster.servers.keys() - found.rivals
+    found.silent = {name: contact for name, contact in found.silent.items() if name in present}
+    found.strangers &= present
+    if layout.is_server:
+        is_current = SharedKeys.read(layout.pki, env).generation == roster.keys
+        found.has_old_keys = not is_current and bool(found.apis - {layout.machine})
+    elif not found.apis:
+        found.strangers = await _strange_apis(roster, env)
     return found
+
+
+async def _ask_member(found: Overview, name: str, layout: MachineLayout, env: Env) -> None:
+    """Add the status of a server's store member to the overview, or else why it gives none."""
+    address = found.roster.store(found.roster.servers[name])
+    with contextlib.suppress(StoreError):
+        async with store_client(layout, [address], env, CONNECT_S) as store:
+            found.stores[name] = await store.status()
+        return
+    damaged = damage(layout.store_data(1), env.disk) if name == layout.machine else ''
+    if damaged:
+        found.is_damaged = True
+        found.silent[name] = Contact(damaged.removesuffix(intact.remedy(layout, 1)).rstrip('. '))
+        return
+    contact = await probe(address, env)
+    if contact.expires and await is_stranger(address, Plan(layout, env).store_identity().client(), env):
+        found.strangers.add(name)
+        contact = replace(contact, problem=ways_back.UNKNOWN_AUTHORITY)
+    found.silent[name] = contact
+
+
+async def _strange_apis(roster: Roster, env: Env) -> set[str]:
+    tls = foreign_client(roster.authority)
+    verdicts = await asyncio.gather(*(is_stranger(roster.api(server), tls, env) for server in roster.servers.values()))
+    return {name for name, is_strange in zip(roster.servers, verdicts, strict=True) if is_strange}
 
 
 async def settled(layout: MachineLayout, env: Env, timeout_s: float) -> Overview:

@@ -26,6 +26,8 @@ FAILURES: dict[int | None, str] = {
     errno.EHOSTUNREACH: 'there is no route to {}',
     errno.ENETUNREACH: 'there is no route to {}',
 }
+UNKNOWN_ISSUER = frozenset({2, 7, 18, 19, 20, 21})
+"""OpenSSL's X509_V_ERR codes for a chain that leads to no trusted key. 7 is that of an issuer with a known name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +37,17 @@ class Contact:
     """When the certificate expires; None if no process has answered."""
     clock_offset_s: int | None = None
     """How far the other clock is ahead, if the port speaks HTTP. The header has whole seconds."""
+
+
+async def is_stranger(address: tuple[str, int], tls: ssl.SSLContext, env: Env) -> bool:
+    """Whether a process answers at an address with a certificate from an authority that `tls` does not trust."""
+    try:
+        async with asyncio.timeout(CONNECT_S):
+            transport, _ = await env.net.connect(asyncio.Protocol, *address, tls=tls)
+    except OSError as e:
+        return isinstance(e, ssl.SSLCertVerificationError) and e.verify_code in UNKNOWN_ISSUER
+    transport.abort()
+    return False
 
 
 async def probe(address: tuple[str, int], env: Env) -> Contact:

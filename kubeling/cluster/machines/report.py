@@ -82,6 +82,8 @@ class Report:
 
     def _store(self, name: str) -> str:
         found = self.found
+        if name in found.apart() | found.strangers:
+            return 'refused'
         if name not in found.stores:
             return 'separate' if name in found.rivals else 'unreachable'
         if name == found.leader:

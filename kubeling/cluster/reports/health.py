@@ -116,7 +116,7 @@ class Health:
 
     def lost_majority(self) -> str:
         if self._spans_machines():
-            return 'the majority is lost, or this machine is cut off from it; pods keep running'
+            return 'the majority is lost, or this machine is cut off from it; no pod starts, and none is stopped'
         return 'the majority is lost: the cluster serves nothing until another member is back'
 
     def has_majority(self) -> bool:

@@ -127,7 +127,9 @@ def test_a_machine_speaks_only_of_what_it_reaches_and_counts_no_learner():
     as_voter = Health({own: member(1, voters=(1,)), other: SILENT})
     assert as_voter.warnings() == ['km2/store-1 does not answer; this machine reaches 1 of 1 voting members']
     as_learner = Health({own: member(1, voters=(2,), state=State.UNREADY), other: SILENT})
-    assert as_learner.warnings()[1:] == ['the majority is lost, or this machine is cut off from it; pods keep running']
+    assert as_learner.warnings()[1:] == [
+        'the majority is lost, or this machine is cut off from it; no pod starts, and none is stopped'
+    ]
 
 
 def test_a_new_leader_of_the_controllers_is_reported_and_a_renewal_is_not(lines):

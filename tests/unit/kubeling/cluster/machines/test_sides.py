@@ -62,7 +62,7 @@ def test_a_server_of_the_other_side_of_a_split_stays_a_rival_while_it_is_silent(
 
 def overview(answering=(1, 2, 3), **changes):
     stores = {
-        f'km{n}': {'member': n, 'voters': [1, 2, 3], 'leader': 1, 'applied_index': 9, 'alarms': []}
+        f'km{n}': {'member': n, 'voters': [1, 2, 3], 'leader': 1, 'applied_index': 9, 'last_index': 9, 'alarms': []}
         | changes.get(f'km{n}', {})
         for n in answering
     }

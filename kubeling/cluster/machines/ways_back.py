@@ -1,0 +1,71 @@
+"""The advice for a machine that its cluster refuses, or whose disk is older or newer than the others'. Pure.
+
+Each command is one that works in that state, and each that loses writes says so. `kctl help disks` has the states.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from kubeling.cluster.machines.logs import StoreLogs
+
+UNKNOWN_AUTHORITY = 'it runs, but its certificate is from an authority that this machine does not know'
+
+
+def listed(names: Collection[str]) -> str:
+    return ' and '.join(sorted(names))
+
+
+def replace_on(name: str) -> str:
+    return f'`kctl cluster replace store-1` on {name}'
+
+
+def rejoin_server(name: str, url: str) -> str:
+    """The steps by which a server gets the present keys, through the server at `url`."""
+    return (
+        f'stop {name}, and run `kctl machines remove {name} --force` on a server that works. '
+        f'Then run `kctl server --join {url} --token-file -` on {name}, with a new token. Its volumes stay.'
+    )
+
+
+def rejoin_agent(url: str) -> str:
+    return f'stop it, and run `kctl agent --server {url} --token-file -` with a new token. Its volumes stay.'
+
+
+def beside_leader(logs: StoreLogs, name: str, leader: str) -> Iterator[str]:
+    """The reason and the advice for a member that takes no part in a store that works."""
+    if logs.is_only_behind(name, leader):
+        yield f'  {name}: its store member is an old copy, and takes no part. {leader} has the longest log.'
+        yield f'    Run {replace_on(name)}. That loses no write.'
+        return
+    yield f'  {name}: its store member and the others refuse each other. It may have writes that they lack.'
+    yield f'    To give those up and keep the running cluster, run {replace_on(name)}.'
+    yield f'    To keep them, stop all servers and run `kctl server --recover` on {name}.'
+    yield f'    That loses the writes which {name} lacks.'
+
+
+def reasons(logs: StoreLogs) -> Iterator[str]:
+    """Why the members of a store without a leader refuse each other."""
+    for name in sorted(logs.outdated):
+        yield f'  {name}: its store member is an old copy, so it and the others refuse each other.'
+    for pair in sorted(logs.diverged):
+        yield f'  {listed(pair)}: their store members have different histories, and refuse each other.'
+
+
+def without_leader(logs: StoreLogs, unseen: Collection[str], strangers: Collection[str]) -> Iterator[str]:
+    """The advice for members that cannot commit because they refuse each other.
+
+    unseen: the servers whose member is silent. strangers: those whose member runs with other keys.
+    """
+    name = logs.longest
+    if unseen:
+        yield f'Start {listed(unseen)} first, whose log may be longer. Go on only if that is lost for good.'
+    if strangers:
+        yield f'The log of {listed(strangers)} cannot be compared: run `kctl machines` there. To give it up, stop it.'
+    yield f'{name} has the longest log. Stop {name}, and run `kctl server --recover` there.'
+    rivals = logs.diverged_from(name)
+    if rivals:
+        yield f'That loses the writes which only {listed(rivals)} has. To keep those instead, recover there.'
+    else:
+        yield 'That loses the writes which came after the end of that log.'
+    yield 'The other servers then stop, and say how to join again.'
