@@ -290,7 +290,7 @@ def remove(s):
 
 def recover(s):
     s.km2.kill()
-    head, reason, *advice = s.type('kctl machines', check=False).split('\n\n')[1].splitlines()[:5]
+    head, reason, *advice = s.type('kctl machines', check=False).split('\n\n')[1].splitlines()[:6]
     assert head in s.page
     assert '10.99.0.2:6461' in reason
     assert '\n'.join(advice) in s.page
