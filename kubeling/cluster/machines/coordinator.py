@@ -26,11 +26,11 @@ from kcore.meta.gvk import CONFIGMAPS, NODES
 from kcore.meta.objects import annotations_of
 from kcore.process import Ready
 from kcore.settings import Config, Field
-from kcore.tasks import start_essential, start_restarting
+from kcore.tasks import start, start_essential, start_restarting
 from knode.agent.discovery import JoinError
 from kstore.errors import StoreError
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.machines import clocks, identity, programs, registry, retirement, split, trust
+from kubeling.cluster.machines import clocks, identity, outgrown, programs, registry, retirement, split, trust
 from kubeling.cluster.machines.balancer import Balancer
 from kubeling.cluster.machines.duties import AgentDuties, ServerDuties
 from kubeling.cluster.machines.plan import api_client, load_machine
@@ -111,6 +111,8 @@ class Coordinator:
         async with asyncio.TaskGroup() as group:
             tasks = [start_restarting(group, name, part, self._env) for name, part in parts.items()]
             tasks.append(start_essential(group, 'balancer', self._balancer.run()))
+            if self._layout.settings.stores:
+                tasks.append(start(group, 'votes', self._retire_if_outgrown()))
             await self._retired.wait()
             for task in tasks:
                 task.cancel()
@@ -125,14 +127,22 @@ class Coordinator:
         doubted = [roster.api(s) for s in servers if roster.url(s) in self._silent]
         self._balancer.update([roster.api(s) for s in servers], unhealthy, doubted)
 
+    def _retire(self, why: str) -> None:
+        log.warning('machine retires', err=why)
+        retirement.record(self._layout, self._env, why)
+        self._retired.set()
+
+    async def _retire_if_outgrown(self) -> None:
+        address = await outgrown.voter_elsewhere(self._layout, self._env)
+        if address:
+            self._retire(f'this disk is an old copy, from before the server at {address} had a vote in the store')
+
     def _learn(self, latest: Roster) -> None:
         if latest is self._roster:
             return
         why = retirement.verdict(self._layout, self._roster, latest)
         if why:
-            log.warning('machine retires', err=why)
-            retirement.record(self._layout, self._env, why)
-            self._retired.set()
+            self._retire(why)
             return
         log.info('roster changed', serial=latest.serial, servers=list(latest.servers))
         if latest.epoch != self._roster.epoch:
