@@ -1,0 +1,247 @@
+"""Each state of a disk in docs/operate/disks.md has a way back, which its messages give.
+
+A test is one cell of that table, and leaves its cluster whole for the next. `-k` runs any of them alone.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+
+import pytest
+
+from tests.support.kubeling.cluster.machines.disks import advised, disk_lab
+
+pytestmark = [pytest.mark.timeout(900), pytest.mark.needs('lab')]
+
+NETWORK = ('do not reach each other', 'check that all servers reach')
+ROTATE = ('cluster', 'rotate', '--authorities', '--forget-old')
+PASSPHRASE = {'env': {'KUBELING_BACKUP_PASSPHRASE': 'correct horse'}}
+
+
+class Clusters:
+    """Keeps one cluster for as long as the tests want its size and leave it whole."""
+
+    def __init__(self, folders):
+        self._folders = folders
+        self._stack = contextlib.ExitStack()
+        self._whole = None
+
+    @contextlib.contextmanager
+    def of(self, *, servers, new=False):
+        cluster = self._whole
+        self._whole = None
+        if new or cluster is None or len(cluster.servers) != servers:
+            self._stack.close()
+            cluster = self._stack.enter_context(disk_lab(self._folders.mktemp('disks'), servers))
+        yield cluster
+        cluster.check()
+        self._whole = cluster
+
+    def close(self):
+        self._stack.close()
+
+
+@pytest.fixture(scope='module')
+def clusters(tmp_path_factory):
+    with contextlib.closing(Clusters(tmp_path_factory)) as kept:
+        yield kept
+
+
+def blames_network(text):
+    return [phrase for phrase in NETWORK if phrase in text]
+
+
+def replace_as_advised(c, server, observer):
+    """Start a server with an old store member, and do what both its terminal and another server say."""
+    c.switch_on(server)
+    said = c.terminal(server, f'{server}: its store member is an old copy', 'That loses no write')
+    elsewhere = c.report(observer, 'machines', f'{server}: its store member is an old copy', 'has the longest log')
+    assert blames_network(said + elsewhere) == []
+    assert advised(said, 'kctl cluster replace') == advised(elsewhere, 'kctl cluster replace')
+    c.kctl(server, *advised(said, 'kctl cluster replace')[1:])
+    c.ready(server)
+
+
+def join_after_removal(c, machine, words, server):
+    """Join a server whose address is still in the roster, by following each refusal."""
+    c.start_join(machine, words, server)
+    removal = advised(c.last_words(machine), 'kctl machines remove')[1:]
+    c.stop(machine)
+    assert 'add --force' in c.kctl(server, *removal, check=False)
+    said = c.kctl(server, *removal, '--force')
+    c.join(machine, words, server)
+    return said
+
+
+def rejoin_the_others(c, recovered):
+    """The other servers give way to a recovered one, and say how to join it."""
+    for server in c.servers:
+        if server is not recovered:
+            c.start_join(server, advised(c.last_words(server), 'kctl server --join'), recovered)
+    for server in c.servers:
+        c.ready(server)
+
+
+def give_the_volume_up(c, machine, server):
+    pod = c.witness.pod_at[machine.address]
+    c.kctl(server, 'delete', f'pvc/data-{pod}', '--wait=false')
+    c.kctl(server, 'delete', f'pod/{pod}')
+
+
+# -- one of three servers ------------------------------------------------------------------------------------------
+
+
+def test_the_first_server_stops_if_its_image_is_from_before_the_others_joined(clusters):
+    with clusters.of(servers=3, new=True) as c:
+        km1, km2, _ = c.servers
+        c.move_on()
+        c.put_back(km1, c.founding_image)
+        c.switch_on(km1)
+        said = c.last_words(km1)
+        assert 'this disk is an old copy' in said
+        join_after_removal(c, km1, advised(said, 'kctl server --join'), km2)
+        give_the_volume_up(c, km1, km2)
+
+
+def test_one_of_three_servers_returns_from_an_image_and_its_terminal_goes_on(clusters):
+    with clusters.of(servers=3) as c:
+        km1, km2, km3 = c.servers
+        image = c.image(km2)
+        c.move_on()
+        c.put_back(km2, image)
+        replace_as_advised(c, km2, km1)
+        c.terminal(km1, 'km2: its store member is an old copy')
+        c.terminal(km2, 'leads the store')
+        c.stop(km3)
+        c.terminal(km2, 'km3/store-1 is lost')
+        c.switch_on(km3)
+
+
+@pytest.mark.repetition
+def test_one_of_three_servers_returns_from_an_image_with_a_member_that_was_replaced_since(clusters):
+    with clusters.of(servers=3) as c:
+        km1, km2, _ = c.servers
+        image = c.image(km2)
+        c.kctl(km2, 'cluster', 'replace', 'store-1')
+        c.check()
+        c.put_back(km2, image)
+        replace_as_advised(c, km2, km1)
+
+
+@pytest.mark.repetition
+@pytest.mark.parametrize('rotation', [ROTATE[:2], ROTATE], ids=['keys', 'authorities'])
+def test_one_of_three_servers_returns_from_an_image_from_before_a_rotation(clusters, rotation):
+    with clusters.of(servers=3) as c:
+        km1, km2, _ = c.servers
+        image = c.image(km2)
+        c.kctl(km1, *rotation)
+        c.move_on()
+        c.put_back(km2, image)
+        c.switch_on(km2)
+        said = c.terminal(km2, 'kctl machines remove km2 --force')
+        assert blames_network(said + c.kctl(km1, 'machines', check=False)) == []
+        assert 'cluster replace' not in said
+        c.stop(km2)
+        c.kctl(km1, *advised(said, 'kctl machines remove')[1:])
+        c.join(km2, advised(said, 'kctl server --join'), km1)
+
+
+@pytest.mark.repetition
+def test_one_of_three_servers_gets_a_new_member_if_only_its_store_is_gone(clusters):
+    with clusters.of(servers=3) as c:
+        km3 = c.servers[2]
+        c.stop(km3)
+        for directory in c.data(km3).glob('store-1*'):
+            shutil.rmtree(directory)
+        c.switch_on(km3)
+        c.ready(km3)
+
+
+@pytest.mark.repetition
+def test_one_of_three_servers_joins_again_with_an_empty_disk(clusters):
+    with clusters.of(servers=3) as c:
+        km1, _, km3 = c.servers
+        c.put_back(km3, None)
+        said = join_after_removal(c, km3, ['kctl', 'server', '--join', 'URL'], km1)
+        assert f'data-{c.witness.pod_at[km3.address]}' in said
+        give_the_volume_up(c, km3, km1)
+
+
+# -- several servers -----------------------------------------------------------------------------------------------
+
+
+def test_all_three_servers_return_from_images_of_different_ages(clusters):
+    with clusters.of(servers=3) as c:
+        km1, km2, km3 = c.servers
+        images = {}
+        for server in c.servers:
+            images[server] = c.image(server)
+            c.move_on()
+        for server in c.servers:
+            server.kill()
+        for server in c.servers:
+            c.put_back(server, images[server])
+        c.switch_on(km3, km2, km1)
+        advice = 'km2: its store member is an old copy', 'km3 has the longest log', 'That loses the writes'
+        for server in c.servers:
+            assert blames_network(c.terminal(server, *advice)) == []
+        status = c.report(km3, 'cluster status', *advice, 'km1: its store member is an old copy')
+        assert blames_network(status) == []
+        assert 'cluster replace' not in status
+        c.writes &= images[km3].writes
+
+        recover = advised(status, 'kctl server --recover')
+        c.stop(km2)
+        c.start(km2, *recover)
+        assert 'km3 has a longer log' in c.last_words(km2)
+        c.switch_on(km2)
+        c.stop(km3)
+        c.start(km3, *recover)
+        c.ready(km3)
+        c.last_words(km1)
+        assert "km1 still holds the cluster's keys" in c.kctl(km3, 'machines', 'remove', 'km1', '--force')
+        rejoin_the_others(c, km3)
+
+
+@pytest.mark.repetition
+def test_two_of_three_servers_return_from_images_and_the_writes_of_the_third_can_be_kept(clusters):
+    with clusters.of(servers=3) as c:
+        km1, km2, km3 = c.servers
+        images = c.images(km1, km2)
+        c.move_on()
+        km2.kill()
+        for server, image in zip((km1, km2), images, strict=True):
+            c.put_back(server, image)
+        c.switch_on(km1, km2)
+        said = c.terminal(km3, 'It may have writes that they lack', '--recover` on km3')
+        c.report(km1, 'machines', 'It may have writes that they lack', '--recover` on km3')
+        for server in c.servers:
+            c.stop(server)
+        c.start(km3, *advised(said, 'kctl server --recover'))
+        c.ready(km3)
+        c.switch_on(km1, km2)
+        rejoin_the_others(c, km3)
+
+
+# -- an agent, and the only server ---------------------------------------------------------------------------------
+
+
+@pytest.mark.repetition
+def test_an_agent_returns_from_an_image_by_itself(clusters):
+    with clusters.of(servers=1) as c:
+        image = c.image(c.agent)
+        c.kctl(c.servers[0], 'delete', 'pod', c.witness.pod_at[c.agent.address])
+        c.check()
+        c.put_back(c.agent, image)
+        c.switch_on(c.agent)
+        c.ready(c.agent)
+
+
+@pytest.mark.repetition
+def test_an_agent_joins_again_with_an_empty_disk(clusters):
+    with clusters.of(servers=1) as c:
+        [km1] = c.servers
+        c.put_back(c.agent, None)
+        c.join(c.agent, ['kctl', 'agent', '--server', 'URL'], km1)
+        give_the_volume_up(c, c.agent, km1)
