@@ -109,7 +109,9 @@ class Coordinator:
         parts = {'roster': self._info.run, 'node': self._node.run, 'survey': self._survey, 'duties': self._work}
         parts['lockout'] = partial(trust.watch, self._layout, self._client)
         async with asyncio.TaskGroup() as group:
-            tasks = [start_restarting(group, name, part, self._env) for name, part in parts.items()]
+            tasks: list[asyncio.Task[None]] = [
+                start_restarting(group, name, part, self._env) for name, part in parts.items()
+            ]
             tasks.append(start_essential(group, 'balancer', self._balancer.run()))
             if self._layout.settings.stores:
                 tasks.append(start(group, 'votes', self._retire_if_outgrown()))

@@ -245,17 +245,16 @@ async def servers(layout: MachineLayout, env: Env) -> Overview:
     known = Roster.load(layout, env)
     found = Overview(known, here=layout.machine)
     asked = (_ask_member(found, name, layout, env) for name in known.servers if layout.settings.stores)
-    answers, *_ = await asyncio.gather(survey(layout, known.urls(), known.authority, env), *asked)
+    answers, _ = await asyncio.gather(survey(layout, known.urls(), known.authority, env), asyncio.gather(*asked))
     found.roster = roster = newest(known, *(r for r in answers.values() if r and r.epoch == known.epoch))
     found.rivals = split.rivals(roster, answers, split.load(layout, env))
     found.apis = {name for name, server in roster.servers.items() if roster.url(server) in answers} - found.rivals
     present = roster.servers.keys() - found.rivals
     found.silent = {name: contact for name, contact in found.silent.items() if name in present}
     found.strangers &= present
-    if layout.is_server:
-        is_current = SharedKeys.read(layout.pki, env).generation == roster.keys
-        found.has_old_keys = not is_current and bool(found.apis - {layout.machine})
-    elif not found.apis:
+    if layout.is_server and found.apis - {layout.machine}:
+        found.has_old_keys = SharedKeys.read(layout.pki, env).generation != roster.keys
+    elif not layout.is_server and not found.apis:
         found.strangers = await _strange_apis(roster, env)
     return found
 
