@@ -224,7 +224,7 @@ class DiskLab(LabCluster):
 def disk_lab(folder, servers):
     witness = Witness()
     with contextlib.ExitStack() as after_the_machines, Lab(folder) as lab:
+        cluster = DiskLab(lab, witness, servers)  # its first machine gives `outside` an address
         after_the_machines.enter_context(witness.listening(lab.outside))
-        cluster = DiskLab(lab, witness, servers)
         cluster.build()
         yield cluster
