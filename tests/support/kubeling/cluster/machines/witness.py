@@ -3,7 +3,6 @@
 import contextlib
 import json
 import socketserver
-import sys
 import threading
 from collections import Counter, defaultdict
 
@@ -28,8 +27,8 @@ def stateful_set(replicas, witness_address):
     labels = {'app': NAME}
     container = {
         'name': 'c',
-        'image': f'host:{sys.executable}',
-        'args': ['-S', '-c', PROGRAM, witness_address, str(PORT)],
+        'image': 'python',
+        'command': ['python3', '-S', '-c', PROGRAM, witness_address, str(PORT)],
         'env': [{'name': 'POD', 'valueFrom': {'fieldRef': {'fieldPath': 'metadata.name'}}}],
         'volumeMounts': [{'name': 'data', 'mountPath': '/data'}],
     }
