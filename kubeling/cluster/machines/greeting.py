@@ -17,7 +17,7 @@ from knode.agent.discovery import JoinError, cluster_info
 from knode.node.keeper import LEASE_NAMESPACE
 from kubeling.cluster import release
 from kubeling.cluster.directory import hints
-from kubeling.cluster.machines import overview, tokens, trust, ways_back
+from kubeling.cluster.machines import overview, tokens, trust
 from kubeling.cluster.machines.plan import api_client, load_machine
 from kubeling.cluster.machines.roster import KEYS_ANNOTATION, Roster
 from kubeling.cluster.reports import admission
@@ -73,7 +73,6 @@ class Greeting:
                     except ClientError as e:
                         self._is_refused = isinstance(e, Unauthorized)
                     else:
-                        self._is_refused = False
                         roster = Roster.load(self._layout, self._env)
                         if (
                             parse_time(lease['spec']['renewTime']) >= self._began
@@ -96,23 +95,15 @@ class Greeting:
         refusal = found.refusal()
         if refusal:
             return refusal
-        if self._is_refused:
-            return self._refused_certificate(found.roster.urls()[0])
         if found.apis:
             refused = await admission.refusals(client, [lay.machine]) if lay.is_server else []
             return '\n'.join(refused) or f'The node is not Ready yet; see {lay.log("node-1")}.'
+        if self._is_refused:
+            return "The cluster refuses this machine's certificate, as it does after `kctl machines remove`."
         if lay.machine in found.stores and found.spare < 0:
             return found.tolerance()
         hint = f'; see {lay.log("api-1")}' if lay.is_server else ''
         return f'No API server answers yet at {", ".join(found.roster.urls())}{hint}.'
-
-    def _refused_certificate(self, url: str) -> str:
-        lay = self._layout
-        rejoin = ways_back.rejoin_server(lay.machine, 'URL') if lay.is_server else ways_back.rejoin_agent(url)
-        return (
-            "The cluster refuses this machine's certificate, as it does after `kctl machines remove`.\n"
-            f'To join it again, {rejoin}'
-        )
 
     async def _tolerance(self) -> str:
         """Wait until this server's parts have settled, and return which failures the cluster survives."""

@@ -73,12 +73,13 @@ async def _tell(layout: MachineLayout, greeting: Greeting | None, env: Env) -> N
         news.set()
 
     async with asyncio.TaskGroup() as group:
-        start_restarting(group, 'refusals', partial(_explain_refusals, layout, news, env), env)
+        if layout.settings.stores:
+            start_restarting(group, 'refusals', partial(_explain_refusals, layout, news, env), env)
         await narrate(layout, partial(parts, layout, env), env, tell)
 
 
 async def _explain_refusals(layout: MachineLayout, news: asyncio.Event, env: Env) -> NoReturn:
-    """Print the reason and the way back when machines refuse each other. A check of one part cannot tell those."""
+    """Print the reason and the way back when servers refuse each other. A check of one part cannot tell those."""
     told = ''
     while True:
         await news.wait()
@@ -89,5 +90,5 @@ async def _explain_refusals(layout: MachineLayout, news: asyncio.Event, env: Env
         if refusal and refusal != told:
             say(f'! {refusal}')
         told = refusal
-        if refusal or found.silent or not found.apis:  # a server that is away may return with another disk
+        if refusal or found.silent:  # a server that is away may return with another disk
             news.set()

@@ -67,10 +67,6 @@ async def _show(layout: MachineLayout, env: Env) -> None:
         print()
         await report.show(layout, env)
         await status.show_etcd(layout, env)
-    elif supervisors.of(layout, env):
-        refusal = (await overview.servers(layout, env)).refusal()
-        if refusal:
-            print(f'\n! {refusal}')
 
 
 async def _kill(layout: MachineLayout, who: str, signal: str, env: Env) -> str:

@@ -15,7 +15,6 @@ from itertools import combinations
 from kcore.env import Env
 from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, get_path, is_pod_finished, name_of
-from kcore.network.trust import foreign_client
 from kstore.datadir import damage
 from kstore.errors import StoreError
 from kubeling.cluster.directory import intact
@@ -139,16 +138,8 @@ class Overview:
         return '\n'.join((head, *faults))
 
     def refusal(self) -> str:
-        """What to tell the owner if certificates or store members are refused; else empty."""
-        if self.here in self.roster.servers:
-            return self.tolerance() if self.strangers or self.is_damaged or self.logs.involved else ''
-        if self.apis or not self.strangers:
-            return ''
-        return (
-            f'This machine does not trust the certificate of {ways_back.listed(self.strangers)}: '
-            'the disk of one side is from before a rotation of the keys, or that is another cluster.\n'
-            f'To join this machine again, {ways_back.rejoin_agent(self._url_of(self.strangers))}'
-        )
+        """What to tell the owner if store members refuse each other, or this one has stopped; else empty."""
+        return self.tolerance() if self.strangers or self.is_damaged or self.logs.involved else ''
 
     def missed_rotation(self) -> str:
         """The advice for this server if it `has_old_keys`."""
@@ -199,7 +190,7 @@ class Overview:
             if name == self.here and self.has_old_keys:
                 yield f'  {name}: its store member is an old copy. {self.missed_rotation()}'
             else:
-                yield from ways_back.beside_leader(self.logs, name, self.leader)
+                yield from ways_back.beside_leader(self.logs, name, self.leader, runs=name in {self.here, *self.apis})
 
     def _is_deadlocked(self) -> bool:
         """Whether members refuse each other, and have no leader."""
@@ -254,8 +245,6 @@ async def servers(layout: MachineLayout, env: Env) -> Overview:
     found.strangers &= present
     if layout.is_server and found.apis - {layout.machine}:
         found.has_old_keys = SharedKeys.read(layout.pki, env).generation != roster.keys
-    elif not layout.is_server and not found.apis:
-        found.strangers = await _strange_apis(roster, env)
     return found
 
 
@@ -276,12 +265,6 @@ async def _ask_member(found: Overview, name: str, layout: MachineLayout, env: En
         found.strangers.add(name)
         contact = replace(contact, problem=ways_back.UNKNOWN_AUTHORITY)
     found.silent[name] = contact
-
-
-async def _strange_apis(roster: Roster, env: Env) -> set[str]:
-    tls = foreign_client(roster.authority)
-    verdicts = await asyncio.gather(*(is_stranger(roster.api(server), tls, env) for server in roster.servers.values()))
-    return {name for name, is_strange in zip(roster.servers, verdicts, strict=True) if is_strange}
 
 
 async def settled(layout: MachineLayout, env: Env, timeout_s: float) -> Overview:

@@ -1,4 +1,4 @@
-"""The advice for a machine that its cluster refuses, or whose disk is older or newer than the others'. Pure.
+"""The advice for a server that its cluster refuses, or whose disk is older or newer than the others'. Pure.
 
 Each command is one that works in that state, and each that loses writes says so. `kctl help disks` has the states.
 """
@@ -28,20 +28,21 @@ def rejoin_server(name: str, url: str) -> str:
     )
 
 
-def rejoin_agent(url: str) -> str:
-    return f'stop it, and run `kctl agent --server {url} --token-file -` with a new token. Its volumes stay.'
-
-
-def beside_leader(logs: StoreLogs, name: str, leader: str) -> Iterator[str]:
-    """The reason and the advice for a member that takes no part in a store that works."""
-    if logs.is_only_behind(name, leader):
+def beside_leader(logs: StoreLogs, name: str, leader: str, *, runs: bool) -> Iterator[str]:
+    """The reason and the advice for a member that takes no part in a store that works. runs: its server does."""
+    is_behind = logs.is_only_behind(name, leader)
+    if is_behind:
         yield f'  {name}: its store member is an old copy, and takes no part. {leader} has the longest log.'
+    else:
+        yield f'  {name}: its store member and the others refuse each other. It may have writes that they lack.'
+    if not runs:  # it may have retired, or lack the keys, and then its member cannot be replaced
+        yield f'    Start {name} if it is stopped. Its terminal gives the way back.'
+    elif is_behind:
         yield f'    Run {replace_on(name)}. That loses no write.'
-        return
-    yield f'  {name}: its store member and the others refuse each other. It may have writes that they lack.'
-    yield f'    To give those up and keep the running cluster, run {replace_on(name)}.'
-    yield f'    To keep them, stop all servers and run `kctl server --recover` on {name}.'
-    yield f'    That loses the writes which {name} lacks.'
+    else:
+        yield f'    To give those up and keep the running cluster, run {replace_on(name)}.'
+        yield f'    To keep them, stop all servers and run `kctl server --recover` on {name}.'
+        yield f'    That loses the writes which {name} lacks.'
 
 
 def reasons(logs: StoreLogs) -> Iterator[str]:
@@ -62,10 +63,12 @@ def without_leader(logs: StoreLogs, unseen: Collection[str], strangers: Collecti
         yield f'Start {listed(unseen)} first, whose log may be longer. Go on only if that is lost for good.'
     if strangers:
         yield f'The log of {listed(strangers)} cannot be compared: run `kctl machines` there. To give it up, stop it.'
-    yield f'{name} has the longest log. Stop {name}, and run `kctl server --recover` there.'
     rivals = logs.diverged_from(name)
-    if rivals:
-        yield f'That loses the writes which only {listed(rivals)} has. To keep those instead, recover there.'
+    if rivals:  # an old copy that has led since has the later term, so the order of the logs tells nothing
+        choice = ' or '.join(sorted((name, *rivals)))
+        yield f'No log has all writes. Choose {choice}, stop it, and run `kctl server --recover` there.'
+        yield 'That loses the writes which only the others have.'
     else:
+        yield f'{name} has the longest log. Stop {name}, and run `kctl server --recover` there.'
         yield 'That loses the writes which came after the end of that log.'
     yield 'The other servers then stop, and say how to join again.'

@@ -15,8 +15,6 @@ from tests.support.kubeling.cluster.machines.disks import advised, disk_lab
 pytestmark = [pytest.mark.timeout(900), pytest.mark.needs('lab')]
 
 NETWORK = ('do not reach each other', 'check that all servers reach')
-ROTATE = ('cluster', 'rotate', '--authorities', '--forget-old')
-PASSPHRASE = {'env': {'KUBELING_BACKUP_PASSPHRASE': 'correct horse'}}
 
 
 class Clusters:
@@ -56,7 +54,7 @@ def replace_as_advised(c, server, observer):
     """Start a server with an old store member, and do what both its terminal and another server say."""
     c.switch_on(server)
     said = c.terminal(server, f'{server}: its store member is an old copy', 'That loses no write')
-    elsewhere = c.report(observer, 'machines', f'{server}: its store member is an old copy', 'has the longest log')
+    elsewhere = c.report(observer, 'machines', f'{server}: its store member is an old copy', 'kctl cluster replace')
     assert blames_network(said + elsewhere) == []
     assert advised(said, 'kctl cluster replace') == advised(elsewhere, 'kctl cluster replace')
     c.kctl(server, *advised(said, 'kctl cluster replace')[1:])
@@ -100,6 +98,7 @@ def test_the_first_server_stops_if_its_image_is_from_before_the_others_joined(cl
         c.switch_on(km1)
         said = c.last_words(km1)
         assert 'this disk is an old copy' in said
+        assert 'cluster replace' not in c.report(km2, 'machines', 'Its terminal gives the way back')
         join_after_removal(c, km1, advised(said, 'kctl server --join'), km2)
         give_the_volume_up(c, km1, km2)
 
@@ -130,12 +129,11 @@ def test_one_of_three_servers_returns_from_an_image_with_a_member_that_was_repla
 
 
 @pytest.mark.repetition
-@pytest.mark.parametrize('rotation', [ROTATE[:2], ROTATE], ids=['keys', 'authorities'])
-def test_one_of_three_servers_returns_from_an_image_from_before_a_rotation(clusters, rotation):
+def test_one_of_three_servers_returns_from_an_image_from_before_a_rotation(clusters):
     with clusters.of(servers=3) as c:
         km1, km2, _ = c.servers
         image = c.image(km2)
-        c.kctl(km1, *rotation)
+        c.kctl(km1, 'cluster', 'rotate')
         c.move_on()
         c.put_back(km2, image)
         c.switch_on(km2)

@@ -127,12 +127,6 @@ class DiskLab(LabCluster):
         self.witness.give_up(machine.address, but=image.records if image else frozenset())
         machine.boot()
 
-    def clone(self, machine):
-        """Boot a new machine from a copy of a running one's disk."""
-        copy = self.lab.machine()
-        subprocess.run(['cp', '-a', self.image(machine).folder, copy.home], check=True)
-        return copy
-
     def write(self):
         """Create a ConfigMap, which must survive if that is acknowledged."""
         self._count += 1

@@ -91,6 +91,11 @@ STATES = {
         ['may have writes that they lack'],
         ['loses no write'],
     ),
+    'another history on a server that has stopped': (
+        overview(*working(dispute(1, 'diverged')), here='km2'),
+        ['may have writes that they lack', 'Start km1'],
+        [REPLACE],
+    ),
     'copies of three ages': (
         overview(*STAGGERED),
         ['cannot commit', 'km1: its store member is an old', 'km2: its store', 'Stop km3', RECOVER, 'That loses'],
@@ -103,8 +108,8 @@ STATES = {
     ),
     'two histories without a leader': (
         overview(*DIVERGED),
-        ['km1 and km2: their store members have different histories', 'Stop km1', 'writes which only km2 has'],
-        [REPLACE],
+        ['km1 and km2: their store members have different histories', 'Choose km1 or km2', 'That loses'],
+        [REPLACE, 'the longest log'],
     ),
     'old keys, seen from the cluster': (
         overview(*working(), here='km2', silent=STRANGE, strangers={'km1'}),
@@ -120,11 +125,6 @@ STATES = {
     'damage without a majority': (overview(member(3), is_damaged=True), ['stop km3', RECOVER], [REPLACE]),
     'damage of the only voter': (overview(LEARNER, servers=2, is_damaged=True), ['stop km2', RECOVER], [REPLACE]),
     'damage of the only server': (overview(servers=1, is_damaged=True), ['kctl restore'], [REPLACE, RECOVER, 'others']),
-    'an agent with other keys': (
-        overview(here='km4', strangers={'km1'}),
-        ['does not trust the certificate of km1', 'kctl agent --server https://10.0.0.1:6443'],
-        [REPLACE, RECOVER],
-    ),
 }
 
 
