@@ -31,6 +31,7 @@ class StoreLogs:
         names = {join(roster.store(server)): name for name, server in roster.servers.items()}
         removed = {member for status in stores.values() for member in status.get('removed', ())}
         logs.replaced = {name for name, status in stores.items() if status['member'] in removed}
+        logs.replaced &= roster.servers.keys()  # a server that was just removed runs for a moment longer
         for name, status in stores.items():
             for row in status.get('disputes', ()):
                 logs._add(name, names.get(row['address'], row['address']), row)

@@ -9,7 +9,6 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import overview
 from kubeling.cluster.machines.greeting import say
 from kubeling.cluster.machines.settings import how_to_move
-from kubeling.cluster.machines.ways_back import listed
 from kubeling.cluster.settings.layout import MachineLayout
 
 
@@ -43,7 +42,7 @@ def losses(found: overview.Overview, own_end: LogEnd) -> list[str]:
         best = max(sorted(longer), key=logs.ends.__getitem__)
         raise ClusterError(
             f'{best} has a longer log than this server, whose recovery would lose writes; stop {best}, and run '
-            f'`kctl server --recover` there. To give those writes up, stop {listed(longer)} and repeat this command.'
+            '`kctl server --recover` there. To give those writes up, stop all servers and repeat this command.'
         )
     lines = [f'! {name} has another history. The writes that only it has are lost.' for name in diverged]
     if silent:

@@ -142,6 +142,12 @@ def test_a_server_that_is_only_off_or_cut_off_is_no_refusal():
     assert NETWORK in cut.tolerance()
 
 
+def test_a_server_that_was_just_removed_is_no_old_copy():
+    found = overview(member(1), *working(removed=[1]), here='km2')
+    del found.roster.servers['km1']
+    assert found.refusal() == ''
+
+
 def test_the_machines_table_calls_a_refused_member_refused():
     found = overview(*working(dispute(1, 'peer-log-old')))
     assert [one['store'] for one in Report(found, {}, Env.real()).machines()] == ['refused', 'leader', 'follower']
@@ -155,7 +161,7 @@ def test_without_a_majority_the_server_with_the_longest_log_is_the_one_to_recove
 
 
 def test_a_recovery_is_refused_while_a_longer_log_is_known():
-    with pytest.raises(ClusterError, match=r'km3 has a longer log.* stop km2 and km3 and repeat'):
+    with pytest.raises(ClusterError, match=r'km3 has a longer log.* stop all servers and repeat'):
         recovery.losses(overview(*STAGGERED), (2, 100))
     assert recovery.losses(overview(*STAGGERED), (2, 300)) == []
 
