@@ -42,7 +42,8 @@ def beside_leader(logs: StoreLogs, name: str, leader: str, *, runs: bool) -> Ite
     else:
         yield f'    To give those up and keep the running cluster, run {replace_on(name)}.'
         yield f'    To keep them, stop all servers and run `kctl server --recover` on {name}.'
-        yield f'    That loses the writes which {name} lacks.'
+        yield f'    That loses the writes which {name} lacks. Then start each other server with a new token and'
+        yield '    `kctl server --join URL`. Without that they form a separate cluster.'
 
 
 def reasons(logs: StoreLogs) -> Iterator[str]:

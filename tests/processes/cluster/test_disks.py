@@ -218,8 +218,8 @@ def test_two_of_three_servers_return_from_images_and_the_writes_of_the_third_can
             c.stop(server)
         c.start(km3, *advised(said, 'kctl server --recover'))
         c.ready(km3)
-        c.switch_on(km1, km2)
-        rejoin_the_others(c, km3)
+        for server in (km1, km2):
+            c.join(server, advised(said, 'kctl server --join'), km3)
 
 
 # -- an agent, and the only server ---------------------------------------------------------------------------------

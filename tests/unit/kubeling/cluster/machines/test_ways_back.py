@@ -83,7 +83,7 @@ STATES = {
     ),
     'a newer disk beside an old majority': (
         overview(*working(dispute(1, 'own-log-old', (2, 900)))),
-        ['may have writes that they lack', 'To give those up', REPLACE, f'{RECOVER}` on km1', 'That loses the writes'],
+        ['may have writes that they lack', 'To give those up', REPLACE, f'{RECOVER}` on km1', 'That loses', '--join'],
         ['loses no write'],
     ),
     'another history beside a majority': (
