@@ -19,11 +19,11 @@ import structlog
 from kclient.api import Client
 from kclient.errors import ClientError
 from kclient.informer import Informer
-from kcore.contracts.machines import NO_PODS_TAINT, ROLE_LABEL, taint_of
+from kcore.contracts.machines import NO_PODS_TAINT, ROLE_LABEL, UID_LABEL, taint_of
 from kcore.env import Env
 from kcore.env.net import BACKLOG
 from kcore.meta.gvk import CONFIGMAPS, NODES
-from kcore.meta.objects import annotations_of
+from kcore.meta.objects import annotations_of, labels_of
 from kcore.process import Ready
 from kcore.settings import Config, Field
 from kcore.tasks import start, start_essential, start_restarting
@@ -221,8 +221,9 @@ class Coordinator:
     async def _report(self) -> None:
         node = self._node.store.get(self._layout.machine)
         generation = self._duties.generation
-        if node is not None and annotations_of(node).get(KEYS_ANNOTATION) != generation:
-            labels = {ROLE_LABEL: ''} if self._layout.is_server else {}
+        uid = self._layout.uid  # a machine that joins again with a new disk finds the Node of its predecessor
+        if node and (annotations_of(node).get(KEYS_ANNOTATION), labels_of(node).get(UID_LABEL)) != (generation, uid):
+            labels = {UID_LABEL: uid} | ({ROLE_LABEL: ''} if self._layout.is_server else {})
             patch = {'metadata': {'annotations': {KEYS_ANNOTATION: generation}, 'labels': labels}}
             await self._client.patch(NODES, self._layout.machine, patch)
 

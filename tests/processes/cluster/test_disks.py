@@ -10,6 +10,8 @@ import shutil
 
 import pytest
 
+from kcore.env import Env
+from kubeling.cluster.machines.plan import load_machine
 from tests.support.kubeling.cluster.machines.disks import advised, disk_lab
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.needs('lab')]
@@ -242,4 +244,6 @@ def test_an_agent_joins_again_with_an_empty_disk(clusters):
         [km1] = c.servers
         c.put_back(c.agent, None)
         c.join(c.agent, ['kctl', 'agent', '--server', 'URL'], km1)
+        uid = load_machine(c.data(c.agent), Env.real()).uid
+        c.report(km1, 'get nodes --show-labels', uid)  # by which a removal makes the machine stop
         give_the_volume_up(c, c.agent, km1)
