@@ -25,14 +25,14 @@ from kstore.ops import backup
 from kubeling.cluster.directory import intact
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.preparation import check_ports, check_storage, has_own_store
-from kubeling.cluster.machines import recovery, retirement, split
+from kubeling.cluster.machines import identity, recovery, retirement, split
 from kubeling.cluster.machines.greeting import say
 from kubeling.cluster.machines.keys import SharedKeys
 from kubeling.cluster.machines.members import store_client
 from kubeling.cluster.machines.plan import ServerPlan, entry
 from kubeling.cluster.machines.roster import FILE as ROSTER_FILE
 from kubeling.cluster.machines.roster import Roster
-from kubeling.cluster.machines.settings import new_machine
+from kubeling.cluster.machines.settings import new_machine, own_addresses
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.reports.waiting import STORE_START_S
 from kubeling.cluster.settings import network
@@ -91,6 +91,7 @@ async def recover(old: MachineLayout, given: Overrides, env: Env) -> MachineLayo
         roster = None
         say(f'! Without {ROSTER_FILE}, this server cannot ask whether other servers still work.')
     else:
+        await _check_original(old, env)
         await recovery.check_others(old, env, moves=given.values.address not in ('', old.ip))
     layout = new_machine(old, override(address=old.ip) | given, env, server=True)
     shutil.copytree(old.store_data(1), layout.store_data(1), ignore=shutil.ignore_patterns('wal.before-recover'))
@@ -99,6 +100,12 @@ async def recover(old: MachineLayout, given: Overrides, env: Env) -> MachineLayo
     begin_epoch(layout, env, roster)
     layout.save(env)
     return layout
+
+
+async def _check_original(old: MachineLayout, env: Env) -> None:
+    """Refuse to recover a copy of a server that runs. The way to move a server would remove the original."""
+    if old.ip not in own_addresses() and await identity.answers_at_old_address(old, env):
+        identity.require_original(old, identity.Signs(has_new_address=True, runs_elsewhere=True), env, moved=False)
 
 
 async def take_over(old: Layout, given: Overrides, env: Env) -> MachineLayout:

@@ -29,13 +29,12 @@ from knode.agent.discovery import JoinError, NotAdmitted, authority_of, cluster_
 from kubeling.cluster.directory import hints
 from kubeling.cluster.machines.members import CONNECT_S
 from kubeling.cluster.machines.plan import credentials
+from kubeling.cluster.machines.probe import UNKNOWN_ISSUER
 from kubeling.cluster.machines.roster import ANSWER_S, Roster, verified
 from kubeling.cluster.settings.layout import MachineLayout
 
 WATCH_S, FIRST_CONTACT_S = 15.0, 1.0
 """The intervals at which a running machine checks that it is admitted: after its first success, and before."""
-UNKNOWN_ISSUER = frozenset({2, 7, 19, 20, 21})
-"""OpenSSL's errors X509_V_ERR_* for a certificate that no trusted authority has signed."""
 
 
 class Lockout(Enum):

@@ -17,6 +17,8 @@ from tests.support.kubeling.cluster.machines.disks import advised, disk_lab
 pytestmark = [pytest.mark.timeout(900), pytest.mark.needs('lab')]
 
 NETWORK = ('do not reach each other', 'check that all servers reach')
+ROTATE = ('cluster', 'rotate', '--authorities', '--forget-old')
+PASSPHRASE = {'env': {'KUBELING_BACKUP_PASSPHRASE': 'correct horse'}}
 
 
 class Clusters:
@@ -131,11 +133,12 @@ def test_one_of_three_servers_returns_from_an_image_with_a_member_that_was_repla
 
 
 @pytest.mark.repetition
-def test_one_of_three_servers_returns_from_an_image_from_before_a_rotation(clusters):
+@pytest.mark.parametrize('rotation', [ROTATE[:2], ROTATE], ids=['keys', 'authorities'])
+def test_one_of_three_servers_returns_from_an_image_from_before_a_rotation(clusters, rotation):
     with clusters.of(servers=3) as c:
         km1, km2, _ = c.servers
         image = c.image(km2)
-        c.kctl(km1, 'cluster', 'rotate')
+        c.kctl(km1, *rotation)
         c.move_on()
         c.put_back(km2, image)
         c.switch_on(km2)
@@ -224,6 +227,34 @@ def test_two_of_three_servers_return_from_images_and_the_writes_of_the_third_can
             c.join(server, advised(said, 'kctl server --join'), km3)
 
 
+@pytest.mark.repetition
+def test_all_three_servers_return_from_images_of_one_moment_by_themselves(clusters):
+    with clusters.of(servers=3) as c:
+        images = c.images(*c.servers)
+        c.move_on()
+        for server in c.servers:
+            server.kill()
+        for server, image in zip(c.servers, images, strict=True):
+            c.put_back(server, image)
+        c.writes &= images[0].writes
+        c.switch_on(*c.servers)
+        for server in c.servers:
+            c.ready(server)
+
+
+@pytest.mark.repetition
+def test_the_voter_of_two_servers_returns_from_an_image_and_the_newer_writes_can_be_given_up(clusters):
+    with clusters.of(servers=2) as c:
+        km1, km2 = c.servers
+        image = c.image(km1)
+        c.move_on()
+        c.put_back(km1, image)
+        c.switch_on(km1)
+        said = c.terminal(km2, 'It may have writes that they lack', 'To give those up')
+        c.writes &= image.writes
+        c.kctl(km2, *advised(said, 'kctl cluster replace')[1:])
+
+
 # -- an agent, and the only server ---------------------------------------------------------------------------------
 
 
@@ -247,3 +278,111 @@ def test_an_agent_joins_again_with_an_empty_disk(clusters):
         uid = load_machine(c.data(c.agent), Env.real()).uid
         c.report(km1, 'get nodes --show-labels', uid)  # by which a removal makes the machine stop
         give_the_volume_up(c, c.agent, km1)
+
+
+@pytest.mark.repetition
+def test_an_agent_joins_again_from_an_image_from_before_a_rotation(clusters):
+    with clusters.of(servers=1) as c:
+        [km1] = c.servers
+        image = c.image(c.agent)
+        c.kctl(km1, *ROTATE)
+        c.put_back(c.agent, image)
+        c.switch_on(c.agent)
+        said = c.terminal(c.agent, 'does not trust', 'kctl agent --server')
+        c.stop(c.agent)
+        c.join(c.agent, advised(said, 'kctl agent --server'), km1)
+
+
+@pytest.mark.repetition
+@pytest.mark.parametrize('role', ['agent', 'server'])
+def test_a_clone_is_refused_while_its_original_runs(clusters, role):
+    with clusters.of(servers=1) as c:
+        copy = c.clone(c.agent if role == 'agent' else c.servers[0])
+        c.start(copy, 'kctl', role)
+        assert 'counts as a copy' in c.last_words(copy)
+        copy.kill()
+
+
+def test_the_only_server_returns_from_an_image_while_its_agent_runs(clusters):
+    with clusters.of(servers=1) as c:
+        [km1] = c.servers
+        image = c.image(km1)
+        c.kctl(km1, 'delete', 'pod', c.witness.pod_at[c.agent.address])
+        c.check()
+        c.put_back(km1, image)
+        c.writes &= image.writes
+        c.switch_on(km1)
+        c.ready(km1)
+        # Only an agent that has noticed ends the pod which the image has, and then starts its successor.
+        c.kctl(km1, 'delete', 'pod', c.witness.pod_at[c.agent.address])
+
+
+@pytest.mark.repetition
+def test_the_only_server_returns_from_an_image_from_before_a_rotation(clusters):
+    with clusters.of(servers=1) as c:
+        [km1] = c.servers
+        image = c.image(km1)
+        c.kctl(km1, *ROTATE)
+        c.put_back(km1, image)
+        c.writes &= image.writes
+        c.switch_on(km1)
+        c.ready(km1)
+        said = c.terminal(c.agent, 'kctl agent --server')
+        c.stop(c.agent)
+        c.join(c.agent, advised(said, 'kctl agent --server'), km1)
+
+
+@pytest.mark.repetition
+def test_the_only_server_is_restored_onto_an_empty_disk_while_its_agent_runs(clusters):
+    with clusters.of(servers=1) as c:
+        [km1] = c.servers
+        saved = c.witness.records()
+        c.kctl(km1, 'backup', 'restored.backup', **PASSPHRASE)
+        c.put_back(km1, None, restored=saved)
+        c.kctl(km1, 'restore', 'restored.backup', '--leave', c.agent.name, **PASSPHRASE)
+        c.switch_on(km1)
+        c.ready(km1)
+
+
+@pytest.mark.repetition
+def test_an_agent_gets_its_volume_from_a_backup_onto_an_empty_disk(clusters):
+    with clusters.of(servers=1) as c:
+        [km1] = c.servers
+        claim = f'data-{c.witness.pod_at[c.agent.address]}'
+        saved = c.witness.records()
+        c.kctl(km1, 'backup', 'volumes.backup', **PASSPHRASE)
+        c.put_back(c.agent, None, restored=saved)
+        c.join(c.agent, ['kctl', 'agent', '--server', 'URL'], km1)
+        c.kctl(km1, 'scale', 'statefulset/db', '--replicas=0')
+        c.report(km1, 'get pods', 'No resources')
+        c.kctl(km1, 'volume', 'restore', claim, 'volumes.backup', **PASSPHRASE)
+        c.kctl(km1, 'scale', 'statefulset/db', '--replicas=2')
+
+
+@pytest.mark.repetition
+def test_an_agent_joins_again_from_an_image_from_before_its_removal(clusters):
+    with clusters.of(servers=1) as c:
+        [km1] = c.servers
+        c.put_back(c.agent, c.image(c.agent))
+        c.kctl(km1, 'machines', 'remove', c.agent.name, '--force')
+        c.switch_on(c.agent)
+        c.join(c.agent, advised(c.last_words(c.agent), 'kctl agent --server'), km1)
+
+
+@pytest.mark.repetition
+@pytest.mark.parametrize('role', ['agent', 'server'])
+def test_a_machine_beside_no_other_server_returns_from_an_image_from_before_a_recovery(clusters, role):
+    with clusters.of(servers=1) as c:
+        [km1] = c.servers
+        machine = c.agent if role == 'agent' else km1
+        image = c.image(machine)
+        c.stop(km1)
+        c.start(km1, 'kctl', 'server', '--recover')
+        c.ready(km1)
+        c.check()
+        c.put_back(machine, image)
+        if machine is km1:
+            c.writes &= image.writes
+        c.switch_on(machine)
+        c.ready(machine)
+        c.kctl(km1, 'delete', 'pod', c.witness.pod_at[c.agent.address])

@@ -41,8 +41,8 @@ class Image:
 
 
 def advised(text, beginning):
-    """The words of the last command in a message that begins so."""
-    commands = re.findall(f'`({re.escape(beginning)}[^`]*)`', text)
+    """The words of the last command in a message that begins so. It is quoted, or has its own line."""
+    commands = re.findall(f'(?:`|^  )({re.escape(beginning)}[^`\\n]*)', text, re.MULTILINE)
     assert commands, f'no `{beginning}` in:\n{text}'
     return shlex.split(commands[-1])
 
@@ -115,17 +115,23 @@ class DiskLab(LabCluster):
                 with contextlib.suppress(psutil.NoSuchProcess):
                     process.resume()
 
-    def put_back(self, machine, image):
+    def put_back(self, machine, image, *, restored=frozenset()):
         """Switch a machine off, and boot it from an image, or with None from an empty disk. Kubeling does not start.
 
-        Its owner knows that this takes its volumes back too.
+        Its owner knows that this takes its volumes back too. restored: the records that a backup will bring back.
         """
         machine.kill()
         shutil.rmtree(self.data(machine))
         if image:
             subprocess.run(['cp', '-a', image.folder, machine.home], check=True)
-        self.witness.give_up(machine.address, but=image.records if image else frozenset())
+        self.witness.give_up(machine.address, but=image.records if image else restored)
         machine.boot()
+
+    def clone(self, machine):
+        """Boot a new machine from a copy of a running one's disk."""
+        copy = self.lab.machine()
+        subprocess.run(['cp', '-a', self.image(machine).folder, copy.home], check=True)
+        return copy
 
     def write(self):
         """Create a ConfigMap, which must survive if that is acknowledged."""
@@ -198,7 +204,7 @@ class DiskLab(LabCluster):
     def check(self):
         """See that the cluster is whole, that each ordinal runs and never ran twice, and that nothing is lost."""
         count = len(self.servers)
-        whole = f'{count} of {count} voting members answer' if count > 1 else 'The API stops if'
+        whole = f'{count} of {count} voting members answer' if count > 2 else 'The API stops if km1 fails. Three'
         until_sync(
             lambda: self.kctl(self.servers[0], 'machines', check=False),
             lambda table: whole in table and table.count(' Ready ') == count + 1 and table.count(' ok ') == count,
