@@ -20,7 +20,7 @@ from kubeling.cluster.directory import hints
 from kubeling.cluster.machines import overview, tokens, trust
 from kubeling.cluster.machines.plan import api_client, load_machine
 from kubeling.cluster.machines.roster import KEYS_ANNOTATION, Roster
-from kubeling.cluster.reports import admission
+from kubeling.cluster.reports import admission, space
 from kubeling.cluster.settings.layout import MachineLayout, join
 from kubeling.text.durations import seconds
 
@@ -95,6 +95,9 @@ class Greeting:
         refusal = found.refusal()
         if refusal:
             return refusal
+        shortages = await space.shortages(lay, self._env) if lay.is_server else []
+        if shortages:
+            return '\n'.join(shortages)
         if found.apis:
             refused = await admission.refusals(client, [lay.machine]) if lay.is_server else []
             return '\n'.join(refused) or f'The node is not Ready yet; see {lay.log("node-1")}.'
