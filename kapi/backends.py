@@ -275,7 +275,7 @@ class Transport:
 
 def _context(ca_bundle: str, insecure: bool, pair: tuple[bytes, bytes] | None, *, any_time: bool) -> ssl.SSLContext:
     try:
-        context = foreign_client(base64.b64decode(ca_bundle).decode(), pair=pair, insecure=insecure)
+        context = foreign_client(base64.b64decode(ca_bundle).decode(), pair=pair, insecure=insecure, setting='caBundle')
     except ValueError as e:
         raise ssl.SSLError(f'the CA bundle cannot be read: {e}') from None
     if any_time:

@@ -40,7 +40,8 @@ class IdTokens:
         self.rules = rules
         self._algorithms = algorithms
         issuer = rules.issuer
-        credentials = Credentials(foreign_client(issuer.certificate_authority))
+        setting = "--oidc-ca-file or the issuer's certificateAuthority"
+        credentials = Credentials(foreign_client(issuer.certificate_authority, setting=setting))
         self.remote = RemoteClient(issuer.url, lambda: credentials, env, proxies)
         self.provider = Provider(issuer.url, self.remote, env.clock, issuer.discovery_url)
         self._other_provider = lru_cache(CLAIM_ISSUERS_MAX)(lambda url: Provider(url, self.remote, env.clock))

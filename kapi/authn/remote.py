@@ -170,7 +170,7 @@ def _fixed_proxy(url: str, env: Env) -> ProxyChoice:
     return ProxyChoice(env.clock, fixed=url)
 
 
-_context = lru_cache(8)(foreign_client)
+_context = lru_cache(8)(partial(foreign_client, setting="certificate-authority in the webhook's kubeconfig"))
 """A cache of TLS contexts. Unchanged files give the same context, so that pooled connections are reused."""
 
 

@@ -12,8 +12,16 @@ from kcore.network.pem_files import as_file
 
 _DEPTH_ZERO_SELF_SIGNED = 18
 """OpenSSL's verification result for a self-signed server certificate."""
+_UNKNOWN_AUTHORITY = frozenset((2, _DEPTH_ZERO_SELF_SIGNED, 19, 20, 21))
+"""The results for a chain that leads to no trusted authority."""
 _HOSTNAME_MISMATCH = 62
 _NO_NAMES = 'the certificate has no subjectAltName, and its common name does not count'
+SYSTEM_SETTING = 'SSL_CERT_FILE or SSL_CERT_DIR'
+
+
+class _Context(ssl.SSLContext):
+    authorities_setting = ''
+    """Where a user names the authorities of this context."""
 
 
 def foreign_client(
@@ -22,6 +30,7 @@ def foreign_client(
     *,
     pair: tuple[bytes, bytes] | None = None,
     insecure: bool = False,
+    setting: str = '',
 ) -> ssl.SSLContext:
     """A client's context; without an authority it trusts the system's. Raises ssl.SSLError, OSError.
 
@@ -30,11 +39,14 @@ def foreign_client(
 
     pair:      the client's certificate and key as PEM.
     insecure:  do not verify the server.
+    setting:   where the user names this server's authority. The error for an unknown one says so.
     """
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context = _Context(ssl.PROTOCOL_TLS_CLIENT)
+    context.authorities_setting = setting
     context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
     context.hostname_checks_common_name = False
     context.sslobject_class = _Connection
+    context.sslsocket_class = _Socket
     if insecure:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
@@ -42,7 +54,10 @@ def foreign_client(
         # Comments between certificates may be any text, but Python takes only ASCII.
         context.load_verify_locations(cafile, cadata=cadata.encode('ascii', 'ignore').decode() if cadata else None)
     else:
-        context.load_default_certs()
+        from kcore.network.system_authorities import trust_system  # noqa: PLC0415 — a kubeconfig has its own
+
+        trust_system(context)
+        context.authorities_setting = f'{setting}, or {SYSTEM_SETTING}' if setting else SYSTEM_SETTING
     if pair is not None:
         with as_file(pair) as path:
             context.load_cert_chain(path)
@@ -76,12 +91,32 @@ class _Connection(ssl.SSLObject):
         try:
             super().do_handshake()
         except ssl.SSLCertVerificationError as e:
-            chain = self._sslobj.get_unverified_chain()  # type: ignore[attr-defined]  # public only from 3.13 on
-            if e.verify_code == _HOSTNAME_MISMATCH and chain and not chain[0].get_info().get('subjectAltName'):
-                e.verify_message = e.strerror = _NO_NAMES
-                e.args = (e.errno, _NO_NAMES)
-            if e.verify_code != _DEPTH_ZERO_SELF_SIGNED or not chain:
-                raise
-            refusal = SelfIssued(*e.args)
-            vars(refusal).update(vars(e), context=self.context, pem=chain[0].public_bytes())
-            raise refusal from None
+            raise _explained(e, self) from None
+
+
+class _Socket(ssl.SSLSocket):
+    def do_handshake(self, block: bool = False) -> None:
+        try:
+            super().do_handshake(block)
+        except ssl.SSLCertVerificationError as e:
+            raise _explained(e, self) from None
+
+
+def _explained(e: ssl.SSLCertVerificationError, connection: _Connection | _Socket) -> ssl.SSLCertVerificationError:
+    """The error with its remedy, or with what lets the caller judge the certificate as Go does."""
+    chain = connection._sslobj.get_unverified_chain()  # type: ignore[union-attr]  # public only from 3.13 on
+    setting = getattr(connection.context, 'authorities_setting', '')
+    if e.verify_code == _HOSTNAME_MISMATCH and chain and not chain[0].get_info().get('subjectAltName'):
+        _reword(e, _NO_NAMES)
+    elif e.verify_code in _UNKNOWN_AUTHORITY and setting:
+        _reword(e, f'{e.verify_message}; to trust its CA, name it in {setting}')
+    if e.verify_code != _DEPTH_ZERO_SELF_SIGNED or not chain:
+        return e
+    refusal = SelfIssued(*e.args)
+    vars(refusal).update(vars(e), context=connection.context, pem=chain[0].public_bytes())
+    return refusal
+
+
+def _reword(e: ssl.SSLCertVerificationError, text: str) -> None:
+    e.verify_message = e.strerror = text
+    e.args = (e.errno, text)

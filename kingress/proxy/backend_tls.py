@@ -8,6 +8,7 @@ from collections.abc import Iterable
 
 from kcore.caches import FILE_BYTES_MAX, sized_cache
 from kcore.network.pem_files import as_file
+from kcore.network.system_authorities import trust_system
 from kingress.routing.table import AltName, Wire, patterns
 
 
@@ -24,7 +25,7 @@ def client_context(wire: Wire) -> ssl.SSLContext:
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         context.load_verify_locations(cadata=trust.authorities.decode())
     else:
-        context.load_default_certs()
+        trust_system(context)
     if wire.identity:
         with as_file(wire.identity) as path:
             context.load_cert_chain(path, password='')

@@ -33,7 +33,7 @@ def context(disk: Disk, files: list[Path], *, insecure: bool) -> ssl.SSLContext:
     file = next((file for file in files if file.suffix == '.cert'), None)
     try:
         pair = (disk.read(file), disk.read(file.with_suffix('.key'))) if file else None
-        made = foreign_client(pair=pair, insecure=insecure)
+        made = foreign_client(pair=pair, insecure=insecure, setting='a file of certs.d')
         for file in files:
             if file.suffix == '.crt':
                 made.load_verify_locations(file)

@@ -9,7 +9,7 @@ from typing import NoReturn
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.network import trust
-from kcore.network.calls import Client, NoReply, call
+from kcore.network.calls import Client, NoReply, Reply, call
 from kcore.network.proxy_choice import ProxyChoice
 from kcore.tasks import BadSetting
 from knode.logs.store.collector import BATCH_S, LogCollector
@@ -36,7 +36,9 @@ class LogForwarder:
         self._target = TARGETS[name]
         self._url = config.log_targets[name]
         try:
-            self._tls = trust.foreign_client(cafile=str(config.log_forward_ca) if config.log_forward_ca else None)
+            self._tls = trust.foreign_client(
+                cafile=str(config.log_forward_ca or '') or None, setting='--log-forward-ca'
+            )
         except OSError as e:
             raise BadSetting(f'--log-forward-ca {config.log_forward_ca}: {e}') from e
 
@@ -64,11 +66,7 @@ class LogForwarder:
         runs, positions = await offload(self._batch, store)
         lines = sum(len(run.lines) for run in runs)
         if lines:
-            body = await offload(self._target.encode, runs)
-            options = {'data': body, 'headers': self._headers(), 'ssl': self._tls}
-            reply = await call(
-                partial(client.send, 'POST', self._url, bytes_max=ANSWER_BYTES_MAX, **options), REQUEST_S
-            )
+            reply = await self.post(client, await offload(self._target.encode, runs))
             rejected = self._target.rejections(reply.status, reply.body, lines)
             self._collector.metrics.forwarded.labels(self._name, 'accepted').inc(lines - len(rejected))
             self._collector.metrics.forwarded.labels(self._name, 'rejected').inc(len(rejected))
@@ -76,6 +74,11 @@ class LogForwarder:
                 self._collector.warn('LogsRejected', f'{self._name} rejected log lines: {rejected[0][:300]}')
         await offload(store.mark_sent, self._name, positions)
         return bool(positions)
+
+    async def post(self, client: Client, body: bytes) -> Reply:
+        """Send one request to the target. Raises NoReply."""
+        options = {'data': body, 'headers': self._headers(), 'ssl': self._tls}
+        return await call(partial(client.send, 'POST', self._url, bytes_max=ANSWER_BYTES_MAX, **options), REQUEST_S)
 
     def _headers(self) -> dict[str, str]:
         """The request headers. Their file is read for each request, so that a token can be replaced."""

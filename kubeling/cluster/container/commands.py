@@ -95,7 +95,7 @@ def run(
     options += sharing.variable_options(sharing.COMMAND_PREFIXES, variables)
     foreground.exit_on_signals()
     engine = container.engine
-    settings = surroundings.collect(engine, env, lambda _warning: None)  # the cluster's start has printed these
+    settings = surroundings.collect(engine, lambda _warning: None)  # the cluster's start has printed these
     with surroundings.offered(settings, data) as option:
         argv = [engine.path, 'run', *options, option, container.image, *INSIDE, 'run', *command]
         return foreground.run(argv, environment(), lambda _pid: None)

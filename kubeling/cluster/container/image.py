@@ -55,7 +55,7 @@ def ensure(engine: Engine, base: str, env: Env, say: Callable[[str], None]) -> s
     if not engine.run('images', '--quiet', image):
         say(f'· building the image {image} from {base}; the first time takes a few minutes')
         # This is no input of the hash: another proxy leads to the same packages. The cluster's start warns.
-        files['surroundings.json'] = surroundings.collect(engine, env, lambda _warning: None)
+        files['surroundings.json'] = surroundings.collect(engine, lambda _warning: None)
         _build(engine, image, files, env)
     return image
 

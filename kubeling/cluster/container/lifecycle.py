@@ -59,7 +59,7 @@ def start(engine: Engine, data: Path, request: StartRequest, env: Env, say: Say,
     base_image = request.given.values.base_image
     _planned(data, request, env)  # a wrong option builds no image, and leaves the cluster running
     engine.require_running()
-    settings = surroundings.collect(engine, env, say)
+    settings = surroundings.collect(engine, say)
     with opened(engine, data, base_image, env, say) as container:
         layout = _planned(data, request, env)
         request = replace(request, given=request.given | override(port_base=layout.port_base))

@@ -11,13 +11,13 @@ import contextlib
 import json
 import os
 import re
-import ssl
 import sys
 import tempfile
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from kcore.env import Env
+from kcore.network.system_authorities import certificates_in, system_files
 from kubeling.cluster.container import adoption
 from kubeling.cluster.container.engine import PLATFORM_VARIABLE, Engine
 from kubeling.cluster.container.sharing import OUTSIDE
@@ -30,24 +30,19 @@ SERVERS = (*PROXIES, 'PIP_INDEX_URL', 'PIP_EXTRA_INDEX_URL', 'PIP_PROXY')
 PLAIN = ('NO_PROXY', 'PIP_TRUSTED_HOST', 'PIP_TIMEOUT', 'PIP_DEFAULT_TIMEOUT', 'PIP_RETRIES', PLATFORM_VARIABLE)
 """The variables that mean the same in a container. The last one is for a forwarded `docker build`."""
 _ON_LOOPBACK = re.compile(r'(?i)(?P<start>(\w+://)?([^/]*@)?)(localhost|127(\.\d+){3}|\[::1\])(?P<rest>([:/].*)?)')
-_CERTIFICATE = re.compile(r'-----BEGIN ((?:TRUSTED )?CERTIFICATE)-----[\w+/=\s]+-----END \1-----')
 
 
-def collect(engine: Engine, env: Env, say: Callable[[str], None]) -> bytes:
+def collect(engine: Engine, say: Callable[[str], None]) -> bytes:
     """The content of the file. say: gets a warning for each server that no container reaches. Raises ClusterError."""
     given = _pip_settings() | dict(os.environ)
     # On a Mac the engine's virtual machine carries connections to the Mac's loopback address. On Linux nothing does.
     loopback_name = '' if sys.platform == 'linux' else engine.host_name
-    openssl = ssl.get_default_verify_paths()
-    trusted = [Path(openssl.cafile)] if openssl.cafile else []
-    for folder in filter(None, os.environ.get(openssl.openssl_capath_env, openssl.openssl_capath).split(os.pathsep)):
-        trusted += sorted(Path(folder).glob('????????.[0-9]'))  # OpenSSL finds an authority by the hash of its name
     of_pip = [Path(os.path.expanduser(given[name])) for name in adoption.PIP_BUNDLES if given.get(name)]
     settings = {
         'variables': _variables(given, loopback_name, say),
-        'authorities': _certificates(trusted, env),
-        'pip_authorities': _certificates(of_pip, env),
-        'registry_authorities': _registry_authorities(env),
+        'authorities': ''.join(certificates_in(system_files())),
+        'pip_authorities': ''.join(certificates_in(of_pip)),
+        'registry_authorities': _registry_authorities(),
     }
     return json.dumps(settings).encode()
 
@@ -108,18 +103,11 @@ def _config_home() -> Path:
     return user_folder('XDG_CONFIG_HOME', '.config').parent
 
 
-def _registry_authorities(env: Env) -> dict[str, str]:
+def _registry_authorities() -> dict[str, str]:
     """The authorities that Docker and Podman keep for single registries, by their new paths below `certs.d`."""
     folders = [root / tool for root in (_config_home(), Path('/etc')) for tool in ('docker', 'containers')]
     folders.append(Path.home() / '.docker')  # Docker Desktop's place
     readable = [folder for folder in folders if os.access(folder / 'certs.d', os.R_OK | os.X_OK)]
     files = [file for folder in readable for file in sorted(folder.glob('certs.d/*/*.crt'))]
-    found = {f'{file.parent.name}/{number}.crt': _certificates([file], env) for number, file in enumerate(files)}
+    found = {f'{file.parent.name}/{number}.crt': ''.join(certificates_in([file])) for number, file in enumerate(files)}
     return {name: text for name, text in found.items() if text}
-
-
-def _certificates(files: Iterable[Path], env: Env) -> str:
-    """The distinct certificates in these files, without any private key. Like OpenSSL, it skips unreadable files."""
-    readable = (file for file in files if os.path.isfile(file) and os.access(file, os.R_OK))
-    text = '\n'.join(env.disk.read(file).decode('ascii', 'ignore') for file in readable).replace('\r', '')
-    return ''.join(dict.fromkeys(f'{found[0]}\n' for found in _CERTIFICATE.finditer(text)))

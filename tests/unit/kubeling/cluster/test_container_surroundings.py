@@ -8,7 +8,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from kcore.env import Env
 from kubeling.cluster.container import adoption, engine, surroundings
 from kubeling.cluster.errors import ClusterError
 
@@ -30,7 +29,7 @@ def carried(tmp_path, monkeypatch):
         with monkeypatch.context() as patch:
             patch.setattr(surroundings, 'sys', SimpleNamespace(platform=platform, prefix=str(tmp_path)))
             patch.setattr(os, 'environ', {'HOME': str(tmp_path), 'PIP_CONFIG_FILE': os.devnull} | variables)
-            (tmp_path / 'sent').write_bytes(surroundings.collect(DOCKER, Env.real(), warnings.append))
+            (tmp_path / 'sent').write_bytes(surroundings.collect(DOCKER, warnings.append))
             patch.setattr(os, 'environ', {'SSL_CERT_FILE': str(tmp_path / 'base.pem')})
             adoption.adopt(tmp_path / 'sent', tmp_path / 'inside')
             return os.environ, warnings
@@ -70,7 +69,7 @@ def test_authorities_are_added_to_those_of_the_base_and_no_key_goes_along(carrie
         (tmp_path / name).write_text(pem(name.partition('.')[0]))
     (tmp_path / 'company.pem').write_text(pem('company') + pem('key', 'PRIVATE KEY'))
     inside, _ = carried(SSL_CERT_FILE=f'{tmp_path}/company.pem', SSL_CERT_DIR=str(tmp_path), PIP_CERT='~/pip.pem')
-    trusted = f'{pem("base")}\n{pem("company")}{pem("0123abcd")}'
+    trusted = f'{pem("base")}\n{pem("company")}{pem("0123abcd")}{pem("base")}{pem("pip")}{pem("unhashed")}'
     assert Path(inside['SSL_CERT_FILE']).read_text() == trusted
     assert Path(inside['PIP_CERT']).read_text() == trusted + pem('pip')
     [copy] = Path(inside['XDG_CONFIG_HOME']).glob('containers/certs.d/registry.test:5000/*.crt')
