@@ -8,7 +8,6 @@ import re
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 
@@ -22,8 +21,6 @@ _BOM_AFTER_SEPARATOR = re.compile(rb'(\n---.*\n)\xef\xbb\xbf')
 SUFFIXES = ('.yaml', '.yml', '.json')
 MANIFEST_BYTES_MAX = 64 * 1024 * 1024
 """The size limit of a file or stream of manifests."""
-FETCH_S = 30.0
-"""How long the download of a manifest may stall."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +53,9 @@ def _sources(files: Iterable[str], recursive: bool) -> Iterator[tuple[str, bytes
             yield 'STDIN', _bounded('STDIN', sys.stdin.buffer.read(MANIFEST_BYTES_MAX + 1))
             continue
         if name.startswith(('http://', 'https://')):
-            yield name, _bounded(name, _fetched(name))
+            from kclient.blocking.download import fetch  # noqa: PLC0415 — it needs aiohttp, which is slow to import
+
+            yield name, _bounded(name, fetch(name, MANIFEST_BYTES_MAX + 1))
             continue
         paths = [name] if Path(name).exists() else sorted(glob.glob(name))
         if not paths:
@@ -71,23 +70,6 @@ def _sources(files: Iterable[str], recursive: bool) -> Iterator[tuple[str, bytes
                 yield str(file), disk.read(file)
             except OSError as e:
                 raise CommandError(f'{file}: {e.strerror or e}') from None
-
-
-def _fetched(url: str) -> bytes:
-    """Download a manifest. Raises CommandError."""
-    from urllib.error import HTTPError  # noqa: PLC0415 — few manifests come from afar
-    from urllib.request import urlopen  # noqa: PLC0415
-
-    from kcore.network.trust import foreign_client  # noqa: PLC0415
-
-    try:
-        with urlopen(url, timeout=FETCH_S, context=foreign_client()) as answer:  # noqa: S310 — http or https, as the caller has seen
-            found: bytes = answer.read(MANIFEST_BYTES_MAX + 1)
-            return found
-    except (OSError, HTTPException) as e:
-        if isinstance(e, HTTPError):
-            e.close()  # it is also the open answer
-        raise CommandError(f'unable to read URL "{url}": {e}') from None
 
 
 def _below(directory: Path, recursive: bool) -> list[Path]:

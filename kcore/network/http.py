@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import aiohttp
 from aiohttp.client_proto import ResponseHandler
+from aiohttp.http_exceptions import ContentLengthError, TransferEncodingError
 from yarl import URL
 
 from kcore.env import Clock, Env, aiohttp_internals
@@ -169,6 +170,10 @@ def failure_text(e: BaseException) -> str:
         # The error's own text has the proxy's URL, with the password.
         is_refusal = isinstance(e, aiohttp.ClientHttpProxyError)
         return f'the proxy answered {e.status} {e.message}' if is_refusal else 'the proxy did not answer with HTTP'
+    if isinstance(e, aiohttp.ClientPayloadError) and isinstance(
+        e.__cause__, ContentLengthError | TransferEncodingError
+    ):
+        return 'unexpected EOF'
     if not isinstance(e, aiohttp.ClientConnectorError):
         return str(e) or type(e).__name__
     cause = e.os_error

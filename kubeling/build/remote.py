@@ -15,19 +15,17 @@ from email.utils import parsedate_to_datetime
 from functools import partial
 from typing import Any, TypeVar
 
-import aiohttp
 import structlog
 from yarl import URL
 
+from kcore.network.download import DownloadFailed, downloading
 from kcore.network.http import session
 from kcore.tasks import causes, start
 from knode.images.door.registries import (
     CHUNK_BYTES,
-    CONNECT_S,
     DOWNLOADS_MAX,
     PULL_DENIED,
     SILENCE_S,
-    SOCKS,
     USER_AGENT,
     RegistrySession,
     Repository,
@@ -35,7 +33,6 @@ from knode.images.door.registries import (
     add_routes,
     current_digest,
     download,
-    proxy_of,
     resolve,
 )
 from knode.images.door.registry_settings import Endpoint, Hosts, Keyring, Login, docker_logins, user_directory
@@ -247,11 +244,8 @@ class Remote:
         path = self.cache.draft() / 'blob'
         summed = hashlib.sha256()
         size = 0
-        timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_S, sock_read=SILENCE_S)
         try:
-            found = proxy_of(URL(url))
-            proxy = None if found is None or found.scheme in SOCKS else found
-            async with self._web() as web, web.http.get(url, headers=headers, timeout=timeout, proxy=proxy) as answer:
+            async with downloading(self.cache.env, url, headers, silence_s=SILENCE_S, decompress=False) as answer:
                 if answer.status == 304 and known.get('etag'):
                     return known
                 if answer.status != 200:
@@ -261,10 +255,8 @@ class Remote:
                         summed.update(chunk)
                         size += file.write(chunk)
                         self.progress.note(f'{size // MB} MB')
-        except aiohttp.ClientHttpProxyError as e:  # its own text has the proxy's password
-            raise BuildError(f'the proxy answered {e.status} {e.message}') from e
-        except (aiohttp.ClientError, TimeoutError, ValueError) as e:
-            raise BuildError(f'the download failed: {str(e) or type(e).__name__}') from e
+        except DownloadFailed as e:
+            raise BuildError(f'the download failed: {e}') from e
         digest = f'sha256:{summed.hexdigest()}'
         self.cache.add_blob(path, digest)
         mtime = 0.0

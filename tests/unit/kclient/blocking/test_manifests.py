@@ -73,11 +73,11 @@ def test_a_file_that_cannot_be_read_is_named_once_with_the_reason(tmp_path, monk
 
 
 def test_a_download_that_stalls_is_given_up(monkeypatch):
-    monkeypatch.setattr(manifests, 'FETCH_S', 0.01)
+    monkeypatch.setattr('kclient.blocking.download.SILENCE_S', 0.01)
     monkeypatch.setenv('no_proxy', '*')
     with socket.create_server(('127.0.0.1', 0)) as silent:
         url = f'http://127.0.0.1:{silent.getsockname()[1]}/in.yaml'
-        with pytest.raises(CommandError, match=f'unable to read URL "{url}": .*timed out'):
+        with pytest.raises(CommandError, match=f'unable to read URL "{url}": .*Timeout on reading'):
             manifests.read([url])
 
 
