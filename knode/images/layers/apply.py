@@ -142,8 +142,7 @@ class Applier:
             self.root.delete(path)
             self._parent = ''
             self._create(path, entry, reader)
-        if entry.kind != tar.HARD_LINK:
-            self._set_metadata(path, entry)
+        self._set_metadata(path, entry)
 
     def _create(self, path: str, entry: tar.TarEntry, reader: Entries) -> None:
         """Create the file for an entry. Raises FileExistsError before any of its content is read."""
@@ -169,7 +168,10 @@ class Applier:
                 raise LayerError(f'the layer has an entry of unknown kind {entry.kind!r}')
 
     def _set_metadata(self, path: str, entry: tar.TarEntry) -> None:
-        """Give a file its owner, attributes, mode and time. The owner comes first, since chown clears set-uid bits."""
+        """Give a file its owner, attributes, mode and time. The owner comes first, since chown clears set-uid bits.
+
+        As in containerd, those of a hard link replace the file's.
+        """
         set_owner = self.set_owner or self.root.set_owner
         if not set_owner(path, (entry.uid, entry.gid)):
             self.done.unmapped += 1
@@ -177,7 +179,8 @@ class Applier:
             name = os.fsdecode(key)
             if is_image_attribute(name) and name != OWNER:
                 self.root.set_attribute(path, name, value)
-        if entry.kind != tar.LINK:
+        is_link = self.root.kind(path) == stat.S_IFLNK if entry.kind == tar.HARD_LINK else entry.kind == tar.LINK
+        if not is_link:
             self.root.set_mode(path, entry.mode)
         if entry.kind != tar.DIRECTORY:
             self.root.set_time(path, _nanoseconds(entry.mtime))

@@ -38,6 +38,12 @@ class _File:
     """Whether a lower layer has this name, so that its removal takes a whiteout."""
     note: Note | None = None
     """Its owner and mode, once it is in the upper layer."""
+    inode: _File | None = None
+    """For a hard link of the upper layer, the first name, which keeps the note of all."""
+
+    @property
+    def noted(self) -> _File:
+        return self.inode or self
 
 
 class PlainRoot(DirectoryRoot):
@@ -99,7 +105,7 @@ class PlainRoot(DirectoryRoot):
     def link(self, existing: str, path: str) -> None:
         super().link(existing, path)
         _, created = self._existing(path)
-        created.note = self._note(*self._existing(existing))
+        created.inode = self._existing(existing)[1].noted
 
     def delete(self, path: str) -> None:
         if not self.kind(path):
@@ -126,14 +132,14 @@ class PlainRoot(DirectoryRoot):
     def set_owner(self, path: str, owner: Owner) -> bool:
         resolved = self._resolve_parents(path)
         file = self._copy_up(resolved)
-        file.note = Note(*owner, self._note(resolved, file).mode)
+        file.noted.note = Note(*owner, self._note(resolved, file).mode)
         return True
 
     def set_mode(self, path: str, mode: int) -> None:
         resolved = self._resolve_parents(path)
         file = self._copy_up(resolved)
         uid, gid, _ = self._note(resolved, file)
-        file.note = Note(uid, gid, stat.S_IMODE(mode))
+        file.noted.note = Note(uid, gid, stat.S_IMODE(mode))
         os.chmod(self._directory + resolved, layers.disk_mode(file.kind | mode))
 
     def set_attribute(self, path: str, name: str, value: bytes) -> None:
@@ -143,8 +149,9 @@ class PlainRoot(DirectoryRoot):
         notes = {}
         for directory, listing in [('', {'': self._root}), *self._listings.items()]:
             for name, file in listing.items():
-                if file.note and is_needed(file.note, file.kind):
-                    notes[f'{directory}/{name}'] = file.note
+                note = file.noted.note
+                if note and is_needed(note, file.kind):
+                    notes[f'{directory}/{name}'] = note
         layers.write_notes(self._directory, notes)
 
     def _writable(self, path: str) -> str:
@@ -183,7 +190,7 @@ class PlainRoot(DirectoryRoot):
 
     def _note(self, resolved: str, file: _File) -> Note:
         layer = file.layers[0]
-        noted = file.note or self._notes(layer).get(resolved or '/')
+        noted = file.noted.note or self._notes(layer).get(resolved or '/')
         return noted or Note(0, 0, stat.S_IMODE(os.lstat(layer + resolved).st_mode))
 
     def _copy_up(self, resolved: str) -> _File:

@@ -53,6 +53,15 @@ def test_random_layers_give_the_same_files_and_errors_as_with_overlayfs(tmp_path
     assert sum(isinstance(results[-1], dict) for results in expected) > STACKS // 4
 
 
+@pytest.mark.needs('root', 'userns')
+@pytest.mark.parametrize('ids', [Ids.ROOT, Ids.TRACED])
+def test_the_owner_and_mode_of_a_hard_link_apply_to_its_file_but_not_through_a_symbolic_link(tmp_path, ids):
+    hard = partial(Entry, kind=tarfile.LNKTYPE, mode=0o700, uid=7)
+    layer = [Entry('a', mode=0o644), hard('b', link='a'), Entry('c', mode=0o644), link('d', 'c'), hard('e', link='d')]
+    [[files]] = RootCall(ids, partial(views, ids, tmp_path, [[tar(layer)]])).run_blocking()
+    assert [files[name] for name in ('/a', '/b', '/c')] == ['100700 7:0 ', '100700 7:0 ', '100644 0:0 ']
+
+
 @pytest.mark.needs('userns')
 @pytest.mark.parametrize('ids', [kind for kind in KINDS if kind is not Ids.TRACED])
 @pytest.mark.parametrize('to_tracing', [True, False])
