@@ -36,7 +36,7 @@ async def grpc_health(
             try:
                 await channel.ready()
                 connected = True
-                status = await _status(channel, service, gates)
+                status = await _status(channel, service, timeout_s, gates)
             finally:
                 channel.close('the probe has ended')
     except GrpcError as e:
@@ -59,8 +59,8 @@ async def grpc_health(
     return False, f'service unhealthy (responded with "{STATUS_NAMES.get(status, status)}")'
 
 
-async def _status(channel: Channel, service: str, gates: Gates) -> int:
-    metadata = ((b'user-agent', user_agent(gates).encode()),)
+async def _status(channel: Channel, service: str, timeout_s: float, gates: Gates) -> int:
+    metadata = (b'user-agent', user_agent(gates).encode()), (b'grpc-timeout', b'%dm' % (timeout_s * 1000))
     async with channel.call(CHECK, protobuf.message((1, service.encode())), metadata, unary=True) as call:
         status = protobuf.by_number(await call.read(REPLY_BYTES_MAX)).get(1)
     return status if isinstance(status, int) else 0

@@ -35,12 +35,14 @@ class Server(asyncio.Protocol):
     def __init__(self, greeting: bytes, answer: bytes | None) -> None:
         self.greeting = greeting
         self.answer = answer
+        self.received = b''
 
     def connection_made(self, transport) -> None:
         self.transport = transport
         transport.write(self.greeting)
 
     def data_received(self, data: bytes) -> None:
+        self.received += data
         if b'\x0a\x04shop' in data:
             self.transport.close() if self.answer is None else self.transport.write(self.answer)
 
@@ -82,3 +84,15 @@ def test_a_grpc_probe_gives_the_same_messages_as_upstream(greeting, answer, mess
         return await grpc_health(world.host('node').env, 'pod', 80, 'shop', 1)
 
     assert world.run(probe()) == (not message, message)
+
+
+def test_a_grpc_probe_tells_the_server_its_deadline():
+    world = World(1)
+    server = Server(SETTINGS, reply(b'\x08\1'))
+
+    async def probe():
+        await world.host('pod').env.net.listen(lambda: server, 'pod', 80)
+        await grpc_health(world.host('node').env, 'pod', 80, 'shop', 3)
+
+    world.run(probe())
+    assert fields.encode([(b'grpc-timeout', b'3000m')]) in server.received
