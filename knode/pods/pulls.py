@@ -24,7 +24,7 @@ from knode.images.arrivals import Waiter
 from knode.images.catalogue import Image
 from knode.images.registry.keyring import Keyring, of_secrets
 from knode.images.store import Pull, Secrets
-from knode.node.errors import ImageError, InvalidImageName, RegistryRefused
+from knode.node.errors import ImageError, InvalidImageName
 from knode.pods.confinement import Confinement
 from knode.pods.host import NodeServices
 from knode.pods.model import CREATING, WHERE, Start, Wait, containers_of
@@ -34,12 +34,12 @@ log = structlog.get_logger('knode.pulls')
 
 PULL_BASE_S = 10.0
 PULL_CAP_S = 300.0
-RETRY_AFTER_MAX_S = 3600.0
-"""Longest pause that a registry can impose."""
 FIRST_REPORT_S = 10.0
 """A long pull emits a progress event after this time, and again each time its duration has doubled."""
 ERR_IMAGE_PULL_S = 1.0
 """How long ErrImagePull is shown before ImagePullBackOff takes its place."""
+LOGIN_EVENTS_MAX = 3
+"""Most events of one pull about unused logins. More would crowd out the event about its result."""
 WARNS_AFTER_FAILURE = 'only a failed pull reports missing pull secrets'
 OWN_LOGINS = 'KubeletEnsureSecretPulledImages'
 
@@ -238,6 +238,8 @@ class Pulls:
         self.release(key[0])
         waited = pull.ended_s - pull.asked_s
         self.seconds += waited
+        for why in pull.progress.unused_logins[:LOGIN_EVENTS_MAX]:
+            say('Warning', 'LoginNotUsed', f'Pulling image "{key[1]}": {why}')
         try:
             image = pull.task.result()
         except ImageError as e:
@@ -266,8 +268,7 @@ class Pulls:
         """Record a failed pull and start its back-off. asked: the Pulling event has already been emitted."""
         fresh = Backoff(PULL_BASE_S, PULL_CAP_S, self._host.env.rng, jitter=0.0)
         backoff, *_ = self._failed.get(key, (fresh,))
-        pause = error.retry_after_s if isinstance(error, RegistryRefused) else 0.0
-        self._failed[key] = backoff, now + max(backoff.next(), min(pause, RETRY_AFTER_MAX_S)), str(error)
+        self._failed[key] = backoff, now + backoff.next(), str(error)
         if not asked:
             say('Normal', 'Pulling', f'Pulling image "{key[1]}"')
         say('Warning', 'Failed', f'Failed to pull image "{key[1]}": {error}')

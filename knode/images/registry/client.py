@@ -18,7 +18,7 @@ import structlog
 from yarl import URL
 
 from kcore.env import Env
-from kcore.network.http import TooLarge, read_all, read_prefix
+from kcore.network.http import TooLarge, failure_text, read_all, read_prefix
 from kcore.network.proxies import SOCKS
 from knode.images.registry import certificates
 from knode.images.registry.hosts import Endpoint, Hosts, host_of
@@ -95,8 +95,10 @@ class Repository:
         """The last Bearer challenge of each origin."""
         self._authorizing = asyncio.Lock()
         self._pushing = pushing
-        self._login_note = f'the login is in {login.file}' if login is not None and login.file else ''
-        """The remark about the user's login that is added to the message of a denial."""
+        self._user_login_file = ''
+        """The file of the user's login, once a request has used that."""
+        self.refused_login = ''
+        """Which login of the user was refused, and how. The later requests of a pull go without the user's logins."""
         self._knows_scheme = False
         self._contexts: dict[str, ssl.SSLContext | bool] = {}
         self.marks: tuple[str, ...] = ()
@@ -110,6 +112,29 @@ class Repository:
         path:  relative to the repository, or the location that the registry has named for an upload.
         body:  returns the body anew for each attempt.
         """
+        had_user_logins = not self.refused_login
+        try:
+            return await self._request(method, path, headers, body)
+        except RegistryRefused as e:
+            if e.status not in _DENIED or not self._user_login_file:
+                raise
+            if self._pushing:
+                raise _with_note(e, f'the login is in {self._user_login_file}') from e
+            if not had_user_logins:
+                raise _with_note(e, self.refused_login) from e
+            self._drop_user_logins(e)
+        return await self.request(method, path, headers, body)
+
+    def _drop_user_logins(self, refusal: RegistryRefused) -> None:
+        """Go on as a node of a real cluster would, which lacks them. An expired one must not block a public image."""
+        if not self.refused_login:  # else a concurrent request was first
+            self.refused_login = f'the login in {self._user_login_file} was refused: {refusal}'
+            self._authorizations.clear()
+            log.warning('login not used', err=self.refused_login)
+
+    async def _request(
+        self, method: str, path: str | URL, headers: Mapping[str, str], body: Callable[[], object]
+    ) -> aiohttp.ClientResponse:
         if not self._knows_scheme:
             await self._choose_scheme()
             self._knows_scheme = True
@@ -132,10 +157,12 @@ class Repository:
             if answer.status < 300:
                 return answer
             refused = await _refusal(answer, url)
-            if answer.status not in BUSY or attempt == TRIES_MAX - 1 or refused.retry_after_s > PAUSE_MAX_S:
+            if answer.status in BUSY and refused.retry_after_s > PAUSE_MAX_S:
+                raise _with_note(refused, f'the registry asks for a pause of {refused.retry_after_s:g} s')
+            if answer.status not in BUSY or attempt == TRIES_MAX - 1:
                 break
             await asyncio.sleep(refused.retry_after_s or PAUSE_S * 2**attempt * (1 + self._web.env.rng.random()))
-        raise _with_note(refused, self._login_note) if refused.status in _DENIED else refused
+        raise refused
 
     async def document(self, path: str) -> bytes:
         """Read a manifest or a configuration. Raises ImageError."""
@@ -145,7 +172,7 @@ class Repository:
         except TooLarge:
             raise ImageError(f'{path} is larger than {MANIFEST_BYTES_MAX} bytes') from None
         except (aiohttp.ClientError, TimeoutError) as e:
-            raise RegistryUnreachable(f'{path}: {str(e) or type(e).__name__}') from e
+            raise RegistryUnreachable(f'{path}: {failure_text(e)}') from e
         finally:
             answer.close()
 
@@ -178,7 +205,9 @@ class Repository:
         """Answer a host's challenge. Returns whether there are new credentials to try."""
         origin = asker.origin()
         login = self._login_at(asker)
-        self.marks += login.marks if login is not None else ()
+        if login is not None:
+            self.marks += login.marks
+            self._user_login_file = login.file or self._user_login_file
         if login is None and origin in self._challenges:  # Harbor meets an expired token with a Basic challenge
             asked = [*asked, self._challenges[origin]]
         for challenge in asked:
@@ -193,33 +222,25 @@ class Repository:
 
     def _login_at(self, url: URL) -> Login | None:
         if url.origin() == self.endpoint.url.origin():
-            return self._login
-        if url.scheme == 'http' and not (self.endpoint.url.scheme == 'http' and self._hosts.plain(url)):
+            logins: tuple[Login, ...] = () if self._login is None else (self._login,)
+        elif url.scheme == 'http' and not (self.endpoint.url.scheme == 'http' and self._hosts.plain(url)):
             return None
-        return next(iter(self._keyring.logins(f'{host_of(url)}{url.path.removeprefix("/v2")}')), None)
+        else:
+            logins = self._keyring.logins(f'{host_of(url)}{url.path.removeprefix("/v2")}')
+        return next((login for login in logins if not (login.file and self.refused_login)), None)
 
     async def _token(self, asker: URL, challenge: Challenge, login: Login | None) -> str:
-        """Get a bearer token. If the user's own login is refused, a pull asks without it. Raises RegistryRefused."""
+        """Get a bearer token. Raises RegistryRefused."""
         if login is not None and login.username == BEARER_USER:
             return login.password
         url = URL(challenge.realm)
         await self._check_target(url)
         unprotected = (asker.scheme, url.scheme) == ('https', 'http') and not self._hosts.is_insecure(asker)
         if login is not None and unprotected:
-            raise RegistryRefused(f'{asker.origin()} wants the login sent to {url.origin()}, which is not HTTPS')
+            why = f'{asker.origin()} wants the login sent to {url.origin()}, which is not HTTPS'
+            raise RegistryRefused(why, status=401)
         wanted = scopes(challenge, self._name, pushing=self._pushing)
-        try:
-            return await self._fetch_token(url, challenge.service, wanted, login)
-        except RegistryRefused as e:
-            if login is None or not login.file:
-                raise
-            if self._pushing or e.status not in _DENIED:
-                raise _with_note(e, f'the login is in {login.file}') from e
-            self._login_note = f'the login in {login.file} was refused: {e}'
-        try:
-            return await self._fetch_token(url, challenge.service, wanted, None)
-        except RegistryRefused as e:
-            raise _with_note(e, self._login_note) from e
+        return await self._fetch_token(url, challenge.service, wanted, login)
 
     async def _fetch_token(self, url: URL, service: str, wanted: list[str], login: Login | None) -> str:
         """Ask a token service. Some know only GET with a password, others only the POST of OAuth."""
@@ -326,19 +347,12 @@ class Repository:
                 ssl=self._tls(url),
             )
         except (aiohttp.ClientError, TimeoutError) as e:
-            text = f'failed to do request: {method.title()} "{url.with_query(None)}": {_failure(e)}'
+            text = f'failed to do request: {method.title()} "{url.with_query(None)}": {failure_text(e)}'
             raise RegistryUnreachable(text) from e
 
 
 def _with_note(refused: RegistryRefused, note: str) -> RegistryRefused:
-    text = f'{refused}; {note}' if note else str(refused)
-    return RegistryRefused(text, status=refused.status, retry_after_s=refused.retry_after_s)
-
-
-def _failure(error: BaseException) -> str:
-    if isinstance(error, aiohttp.ClientHttpProxyError):  # its own text has the proxy's URL, with the password
-        return f'the proxy answered {error.status} {error.message}'
-    return str(error) or type(error).__name__
+    return RegistryRefused(f'{refused}; {note}', status=refused.status, retry_after_s=refused.retry_after_s)
 
 
 def _was_cut(error: BaseException | None) -> bool:

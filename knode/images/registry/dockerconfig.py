@@ -22,7 +22,7 @@ from knode.images.reference import DOCKER_HUB
 from knode.images.registry.certificates import config_home
 from knode.images.registry.hosts import HUB_ADDRESS
 from knode.images.registry.keyring import HUB_KEY, Keyring, Login, of_config
-from knode.images.registry.manifests import decode, section
+from knode.images.registry.manifests import decode, folded_keys, section
 from knode.node.errors import ImageError
 
 log = structlog.get_logger('knode.images')
@@ -47,8 +47,9 @@ def server_of(host: str) -> str:
 
 def helper_of(config: Obj, host: str) -> str:
     """The program that keeps the login of a registry; empty if the file itself does."""
-    helpers = section(config, 'credHelpers')
-    name = helpers.get(server_of(host), helpers.get(host, config.get('credsStore')))
+    config = folded_keys(config)
+    helpers = section(config, 'credhelpers')
+    name = helpers.get(server_of(host), helpers.get(host, config.get('credsstore')))
     return f'docker-credential-{name}' if name else ''
 
 
@@ -56,13 +57,25 @@ async def docker_logins(env: Env, directory: Path, hosts: Sequence[str], first: 
     """The stored logins for these hosts: those of Docker, whose files are in `directory`, then those of Podman.
 
     first: a further file, whose logins come before these.
-    A broken file or helper is logged and skipped: public images need none.
+    A broken file or helper is skipped, since public images need none. The keyring and the log name it.
     """
     entries = []
+    skipped: tuple[str, ...] = ()
     for file in filter(None, (first, directory / 'config.json', *_podman_files())):
-        for key, login in (await _of_file(env, file, hosts)).entries:
-            entries.append((HUB_KEY if key in HUB_NAMES else key, replace(login, file=str(file))))
-    return Keyring(tuple(entries))
+        found = await _of_file(env, file, hosts)
+        skipped += found.skipped
+        for key, login in found.entries:
+            entries += [(each, replace(login, file=str(file))) for each in _keys_for(key)]
+    for why in skipped:
+        log.warning('login not used', err=why)
+    return Keyring(tuple(entries), skipped)
+
+
+def _keys_for(key: str) -> tuple[str, ...]:
+    """A login for Docker Hub's own address also serves the images whose names begin with that address."""
+    if key not in HUB_NAMES:
+        return (key,)
+    return (HUB_KEY, key) if key == HUB_ADDRESS else (HUB_KEY,)
 
 
 def _podman_files() -> list[Path]:
@@ -81,32 +94,30 @@ async def _of_file(env: Env, file: Path, hosts: Sequence[str]) -> Keyring:
     except FileNotFoundError:
         return Keyring()
     except (OSError, ImageError) as e:
-        log.warning('docker configuration ignored', file=str(file), err=str(e))
-        return Keyring()
-    entries = []
+        return Keyring(skipped=(f'{file} is skipped: {getattr(e, "strerror", None) or e}',))
+    keyring = Keyring()
     for host in hosts:
         helper = helper_of(config, host)
-        login = await _ask(env, helper, server_of(host)) if helper else None
-        if login:
-            entries.append((host, login))
-    return Keyring(tuple(entries)) + of_config(config.get('auths'))
+        if helper:
+            keyring += await _of_helper(env, helper, host, file)
+    return keyring + of_config(folded_keys(config).get('auths'), str(file))
 
 
-async def _ask(env: Env, program: str, server: str) -> Login | None:
+async def _of_helper(env: Env, program: str, host: str, file: Path) -> Keyring:
     try:
         async with asyncio.timeout(HELPER_TIMEOUT_S):
-            done = await run(env, [program, 'get'], stdin=server.encode())
+            done = await run(env, [program, 'get'], stdin=server_of(host).encode())
         if not done.code:
-            answer = orjson.loads(done.stdout)
-            return Login(str(answer['Username']), str(answer['Secret'])) if answer['Secret'] else None
+            answer = folded_keys(orjson.loads(done.stdout))
+            login = Login(str(answer['username']), str(answer['secret']))
+            return Keyring(((host, login),) if answer['secret'] else ())
         if NOT_FOUND in done.stdout:
-            return None
+            return Keyring()
         problem = done.failure
     except TimeoutError:
         problem = f'no answer within {HELPER_TIMEOUT_S:g} s'
     except OSError as e:
         problem = str(e)
-    except (ValueError, KeyError, TypeError):
+    except (ValueError, KeyError, AttributeError):
         problem = 'its output is not a JSON object with Username and Secret'
-    log.warning('credential helper failed', program=program, server=server, err=problem)
-    return None
+    return Keyring(skipped=(f'the credential helper {program} of {file} failed for {host}: {problem}',))

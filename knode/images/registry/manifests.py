@@ -154,11 +154,11 @@ def manifest(document: Obj) -> Manifest:
 
 def config(text: bytes) -> ImageConfig:
     """Parse an image configuration. Raises ImageError."""
-    document = _folded(decode(text, 'configuration'))
+    document = folded_keys(decode(text, 'configuration'))
     diff_ids = section(document, 'rootfs').get('diff_ids')
     if not isinstance(diff_ids, list) or not all(DIGEST.fullmatch(str(d)) for d in diff_ids):
         raise ImageError('this is not a container image: its configuration names no layers')
-    of = _folded(section(document, 'config'))
+    of = folded_keys(section(document, 'config'))
     pairs = (pair.partition('=') for pair in _texts(of.get('env')))
     return ImageConfig(
         tuple(diff_ids),
@@ -173,7 +173,7 @@ def config(text: bytes) -> ImageConfig:
     )
 
 
-def _folded(document: Obj) -> Obj:
+def folded_keys(document: Obj) -> Obj:
     """Put the keys of a document into lower case. Go ignores their case, so some images have `cmd` for `Cmd`."""
     return {name.lower(): value for name, value in document.items()}
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 MB = 1_000_000
 
@@ -15,6 +15,8 @@ class Progress:
     done: int = 0
     layers: int = 0
     unpacked: int = 0
+    unused_logins: list[str] = field(default_factory=list)
+    """A sentence for each login that the pull has gone without."""
 
     def add(self, count: int) -> None:
         self.done += count

@@ -53,6 +53,7 @@ class Puller:
         broken: ImageError | None = None
         refused = None
         unreachable = ''
+        progress.unused_logins += keyring.skipped
         for repository in self._repositories(reference, keyring):
             try:
                 unchanged = await self._unchanged(repository, reference)
@@ -69,6 +70,9 @@ class Puller:
                     return await self._download(repository, reference, resolved, progress)
                 except (RegistryRefused, RegistryUnreachable) as e:
                     broken = e
+            finally:
+                if repository.refused_login:
+                    progress.unused_logins.append(repository.refused_login)
         raise broken or refused or RegistryUnreachable(f'{prefix}{unreachable}')
 
     def _repositories(self, reference: Reference, keyring: Keyring) -> Iterator[Repository]:

@@ -14,10 +14,11 @@ from aiohttp import web
 
 from kcore.env import Env
 from kcore.network.http import session
+from knode.images.reference import DOCKER_HUB
 from knode.images.registry.client import RegistrySession, Repository
 from knode.images.registry.dockerconfig import docker_logins
-from knode.images.registry.hosts import Hosts
-from knode.images.registry.keyring import Keyring, Login, of_config
+from knode.images.registry.hosts import HUB_ADDRESS, Hosts
+from knode.images.registry.keyring import Keyring, Login, of_config, of_secrets
 from knode.images.registry.tokens import basic
 from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
 from tests.support.certificates import Authority
@@ -39,12 +40,17 @@ class Registry:
         self.tokens = {}
         """The actions that each token allows."""
         self.takes_basic = False
+        self.revoked = ''
+        """The paths at which only anonymous tokens work."""
+        self.anonymous = set()
 
     async def handle(self, request):
         if request.path == '/token':
             return await self._token(request)
         shown = request.headers.get('Authorization', '')
         action = 'pull' if request.method in {'GET', 'HEAD'} else 'push'
+        if self.revoked and self.revoked in request.path and shown and shown not in self.anonymous:
+            return web.Response(status=403)
         if action in self.tokens.get(shown, ()) or (self.takes_basic and shown == basic(VALID)):
             return web.Response(text=request.scheme)
         bearer = f'Bearer realm="{request.scheme}://{self.address}/token",service="s",scope="repository:app:{action}"'
@@ -64,6 +70,8 @@ class Registry:
         if password == ['']:
             actions &= {'pull'} if self.is_public else set()
         token = str(len(self.tokens))
+        if password == ['']:
+            self.anonymous.add(f'Bearer {token}')
         self.tokens[f'Bearer {token}'] = actions
         return web.json_response({'access_token': token})
 
@@ -149,6 +157,74 @@ async def test_an_expired_login_of_the_user_blocks_no_public_image_and_is_named_
         await connect(registry, Login('me', 'expired')).document('manifests/1')
 
 
+@pytest.mark.parametrize('refused', ['manifests', 'blobs'])
+@pytest.mark.parametrize('entry', [{'username': 'me', 'password': 'valid'}, {'registrytoken': 'stale'}])
+async def test_a_login_that_the_registry_itself_refuses_blocks_no_public_image(serve, connect, home, entry, refused):
+    registry = await serve()
+    registry.is_public = True
+    registry.revoked = refused
+    registry.tokens['Bearer stale'] = {'pull'}
+    file = write(home / '.docker' / 'config.json', {'auths': {registry.address: entry}})
+    [login] = await stored(home, f'{registry.address}/app')
+    repository = connect(registry, login)
+    assert await repository.document('manifests/1') == b'http'
+    assert await asyncio.gather(*(repository.document(f'blobs/sha256:{n}') for n in range(3))) == [b'http'] * 3
+    assert repository.refused_login.startswith(f'the login in {file} was refused: unexpected status')
+
+
+def secret(content, kind='dockerconfigjson'):
+    text = content if isinstance(content, bytes) else json.dumps(content).encode()
+    data = {f'.{kind}': base64.b64encode(text).decode()}
+    return {'metadata': {'name': 's'}, 'type': f'kubernetes.io/{kind}', 'data': data}
+
+
+@pytest.mark.parametrize('entry', [{'Username': 'me', 'PASSWORD': 'valid'}, {'Auth': 'bWU6\ndmFsaWQ'}])
+async def test_the_keys_of_a_login_have_any_case_as_in_go(home, entry):
+    config = {'Auths': {'r.test': entry}}
+    write(home / '.docker' / 'config.json', config)
+    assert await stored(home, 'r.test/app') == of_secrets([secret(config)]).logins('r.test/app') == (VALID,)
+
+
+async def test_a_login_for_the_hubs_own_address_serves_both_of_its_names(home):
+    write(home / '.docker' / 'config.json', {'auths': {HUB_ADDRESS: {'username': 'me', 'password': 'valid'}}})
+    for host in (HUB_ADDRESS, DOCKER_HUB):
+        assert await stored(home, f'{host}/me/app') == (VALID,)
+
+
+@pytest.mark.parametrize(
+    ('given', 'why'),
+    [
+        (secret({}, 'basic-auth'), 'the Secret s is skipped: its type is not kubernetes.io/dockerconfigjson'),
+        (secret(b'{'), 'the Secret s is skipped: its .dockerconfigjson is not JSON'),
+        (secret({'r.test': EXPIRED}), 'the Secret s is skipped: it has no login'),
+        (secret({'auths': {'me:hush@r.test': 'hush'}}), 'for r.test in the Secret s is skipped: it is no JSON object'),
+        (secret({'auths': {'r.test': {'auth': 'hush'}}}), 'its auth is not the base64 of NAME:PASSWORD'),
+        (secret({'auths': {'r.test': {'auth': 'bWU6', 'identitytoken': 'hush'}}}), 'which a kubelet does not read'),
+    ],
+)
+def test_a_pull_secret_that_a_kubelet_cannot_use_is_named_without_its_content(given, why):
+    keyring = of_secrets([given])
+    [said] = keyring.skipped
+    assert not keyring.entries
+    assert why in said
+    assert 'hush' not in said
+
+
+async def test_a_broken_file_or_helper_of_the_user_is_named_and_the_other_logins_stay(home, monkeypatch):
+    async def run(*_, **__):
+        raise FileNotFoundError(2, 'No such file or directory')
+
+    monkeypatch.setattr('knode.images.registry.dockerconfig.run', run)
+    broken = write(home / 'run' / 'containers' / 'auth.json', b'{')
+    auths = {'r.test': {'username': 'me', 'password': 'valid'}, 'kept-by-the-helper.test': {}}
+    file = write(home / '.docker' / 'config.json', {'CredsStore': 'missing', 'auths': auths})
+    keyring = await docker_logins(Env.real(), file.parent, ['r.test'])
+    assert keyring.logins('r.test/app') == (VALID,)
+    of_helper, of_file = keyring.skipped
+    assert of_helper.startswith(f'the credential helper docker-credential-missing of {file} failed for r.test')
+    assert of_file.startswith(f'{broken} is skipped: the file is not JSON')
+
+
 @pytest.mark.parametrize('method', ['GET', 'POST'])
 @pytest.mark.parametrize('entry', [{'username': 'me', 'password': 'valid'}, {'identitytoken': 'valid'}])
 async def test_a_token_service_may_know_only_one_method(serve, connect, method, entry):
@@ -231,7 +307,7 @@ async def test_the_authority_and_the_client_certificate_come_from_certs_d(serve,
         await connect(registry, VALID).document('manifests/1')
     write(folder / 'client.key', key.read_bytes())
     write(folder / 'ca.crt', Authority(home, 'other').file.read_bytes())
-    with pytest.raises(RegistryUnreachable, match='certificate verify failed'):
+    with pytest.raises(RegistryUnreachable, match='failed to verify certificate'):
         await connect(registry, VALID).document('manifests/1')
     write(folder / 'second.crt', authority.file.read_bytes())
     assert await connect(registry, VALID).document('manifests/1') == b'https'

@@ -54,6 +54,7 @@ class FakeRegistry:
     async def pull(self, reference, keyring, progress):
         self.pulls.append(str(reference))
         self.rings.append(keyring)
+        progress.unused_logins += keyring.skipped
         progress.total = 100_000_000
         progress.layers = 4
         for _ in range(10):
@@ -156,7 +157,7 @@ def test_a_long_pull_reports_its_progress(make_node):
     assert seen == [{'reason': 'ContainerCreating', 'message': said(node, 'p', 'Pulling')[3]}]
 
 
-def test_a_refused_pull_backs_off_as_long_as_the_registry_wants(make_node):
+def test_a_refused_pull_backs_off_as_on_a_kubelet_whatever_pause_the_registry_wants(make_node):
     node = make_node(FakeRegistry(1.0, RegistryRefused('no'), RegistryRefused('busy', status=429, retry_after_s=60)))
 
     async def script():
@@ -178,7 +179,21 @@ def test_a_refused_pull_backs_off_as_long_as_the_registry_wants(make_node):
         'Successfully pulled image "nginx" in 1s (1s including waiting). Image size: 7 bytes.',
     ]
     first, second, third = (at for at, *_ in node.heard('p', 'Pulling'))
-    assert (round(second - first), round(third - second)) == (11, 61)
+    assert (round(second - first), round(third - second)) == (11, 21)
+
+
+@pytest.mark.parametrize('outcome', [None, RegistryRefused('denied', status=401)])
+def test_a_login_that_a_pull_goes_without_is_named_in_an_event(make_node, outcome):
+    node = make_node(FakeRegistry(1.0, outcome))
+    node.objects['secrets/default/s'] = {'metadata': {'name': 's'}, 'type': 'Opaque'}
+
+    async def script():
+        node.create('p', imagePullSecrets=[{'name': 's'}], **pod())
+        await asyncio.sleep(5)
+
+    node.run(script)
+    why = 'the Secret s is skipped: its type is not kubernetes.io/dockerconfigjson'
+    assert said(node, 'p', 'LoginNotUsed') == [f'Pulling image "app:1": {why}']
 
 
 def test_a_stand_in_runs_only_if_the_registry_is_unreachable_and_the_pod_gets_an_event(make_node):
