@@ -29,6 +29,8 @@ from knode.node.machine import short_hash
 __all__ = ['Dialer', 'from_host']
 log = structlog.get_logger('kingress.dial')
 
+NEXT_ADDRESS_S = 2.0
+"""How long an address of a name may be silent, if the name has another."""
 SYN_PAUSES_S = (1, 2, 4, 8, 16, 32, 64)
 """How long Linux waits for an answer to each attempt to connect. Source: tcp_syn_retries in tcp(7)."""
 
@@ -36,17 +38,24 @@ SYN_PAUSES_S = (1, 2, 4, 8, 16, 32, 64)
 async def from_host(host: str, port: int, kind: socket.SocketKind = socket.SOCK_STREAM) -> socket.socket:
     """Connect from the machine's network to an address that pods may reach, which excludes localhost.
 
-    Raises OSError.
+    A name's addresses are tried in turn. Raises the OSError of the first.
     """
-    loop = asyncio.get_running_loop()
     try:
-        address = untranslated(str(ip_address(host)))
+        addresses = [untranslated(str(ip_address(host)))]
     except ValueError:
-        address = str((await loop.getaddrinfo(host.encode(), port, family=IPV4.domain))[0][4][0])
-    if not may_reach(address):
+        found = await asyncio.get_running_loop().getaddrinfo(host.encode(), port, family=IPV4.domain, type=kind)
+        addresses = [str(row[4][0]) for row in found]
+    addresses = [*filter(may_reach, addresses)]
+    if not addresses:
         raise PermissionError('its address is closed to pods')
-    sock = toward(kind, INGRESS_CLIENT, address)
-    return await connected(sock, address, port)
+    errors: list[OSError] = []
+    for address in addresses:
+        try:
+            async with asyncio.timeout(None if address == addresses[-1] else NEXT_ADDRESS_S):
+                return await connected(toward(kind, INGRESS_CLIENT, address), address, port)
+        except OSError as e:
+            errors.append(e)
+    raise errors[0]
 
 
 class Dialer:
