@@ -30,6 +30,7 @@ from kcore.env import Env
 from kcore.features.gates import HEADER as RELEASE_HEADER
 from kcore.meta.gvk import BadNameError, Resource
 from kcore.meta.objects import Obj
+from kcore.network.http import failure_text
 from kcore.pacing import Pacer
 from kcore.turns import Turns
 
@@ -448,7 +449,7 @@ async def _body(response: Response) -> bytes:
         response.close()
         raise Timeout(failure(504, 'Timeout', f'{response.url.path}: the body did not arrive in time')) from None
     except aiohttp.ClientError as e:
-        raise Unavailable(failure(503, 'ServiceUnavailable', f'{response.url.path}: {e}')) from e
+        raise Unavailable(failure(503, 'ServiceUnavailable', f'{response.url.path}: {failure_text(e)}')) from e
 
 
 async def _error(response: Response) -> ApiError:

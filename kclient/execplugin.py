@@ -11,22 +11,24 @@ import os
 import subprocess
 import sys
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
 from kclient.errors import ConfigError
 from kclient.kubefile import Entry, KubeFiles
+from kcore import goyaml
 from kcore.meta.times import parse_time
 
+KIND = 'ExecCredential'
 VERSIONS = ('client.authentication.k8s.io/v1', 'client.authentication.k8s.io/v1beta1')
 
 
 @dataclass(frozen=True, slots=True)
 class Credential:
-    token: str = ''
+    token: str = field(default='', repr=False)
     certificate: bytes | None = None
-    key: bytes | None = None
+    key: bytes | None = field(default=None, repr=False)
     ends: datetime | None = None
     """When the program has to be asked again; None: never."""
 
@@ -46,7 +48,7 @@ def ask(files: KubeFiles, user: Entry, cluster: Entry) -> Credential:
     spec: dict[str, Any] = {'interactive': interactive}
     if plugin.get('provideClusterInfo'):
         spec['cluster'] = _about(files, cluster)
-    about = json.dumps({'kind': 'ExecCredential', 'apiVersion': version, 'spec': spec})
+    about = json.dumps({'kind': KIND, 'apiVersion': version, 'spec': spec})
     given = {str(e['name']): str(e.get('value') or '') for e in plugin.get('env') or ()}
     try:
         done = subprocess.run(  # noqa: S603 — the file's owner names the program
@@ -87,20 +89,27 @@ def _about(files: KubeFiles, cluster: Entry) -> dict[str, Any]:
 
 
 def _read(answer: bytes, version: str, who: str) -> Credential:
+    """Parse the program's JSON or YAML. No error quotes any of it, because it is secret."""
+    unusable = f'{who} did not answer with an ExecCredential of {version}'
     try:
-        document = json.loads(answer)
-        status = document['status']
-        if (document.get('kind'), document.get('apiVersion')) != ('ExecCredential', version):
-            raise ValueError(f'{document.get("kind")} of {document.get("apiVersion")}')
-        ends = status.get('expirationTimestamp')
-        found = Credential(
-            str(status.get('token') or ''),
-            str(status.get('clientCertificateData') or '').encode() or None,
-            str(status.get('clientKeyData') or '').encode() or None,
-            parse_time(ends) if ends else None,
-        )
-    except (ValueError, KeyError, TypeError, AttributeError) as e:
-        raise ConfigError(f'{who} did not answer with an ExecCredential of {version}: {e}') from e
+        document = goyaml.load(answer)
+    except goyaml.ERRORS:
+        raise ConfigError(f'{unusable}: its output is neither JSON nor YAML') from None
+    if not isinstance(document, dict) or (document.get('kind'), document.get('apiVersion')) != (KIND, version):
+        raise ConfigError(f'{unusable}: its output lacks this kind or this apiVersion')
+    status = document.get('status')
+    if not isinstance(status, dict):
+        raise ConfigError(f'{unusable}: its output has no status')
+    try:
+        ends = parse_time(str(status['expirationTimestamp'])) if status.get('expirationTimestamp') else None
+    except ValueError:
+        raise ConfigError(f'{unusable}: its expirationTimestamp is no time of RFC 3339') from None
+    found = Credential(
+        str(status.get('token') or ''),
+        str(status.get('clientCertificateData') or '').encode() or None,
+        str(status.get('clientKeyData') or '').encode() or None,
+        ends,
+    )
     if not found.token and not (found.certificate and found.key):
         raise ConfigError(f'{who} gave neither a token nor a certificate with its key')
     return found

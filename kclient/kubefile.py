@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from kclient.errors import ConfigError
-from kcore import goyaml
+from kcore import goyaml, yamltree
 from kcore.env import Env
 
 SECTIONS = {'contexts': 'context', 'clusters': 'cluster', 'users': 'user'}
@@ -32,6 +32,13 @@ class Entry:
     name: str
     body: Mapping[str, Any]
     file: Path
+
+
+def syntax_error(error: Exception, path: Path) -> str:
+    """One of `goyaml.ERRORS` in one line, without the text that it quotes: a password may look like a tag or alias."""
+    if isinstance(error, yamltree.Refused):
+        error.problem = re.sub(r"""!\S.*|['"].*['"]""", '…', error.problem or '')
+    return goyaml.complaint(error, path)
 
 
 class KubeFiles:
@@ -60,7 +67,7 @@ class KubeFiles:
         try:
             document = goyaml.load(text)
         except goyaml.ERRORS as e:
-            raise ConfigError(goyaml.complaint(e, path)) from e
+            raise ConfigError(syntax_error(e, path)) from None
         if not isinstance(document, dict | None):
             raise ConfigError(f'{path}: is not a kubeconfig: a mapping is expected')
         self.contents[path] = text

@@ -16,6 +16,7 @@ from kclient.servers import extensions
 
 Overrides = Mapping[str, Mapping[str, Any]]
 """New values for fields of the `context`, the `cluster` and the `user`."""
+AUTHORITY_AND_INSECURE = 'specifying a root certificates file with the insecure flag is not allowed'
 _TRUST = ('certificate-authority', 'certificate-authority-data', 'insecure-skip-tls-verify')
 _DISPLACED = {
     'server': ('tls-server-name',),
@@ -36,11 +37,13 @@ def entries_of(files: KubeFiles, context_name: str | None, overrides: Overrides)
     if not (context_name or 'cluster' in names or 'server' in of_cluster):
         raise ConfigError(f'{files}: current-context is not set')
     if of_cluster.keys() >= {'certificate-authority', 'insecure-skip-tls-verify'}:
-        raise ConfigError('specifying a root certificates file with the insecure flag is not allowed')
+        raise ConfigError(AUTHORITY_AND_INSECURE)
     context = _overridden(files.entry('contexts', context_name) if context_name else _NONE, names)
     cluster_name, user_name = (str(context.body.get(kind) or '') for kind in ('cluster', 'user'))
     cluster = files.entry('clusters', cluster_name) if cluster_name or 'server' not in of_cluster else _NONE
-    user = _overridden(files.entry('users', user_name) if user_name else _NONE, of_user)
+    # A context's user need not exist if flags give the credentials. Without them, kubectl would ask for a password.
+    needs_user = 'user' in names or not of_user or any(one.name == user_name for one in files.all('users'))
+    user = _overridden(files.entry('users', user_name) if user_name and needs_user else _NONE, of_user)
     if server := of_cluster.get('server'):
         if '://' not in server:
             fields = {**cluster.body, **of_cluster, **user.body}

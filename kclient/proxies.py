@@ -8,7 +8,7 @@ from __future__ import annotations
 from urllib.parse import urlsplit
 
 from kclient.errors import ConfigError
-from kcore.network.proxies import Proxies
+from kcore.network.proxies import PORTS, Proxies
 
 
 def proxy_for(server: str, chosen: str = '') -> str:
@@ -17,8 +17,14 @@ def proxy_for(server: str, chosen: str = '') -> str:
     if not found:
         return ''
     url = found if '://' in found else f'http://{found}'
-    if urlsplit(url).scheme != 'http' or not urlsplit(url).hostname:
-        raise ConfigError(f'the proxy {found} cannot be used: only http:// proxies are supported')
+    try:
+        parts = urlsplit(url)
+        is_usable = parts.scheme in PORTS and parts.hostname and parts.port != 0
+    except ValueError:  # its text has a part of the URL, which may be the password
+        is_usable = False
+    if not is_usable:
+        setting = "the kubeconfig's proxy-url" if chosen else 'the proxy of the environment'
+        raise ConfigError(f'{setting} must be an http://, https:// or socks5:// URL') from None
     return url.rstrip('/')
 
 

@@ -39,6 +39,11 @@ def servers_of(files: KubeFiles, cluster: Entry) -> tuple[str, ...]:
     return tuple(dict.fromkeys([first, *_others(files, cluster)]))
 
 
+def without_login(url: str) -> str:
+    """A URL for a message, without its user and password."""
+    return re.sub(r'^(\w+://)?[^/]*@', r'\1', url)
+
+
 def _extension(cluster: Entry) -> Mapping[str, Any] | None:
     for extension in cluster.body.get('extensions') or ():
         if isinstance(extension, Mapping) and extension.get('name') == EXTENSION:
@@ -70,5 +75,7 @@ def _family(cluster: Entry) -> str | None:
 def _url(cluster: Entry, server: object) -> str:
     text = str(server or '')
     if not text.startswith(('http://', 'https://')):
-        raise ConfigError(f'{cluster.file}: clusters[].cluster.server: {text!r} is not an http or https URL')
+        raise ConfigError(
+            f'{cluster.file}: clusters[].cluster.server: {without_login(text)!r} is not an http or https URL'
+        )
     return text.rstrip('/')

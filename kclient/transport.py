@@ -3,7 +3,8 @@
 A request goes to the server that answered last. When a connection cannot be made the next server is tried at once:
 nothing was sent, so every method may move on. When a connection breaks later, only reads move on; a write may have
 happened, and the caller gets Unavailable. `Retry-After` on 429 and 503 is honoured for every method, since the server
-says that it did nothing. `kclient.failover` leaves a server that hangs.
+says that it did nothing. `kclient.failover` leaves a server that hangs. After a 401, a request is repeated once if
+there are new credentials.
 """
 
 from __future__ import annotations
@@ -12,7 +13,9 @@ import asyncio
 import math
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import NoReturn
 
 import aiohttp
 import structlog
@@ -23,6 +26,7 @@ from kclient.errors import ConfigError, Timeout, Unavailable, failure
 from kclient.failover import Failover, R, Response
 from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
+from kclient.servers import without_login
 from kcore.contracts.causes import HEADER as CAUSE
 from kcore.env import Env
 from kcore.network import http
@@ -30,6 +34,7 @@ from kcore.network.deadlines import Deadline, Deadlines
 from kcore.network.dialer import Dialer
 from kcore.network.route import Route, open_route
 from kcore.network.shared_route import SharedRoute
+from kcore.network.socks import add_socks
 
 log = structlog.get_logger('kclient.transport')
 
@@ -110,6 +115,10 @@ class HttpTransport:
             self._headers['Accept-Encoding'] = 'identity'
         self._tls: ssl.SSLContext | None = None
         self._looked = env.clock.monotonic()
+        self._renewal = asyncio.Lock()
+        """Held while credentials are fetched, so that concurrent requests share one run of an exec plugin."""
+        self._failed_at = -math.inf
+        """When they last could not be fetched."""
         self._sessions: dict[str, aiohttp.ClientSession] = {}
         self._routes: dict[tuple[str, str], Route] = {}
         """The prepared route for requests, by connection pool and server."""
@@ -167,31 +176,52 @@ class HttpTransport:
             self._sessions[lane] = http.session(
                 self._env, connections=limit, opening=opening, idle_s=IDLE_S, headers=self._headers
             )
+            connector = self._sessions[lane].connector
+            assert connector is not None
+            add_socks(connector)
         return self._sessions[lane]
 
     async def _refresh(self) -> None:
-        """Take over new credentials; files that cannot be used for the moment leave the old ones in place."""
+        """Take over new credentials, if the files have changed or those of an exec plugin have expired."""
+        origin = self.config.origin
+        if origin is None:
+            return
         now = self._env.clock.monotonic()
-        if self.config.origin is None or now - self._looked < RELOAD_S:
-            return
-        self._looked = now
+        if now - self._looked >= RELOAD_S:
+            self._looked = now
+            await self._replace(self.config, self.config.current)
+        elif origin.is_expired(self._env):
+            await self._replace(self.config, self.config.renewed)
+
+    async def _cures(self, response: Response, used: ClientConfig) -> bool:
+        """Renew the credentials after a 401, and return whether the request is worth repeating."""
         try:
-            if self.config.origin.ends is None:
-                fresh = self.config.current(self._env)
-            else:  # a program gives the credentials, and takes its time
-                fresh = await self._env.disk.offload(self.config.current, self._env)
-            if fresh is self.config:
+            await self._replace(used, partial(used.renewed, was_refused=True))
+        except BaseException:
+            response.release()
+            raise
+        return self.config != used
+
+    async def _replace(self, old: ClientConfig, fetch: Callable[[Env], ClientConfig]) -> None:
+        """Replace a configuration, unless another request has done so. A failure leaves the old one in place."""
+        async with self._renewal:
+            if self.config is not old or old.origin is None or self._env.clock.monotonic() < self._failed_at + RELOAD_S:
                 return
-            tls = fresh.ssl_context()
-        except ConfigError as e:
-            log.warning('credentials were not read anew', err=str(e))
-            return
-        self.config = fresh
-        self._tls = tls
-        self._routes = {}
-        self._watch_routes = {}
-        self._failover.set_servers(fresh.failover_servers)
-        log.info('credentials were read anew', file=str(fresh.origin.path if fresh.origin else ''))
+            try:  # a plugin takes its time
+                fresh = await self._env.disk.offload(fetch, self._env) if old.origin.plugin else fetch(self._env)
+                if fresh is old:
+                    return
+                if replace(fresh, token=old.token) != old:  # a new token needs no new connections
+                    self._tls = fresh.ssl_context()
+                    self._routes = {}
+                    self._watch_routes = {}
+                    self._failover.set_servers(fresh.failover_servers)
+            except ConfigError as e:
+                self._failed_at = self._env.clock.monotonic()
+                log.warning('credentials were not read anew', err=str(e))
+                return
+            self.config = fresh
+            log.info('credentials were read anew', file=str(old.origin.path))
 
     async def close(self) -> None:
         self._closed = True
@@ -220,7 +250,9 @@ class HttpTransport:
             with Deadline(self._deadlines, math.inf if call.deadline_s is None else call.deadline_s):
                 return await self._attempts(call, once)
         except TimeoutError:
-            text = f'{call.method} {call.path}: no answer from {self.server} within {call.deadline_s:g} s'
+            text = (
+                f'{call.method} {call.path}: no answer from {without_login(self.server)} within {call.deadline_s:g} s'
+            )
             if self._failover.answers == answers:  # otherwise only this request is slow
                 self._failover.skip(first)
             raise Timeout(failure(504, 'Timeout', text)) from None
@@ -236,22 +268,27 @@ class HttpTransport:
 
     async def _attempts(self, call: Call, once: Callable[[Call], Awaitable[R]]) -> R:
         attempt = 0
+        is_renewed = False
         while True:
             await self._refresh()
             asked = self.server
+            config = self.config
             try:
                 response = await self._observed(call, once, attempt)
             except aiohttp.ClientError as e:
                 self._failover.skip(asked)
                 never_sent = isinstance(e, aiohttp.ClientConnectorError)
                 if attempt >= RETRIES_MAX or not (never_sent or call.method in READS):
-                    raise Unavailable(failure(503, 'ServiceUnavailable', f'{call.method} {call.path}: {e}')) from e
+                    _give_up(call, e)
                 if attempt + 1 >= len(self.config.servers):
                     if never_sent and len(self.config.servers) == 1:
-                        raise Unavailable(failure(503, 'ServiceUnavailable', f'{call.method} {call.path}: {e}')) from e
+                        _give_up(call, e)
                     await asyncio.sleep(min(0.05 * 2**attempt, 1.0) * (1 + self._env.rng.random()))
             else:
                 pause = _retry_after(response)
+                if response.status == 401 and not is_renewed and await self._cures(response, config):
+                    is_renewed = True
+                    pause = 0.0
                 if pause is None or attempt >= RETRIES_MAX:
                     return response
                 response.release()
@@ -260,7 +297,7 @@ class HttpTransport:
 
     async def _observed(self, call: Call, once: Callable[[Call], Awaitable[R]], attempt: int) -> R:
         monotonic = self._env.clock.monotonic
-        host = self.server.partition('://')[2]
+        host = self.server.partition('://')[2].rpartition('@')[2]
         code = FAILED
         began = monotonic()
         try:
@@ -287,6 +324,12 @@ class HttpTransport:
             headers[CAUSE] = cause.header()
         headers.extend(call.headers)
         return headers
+
+
+def _give_up(call: Call, e: aiohttp.ClientError) -> NoReturn:
+    """Raise Unavailable. An error about a proxy's response is not its cause, since that has the proxy's password."""
+    status = failure(503, 'ServiceUnavailable', f'{call.method} {call.path}: {http.failure_text(e)}')
+    raise Unavailable(status) from (None if isinstance(e, aiohttp.ClientResponseError) else e)
 
 
 def _retry_after(response: Response) -> float | None:

@@ -1,12 +1,12 @@
 """HTTP for a command that lives for a second: synchronous, standard library only.
 
 `kclient` serves long-lived processes; importing its asynchronous stack costs more time than a whole `kctl get` should.
-Requests go to the first server that accepts a connection; 429 is retried as often as the server asks, a few times.
+Requests go to the first server that accepts a connection; 429 and 503 are retried a few times if the server asks.
+Credentials are renewed before each request. After a 401, the request is repeated once if there are new ones.
 """
 
 from __future__ import annotations
 
-import base64
 import http.client
 import json
 import re
@@ -17,16 +17,19 @@ import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
-from urllib.parse import quote, unquote, urlencode, urlsplit
+from urllib.parse import quote, urlencode, urlsplit
 
-from kclient.blocking.errors import Unreachable, refusal
+from kclient.blocking.errors import CommandError, Unreachable, refusal
+from kclient.errors import ConfigError
 from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
+from kclient.servers import without_login
 from kcore import __version__
 from kcore.contracts import causes
-from kcore.env import RealClock
+from kcore.env import Env, RealClock
 from kcore.ip import join_address
 from kcore.meta.objects import Obj
+from kcore.network.trust import SelfIssued
 
 Headers = tuple[tuple[str, str], ...]
 
@@ -35,20 +38,26 @@ CONNECT_S = 5.0
 ANSWER_S = 60.0
 """Longest silence of the server before a command gives up; streams have no such limit."""
 TRIES_MAX = 5
-"""Most attempts of a request that is answered with 429."""
+"""Most attempts of a request that is answered with `Retry-After`."""
 RETRY_AFTER_MAX_S = 10.0
 JSON = 'application/json'
 
 
 class Http:
-    """An HTTP client for one cluster. Raises Refused for a status of 400 and above, and Unreachable for no answer."""
+    """An HTTP client for one cluster.
+
+    Raises Refused for a status of 400 and above, Unreachable for no answer, and CommandError if an exec plugin fails.
+    """
 
     def __init__(self, config: ClientConfig, headers: Iterable[tuple[str, str]]) -> None:
         self.config = config
+        """The configuration, with the credentials of the last request."""
         self.why_refused: Callable[[], str] = lambda: ''
         """Gives the sentence that explains a refused connection, if the cause is known."""
-        self.headers: Headers = (*headers, *((('Authorization', f'Bearer {config.token}'),) if config.token else ()))
-        """The headers of every request. A name may occur several times."""
+        self._own_headers = tuple(headers)
+        self._env = Env.real()
+        self._renewal = threading.Lock()
+        """Lets threads that read `headers` share one run of an exec plugin."""
         self._tls = config.ssl_context()
         self.timeout_s = 0.0
         """The time limit of each request, also of a stream; 0: none. The server is told it."""
@@ -61,6 +70,33 @@ class Http:
         self._kept: http.client.HTTPConnection | None = None
         self.server = config.servers[0]
         """The server of the last connection."""
+
+    @property
+    def headers(self) -> Headers:
+        """The headers of a request, with current credentials. A name may occur several times.
+
+        Read `config` afterwards, since the client certificate may be new too.
+        """
+        self.renew()
+        return self._headers()
+
+    def _headers(self) -> Headers:
+        token = self.config.token
+        return (*self._own_headers, ('Authorization', f'Bearer {token}')) if token else self._own_headers
+
+    def renew(self, *, was_refused: bool = False) -> bool:
+        """Get new credentials if they have expired or got a 401, and return whether they differ."""
+        with self._renewal:
+            old = self.config
+            try:
+                new = old.renewed(self._env, was_refused=was_refused)
+                if new.client_cert != old.client_cert:
+                    self._tls = new.ssl_context()
+                    self.close()  # a connection keeps the certificate of its handshake
+            except ConfigError as e:
+                raise CommandError(f'getting credentials: {e}') from None
+            self.config = new
+            return new != old
 
     def close(self) -> None:
         if self._kept is not None:
@@ -93,20 +129,27 @@ class Http:
         body: Any = None,
         headers: Mapping[str, str] | None = None,
     ) -> bytes:
+        is_renewed = False
         for attempt in range(TRIES_MAX):
+            if not is_renewed:
+                self.renew()
             connection = self._connection()
             try:
                 response = self._send(connection, method, self._url(path, params), body, headers)
-                raw = response.read()
+                raw = _read(response)
             except (http.client.HTTPException, ConnectionError, TimeoutError, ssl.SSLError) as e:
                 connection.close()
                 self._kept = None
                 if method == 'GET' and attempt == 0:  # anything else may have been done
                     continue
                 raise Unreachable(f'{method} {path}: {self._why(e)}') from None
-            if response.status == 429 and response.getheader('Retry-After') and attempt < TRIES_MAX - 1:
+            may_repeat = attempt < TRIES_MAX - 1 and not isinstance(body, Iterator)
+            if may_repeat and response.status in {429, 503} and response.getheader('Retry-After'):
                 asked = response.getheader('Retry-After', '1')
                 threading.Event().wait(min(RETRY_AFTER_MAX_S, float(asked) if asked.isdigit() else 1.0))
+                continue
+            if response.status == 401 and not is_renewed and self.renew(was_refused=True) and may_repeat:
+                is_renewed = True
                 continue
             self._warn(response)
             if response.status >= 400:
@@ -132,6 +175,7 @@ class Http:
         silence_s: float | None = None,
     ) -> Iterator[bytes]:
         """Chunks as they arrive, until the server ends the answer. With a body the request is a POST."""
+        self.renew()
         connection = self._open()
         sock = connection.sock  # the connection forgets it if the answer says that it will be closed
         method = 'GET' if body is None else 'POST'
@@ -139,6 +183,12 @@ class Http:
         give_up = clock.monotonic() + self.timeout_s
         try:
             response = self._send(connection, method, self._url(path, params), body, headers)
+            if response.status == 401 and self.renew(was_refused=True) and not isinstance(body, Iterator):
+                response.close()
+                connection.close()
+                connection = self._open()
+                sock = connection.sock
+                response = self._send(connection, method, self._url(path, params), body, headers)
             if response.status >= 400:
                 raise refusal(response.status, response.read())
             sock.settimeout(silence_s)
@@ -147,7 +197,7 @@ class Http:
                     if (left_s := give_up - clock.monotonic()) <= 0:
                         raise TimeoutError('timed out')
                     sock.settimeout(left_s)
-                if not (chunk := response.read1(65_536)):
+                if not (chunk := _read(response, 65_536)):
                     return
                 yield chunk
         except (http.client.HTTPException, ConnectionError, TimeoutError, ssl.SSLError) as e:
@@ -160,6 +210,7 @@ class Http:
 
     def wait_for(self, path: str, params: Mapping[str, Any], *, within_s: float) -> None:
         """Get a path whose answer may take longer than ANSWER_S, and discard its body."""
+        self.renew()
         connection = self._open()
         try:
             connection.sock.settimeout(within_s)
@@ -201,11 +252,11 @@ class Http:
         else:
             content = {'Content-Type': JSON, 'Content-Length': str(len(data))} if data is not None else {}
         connection.putrequest(method, url, skip_accept_encoding=True)
-        for name, value in (*self.headers, *{**content, **(headers or {})}.items()):
+        for name, value in (*self._headers(), *{**content, **(headers or {})}.items()):
             connection.putheader(name, value.encode(errors='surrogateescape'))
         connection.endheaders(data, encode_chunked=chunked)
         response = connection.getresponse()
-        self.log(f'{method} {self.server}{url} {response.status} {response.reason}')
+        self.log(f'{method} {without_login(self.server)}{url} {response.status} {response.reason}')
         return response
 
     def _connection(self) -> http.client.HTTPConnection:
@@ -230,6 +281,11 @@ class Http:
                 connection = self._connect(url.scheme, host, port, proxy_for(server, self.config.proxy))
                 self.server = server
                 return connection
+            except ConfigError as e:
+                raise CommandError(str(e)) from None
+            except ssl.SSLCertVerificationError as e:
+                why = f'failed to verify certificate: {e.verify_message}'
+                problem = problem or f'Unable to connect to the server: tls: {why}'
             except ConnectionRefusedError:
                 problem = problem or self._refusal(join_address(host, port))
             except ssl.SSLError as e:
@@ -267,17 +323,26 @@ class Http:
     def _connect(self, scheme: str, host: str, port: int, proxy: str) -> http.client.HTTPConnection:
         connection = http.client.HTTPConnection(host, port, timeout=ANSWER_S)
         connect_s = min(CONNECT_S, self.timeout_s or CONNECT_S)
-        raw = _through(proxy, host, port) if proxy else socket.create_connection((host, port), timeout=connect_s)
-        raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if scheme == 'https' and self._tls is not None:
-            try:
-                raw = self._tls.wrap_socket(raw, server_hostname=self.config.server_name or host)
-            except BaseException:
-                raw.close()
+        tls = self._tls if scheme == 'https' else None
+        try:
+            raw = self._dial(host, port, tls, proxy=proxy, within_s=connect_s)
+        except SelfIssued as e:
+            if not e.trust_if_signed(self._env.clock.wall()):
                 raise
+            raw = self._dial(host, port, tls, proxy=proxy, within_s=connect_s)
         raw.settimeout(self.timeout_s or ANSWER_S)
         connection.sock = raw
         return connection
+
+    def _dial(self, host: str, port: int, tls: ssl.SSLContext | None, *, proxy: str, within_s: float) -> socket.socket:
+        name = self.config.server_name or host
+        if proxy:
+            from kclient.blocking.proxied import through  # noqa: PLC0415 — most commands meet no proxy
+
+            return through(proxy, (host, port), tls, name, within_s)
+        raw = socket.create_connection((host, port), timeout=within_s)
+        raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return tls.wrap_socket(raw, server_hostname=name) if tls else raw  # a failed handshake closes the socket
 
 
 def for_command(config: ClientConfig, command: str, acting_as: Headers = ()) -> Http:
@@ -293,17 +358,16 @@ def _readable(kept: socket.socket) -> bool:
     return bool(waiting.poll(0))
 
 
-def _through(proxy: str, host: str, port: int) -> socket.socket:
-    """A connection to `host` by way of an HTTP proxy (CONNECT). Raises OSError."""
-    url = urlsplit(proxy)
-    way = http.client.HTTPConnection(url.hostname or '', url.port or 80, timeout=CONNECT_S)
-    headers = {}
-    if url.username is not None:
-        who = f'{unquote(url.username)}:{unquote(url.password or "")}'
-        headers['Proxy-Authorization'] = f'Basic {base64.b64encode(who.encode()).decode()}'
-    way.set_tunnel(host, port, headers)
-    way.connect()
-    return way.sock
+def _read(response: http.client.HTTPResponse, bytes_max: int = 0) -> bytes:
+    """The whole body; with a limit, the next piece, which is empty at the end. Raises ConnectionError if it was cut."""
+    try:
+        data = response.read1(bytes_max) if bytes_max else response.read()
+        if data or not response.length:  # `read1` does not compare the body with its Content-Length
+            return data
+    except http.client.IncompleteRead:
+        pass
+    response.close()
+    raise ConnectionError('unexpected EOF')
 
 
 def _url(path: str, params: Mapping[str, Any] | None) -> str:

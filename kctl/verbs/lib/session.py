@@ -225,7 +225,9 @@ class Session:
     @property
     def acting_as(self) -> tuple[tuple[str, str], ...]:
         uid = self.flags.overrides.get('as-uid', '')
-        if (uid or self.flags.as_group) and not self.flags.as_user:
+        if (uid or self.flags.as_group) and not (
+            self.flags.as_user or 'Impersonate-User' in dict(self.config.acting_as)
+        ):
             raise CommandError(f'{"--as-uid" if uid else "--as-group"} needs --as')
         for name in (self.flags.as_user or '', uid, *self.flags.as_group):
             if not name.isprintable():
@@ -233,7 +235,8 @@ class Session:
         asked = [('Impersonate-User', self.flags.as_user)] if self.flags.as_user else []
         asked += [('Impersonate-Group', group) for group in self.flags.as_group]
         asked += [('Impersonate-Uid', uid)] if uid else []
-        return tuple(asked) or self.config.acting_as
+        replaced = dict(asked)  # each flag replaces only its own field of the kubeconfig
+        return (*asked, *(header for header in self.config.acting_as if header[0] not in replaced))
 
     @cached_property
     def catalog(self) -> Catalog:

@@ -81,11 +81,14 @@ async def _run(session: Session, path: str, params: list[tuple[str, str]], strea
 
         from kclient.proxies import proxy_for  # noqa: PLC0415
         from kcore.env import Env  # noqa: PLC0415
-        from kcore.network import http  # noqa: PLC0415
+        from kcore.network import http, socks  # noqa: PLC0415
 
-    config = session.config
+    headers = session.http.headers
+    config = session.http.config
     server = session.http.server
-    async with http.session(Env.real(), headers=session.http.headers, raise_for_status=_check_upgrade) as web:
+    async with http.session(Env.real(), headers=headers, raise_for_status=_check_upgrade) as web:
+        assert web.connector is not None
+        socks.add_socks(web.connector)
         try:
             connection = web.ws_connect(
                 server + path,
@@ -100,7 +103,7 @@ async def _run(session: Session, path: str, params: list[tuple[str, str]], strea
                 with _raw_terminal(streams.tty):
                     return await _talk(ws, streams)
         except aiohttp.ClientError as e:
-            raise Unreachable(f'unable to connect to the container: {e}') from None
+            raise Unreachable(f'unable to connect to the container: {http.failure_text(e)}') from None
 
 
 async def _check_upgrade(response: aiohttp.ClientResponse) -> None:

@@ -11,7 +11,7 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 
-from kclient.kubefile import SECTIONS
+from kclient.kubefile import SECTIONS, syntax_error
 from kcore import goyaml
 from kcore.env import Env
 from kcore.meta.objects import Obj, get_path
@@ -82,7 +82,7 @@ def read(path: Path, env: Env) -> Obj:
     except OSError as e:
         raise ClusterError(f'{path} cannot be read as a kubeconfig: {e.strerror}.') from e
     except goyaml.ERRORS as e:
-        raise ClusterError(f'{goyaml.complaint(e, path)}.') from e
+        raise ClusterError(f'{syntax_error(e, path)}.') from None
     if not isinstance(document, dict) or more or not all(_is_section(document.get(name)) for name in SECTIONS):
         raise ClusterError(f'{path} is not a kubeconfig.')
     return document or {'apiVersion': 'v1', 'kind': 'Config'}

@@ -206,7 +206,7 @@ async def test_watches_that_wait_for_a_connection_share_its_failure(authority, m
 async def test_a_watch_verifies_the_certificate_of_its_server(world, authority, wrong):
     config = replace(client_of(authority, world.base).config, **wrong)
     async with Client(config, Env.real(), user_agent='test') as client:
-        with pytest.raises(Unavailable, match='certificate verify failed'):
+        with pytest.raises(Unavailable, match='failed to verify certificate'):
             await begun(client)
 
 

@@ -14,9 +14,13 @@ from kapi.authn import remote
 from kapi.authn.configuration import Issuer, JwtRules
 from kapi.authn.oidc import IdTokens
 from kapi.backends import Backend, Transport
+from kclient import api
 from kclient.blocking import manifests
+from kclient.blocking.http import Http
+from kclient.kubeconfig import ClientConfig
 from kcore.env import Env
 from kcore.env.loop import Loop
+from kcore.meta.gvk import CONFIGMAPS
 from kcore.network import download, http, system_authorities
 from kcore.network.calls import Client, call
 from kcore.network.proxy_choice import ProxyChoice
@@ -110,7 +114,24 @@ async def log_store(host, _folder):
         return (await forwarder.post(client, b'')).body
 
 
+async def request_of_kctl(host, _folder):
+    with contextlib.closing(Http(ClientConfig((f'https://{host}',)), ())) as web:
+        return await asyncio.to_thread(web.raw, 'GET', '/version')
+
+
+async def stream_of_kctl(host, _folder):
+    return await asyncio.to_thread(b''.join, Http(ClientConfig((f'https://{host}',)), ()).stream('/version'))
+
+
+async def client_of_the_api(host, _folder):
+    async with api.Client(ClientConfig((f'https://{host}',)), ENV, user_agent='test') as client:
+        return str(await client.get(CONFIGMAPS, 'whole', 'default')).encode()
+
+
 CALLERS = (
+    request_of_kctl,
+    stream_of_kctl,
+    client_of_the_api,
     manifest_of_kctl,
     add_of_a_build,
     base_image_of_a_build,
@@ -129,12 +150,16 @@ def company(tmp_path_factory):
 
 
 def resolve_to(monkeypatch, *addresses):
-    """Give the server's name these addresses, on both loops."""
+    """Give the server's name these addresses, on both loops and without one."""
 
-    async def getaddrinfo(_loop, host, port, **_options):
+    def look_up(host, port):
         found = addresses if host in {FAR, FAR.encode()} else [host]
         return [(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP, '', (ip, port or 0)) for ip in found]
 
+    async def getaddrinfo(_loop, host, port, **_options):
+        return look_up(host, port)
+
+    monkeypatch.setattr(socket, 'getaddrinfo', lambda host, port, *_, **__: look_up(host, port))
     for loop in (Loop, asyncio.BaseEventLoop):
         monkeypatch.setattr(loop, 'getaddrinfo', getaddrinfo)
 
@@ -250,7 +275,7 @@ async def test_a_body_that_was_cut_is_an_error(machine, company, caller, cut):
             await caller(host, machine)
 
 
-@pytest.mark.parametrize('caller', [caller for caller in CALLERS if caller is not identity_provider])
+@pytest.mark.parametrize('caller', [caller for caller in CALLERS if caller not in {identity_provider, stream_of_kctl}])
 async def test_a_busy_server_is_asked_again(machine, company, caller):
     """As upstream, the keys of an identity provider are asked for again with a later token."""
     async with serving(company, BUSY, WHOLE) as host:

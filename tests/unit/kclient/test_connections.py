@@ -34,8 +34,9 @@ def test_the_environments_proxy_is_used_except_for_no_proxy_hosts(monkeypatch, s
 def test_the_kubeconfigs_proxy_takes_precedence_and_must_have_a_supported_scheme(monkeypatch):
     monkeypatch.setenv('HTTPS_PROXY', 'http://p:1')
     assert proxy_for('https://127.0.0.1', 'http://mine:2/') == 'http://mine:2'
-    with pytest.raises(ConfigError, match='socks5'):
-        proxy_for('https://a', 'socks5://p:1')
+    assert proxy_for('https://a', 'socks5://p:1') == 'socks5://p:1'
+    with pytest.raises(ConfigError, match='proxy-url'):
+        proxy_for('https://a', 'socks4://p:1')
 
 
 def test_a_pod_needs_no_kubeconfig(tmp_path, monkeypatch):

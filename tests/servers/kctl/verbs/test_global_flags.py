@@ -38,7 +38,8 @@ def test_flags_alone_reach_a_server_without_a_kubeconfig(kctl, bare):
 def test_a_server_that_cannot_be_verified_gets_no_request(kctl, bare, flags):
     url, token = bare
     done = kctl(*USER, '-s', url, '--token', token, *flags)
-    assert (done.code, done.err) == (1, 'Unable to connect to the server: tls: CERTIFICATE_VERIFY_FAILED\n')
+    assert done.code == 1
+    assert done.err.startswith('Unable to connect to the server: tls: failed to verify certificate: ')
 
 
 def test_the_servers_of_the_kubeconfig_are_no_substitutes_for_the_flags(kctl):

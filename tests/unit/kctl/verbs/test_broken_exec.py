@@ -10,6 +10,7 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from kclient.blocking.errors import Unreachable
+from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig
 from kctl.verbs.lib.streams import PROTOCOLS, Streams, connect
 
@@ -33,7 +34,7 @@ async def test_a_command_succeeds_only_if_its_outcome_has_arrived_and_its_output
     written = []
     async with RawTestServer(serve) as server:
         url = f'http://127.0.0.1:{server.port}'
-        session = SimpleNamespace(config=ClientConfig((url,)), http=SimpleNamespace(server=url, headers={}))
+        session = SimpleNamespace(http=Http(ClientConfig((url,)), ()))
         running = asyncio.to_thread(connect, session, POD, 'c', Streams(write=written.append), ['true'])
         if count == len(MESSAGES):
             assert await running == 0
