@@ -32,11 +32,14 @@ class Forward:
     remote: int
 
 
+LOOPBACKS = ('127.0.0.1', '::1')
+
+
 @click.command('port-forward', cls=Verb)
 @with_session
 @click.argument('target', shell_complete=completing.pods)
 @click.argument('ports', nargs=-1, required=True)
-@click.option('--address', default='127.0.0.1', help='Addresses to listen on, separated by commas.')
+@click.option('--address', default='localhost', help='Addresses to listen on, separated by commas.')
 def command(session: Session, target: str, ports: tuple[str, ...], address: str) -> int:
     """Forward local ports to a pod: `port-forward hello-x 8080:80`, `port-forward deploy/hello :http`."""
     pod, service = _pod(session, target)
@@ -46,7 +49,7 @@ def command(session: Session, target: str, ports: tuple[str, ...], address: str)
     forwards = [parse(text, pod, service) for text in ports]
     meta = pod['metadata']
     path = PODS.path(meta['namespace'], meta['name'], 'portforward')
-    addresses = ['127.0.0.1' if a == 'localhost' else a for a in address.split(',')]
+    addresses = list(dict.fromkeys(address.split(',')))
     try:
         return asyncio.run(_run(session, path, forwards, addresses))
     except KeyboardInterrupt:
@@ -102,17 +105,41 @@ def _container_port(pod: Obj, name: str) -> int:
 
 
 async def _run(session: Session, path: str, forwards: list[Forward], addresses: list[str]) -> int:
-    from kctl.verbs.lib.tunnel import Tunnel  # noqa: PLC0415 — asyncio's TLS is half of this verb's start
+    from kctl.verbs.lib.routed import network_to  # noqa: PLC0415 — asyncio's TLS is half of this verb's start
+    from kctl.verbs.lib.tunnel import Tunnel  # noqa: PLC0415
 
-    tunnel = await Tunnel.open(session.config, session.http.server, session.http.headers, path)
-    servers = [await _listen(tunnel, f, a) for f in forwards for a in addresses]
-    try:
-        await tunnel.run()
-    finally:
-        for server in servers:
-            server.close()
-        tunnel.close()
+    http = session.http
+    headers = http.headers
+    servers: list[asyncio.Server] = []
+    async with network_to(http.server, http.config) as network:
+        tunnel = await Tunnel.open(http.config, http.server, headers, path, network)
+        try:
+            for forward in forwards:
+                await _listen_on_all(tunnel, forward, addresses, servers)
+            await tunnel.run()
+        finally:
+            for server in servers:
+                server.close()
+            tunnel.close()
     raise Unreachable('error: lost connection to pod')
+
+
+async def _listen_on_all(tunnel: Tunnel, forward: Forward, addresses: list[str], servers: list[asyncio.Server]) -> None:
+    """Add to `servers` a listener for each address, all on one port. Raises CommandError.
+
+    `localhost` stands for both loopback addresses, of which one is enough: a machine may lack IPv6.
+    """
+    loopbacks = [one for one in LOOPBACKS if 'localhost' in addresses and one not in addresses]
+    failures = []
+    for address in (*loopbacks, *(one for one in addresses if one != 'localhost')):
+        try:
+            servers.append(await _listen(tunnel, forward, address))
+        except CommandError as e:
+            failures.append(e)
+            if address not in loopbacks or len(failures) == len(LOOPBACKS):
+                raise (failures[0] if address in loopbacks else e) from None
+        else:
+            forward = Forward(servers[-1].sockets[0].getsockname()[1], forward.remote)
 
 
 async def _listen(tunnel: Tunnel, forward: Forward, address: str) -> asyncio.Server:

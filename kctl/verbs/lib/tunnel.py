@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 from kclient.blocking.errors import CommandError, Unreachable, refusal
 from kclient.kubeconfig import ClientConfig
 from kcore.env import Env
+from kcore.env.net import Network
 from kcore.network.upgrade import Address, Duplex, UpgradeError, dial
 from knode.server.streams.spdy import DATA, RST_STREAM, SYN_STREAM, Spdy, SpdyError, control, data_frame
 
@@ -57,7 +58,14 @@ class Tunnel:
         self._streams: dict[int, Connection] = {}
 
     @classmethod
-    async def open(cls, config: ClientConfig, url: str, headers: Iterable[tuple[str, str]], path: str) -> Tunnel:
+    async def open(
+        cls,
+        config: ClientConfig,
+        url: str,
+        headers: Iterable[tuple[str, str]],
+        path: str,
+        network: Network | None = None,
+    ) -> Tunnel:
         """Open a port-forward tunnel. Raises CommandError if it is refused, and Unreachable."""
         server = urlsplit(url)
         assert server.hostname is not None, 'a kubeconfig names a host'
@@ -67,7 +75,7 @@ class Tunnel:
         sent += [('X-Stream-Protocol-Version', PROTOCOL), ('Content-Length', '0')]
         try:
             address = Address(server.hostname, port, config.ssl_context())
-            answer = await dial(Env.real().net, address, ('POST', server.path.rstrip('/') + path), sent)
+            answer = await dial(network or Env.real().net, address, ('POST', server.path.rstrip('/') + path), sent)
             if answer.status != 101:
                 why = refusal(answer.status, await answer.body(REFUSAL_BYTES_MAX))
                 answer.connection.close()
@@ -100,6 +108,8 @@ class Tunnel:
                     await self.send(control(RST_STREAM, 0, struct.pack('>II', data, CANCEL)))
             while not made.arrived.empty():
                 made.arrived.get_nowait()  # lets go of `run` if it waits for room
+            if made.problem:  # as kubectl does: the pod may be gone, and a script can then start a new forward
+                self.close()
 
     async def send(self, data: bytes) -> None:
         await self._duplex.send(data)
