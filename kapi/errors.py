@@ -12,6 +12,7 @@ from typing import Any
 
 from kapi.registry.strategy import Cause, Invalid
 from kapi.storage import base as storage
+from kcore import installation
 from kcore.meta import status
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -306,7 +307,8 @@ def to_status(exc: BaseException) -> Obj:
     """The Status body; its `code` is the HTTP status."""
     found = _find(exc)
     if found is None:
-        return status.status(status.INTERNAL_ERROR, 'Internal error occurred: the server met an unexpected condition')
+        text = installation.explained('Internal error occurred: the server met an unexpected condition')
+        return status.status(status.INTERNAL_ERROR, text)
     e, code, reason = found
     override = getattr(e, 'code', None)
     text = str(e) or reason

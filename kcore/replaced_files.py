@@ -32,7 +32,10 @@ _ENTRY_POINTS = (
 
 def are_replaced() -> bool:
     """Whether the installed release is not the one that this process has loaded."""
-    installed: str = runpy.run_path(kcore.__file__)['__version__']
+    try:
+        installed: str = runpy.run_path(kcore.__file__)['__version__']
+    except FileNotFoundError:  # an environment of another Python has its packages in another folder
+        return True
     return installed != kcore.__version__
 
 

@@ -29,7 +29,7 @@ from kapi.server.connection import WireResponse
 from kapi.server.context import Context, Reply
 from kapi.server.dispatch import dispatch
 from kapi.server.http2 import UNCLASSIFIED_FLOW, connection_of, when_abandoned
-from kapi.server.respond import choose_form, error_reply, not_found_text, write_response
+from kapi.server.respond import choose_form, error_reply, error_text, not_found_text, write_response
 from kcore.loop_delay import serves_requests
 from kcore.meta.times import parse_duration
 from kcore.network.deadlines import Deadline
@@ -200,7 +200,7 @@ async def serve(ctx: Context) -> WireResponse:
         crashed = not has_own_status(e)
         if crashed:
             log.error('request crashed', path=ctx.info.path, method=ctx.raw.method, exc_info=e)
-        reply = error_reply(e)
+        reply = error_text(e) if crashed and ctx.info.path.startswith('/openapi/') else error_reply(e)
     finally:
         causes.clear_attribution(ctx)
     record_metrics(ctx, reply.status, clock.monotonic() - started_at, terminated=terminated)

@@ -161,6 +161,12 @@ def error_reply(exc: BaseException) -> Reply:
     return Reply(orjson.dumps(body) + b'\n', body['code'], headers=headers_of(exc))
 
 
+def error_text(exc: BaseException) -> Reply:
+    """An error as plain text. When kubectl downloads a schema, it shows such a text, but no Status."""
+    body = to_status(exc)
+    return Reply(f'{body["message"]}\n'.encode(), body['code'], 'text/plain; charset=utf-8')
+
+
 def not_found_text() -> Reply:
     return Reply(b'404 page not found\n', 404, 'text/plain; charset=utf-8', {'X-Content-Type-Options': 'nosniff'})
 

@@ -261,8 +261,15 @@ def kubeconfig(data_dir: Path, user: str | None, *, merge: bool) -> None:
 @SHOWN_DATA_DIR
 @one_line_errors
 def status(data_dir: Path) -> None:
-    """Show the cluster's components, leaders and addresses, and which parts are down, hung, slow or partitioned."""
+    """Show the cluster's components, leaders and addresses, and which parts are down, hung, slow or partitioned.
+
+    It exits with 1 if the installation from which the cluster runs has gone or changed.
+    """
+    from kubeling.cluster.directory import installations  # noqa: PLC0415
+
+    env = Env.real()
     operations_in(data_dir).show_status()
+    installations.require_unchanged(loaded(data_dir, env), env)
 
 
 @command.command()

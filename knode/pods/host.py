@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from kclient.events import EventRecorder
 from kclient.release import Release
+from kcore import installation
 from kcore.contracts.clusterdns import DOMAIN
 from kcore.contracts.gaps import Gap
 from kcore.contracts.programs import MachinePrograms, StandInWrites
@@ -45,6 +46,9 @@ if TYPE_CHECKING:
 STARTS_AT_ONCE = 8
 START_PATIENCE_S = 0.5
 """How long a starting pod may hold one of the `STARTS_AT_ONCE` slots, which let a burst's first pods start soon."""
+
+FAILED_STARTS = frozenset({'BackOff', 'Failed', 'FailedCreatePodSandBox'})
+"""The warnings whose cause may be a changed installation, since shims and stand-ins run from its files."""
 
 USUAL_HANDLER = 'runc'
 """The name of containerd's default runtime. A RuntimeClass names it to add only overhead or scheduling rules."""
@@ -221,5 +225,7 @@ class NodeServices:
     ) -> None:
         if reason in GAP_OF_EVENT:
             self.record_gap(GAP_OF_EVENT[reason], pod)
+        if kind == 'Warning' and reason in FAILED_STARTS:
+            message = installation.explained(message)
         path = f'spec.{where}{{{container}}}' if container else ''
         self.events.event(dict(pod), kind, reason, message, field_path=path)  # type: ignore[arg-type]

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, cast
 
+from kcore import installation
 from kcore.contracts.pace import TERMINAL_PHASE
 from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import format_time, parse_time
@@ -103,6 +104,8 @@ class Reporter:
             if r.finished_ns and r.id not in self._messages:
                 container = containers.get(r.name) or {}
                 self._messages[r.id] = termination_message(self._state.paths, container, r, len(containers))
+                if r.exit_code and installation.LOADED.change():  # a stand-in runs from its files
+                    self._host.emit(self._state.pod, 'Warning', 'Failed', f'Container {r.name} has failed')
 
     def _announce_shortfalls(self, view: View) -> None:
         """Emit each warning about what the sandbox could not give a container, once for each attempt."""

@@ -19,6 +19,7 @@ from dataclasses import replace
 import structlog
 
 from kclient.errors import ClientError
+from kcore import installation
 from kcore.backoff import Backoff
 from kcore.meta.objects import Obj, deleting, is_pod_finished
 from kcore.tasks import start
@@ -265,6 +266,8 @@ class PodWorker:
             decision = Decision(wake_at=self._now() + (self._volumes.back_off_s() or self._backoff.next()))
         except Exception:  # a bug must not cost the node its other pods
             log.exception('pod sync crashed')
+            if installation.LOADED.change():
+                self._host.emit(self.state.pod, 'Warning', 'FailedSync', installation.NOTICE)
             decision = Decision(wake_at=self._now() + self._backoff.next())
         self._host.metrics.synced(sync_type, self._env.clock.monotonic() - began)
         if self._host.is_paced:

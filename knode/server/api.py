@@ -19,6 +19,7 @@ from aiohttp import web
 from multidict import CIMultiDict
 
 from kclient.release import Release
+from kcore import installation
 from kcore.contracts.components import Runs
 from kcore.env import Env
 from kcore.features import zpages
@@ -278,6 +279,11 @@ async def _errors(request: web.Request, handler: Handler) -> web.StreamResponse:
         return web.Response(status=400, text=str(e))
     except ProtocolRefused as e:
         return web.Response(status=403, text=str(e), headers=CIMultiDict(e.headers))
+    except (ImportError, AttributeError, FileNotFoundError) as e:  # as when a late import meets other files
+        if not installation.LOADED.change():
+            raise
+        log.error('request crashed', path=request.path, exc_info=e)
+        return web.Response(status=500, text=installation.NOTICE)
 
 
 def _ended(state: PodState, record: ContainerRecord) -> bool:

@@ -34,16 +34,22 @@ STOPPING = 'stopping'
 """The name of a supervisor's process once it has begun to stop. A name needs neither the data directory nor a disk."""
 
 
-def identity(pid: int, pid_file: Path | None = None) -> bytes:
+def identity(pid: int, pid_file: Path | None = None, **more: object) -> bytes:
     """The content of a process's pid file. Raises OSError if the folder of `pid_file` is missing.
 
     `ticks`, the start time in clock ticks since boot, tells the process from a later one with its number, whatever the
     clock does. So does `hash` on systems without /proc: psutil hashes the start time that the kernel has stored, while
     `create_time` follows corrections of the clock. `created` is for readers of earlier releases.
-    `folder` tells the pid file from a copy of it.
+    `folder` tells the pid file from a copy of it. `more` are further fields.
     """
     process = psutil.Process(pid)
-    known = {'pid': pid, 'created': process.create_time(), 'ticks': start_ticks(pid), 'hash': hash(process)}
+    known: dict[str, object] = {
+        'pid': pid,
+        'created': process.create_time(),
+        'ticks': start_ticks(pid),
+        'hash': hash(process),
+    }
+    known |= more
     return orjson.dumps({**known, 'folder': _names_of(pid_file.parent)} if pid_file else known)
 
 

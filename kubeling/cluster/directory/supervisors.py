@@ -15,6 +15,7 @@ from pathlib import Path
 
 import psutil
 
+from kcore import installation
 from kcore.env import Env
 from kubeling.cluster.directory import known
 from kubeling.cluster.directory.claims import Claim, claim_of, claims
@@ -70,7 +71,7 @@ def post(layout: Layout, name: str, env: Env) -> Iterator[None]:
     if sys.platform != 'linux':
         known.add(layout.data, env)
     path = layout.pid_file(name)
-    env.disk.replace(path, identity(os.getpid(), path))
+    env.disk.replace(path, identity(os.getpid(), path, installation=installation.LOADED._asdict()))
     fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         yield

@@ -11,7 +11,7 @@ from typing import NamedTuple, Protocol
 from kcore import linux
 from kcore.env import Env
 from kubeling.cluster import release
-from kubeling.cluster.directory import hints, lock, supervisors
+from kubeling.cluster.directory import hints, installations, lock, supervisors
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import down, launch, preparation
 from kubeling.cluster.reports.progress import Progress
@@ -70,6 +70,7 @@ def start_cluster(
         before = Layout.load(data, env)
         running = supervisors.of(layout, env).get(supervisors.SUPERVISOR)
         if running is not None:
+            installations.require_unchanged(layout, env)
             if with_parent or 'user_ids' in given or layout != before:
                 how = f'`{hints.cluster(layout, "restart")}` with these options changes them'
                 raise ClusterError(f'the cluster in {data} already runs with other settings; {how}.')

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import sys
 from types import SimpleNamespace
 
 import aiohttp
 import pytest
 
+from kcore import installation
 from kcore.features.gates import DEFAULT
 from kcore.log import DESCRIPTOR
 from knode.node.config import NodeConfig
@@ -79,6 +81,14 @@ async def test_the_agent_shows_its_flags_without_those_that_are_urls(urls):
         text = await answer.text()
     assert '\nname=n\n' in text
     assert 'log-forward-loki' not in text
+
+
+async def test_a_stream_whose_code_has_gone_names_the_restart(urls, monkeypatch, tmp_path):
+    monkeypatch.setitem(sys.modules, 'knode.server.streams.handlers', None)
+    monkeypatch.setattr(installation, 'LOADED', installation.LOADED._replace(package=str(tmp_path / 'gone')))
+    async with aiohttp.ClientSession() as session, session.get(f'{urls[0]}/exec/default/p/d') as answer:
+        assert answer.status == 500
+        assert '`kctl cluster restart`' in await answer.text()
 
 
 async def test_requests_are_counted_by_their_route(urls):
