@@ -1,4 +1,4 @@
-"""`kctl exec` on a connection that ends after each of its messages."""
+"""`kctl exec` on a connection that ends after each of its messages, and through a proxy."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from kclient.blocking.errors import Unreachable
 from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig
 from kctl.verbs.lib.streams import PROTOCOLS, Streams, connect
+from tests.support.proxies import FAR, running_proxy
 
 POD = {'metadata': {'name': 'p', 'namespace': 'default'}}
 OUTPUT = [b'', b'one ', b'two']
@@ -42,3 +43,17 @@ async def test_a_command_succeeds_only_if_its_outcome_has_arrived_and_its_output
             with pytest.raises(Unreachable, match='without the outcome'):
                 await running
     assert written == OUTPUT[:count]
+
+
+async def test_a_command_is_reached_through_a_socks_proxy():
+    async def serve(request):
+        socket = web.WebSocketResponse(protocols=PROTOCOLS)
+        await socket.prepare(request)
+        await socket.send_bytes(MESSAGES[-1])
+        return socket
+
+    async with RawTestServer(serve) as server, running_proxy() as proxy:
+        config = ClientConfig((f'http://{FAR}:{server.port}',), proxy=f'socks5://{proxy.address}')
+        session = SimpleNamespace(http=Http(config, ()))
+        assert await asyncio.to_thread(connect, session, POD, 'c', Streams(), ['true']) == 0
+    assert proxy.tunnels == [f'{FAR}:{server.port}']
