@@ -16,6 +16,7 @@ from kcore.env.openfiles import raise_open_files
 from kcore.ip import join_address
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, status_of
+from kcore.tasks import first
 from kctl.verbs.lib import completing
 from kctl.verbs.lib.session import Session, Verb, say, with_session
 from kctl.verbs.lib.targets import named
@@ -116,7 +117,8 @@ async def _run(session: Session, path: str, forwards: list[Forward], addresses: 
         try:
             for forward in forwards:
                 await _listen_on_all(tunnel, forward, addresses, servers)
-            await tunnel.run()
+            # kubectl too ends at the first error: the pod may be gone, and a script can then start a new forward.
+            await first(tunnel.run(), tunnel.failed.wait())
         finally:
             for server in servers:
                 server.close()

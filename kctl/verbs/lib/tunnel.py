@@ -56,6 +56,8 @@ class Tunnel:
         self._ids = itertools.count(1, 2)
         self._requests = itertools.count()
         self._streams: dict[int, Connection] = {}
+        self.failed = asyncio.Event()
+        """A connection has ended with an error at the pod."""
 
     @classmethod
     async def open(
@@ -108,8 +110,8 @@ class Tunnel:
                     await self.send(control(RST_STREAM, 0, struct.pack('>II', data, CANCEL)))
             while not made.arrived.empty():
                 made.arrived.get_nowait()  # lets go of `run` if it waits for room
-            if made.problem:  # as kubectl does: the pod may be gone, and a script can then start a new forward
-                self.close()
+            if made.problem:
+                self.failed.set()
 
     async def send(self, data: bytes) -> None:
         await self._duplex.send(data)

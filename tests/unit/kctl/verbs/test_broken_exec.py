@@ -56,4 +56,4 @@ async def test_a_command_is_reached_through_a_socks_proxy():
         config = ClientConfig((f'http://{FAR}:{server.port}',), proxy=f'socks5://{proxy.address}')
         session = SimpleNamespace(http=Http(config, ()))
         assert await asyncio.to_thread(connect, session, POD, 'c', Streams(), ['true']) == 0
-    assert proxy.tunnels == [f'{FAR}:{server.port}']
+        assert proxy.tunnels == [f'{FAR}:{server.port}']
