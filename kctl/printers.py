@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any
@@ -84,7 +85,16 @@ def cell_text(value: Any) -> str:
         return ''
     if isinstance(value, bool):
         return 'true' if value else 'false'
-    return str(value).split('\n', maxsplit=1)[0] if isinstance(value, str) else str(value)
+    text = str(value)
+    if text.isprintable():
+        return text
+    first_line, *others = re.split('[\f\n\r]', text, maxsplit=1)
+    return for_terminal(first_line) + ('...' if others else '')
+
+
+def for_terminal(text: str) -> str:
+    """A text of the cluster, without the characters by which it could rewrite the user's screen."""
+    return text.replace('\x1b', '^[').replace('\r', '\\r')
 
 
 def without_managed_fields(obj: Obj) -> Obj:
@@ -159,15 +169,16 @@ def _split_commas(spec: str) -> Iterable[str]:
     yield spec[start:]
 
 
-def _plain(value: Any) -> str:
+def as_go_prints(value: Any) -> str:
+    """A value in the form of Go's `%v`."""
     if value is None:
         return '<nil>'
     if isinstance(value, bool):
         return 'true' if value else 'false'
     if isinstance(value, dict):
-        return f'map[{" ".join(f"{k}:{_plain(v)}" for k, v in sorted(value.items()))}]'
+        return f'map[{" ".join(f"{k}:{as_go_prints(v)}" for k, v in sorted(value.items()))}]'
     if isinstance(value, list):
-        return f'[{" ".join(map(_plain, value))}]'
+        return f'[{" ".join(map(as_go_prints, value))}]'
     return str(value)
 
 
@@ -209,11 +220,11 @@ class Format:
     def print(self, obj: Obj) -> None:
         self._print([obj], single=True)
 
-    def print_list(self, items: Sequence[Obj], **fields: Obj) -> None:
+    def print_list(self, items: Sequence[Obj], **fields: Any) -> None:
         """Print objects as a List. fields: replace those of the List."""
         self._print(items, single=False, **fields)
 
-    def _print(self, items: Sequence[Obj], *, single: bool, **fields: Obj) -> None:
+    def _print(self, items: Sequence[Obj], *, single: bool, **fields: Any) -> None:
         kept = self._managed or self.name not in ('yaml', 'json')  # a template gets what it asks for
         items = items if kept else [without_managed_fields(item) for item in items]
         click.echo(self._text(items, items[0] if single else as_list(items) | fields), nl=False, color=True)
@@ -235,5 +246,5 @@ class Format:
                 rows = [[title for title, _ in self._columns]] if self._headers and self._first else []
                 for item in items:
                     found = [jsonpath.find(path, item) for _, path in self._columns]
-                    rows.append([','.join(map(_plain, each)) if each else '<none>' for each in found])
+                    rows.append([','.join(map(as_go_prints, each)) if each else '<none>' for each in found])
                 return ''.join(f'{line}\n' for line in self._widths.format(rows))

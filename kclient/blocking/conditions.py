@@ -12,7 +12,7 @@ from kcore.meta.objects import Obj, status_of
 def predicate(text: str, *, single: bool = False) -> Callable[[Obj | None], bool]:
     """Parse a `--for` condition into a predicate, which gets the object or None if it is missing.
 
-    single: a JSONPath that finds several values is an error, as it is for kubectl.
+    single: as for kubectl, a JSONPath must not find several values, nor a list or an object to compare with a value.
 
     Raises CommandError.
     """
@@ -57,4 +57,6 @@ def _field(obj: Obj, path: str, value: str, *, single: bool) -> bool:
         raise CommandError('given jsonpath expression matches more than one value')
     if not value:
         return bool(found)
+    if single and found and isinstance(found[0], dict | list):
+        raise CommandError('jsonpath leads to a nested object or list which is not supported')
     return len(found) == 1 and jsonpath.render(f'{{{path}}}', obj) == value.strip('\'"')

@@ -50,8 +50,8 @@ def command(session: Session, what: tuple[str, ...], **options: Any) -> None:
     def left() -> float:
         return max(0.0, end - clock.monotonic())
 
-    if options['field_selector'] and not options['selector']:
-        options['all_'] = False  # unlike the other verbs, kubectl's `wait` takes it beside a field selector
+    if options['field_selector'] or options['selector']:
+        options['all_'] = False  # unlike the other verbs, kubectl's `wait` takes it beside a selector
     found = _found(session, options, forms, left)
     for target, obj in found:
         with session.going_on():

@@ -57,7 +57,8 @@ def create(session: Session, writer: Writer, resource: Resource, obj: Obj, *, sa
 def annotated(obj: Obj) -> Obj:
     """Return a copy of `obj` that holds its own JSON in kubectl's last-applied annotation."""
     meta = obj['metadata']
-    notes = {k: v for k, v in (meta.get('annotations') or {}).items() if k != LAST_APPLIED}
+    given = meta.get('annotations') or {}
+    notes = {k: v or '' for k, v in given.items() if k != LAST_APPLIED}  # kubectl reads a null as an empty text
     bare = {**obj, 'metadata': {**meta, 'annotations': notes}}
     text = compact(bare) + '\n'
     return {**bare, 'metadata': {**meta, 'annotations': {**notes, LAST_APPLIED: text}}}
