@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from kcore import output, terminal
 
-ONLY_PRINT = frozenset({'exec', 'get', 'history', 'logs', 'top'})
+ONLY_PRINT = frozenset({'events', 'exec', 'get', 'history', 'logs', 'top'})
 """The commands that may print without end. They end with their reader."""
 FINISH = frozenset(
     {
@@ -25,10 +25,12 @@ FINISH = frozenset(
         'kind delete',
         'label',
         'machines remove',
+        'replace',
         'restore',
         'scale',
         'set',
         'store move',
+        'taint',
         'upgrade',
         'volume',
     }

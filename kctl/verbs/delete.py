@@ -26,6 +26,13 @@ IMMEDIATE = (
     'Warning: Immediate deletion does not wait for confirmation that the running resource has been terminated. '
     'The resource may continue to run on the cluster indefinitely.'
 )
+CASCADE = click.option(
+    '--cascade',
+    cls=flags.Option,
+    alone='background',
+    default='background',
+    help='How dependents are deleted: background, foreground or orphan.',
+)
 
 
 @click.command('delete', cls=Verb)
@@ -40,13 +47,7 @@ IMMEDIATE = (
 @click.option('--grace-period', type=int, default=-1, help='Seconds; 0 only with --force.')
 @click.option('--now', is_flag=True, help='Same as --grace-period=1.')
 @click.option('--force', is_flag=True, help='With --grace-period=0: do not wait for the node to confirm.')
-@click.option(
-    '--cascade',
-    cls=flags.Option,
-    alone='background',
-    default='background',
-    help='How dependents are deleted: background, foreground or orphan.',
-)
+@CASCADE
 @click.option('--wait/--no-wait', default=True, help='Wait until the objects are gone.')
 @click.option('--timeout', default='0s', help='Give up waiting after this long; 0 waits for ever.')
 @click.option('--ignore-not-found', is_flag=True, help='A missing object is no error.')
@@ -66,30 +67,20 @@ def command(session: Session, **options: Any) -> None:
     for target in targets:
         with session.going_on(target.doing('deleting'), missing_ok=may_be_missing):
             if options['dry_run'] != 'client':
-                deleted.append((target, _uid(session.http.call('DELETE', target.path, None, body))))
-            say(_sentence(target, options))
+                deleted.append((target, uid_in(session.http.call('DELETE', target.path, None, body))))
+            say(sentence(target, options))
     if not targets and not session.failures:
         say('No resources found')
     if options['wait'] and options['dry_run'] == 'none' and not session.failures:
         heed_hangup()
-        _await_gone(session, deleted, deadline)
+        await_gone(session, deleted, deadline)
 
 
 def _options(options: dict[str, Any]) -> Obj:
     """The DeleteOptions for the command's flags. Raises CommandError."""
     if options['now'] and options['grace_period'] != -1:
         raise CommandError('--now and --grace-period cannot be specified together')
-    cascade = FORMER_CASCADES.get(options['cascade'], options['cascade'])
-    if cascade != options['cascade']:
-        warn(
-            f'warning: --cascade={options["cascade"]} is deprecated (boolean value) '
-            f'and can be replaced with --cascade={cascade}.'
-        )
-    policy = PROPAGATION.get(cascade)
-    if policy is None:
-        raise CommandError(
-            f'invalid cascade value ({options["cascade"]}). Must be "background", "foreground", or "orphan"'
-        )
+    policy = propagation_policy(options['cascade'])
     grace = 1 if options['now'] else options['grace_period']
     if options['force'] and grace > 0:
         raise CommandError('--force and --grace-period greater than 0 cannot be specified together')
@@ -103,7 +94,18 @@ def _options(options: dict[str, Any]) -> Obj:
     return body | ({'gracePeriodSeconds': grace} if grace >= 0 else {})
 
 
-def _sentence(target: Target, options: dict[str, Any]) -> str:
+def propagation_policy(given: str) -> str:
+    """The policy for the value of --cascade. Raises CommandError."""
+    cascade = FORMER_CASCADES.get(given, given)
+    if cascade != given:
+        warn(f'warning: --cascade={given} is deprecated (boolean value) and can be replaced with --cascade={cascade}.')
+    if cascade not in PROPAGATION:
+        raise CommandError(f'invalid cascade value ({given}). Must be "background", "foreground", or "orphan"')
+    return PROPAGATION[cascade]
+
+
+def sentence(target: Target, options: dict[str, Any]) -> str:
+    """The line that reports a deletion."""
     if options['output'] == 'name':
         return target.label
     how = 'force deleted' if options['force'] else 'deleted'
@@ -111,13 +113,15 @@ def _sentence(target: Target, options: dict[str, Any]) -> str:
     return f'{target.known.label} "{target.name}" {how}{where}{SUFFIXES[options["dry_run"]]}'
 
 
-def _uid(answer: Obj) -> str:
+def uid_in(answer: Obj) -> str:
+    """The uid of the object that a deletion has answered with, or about."""
     if answer.get('kind') == 'Status':
         return str((answer.get('details') or {}).get('uid') or '')
     return str((answer.get('metadata') or {}).get('uid') or '')
 
 
-def _await_gone(session: Session, deleted: Sequence[tuple[Target, str]], deadline: float) -> None:
+def await_gone(session: Session, deleted: Sequence[tuple[Target, str]], deadline: float) -> None:
+    """Wait until each object with its uid is gone, or without a uid until its name is free. Raises CommandError."""
     clock = Env.real().clock
     idle = threading.Event()
     give_up = clock.monotonic() + deadline if deadline else None

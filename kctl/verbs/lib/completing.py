@@ -77,10 +77,23 @@ def objects(ctx: click.Context, parameter: click.Parameter, start: str) -> list[
             return _slashed(session, start)
         if typed and '/' not in typed[0]:
             return _names(session, typed[0])
-        resources = [known.resource for known in session.catalog.preferred() if 'get' in known.verbs]
-        return {resource.qualified if '.' in start else resource.plural for resource in resources}
+        return _kinds(session, start)
 
     return [word for word in _offers(ctx, start, find) if word not in typed]
+
+
+def kinds(ctx: click.Context, parameter: click.Parameter, start: str) -> list[str]:
+    return _offers(ctx, start, lambda session: _kinds(session, start))
+
+
+def nodes(ctx: click.Context, parameter: click.Parameter, start: str) -> list[str]:
+    return _offers(ctx, start, lambda session: {*_names(session, 'nodes')} - {*(ctx.params.get('args') or ())})
+
+
+def copied(ctx: click.Context, parameter: click.Parameter, start: str) -> list[str] | list[CompletionItem]:
+    """An argument of `cp`: `POD:` if the word begins a pod's name, and otherwise a file."""
+    found = _offers(ctx, start, lambda session: [f'{name}:' for name in _names(session, 'pods')]) if start else []
+    return found or files(ctx, parameter, start)
 
 
 def pods(ctx: click.Context, parameter: click.Parameter, start: str) -> list[str]:
@@ -88,6 +101,11 @@ def pods(ctx: click.Context, parameter: click.Parameter, start: str) -> list[str
     if ctx.params.get('args'):
         return []
     return _offers(ctx, start, lambda session: _slashed(session, start) if '/' in start else _names(session, 'pods'))
+
+
+def _kinds(session: CompletionSession, start: str) -> set[str]:
+    resources = [known.resource for known in session.catalog.preferred() if 'get' in known.verbs]
+    return {resource.qualified if '.' in start else resource.plural for resource in resources}
 
 
 def _slashed(session: CompletionSession, start: str) -> list[str]:

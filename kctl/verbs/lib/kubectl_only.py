@@ -7,10 +7,7 @@ from __future__ import annotations
 
 from kclient.blocking.errors import Lacking
 
-VERBS = (
-    'attach', 'autoscale', 'certificate', 'cp', 'debug', 'drain', 'events', 'explain', 'kustomize', 'plugin', 'proxy',
-    'replace', 'taint',
-)  # fmt: skip
+VERBS = ('attach', 'autoscale', 'certificate', 'debug', 'kustomize', 'plugin')
 SUBCOMMANDS = {
     'apply': 'edit-last-applied set-last-applied view-last-applied',
     'auth': 'reconcile',
@@ -33,22 +30,29 @@ FLAGS = {
     'cluster-info': '',
     'config': f'{_PRINTING} --auth-provider --auth-provider-arg --exec-provide-cluster-info',
     'cordon': '',
+    'cp': '--retries',
     'create': f'{_EDITING} --append-hash --edit --raw --windows-line-endings',
     'delete': '--interactive --raw -i',
     'describe': '--chunk-size --kustomize -k',
     'diff': '--concurrency --prune --prune-allowlist',
+    'drain': '',
     'edit': f'{_EDITING} --output-patch --windows-line-endings',
+    'events': _PRINTING,
     'exec': '--filename --pod-running-timeout -f',
+    'explain': '',
     'expose': f'{_EDITING} --external-ip --load-balancer-ip --session-affinity',
     'get': '--allow-missing-template-keys --kustomize --output-watch-events --server-print --template -k',
     'label': f'{_EDITING} --resource-version',
     'logs': '--all-pods --insecure-skip-tls-verify-backend --pod-running-timeout',
     'patch': _EDITING,
     'port-forward': '--pod-running-timeout',
+    'proxy': '--keepalive',
+    'replace': f'{_EDITING} --subresource',
     'rollout': f'{_PRINTING} --field-manager --kustomize --output -k -o',
     'run': f'{_EDITING} --cascade --filename --recursive -R -f',
     'scale': f'{_EDITING} --resource-version',
     'set': f'{_EDITING} --resolve --resource-version',
+    'taint': _PRINTING,
     'top': '--field-selector --show-capacity --show-swap --sum --use-protocol-buffers',
     'uncordon': '',
     'version': '',

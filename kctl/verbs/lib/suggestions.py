@@ -28,10 +28,11 @@ HARMLESS = frozenset(
         'create', 'dashboard', 'describe', 'diff', 'exec', 'expose', 'federation', 'get', 'help', 'history', 'image',
         'kubeconfig', 'label', 'list', 'load', 'logs', 'ls', 'machines', 'node', 'pod', 'port-forward', 'pull',
         'rollout', 'run', 'save', 'status', 'store', 'token', 'top', 'up', 'version', 'volume', 'wait', 'why',
+        'events', 'explain', 'proxy',
     )
 )  # fmt: skip
 """Commands that stop, replace and delete nothing. Only these are offered for a word that merely resembles them."""
-TAKE_MANIFESTS = ('apply', 'create', 'delete', 'diff')
+TAKE_MANIFESTS = ('apply', 'create', 'delete', 'diff', 'replace')
 LOAD_IMAGE = '`docker save IMAGE | kctl image load` puts an image on the nodes.'
 _LIST = '`kctl cluster list` shows the clusters that run.'
 _KUBECONFIG = '`kctl cluster kubeconfig` prints the kubeconfig, and `--merge` adds it to your own.'

@@ -1,0 +1,240 @@
+"""Passes a request of `kctl proxy` to the API server, and its answer back as it arrives.
+
+Source: Go net/http/httputil (ReverseProxy), client-go transport/round_trippers.go, apimachinery pkg/util/proxy.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, closing
+from dataclasses import dataclass
+
+import aiohttp
+from aiohttp import web
+from multidict import CIMultiDict, MultiMapping
+from yarl import URL
+
+from kclient.blocking.errors import CommandError, Unreachable
+from kclient.blocking.http import Headers, Http
+from kclient.errors import ConfigError
+from kclient.kubeconfig import ClientConfig
+from kclient.proxies import proxy_for
+from kcore.env import Env
+from kcore.env.net import ProtocolFactory, RealNetwork
+from kcore.ip import join_address
+from kcore.network import http, upgrade
+from kctl.verbs.lib.session import warn
+
+HOP_BY_HOP = (
+    'Connection', 'Keep-Alive', 'Proxy-Authenticate', 'Proxy-Authorization', 'Proxy-Connection', 'TE', 'Trailer',
+    'Transfer-Encoding', 'Upgrade',
+)  # fmt: skip
+REFUSAL_BYTES_MAX = 1 << 20
+"""A longer error of the server to an upgrade is cut."""
+
+
+class _NotConnected(Exception):
+    """A server has got nothing of the request, so the next one may be asked."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Access:
+    """The credentials for one request."""
+
+    config: ClientConfig
+    tls: ssl.SSLContext | None
+    headers: Headers
+
+
+def plain_answer(status: int, text: str) -> web.Response:
+    return web.Response(status=status, text=f'{text}\n', headers={'X-Content-Type-Options': 'nosniff'})
+
+
+class ApiRelay:
+    """The way to the API servers of a client, whose credentials it takes anew for each request."""
+
+    _web: aiohttp.ClientSession
+
+    def __init__(self, client: Http, *, appends_server_path: bool) -> None:
+        self._client = client
+        self._appends_server_path = appends_server_path
+        self._access = _Access(client.config, client.config.ssl_context(), ())
+        self._renewal = asyncio.Lock()
+        self._first_choice = client.server
+        """The server to ask first. It changes when that one cannot be reached."""
+
+    @asynccontextmanager
+    async def connections(self) -> AsyncIterator[None]:
+        """`forward` works within this block."""
+        unlimited = http.session(Env.real(), connections=0, proxy_for=self._proxy_for)  # each watch keeps one
+        async with unlimited as self._web:
+            yield
+
+    async def _proxy_for(self, url: URL) -> str:
+        return proxy_for(str(url.origin()), self._access.config.proxy)
+
+    async def forward(self, request: web.Request, target: str) -> web.StreamResponse:
+        """target: the path and the query, escaped."""
+        try:
+            return await self._ask_servers(request, target)
+        except (OSError, aiohttp.ClientError, upgrade.UpgradeError, ConfigError, CommandError, Unreachable) as e:
+            problem = str(e) or type(e).__name__
+            warn(f'error: {request.method} {target.partition("?")[0]}: {problem}')
+            return plain_answer(500, problem)
+
+    def _current_access(self) -> _Access:
+        headers = self._client.headers
+        config = self._client.config
+        return _Access(config, self._access.tls if config is self._access.config else config.ssl_context(), headers)
+
+    async def _ask_servers(self, request: web.Request, target: str) -> web.StreamResponse:
+        async with self._renewal:  # it may run a program, which must not hold up the open streams
+            access = self._access = await asyncio.to_thread(self._current_access)
+        headers = _outgoing_headers(request, access.headers)
+        send = self._upgrade if _asks_for_upgrade(request) else self._exchange
+        problems = []
+        for server in sorted(access.config.servers, key=lambda server: server != self._first_choice):
+            base = server.rstrip('/') if self._appends_server_path else str(URL(server).origin())
+            try:
+                return await send(request, access, base, target, headers)
+            except _NotConnected as e:
+                problems.append(str(e))
+                self._first_choice = _after(server, access.config.servers)
+        raise Unreachable(f'unable to connect to the server: {problems[0]}')
+
+    async def _exchange(
+        self, request: web.Request, access: _Access, base: str, target: str, headers: CIMultiDict[str]
+    ) -> web.StreamResponse:
+        try:
+            answer = await self._web.request(
+                request.method,
+                URL(base + target, encoded=True),
+                headers=headers,
+                data=request.content if request.body_exists else None,
+                allow_redirects=False,
+                ssl=access.tls or True,
+                server_hostname=access.config.server_name or None,
+                **http.VERBATIM,
+            )
+        except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as e:
+            raise _NotConnected(http.failure_text(e)) from None
+        async with answer:
+            response = web.StreamResponse(status=answer.status, headers=_end_to_end(answer.headers))
+            try:
+                await response.prepare(request)
+                async for chunk in answer.content.iter_any():
+                    await response.write(chunk)
+            except (aiohttp.ClientError, ConnectionError):
+                if request.transport is not None:  # without the final chunk, so that the client sees the break
+                    request.transport.abort()
+            return response
+
+    async def _upgrade(
+        self, request: web.Request, access: _Access, base: str, target: str, headers: CIMultiDict[str]
+    ) -> web.StreamResponse:
+        server = URL(base)
+        own = {'Host': server.raw_authority, 'Connection': 'Upgrade', 'Upgrade': request.headers['Upgrade']}
+        address = upgrade.Address(server.host or '', server.port or 0, access.tls if server.scheme == 'https' else None)
+        network = _WayToServer(await self._proxy_for(server), access.config.server_name)
+        line = request.method, server.raw_path.rstrip('/') + target
+        answer = await upgrade.dial(network, address, line, [*own.items(), *headers.items()])
+        with closing(answer.connection):
+            if answer.status == 101:
+                await upgrade.join(await upgrade.take_over(request, answer.headers.items()), answer.connection)
+                return upgrade.Upgraded()
+            # The connection is not handed to the client, whose further requests would pass no filter.
+            if answer.status < 400:
+                raise upgrade.UpgradeError(f'invalid upgrade response: status code {answer.status}')
+            body = b'' if request.method == 'HEAD' else await answer.body(REFUSAL_BYTES_MAX)
+        answer.headers.popall('Content-Length', None)
+        response = web.Response(status=answer.status, headers=_end_to_end(answer.headers), body=body)
+        response.force_close()
+        return response
+
+
+def _after(server: str, servers: tuple[str, ...]) -> str:
+    return servers[(servers.index(server) + 1) % len(servers)]
+
+
+def _options_of(headers: MultiMapping[str]) -> list[str]:
+    return [name.strip().lower() for value in headers.getall('Connection', ()) for name in value.split(',')]
+
+
+def _asks_for_upgrade(request: web.Request) -> bool:
+    """Some clients offer HTTP/2 in every request, also with a body. Such requests are passed on without the offer."""
+    is_offered = 'upgrade' in _options_of(request.headers) and request.headers.get('Upgrade', 'h2c') != 'h2c'
+    return is_offered and not request.body_exists
+
+
+def _end_to_end(headers: MultiMapping[str]) -> CIMultiDict[str]:
+    kept = CIMultiDict(headers)
+    for name in (*HOP_BY_HOP, *_options_of(headers)):
+        kept.popall(name, None)
+    return kept
+
+
+def _outgoing_headers(request: web.Request, own: Headers) -> CIMultiDict[str]:
+    """The client's headers, and ours where it has none. Its Impersonate-User stands in for all our impersonation."""
+    headers = _end_to_end(request.headers)
+    headers.popall('Host', None)
+    headers.popall('Expect', None)  # it has been answered here
+    impersonates = bool(headers.get('Impersonate-User'))  # an empty header counts as none
+    for name, value in own:
+        if not name.startswith('Impersonate-'):
+            if not headers.get(name):
+                headers[name] = value
+        elif impersonates:
+            continue
+        elif name in ('Impersonate-User', 'Impersonate-Uid'):
+            headers[name] = value
+        else:
+            headers.add(name, value)
+    if request.remote:  # a Unix socket has none
+        headers['X-Forwarded-For'] = ', '.join([*headers.getall('X-Forwarded-For', ()), request.remote])
+    return headers
+
+
+class _WayToServer(RealNetwork):
+    """Connects as a kubeconfig says: through its proxy, and expecting its name in the certificate."""
+
+    def __init__(self, proxy: str, server_name: str) -> None:
+        self._proxy = URL(proxy) if proxy else None
+        self._server_name = server_name
+
+    async def connect(
+        self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
+    ) -> tuple[asyncio.Transport, asyncio.Protocol]:
+        """Raises _NotConnected."""
+        try:
+            async with asyncio.timeout(http.CONNECT_TIMEOUT_S):
+                if self._proxy is None:
+                    transport, protocol = await super().connect(factory, host, port)
+                else:
+                    protocol = factory()
+                    transport = (await _tunnel(self._proxy, join_address(host, port))).hand_over(protocol)
+                if tls is not None:
+                    loop = asyncio.get_running_loop()
+                    secured = await loop.start_tls(transport, protocol, tls, server_hostname=self._server_name or host)
+                    assert secured is not None
+                    transport = secured
+                    protocol.connection_made(transport)
+        except OSError as e:
+            raise _NotConnected(f'{join_address(host, port)}: {str(e) or "timed out"}') from None
+        return transport, protocol
+
+
+async def _tunnel(proxy: URL, address: str) -> upgrade.Duplex:
+    """A connection to `address` by way of an HTTP proxy. Raises OSError, UpgradeError."""
+    if proxy.scheme != 'http':
+        raise upgrade.UpgradeError('an upgraded connection can pass only an http:// proxy')
+    headers = [('Host', address)]
+    if proxy.user is not None:
+        headers.append(('Proxy-Authorization', aiohttp.encode_basic_auth(proxy.user, proxy.password or '')))
+    way = upgrade.Address(proxy.host or '', proxy.port or 80)
+    answer = await upgrade.dial(RealNetwork(), way, ('CONNECT', address), headers)
+    if answer.status != 200:
+        answer.connection.close()
+        raise ConnectionRefusedError(f'the proxy has answered with {answer.status}')
+    return answer.connection
