@@ -19,7 +19,7 @@ from kcore import goyaml
 from kctl.main import cli
 from kctl.verbs.lib import flags
 from scripts.comparison.chains.dice import Dice
-from tests.support.kctl.verbs.like_kubectl import rig
+from tests.support.kctl.verbs.like_kubectl import proxies, rig
 from tests.support.kctl.verbs.like_kubectl.rig import Row
 
 FORMATS = (
@@ -54,7 +54,7 @@ class Variation:
     """The flags that keep the line within its namespace, or let it end. Each is quoted, together with its value."""
     loose: tuple[str, ...]
     tail: tuple[str, ...]
-    """What begins with `--` or `<`."""
+    """What begins with `--`, `<` or `>`."""
 
     @property
     def row(self) -> Row:
@@ -90,6 +90,11 @@ def varied(seed: int) -> Variation:
         added.append(dice.one('-o ', '-o', '-o=', '--output=') + shlex.quote(dice.choice(FORMATS)))
     if verb in {'wait', 'rollout status'} and '--timeout' not in base.row.line:
         base = replace(base, fixed=(*base.fixed, '--timeout=1s'))
+    if verb == 'drain' and '--timeout' not in base.row.line:  # a budget or a grace period may hold a pod for ever
+        base = replace(base, fixed=(*base.fixed, '--timeout=3s'))
+    if verb == 'proxy':
+        other = bases[verb][one('requests', bases[verb])]
+        base = replace(base, fixed=('--port=0',), tail=(*base.tail, *other.tail[1:]))
     loose = [*kept, *added]
     dice.shuffle(loose)
     return replace(base, seed=seed, loose=tuple(loose))
@@ -111,6 +116,8 @@ def _table() -> tuple[dict[str, dict[str, Variation]], dict[str, dict[str, str]]
     for row in rig.rows():
         if row.differs or row.need != 'kubectl' or _LEFT_OUT & {row.state, row.steps[-1][0]}:
             continue
+        if row.steps[0][0] == 'proxy' and proxies.REQUESTS not in row.steps[0]:  # with other flags, it would not end
+            continue
         for base, names in filter(None, (_parsed(row, at) for at in range(len(row.steps)))):
             bases[' '.join(base.verb)][f'{row.line} {len(base.before)}'] = base
             offers[' '.join(base.verb)] |= {text: name for text, name in names.items() if name not in _NEVER_ADDED}
@@ -130,7 +137,7 @@ def _parsed(row: Row, at: int) -> tuple[Variation, dict[str, str]] | None:
     options = {name: one for one in command.params if isinstance(one, click.Option) for name in one.opts}
     words = []
     names = {}
-    while rest and rest[0] not in {'--', '<'}:
+    while rest and rest[0] not in {'--', '<', proxies.REQUESTS}:
         word = rest.pop(0)
         if not word.startswith('-'):
             words.append(word)

@@ -52,7 +52,7 @@ def test_every_command_parses(kubectl: bool) -> None:
 @pytest.mark.parametrize(
     'text',
     [
-        '`kctl taint`',
+        '`kctl debug`',
         '`kubectl machines`',
         '`kctl cluster up --node 3`',
         '`python -m bench NAME --second N`',

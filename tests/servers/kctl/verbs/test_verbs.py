@@ -68,7 +68,8 @@ def test_an_unknown_kind_of_create_is_refused_with_the_known_ones(kctl, words, a
 @pytest.mark.parametrize(
     ('line', 'advice'),
     [
-        ('drain node-1', '`drain` is for kubectl'),
+        ('debug node/node-1', '`debug` is for kubectl'),
+        ('cp a web:b --retries=3', 'the flag --retries is for kubectl'),
         ('-n x auth reconcile -f a.yaml', '`auth reconcile` is for kubectl'),
         ('apply -k .', 'kubectl kustomize . | kctl apply -f -'),
         ('apply --prune -f .', 'the flag --prune is for kubectl'),

@@ -14,7 +14,7 @@ ROWS = list(rig.rows())
 VERBS = (
     'annotate', 'api-resources', 'api-versions', 'apply', 'cluster-info', 'cordon', 'create', 'delete', 'describe',
     'exec', 'expose', 'get', 'label', 'logs', 'patch', 'port-forward', 'rollout', 'run', 'scale', 'top', 'uncordon',
-    'version', 'wait', 'auth', 'config', 'set',
+    'version', 'wait', 'auth', 'config', 'set', 'cp', 'drain', 'events', 'explain', 'proxy', 'replace', 'taint',
 )  # fmt: skip
 COMMON = {
     'create': ('save_config', 'field_manager', 'validate', 'dry_run', 'output'),

@@ -19,6 +19,43 @@ spec:
   versions:
   - {name: v1, served: true, storage: true,
      schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: kilns.example.com}
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {plural: kilns, kind: Kiln}
+  versions:
+  - {name: v1beta1, served: true, storage: false, schema: {openAPIV3Schema: {type: object}}}
+  - name: v1
+    served: true
+    storage: true
+    additionalPrinterColumns:
+    - {name: Note, type: string, jsonPath: .spec.note}
+    - {name: Heat, type: integer, jsonPath: .spec.heat}
+    schema:
+      openAPIV3Schema:
+        type: object
+        description: "A kiln fires pots.  It has two blanks here, and a sentence
+          that is too long for one line of the page.\\n\\n  - an item  "
+        properties:
+          spec:
+            type: object
+            required: [heat]
+            properties:
+              heat:
+                type: integer
+                enum: [900, 1100]
+                description: See https://example.com/a/very/long/address/that/no/line/of/the/page/can/hold/at/all first.
+              note: {type: string}
+              fuel: {type: string, enum: ["", wood, gas, coal, oil]}
+              size: {x-kubernetes-int-or-string: true}
+              shelves:
+                type: object
+                additionalProperties:
+                  {type: array, description: A shelf., items: {type: object, properties: {pot: {type: string}}}}
 """
 
 
@@ -121,6 +158,14 @@ FILES: dict[str, str | bytes] = {
     'web-held2.yaml': deployment(containers('A'), meta='finalizers: [a.io/c, a.io/b]'),
     'web-dir.yaml': deployment(containers('A') + ', volumes: [{name: v, emptyDir: {}}]'),
     'web-map.yaml': deployment(containers('A') + ', volumes: [{name: v, configMap: {name: a}}]'),
+    'null-note.yaml': config_map('name: c, annotations: {note: null}, labels: {tag: null}'),
+    'stale.yaml': config_map('name: a, resourceVersion: "1"'),
+    'recorded.yaml': config_map('name: a, annotations: {kubectl.kubernetes.io/last-applied-configuration: "{}"}'),
+    'held.yaml': config_map('name: held'),
+    'a.json': json.dumps(as_json('a', data={'k': 'raw'})),
+    'big.yaml': widget('{size: 1}').replace('name: w', 'name: big'),
+    'site/index.html': '<p>home</p>',
+    'site/a b/é.txt': 'deep',
     'patch.yaml': codecs.BOM_UTF8 + b'data:\r\n  k: "3"\r\n',
     'vars.env': codecs.BOM_UTF8 + b'# none\r\nX=1=2\r\n  Y="a\x0cb" \r\n\r\nSET\r\n',
     'latin1.env': b'K=\xe9\n',

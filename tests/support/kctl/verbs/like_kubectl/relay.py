@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from urllib.parse import parse_qsl, urlsplit
 
 from kapi.schemas import protobuf
+from kcore.network.upgrade import unchunked
 
 
 class Request(NamedTuple):
@@ -76,15 +77,19 @@ class _Connection(socketserver.BaseRequestHandler):
             head, _, rest = self._pending.partition(b'\r\n\r\n')
             first, _, fields = head.partition(b'\r\n')
             headers = parse_headers(io.BytesIO(fields))
-            if len(rest) < (length := int(headers.get('Content-Length', 0))):
+            length = int(headers.get('Content-Length', 0))
+            is_chunked = 'Transfer-Encoding' in headers
+            if len(rest) < length or (is_chunked and not rest.endswith(b'0\r\n\r\n')):
                 return
+            length = len(rest) if is_chunked else length
             body = rest[:length]
+            content = unchunked(body)[0] if is_chunked else body
             self._pending = rest[length:]
             self._upgraded = 'Upgrade' in headers
             method, target, _ = first.decode().split()
             url = urlsplit(target)
             kind = headers.get('Content-Type', '')
-            decoded = protobuf.decode(body) if 'protobuf' in kind else json.loads(body or 'null')
+            decoded = protobuf.decode(content) if 'protobuf' in kind else json.loads(content or 'null')
             self.server.requests.append(Request(method, url.path, parse_qsl(url.query), kind, decoded))
             first = first.replace(b'watch=true', b'watch=true&timeoutSeconds=1') if b'Seconds' not in first else first
             yield b'\r\n'.join([first, b'Authorization: Bearer ' + self.server.token.encode(), fields, b'', body])

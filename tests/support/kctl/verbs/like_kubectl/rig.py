@@ -12,7 +12,6 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, redirect_stderr, redirect_stdout
 from dataclasses import dataclass, field
-from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -24,9 +23,11 @@ from kcore import goyaml
 from kcore.meta.objects import Obj
 from kctl.main import main
 from kctl.verbs.lib.targets import PAGE
-from tests.support.kctl.verbs.like_kubectl import files
+from scripts.lab.localcluster import KCTL
+from tests.support.kctl.verbs.like_kubectl import files, proxies
 from tests.support.kctl.verbs.like_kubectl.relay import Relay, Request
 from tests.support.kubectl import KUBECTL
+from tests.support.paths import ROOT
 from tests.support.servers import serving
 
 Program = Callable[[list[str], bytes, dict[str, str]], tuple[int, bytes, bytes]]
@@ -34,7 +35,7 @@ Program = Callable[[list[str], bytes, dict[str, str]], tuple[int, bytes, bytes]]
 
 HERE = Path(__file__).parent
 STATES = (HERE / 'states.yaml').read_text()
-READERS = {'get', 'logs', 'exec', 'port-forward'}
+READERS = {'get', 'logs', 'exec', 'port-forward', 'cp', 'events', 'proxy'}
 """The verbs whose successful reads are compared too. Other verbs may look objects up and wait in their own way."""
 DISCOVERY = re.compile(r'/(api(/v1)?|apis(/[^/]+){0,2}|openapi/.*|version)')
 VARYING = [
@@ -48,6 +49,7 @@ VARYING = [
     (r'20\d\d-\d\d-\d\dT[\d:.]+(Z|[-+][\d:]{5})|\w{3}, \d\d \w{3} 20\d\d [\d:]+ \+0000', 'TIME'),
     (r'(?m)(?<=  )(AGE|CLUSTER-IP|\d+m(\d+s)?|\d+s|\d+Mi|\d+%)(  +|$)', 'MEASURE  '),
 ]
+LIST_TREE = 'find . -exec stat -c "%N %A %u" {} + -type f -exec cksum {} + | sort'
 _serials = itertools.count(1000)
 
 
@@ -93,12 +95,16 @@ class Outcome:
 def kubectl(args: list[str], stdin: bytes, env: dict[str, str]) -> tuple[int, bytes, bytes]:
     env = {**env, 'GOGC': 'off', 'GOMAXPROCS': '1'}  # it starts faster
     argv = [KUBECTL, *args]
+    if proxies.REQUESTS in args:
+        return proxies.answers(argv, env)
     done = subprocess.run(argv, input=stdin, env=env, cwd=env['PWD'], capture_output=True, check=False, timeout=60)
     return done.returncode, done.stdout, done.stderr
 
 
 def kctl(args: list[str], stdin: bytes, env: dict[str, str]) -> tuple[int, bytes, bytes]:
-    """Run `kctl` in this process, whose working directory must be that of the files."""
+    """Run `kctl` in this process, whose working directory must be that of the files. A proxy gets its own."""
+    if proxies.REQUESTS in args:
+        return proxies.answers([*KCTL, *args], env | {'PYTHONPATH': str(ROOT)})
     out = io.BytesIO()
     err = io.BytesIO()
     with (
@@ -146,21 +152,43 @@ class Lane:
     def run(self, program: Program, row: Row) -> Outcome:
         namespace = self.untouched(row.state)
         env = environment(self._home, self._files, self._relay.url, namespace)
-        plain = partial(_plain, namespace)
+        scratch = self._home / f'scratch{next(_serials)}'
+        places = {'$LOCAL': f'{scratch}/local', '$REMOTE': f'{scratch}/remote'}
+
+        def plain(text: str) -> str:
+            return _plain(namespace, text.replace(str(scratch), '$SCRATCH').replace(env['HOME'], '$HOME'))
+
+        def in_pod(script: str) -> bytes:
+            code, out, err = program(['exec', 'talk', '-c', 'main', '--', 'sh', '-c', script], b'', env)
+            assert code == 0, err
+            return out
+
+        if '$REMOTE' in row.line:
+            Path(places['$LOCAL']).mkdir(parents=True)
+            in_pod(f'mkdir -p {places["$REMOTE"]}')
         outcome = Outcome([], [], [], [])
         for words in row.steps:
             args, stdin = (words[:-2], (self._files / words[-1]).read_bytes()) if '<' in words else (words, b'')
             self._relay.requests = sent = []
             args = [arg.replace('$NS', namespace).replace('$KUBECONFIG', env['KUBECONFIG']) for arg in args]
+            args = [re.sub(r'\$(LOCAL|REMOTE)', lambda found: places[found[0]], arg) for arg in args]
             code, out, err = program(args, stdin.replace(b'$NS', namespace.encode()), env)
             if '--all-containers' in args:  # kubectl's order of the containers differs from run to run
                 out = b''.join(sorted(out.splitlines(keepends=True), key=lambda line: line.partition(b']')[0]))
             kept = [_meaning(r, plain) for r in sent if _counts(r, args)]
+            if 'drain' in args:  # the pods go side by side, and how often one is tried depends on the time
+                out = b''.join(sorted({*out.splitlines(keepends=True)}))
+                kept = sorted(map(_without_preconditions, kept), key=repr)
+            if 'cp' in args and '$REMOTE' in row.line:
+                self._relay.requests = []
+                err = out + err  # kubectl prints the remarks of a copy from a pod on standard output
+                here = subprocess.check_output(['sh', '-c', LIST_TREE], cwd=places['$LOCAL'])
+                out = here + in_pod(f'cd {places["$REMOTE"]} && {LIST_TREE}')
             reads = {repr(request): request for request in kept if request.method == 'GET' and code == 0}
             outcome.requests.append([reads[key] for key in sorted(reads)] + [r for r in kept if r.method != 'GET'])
             outcome.code.append(code)
-            outcome.out.append(plain(out.decode().replace(env['HOME'], '$HOME')))
-            outcome.err.append(plain(err.decode().replace(env['HOME'], '$HOME')))
+            outcome.out.append(plain(out.decode()))
+            outcome.err.append(plain(err.decode()))
             if row.state != 'live' and any(r.method != 'GET' and ('dryRun', 'All') not in r.query for r in sent):
                 self._untouched.pop(row.state, None)
                 outcome.written = namespace
@@ -210,6 +238,12 @@ def _plain(namespace: str, text: str) -> str:
     for pattern, name in ((namespace, '$NS'), *VARYING):
         text = re.sub(pattern, name, text)
     return text
+
+
+def _without_preconditions(request: Request) -> Request:
+    """A request of `drain` without the pod's uid, which only `kctl` names."""
+    request.body.get('deleteOptions', request.body).pop('preconditions', None)
+    return request._replace(body=_filled(request.body))
 
 
 def _counts(request: Request, args: list[str]) -> bool:

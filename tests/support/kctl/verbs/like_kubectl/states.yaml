@@ -10,6 +10,69 @@ held:
 nodes:
 - {apiVersion: v1, kind: Node, metadata: {name: $NS-a, labels: {in: $NS}}}
 - {apiVersion: v1, kind: Node, metadata: {name: $NS-b, labels: {in: $NS}}, spec: {unschedulable: true}}
+tainted:
+- apiVersion: v1
+  kind: Node
+  metadata: {name: $NS-a, labels: {in: $NS}}
+  spec: {taints: [{key: gpu, value: "yes", effect: NoSchedule}, {key: gpu, effect: NoExecute}, {key: old, effect: NoSchedule}]}
+- {apiVersion: v1, kind: Node, metadata: {name: $NS-b, labels: {in: $NS}}}
+# No kubelet runs these pods, so only those without a grace period go at once.
+drained:
+- {apiVersion: apps/v1, kind: DaemonSet, metadata: {name: agent},
+   spec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}, spec: {containers: &one [{name: one, image: a}]}}}}
+- {apiVersion: v1, kind: ServiceAccount, metadata: {name: default}, automountServiceAccountToken: false}
+- {apiVersion: v1, kind: Node, metadata: {name: $NS-a, labels: {in: $NS}}}
+- {apiVersion: v1, kind: Node, metadata: {name: $NS-b, labels: {in: $NS}}}
+- {apiVersion: v1, kind: Node, metadata: {name: $NS-c}}
+- &placed
+  apiVersion: v1
+  kind: Pod
+  metadata: {name: managed, labels: {is: managed}, ownerReferences: &of-job [{apiVersion: batch/v1, kind: Job, name: j, controller: true}]}
+  spec: &on-a {nodeName: $NS-a, terminationGracePeriodSeconds: 0, containers: *one}
+- <<: *placed
+  metadata: {name: agent, labels: {is: agent}, ownerReferences: [{apiVersion: apps/v1, kind: DaemonSet, name: agent, controller: true}]}
+- <<: *placed
+  metadata: {name: orphan, labels: {is: orphan}, ownerReferences: [{apiVersion: apps/v1, kind: DaemonSet, name: gone, controller: true}]}
+- {<<: *placed, metadata: {name: bare, labels: {is: bare}, ownerReferences: [{apiVersion: batch/v1, kind: Job, name: j}]}}
+- {<<: *placed, metadata: {name: data, labels: {is: data}, ownerReferences: *of-job}, spec: &with-data {<<: *on-a, volumes: [{name: v, emptyDir: {}}]}}
+- {<<: *placed, metadata: {name: ended, labels: {is: ended}}, spec: *with-data, status: {phase: Succeeded}}
+- {<<: *placed, metadata: {name: mirror, labels: {is: mirror}, annotations: {kubernetes.io/config.mirror: m}}}
+- {<<: *placed, metadata: {name: other, ownerReferences: *of-job}, spec: {<<: *on-a, nodeName: $NS-b}}
+- <<: *placed
+  metadata: {name: guarded, labels: {is: guarded}, ownerReferences: *of-job}
+  spec: {<<: *on-a, nodeName: $NS-c}
+  status: {phase: Running, conditions: [{type: Ready, status: "True"}]}
+- {apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: guard}, spec: {minAvailable: 1, selector: {matchLabels: {is: guarded}}},
+   status: {observedGeneration: 1, disruptionsAllowed: 0, currentHealthy: 1, desiredHealthy: 1, expectedPods: 1}}
+# These times are so old that their printed age changes once a year.
+events:
+- &event
+  apiVersion: v1
+  kind: Event
+  metadata: {name: a}
+  involvedObject: &about {apiVersion: v1, kind: Pod, name: $NS-p, namespace: $NS}
+  type: Warning
+  reason: BackOff
+  message: " with \e[2J an escape\r, and blanks around it\n"
+  count: 3
+  firstTimestamp: "2001-07-01T00:00:00Z"
+  lastTimestamp: "2009-07-01T00:00:00Z"
+- {<<: *event, metadata: {name: b}, type: Normal, reason: Pulled, message: once, count: 1, lastTimestamp: "2005-07-01T00:00:00Z"}
+- apiVersion: v1
+  kind: Event
+  metadata: {name: c}
+  involvedObject: {<<: *about, apiVersion: apps/v1, kind: Deployment, name: web}
+  type: Normal
+  reason: Scaled
+  action: Scale
+  reportingComponent: example.com/scaler
+  reportingInstance: one
+  eventTime: "2002-07-01T00:00:00.000000Z"
+  series: {count: 2, lastObservedTime: "2007-07-01T00:00:00.000000Z"}
+- {apiVersion: v1, kind: Event, metadata: {name: d}, involvedObject: {<<: *about, name: q}}
+kilns:
+- {apiVersion: example.com/v1, kind: Kiln, metadata: {name: lines}, spec: {heat: 900, note: "one\ntwo"}}
+- {apiVersion: example.com/v1, kind: Kiln, metadata: {name: return}, spec: {heat: 900, note: "\e[2Jone\rtwo"}}
 widgets:
 - {apiVersion: example.com/v1, kind: Widget, metadata: {name: big}, spec: {size: 10, parts: [x, z], weight: 2Gi}}
 - {apiVersion: example.com/v1, kind: Widget, metadata: {name: small}, spec: {size: 9, weight: 512Mi}}
@@ -100,7 +163,7 @@ cron:
   kind: CronJob
   metadata: {name: nightly}
   spec: {schedule: "@daily", jobTemplate: {metadata: {labels: {a: b}}, spec: {template: {spec: {<<: *pod, restartPolicy: Never}}}}}
-# All rows of this state share one namespace, whose pod really runs. They only read.
+# All rows of this state share one namespace, whose pod really runs. They only read the API.
 live:
 - *account
 - apiVersion: v1
