@@ -43,7 +43,7 @@ def command(session: Session, **options: Any) -> None:
     """List Events, the oldest first: `events --for pod/x --watch`, `events -A --types=Warning`."""
     namespace = None if options['all_namespaces'] else session.namespace
     fields = _field_selector(session, options['about'])
-    selection = Selection(session.catalog.find('events.v1.'), namespace, fields=fields)
+    selection = Selection(session.catalog.find('events'), namespace, fields=fields)
     output = printers.Format(options['output'])
     table = EventTable(headers=not options['no_headers'], namespaces=namespace is None)
     types = {name.lower() for name in options['types']}

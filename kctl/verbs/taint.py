@@ -14,9 +14,8 @@ from kclient.blocking.errors import CommandError
 from kcore.meta import names
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import Obj, spec_of
-from kctl import printers
 from kctl.verbs.lib import flags, values, writing
-from kctl.verbs.lib.session import Session, Verb, say, with_session
+from kctl.verbs.lib.session import Session, Verb, with_session
 from kctl.verbs.lib.targets import objects
 
 EFFECTS = ('NoSchedule', 'PreferNoSchedule', 'NoExecute')
@@ -49,11 +48,8 @@ def command(session: Session, **options: Any) -> None:
             joined = [*added, *(old for old in before if not any(_covers(new, old) for new in added))]
             after = _without(joined, removed)
             patch = {} if after == before else {'spec': {'taints': after or None}}
-            node_after = writer.patch(target.path, 'strategic', patch, node)
-            if writer.format.name:
-                writer.format.print(node_after)
-            else:  # kubectl does not mark a dry run of this verb
-                say(f'{printers.label(node_after)} {_done(added, removed, overwrite=options["overwrite"])}')
+            done = _done(added, removed, overwrite=options['overwrite'])
+            writer.report(writer.patch(target.path, 'strategic', patch, node), done)
 
 
 def _is_change(arg: str) -> bool:

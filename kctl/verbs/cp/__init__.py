@@ -15,13 +15,13 @@ from typing import Any
 import click
 
 from kclient.blocking.errors import CommandError
+from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
 from kctl.verbs.cp.packing import Packer
 from kctl.verbs.cp.unpacking import CutArchive, unpack
 from kctl.verbs.lib import completing, streams
 from kctl.verbs.lib.containers import default_container, valid_container
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
-from kctl.verbs.lib.targets import Target
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,9 +86,7 @@ def _without_last_slash(path: str) -> str:
 
 
 def _container(session: Session, place: Place, name: str) -> Container:
-    pod = session.http.get(
-        Target(session.catalog.find('pods.v1.'), place.pod, place.namespace or session.namespace).path
-    )
+    pod = session.http.get(PODS.object_path(place.namespace or session.namespace, place.pod))
     return Container(session, pod, valid_container(pod, name or default_container(pod, quiet=False)))
 
 

@@ -68,7 +68,7 @@ def command(session: Session, **options: Any) -> None:
 
 def _drain(session: Session, node: str, options: dict[str, Any], timeout_s: float) -> list[Exception]:
     """Remove the pods of one node, and return what went wrong. One pod that may not go keeps them all."""
-    selection = Selection(session.catalog.find('pods.v1.'), None, options['pod_selector'], f'spec.nodeName={node}')
+    selection = Selection(session.catalog.find('pods'), None, options['pod_selector'], f'spec.nodeName={node}')
     pages = selection.pages(session, {'limit': options['chunk_size']})
     pods = [pod for page in pages for pod in selection.items(page)]
     clock = Env.real().clock

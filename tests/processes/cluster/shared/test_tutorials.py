@@ -38,6 +38,8 @@ def test_a_node_is_tainted_drained_within_a_budget_and_uncordoned(cluster, kctl,
         kctl('wait', 'pdb/hello', f'--for=jsonpath={{.status.disruptionsAllowed}}={allowed}', '--timeout=60s')
 
     full, empty = nodes
+    everywhere = kctl('taint', 'nodes', '--all', 'tried:NoExecute', '--dry-run=server')
+    assert everywhere.stdout.splitlines() == [f'node/{name} tainted (server dry run)' for name in nodes]
     assert kctl('taint', 'node', empty, 'kept=free:NoSchedule').stdout == f'node/{empty} tainted\n'
     kctl('caught-up')
     kctl('apply', '-f', str(ROOT / 'examples' / 'hello.yaml'))
