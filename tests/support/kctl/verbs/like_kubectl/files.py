@@ -161,7 +161,6 @@ FILES: dict[str, str | bytes] = {
     'null-note.yaml': config_map('name: c, annotations: {note: null}, labels: {tag: null}'),
     'stale.yaml': config_map('name: a, resourceVersion: "1"'),
     'recorded.yaml': config_map('name: a, annotations: {kubectl.kubernetes.io/last-applied-configuration: "{}"}'),
-    'held.yaml': config_map('name: held'),
     'a.json': json.dumps(as_json('a', data={'k': 'raw'})),
     'big.yaml': widget('{size: 1}').replace('name: w', 'name: big'),
     'site/index.html': '<p>home</p>',

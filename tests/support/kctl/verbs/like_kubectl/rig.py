@@ -51,6 +51,7 @@ VARYING = [
 ]
 LIST_TREE = 'find . -exec stat -c "%N %A %u" {} + -type f -exec cksum {} + | sort'
 _serials = itertools.count(1000)
+_runs = itertools.count()
 
 
 @dataclass(frozen=True)
@@ -152,7 +153,7 @@ class Lane:
     def run(self, program: Program, row: Row) -> Outcome:
         namespace = self.untouched(row.state)
         env = environment(self._home, self._files, self._relay.url, namespace)
-        scratch = self._home / f'scratch{next(_serials)}'
+        scratch = self._home / f'scratch{next(_runs)}'
         places = {'$LOCAL': f'{scratch}/local', '$REMOTE': f'{scratch}/remote'}
 
         def plain(text: str) -> str:
@@ -258,7 +259,7 @@ def _meaning(request: Request, plain: Callable[[str], str]) -> Request:
         key=lambda pair: pair[0],
     )
     body = json.loads(plain(json.dumps(body)))
-    if method == 'DELETE':
+    if method == 'DELETE' and body:
         body = {key: value for key, value in body.items() if key not in {'kind', 'apiVersion'}}
     if method == 'POST' and body:
         body['metadata'].pop('namespace', None)  # the path has it
