@@ -72,6 +72,7 @@ class ControlConfig(Config):
         '127.192.0.0/16', description='Addresses of load balancers, unless ConfigMap kube-system/load-balancer has any.'
     )
     policy_dir: Path | None = Field(None, description="The local nodes' --policy-dir, which the ingress proxy reads.")
+    gap_dir: Path | None = Field(None, description="Directory for this manager's list of gaps; see `kctl help strict`.")
     controllers: Annotated[tuple[str, ...], After(_our_controllers)] = Field(
         ('*',), description='Controllers to run: * for all, -name to disable one.'
     )

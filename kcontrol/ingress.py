@@ -122,6 +122,7 @@ class Proxies:
             *('--private-ranges', ','.join(config.private_ranges)),
             *('--load-balancer-cidr', config.load_balancer_cidr),
             *(('--policy-dir', str(config.policy_dir.absolute())) if config.policy_dir else ()),
+            *(('--gap-dir', str(config.gap_dir.absolute() / f'ingress-{number}')) if config.gap_dir else ()),
         ]
         ours, theirs = socket.socketpair()
         with ours, theirs:

@@ -1,7 +1,7 @@
 """The report of what a run did not check, for `kctl cluster run`, pytest and `kctl cluster status`.
 
-The nodes record these gaps; see `kcore.contracts.gaps`. A run also judges the clusters that its command starts. They
-learn of it from their environment, and their nodes copy their gaps into a directory of the run, its *collection*.
+The components record these gaps; see `kcore.contracts.gaps`. A run also judges the clusters that its command starts.
+They learn of it from their environment, and copy their gaps into a directory of the run, its *collection*.
 """
 
 from __future__ import annotations
@@ -18,15 +18,18 @@ from kcore.env import Disk
 from kcore.statefile import Damaged
 
 HEADLINE = 'These things were not checked, so what passes here can fail on Kubernetes (kctl help strict):'
+FEATURES_HEADLINE = 'These features are built in here. Make sure that your Kubernetes cluster has them:'
 TRACED = 'The pods were traced, which is no isolation (kctl help containers).'
 """Ends the summary of a traced run. Tracing explains many gaps, but is none itself."""
 UNCHECKED = 123
 """The exit code of a strict run whose command has passed, but whose clusters left something unchecked."""
+_COMPONENT_FOLDERS = ('node-*/', 'api-*/', 'manager-*/', 'manager-*/ingress-*/')
 
 
 class Explanation(NamedTuple):
     fact: str
-    remedy: str
+    remedy: str = ''
+    """Empty for a gap that groups several cases, each of which has its own."""
 
 
 _CONTROL_GROUPS = 'Run real images as root or under systemd, outside a container.'
@@ -60,6 +63,13 @@ EXPLANATIONS: Mapping[Gap, Explanation] = {
         'custom resources or their field managers had a version that their definition no longer has',
         'Rewrite all objects and their managedFields before you remove their version.',
     ),
+    Gap.LOCAL_IMAGES: Explanation("pods ran images that Kubernetes' nodes could not get in that way"),
+    Gap.POD_EXTRAS: Explanation('pods relied on something that they get only here'),
+    Gap.VOLUMES: Explanation('volumes allowed more than on Kubernetes'),
+    Gap.CONNECTIONS: Explanation('names or connections worked that fail on Kubernetes'),
+    Gap.INGRESS: Explanation('the ingress served what ingress-nginx refuses, or ignored what it enforces'),
+    Gap.API_REQUESTS: Explanation('the API server accepted what Kubernetes refuses'),
+    Gap.CONTROLLERS: Explanation("a controller did what Kubernetes' does not"),
 }
 
 
@@ -87,18 +97,20 @@ class GapReport:
     """The reasons why the report may be incomplete."""
     traced: bool = False
     """Whether any of the pods was traced."""
+    cases: dict[str, dict[str, str]] = field(default_factory=dict)
+    """By the name of their gap: the cases, each with an example."""
 
     def add_cluster(self, disk: Disk, data: Path, *, since: float = 0.0) -> None:
         """Add the gaps of the components in a data directory, except those from before the time `since`."""
-        for node in sorted((*data.glob('node-*/'), *data.glob('api-*/'))):
+        for component in sorted(folder for pattern in _COMPONENT_FOLDERS for folder in data.glob(pattern)):
             try:
-                stored = gaps.load(disk, node)
+                stored = gaps.load(disk, component)
             except (OSError, Damaged) as e:
                 self.errors.append(str(e))
                 continue
             for gap, found in stored.items():
                 if found.time >= since:
-                    self.add(GapReport({gap.value: found.pods}, traced=found.traced))
+                    self.add(GapReport({gap.value: found.pods}, traced=found.traced, cases={gap.value: found.cases}))
 
     def add_collection(self, disk: Disk, collection: Path) -> None:
         """Add the gaps of the clusters that a run's command has started."""
@@ -110,25 +122,38 @@ class GapReport:
     def add(self, other: GapReport) -> None:
         for name, pods in other.pods.items():
             self.pods[name] = sorted({*self.pods.get(name, ()), *pods})[:PODS_KEPT]
+        for name, cases in other.cases.items():
+            self.cases[name] = cases | self.cases.get(name, {})
         self.errors += other.errors
         self.traced |= other.traced
 
     def unaccepted(self, accepted: Collection[Gap]) -> list[Gap]:
-        return [gap for gap in Gap if gap in self.pods and gap not in accepted]
+        """The gaps for which a strict run fails."""
+        return [gap for gap in EXPLANATIONS if gap in self.pods and gap not in accepted]
 
     def lines(self, accepted: Collection[Gap] = ()) -> list[str]:
-        """A headline, and one line for each gap that is not accepted; nothing if there is none."""
-        lines = [self._line(gap) for gap in self.unaccepted(accepted)]
+        """A headline, and the lines of each gap that is not accepted; nothing if there is none."""
+        lines = [line for gap in self.unaccepted(accepted) for line in (self._line(gap), *self._case_lines(gap))]
         lines += [f'  There may be further gaps: {error}.' for error in self.errors]
         return [HEADLINE, *lines] if lines else []
 
+    def feature_lines(self, accepted: Collection[Gap] = ()) -> list[str]:
+        """A headline, and a line for each built-in feature that was used; nothing if none was."""
+        lines = [] if Gap.BUILT_IN_FEATURES in accepted else self._case_lines(Gap.BUILT_IN_FEATURES)
+        return [FEATURES_HEADLINE, *lines] if lines else []
+
     def _line(self, gap: Gap) -> str:
         pods = self.pods[gap]
+        fact, remedy = EXPLANATIONS[gap]
+        if not pods:
+            return f'  {gap}: {fact}.'
         examples = ', '.join(pods[: PODS_KEPT - 1])
         if len(pods) >= PODS_KEPT:
             examples += ' and more'
-        fact, remedy = EXPLANATIONS[gap]
         return f'  {gap}: {fact} ({examples}). {remedy}'
+
+    def _case_lines(self, gap: Gap) -> list[str]:
+        return sorted(f'    {subject}: {case}' for case, subject in self.cases.get(gap, {}).items())
 
 
 @dataclass(slots=True)
@@ -141,7 +166,7 @@ class GapPolicy:
     @property
     def _refused(self) -> frozenset[Gap]:
         """The gaps for which this run fails, or one around it."""
-        return refused_outside() | {gap for gap in Gap if self.is_strict and gap not in self.accepted}
+        return refused_outside() | {gap for gap in EXPLANATIONS if self.is_strict and gap not in self.accepted}
 
     @property
     def refuses_stand_ins(self) -> bool:
@@ -172,7 +197,7 @@ class GapPolicy:
             names = ','.join(report.unaccepted(self.accepted))
             advice = f' To accept them, add {accept_option}={names}' if names else ''
             lines.append(f'A strict run fails for these gaps.{advice}')
-        return lines
+        return [*report.feature_lines(self.accepted), *lines]
 
 
 @dataclass(slots=True)

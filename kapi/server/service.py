@@ -85,6 +85,7 @@ class ApiServer(Services):
         `choice` is the stored release settings; by default those of `config` apply. Raises BadSetting.
         """
         self.config = config
+        self.gaps = GapRecorder(env, config.gap_dir, collection=outer_collection())
         self.env = env
         self.started = env.clock.wall()
         self.choice = choice or Choice.of(record.requested_by(config))
@@ -142,8 +143,7 @@ class ApiServer(Services):
         self.relay = Relay(self.cache, env, config.advertise or config.listen)
         self.figures = Figures(self.kubelets.summary, env.clock)
         self.trends = Trends(self.figures, self.cache, env.clock)
-        gaps = GapRecorder(env, config.gap_dir, collection=outer_collection()) if config.gap_dir else None
-        self.custom = Registrar(self.cache, self.catalog, self.schemas, self.transport, env.new_uid, gaps=gaps)
+        self.custom = Registrar(self.cache, self.catalog, self.schemas, self.transport, env.new_uid, gaps=self.gaps)
         self.helm = HelmClients()
         self._addons = Addons(self.own.of_additions(), self.catalog, self.custom, config.chosen_addons)
         self.aggregator = Aggregator(self.cache, self.transport)

@@ -1,7 +1,7 @@
-"""Gaps: the things that Kubernetes would have enforced for a pod, and that a node of Kubeling did not.
+"""Gaps: the things that Kubernetes would have enforced or refused, and that Kubeling let pass.
 
-A pod with a gap can work here and fail there. Each node lists its gaps in a file, from which `kubeling.gaps` reports
-them. The pods' Events would not do for that, because they are dropped under load and deleted with their namespace.
+What relies on a gap can work here and fail there. Each component lists its gaps in a file, from which `kubeling.gaps`
+reports them. Events would not do for that, because they are dropped under load and deleted with their namespace.
 """
 
 from __future__ import annotations
@@ -16,9 +16,11 @@ from kcore.env import Disk
 from kcore.statefile import Damaged, read_state, write_state
 
 FILE = 'gaps.json'
-VERSION = 1
+VERSION = 2
 PODS_KEPT = 3
 """How many pods are kept as examples of one gap."""
+CASES_KEPT = 20
+"""How many cases of one gap are kept."""
 REFUSED_VARIABLE = 'KUBELING_REFUSED_GAPS'
 """Names the gaps for which a surrounding run fails, so that a new cluster avoids them where it can."""
 COLLECTION_VARIABLE = 'KNODE_GAP_COLLECTION'
@@ -39,11 +41,20 @@ class Gap(StrEnum):
     DEVICES = 'devices'
     REMOVED_VERSIONS = 'removed-versions'
     """The API server records this one, and its examples are custom resources instead of pods."""
+    LOCAL_IMAGES = 'local-images'
+    POD_EXTRAS = 'pod-extras'
+    VOLUMES = 'volumes'
+    CONNECTIONS = 'connections'
+    INGRESS = 'ingress'
+    API_REQUESTS = 'api-requests'
+    CONTROLLERS = 'controllers'
+    BUILT_IN_FEATURES = 'built-in-features'
+    """A real cluster can have these too. So a summary names them, and no run fails for them."""
 
 
 @dataclass(slots=True)
 class Occurrence:
-    """What a node keeps about one kind of gap."""
+    """What a component keeps about one kind of gap."""
 
     pods: list[str] = field(default_factory=list)
     """Some of the pods that had the gap, as NAMESPACE/NAME."""
@@ -51,16 +62,18 @@ class Occurrence:
     """When the last of these pods was added, in seconds since 1970."""
     traced: bool = False
     """Whether the node traced these pods."""
+    cases: dict[str, str] = field(default_factory=dict)
+    """For a gap that groups several differences: what has happened, and the first object to which it has."""
 
 
 def save(disk: Disk, node: Path, gaps: Mapping[Gap, Occurrence]) -> None:
-    """Write the file in a node's directory. Raises OSError."""
+    """Write the file in a component's directory. Raises OSError."""
     state = {'version': VERSION, 'gaps': {gap: asdict(occurrence) for gap, occurrence in gaps.items()}}
     write_state(disk, node / FILE, state)
 
 
 def load(disk: Disk, node: Path) -> dict[Gap, Occurrence]:
-    """Read the file in a node's directory. A node without one had no gap. Raises OSError and Damaged."""
+    """Read the file in a component's directory. Without the file there was no gap. Raises OSError and Damaged."""
     try:
         state = read_state(disk, node / FILE)
     except FileNotFoundError:

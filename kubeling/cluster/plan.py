@@ -427,6 +427,7 @@ class Plan:
             'cluster-cidr': lay.cluster_cidr,
             'load-balancer-cidr': lay.cidr('load balancers'),
             'policy-dir': str(lay.data / 'run' / 'policies'),
+            'gap-dir': str(lay.data / name_of('manager', n)),
             'cluster-dns': lay.cluster_dns,
             'cluster-signing-cert-file': self._ca,
             'cluster-signing-key-file': str(lay.pki / 'ca.key'),

@@ -109,7 +109,13 @@ class Site:
         controllers = tuple(self._shape.controllers)
         # Without the delay, the objects of an `isolated` block do not reach into the next one.
         delay_s = NAMESPACE.seconds if self._shape.pace == KUBERNETES else 0
-        return self._config(ControlConfig, 'manager-1', controllers=controllers, namespace_deletion_delay_s=delay_s)
+        return self._config(
+            ControlConfig,
+            'manager-1',
+            controllers=controllers,
+            namespace_deletion_delay_s=delay_s,
+            gap_dir=self.folder / 'manager-1',
+        )
 
     def node_config(self, name: str) -> NodeConfig:
         devices = {'devices': self._shape.devices} if self._shape.devices else {}

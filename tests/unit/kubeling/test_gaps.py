@@ -79,6 +79,33 @@ def test_a_summary_says_once_that_the_pods_were_traced_which_fails_no_run(node):
     assert not accepting.fails(report_of(node))
 
 
+@pytest.mark.parametrize('component', ['api-1', 'manager-2', 'manager-1/ingress-1', 'node-1'])
+def test_a_gap_lists_each_of_its_cases_once_with_its_first_object(node, component):
+    recorder = GapRecorder(ENV, node.parent / component)
+    for name in ('a', 'b'):
+        recorder.record_case(Gap.INGRESS, 'A limit was ignored.', f'Ingress default/{name}')
+    recorder.record_case(Gap.INGRESS, 'A path was served.', 'Ingress default/c')
+    _, gap, *cases = report_of(node).lines()
+    assert gap.startswith('  ingress: ')
+    assert cases == ['    Ingress default/a: A limit was ignored.', '    Ingress default/c: A path was served.']
+    assert GapPolicy(is_strict=True).fails(report_of(node))
+    assert not GapPolicy(is_strict=True, accepted=frozenset({Gap.INGRESS})).fails(report_of(node))
+
+
+def test_a_built_in_feature_is_named_and_fails_no_run(node):
+    GapRecorder(ENV, node).record_case(Gap.BUILT_IN_FEATURES, 'It got the default class.', 'Ingress default/a')
+    strict = GapPolicy(is_strict=True)
+    assert strict.summary(report_of(node), '--accept')[1:] == ['    Ingress default/a: It got the default class.']
+    assert not strict.fails(report_of(node))
+    assert GapPolicy(accepted=frozenset({Gap.BUILT_IN_FEATURES})).summary(report_of(node), '--accept') == []
+
+
+def test_a_list_of_the_first_version_opens(node):
+    (node / FILE).write_text('{"version": 1, "gaps": {"devices": {"pods": ["default/p"], "time": 1, "traced": false}}}')
+    GapRecorder(ENV, node).record_case(Gap.VOLUMES, 'It was too full.', 'PersistentVolumeClaim default/c')
+    assert report_of(node).unaccepted(()) == [Gap.DEVICES, Gap.VOLUMES]
+
+
 def test_the_pods_of_the_cluster_itself_have_no_gaps(node):
     GapRecorder(ENV, node).record(Gap.SIMULATED_PODS, pod('coredns', 'kube-system', f'{BUILT_IN_IMAGE}knode'))
     assert report_of(node).lines() == []
@@ -100,4 +127,5 @@ def test_a_misspelt_gap_is_refused_with_the_right_names():
 
 def test_every_gap_has_a_remedy_and_a_row_in_the_manual():
     page = (ROOT / 'docs/test/strict.md').read_text()
-    assert [gap for gap in Gap if gap not in EXPLANATIONS or f'| `{gap}` |' not in page] == []
+    assert [gap for gap in Gap if f'| `{gap}` |' not in page] == []
+    assert set(Gap) - set(EXPLANATIONS) == {Gap.BUILT_IN_FEATURES}

@@ -194,7 +194,7 @@ class Manager(Part):
         return {lease for lease, elector in self._manager.electors.items() if elector.leading}
 
     async def _serve(self) -> None:
-        config = self._site.manager_config().model_copy(update={'identity': self.name})
+        config = self._site.manager_config().model_copy(update={'identity': self.name, 'gap_dir': None})
         self._manager = manager.Manager(config, self.env)
         async with (
             client_of(self.env, self._site, MANAGER) as client,

@@ -278,7 +278,7 @@ class Component:
 class Manager(Component):
     def __init__(self, cluster: Cluster, controllers: Sequence[str]) -> None:
         super().__init__(cluster, MANAGER, '127.255.3.1', cluster.servers[0])
-        settings = {'controllers': tuple(controllers), 'namespace_deletion_delay_s': NAMESPACE.seconds}
+        settings = {'controllers': tuple(controllers), 'namespace_deletion_delay_s': NAMESPACE.seconds, 'gap_dir': None}
         self._config = cluster.site.manager_config().model_copy(update=settings)
 
     async def _serve(self) -> None:
