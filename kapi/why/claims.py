@@ -96,6 +96,7 @@ async def _stranded(reader: Reader, ref: Ref, name: str) -> Finding | None:
     needs = [f'It needs a node with {r["key"]}={listed(r["values"])}.' for r in rules[0]]
     advice = [
         'To use the data, join that machine again, or copy its volume directory to a new machine and join that one.',
+        f'With a backup, join a machine of the same name, and run `kctl volume restore {ref.name} FILE`.',
         f'To give the data up for good, run `kctl delete {ref.args}` and delete the pods that use the claim.',
     ]
     message = f'The node that has the volume of claim {ref.name} is no longer in the cluster.'

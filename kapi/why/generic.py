@@ -11,6 +11,7 @@ from kapi.history.fields import is_status
 from kapi.history.reader import Reader
 from kapi.history.records import SECOND, UNRECORDED
 from kapi.why.findings import Finding, Findings, ago, events_of, listed
+from kcore.contracts.machines import HOLD_PREFIX
 from kcore.meta.gvk import NAMESPACES, PODS
 from kcore.meta.objects import Obj, finalizers_of, get_path, meta, uid_of
 
@@ -50,7 +51,20 @@ async def deletion(reader: Reader, ref: Ref, obj: Obj) -> Findings:
         yield Finding(ref, 'Terminating', message, details, severity='waiting')
 
 
+def held_by_restore(ref: Ref, hold: str) -> Finding:
+    """The finding for a restore's finalizer or scheduling gate. Removing that by hand could run the pod twice."""
+    machine = hold.removeprefix(HOLD_PREFIX)
+    message = f'A restore holds the pod back, because the machine {machine} may still run it.'
+    advice = [
+        f'Start {machine}, and let it join again if its terminal says so.',
+        f'If it is lost or switched off for good, run `kctl machines remove {machine} --force`.',
+    ]
+    return Finding(ref, 'HeldByRestore', message, (), advice, 'waiting')
+
+
 async def _finalizer(reader: Reader, ref: Ref, obj: Obj, name: str, index: int) -> Finding:
+    if name.startswith(HOLD_PREFIX):
+        return held_by_restore(ref, name)
     managers = [
         entry.get('manager', '')
         for entry in meta(obj).get('managedFields') or ()

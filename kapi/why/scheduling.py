@@ -14,7 +14,9 @@ from kapi.history.changes import Ref
 from kapi.history.reader import Reader
 from kapi.history.records import micros
 from kapi.why.findings import Finding, ago, counted, listed, pairs
+from kapi.why.generic import held_by_restore
 from kcore.contracts.causes import FilterVerdict
+from kcore.contracts.machines import HOLD_PREFIX
 from kcore.meta import quantity
 from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, get_condition, is_pod_finished, meta, name_of, spec_of, status_of
@@ -37,7 +39,8 @@ _ADVICE = {
     'topology spread': 'Raise maxSkew in topologySpreadConstraints, or set whenUnsatisfiable: ScheduleAnyway.',
     'volume node affinity': (
         'A volume of the pod exists only on certain nodes, and the pod has to run there. If such a node was removed, '
-        'join its machine again, or give the data up by deleting the claim and the pod.'
+        'join its machine again (after a lost disk, `kctl volume restore` fills it from a backup), or give the data up '
+        'by deleting the claim and the pod.'
     ),
     'persistent volumes to bind': 'Create a PersistentVolume that fits the claim, or use a class with a provisioner.',
     'free storage': 'Request less storage in the claim.',
@@ -54,6 +57,8 @@ async def unscheduled(reader: Reader, ref: Ref, pod: Obj) -> Finding:
     spec = spec_of(pod)
     condition = get_condition(pod, 'PodScheduled') or {}
     gates = spec.get('schedulingGates')
+    if hold := next((gate['name'] for gate in gates or () if gate['name'].startswith(HOLD_PREFIX)), ''):
+        return held_by_restore(ref, hold)
     if gates:
         message = f'The pod is held back by scheduling gates: {listed(gate["name"] for gate in gates)}.'
         return Finding(ref, 'SchedulingGated', message, (), ['Remove spec.schedulingGates to release it.'], 'waiting')

@@ -12,6 +12,8 @@ UID_LABEL = 'kubeling.dev/machine-uid'
 """The label of the Nodes of `kctl server` and `kctl agent`, with the machine's uid."""
 NO_PODS_TAINT = 'kubeling.dev/no-pods:NoExecute'
 """The taint of a server that runs with `--disable-agent`."""
+HOLD_PREFIX = 'may-still-run-on.kubeling.dev/'
+"""Starts the finalizer or scheduling gate by which a restore holds a pod back. The awaited machine's name follows."""
 TAINT_EFFECTS = ('NoSchedule', 'PreferNoSchedule', 'NoExecute')
 
 

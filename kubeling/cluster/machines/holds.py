@@ -14,14 +14,13 @@ from datetime import datetime, timedelta
 from kclient.api import Client
 from kclient.confirm import read
 from kclient.errors import Conflict, NotFound
+from kcore.contracts.machines import HOLD_PREFIX
 from kcore.meta.gvk import LEASES, NODES, PODS
 from kcore.meta.objects import Obj, controller_of, finalizers_of, is_pod_finished, name_of, namespace_of, uid_of
 from kcore.meta.times import format_time
 from knode.node.keeper import LEASE_NAMESPACE
 
 LABEL = 'kubeling.dev/held-by-restore'
-PREFIX = 'may-still-run-on.kubeling.dev/'
-"""The start of the finalizer or of the scheduling gate. The machine's name follows."""
 REPLACE_AT_ONCE = frozenset({'ReplicaSet', 'ReplicationController', 'Job'})
 """The controllers that do not wait for a terminating pod."""
 STOPPED_S = 5.0
@@ -47,7 +46,7 @@ def hold(pod: Obj, machines: Collection[str], now: datetime) -> None:
     """Change a stored pod so that neither it nor its successor starts while one of these machines may run it."""
     meta = pod['metadata']
     meta['labels'] = (meta.get('labels') or {}) | {LABEL: ''}
-    names = [PREFIX + machine for machine in sorted(machines) if machine not in _awaited(pod)]
+    names = [HOLD_PREFIX + machine for machine in sorted(machines) if machine not in _awaited(pod)]
     if can_terminate(pod):
         mark_terminating(pod, now)
         meta['finalizers'] = [*finalizers_of(pod), *names]
@@ -63,7 +62,7 @@ def _gates(pod: Obj) -> list[Obj]:
 
 def _awaited(pod: Obj) -> list[str]:
     names = (*finalizers_of(pod), *(gate['name'] for gate in _gates(pod)))
-    return [name.removeprefix(PREFIX) for name in names if name.startswith(PREFIX)]
+    return [name.removeprefix(HOLD_PREFIX) for name in names if name.startswith(HOLD_PREFIX)]
 
 
 class Releaser:
@@ -105,9 +104,9 @@ class Releaser:
         metadata = {
             'resourceVersion': pod['metadata']['resourceVersion'],
             'labels': {LABEL: None},
-            'finalizers': [name for name in finalizers_of(pod) if not name.startswith(PREFIX)] or None,
+            'finalizers': [name for name in finalizers_of(pod) if not name.startswith(HOLD_PREFIX)] or None,
         }
-        gates = [gate for gate in _gates(pod) if not gate['name'].startswith(PREFIX)]
+        gates = [gate for gate in _gates(pod) if not gate['name'].startswith(HOLD_PREFIX)]
         patch = {'metadata': metadata, 'spec': {'schedulingGates': gates or None}}
         with contextlib.suppress(Conflict, NotFound):  # the next pass reads it again
             await self._client.patch(PODS, name_of(pod), patch, namespace_of(pod))

@@ -275,6 +275,18 @@ async def test_a_stuck_finalizer_is_found_inside_its_namespace(cluster):
     )
 
 
+@pytest.mark.parametrize('is_scheduled', [False, True])
+async def test_a_pod_that_a_restore_holds_back_names_the_machine_and_the_safe_way_out(cluster, is_scheduled):
+    hold = 'may-still-run-on.kubeling.dev/km2'
+    held = pod({} if is_scheduled else {'schedulingGates': [{'name': hold}]})
+    held['metadata']['finalizers'] = [hold] if is_scheduled else []
+    await cluster.set_up(held)
+    if is_scheduled:
+        await cluster.delete('pod/x')
+        await cluster.clock.advance('60s')
+    await cluster.says('pod/x', 'km2 may still run it', 'kctl machines remove km2 --force')
+
+
 async def test_an_ownership_conflict_names_the_other_manager_and_a_fight_names_both(cluster):
     apply = partial(cluster.connect('ci').patch, DEPLOYMENTS, 'web', workload(1), 'default', kind='apply')
     await cluster.set_up(workload(0))

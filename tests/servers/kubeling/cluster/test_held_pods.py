@@ -6,12 +6,13 @@ from datetime import UTC, datetime
 import pytest
 
 from kclient.confirm import read
+from kcore.contracts.machines import HOLD_PREFIX
 from kcore.meta.gvk import LEASES, NODES, PODS
 from kubeling.cluster.archives.backup.relocation import Relocation
 from kubeling.cluster.machines import holds
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
-HOLD = f'{holds.PREFIX}km2'
+HOLD = f'{HOLD_PREFIX}km2'
 
 
 def pod(kind, node='km2', phase='Running'):
