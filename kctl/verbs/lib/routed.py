@@ -8,15 +8,21 @@ import ssl
 from collections.abc import AsyncIterator
 
 import aiohttp
+from yarl import URL
 
 from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
 from kcore.env import Env
 from kcore.env.net import Network, ProtocolFactory, RealNetwork
-from kcore.network import http
+from kcore.ip import join_address
+from kcore.network import http, upgrade
 from kcore.network.route import Route, open_route
 from kcore.network.socks import add_socks
-from kcore.network.upgrade import Duplex
+from kcore.network.trust import foreign_client
+
+
+class NotConnected(OSError):
+    """The server has got nothing, so another one may be asked."""
 
 
 class _Routed(RealNetwork):
@@ -32,23 +38,51 @@ class _Routed(RealNetwork):
         try:
             connection = await self._route.connect()
         except aiohttp.ClientError as e:
-            raise OSError(http.failure_text(e)) from None
+            raise NotConnected(http.failure_text(e)) from None
         self._opened.callback(connection.close)
         if connection.transport is None or connection.protocol is None:
-            raise ConnectionResetError('the server closed the connection')
+            raise NotConnected('the server closed the connection')
         duplex = factory()
-        assert isinstance(duplex, Duplex)
+        assert isinstance(duplex, upgrade.Duplex)
         duplex.adopt(connection.transport, connection.protocol)
         return connection.transport, duplex
 
 
+class _Tunnelled(RealNetwork):
+    """Leads each connection to a server without TLS through an HTTP proxy, which aiohttp would ask for no tunnel."""
+
+    def __init__(self, proxy: URL) -> None:
+        self._proxy = proxy
+
+    async def connect(
+        self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
+    ) -> tuple[asyncio.Transport, asyncio.Protocol]:
+        proxy = self._proxy
+        target = join_address(host, port)
+        headers = [('Host', target)]
+        if proxy.user is not None:
+            headers.append(('Proxy-Authorization', aiohttp.encode_basic_auth(proxy.user, proxy.password or '')))
+        way = upgrade.Address(proxy.host or '', proxy.port or 0, foreign_client() if proxy.scheme == 'https' else None)
+        try:
+            async with asyncio.timeout(http.CONNECT_TIMEOUT_S):
+                answer = await upgrade.dial(RealNetwork(), way, ('CONNECT', target), headers)
+        except OSError as e:
+            raise NotConnected(f'proxy {join_address(way.host, way.port)}: {str(e) or "timed out"}') from None
+        if answer.status != 200:
+            answer.connection.close()
+            raise NotConnected(f'the proxy has answered with {answer.status}')
+        protocol = factory()
+        return answer.connection.hand_over(protocol), protocol
+
+
 @contextlib.asynccontextmanager
 async def network_to(server: str, config: ClientConfig) -> AsyncIterator[Network]:
-    """A network for `upgrade.dial`, whose connections end with the block."""
+    """A network for `upgrade.dial`, to be used within the block. Its `connect` raises NotConnected."""
     env = Env.real()
     proxy = proxy_for(server, config.proxy)
     if server.startswith('http:') and proxy.startswith('http'):
-        proxy = ''  # aiohttp asks such a proxy for no tunnel
+        yield _Tunnelled(URL(proxy))
+        return
     async with http.session(env) as session:
         assert session.connector is not None
         add_socks(session.connector)

@@ -22,9 +22,8 @@ from kclient.errors import ConfigError
 from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
 from kcore.env import Env
-from kcore.env.net import ProtocolFactory, RealNetwork
-from kcore.ip import join_address
 from kcore.network import http, upgrade
+from kctl.verbs.lib.routed import NotConnected, network_to
 from kctl.verbs.lib.session import warn
 
 HOP_BY_HOP = (
@@ -33,10 +32,6 @@ HOP_BY_HOP = (
 )  # fmt: skip
 REFUSAL_BYTES_MAX = 1 << 20
 """A longer error of the server to an upgrade is cut."""
-
-
-class _NotConnected(Exception):
-    """A server has got nothing of the request, so the next one may be asked."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +57,8 @@ class ApiRelay:
         self._appends_server_path = appends_server_path
         self._access = _Access(client.config, client.config.ssl_context(), ())
         self._renewal = asyncio.Lock()
+        self._refused: _Access | None = None
+        """The credentials that last got a 401. As in kubectl, the next request renews them."""
         self._first_choice = client.server
         """The server to ask first. It changes when that one cannot be reached."""
 
@@ -85,6 +82,9 @@ class ApiRelay:
             return plain_answer(500, problem)
 
     def _current_access(self) -> _Access:
+        if self._refused is not None and self._refused.config is self._client.config:
+            self._refused = None
+            self._client.renew(was_refused=True)
         headers = self._client.headers
         config = self._client.config
         return _Access(config, self._access.tls if config is self._access.config else config.ssl_context(), headers)
@@ -98,10 +98,14 @@ class ApiRelay:
         for server in sorted(access.config.servers, key=lambda server: server != self._first_choice):
             base = server.rstrip('/') if self._appends_server_path else str(URL(server).origin())
             try:
-                return await send(request, access, base, target, headers)
-            except _NotConnected as e:
+                response = await send(request, access, base, target, headers)
+            except NotConnected as e:
                 problems.append(str(e))
                 self._first_choice = _after(server, access.config.servers)
+                continue
+            if response.status == 401 and not request.headers.get('Authorization'):
+                self._refused = access
+            return response
         raise Unreachable(f'unable to connect to the server: {problems[0]}')
 
     async def _exchange(
@@ -119,7 +123,7 @@ class ApiRelay:
                 **http.VERBATIM,
             )
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as e:
-            raise _NotConnected(http.failure_text(e)) from None
+            raise NotConnected(http.failure_text(e)) from None
         async with answer:
             response = web.StreamResponse(status=answer.status, headers=_end_to_end(answer.headers))
             try:
@@ -137,17 +141,17 @@ class ApiRelay:
         server = URL(base)
         own = {'Host': server.raw_authority, 'Connection': 'Upgrade', 'Upgrade': request.headers['Upgrade']}
         address = upgrade.Address(server.host or '', server.port or 0, access.tls if server.scheme == 'https' else None)
-        network = _WayToServer(await self._proxy_for(server), access.config.server_name)
         line = request.method, server.raw_path.rstrip('/') + target
-        answer = await upgrade.dial(network, address, line, [*own.items(), *headers.items()])
-        with closing(answer.connection):
-            if answer.status == 101:
-                await upgrade.join(await upgrade.take_over(request, answer.headers.items()), answer.connection)
-                return upgrade.Upgraded()
-            # The connection is not handed to the client, whose further requests would pass no filter.
-            if answer.status < 400:
-                raise upgrade.UpgradeError(f'invalid upgrade response: status code {answer.status}')
-            body = b'' if request.method == 'HEAD' else await answer.body(REFUSAL_BYTES_MAX)
+        async with network_to(base, access.config) as network:
+            answer = await upgrade.dial(network, address, line, [*own.items(), *headers.items()])
+            with closing(answer.connection):
+                if answer.status == 101:
+                    await upgrade.join(await upgrade.take_over(request, answer.headers.items()), answer.connection)
+                    return upgrade.Upgraded()
+                # The connection is not handed to the client, whose further requests would pass no filter.
+                if answer.status < 400:
+                    raise upgrade.UpgradeError(f'invalid upgrade response: status code {answer.status}')
+                body = b'' if request.method == 'HEAD' else await answer.body(REFUSAL_BYTES_MAX)
         answer.headers.popall('Content-Length', None)
         response = web.Response(status=answer.status, headers=_end_to_end(answer.headers), body=body)
         response.force_close()
@@ -194,47 +198,3 @@ def _outgoing_headers(request: web.Request, own: Headers) -> CIMultiDict[str]:
     if request.remote:  # a Unix socket has none
         headers['X-Forwarded-For'] = ', '.join([*headers.getall('X-Forwarded-For', ()), request.remote])
     return headers
-
-
-class _WayToServer(RealNetwork):
-    """Connects as a kubeconfig says: through its proxy, and expecting its name in the certificate."""
-
-    def __init__(self, proxy: str, server_name: str) -> None:
-        self._proxy = URL(proxy) if proxy else None
-        self._server_name = server_name
-
-    async def connect(
-        self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
-    ) -> tuple[asyncio.Transport, asyncio.Protocol]:
-        """Raises _NotConnected."""
-        try:
-            async with asyncio.timeout(http.CONNECT_TIMEOUT_S):
-                if self._proxy is None:
-                    transport, protocol = await super().connect(factory, host, port)
-                else:
-                    protocol = factory()
-                    transport = (await _tunnel(self._proxy, join_address(host, port))).hand_over(protocol)
-                if tls is not None:
-                    loop = asyncio.get_running_loop()
-                    secured = await loop.start_tls(transport, protocol, tls, server_hostname=self._server_name or host)
-                    assert secured is not None
-                    transport = secured
-                    protocol.connection_made(transport)
-        except OSError as e:
-            raise _NotConnected(f'{join_address(host, port)}: {str(e) or "timed out"}') from None
-        return transport, protocol
-
-
-async def _tunnel(proxy: URL, address: str) -> upgrade.Duplex:
-    """A connection to `address` by way of an HTTP proxy. Raises OSError, UpgradeError."""
-    if proxy.scheme != 'http':
-        raise upgrade.UpgradeError('an upgraded connection can pass only an http:// proxy')
-    headers = [('Host', address)]
-    if proxy.user is not None:
-        headers.append(('Proxy-Authorization', aiohttp.encode_basic_auth(proxy.user, proxy.password or '')))
-    way = upgrade.Address(proxy.host or '', proxy.port or 80)
-    answer = await upgrade.dial(RealNetwork(), way, ('CONNECT', address), headers)
-    if answer.status != 200:
-        answer.connection.close()
-        raise ConnectionRefusedError(f'the proxy has answered with {answer.status}')
-    return answer.connection

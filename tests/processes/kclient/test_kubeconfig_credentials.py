@@ -323,8 +323,8 @@ async def test_a_certificate_with_its_issuers_name_is_judged_by_its_signature(tm
     key = new_key()
     names = x509.SubjectAlternativeName([x509.DNSName(FAR)])
     leaf = certificate(authority.name, key, signer=authority.key if is_signed else key, extensions=[names])
-    (tmp_path / 'pair').write_bytes(pem(leaf) + pem(key))
-    with recording(server_context(tmp_path / 'pair')) as server:
+    (tmp_path / 'pair.key').write_bytes(pem(leaf) + pem(key))
+    with recording(server_context(tmp_path / 'pair.key')) as server:
         config = ClientConfig((f'https://127.0.0.1:{server.server_port}',), pem(authority.cert), server_name=FAR)
         with nullcontext() if is_signed else pytest.raises((Unreachable, Unavailable), match='failed to verify'):
             await ask(config, 1)

@@ -52,6 +52,18 @@ async def test_each_request_has_the_credentials_of_its_moment(headers):
 
 
 @WAYS
+async def test_a_401_renews_the_proxys_credentials_but_not_one_for_a_clients_own(headers):
+    async def unauthorized(request):
+        return web.Response(status=401, text=request.headers['Authorization'])
+
+    async with RawTestServer(unauthorized) as api, proxied(f'http://127.0.0.1:{api.port}') as (client, ask):
+        client.headers = (('Authorization', 'revoked'),)
+        client.renew = lambda was_refused: setattr(client, 'headers', (('Authorization', 'renewed'),))
+        assert await ask(headers | {'Authorization': 'own'}) == (401, 'own')
+        assert [await ask(headers), await ask(headers)] == [(401, 'revoked'), (401, 'renewed')]
+
+
+@WAYS
 async def test_the_next_server_is_asked_if_one_is_down_and_without_any_the_answer_is_500(headers):
     down = f'http://127.0.0.1:{free_port()}'
     async with RawTestServer(echo) as api, proxied(down, f'http://127.0.0.1:{api.port}') as (_, ask):
