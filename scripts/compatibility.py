@@ -181,13 +181,19 @@ def run_examples(kubeconfig: str, only: str) -> list[Outcome]:
         return [*found, *(Outcome(name, 'kopf', None, 'no check is written for it') for name in left if only in name)]
 
 
-def table(outcomes: Sequence[Outcome], subjects: Sequence[str]) -> Iterator[str]:
-    yield '| check | ' + ' | '.join(subjects) + ' |'
-    yield '|---' * (len(subjects) + 1) + '|'
-    cells = {(o.check, o.subject): o for o in outcomes}
-    for check in dict.fromkeys(o.check for o in outcomes):
-        marks = (mark(cells[check, s]) if (check, s) in cells else '–' for s in subjects)
-        yield f'| {check} | ' + ' | '.join(marks) + ' |'
+def score(outcomes: Sequence[Outcome]) -> str:
+    return f'{sum(o.passed is True for o in outcomes)} of {len(outcomes)}'
+
+
+def table(heading: str, outcomes: Sequence[Outcome]) -> Iterator[str]:
+    """A table of how many checks each subject has passed. Subjects with the same score share a row."""
+    subjects_by_score: dict[str, list[str]] = {}
+    for subject in dict.fromkeys(o.subject for o in outcomes):
+        subjects_by_score.setdefault(score([o for o in outcomes if o.subject == subject]), []).append(subject)
+    yield f'| {heading} | passed |'
+    yield '|---|---|'
+    for passed, subjects in subjects_by_score.items():
+        yield f'| {", ".join(subjects)} | {passed} |'
 
 
 def mark(outcome: Outcome) -> str:
@@ -198,37 +204,37 @@ def _client_versions() -> str:
     return ', '.join(f'{name} {metadata.version(name)}' for name in (*CLIENTS, 'lightkube-models')) + '.'
 
 
-def report(found: Found, versions: Sequence[str]) -> str:
+def report(found: Found) -> str:
     verbs, clients, examples, programs = found
     lines = [
         '# kubectl and other clients',
         '',
-        '`python scripts/compatibility.py --write` runs these checks and writes this page, except its last section.',
+        '`python scripts/compatibility.py --write` runs the checks of `scripts/compatibility_run/` on unmodified '
+        'programs, and writes this page, except its last section.',
         '',
         '## kubectl',
         '',
-        *table(verbs, versions),
+        'The checks use each verb, with its main flags and streams.',
+        '',
+        *table('kubectl', verbs),
         '',
         '## Python clients',
         '',
         _client_versions(),
         '',
+        *table('client', clients),
+        '',
+        f"Of kopf's own example operators, {score(examples)} pass. "
+        'They are judged by their log lines, status, events, children and refusals.',
+        '',
+        '## Other programs',
+        '',
+        '| program | check | |',
+        '|---|---|---|',
+        *(f'| {o.subject} | {o.check} | {mark(o)} |' for o in programs),
     ]
-    lines += ['| client | check | |', '|---|---|---|']
-    lines += [f'| {o.subject} | {o.check} | {mark(o)} |' for o in clients]
-    lines += [
-        '',
-        "## kopf's own example operators",
-        '',
-        'Run from its source distribution with `kopf run`, judged by what their handlers did: log lines, status,',
-        'events, children, refusals.',
-        '',
-        '| example | |',
-        '|---|---|',
-    ]
-    lines += [f'| {o.check} | {mark(o)} |' for o in examples]
-    lines += ['', '## Other programs', '', 'Unmodified; the checks are in `scripts/compatibility_run/`.', '']
-    lines += ['| program | check | |', '|---|---|---|', *(f'| {o.subject} | {o.check} | {mark(o)} |' for o in programs)]
+    if not_run := [o for o in (*verbs, *clients, *examples) if o.passed is None]:
+        lines += ['', '## What was not run', '', *(f'- **{o.check}** ({o.subject}): {o.said}' for o in not_run)]
     failed = [o for o in (*verbs, *clients, *examples, *programs) if o.passed is False]
     if failed:
         lines += ['', '## What fails, and why', '']
@@ -266,7 +272,7 @@ def summarize(outcomes: Sequence[Outcome]) -> None:
         if not outcome.passed:
             how = 'FAIL' if outcome.passed is False else 'SKIP'
             print(f'{how} {outcome.subject} {outcome.check}: {outcome.said}')
-    summary = f'{sum(o.passed is True for o in outcomes)} of {len(outcomes)} passed'
+    summary = f'{score(outcomes)} passed'
     print(f'partial: {summary}' if guard.stopped() else summary)
 
 
@@ -281,7 +287,7 @@ def check(kubeconfig: str, given: argparse.Namespace) -> int:
     outcomes = (*verbs, *clients, *examples, *programs)
     summarize(outcomes)
     if given.write:
-        REPORT.write_text(report((verbs, clients, examples, programs), versions))
+        REPORT.write_text(report((verbs, clients, examples, programs)))
     return int(any(o.passed is False and o.check not in KNOWN_MISSING for o in outcomes))
 
 

@@ -112,7 +112,7 @@ def _publish(options: argparse.Namespace, report: Report, release: str, version:
         f'./scripts/twin {flags} --write',
         '```',
         '',
-        *report.table(),
+        *report.table(totals_only=True),
         '',
     ]
     start, *sections = DOCUMENT.read_text().split(HEADING)

@@ -90,11 +90,13 @@ class Report:
             yield 'no request was compared'
         yield from self.broken
 
-    def table(self) -> Iterator[str]:
-        """The lines of the report's Markdown table."""
+    def table(self, *, totals_only: bool = False) -> Iterator[str]:
+        """The lines of the report's Markdown table. `totals_only` leaves out the categories that the totals count."""
         yield f'| requests | {" | ".join(COLUMNS)} |'
         yield '|---' * (len(COLUMNS) + 1) + '|'
         for category, counted in self._counted.items():
+            if totals_only and category != DOCUMENTS:
+                continue
             cells = (f'{self._agreed[category][c]}/{counted[c]}' if counted[c] else '' for c in COLUMNS)
             yield f'| {category} | {" | ".join(cells)} |'
         yield f'| **all but `{DOCUMENTS}`** | {" | ".join(_share(*self.total(column)) for column in COLUMNS)} |'
