@@ -16,11 +16,17 @@ def test_no_written_page_names_a_commit() -> None:
     assert [(name(page), found) for page in WRITTEN for found in commit.findall(page.read_text())] == []
 
 
-def test_each_release_has_highlights_then_upgrade_steps_then_corrected_results() -> None:
+def test_each_release_has_highlights_then_upgrade_steps_then_fixes() -> None:
     _, *releases, _first = (ROOT / 'CHANGELOG.md').read_text().split('\n## ')
     for release in releases:
         version, *parts = release.split('\n### ')
         if '.dev' in version and not parts:
             continue  # a version that has only begun
         titles = [part.partition('\n')[0] for part in parts]
-        assert titles == ['Highlights', 'Upgrade steps', 'Corrected results'], version
+        assert titles == ['Highlights', 'Upgrade steps', 'Fixed'], version
+
+
+def test_each_release_has_its_date() -> None:
+    releases = re.findall(r'^## ([\d.]+)\n\n(.*)', (ROOT / 'CHANGELOG.md').read_text(), re.MULTILINE)
+    assert releases
+    assert [version for version, line in releases if not re.fullmatch(r'Released on \d{4}-\d\d-\d\d\.', line)] == []
