@@ -14,4 +14,13 @@ Most other modules are shared by several controllers. For example, `claim` and `
 and deletes pods in batches, and `expectations` tracks the writes that a cache does not show yet.
 
 docs/reference/divergences.md lists the deliberate differences from Kubernetes.
+
+Where to look, if the names of the folders do not tell:
+
+- Which devices does a ResourceClaim get? `kcore/allocator/search.py`, called by `scheduler/devices.py`; written by
+  `scheduler/reserver.py`.
+- Which volume does a claim get, and where must its pod run? `volumes.py`, `scheduler/volumes.py`.
+- When are a volume's files deleted? `controllers/localstorage/released.py` → `knode/localvolumes/keeper.py` →
+  `knode/localvolumes/reclaiming.py`.
+- How does a claim get its directory? `controllers/localstorage/provision.py` → `knode/localvolumes/keeper.py`.
 """
