@@ -1,4 +1,7 @@
-"""Keep a workload's ControllerRevisions in step with its template."""
+"""Keep a workload's ControllerRevisions in step with its template.
+
+Irreversible: a revision is deleted after a read of its owner's spec.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,8 @@
 
 Theory: creations go out in batches of 1, 2, 4, …; a batch with a failure is the last one, so that a quota or a broken
 admission is met once and not five hundred times. Source: pkg/controller/replicaset/replica_set.go (slowStartBatch).
+
+Irreversible: a workload's pod is deleted after a read of the owner's spec. Its other pods come from the cache.
 """
 
 from __future__ import annotations

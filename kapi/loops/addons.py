@@ -2,6 +2,8 @@
 
 A ConfigMap records, for each add-on, the digest of its manifest and the objects that were installed. So a start with
 unchanged manifests parses nothing, and an object that the user deleted stays deleted.
+
+Irreversible: the upgrade of an add-on, like that of a default role, is decided inside the conditional update.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 Every API server writes the missing ones at its start, so an existing cluster gets those of a new release.
 Source: pkg/controlplane/controller/{systemnamespaces,kubernetesservice,legacytokentracking}, and the post-start hooks
 in pkg/registry/{rbac,scheduling,flowcontrol}/rest.
+
+Irreversible: the default ServiceCIDR and its finalizer are deleted by the server's flag, conditional on the uid.
 """
 
 from __future__ import annotations

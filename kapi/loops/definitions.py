@@ -2,6 +2,9 @@
 
 Every API server runs this loop. Its writes depend only on stored objects, so the servers agree.
 Source: apiextensions-apiserver pkg/controller/{status,establish,finalizer}.
+
+Irreversible: a definition's objects are deleted, and its finalizer removed, once a linearizable read shows the same
+definition. Each write names a uid.
 """
 
 from __future__ import annotations

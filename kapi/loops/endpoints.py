@@ -2,6 +2,8 @@
 
 Each server renews a key with a time to live under `/registry/masterleases/`. The endpoints are the keys that exist.
 Source: pkg/controlplane/reconcilers/lease.go.
+
+Irreversible: a server deletes only its own key, when it stops.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ Claims and Services are separate keys, so a crash between the two, a restored ba
 can leave one without the other. Two Services with one address cannot be repaired here (either may be in use):
 an event on the one without the claim says so. Reasons and sense of the events are upstream's
 (pkg/registry/core/service/ipallocator/controller/repair.go, portallocator/controller/repair.go).
+
+Irreversible: a claim is released once it has been unused for 120 s, after a linearizable read, and conditional on its
+version.
 """
 
 from __future__ import annotations

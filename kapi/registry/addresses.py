@@ -4,6 +4,9 @@ A claim is a conditional create of `/registry/ranges/<range>/<address>`; the los
 between claim and Service, or a write with an unknown outcome, may leave an orphan. `kapi/loops/repair.py` releases it.
 An IPAddress is written beside the claim of a cluster IP. No Service gets the address of another IPAddress.
 Cluster IPs come from the server's own range, and when that is full or deleted from the other ServiceCIDRs.
+
+Irreversible: an address is given out of ranges from a linearizable read. A claim is released after a delete or an
+update has succeeded, conditional on the claim's owner.
 """
 
 from __future__ import annotations

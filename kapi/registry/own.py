@@ -2,6 +2,9 @@
 
 Several API servers make the same writes at the same time. So an object that exists already, or is gone already, is no
 error. All methods raise StorageError, and ApiError when admission or validation refuses.
+
+Irreversible: a retired FlowSchema, a local APIService or a slice of the API is deleted in its cached version. The last
+two are derived, and would be written again.
 """
 
 from __future__ import annotations

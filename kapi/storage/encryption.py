@@ -6,6 +6,9 @@ value. A new data key is drawn at every start and after DATA_KEY_USES_MAX values
 line; the file is read again when it changes. Every line may open, the first one seals, and `reseal` writes anew what it
 has not sealed. A key that was once read opens values until the process ends: events of the past may still be under way.
 Source of the scheme: apiserver storage/value/encrypt/envelope (KMS v2), reduced to a local key file.
+
+Irreversible: a Secret that cannot be decrypted is deleted only by the user's explicit option. That and `reseal` are
+conditional writes.
 """
 
 from __future__ import annotations

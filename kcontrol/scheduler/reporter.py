@@ -1,4 +1,8 @@
-"""Carries out the decision that a pod has to wait: its condition, Event and nomination, and the eviction of victims."""
+"""Carries out the decision that a pod has to wait: its condition, Event and nomination, and the eviction of victims.
+
+Irreversible: a pod is preempted after a read of the preemptor. A victim's priority cannot change, so only its uid must
+match.
+"""
 
 from __future__ import annotations
 

@@ -4,6 +4,9 @@ An allocation is written onto one version of its claim, which already has the fi
 that version therefore voids a write whose fate is unknown. The scheduler does so after a lost answer, and a new leader
 does so for its predecessor, before either gives the devices to another claim.
 Source of the steps and messages: pkg/scheduler/framework/plugins/dynamicresources (PreBind, Unreserve, PostFilter).
+
+Irreversible: a device is released only for a pod that the scheduler has not bound, that has ended, or that a read does
+not find.
 """
 
 from __future__ import annotations

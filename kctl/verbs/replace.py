@@ -1,6 +1,8 @@
 """`kctl replace -f`: put each manifest in the place of its object, or with `--force` delete that and create it anew.
 
 Source: kubectl pkg/cmd/replace, and cli-runtime pkg/resource/helper.go.
+
+Irreversible: `--force` deletes by name, once every manifest was read and its kind is served.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """Gives each pod on a reachable simulated node a `Life`.
 
 An unreachable node forgets its pods. When it returns, they continue from their status, as after a restart.
+
+Irreversible: a pod is refused after a GET of its Node.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Runs every five minutes, and before pods are evicted for disk pressure. The least recently used images go first.
 Source: pkg/kubelet/images/image_gc_manager.go.
+
+Irreversible: an image is removed only if no pod's record names it, and none before the adopted pods are listed and
+reported. The same holds for `kctl image`.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 Each function is for a child process of root; see `mounting`. All mounts of one device share one file system.
 Source: k8s.io/mount-utils, mount_linux.go and resizefs_linux.go.
+
+Irreversible: a device is formatted only for a pod that writes, and if blkid finds no signature, before and after 8 MiB
+of each end were read. `fsck -a` runs only for such a pod, and if the kernel says that the device is not mounted. A
+device is mounted for writing only if a volume of the claim in the pod lacks `readOnly`, or if it is so mounted already.
 """
 
 from __future__ import annotations

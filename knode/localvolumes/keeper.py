@@ -1,4 +1,11 @@
-"""Carries out the LocalVolumes that are assigned to this node, and reports their status."""
+"""Carries out the LocalVolumes that are assigned to this node, and reports their status.
+
+Irreversible: files are deleted once a read shows that the LocalVolume has `deleted`. For a volume, a fresh GET must
+also find the PersistentVolume gone, or being deleted with `Delete` and not `Bound`. A directory is recycled once reads
+show that the order is not done, and that the PersistentVolume is `Released` with `Recycle` and has the order's uids; it
+must contain no directory of the agent. Both wait for each live pod of the store's nodes that has the directory. They
+are reported, conditional on the uid, once the work has succeeded or `stat` says ENOENT.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 A volume's home is `<store>/<name>`. Containers see only `data` in it, which appears and disappears by a rename. The
 home carries the quota, and a lock against other agents of the store.
+
+Irreversible: drafts, early copies and scratch copies are removed under the lock of the home or of `.scratch`. They are
+only copies.
 """
 
 from __future__ import annotations

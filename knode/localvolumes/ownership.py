@@ -3,6 +3,8 @@
 The owners of files mean something else with one id than with a range. The volume store records the kind for all nodes
 that share it, and each node records it for its own pods and its root directory. The tracing sandbox has one real id,
 also for root, and keeps the owners in notes (`noted`).
+
+Irreversible: all owners are changed only while no pod of the store's nodes runs. A damaged state counts as running.
 """
 
 from __future__ import annotations

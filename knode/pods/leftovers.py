@@ -1,4 +1,7 @@
-"""Deletes what the containers of an ended pod have written, so that the space is free before the pod is deleted."""
+"""Deletes what the containers of an ended pod have written, so that the space is free before the pod is deleted.
+
+Irreversible: this needs a reported terminal phase, and an eviction or disk pressure.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,10 @@
 Pods are identified by uid, never by name. At the start the checkpoints come first, so that running pods are adopted
 and served even while the API is down. But a checkpoint does not prove that its pod still exists, so only static pods
 are acted on before the informer's first list. That list is a consistent read, and pods that it lacks are terminated.
+
+Irreversible: a pod is killed if a list lacks its uid, or the watch has its deletion. Before the list, a shutdown ends
+only pods in which something runs. A pod is refused, or others preempted for it, once all adopted pods are reported, and
+after a GET of the Node if the Node decides. A failed GET is repeated.
 """
 
 from __future__ import annotations

@@ -9,6 +9,11 @@ reset by a reboot or a run of ten minutes. Init containers run one after another
 containers that only have to have *started*, and hold up nothing once a later container has run. Main containers start
 in order, each when the postStart hook of the one before is done. Ephemeral containers start at once.
 Source: kuberuntime_manager.go computePodActions, client-go util/flowcontrol/backoff.go.
+
+Irreversible: a restart needs the shim's record of the exit and the cached pod, so it goes on in a partition. Init
+containers run again only in a new sandbox of a pod that restarts containers; otherwise the pod fails. A container is
+stopped for a probe, a deadline or a changed spec only once the pod is listed, and by probes made since then. A deleted
+pod is stopped by the `deletionTimestamp` of its uid in the list or the watch, never by a checkpoint alone.
 """
 
 from __future__ import annotations

@@ -2,6 +2,11 @@
 
 A wanted pod gets a new checkpoint, made of the API's object and what its shim knows. Its containers go on, and its
 volumes stay. Any other directory is removed with all that still runs in it.
+
+Irreversible: a directory is removed if its pod is not listed and, if a mirror names it, every manifest was read. It
+goes at once only without a checkpoint file and without any attempt. A shim without checkpoint and address is killed if
+the listed pod has no free `podIP`; its records stay. Logs and volumes in memory go if no pod directory has their uid,
+and a failed listing ends the agent.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Starting a container: its image, its description by steps, its process."""
+"""Starting a container: its image, its description by steps, its process.
+
+Irreversible: a container starts by the pod's watch, which is checked again after its image and configuration were read.
+"""
 
 from __future__ import annotations
 

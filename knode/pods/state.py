@@ -1,4 +1,8 @@
-"""One pod as this node has it. Its worker changes the state; the worker's helpers read it."""
+"""One pod as this node has it. Its worker changes the state; the worker's helpers read it.
+
+Irreversible: a container counts as never run only if neither the shim's file, the agent's memory, the checkpoint nor
+the listed status has an attempt. A damaged file fails a `Never` pod.
+"""
 
 from __future__ import annotations
 

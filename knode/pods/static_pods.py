@@ -1,4 +1,8 @@
-"""Static pods: reconciles the node's pods with its manifests."""
+"""Static pods: reconciles the node's pods with its manifests.
+
+Irreversible: a pod is ended if its file is gone or describes another pod. For an adopted pod, every file must have been
+read.
+"""
 
 from __future__ import annotations
 

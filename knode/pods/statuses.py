@@ -4,6 +4,9 @@ A worker never waits for the API; an outage of any length costs one pending stat
 is followed by its deletion with grace 0 and its uid as precondition. If another writer changes a status (a silent
 node's pods are marked unready), it is corrected when the watch shows it. A status that the API refuses is an event,
 and is sent again later. Meanwhile the part of it that decides where traffic goes is sent alone.
+
+Irreversible: a terminal phase is reported from the containers' records, after the list of pods, and with the uid as
+precondition. A pod is deleted once it has a `deletionTimestamp` and nothing of it runs.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 The victim's record says OOMKilled and its exit code is 137, as if the kernel had done it. Between two samples a
 container can use more than it may: `RLIMIT_DATA` bounds how much. Memory that processes of a container share is counted
 once before anything is killed.
+
+Irreversible: a container is killed by its granted limit, after two measurements just before. That does not wait for the
+list of pods, as the kernel would not.
 """
 
 from __future__ import annotations

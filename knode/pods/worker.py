@@ -6,6 +6,10 @@ records (`knode.runtime`) or in the pod's checkpoint; the rest of the state may 
 adopted from the previous agent begins when the API server has listed the node's pods.
 
 A pod is *ending* while its containers have to stop, and has *ended* when its reported phase is Succeeded or Failed.
+
+Irreversible: an adopted pod starts a container only once its uid is listed; static pods and `restart-without-api` need
+only the checkpoint. A pod's directory, emptyDirs, logs, control groups and address are removed once the API has
+forgotten the uid or the manifest is gone, and the sandbox is closed.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 A shim that dies takes its containers with it. Where it does not lead a PID namespace, their detached processes are
 found by a mark in their environment and killed before the pod gets a new sandbox, and at the agent's start for unknown
 pods.
+
+Irreversible: a shim is killed if its pid and start time match, and it refuses connections or is silent for 30 s. As an
+exception to the rules, this acts on a failed read, also before the list of pods.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Terminates abandoned shims and their processes."""
+"""Terminates abandoned shims and their processes.
+
+Irreversible: a process is killed by its pid and start time through a pidfd, or by the container's id in
+`/proc/PID/environ`.
+"""
 
 from __future__ import annotations
 

@@ -5,6 +5,8 @@ makes it a voter once it has caught up. `remove` is refused if the remaining mem
 address is replicated before it is added, and deleted after it is removed.
 
 Each request first passes the read barrier: a deposed leader would answer from a membership that no longer holds.
+
+Irreversible: a member is removed by a committed entry, and only if the remaining voters that answer now are a quorum.
 """
 
 from __future__ import annotations

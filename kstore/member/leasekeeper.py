@@ -7,6 +7,8 @@ has a checkpoint, which is withdrawn first (see kstore.mvcc.lease).
 
 Source: etcd's LeaseRenew (server/etcdserver/v3_server.go) and Promote (server/lease/lessor.go); differs: etcd's leader
 renews without proof until it steps down.
+
+Irreversible: a lease expires, with its keys, by the leader's monotonic clock and through a committed entry.
 """
 
 from __future__ import annotations

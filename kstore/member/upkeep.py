@@ -1,4 +1,8 @@
-"""Background work on the state: flush it to the tables, defragment them, and compact old revisions."""
+"""Background work on the state: flush it to the tables, defragment them, and compact old revisions.
+
+Irreversible: old revisions are compacted by a committed entry with an explicit revision: for their age or count, for
+the quota, or at a client's request.
+"""
 
 from __future__ import annotations
 

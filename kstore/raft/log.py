@@ -9,6 +9,9 @@ Entries up to `offset` are gone: a snapshot covers them. `handed` counts what wa
 the disk has confirmed. A write is confirmed in the order it was given out; when a conflicting suffix is cut while its
 write is still under way, confirmations of writes from before the cut must not count, so each cut starts a new `epoch`.
 Nothing is handed out as committed that is not stable: the state machine never runs ahead of its own log.
+
+Irreversible: `RaftLog.merge` cuts the log's end where the current leader's entry has another term. A committed entry is
+never cut: the member stops.
 """
 
 from __future__ import annotations

@@ -6,6 +6,8 @@ waits, and the loop keeps accepting work for the next batch.
 
 A full disk stops the log but not the member: the batch is retried until it fits, and reads continue. A leader whose
 disk is full or stays slow hands over to a member whose disk is ahead. A failed sync ends the member.
+
+Irreversible: a write is acknowledged once a quorum and the leader have synced it, in the leader's term.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Every member keeps the newest ones in its log. A leader also keeps all that a live follower still needs: in the log
 while they are few, and then in the backlog. It gives up when a snapshot would be much smaller than the backlog.
+
+Irreversible: the log is compacted only as far as the tables hold it durably (`durable_index`), and its new start is
+synced before a segment is deleted. The backlog is dropped if no live follower needs it, or it is too large.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 The core treats a snapshot as one message. This module streams the state machine's contents for an outgoing one, and
 shows the core an incoming one only after all its chunks are on disk. `snapshot.py` has the chunk protocol.
+
+Irreversible: a snapshot replaces state and log only if it is complete on disk, comes from the leader of this term, lies
+beyond the commit index, and the log lacks its last entry. A restart repeats an interrupted install. Its files are
+deleted once the state holds it and the log's mark is synced, or if the log had its last entry already.
 """
 
 from __future__ import annotations

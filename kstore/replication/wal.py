@@ -28,6 +28,9 @@ A full disk costs nothing that was promised: a batch that does not fit is taken 
 batch may be tried again. The next segment is reserved when the present one is half full, so that `crowded` warns of the
 end while there is still room for the other half. An error of `sync` is never survived: after it it is unknown what the
 disk holds.
+
+Irreversible: `Wal.open` cuts a torn tail, and `Wal.write` a batch that did not fit. Both cut only bytes after the last
+sync, of which nothing was acknowledged.
 """
 
 from __future__ import annotations

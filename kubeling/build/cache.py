@@ -11,6 +11,8 @@
 An entry appears by a rename after it is synced, so a kill or a power cut leaves it whole or absent. Any entry may be
 missing: a record counts only with its blobs, and a tree is unpacked again. Its modification time is its last use.
 Records have checksums, a blob is compared with its digest before it is read, and a tree with its fingerprint.
+
+Irreversible: trimming holds the exclusive lock, and removes the least recently used entries.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The temporary folders of test clusters. Those of a killed test run are removed by the next one."""
+"""The temporary folders of test clusters. Those of a killed test run are removed by the next one.
+
+Irreversible: a folder is removed only if it belongs to this user, and has our lock file with a free lock.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""NamespaceLifecycle: refuses creates in a missing or terminating namespace, and the deletion of system namespaces."""
+"""NamespaceLifecycle: refuses creates in a missing or terminating namespace, and the deletion of system namespaces.
+
+Irreversible: a create is refused only after a linearizable read of its namespace. Other admission and authorization
+decide by the watch cache.
+"""
 
 from __future__ import annotations
 

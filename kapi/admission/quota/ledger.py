@@ -7,6 +7,8 @@ first brings up to the present, and to the quota's own revision: whatever anothe
 stored is then in the cache. A reservation is struck off when its key has changed since, when its write was refused,
 or when no request can still be under way. Differs from upstream, which trusts `status.used` and a controller to correct
 it.
+
+Irreversible: a reservation is struck off once a linearizable read shows its write, or after 75 s.
 """
 
 from __future__ import annotations

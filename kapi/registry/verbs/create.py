@@ -1,4 +1,8 @@
-"""The creation of an object. Source: apiserver pkg/registry/rest/create.go."""
+"""The creation of an object. Source: apiserver pkg/registry/rest/create.go.
+
+Irreversible: a conditional write decides between success and 409. A dry run of any verb is answered after a
+linearizable read.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The deletion of an object in the store. `kapi.registry.deletion` decides what it does to the object."""
+"""The deletion of an object in the store. `kapi.registry.deletion` decides what it does to the object.
+
+Irreversible: the write is conditional on the version that preconditions and admission saw. The store confirms the
+object's version before a DELETE is refused (404, 409, 403), or acknowledged without a change.
+"""
 
 from __future__ import annotations
 

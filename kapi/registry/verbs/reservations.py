@@ -2,6 +2,8 @@
 
 They are given back only if the write is known to have failed. After an unknown outcome the object may be stored, now
 or later. A quota's reservation then expires by itself, and `kapi/loops/repair.py` releases claims that stay unused.
+
+Irreversible: a write is known to have failed if it was not sent, or the store refused it.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """The update of an object, which also removes one whose deletion waited for this update.
 
 All steps run inside the store's optimistic loop, so all are repeatable. Source: apiserver pkg/registry/rest/update.go.
+
+Irreversible: the write, or the removal with the last finalizer, is conditional on the version that was updated. The
+store confirms that version before a refusal, and before an update that changes nothing is acknowledged.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""A create that meets a built-in object replaces it, and the deletion of a replacement brings it back."""
+"""A create that meets a built-in object replaces it, and the deletion of a replacement brings it back.
+
+Irreversible: both steps follow a linearizable read, and are conditional writes.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""DELETE: one object, or a collection."""
+"""DELETE: one object, or a collection.
+
+Irreversible: each object of a collection is deleted by its listed uid, and only in a version that matches the
+selectors.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 The budget is counted down in the same optimistic update that records the pod as disrupted, so concurrent evictions
 cannot both take the last permission. Source: pkg/registry/core/pod/storage/eviction.go.
+
+Irreversible: a pod is evicted after a linearizable read. The deletion is conditional on its uid, and on its version if
+it is unhealthy.
 """
 
 from __future__ import annotations

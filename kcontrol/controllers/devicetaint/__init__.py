@@ -1,1 +1,4 @@
-"""Device taints: pods leave the devices whose NoExecute taints their claims do not (or no longer) tolerate."""
+"""Device taints: pods leave the devices whose NoExecute taints their claims do not (or no longer) tolerate.
+
+Irreversible: a pod is evicted after a read of the device's slice or rule.
+"""

@@ -3,6 +3,9 @@
 The key is the volume's name, `pvc-<uid of the claim>`, so one reconcile sees claim, LocalVolume and PersistentVolume.
 The PersistentVolume is created after the directory and removed after it.
 Source of annotations and event reasons: sig-storage-lib-external-provisioner, external-resizer.
+
+Irreversible: the directory of a claim that went unbound is deleted only if it was never handed over, and a read finds
+no volume.
 """
 
 from __future__ import annotations

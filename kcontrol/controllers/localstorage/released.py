@@ -1,4 +1,9 @@
-"""The facts that justify deleting or emptying a PersistentVolume, confirmed with the API server."""
+"""The facts that justify deleting or emptying a PersistentVolume, confirmed with the API server.
+
+Irreversible: a released volume is deleted, or its files ordered deleted, only if its `claimRef` has a uid, and after
+reads of the claim and of the volume with its policy. `Retain` withdraws the order. Recycling also needs a list in which
+no pod uses the volume.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 Snapshots of other drivers are left to upstream's snapshot controller.
 Source of names: kubernetes-csi/external-snapshotter.
+
+Irreversible: a snapshot's content or files are deleted after reads of the snapshot and of the content with its policy,
+and a list in which no claim waits for it.
 """
 
 from __future__ import annotations

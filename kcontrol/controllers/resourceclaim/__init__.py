@@ -1,1 +1,4 @@
-"""ResourceClaims: made from templates for pods, and released when their pods end."""
+"""ResourceClaims: made from templates for pods, and released when their pods end.
+
+Irreversible: a device is released once its pod has ended, or a read does not find the pod.
+"""

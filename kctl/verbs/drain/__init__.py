@@ -1,6 +1,9 @@
 """`kctl drain`: cordon nodes, evict their pods, and wait until those are gone.
 
 Source of the rules and texts: kubectl pkg/cmd/drain and pkg/drain.
+
+Irreversible: pods are evicted by their uid, once the node is cordoned and a complete list has no pod that the flags do
+not allow.
 """
 
 from __future__ import annotations

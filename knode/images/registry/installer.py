@@ -1,6 +1,9 @@
 """Adds an image to the store: fetches its missing layers in parallel, unpacks them in order, and records it.
 
 Agents that share a store lock each layer, so only one of them fetches it.
+
+Irreversible: `sweep` removes layers by the records and leases of all nodes, read under the lock. It removes none while
+one of those is damaged.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Copies logs into the store, and keeps the store within its size, its age and the free space of the disk."""
+"""Copies logs into the store, and keeps the store within its size, its age and the free space of the disk.
+
+Irreversible: lines are dropped only by those measurements. A damaged store is renamed.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Keeps the ResourceSlices of declared devices in the API, for an agent's node or for all nodes of a simulator."""
+"""Keeps the ResourceSlices of declared devices in the API, for an agent's node or for all nodes of a simulator.
+
+Irreversible: slices are deleted by the agent's settings, by name and without a precondition. They are published again
+if that was wrong.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Computes the requests to a CSI driver for a pod's volume. Source: pkg/volume/csi/csi_{mounter,attacher,block}.go."""
+"""Computes the requests to a CSI driver for a pod's volume. Source: pkg/volume/csi/csi_{mounter,attacher,block}.go.
+
+Irreversible: a volume gets the `fsGroup` only if the pod writes, and after a read of the CSIDriver.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,10 @@
 
 Each step is recorded on disk before the driver is asked, so that an agent that is killed leaves no volume behind.
 Source: pkg/kubelet/volumemanager, pkg/volume/csi, the CSI specification's volume lifecycle.
+
+Irreversible: a volume is unpublished once its pod has ended, or the pod's directory is gone. It is unstaged after that
+has succeeded, if no other record has it; a damaged one counts. It leaves `volumesInUse` if no readable record has it;
+there a damaged one does not count. Mount points are removed by `rmdir`, which fails on a mount or on files.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """Checks that a pod's claims are reserved for it, prepares their devices, and reports the devices' health.
 
 The node serves the devices that it declares; a driver's plugin prepares all others. Source: pkg/kubelet/cm/dra.
+
+Irreversible: a claim is unprepared once its pod is listed and ends, unless another pod records the claim, or names it
+and has lost its checkpoint.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ Source: pkg/kubelet/cm/dra/plugin/dra_plugin_manager.go, pkg/kubelet/cm/dra/heal
 k8s.io/kubelet pkg/apis/dra-health/v1alpha1/api.proto.
 Differs: a starting agent gives the plugins time to register before it deletes their ResourceSlices, and keeps
 hand-written ones.
+
+Irreversible: a plugin's slices are deleted after 30 s without a connection, by a selector that the server applies. The
+plugin publishes them again.
 """
 
 from __future__ import annotations

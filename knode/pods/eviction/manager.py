@@ -1,4 +1,7 @@
-"""The eviction loop: reads this node's signals, sets its conditions and evicts pods."""
+"""The eviction loop: reads this node's signals, sets its conditions and evicts pods.
+
+Irreversible: only a listed pod is evicted, after a new sample just before.
+"""
 
 from __future__ import annotations
 

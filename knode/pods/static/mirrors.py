@@ -3,6 +3,9 @@
 One worker, keyed by pod name, reconciles the API's mirrors with the node's static pods (`keep`, `drop`). Statuses also
 pass through here, because a static pod's status is written to its mirror. Source: pkg/kubelet/pod/
 mirror_client.go, kubelet.go tryReconcileMirrorPods.
+
+Irreversible: a mirror is deleted by its uid, once the informer has synced and the manifests were read. It is made again
+if that was wrong.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 A resizer first enlarges the PersistentVolume. A node may not watch claims, so like a kubelet it compares the sizes when
 it mounts a volume, and at each sync of the pod. The built-in provisioner expands its volumes by itself.
 Source: pkg/volume/util/operationexecutor/node_expander.go, pkg/volume/util/resize_util.go, pkg/volume/csi/expander.go.
+
+Irreversible: a file system grows after reads of claim and volume, and not under `readOnly`.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 Every volume is a directory (or a file of the host) at `volumes/<name>` in the pod's directory, or leads from there to a
 directory in memory or a block device. Where the driver can give containers a mount namespace, `mountPath`s are real;
 elsewhere `KUBELING_MOUNT_<NAME>` says where a volume is.
+
+Irreversible: the removal only unlinks links. Disks, exports and CSI mounts exist only in other mount namespaces, so it
+cannot reach them.
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@ nodes pay nothing for it. Its mounts exist only in the namespace of the node's r
 pod's or a node's files from outside meets empty directories. CSI drivers mount their volumes there themselves.
 As in the kubelet, host paths, images and volumes that no container uses are not shown.
 Source: pkg/kubelet/kubelet_getters.go, and the plugins' names in pkg/volume.
+
+Irreversible: a pod leaves the view if it has no sandbox, or no directory on the node. Only mounts, empty directories
+and links to devices are removed.
 """
 
 from __future__ import annotations

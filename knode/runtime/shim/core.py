@@ -6,6 +6,9 @@ ends, what is left of it is killed. Each change of a record is written to `shim.
 an agent that was away reads exit codes from there. An attempt is written before its program can run, so an attempt that
 is unfinished after the shim's death counts as killed. A shim whose directory is removed ends with all it runs, since
 no agent could find it any more.
+
+Irreversible: for `Never` pods and ephemeral containers, the attempt is also synced, with both directories. An old
+attempt's log and writable layer are removed when the next one starts.
 """
 
 from __future__ import annotations

@@ -4,6 +4,8 @@ Under root, its 65,536 ids are ids of the machine that no other pod has. Layers 
 and are mounted with the ids shifted. An ordinary user has only one range and may not shift mounts, so there the
 namespace has the ids of the node, and separates only capabilities.
 Source: mount_setattr(2), user_namespaces(7), the kernel's filesystems/idmappings.rst, KEP-127.
+
+Irreversible: the ids are free again once the shim has exited, when the kernel drops its lock.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ A manifest stays while it has a tag, if it was pushed by digest alone, and while
 name an image by digest after its tag has moved on, as ko makes them do, so the latest of those stay too.
 Tilt makes a tag for each edit and deletes none, so its tags count as ones that have moved on.
 A repository with a damaged manifest or tag is left alone, because the blobs that it refers to are unknown.
+
+Irreversible: a removal needs all manifests and tags of the repository, read without an `await`, and an hour's grace. A
+read error ends the sweep.
 """
 
 from __future__ import annotations

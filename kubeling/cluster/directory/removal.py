@@ -1,4 +1,8 @@
-"""Delete the data of a stopped cluster, and nothing else: `--data-dir` may name a directory with other files."""
+"""Delete the data of a stopped cluster, and nothing else: `--data-dir` may name a directory with other files.
+
+Irreversible: only known names are deleted. With an unreadable `cluster.json`, or by `kind delete`, a backup directory
+inside one of those folders goes too.
+"""
 
 from __future__ import annotations
 

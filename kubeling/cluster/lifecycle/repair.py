@@ -4,6 +4,9 @@ A member that lost acknowledged data must not come back under its old id: it mig
 commit. So its place gets a new Raft id and an empty directory: the others remove the old id, take the new one in as a
 learner, send it a snapshot, and promote it once it has caught up. Every step looks at the present state first, so that
 the command can be given again after any interruption.
+
+Irreversible: the user's command removes a member by the status after a linearizable read. The leader refuses to lose
+its quorum, and the data are kept. The same holds for the member of a removed machine.
 """
 
 from __future__ import annotations

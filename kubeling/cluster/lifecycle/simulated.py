@@ -1,4 +1,7 @@
-"""Deletes the surplus nodes when `kctl cluster up` gets a smaller --simulated-nodes."""
+"""Deletes the surplus nodes when `kctl cluster up` gets a smaller --simulated-nodes.
+
+Irreversible: they come from a fresh list by label, and are deleted by name.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
 """Make a directory the only server of a cluster: a new one, a recovered one, or one that was a local cluster.
 
 The store gets a new directory, and the layout is saved last. Until then the earlier state is intact.
+
+Irreversible: the keys of a failed join are deleted only without a `cluster.json`, and without remains of a cluster.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 A pod that is replaced under its own name, as a StatefulSet's, stays on that machine as terminating, with a finalizer.
 The others would be replaced at once, or never, so they become unscheduled and get a scheduling gate. A server releases
 both once that machine has stopped the pod, or has been removed.
+
+Irreversible: a pod is released once a read finds its former Node gone, or that node has ended the pod 5 s ago. For a
+gated pod, the node must have renewed its Lease 45 s ago.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 A start is refused while the machine runs elsewhere, or if both its machine id and its address have changed. A copy
 that kept the machine id looks like a move while the original is out of reach. So each move has a number, which the Node
 carries, and a machine that finds a later move there gives way.
+
+Irreversible: a machine starts at a new address only if nothing answers with its certificate at the old one, its Lease
+is not renewed (if a server answers), and it has the same machine id or `--moved`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """`kctl machines remove`: drain a machine, take it out of the store and the roster, and revoke its certificates.
 
 The Node is deleted last, so the command can be repeated after an interruption.
+
+Irreversible: the machine must answer, unless the command has `--force`. Pods are deleted by the uids of fresh lists,
+and the Node by its name.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""A machine that no longer belongs to its cluster stops, and starts again only to join anew."""
+"""A machine that no longer belongs to its cluster stops, and starts again only to join anew.
+
+Irreversible: its keys are deleted once the signed roster lists its uid as removed.
+"""
 
 from __future__ import annotations
 

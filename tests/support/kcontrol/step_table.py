@@ -1,4 +1,4 @@
-"""The controllers' steps of docs/develop/irreversible-steps.md.
+"""The controllers' steps that cannot be undone; see docs/develop/irreversible-steps.md.
 
 `unless` leaves out the changes that tests/servers/kcontrol/test_confirmed_steps.py tries; `reads` names their kinds.
 """

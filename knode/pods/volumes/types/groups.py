@@ -1,4 +1,8 @@
-"""`fsGroup` for the volumes that outlive their pod. Source: pkg/volume/local, pkg/volume/volume_linux.go."""
+"""`fsGroup` for the volumes that outlive their pod. Source: pkg/volume/local, pkg/volume/volume_linux.go.
+
+Irreversible: a `local` volume gets the group only if the pod mounts it for writing, and no other pod of the node has
+it, by the agent's own states under a lock.
+"""
 
 from __future__ import annotations
 

@@ -4,6 +4,8 @@ It is a sealed stream (`kubeling.cluster.machines.sealing`) whose first chunk is
 In format 1 all other chunks are
 a snapshot of the store. In format 2 they form parts, and begin with a mark: BEGIN and a JSON object that says what the
 part is, any number of DATA, END and a JSON object with the outcome. A part whose outcome has `error` is void.
+
+Irreversible: a draft is removed only if its lock is free.
 """
 
 from __future__ import annotations

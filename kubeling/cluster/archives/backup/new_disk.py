@@ -1,4 +1,8 @@
-"""Binds a volume whose store is lost to the store that its node has now, as after the replacement of a disk."""
+"""Binds a volume whose store is lost to the store that its node has now, as after the replacement of a disk.
+
+Irreversible: the user's command replaces the PersistentVolume by its uid, if no Node has its store and the data have
+arrived.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
 """`kctl restore`: make a data directory the only server of the cluster in a backup, with its volumes.
 
 The whole file is unpacked beside what exists. Only then is anything replaced, and the layout is saved last.
+
+Irreversible: nothing is deleted. The old store, keys and volumes are kept.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""One scheduled backup: write it, copy it, and delete the old ones."""
+"""One scheduled backup: write it, copy it, and delete the old ones.
+
+Irreversible: an old backup is deleted once the new one was read back, and enough later ones are as complete and are
+present with their id. A volume that is missing, torn or unlisted makes a backup incomplete. With a damaged journal
+nothing is deleted.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""`kctl volume save` and `kctl volume restore`: one volume of a running cluster."""
+"""`kctl volume save` and `kctl volume restore`: one volume of a running cluster.
+
+Irreversible: a volume's data are replaced once the whole archive has arrived, and a fresh list has no pod of the claim.
+The old data are kept.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 All is unpacked beside its place, and moved there just before `cluster.json` is written. A failure until then leaves
 nothing. After `kill -9` the next attempt removes the rest.
+
+Irreversible: a start is undone only if the directory had no `cluster.json`, and only entries that were not there before
+are removed.
 """
 
 from __future__ import annotations

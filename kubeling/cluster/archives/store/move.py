@@ -5,6 +5,9 @@ with the store that the saved layout names. The old objects are never changed or
 
 The target must have no objects of another cluster. After the copy both stores are read again. A difference, a write by
 another program, or an API server that was started by hand cancels the move.
+
+Irreversible: etcd's keys are erased only if a read shows that they are empty or from this directory's unfinished move,
+and that no API server uses them.
 """
 
 from __future__ import annotations
