@@ -104,9 +104,7 @@ def _publish(options: argparse.Namespace, report: Report, release: str, version:
     lines = [
         release,
         '',
-        '| kube-apiserver | requests with the same status code and object | Kubeling |',
-        '|---|---|---|',
-        f'| {version} | {report.agreement()} | {__version__} |',
+        f'kube-apiserver {version} beside Kubeling {__version__}:',
         '',
         '```sh',
         f'./scripts/twin {flags} --write',

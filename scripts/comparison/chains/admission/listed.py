@@ -70,7 +70,7 @@ LISTED = (
         given=r'\A\S+ \S+/(secrets|token)\b',
     ),
     Listed(
-        'The audit event of a refused write of those',
+        'Secrets, TokenReviews and `token` subresources are audited',
         there=r'^audit\.responseStatus\.(message|reason|details):',
         here='<absent>$',
         given=r'\A\S+ \S+/(secrets|token)\b',
