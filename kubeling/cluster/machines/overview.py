@@ -15,6 +15,7 @@ from itertools import combinations
 from kcore.env import Env
 from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, get_path, is_pod_finished, name_of
+from kstore.client import StoreClient
 from kstore.datadir import damage
 from kstore.errors import StoreError
 from kubeling.cluster.directory import intact
@@ -31,6 +32,8 @@ from kubeling.cluster.reports.status import LEASE_OF, lease_holder
 from kubeling.cluster.settings.layout import MachineLayout
 
 POLL_S = 0.25
+EPOCH_S = 1.0
+"""How long a member that has given no status gets to name its epoch."""
 DISABLING = frozenset({'DISK_FULL', 'CORRUPT'})
 """Alarms of a member that cannot help to commit."""
 PODS_WAIT = 'Pods that run keep running. No other pod starts until a majority of the servers is up.'
@@ -48,7 +51,7 @@ class Overview:
     rivals: set[str] = field(default_factory=set)
     """Servers that have become a separate cluster; see `split`."""
     strangers: set[str] = field(default_factory=set)
-    """The servers that run with a certificate from an authority which this machine does not know."""
+    """The servers whose member runs with an authority that this machine does not know, or in another epoch."""
     here: str = ''
     """The machine that has gathered the overview."""
     is_damaged: bool = False
@@ -176,7 +179,8 @@ class Overview:
             return
         if name in self.strangers and self.apis:
             rejoin = ways_back.rejoin_server(name, self._url_of(self.apis))
-            yield f'    Its disk has other keys. To take it back, {rejoin}'
+            yield f'    To take it back, {rejoin}'
+            yield from (f'    {line}' for line in ways_back.if_newer(name))
         elif name == self.here and self.is_damaged:
             yield f'    Run {ways_back.replace_on(name)}.'
         elif name in self.apis and 'refuses' in problem:
@@ -210,9 +214,10 @@ class Overview:
             yield from self._after_refusals()
         elif self.strangers:
             rejoin = ways_back.rejoin_server(self.here, self._url_of(self.strangers))
-            yield f'Run `kctl machines` on {min(self.strangers)}. If the cluster works there, this disk has old keys.'
-            yield f'In that case, {rejoin}'
-            yield 'If it does not, stop the servers with the older disks, and follow `kctl machines` on the newest.'
+            yield f'Run `kctl machines` on {min(self.strangers)}.'
+            yield 'If no cluster works there, stop the servers with older disks. Follow `kctl machines` on the newest.'
+            yield f'If one does, {rejoin}'
+            yield from ways_back.if_newer(self.here)
         elif any(contact.expires for contact in self.silent.values()):
             yield f'{PODS_WAIT} A member that runs is not lost, so fix the fault above instead of recovering.'
         elif len(self.roster.servers) > 1:
@@ -243,6 +248,7 @@ async def servers(layout: MachineLayout, env: Env) -> Overview:
     present = roster.servers.keys() - found.rivals
     found.silent = {name: contact for name, contact in found.silent.items() if name in present}
     found.strangers &= present
+    found.apis -= found.strangers  # the API server of an earlier epoch has the same keys, but is not of this cluster
     if layout.is_server and found.apis - {layout.machine}:
         found.has_old_keys = SharedKeys.read(layout.pki, env).generation != roster.keys
     return found
@@ -261,10 +267,23 @@ async def _ask_member(found: Overview, name: str, layout: MachineLayout, env: En
         found.silent[name] = Contact(damaged.removesuffix(intact.remedy(layout, 1)).rstrip('. '))
         return
     contact = await probe(address, env)
-    if contact.expires and await is_stranger(address, Plan(layout, env).store_identity().client(), env):
+    difference = await _difference(address, found.roster, layout, env) if contact.expires else ''
+    if difference:
         found.strangers.add(name)
-        contact = replace(contact, problem=ways_back.UNKNOWN_AUTHORITY)
+        contact = replace(contact, problem=difference)
     found.silent[name] = contact
+
+
+async def _difference(address: tuple[str, int], roster: Roster, layout: MachineLayout, env: Env) -> str:
+    """Why the member that runs at an address is not one of this roster's store; empty if nothing says so."""
+    tls = Plan(layout, env).store_identity().client
+    if await is_stranger(address, tls(), env):
+        return ways_back.UNKNOWN_AUTHORITY
+    with contextlib.suppress(StoreError):  # it is reported as silent
+        async with StoreClient([address], env, tls=tls, deadline_s=EPOCH_S) as store:
+            if (await store.status())['cluster'] != roster.cluster:
+                return ways_back.OTHER_EPOCH
+    return ''
 
 
 async def settled(layout: MachineLayout, env: Env, timeout_s: float) -> Overview:

@@ -167,6 +167,9 @@ async def change(client: Client, layout: Layout, edit: Callable[[Roster], object
         roster = newest(published, saved).model_copy(deep=True)
         if roster.epoch > saved.epoch:
             raise ClusterError('the cluster was recovered or restored without this server.')
+        # A recovered server publishes its epoch before another joins. After that, an earlier one is another store's.
+        if published and published.epoch < saved.epoch and len(saved.servers) > 1 and layout.settings.stores:
+            raise ClusterError('the servers that answer are from before a recovery or a restore; see `kctl machines`.')
         edit(roster)
         if roster != published:
             roster.serial += 1

@@ -27,6 +27,7 @@ from kcore.env import Env
 from kcore.meta.gvk import NODES
 from knode.agent.discovery import JoinError, NotAdmitted, authority_of, cluster_info, fingerprints
 from kubeling.cluster.directory import hints
+from kubeling.cluster.machines import ways_back
 from kubeling.cluster.machines.members import CONNECT_S
 from kubeling.cluster.machines.plan import credentials
 from kubeling.cluster.machines.probe import UNKNOWN_ISSUER
@@ -34,7 +35,7 @@ from kubeling.cluster.machines.roster import ANSWER_S, Roster, verified
 from kubeling.cluster.settings.layout import MachineLayout
 
 WATCH_S, FIRST_CONTACT_S = 15.0, 1.0
-"""The intervals at which a running machine checks that it is admitted: after its first success, and before."""
+"""The intervals at which a running machine checks that it is admitted: after it has seen its Node, and before."""
 
 
 class Lockout(Enum):
@@ -99,21 +100,26 @@ def lockout_file(layout: MachineLayout) -> Path:
 
 
 async def watch(layout: MachineLayout, client: Client) -> NoReturn:
-    """Explain a lockout that begins while the machine runs. The greeting explains one that is there from the start."""
+    """Explain a lockout or a loss of the Node while the machine runs. The greeting explains those at its start."""
     env = client.env
     was_admitted = False
+    had_node = False
     while True:
         why = ''
         try:
-            await read(client.within(ANSWER_S), NODES, layout.machine)
+            node = await read(client.within(ANSWER_S), NODES, layout.machine)
             was_admitted = True
+            if node:
+                had_node = True
+            elif had_node:
+                why = missing_node(layout)
         except ClientError:
             why = await explain(layout, env) if was_admitted else ''
         if why:
             env.disk.replace(lockout_file(layout), why.encode())
         else:
             env.disk.remove(lockout_file(layout))
-        await asyncio.sleep(WATCH_S if was_admitted else FIRST_CONTACT_S)
+        await asyncio.sleep(WATCH_S if had_node else FIRST_CONTACT_S)
 
 
 def advice(layout: MachineLayout, why: Lockout, url: str) -> str:
@@ -127,9 +133,18 @@ def advice(layout: MachineLayout, why: Lockout, url: str) -> str:
     else:
         there = '`kctl token create`'
         here = f'kctl agent --server {url}'
-    return (
+    steps = (
         f'{reason}.\n  To join again with its volumes, stop this machine. On that server, run {there}. Then run here:\n'
         f'  {here} --token-file -{hints.data_dir_option(layout)}'
+    )
+    return '\n  '.join([steps, *ways_back.if_newer(layout.machine)]) if layout.settings.stores else steps
+
+
+def missing_node(layout: MachineLayout) -> str:
+    """The advice for a running machine whose Node is gone. Its node agent registers only when it starts."""
+    return (
+        f'The cluster has no Node {layout.machine}: it was deleted, or the store is back at a time before it joined.\n'
+        f'  Unless you are removing this machine, stop it and run `kctl {layout.command}` again.'
     )
 
 

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator
 from kubeling.cluster.machines.logs import StoreLogs
 
 UNKNOWN_AUTHORITY = 'it runs, but its certificate is from an authority that this machine does not know'
+OTHER_EPOCH = 'it runs, but its store member is from the other side of a recovery or a restore'
 
 
 def listed(names: Collection[str]) -> str:
@@ -26,6 +27,15 @@ def rejoin_server(name: str, url: str) -> str:
         f'stop {name}, and run `kctl machines remove {name} --force` on a server that works. '
         f'Then run `kctl server --join {url} --token-file -` on {name}, with a new token. Its volumes stay.'
     )
+
+
+def if_newer(name: str) -> list[str]:
+    """The warning that follows the advice to join again. No server can tell whose disk is the newer one."""
+    return [
+        f'If the other servers were put back from older images, that loses the writes that only {name} has.',
+        f'To keep those instead, stop all servers and run `kctl server --recover` on {name}.',
+        f'That loses the writes which {name} lacks. Then run `kctl server --join URL` on the others, with a token.',
+    ]
 
 
 def beside_leader(logs: StoreLogs, name: str, leader: str, *, runs: bool) -> Iterator[str]:
@@ -57,7 +67,7 @@ def reasons(logs: StoreLogs) -> Iterator[str]:
 def without_leader(logs: StoreLogs, unseen: Collection[str], strangers: Collection[str]) -> Iterator[str]:
     """The advice for members that cannot commit because they refuse each other.
 
-    unseen: the servers whose member is silent. strangers: those whose member runs with other keys.
+    unseen: the servers whose member is silent. strangers: those whose member runs with other keys or another epoch.
     """
     name = logs.longest
     if unseen:

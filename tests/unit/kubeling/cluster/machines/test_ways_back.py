@@ -19,6 +19,7 @@ from kubeling.cluster.pki.credentials import Leaf
 REPLACE = 'kctl cluster replace'
 RECOVER = '--recover'
 NETWORK = 'do not reach each other'
+IF_NEWER = ('older images, that loses the writes that only km1 has', f'{RECOVER}` on km1')
 CLOSED = Contact('its port refuses connections')
 STRANGE = Contact(ways_back.UNKNOWN_AUTHORITY, datetime(2030, 1, 1, tzinfo=UTC))
 
@@ -113,13 +114,13 @@ STATES = {
     ),
     'old keys, seen from the cluster': (
         overview(*working(), here='km2', silent=STRANGE, strangers={'km1'}),
-        ['km1: it runs, but its certificate', 'remove km1 --force', '--join https://10.0.0.2:6443'],
-        [REPLACE, RECOVER],
+        ['km1: it runs, but its certificate', 'remove km1 --force', '--join https://10.0.0.2:6443', *IF_NEWER],
+        [REPLACE],
     ),
     'old keys, seen from their server': (
         overview(member(1), silent=STRANGE, strangers={'km2', 'km3'}),
-        ['Run `kctl machines` on km2', 'remove km1 --force'],
-        [REPLACE, RECOVER],
+        ['Run `kctl machines` on km2', 'remove km1 --force', *IF_NEWER],
+        [REPLACE, 'old keys'],
     ),
     'damage beside a majority': (overview(*working(), is_damaged=True), [REPLACE], [RECOVER, 'restore']),
     'damage without a majority': (overview(member(3), is_damaged=True), ['stop km3', RECOVER], [REPLACE]),
