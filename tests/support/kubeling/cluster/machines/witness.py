@@ -62,10 +62,12 @@ class Witness:
         self._records = defaultdict(set)
         self._runs = Counter()
         self._written = Counter()
+        self._restored = {}
 
     def begin(self, pod, address, found):
         """Note the start of a container, which has found these records in its volume. Returns the number of its run."""
         with self._lock:
+            self._records[pod] &= self._restored.pop(pod, self._records[pod])
             lost = self._records[pod] - set(found)
             if lost:
                 self.violations.append(f'{pod} at {address} has lost {len(lost)} acknowledged records')
@@ -100,6 +102,11 @@ class Witness:
             pod = self.pod_at[address]
             self._records[pod] &= but
             self._runs[pod] += 1  # its last record may still be on the way
+
+    def expect_restored(self, pod, records):
+        """Expect the next run of a pod, which still runs, to find only these records."""
+        with self._lock:
+            self._restored[pod] = records
 
     @contextlib.contextmanager
     def listening(self, machine):
