@@ -326,10 +326,7 @@ def test_all_three_servers_return_from_images_of_different_ages_with_one_from_be
         c.start(km3, *advised(said, 'kctl server --recover'))
         c.ready(km3)
         c.join(km2, advised(c.last_words(km2), 'kctl server --join'), km3)
-        c.switch_on(km1)
-        said = c.terminal(km1, 'kctl server --join')
-        c.stop(km1)
-        c.join(km1, advised(said, 'kctl server --join'), km3)
+        c.join(km1, advised(oldest_said, 'kctl server --join'), km3)
 
 
 @pytest.mark.repetition
