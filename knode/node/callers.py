@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any
 
 
@@ -20,7 +22,16 @@ class User:
 
 def subject(transport: asyncio.BaseTransport | None) -> User | None:
     """The user in the client certificate; None if the client showed none."""
-    cert: Mapping[str, Any] = (transport.get_extra_info('peercert') if transport else None) or {}
-    pairs = [(k, v) for part in cert.get('subject', ()) for k, v in part]
+    pairs = [(k, v) for part in _certificate(transport).get('subject', ()) for k, v in part]
     name = next((v for k, v in pairs if k == 'commonName'), '')
     return User(name, tuple(v for k, v in pairs if k == 'organizationName')) if name else None
+
+
+def has_expired(transport: asyncio.BaseTransport | None, now: datetime) -> bool:
+    """Whether the client certificate has expired. TLS checks that only in the handshake."""
+    not_after = _certificate(transport).get('notAfter')
+    return not_after is not None and ssl.cert_time_to_seconds(not_after) <= now.timestamp()
+
+
+def _certificate(transport: asyncio.BaseTransport | None) -> Mapping[str, Any]:
+    return (transport.get_extra_info('peercert') if transport else None) or {}

@@ -20,7 +20,7 @@ from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
 from kcore.meta.gvk import NODES, Resource
 from kcore.meta.objects import status_of
-from knode.node.callers import User, subject
+from knode.node.callers import User, has_expired, subject
 from knode.node.config import NodeConfig
 
 T = TypeVar('T')
@@ -28,8 +28,6 @@ log = structlog.get_logger('knode.access')
 
 API_SERVER_CLIENT = 'kube-apiserver-kubelet-client'
 ADMINISTRATORS = 'system:masters'
-OPEN_PATHS = frozenset({'/healthz'})
-"""The paths that need no credentials, because `kctl cluster status` sends none. A token is still authorized."""
 TOKEN_REVIEWS = Resource('authentication.k8s.io', 'v1', 'tokenreviews', 'TokenReview', namespaced=False)
 ACCESS_REVIEWS = Resource('authorization.k8s.io', 'v1', 'subjectaccessreviews', 'SubjectAccessReview', namespaced=False)
 VERBS = {'GET': 'get', 'HEAD': 'get', 'POST': 'create', 'PUT': 'update', 'PATCH': 'patch', 'DELETE': 'delete'}
@@ -72,18 +70,22 @@ class Access:
     def __init__(self, config: NodeConfig, env: Env, client: Client) -> None:
         self._config = config
         self._client = client
+        self._clock = env.clock
         self._tokens: _Answers[User] = _Answers(env)
         self._verdicts: _Answers[bool] = _Answers(env)
 
     async def refusal(self, request: web.Request) -> web.Response | None:
         """The error response for a request that is not allowed; None if it is allowed."""
-        is_open = request.path in OPEN_PATHS and 'Authorization' not in request.headers
-        if self._config.client_ca is None or is_open:
+        if self._config.client_ca is None:
             return None
+        is_expired = has_expired(request.transport, self._clock.wall())
         try:
-            user = subject(request.transport) or await self._bearer(request)
+            user = (None if is_expired else subject(request.transport)) or await self._bearer(request)
             if user is None:
-                return web.Response(status=401, text='Unauthorized\n')
+                response = web.Response(status=401, text='Unauthorized\n')
+                if is_expired:  # only a new handshake can show a renewed certificate
+                    response.force_close()
+                return response
             wanted = subresources(request.path)
             verb = VERBS.get(request.method, 'get')
             if 'Upgrade' in request.headers:  # a WebSocket for exec begins with GET

@@ -86,7 +86,7 @@ async def test_a_websocket_needs_the_verb_create(ask):
 async def test_an_unknown_client_is_unauthorized(ask):
     assert (await ask('/metrics')).status == 401
     assert (await ask('/metrics', token='bad')).status == 401
-    assert (await ask('/healthz')).status == 200
+    assert (await ask('/healthz')).status == 401
 
 
 async def test_review_results_are_cached_for_a_while(ask):
