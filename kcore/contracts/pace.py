@@ -97,12 +97,11 @@ TERMINAL_PHASE = Delay(
     'Wait for the phase.',
 )
 RESIZE = Delay(
-    0,
+    RELIST_S,
     'A pod is resized at once.',
-    "at the kubelet's next sync",
-    'kuberuntime_manager.go',
+    'its status follows after up to {}',
+    'pleg/generic.go',
     "Wait for the pod's status.",
-    is_covered=False,
 )
 FIRST_PROBE = Delay(
     0,

@@ -110,7 +110,8 @@ class AgentParts:
             machine=platform.machine,
             release=client.release,
         )
-        self._volumes = VolumeKeeper(config, client, keeper.add_metadata, platform.node_root)
+        self._gaps = GapRecorder(env, config.data_dir, traced=config.is_traced, collection=config.gap_collection)
+        self._volumes = VolumeKeeper(config, client, keeper.add_metadata, self._gaps, platform.node_root)
         self._objects = ApiObjects(client)
         self._statuses = Statuses(client, env, metrics, events)
         self._pods = Informer(client, PODS, field_selector=f'spec.nodeName={config.name}')
@@ -119,7 +120,6 @@ class AgentParts:
         self._pods.on_change(events.forget_deleted)
         self._mirrors = Mirrors(client, env, self._pods, self._statuses, keeper.known_node)
         self._workers = workers = Workers()
-        self._gaps = GapRecorder(env, config.data_dir, traced=config.is_traced, collection=config.gap_collection)
         self._network = None
         if config.proxy_mode != 'none':
             from knode.agent.network import ServiceNetwork  # noqa: PLC0415 — a simulated node has no proxy
@@ -214,6 +214,7 @@ class AgentParts:
             max_restart_period_s=config.max_container_restart_period_s,
             restart_without_api=config.restart_without_api,
             record_gap=self._gaps.record,
+            record_case=self._gaps.record_case,
         )
         self._manager = PodManager(
             host,

@@ -38,6 +38,9 @@ class FleetConfig(Config):
     )
     zones: int = Field(3, ge=1, description='Number of zones that the nodes are spread over.')
     lease_duration_s: int = Field(600, ge=40, description='Duration of node leases. They are renewed four times in it.')
+    gap_dir: Path | None = Field(
+        None, description="Directory for this simulator's list of gaps; see `kctl help strict`."
+    )
 
     def names(self) -> list[str]:
         return [node_name(n) for n in nodes_of(self.number, self.nodes)]

@@ -9,6 +9,8 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from kcore.contracts.clusterdns import DOMAIN
+from kcore.contracts.gap_recorder import GapRecorder
+from kcore.contracts.gaps import Gap
 from kcore.env import Env
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj, annotations_of, is_pod_finished, status_of, uid_of
@@ -45,6 +47,7 @@ class Site:
     statuses: Statuses
     host_ips: tuple[str, ...]
     addresses: AddressPool
+    gaps: GapRecorder
     gates: Gates = DEFAULT
     """The cluster's gates. The simulator restarts when they change."""
 
@@ -205,6 +208,7 @@ class Life:
         if why:
             self._waits[name] = Wait('CreateContainerConfigError', why, retry_at=math.inf)
             return True
+        self._site.gaps.record(Gap.SIMULATED_PODS, self.pod)
         return self._containers[name].start(action, view.spec, view.now)
 
     def _place(self) -> Place:

@@ -15,6 +15,7 @@ from kclient.api import Client
 from kclient.errors import ClientError
 from kclient.informer import Informer
 from kclient.queue import WorkQueue
+from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.simulation import is_simulated
 from kcore.env import Env
 from kcore.features.gates import Gates
@@ -35,10 +36,12 @@ BY_NODE = 'node'
 
 
 class _Node:
-    def __init__(self, obj: Obj, env: Env, statuses: Statuses, gates: Gates, unfit: WorkQueue[str]) -> None:
+    def __init__(
+        self, obj: Obj, env: Env, statuses: Statuses, gates: Gates, *, gaps: GapRecorder, unfit: WorkQueue[str]
+    ) -> None:
         self.obj = obj
         self._unfit = unfit
-        self._site = Site(env, statuses, host_ips(obj), AddressPool(families=FAMILIES), gates)
+        self._site = Site(env, statuses, host_ips(obj), AddressPool(families=FAMILIES), gaps, gates)
         self._site.addresses.set_cidr(','.join(pod_cidrs(obj)))
         self._lives: dict[str, Life] = {}
 
@@ -82,11 +85,14 @@ def _was_admitted(pod: Obj) -> bool:
 class Pods:
     """Runs the pods that are bound to a simulator's nodes."""
 
-    def __init__(self, env: Env, nodes: Informer, pods: Informer, statuses: Statuses, gates: Gates) -> None:
+    def __init__(
+        self, env: Env, nodes: Informer, pods: Informer, statuses: Statuses, gates: Gates, *, gaps: GapRecorder
+    ) -> None:
         self._env = env
         self._statuses = statuses
         self._pods = pods.store
         self._gates = gates
+        self._gaps = gaps
         self._nodes: dict[str, _Node] = {}
         self._unfit: WorkQueue[str] = WorkQueue(env, cap_s=10.0)
         """The keys of the pods that do not fit their cached Node."""
@@ -129,7 +135,9 @@ class Pods:
         elif name in self._nodes:
             self._nodes[name].obj = new
         else:
-            node = self._nodes[name] = _Node(new, self._env, self._statuses, self._gates, self._unfit)
+            node = self._nodes[name] = _Node(
+                new, self._env, self._statuses, self._gates, gaps=self._gaps, unfit=self._unfit
+            )
             for pod in sorted(self._pods.by_index(BY_NODE, name), key=_was_admitted, reverse=True):
                 node.put(pod)
 

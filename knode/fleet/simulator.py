@@ -18,6 +18,8 @@ from kclient.following import following
 from kclient.informer import Informer, InformerSet, strip_managed_fields
 from kclient.kubeconfig import load
 from kcore.contracts import catchup
+from kcore.contracts.gap_recorder import GapRecorder
+from kcore.contracts.gaps import outer_collection
 from kcore.contracts.simulation import SIMULATOR
 from kcore.env import Env
 from kcore.meta.devices import RESOURCESLICES
@@ -46,6 +48,7 @@ async def simulate(config: FleetConfig, client: Client, ready: Ready) -> None:
     nodes = informers.get(NODES, label_selector=own)
     pods = informers.get(PODS, field_selector=own)
     statuses = Statuses(client, client.env)
+    gaps = GapRecorder(client.env, config.gap_dir, collection=outer_collection())
     async with asyncio.TaskGroup() as group:
         informers.start(group)
         await informers.synced()
@@ -53,7 +56,7 @@ async def simulate(config: FleetConfig, client: Client, ready: Ready) -> None:
         publisher = await _publisher(config, client, nodes)
         if publisher:
             start_essential(group, 'device slices', publisher.run())
-        with contextlib.closing(Pods(client.env, nodes, pods, statuses, client.release.gates)) as running:
+        with contextlib.closing(Pods(client.env, nodes, pods, statuses, client.release.gates, gaps=gaps)) as running:
             start_essential(group, 'refusals', running.confirm_refusals(client))
             start_essential(group, 'progress', answer_questions(client))
             await Nodes(config, client, nodes).run(ready)

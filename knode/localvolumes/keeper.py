@@ -23,6 +23,8 @@ from kclient.errors import ClientError, Conflict, NotFound
 from kclient.informer import Informer, strip_managed_fields
 from kclient.queue import WorkQueue
 from kcore import routine
+from kcore.contracts.gap_recorder import GapRecorder
+from kcore.contracts.gaps import Gap
 from kcore.contracts.localvolumes import CAPACITY, LOCALVOLUMES, OWN_ROOT, STORE, shown
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, name_of, status_of
@@ -50,19 +52,28 @@ ABANDONED_S = 1.0
 """How often the agent looks for pods that are still paused by a process that has died."""
 PAUSE_FACTOR = 50
 """The pause after measuring is at least this many times as long as the measuring."""
+CAPACITY_BYTES_MIN = 1 << 20
+"""A smaller volume is not overfull below this, because even its empty directories take blocks."""
+OVER_CAPACITY = 'Its volume held more than its capacity, where most provisioners fail the write. Request more storage.'
 
 
 class VolumeKeeper:
     """The node's controller for LocalVolumes: creates, copies, resizes, measures and deletes their directories."""
 
     def __init__(
-        self, config: NodeConfig, client: Client, announce: Callable[[Obj, Obj], None], root: NodeRoot | None = None
+        self,
+        config: NodeConfig,
+        client: Client,
+        announce: Callable[[Obj, Obj], None],
+        gaps: GapRecorder,
+        root: NodeRoot | None = None,
     ) -> None:
         """Prepare the controller for the node's volume store.
 
         announce: takes labels and annotations for the Node.
         """
         self._announce = announce
+        self._gaps = gaps
         self._root = root
         self._config = config
         self._client = client
@@ -209,9 +220,15 @@ class VolumeKeeper:
             results = await perform(*calls) if calls else []
             took_s = self._env.clock.monotonic() - began
             for volume, result in zip(volumes, results, strict=True):
+                self._record_if_overfull(volume, result.get('used', 0))
                 if _summary(result) != _summary(volume['status']):
                     with contextlib.suppress(Conflict, NotFound):  # the next round measures it again
                         await self._report(volume, result, 'resourceVersion')
+
+    def _record_if_overfull(self, volume: Obj, used_bytes: int) -> None:
+        spec = volume['spec']
+        if used_bytes > max(spec['size'], CAPACITY_BYTES_MIN):
+            self._gaps.record_case(Gap.VOLUMES, OVER_CAPACITY, f'PersistentVolumeClaim {spec.get("owner")}')
 
     def _is_measured(self, volume: Obj) -> bool:
         spec = volume['spec']

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import os
+import re
 from collections.abc import Iterator, Mapping
+from pathlib import PurePosixPath
 
 from kcore.contracts.gaps import Gap
-from kcore.contracts.programs import is_stand_in
+from kcore.contracts.programs import is_stand_in, needs_machine
+from kcore.meta.objects import Obj, get_path
 from knode.node.linux.userns import Ids
-from knode.runtime.driver import Capabilities, Limits
+from knode.pods.cases import Case
+from knode.runtime.driver import Capabilities, ContainerSpec, Limits
 from knode.runtime.facts import Facts
 
 GAP_OF_EVENT: Mapping[str, Gap] = {
@@ -23,6 +28,11 @@ GAP_OF_EVENT: Mapping[str, Gap] = {
     'ReadOnlyNotEnforced': Gap.DEVICES,
 }
 """The reasons of a pod's Events that stand for a gap."""
+_HANDLERS = ('livenessProbe', 'readinessProbe', 'startupProbe', 'lifecycle.postStart', 'lifecycle.preStop')
+_READS_POD_IP = re.compile(r'\$(POD_IPS?)\b|\$\{(POD_IPS?)\b(?!:?[-=+])')
+"""A shell's reference without a default. `$(POD_IP)` is not one: as on Kubernetes, only declared names replace it."""
+_SURROGATE = re.compile('[\udc80-\udcff]')
+"""Stands for a byte that is not UTF-8."""
 
 
 def gaps_of(facts: Facts, limits: Limits, can: Capabilities) -> Iterator[Gap]:
@@ -39,3 +49,47 @@ def gaps_of(facts: Facts, limits: Limits, can: Capabilities) -> Iterator[Gap]:
         yield Gap.CPU_LIMITS
     if limits.memory_bytes and 'memory' not in enforced:
         yield Gap.MEMORY_LIMITS
+
+
+def cases_of(facts: Facts, limits: Limits, can: Capabilities) -> Iterator[Case]:
+    """The cases of grouped gaps that follow from how a container runs."""
+    if can.simulated:
+        return
+    if needs_machine(facts.image):
+        yield Case.HOST_PROGRAM
+    if limits.pod_pids and not (facts.cgroups and 'pids' in can.controllers):
+        yield Case.PIDS_LIMIT
+
+
+def cases_of_variables(c: Obj, declared: Mapping[str, str]) -> Iterator[Case]:
+    """The cases that follow from a container's variables. declared: those of its pod and its image."""
+    commands = [(*(c.get('command') or ()), *(c.get('args') or ()))]
+    commands += [get_path(c, f'{key}.exec.command') or () for key in _HANDLERS if key.partition('.')[0] in c]
+    if any(_reads_undeclared_address(' '.join(words), declared) for words in commands):
+        yield Case.POD_IP
+    values = ''.join(declared.values())
+    if not values.isascii() and _SURROGATE.search(values):
+        yield Case.BINARY_VARIABLE
+
+
+def _reads_undeclared_address(script: str, declared: Mapping[str, str]) -> bool:
+    names = {plain or braced for plain, braced in _READS_POD_IP.findall(script)} - declared.keys()
+    # A script that has the name without `$` sets it itself, as by `POD_IP=…` or `read POD_IP`.
+    return any(not re.search(rf'(?<![\w${{]){name}\b|\b{name}:?=', script) for name in names)
+
+
+def has_files_below_image_volume(spec: ContainerSpec) -> bool:
+    """Whether a volume shows files at a VOLUME of the image, where containerd mounts a new directory. Blocks."""
+    for path in map(PurePosixPath, spec.root.volumes if spec.root else ()):
+        above = [mount for mount in spec.mounts if path.is_relative_to(mount.target)]
+        mount = max(above, key=lambda mount: len(PurePosixPath(mount.target).parts), default=None)
+        if mount is None or path == PurePosixPath(mount.target):
+            continue
+        directory = PurePosixPath(mount.source, mount.sub_path, path.relative_to(mount.target))
+        try:
+            has_files = bool(os.listdir(directory))
+        except OSError:  # it is missing, or a container has closed it to other users, as databases do
+            has_files = os.path.isdir(directory)
+        if has_files:
+            return True
+    return False

@@ -17,7 +17,7 @@ from kcore.contracts.programs import MachinePrograms, StandInWrites
 from kcore.env import Env
 from kcore.features.gates import Gates
 from kcore.meta.gvk import CONFIGMAPS, RUNTIMECLASSES, SECRETS, Resource
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, key_of
 from kcore.turns import Turns
 from knode.images.store import ImageStore
 from knode.localvolumes.store import Store
@@ -26,6 +26,7 @@ from knode.logs.store.collector import LogCollector
 from knode.network.netns.node import NodeNetwork
 from knode.node.addresses import AddressPool
 from knode.node.errors import ShimError
+from knode.pods.cases import Case
 from knode.pods.checkpoint import Checkpoints
 from knode.pods.devices.claims import Claims
 from knode.pods.environment import Downward, Sources
@@ -162,6 +163,8 @@ class NodeServices:
     """Whether the pods of the previous agent are run from their checkpoints, before the API has listed them."""
     record_gap: Callable[[Gap, Obj], None] = lambda gap, pod: None
     """Records something that the node does not enforce for a pod."""
+    record_case: Callable[[Gap, str, str], None] = lambda gap, case, subject: None
+    """See `GapRecorder.record_case`."""
 
     @property
     def gates(self) -> Gates:
@@ -219,6 +222,9 @@ class NodeServices:
         maps = {n: await self.objects.read(CONFIGMAPS, n, namespace) for n in sorted(config_maps)}
         found = {n: await self.objects.read(SECRETS, n, namespace) for n in sorted(secrets)}
         return Sources(maps, found, tuple(self.objects.services(namespace, own_network=own_network)))
+
+    def record_pod_case(self, case: Case, pod: Obj) -> None:
+        self.record_case(case.gap, case.text, f'Pod {key_of(pod)}')
 
     def emit(
         self, pod: Obj, kind: str, reason: str, message: str, *, container: str = '', where: str = 'containers'

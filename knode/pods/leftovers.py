@@ -21,7 +21,7 @@ def empty_dirs(pod: Obj) -> list[str]:
 def discard(pod: Obj, paths: Paths) -> None:
     """Delete the pod's emptyDir volumes, its containers' files and their rotated logs. Blocks, and raises OSError.
 
-    The termination messages and the newest logs stay, because the pod's status and `kubectl logs` still show them.
+    The termination messages and the newest logs stay, for the pod's status and the readers of its logs.
     """
     for name in empty_dirs(pod):
         _remove(paths.volumes / name)

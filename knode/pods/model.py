@@ -20,6 +20,7 @@ WHERE: Mapping[str, str] = {
 """The field of the pod spec that lists the containers of each kind."""
 
 CREATING = 'ContainerCreating'
+EVICTED = 'Evicted'
 
 MINIMUM_GRACE_S = 1.0
 """The grace period of a container whose pod is deleted with grace 0 or by force."""

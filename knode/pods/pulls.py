@@ -25,6 +25,7 @@ from knode.images.catalogue import Image
 from knode.images.registry.keyring import Keyring, of_secrets
 from knode.images.store import Pull, Secrets
 from knode.node.errors import ImageError, InvalidImageName
+from knode.pods.cases import Case
 from knode.pods.confinement import Confinement
 from knode.pods.host import NodeServices
 from knode.pods.model import CREATING, WHERE, Start, Wait, containers_of
@@ -147,6 +148,8 @@ class Pulls:
                 return self._follow(key, pull, now, say)
             self.release(request.user)  # the container's image may have been changed during a pull
             if self._host.images.lacks_pushed(reference):  # a push reaches every node, whatever the policy
+                if policy == 'Never' or (policy != 'Always' and await self._present(request)):
+                    self._host.record_pod_case(Case.PUSH_WITHOUT_PULL, self._state.pod)
                 return self._back_off(key, now, say) or self._start(request, now)
             found = await self._present(request)
             if found is not None:
@@ -195,6 +198,7 @@ class Pulls:
             if self._host.images.registry is not None and not (is_machine_program(reference) or is_stand_in(image.id)):
                 text = f'This node asks no registry for "{reference}". With the pull policy Always, a kubelet would'
                 say('Warning', 'PullSkipped', f'{text}, and fail if none has it. Set imagePullPolicy: IfNotPresent')
+                self._host.record_pod_case(Case.PULL_SKIPPED, self._state.pod)
         else:
             allowed = ' and can be accessed by the pod' if self._host.gates.is_open(OWN_LOGINS) else ''
             say('Normal', 'Pulled', f'Container image "{reference}" already present on machine{allowed}')
@@ -244,6 +248,8 @@ class Pulls:
             image = pull.task.result()
         except ImageError as e:
             return self._fail(key, e, now, say)
+        if pull.progress.needed_user_login:
+            self._host.record_pod_case(Case.USER_LOGIN, self._state.pod)
         if pull.notice:
             say('Warning', 'ImageStandIn', f'This node runs a stand-in for image "{key[1]}": {pull.notice}')
         self._host.metrics.image_pulled(waited, image.size_bytes)

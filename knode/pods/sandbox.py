@@ -9,12 +9,14 @@ from kcore.meta.devices import uses_claims
 from kcore.meta.times import format_time
 from knode.node.errors import DeviceError, NoAddress, ShimError, VolumeError
 from knode.pods import impossible, isolation
+from knode.pods.cases import Case
 from knode.pods.host import NodeServices
 from knode.pods.pulls import Pulls
 from knode.pods.state import PodState
 from knode.pods.volumes import etc, held, sharing
 from knode.pods.volumes.claims import mounted_twice
 from knode.pods.volumes.manager import Volumes
+from knode.pods.volumes.overfull import record_overfull
 from knode.pods.volumes.types.empty_dir import in_memory
 from knode.runtime.driver import Sandbox
 
@@ -98,9 +100,11 @@ class Sandboxes:
         for name in mounted_twice(self._state.pod):
             text = f'Several volumes name the claim "{name}", so a kubelet before 1.35 would not start this pod'
             self._emit('Warning', 'ClaimRepeated', f'{text}. Mount one volume at each path')
+            self._host.record_pod_case(Case.CLAIM_REPEATED, self._state.pod)
 
     async def close(self) -> None:
         """Remove the sandbox, and end whatever runs in it."""
+        await record_overfull(self._host, self._state)
         self._volumes.release()
         if self._state.handle is not None:
             with self._host.metrics.operation('remove_podsandbox', self._host.env.clock):

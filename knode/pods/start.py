@@ -11,8 +11,9 @@ from kclient.errors import ClientError
 from kcore.meta.restarts import restart_policy
 from knode.node.errors import ContainerConfigError, NodeError, RunError, SecurityLevelUnknown
 from knode.pods import impossible
+from knode.pods.cases import Case
 from knode.pods.confinement import Confinement
-from knode.pods.gaps import gaps_of
+from knode.pods.gaps import cases_of, gaps_of, has_files_below_image_volume
 from knode.pods.host import NodeServices
 from knode.pods.logs import collect_log, finish_logs, link_log
 from knode.pods.model import WHERE, Start, Wait
@@ -83,6 +84,8 @@ class Starter:
         link_log(self._host, state, record)
         for gap in gaps_of(record.facts, spec.limits, state.driver.capabilities):
             self._host.record_gap(gap, state.pod)
+        for case in cases_of(record.facts, spec.limits, state.driver.capabilities):
+            self._host.record_pod_case(case, state.pod)
         self._announce(action, record)
         return record
 
@@ -107,6 +110,9 @@ class Starter:
         for step in self._steps:
             spec, more = await step(state, container, spec)
             notes += more
+        declares_volumes = bool(container.image.volumes)
+        if declares_volumes and await self._host.env.disk.offload(has_files_below_image_volume, spec):
+            self._host.record_pod_case(Case.BELOW_IMAGE_VOLUME, state.pod)
         mounted = tuple(image.id for image in container.volume_images.values())
         facts = replace(spec.facts, mounts=len(spec.mounts), volume_images=mounted)
         why = impossible.start_error(state.pod['spec'], action.container, spec.env, state.volume_files)

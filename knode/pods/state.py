@@ -10,6 +10,7 @@ import errno
 import socket
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import Any
 
 from kcore.meta.objects import Obj, is_pod_ready, status_of
@@ -53,6 +54,8 @@ class PodState:
     """Ids of containers whose sandbox was dead when the agent started. As after a kubelet's start, none backs off."""
     broken_sandbox: str = ''
     """The identity of a sandbox that has to be replaced, because its files in memory were deleted."""
+    shm_directory: Path | None = None
+    """The plain directory that the containers have as /dev/shm; None if it is a tmpfs, or none has started yet."""
     _witnessed: tuple[ContainerRecord, ...] = field(init=False)
 
     def __post_init__(self) -> None:

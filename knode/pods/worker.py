@@ -25,6 +25,7 @@ import structlog
 from kclient.errors import ClientError
 from kcore import installation
 from kcore.backoff import Backoff
+from kcore.contracts.pace import RESIZE
 from kcore.meta.objects import Obj, deleting, is_pod_finished
 from kcore.tasks import start
 from knode.node.errors import NodeError
@@ -62,6 +63,7 @@ from knode.pods.state import PodState
 from knode.pods.static.manifest import is_static, marked_deleted
 from knode.pods.status import TERMINAL_PHASES
 from knode.pods.volumes.manager import Volumes
+from knode.pods.volumes.overfull import record_overfull
 
 log = structlog.get_logger('knode.worker')
 
@@ -187,6 +189,10 @@ class PodWorker:
         self._host.memory.remove(state.uid)
         if state.unsaved:  # there may be room for its checkpoint now
             self.wake()
+
+    async def check_tmpfs_limits(self) -> None:
+        """Record a gap if the pod has more files in memory than Kubernetes would take."""
+        await record_overfull(self._host, self.state)
 
     def image_ids(self) -> set[str]:
         """Ids of the images given to this pod, including those of containers that have not started yet."""
@@ -348,9 +354,7 @@ class PodWorker:
         self.resizer.retry_at = None
         resizes = [action for action in actions if isinstance(action, Resize)]
         if resizes:
-            await self.resizer.apply(resizes)
-            if self.resizer.retry_at is None:
-                self._volumes.stale.set()  # downward API volumes show resources
+            await self._resize(resizes)
         for action in actions:
             match action:
                 case OpenSandbox():
@@ -372,6 +376,16 @@ class PodWorker:
                     if facts:
                         await self.state.annotate(action.record, facts)
                     self._lifecycle.stop(action)
+
+    async def _resize(self, resizes: Sequence[Resize]) -> None:
+        """Apply granted resources. With `--pace`, the status shows the resize as in progress until a PLEG relist."""
+        if self._host.is_paced:
+            self.reporter.report(self.view(), done=False)
+        await self.resizer.apply(resizes)
+        if self.resizer.retry_at is None:
+            self._volumes.stale.set()  # downward API volumes show resources
+            if self._host.is_paced:
+                await asyncio.sleep(RESIZE.until_tick(self._now()))
 
     async def _wait_for_wake_up(self, wake_at: float | None) -> None:
         """Wait for `wake`, or until `wake_at`, the pod's active deadline or the retry of a resize."""

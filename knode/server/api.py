@@ -33,9 +33,10 @@ from knode.network.netns.node import NodeNetwork
 from knode.node.config import NodeConfig
 from knode.node.errors import BadRequestError, NotFoundError, ProtocolRefused
 from knode.node.linux.loopback import AddressMap
-from knode.pods.model import containers_of
+from knode.pods.model import EVICTED, containers_of
 from knode.pods.state import PodState
 from knode.pods.stats.network import SOCKETS_MAX, listening
+from knode.pods.status import RUNTIME
 from knode.pods.witnessed import LISTS
 from knode.pods.workers import Workers
 from knode.runtime.driver import ContainerRecord
@@ -218,6 +219,9 @@ class NodeServer:
             return await _send(request, self._component_log(request))
         options = log_options(request.query, self._env)
         record = find_record(worker.state, where['container'], previous=_flag(request.query, 'previous'))
+        if worker.state.ended and worker.state.status.get('reason') == EVICTED:
+            # A kubelet removes such a pod's containers. It has sent the status 200 before it misses the log.
+            return web.Response(text=f'unable to retrieve container logs for {RUNTIME}://{record.id}')
         changed = asyncio.Event()
         worker.sync_listeners.add(changed)
 

@@ -169,6 +169,7 @@ def _simulator_flags(lay: Layout, n: int) -> dict[str, str]:
         'kubeconfig': str(lay.pki / f'{SIMULATOR.name}.kubeconfig'),
         'nodes': str(lay.settings.simulated_nodes),
         'number': str(n),
+        'gap-dir': str(lay.data / name_of('simulator', n)),
         'ip-families': ','.join(family.name for family in lay.settings.families),
         **({'taint': ''} if lay.settings.nodes else {}),
         **_devices_flag(lay.settings),

@@ -26,6 +26,7 @@ from knode.pods.manager import PodManager
 from knode.pods.workers import Workers
 from knode.runtime.simulated import SimulatedDriver
 from kubeling.testing.world import InlineDisk
+from tests.support.knode.gaps import NodeGaps
 
 ALLOCATABLE = {'cpu': '4', 'memory': '4Gi', 'pods': '10', 'ephemeral-storage': '10Gi'}
 
@@ -46,6 +47,7 @@ class VirtualNode:
         """What pods refer to, by `plural/namespace/name`."""
         self._handlers: list[Callable[..., None]] = []
         self._serial = 0
+        self.gaps = NodeGaps(root / 'gaps')
         self.drivers = {'process': SimulatedDriver(self.env), 'other': SimulatedDriver(self.env)}
         self.drivers['other'].name = 'other'
         pool = AddressPool()
@@ -79,6 +81,7 @@ class VirtualNode:
             ImageStore(self.env, root / 'images', **images),
             ALLOCATABLE,
             lambda: self.node,
+            record_case=self.gaps.recorder.record_case,
         )
         self.host.release.set(gates)
         self._build_manager()

@@ -161,7 +161,8 @@ class RegistryImages:
                 return _image(installer.store, reference, await puller.pull(reference, keyring, progress))
         hosts = [endpoint.host for endpoint in place.hosts.endpoints(reference.host)]
         keyring += await docker_logins(self._env, place.docker_config, hosts, place.login_file)
-        puller = Puller(RegistrySession(self._env, place.hosts, self._session()), installer, place.architecture)
+        web = RegistrySession(self._env, place.hosts, self._session())
+        puller = Puller(web, installer, place.architecture, place.login_file)
         return _image(installer.store, reference, await puller.pull(reference, keyring, progress))
 
     async def why_not(self, reference: Reference) -> str:

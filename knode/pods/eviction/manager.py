@@ -27,7 +27,7 @@ from knode.pods import leftovers
 from knode.pods.eviction import neighbours
 from knode.pods.eviction.plan import EvictionState, EvictionStep, Used, message, over_own_limit, ranked, refusal, step
 from knode.pods.metrics import KubeletMetrics
-from knode.pods.model import PodFailure, containers_of
+from knode.pods.model import EVICTED, PodFailure, containers_of
 from knode.pods.resources import limit
 from knode.pods.stats.collector import Collector
 from knode.pods.stats.model import Snapshot
@@ -38,7 +38,6 @@ log = structlog.get_logger('knode.eviction')
 
 CLEANUP_S = 30.0
 """How long the next eviction check waits for an evicted pod to be gone."""
-EVICTED = 'Evicted'
 DISRUPTION = 'TerminationByKubelet'
 
 
@@ -108,6 +107,8 @@ class EvictionManager:
             log.warning('node pressure changed', before=sorted(self.conditions), after=sorted(found.conditions))
             self.conditions = found.conditions
             self._set_conditions(self.conditions)
+        for worker in seen.workers.values():
+            await worker.check_tmpfs_limits()
         greedy = [(seen.workers[uid], why) for uid, u in seen.used.items() if (why := over_own_limit(u))[0]]
         for worker, (signal, text) in greedy:
             self._evict(worker, text, 0.0, signal)

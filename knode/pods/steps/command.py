@@ -14,6 +14,7 @@ from knode.node.errors import RunError
 from knode.pods.envfiles import read_files
 from knode.pods.environment import environment, references
 from knode.pods.expand import expand_words
+from knode.pods.gaps import cases_of_variables
 from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
@@ -29,6 +30,9 @@ class Command:
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
         c = container.spec
         env = await variables(self._host, state, c)
+        if not state.driver.capabilities.simulated:
+            for case in cases_of_variables(c, {**container.image.env, **env}):
+                self._host.record_pod_case(case, state.pod)
         whole = {**spec.env, **env}
         if spec.root is not None and whole.get('HOME') == '':  # as in runc, the user's account then names it
             del whole['HOME']

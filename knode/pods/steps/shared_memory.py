@@ -37,4 +37,5 @@ class SharedMemory:
         if not directory.exists():
             directory.mkdir()
             directory.chmod(0o1777)
+        state.shm_directory = directory
         return str(source / '.shm')

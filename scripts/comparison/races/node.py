@@ -96,6 +96,17 @@ async def terminal_phase(a: Attempt) -> float:
     return await a.time(a.shows(PODS, is_pod_finished))
 
 
+async def resize(a: Attempt) -> float:
+    """From the request of a resize until the container's status has the new limit."""
+    container = a.container() | {'resources': {'requests': {'cpu': '10m'}, 'limits': {'cpu': '100m'}}}
+    await a.create(PODS, {'spec': {'containers': [container]}})
+    await a.require(a.shows(PODS, is_pod_ready))
+    await asyncio.sleep(2 + random.Random(a.name).random())  # out of step with the relist that has shown the start
+    change = [{'op': 'replace', 'path': '/spec/containers/0/resources/limits/cpu', 'value': '200m'}]
+    await a.client.patch(PODS, a.name, change, a.name, subresource='resize', kind='json')
+    return await a.time(a.shows(PODS, lambda pod: get_path(_last(pod), 'resources.limits.cpu') == '200m'))
+
+
 async def first_probe(a: Attempt) -> float:
     """From a container's start until it is ready, with an initial delay of 4 s and a period of 10 s."""
     probe = {'exec': {'command': ['/bin/true']}, 'initialDelaySeconds': 4, 'periodSeconds': 10}
@@ -159,6 +170,7 @@ RACES = (
     Race(address, 0.4, round=1),
     Race(exit_report, 0.25, needs_programs=True, round=1),
     Race(terminal_phase, 0.5, round=1),
+    Race(resize, 0.25, round=1),
     Race(first_probe, 6),
     Race(service, 0.2, needs_programs=True),
     Race(webhook, 0.2, needs_programs=True, round=1),

@@ -30,6 +30,7 @@ from knode.node.config import NodeConfig
 from knode.runtime.shim.state import STATE_FILE
 from scripts.lab.live_files import paths_matching
 from tests.support.kcontrol.fixtures import pki  # noqa: F401 — fixture
+from tests.support.knode.gaps import NodeGaps, assert_reported
 from tests.support.plane import run_virtually
 
 RUNNING = [c.name for c in CONTROLLERS if any(word in c.name for word in ('volume', 'storage', 'protection'))]
@@ -44,6 +45,7 @@ class Site:
         self.root = root
         self.agents = {}
         self.manager = None
+        self.gaps = NodeGaps(root / 'gaps')
 
     async def node(self, name, **labels):
         status = {'allocatable': {'pods': '99'}, 'conditions': [{'type': 'Ready', 'status': 'True'}]}
@@ -58,7 +60,7 @@ class Site:
         config = NodeConfig(
             name=name, kubeconfig='x', data_dir='/none', volume_dir=self.root / store, volume_capacity=capacity
         )
-        self.agents[name] = self.plane.start(keeper.VolumeKeeper(config, self.api, announce).run())
+        self.agents[name] = self.plane.start(keeper.VolumeKeeper(config, self.api, announce, self.gaps.recorder).run())
 
     async def make(self, r, name, wait_s=2, **body):
         await self.api.create(r, {'metadata': {'name': name, 'namespace': 'default'}, **body})
@@ -395,6 +397,18 @@ def test_a_claim_says_why_it_gets_no_volume_and_when_it_holds_too_much(play):
         for number, (text, claim) in enumerate(mistakes.items()):
             await site.claim(f'c{number}', **claim)
             assert text in await site.events('ProvisioningFailed')
+
+
+@pytest.mark.parametrize(
+    ('size', 'used', 'words'),
+    [('1Mi', 2 << 20, 'PersistentVolumeClaim default/c: Its volume held more'), ('3Mi', 2 << 20, ''), ('1Ki', 1, '')],
+)
+def test_a_volume_that_holds_more_than_its_capacity_is_a_gap(play, size, used, words):
+    @play
+    async def _(site):
+        (await site.filled(size=size)).write_bytes(os.urandom(used))
+        await asyncio.sleep(60)
+        assert_reported(site.gaps, words)
 
 
 def test_a_failing_copy_keeps_its_source_and_an_abandoned_one_is_removed(play, monkeypatch):

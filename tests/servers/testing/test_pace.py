@@ -124,3 +124,12 @@ async def test_a_quota_refuses_the_objects_of_a_new_crd_until_it_has_their_usage
 def test_an_unknown_pace_is_refused():
     with pytest.raises(UsageError, match='pace must be "kubeling" or "kubernetes"'):
         Cluster(pace='slow')
+
+
+@PACED
+async def test_a_resize_is_in_progress_until_the_next_relist(cluster):
+    a = await attempt(cluster)
+    resizing = asyncio.create_task(node.resize(a))
+    await a.require(a.shows(PODS, lambda pod: 'PodResizeInProgress' in str(pod.get('status'))))
+    assert await resizing <= 1.1
+    assert 'PodResizeInProgress' not in str((await a.get(PODS))['status'])

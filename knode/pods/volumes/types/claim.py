@@ -9,6 +9,7 @@ from kcore.contracts.localvolumes import SIMULATED, store_of
 from kcore.meta.objects import Obj, get_path, labels_of, name_of, namespace_of
 from kcore.meta.selectors import selects_node
 from knode.node.errors import ClaimError, VolumeAffinityError, VolumeError
+from knode.pods.cases import Case
 from knode.pods.state import PodState
 from knode.pods.volumes import claims
 from knode.pods.volumes.types.csi import csi
@@ -30,6 +31,8 @@ async def claim(volume: Volume) -> None:
         _take_exclusively(volume, name_of(found))
     await _set_up(volume, persistent)
     if volume.is_used:
+        if store_of(persistent) and 'ReadWriteMany' in persistent['spec'].get('accessModes', ()):
+            volume.host.record_pod_case(Case.SHARED_CLAIM, volume.pod)
         _note_group(volume.state, claims.group_of(persistent))
         await volume.expansions.after_mount(volume.pod, volume.spec, persistent)
 

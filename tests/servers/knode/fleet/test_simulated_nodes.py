@@ -28,6 +28,7 @@ from kubeling.cluster.lifecycle.simulated import delete_surplus
 from kubeling.cluster.reports.progress import Progress
 from scripts.lab.localcluster import workload
 from tests.support.knode.fleet.simulator import with_fleet
+from tests.support.knode.gaps import NodeGaps, assert_reported
 
 PROBE = {'tcpSocket': {'port': 80}, 'periodSeconds': 2}
 
@@ -357,3 +358,16 @@ async def test_simulated_nodes_have_the_devices_of_the_simulators_last_start(fle
     assert await published(devices='gpu=2') == [(f'simulated-{n}', 2, 1) for n in (1, 2, 3)]
     assert await published(devices=[{'name': 'gpu', 'count': 8, 'nodes': ['*-2']}]) == [('simulated-2', 8, 2)]
     assert await published() == []
+
+
+def test_a_pod_that_starts_on_a_simulated_node_is_a_gap(tmp_path):
+    gaps = NodeGaps(tmp_path)
+
+    @with_fleet(gap_dir=tmp_path / 'node-1')
+    async def scenario(fleet):
+        assert_reported(gaps, '')
+        await fleet.run('web', container={'envFrom': [{'configMapRef': {'name': 'missing'}}]})
+        assert await fleet.shown(5) == {'web': '1/1 Running 0'}
+        assert_reported(gaps, 'simulated-pods: pods became ready without running their images (default/web)')
+
+    scenario()

@@ -7,10 +7,20 @@ import contextlib
 
 import pytest
 
+from kcore.contracts.gaps import Gap
+from kubeling.gaps import TEST_CLUSTERS, GapPolicy, GapReport
 from kubeling.testing import Cluster
 from tests.support.testing import objects
 
 HELD = {'metadata': {'finalizers': ['example.com/held']}}
+STRICT = GapPolicy(is_strict=True, accepted=frozenset({Gap.SIMULATED_PODS}))
+
+
+@pytest.fixture
+def report(monkeypatch):
+    """The gaps of the clusters that have ended in this test."""
+    monkeypatch.setattr(TEST_CLUSTERS, 'report', GapReport())
+    return TEST_CLUSTERS.report
 
 
 async def test_a_job_replaces_a_pod_that_is_deleted_before_it_runs(cluster):
@@ -119,7 +129,7 @@ async def test_a_sidecar_is_shown_as_running_before_the_next_container_is_shown_
 
 @pytest.mark.kubeling
 @pytest.mark.parametrize(('release', 'mounted', 'warnings'), [('1.34', 'ab', 1), ('1.34', 'a', 0), ('1.35', 'ab', 0)])
-async def test_two_volumes_of_one_claim_get_a_warning_where_a_kubelet_would_wait(release, mounted, warnings):
+async def test_two_volumes_of_one_claim_get_a_warning_where_a_kubelet_would_wait(report, release, mounted, warnings):
     claim = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Mi'}}}
     spec = objects.pod_spec('app', volumes=[{'name': n, 'persistentVolumeClaim': {'claimName': 'data'}} for n in 'ab'])
     spec['containers'][0]['volumeMounts'] = [{'name': n, 'mountPath': f'/{n}'} for n in mounted]
@@ -129,6 +139,31 @@ async def test_two_volumes_of_one_claim_get_a_warning_where_a_kubelet_would_wait
         await cluster.eventually('pod/p', 'Ready')
         await cluster.clock.advance(1)
         assert [event['reason'] for event in await cluster.list('events')].count('ClaimRepeated') == warnings
+    assert STRICT.fails(report) == bool(warnings)
+
+
+@pytest.mark.kubeling
+@pytest.mark.parametrize(('mode', 'is_named'), [('ReadWriteMany', True), ('ReadWriteOnce', False)])
+async def test_a_shared_claim_of_the_built_in_class_is_named_and_fails_no_strict_run(report, mode, is_named):
+    claim = {'accessModes': [mode], 'resources': {'requests': {'storage': '1Mi'}}}
+    volumes = [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'data'}}]
+    spec = objects.pod_spec('app', {'volumeMounts': [{'name': 'v', 'mountPath': '/v'}]}, volumes=volumes)
+    async with Cluster(nodes=1) as cluster:
+        await cluster.apply(objects.obj('PersistentVolumeClaim', 'data', spec=claim), objects.pod('p', spec))
+        await cluster.eventually('pod/p', 'Ready')
+    assert ('Pod default/p: It has a ReadWriteMany claim' in str(report.feature_lines())) == is_named
+    assert not STRICT.fails(report)
+
+
+@pytest.mark.kubeling(nodes=1)
+async def test_an_evicted_pod_has_no_log(cluster):
+    await cluster.apply(objects.pod('p'))
+    await cluster.eventually('pod/p', 'Ready')
+    assert await cluster.logs('p') == ''
+    cluster.nodes['node-1'].fill_disk()
+    pod = await cluster.eventually('pod/p', '{.status.reason}=Evicted')
+    container_id = pod['status']['containerStatuses'][0]['containerID']
+    assert await cluster.logs('p') == f'unable to retrieve container logs for {container_id}'
 
 
 async def test_the_events_of_a_pod_are_listed_in_the_order_in_which_they_happened(cluster):

@@ -62,6 +62,7 @@ class Started:
     """The result of one attempt to start a container."""
 
     state: PodState
+    host: NodeServices | None = None
     spec: ContainerSpec | None = None
     """What the driver was asked to run; None if the container waits."""
     events: dict[str, str] = field(default_factory=dict)
@@ -126,6 +127,7 @@ def start(env, make_pod, make_state):
             **(node or {}),
         }
         host = NodeServices(replace(env, disk=Machine(env.disk, files or {})), 'n1', '127.0.0.1', **services)
+        started.host = host
         unconfined = SimpleNamespace(check=lambda reference: None, image=lambda found: found)
         [(c, kind)] = [(c, kind) for c, kind in containers_of(state.pod['spec']) if c['name'] == 'c']
         await Starter(host, state, SimpleNamespace(images=images), unconfined).start(Start(c, kind, attempt, 0.0))

@@ -11,6 +11,7 @@ from kcore.sim import World
 from knode.images.arrivals import Arrivals, Waiter
 from knode.images.catalogue import Image
 from knode.node.errors import ImageError
+from tests.support.knode.gaps import assert_reported
 from tests.support.rig import VirtualNode
 
 NAME = 'localhost:5001/app:1'
@@ -26,6 +27,7 @@ class Images:
         self.image = None
         self.digest = ''
         self.pulls = 0
+        self._has_pushed = False
 
     def find(self, reference):
         return self.image
@@ -46,13 +48,14 @@ class Images:
         return self.digest
 
     def lacks_pushed(self, reference):
-        return bool(self.digest) and self.image is None
+        return bool(self.digest) and not self._has_pushed
 
     async def pull(self, reference, keyring, progress):
         self.pulls += 1
         if not self.digest:
             raise ImageError('not found')
         self.load()
+        self._has_pushed = True
         return self.image
 
     def load(self):
@@ -86,6 +89,26 @@ def test_a_pod_starts_as_soon_as_its_image_has_arrived(tmp_path, way, policy, so
         assert 'running' in state, state
 
     node.run(script)
+
+
+@pytest.mark.parametrize(
+    ('policy', 'has_older', 'is_gap'),
+    [('IfNotPresent', True, True), ('Never', False, True), ('IfNotPresent', False, False), ('Always', True, False)],
+)
+def test_a_push_that_a_kubelet_would_not_pull_is_a_gap(tmp_path, policy, has_older, is_gap):
+    images = Images(has_registry=True)
+    node = VirtualNode(tmp_path, registry=images, sources=('catalogue',))
+    if has_older:
+        images.load()
+    images.push()
+
+    async def script():
+        node.create('p', containers=[{'name': 'c', 'image': NAME, 'imagePullPolicy': policy}])
+        await asyncio.sleep(5)
+
+    node.run(script)
+    assert images.pulls == 1
+    assert_reported(node.gaps, 'It got a pushed image' if is_gap else '')
 
 
 def test_an_idle_cluster_in_virtual_time_does_not_poll_for_images():

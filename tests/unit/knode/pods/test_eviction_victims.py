@@ -13,12 +13,15 @@ import pytest
 
 from kcore.tasks import start_detached, stop
 from knode.node.config import NodeConfig
+from knode.node.linux.userns import Ids
 from knode.node.thresholds import Level
 from knode.pods.checkpoint import FILE
 from knode.pods.eviction.manager import EvictionManager
 from knode.pods.stats.collector import Collector
+from knode.pods.volumes import overfull
 from knode.runtime import disk
 from knode.runtime.driver import Stats
+from tests.support.knode.gaps import assert_reported
 from tests.support.rig import VirtualNode
 
 MI = 1 << 20
@@ -173,5 +176,26 @@ def test_a_lack_of_process_ids_evicts_the_pod_that_has_forked_since_the_last_sam
         monkeypatch.setattr(driver, 'stats', stats)
         monkeypatch.setattr('knode.pods.eviction.manager._pids', pids)
         assert await node.evicted_within(120) == ['filler']
+
+    node.run(script)
+
+
+@pytest.mark.parametrize('moment', ['while it runs', 'at its end'])
+def test_the_shared_memory_of_a_traced_pod_is_measured(node, monkeypatch, moment):
+    monkeypatch.setattr(overfull, 'SHM_BYTES', MI // 4)
+
+    async def script():
+        directory = await node.begin() / 'shm'
+        node.workers.find('default', 'filler').state.shm_directory = directory
+        driver = node.drivers['process']
+        driver.capabilities = replace(driver.capabilities, ids=Ids.TRACED)
+        write(directory / 'f', MI // 2)
+        assert_reported(node.gaps, '')
+        if moment == 'at its end':
+            node.delete('filler')
+            await asyncio.sleep(5)
+        else:
+            assert await node.evicted_within(1) == []
+        assert_reported(node.gaps, 'Pod default/filler: Its /dev/shm held more')
 
     node.run(script)

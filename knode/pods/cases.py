@@ -1,0 +1,43 @@
+"""The cases of grouped gaps that a node records for a pod. See `kcore.contracts.gaps`."""
+
+from __future__ import annotations
+
+from enum import Enum
+
+from kcore.contracts.gaps import Gap
+
+
+class Case(Enum):
+    """A difference on which a pod can rely: its gap, and what the summary of a run says about it."""
+
+    HOST_PROGRAM = Gap.LOCAL_IMAGES, 'Its image is a host program, which Kubernetes cannot run. Use a container image.'
+    PULL_SKIPPED = (
+        Gap.LOCAL_IMAGES,
+        'A loaded image ran under the pull policy Always, with which a kubelet asks the registry. Use IfNotPresent.',
+    )
+    USER_LOGIN = Gap.LOCAL_IMAGES, "Its image needed the registry login of this machine's user. Set imagePullSecrets."
+    PUSH_WITHOUT_PULL = (
+        Gap.LOCAL_IMAGES,
+        'It got a pushed image that a kubelet would not pull under its policy. Use Always, or a new tag each time.',
+    )
+    POD_IP = Gap.POD_EXTRAS, 'A command reads $POD_IP, which the pod does not declare. Set it from status.podIP.'
+    BINARY_VARIABLE = (
+        Gap.POD_EXTRAS,
+        'A variable is not UTF-8, which some kubelets and runtimes refuse. Check that its Secret is base64.',
+    )
+    PIDS_LIMIT = Gap.POD_EXTRAS, "It could exceed the node's --pod-pids-limit. That needs cgroups."
+    CLAIM_REPEATED = Gap.VOLUMES, 'It has two volumes of one claim, so it would not start before 1.35. Mount one twice.'
+    BELOW_IMAGE_VOLUME = (
+        Gap.VOLUMES,
+        'It found files below a VOLUME of its image, which containerd hides. Mount the volume at exactly that path.',
+    )
+    SHM_OVERFULL = Gap.VOLUMES, 'Its /dev/shm held more than 64 MiB. Mount an emptyDir with the medium Memory there.'
+    MEMORY_VOLUME_OVERFULL = Gap.VOLUMES, 'An emptyDir in memory held more than its sizeLimit. Raise that limit.'
+    SHARED_CLAIM = (
+        Gap.BUILT_IN_FEATURES,
+        'It has a ReadWriteMany claim of the built-in provisioner. Many refuse that mode.',
+    )
+
+    def __init__(self, gap: Gap, text: str) -> None:
+        self.gap = gap
+        self.text = text
