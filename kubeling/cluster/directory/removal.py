@@ -10,6 +10,7 @@ import re
 from pathlib import Path
 
 from kcore import gitignore
+from kcore.contracts import gaps
 from kcore.env import Env, is_full
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import CONFIG_FILE
@@ -19,11 +20,17 @@ EARLIER_FILE = '.not-kubeling'
 """The file that lists the user's own entries which had the names of a cluster's files before it was created."""
 OWN = re.compile(
     r'\.lock|\.?((cluster|container|roster|machine|backups)\.json|kubeconfig|retired|split|mover-id)(\.[\w.]*tmp)?'
-    r'|pki(\.\d+)?|persistent-volumes|(?P<role>api|node)-\d+|(?P<store>store)-\d+(\.\d+)?'
+    r'|pki(\.\d+)?|persistent-volumes|(?P<role>api|manager|node|simulator)-\d+|(?P<store>store)-\d+(\.\d+)?'
 )
 COMMON = frozenset({'images', 'logs', 'run'})
 """Folders of a cluster whose names other programs use, too. They stay in a directory that has other files."""
-CONTENTS = {'api': {'history'}, 'node': {'manifests', 'pods'}, 'store': {'lock', 'wal', 'state'}}
+CONTENTS = {
+    'api': {'history', gaps.FILE},
+    'manager': {gaps.FILE, 'ingress-1'},
+    'node': {'manifests', 'pods'},
+    'simulator': {gaps.FILE},
+    'store': {'lock', 'wal', 'state'},
+}
 """By role, the entries that identify a component's folder unless it is empty.
 
 `node-18` may as well be a release of Node.js.

@@ -200,3 +200,11 @@ def test_ipv6_is_refused_with_its_cause_where_pods_get_no_network_namespace(tmp_
 def test_a_cluster_is_not_restarted_from_inside_its_network(kctl, monkeypatch):
     monkeypatch.setenv('KUBELING_SHELL', 'kubeling-shop')
     assert 'leave `kctl shell` first' in kctl('cluster restart').err
+
+
+@pytest.mark.parametrize('folder', ['api-1', 'manager-2', 'manager-1/ingress-1', 'simulator-1'])
+def test_the_lists_of_gaps_are_deleted_with_their_cluster_and_namesakes_stay(tmp_path, folder):
+    for file in (tmp_path / folder / 'gaps.json', tmp_path / 'manager-9/notes.txt'):
+        file.parent.mkdir(parents=True)
+        file.touch()
+    assert remove(tmp_path, ENV) == ['manager-9']
