@@ -23,7 +23,7 @@ TRACED = 'The pods were traced, which is no isolation (kctl help containers).'
 """Ends the summary of a traced run. Tracing explains many gaps, but is none itself."""
 UNCHECKED = 123
 """The exit code of a strict run whose command has passed, but whose clusters left something unchecked."""
-_COMPONENT_FOLDERS = ('node-*/', 'api-*/', 'manager-*/', 'manager-*/ingress-*/')
+_COMPONENT_FOLDERS = ('node-*/', 'api-*/', 'manager-*/', 'manager-*/ingress-*/', 'simulator-*/')
 
 
 class Explanation(NamedTuple):
