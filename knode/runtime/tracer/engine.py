@@ -11,6 +11,7 @@ from kcore.tracing.registers import ARGUMENTS, CALL
 from kcore.tracing.stops import Stops, Table
 from kcore.tracing.syscalls import NAMES
 from knode.runtime.tracer.files.mounting import Mounting
+from knode.runtime.tracer.filesystem.streams import STREAMS
 from knode.runtime.tracer.loader import launcher
 from knode.runtime.tracer.pid_namespace import PidNamespace
 from knode.runtime.tracer.processes import programs, signals
@@ -47,6 +48,8 @@ class PodEngine(Engine[PodThread]):
             t.seize_filtered()
         except OSError as e:
             raise OSError(e.errno, f'ptrace: {str(e.strerror).lower()}') from e
+        if container.owners:
+            STREAMS.add(pid, is_command=not settings)
         if settings:
             os.mkdir(container.directory, 0o700)
             self.threads[pid] = t

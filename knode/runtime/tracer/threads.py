@@ -20,7 +20,7 @@ from kcore.tracing.system import (
     status_field,
 )
 from knode.node.linux import host
-from knode.runtime.tracer.filesystem import access_lists
+from knode.runtime.tracer.filesystem import access_lists, protections
 from knode.runtime.tracer.filesystem.layers import ANYONE, UNKNOWN_OWNER, Note
 from knode.runtime.tracer.filesystem.nodes import Node
 from knode.runtime.tracer.filesystem.notes import Notes
@@ -190,6 +190,10 @@ class PodThread(thread.Thread):
                 directory.searchable = directory.note is not None
             elif not self.user.effective & CAP_DAC_OVERRIDE:
                 self.check_mode(directory, note, os.X_OK)
+
+    def check_protection(self, node: Node) -> None:
+        if self.container.owners:
+            protections.check(node, self.user.uid)
 
     def check_mode(self, node: Node, note: Note, wanted: int) -> None:
         """Check rights, which are those of access(2), for a thread without CAP_DAC_OVERRIDE."""

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from knode.node.linux import host
-from knode.runtime.tracer.filesystem import layers, notes, stored
+from knode.runtime.tracer.filesystem import layers, notes, protections, stored
 from knode.runtime.tracer.handle import Tracer
 from knode.runtime.tracer.settings import Mount, Settings
-from tests.support.tracer.running import Fork, shell, start
+from tests.support.tracer.running import Fork, outcome, shell, start
 
 pytestmark = pytest.mark.needs('busybox')
 SHOW = 'stat -c %n=%u:%g:%a'
@@ -162,3 +162,49 @@ def test_access_lists_let_a_user_write_what_root_creates(inside, volume):
 
 def test_the_directory_of_a_process_belongs_to_its_user(inside):
     assert inside(lambda: as_app('stat -c %u:%g /proc/$$ /proc/1')).split() == ['70:71', '0:0']
+
+
+@pytest.mark.parametrize(('owner', 'expected'), [(0, 'EACCES'), (70, None)])
+def test_only_the_owner_of_the_standard_output_reopens_it(inside, owner, expected):
+    def run():
+        if owner:
+            os.fchown(1, owner, -1)
+        os.setuid(70)
+        return outcome(lambda: os.close(os.open('/dev/stdout', os.O_WRONLY)))
+
+    def with_pipe():
+        os.dup2(os.pipe()[1], 1)
+        return inside(run)
+
+    assert Fork(with_pipe).result() == expected
+
+
+@pytest.mark.parametrize(
+    ('level', 'mode', 'owner', 'is_refused'),
+    [
+        (1, 0o1777, 70, True),
+        (0, 0o1777, 70, False),
+        (1, 0o1777, 0, False),
+        (1, 0o777, 70, False),
+        (1, 0o1770, 70, False),
+    ],
+)
+def test_even_root_is_kept_from_the_files_of_others_in_a_sticky_directory(
+    inside, monkeypatch, *, level, mode, owner, is_refused
+):
+    monkeypatch.setattr(protections, 'level', lambda kind: level)
+
+    def run():
+        os.chmod('/tmp', mode)
+        os.chdir('/tmp')
+        Path('file').touch()
+        os.mkfifo('fifo')
+        os.symlink('/etc', 'link')
+        for name in ('file', 'fifo', 'link'):
+            os.lchown(name, owner, owner)
+        os.stat('link/passwd')
+        os.open('file', os.O_RDWR)
+        opened = [outcome(os.open, name, os.O_RDWR | os.O_CREAT) for name in ('file', 'fifo')]
+        return [result == 'EACCES' for result in (*opened, outcome(os.stat, 'link'))]
+
+    assert inside(run) == [is_refused] * 3

@@ -133,6 +133,8 @@ def _open_to_change(t: PodThread, at: int, node: Node, flags: int, mode: int) ->
         return _open_unnamed(t, node, flags, mode)
     if node.kind in {S_IFDIR, S_IFLNK}:
         return -errno.EISDIR if node.kind == S_IFDIR else -errno.ELOOP
+    if flags & os.O_CREAT:
+        t.check_protection(node)
     wanted = _RIGHTS[flags & os.O_ACCMODE] | (os.W_OK if flags & os.O_TRUNC else 0)
     if flags & os.O_TRUNC and node.kind == S_IFREG:  # only then does EROFS come before EACCES
         node.tree.check_writable(node)

@@ -25,6 +25,9 @@ class Caller(Protocol):
     def check_search(self, directory: Node) -> None:
         """Raise OSError unless it may look up names in a directory."""
 
+    def check_protection(self, node: Node) -> None:
+        """Raise OSError if it may not use another user's file in a sticky directory. See `protections`."""
+
 
 class Anchor(Protocol):
     """Ties a lasting node to a file that others can rename or replace. See `anchors`."""

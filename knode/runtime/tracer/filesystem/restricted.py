@@ -48,6 +48,8 @@ class RestrictedView:
                 depth += {b'': 0, b'.': 0, b'..': -1}.get(name, 1)
             else:
                 links += 1
+                if not any(names):
+                    t.check_protection(found)
                 target = self._target(t, found, links)
                 if isinstance(target, Node):
                     node = self._move(node, target)

@@ -14,11 +14,11 @@ from kcore.tracing.system import AT_FDCWD, KIND, failure
 from knode.runtime.tracer.filesystem.anchors import WAYPOINT, Source
 from knode.runtime.tracer.filesystem.nodes import Caller, Nameless, Node, Tree
 from knode.runtime.tracer.filesystem.overlay import Overlay
+from knode.runtime.tracer.filesystem.streams import STREAMS
 
 LINKS_MAX = 40
 _SLASH = ord('/')
 _RECENT_MAX = 4096
-_NAMELESS = Nameless(read_only=False)
 _NAMELESS_SHARED = Nameless(read_only=True)
 
 
@@ -117,6 +117,8 @@ class View:
             links += 1
             if links > LINKS_MAX:
                 raise failure(errno.ELOOP)
+            if checked and not any(names):
+                t.check_protection(found)
             target = found.link or found.tree.follow(t, found)
             if isinstance(target, Node):
                 node = target
@@ -166,7 +168,7 @@ class View:
         kind = os.stat(link).st_mode & KIND
         if kind in {0, S_IFLNK}:  # `link` has to be followed
             kind = S_IFREG
-        return Node(_NAMELESS_SHARED if shared else _NAMELESS, None, host, link, kind)
+        return Node(_NAMELESS_SHARED if shared else STREAMS, None, host, link, kind)
 
     def _named(self, t: Caller, host: bytes, likely: Node | None) -> Node | None:
         """The node of a path of the machine. If several mounts show it, that of `likely` is preferred."""
@@ -200,7 +202,7 @@ class View:
     def tree_at(self, host: bytes) -> Tree:
         """The mount of an open file, by the path that the machine's /proc gives for it."""
         mount, _ = self._split(host)
-        return mount.tree if mount else _NAMELESS
+        return mount.tree if mount else STREAMS
 
     def shown(self, host: bytes) -> bytes:
         """A path of the machine as the container would write it, whether or not the file exists."""
