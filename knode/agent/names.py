@@ -14,6 +14,7 @@ from prometheus_client import CollectorRegistry
 from kclient.api import Client
 from kclient.informer import Informer, strip_managed_fields
 from kcore.contracts.clusterdns import NAMESPACE, PORT, SERVICE
+from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.nat64 import in_family
 from kcore.env.net import connected
 from kcore.ip import IPV4, IPV6, families_of, family_of, ip_ranges, split_address
@@ -22,6 +23,7 @@ from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, key_of, spec_of
 from kcore.tasks import first
 from knode.network.dns.clusterset import ClusterSetZone
+from knode.network.dns.extras import ExtraNames, Outsiders
 from knode.network.dns.forward import Forwarder, dial
 from knode.network.dns.server import DnsServer
 from knode.network.dns.settings import Settings
@@ -31,6 +33,7 @@ from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.listeners import Listeners
 from knode.network.proxy.proxier import SERVICE_INDEX
 from knode.network.traced import AnyNetworks, TracedNetwork
+from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
 from knode.node.errors import NetworkError
 from knode.node.registry_names import address_of
@@ -41,6 +44,13 @@ ADDRESS_INDEX = 'cluster-ip'
 NAMED_INDEX = 'named-address'
 RESOLVER = Path('/etc/resolv.conf')
 KEY = f'{NAMESPACE}/{SERVICE}'
+
+
+def is_outsider(pod: Obj, of_machine: Callable[[], etc.Resolver], cluster: str) -> bool:
+    """Whether a pod has the name server `cluster` only in place of the machine's, which it cannot reach."""
+    if etc.asks_cluster(pod) or cluster in etc.resolver(pod, etc.Resolver()).servers:
+        return False
+    return cluster in etc.resolver(pod, etc.without_local_servers(of_machine(), cluster)).servers
 
 
 class NameService:
@@ -96,6 +106,19 @@ class NameService:
         if isinstance(networks, PodNetworks) and config.cluster_dns:
             self.servers['name server of pods'] = lambda: self._serve_pods(networks)
 
+    def record_gaps(self, gaps: GapRecorder, pods: Informer, pool: AddressPool) -> None:
+        """Record the names that resolve only here. pods: this node's."""
+        networks = self._networks
+        traced = (networks.map, networks.marks) if isinstance(networks, TracedNetwork) else None
+        cluster = self._config.cluster_dns
+        outsiders = Outsiders(
+            pods,
+            lambda pod: is_outsider(pod, self._resolver_of_machine, cluster),
+            lambda: pool.addresses_of(pool.node),  # none unless private: pods then reach the machine's resolver
+            traced,
+        )
+        self._server.on_resolved = ExtraNames(self._server.names, outsiders, gaps).on_resolved
+
     def _on_service(self, old: Obj | None, new: Obj | None) -> None:
         if key_of(new or old or {}) == KEY:
             self._changed.set()
@@ -131,10 +154,12 @@ class NameService:
             finally:
                 transport.close()
 
-    def _servers_of_machine(self) -> list[str]:
+    def _resolver_of_machine(self) -> etc.Resolver:
         disk = self._env.disk
-        text = disk.read(RESOLVER).decode(errors='replace') if disk.exists(RESOLVER) else ''
-        return [s for s in etc.parse(text).addresses if s != self._config.cluster_dns]
+        return etc.parse(disk.read(RESOLVER).decode(errors='replace') if disk.exists(RESOLVER) else '')
+
+    def _servers_of_machine(self) -> list[str]:
+        return [s for s in self._resolver_of_machine().addresses if s != self._config.cluster_dns]
 
     async def _connect(self, host: str, port: int, kind: socket.SocketKind) -> socket.socket:
         """Connect to the server of a stub domain. The machine may reach neither a ClusterIP nor port 53 of a pod."""

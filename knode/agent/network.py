@@ -138,6 +138,7 @@ class ServiceNetwork:
             pods=known_pods,
             events=self._events,
             registry=registry,
+            gaps=gaps,
             side=side,
             machines=self._links,
             listeners=listeners,
@@ -165,6 +166,7 @@ class ServiceNetwork:
                 registry=registry,
                 nodes=nodes,
             )
+            names.record_gaps(gaps, pods, pool)
             self._servers |= names.servers
             self._tasks |= names.tasks
             self._sources.append(names.namespaces)

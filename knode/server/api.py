@@ -21,6 +21,7 @@ from multidict import CIMultiDict
 from kclient.release import Release
 from kcore import installation
 from kcore.contracts.components import Runs
+from kcore.contracts.gap_recorder import GapRecorder
 from kcore.env import Env
 from kcore.features import zpages
 from kcore.meta.objects import get_path
@@ -74,7 +75,9 @@ class NodeServer:
         node: NodeNetwork | None = None,
         address_map: AddressMap | None = None,
         release: Release | None = None,
+        gaps: GapRecorder | None = None,
     ) -> None:
+        self._gaps = gaps
         self._node = node
         self._release = release or Release()
         self._started = env.clock.wall()
@@ -125,7 +128,7 @@ class NodeServer:
     async def _stream(self, request: web.Request) -> web.StreamResponse:
         from knode.server.streams.handlers import StreamHandlers  # noqa: PLC0415 — most agents never serve a stream
 
-        return await StreamHandlers(self._workers, self._node).serve(request)
+        return await StreamHandlers(self._workers, self._node, self._gaps).serve(request)
 
     def _reading(self, app: web.Application) -> web.Application:
         """Add the routes that the read-only port has, too."""

@@ -69,6 +69,15 @@ class Forward:
     excepted: tuple[str, ...] = ()
 
 
+@dataclass(frozen=True, slots=True)
+class HostsScope:
+    """The names for which a `hosts` directive has the last word in CoreDNS."""
+
+    zones: tuple[str, ...]
+    fallthrough: tuple[str, ...]
+    """The zones whose unknown names go on to the next plugin."""
+
+
 @dataclass(slots=True)
 class Block:
     """The rules of a server block. Names have no trailing dot, so the root zone is the empty name."""
@@ -80,6 +89,10 @@ class Block:
     pointers: dict[str, dict[str, None]] = field(default_factory=dict)
     """The host names of each reverse name."""
     forwards: list[Forward] = field(default_factory=list)
+    zones: list[str] = field(default_factory=list)
+    hosts_scopes: list[HostsScope] = field(default_factory=list)
+    has_kubernetes: bool = False
+    """Whether the block names the plugin that answers the cluster's names in CoreDNS."""
 
 
 def is_name(text: str) -> bool:
@@ -95,7 +108,7 @@ def parse(files: Mapping[str, str], own: str = '', domain: str = DOMAIN) -> dict
     for name in sorted(files):
         if name == COREFILE or name.endswith('.server'):
             reader.read_blocks(_lines(name, files[name]))
-    root = reader.blocks.setdefault('', Block(forwards=[Forward('', (MACHINE,))]))
+    root = reader.blocks.setdefault('', Block(forwards=[Forward('', (MACHINE,))], zones=[''], has_kubernetes=True))
     stock = root.forwards
     root.forwards = []  # a forward of the root zone would hide those after it
     for name in sorted(files):
@@ -136,6 +149,10 @@ def _name(line: Line, text: str) -> str:
     return name
 
 
+def _zones(words: Iterable[str]) -> tuple[str, ...]:
+    return tuple(word.lower().removesuffix('.') for word in words)
+
+
 def _address(line: Line, text: str) -> IPAddress:
     try:
         return ip_address(text.replace('%', '?'))  # a scope is no part of a record
@@ -165,6 +182,7 @@ class _Reader:
                 zone = _name(line, key.removeprefix('dns://').removesuffix(f':{PORT}'))
                 if self.blocks.setdefault(zone, block) is not block:
                     raise line.error(f'the zone {zone}. has a block already')
+                block.zones.append(zone)
             self.read_plugins(block, line.inner)
 
     def read_plugins(self, block: Block, lines: Iterable[Line]) -> None:
@@ -181,13 +199,17 @@ class _Reader:
                     other = {_name(line, zone) for zone in zones} - {self._domain, DOMAIN, 'in-addr.arpa', 'ip6.arpa'}
                     if other:
                         raise line.error(f'the cluster domain is {self._domain}; {min(other)} needs a rewrite')
+                    block.has_kubernetes = True
                 case [plugin, *_] if plugin not in WITHOUT_EFFECT and not _imports_custom(line):
                     raise line.error(f'{plugin[:80]!r} is not supported in this form; hosts, rewrite and forward are')
             if max(len(block.rewrites), len(block.forwards)) > RULES_MAX:
                 raise line.error(f'a block may have {RULES_MAX} rules of one kind')
 
     def _hosts(self, block: Block, line: Line, words: list[str]) -> None:
-        """Read a `hosts` directive. Its zones are ignored, because an unknown name always falls through."""
+        """Read a `hosts` directive. An unknown name always falls through, since stored Corefiles rely on that."""
+        passed = (one.words[1:] or ['.'] for one in line.inner if one.words[0] == 'fallthrough')
+        fallthrough = _zones(zone for zones in passed for zone in zones)
+        block.hosts_scopes.append(HostsScope(_zones(words[1:] or block.zones), fallthrough))
         entries = [one for one in line.inner if one.words[0] not in {'fallthrough', 'no_reverse', 'reload', 'ttl'}]
         file = PurePath(words[0]).name if words else ''
         if file in self._files:

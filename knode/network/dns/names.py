@@ -5,15 +5,25 @@ The order is that of CoreDNS's plugins. Unlike there, every block answers the na
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from enum import Enum, auto
 
 from kcore.ip import ip_address, parse_ip
-from knode.network.dns.corefile import Block, is_name, parse
+from knode.network.dns.corefile import MACHINE, Block, is_name, parse
 from knode.network.dns.zone import NO_DATA, Answer, Record, Zone, address_record
 
 MACHINE_NAMES = ('host.kubeling.internal', 'host.docker.internal')
 FAILED = Answer('SERVFAIL')
+
+
+class Extra(Enum):
+    """A reason for which a name resolves here, and not in CoreDNS."""
+
+    MACHINE = auto()
+    NODE = auto()
+    PAST_HOSTS = auto()
+    WITHOUT_PLUGIN = auto()
 
 
 class Names:
@@ -56,10 +66,31 @@ class Names:
             found = Answer(records=found.records + target.records)
         return found if asked == name else replace(found, records=renamed(found.records, asked, name))
 
+    def extras(self, name: str, kind: str, answer: Answer | None) -> Iterator[Extra]:
+        """Why CoreDNS would fail a query that has got records. answer: that of the method `answer`."""
+        block = self._block(name)
+        asked = _rewritten(block, name)
+        if asked in block.hosts or asked in block.pointers:
+            return
+        for scope in block.hosts_scopes:
+            # CoreDNS passes on every unknown reverse name.
+            if kind != 'PTR' and _within_any(asked, scope.zones) and not _within_any(asked, scope.fallthrough):
+                yield Extra.PAST_HOSTS
+        # Another server of the block might know the cluster's names.
+        if not block.has_kubernetes and self.is_of_cluster(asked) and {*self.servers(name, asked)} <= {MACHINE}:
+            yield Extra.WITHOUT_PLUGIN
+        owner = answer.records[-1].name if answer and answer.records else name
+        target = asked if owner == name else owner  # the latter is the target of an ExternalName
+        if target in self._fixed.hosts and target not in self._block(target).hosts:
+            yield Extra.MACHINE if target in MACHINE_NAMES else Extra.NODE
+
+    def is_of_cluster(self, name: str) -> bool:
+        return self._zone.owns(name)
+
     def servers(self, name: str, asked: str) -> Sequence[str]:
         """The servers to ask for `asked`, which a query for `name` has led to."""
         for forward in self._block(name).forwards:
-            if _within(asked, forward.zone) and not any(_within(asked, zone) for zone in forward.excepted):
+            if _within(asked, forward.zone) and not _within_any(asked, forward.excepted):
                 return forward.servers
         return ()
 
@@ -96,6 +127,10 @@ def _rewritten(block: Block, name: str) -> str:
             if not goes_on or not is_name(name):
                 break
     return name
+
+
+def _within_any(name: str, zones: Iterable[str]) -> bool:
+    return any(_within(name, zone) for zone in zones)
 
 
 def _within(name: str, zone: str) -> bool:

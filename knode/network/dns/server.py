@@ -40,6 +40,8 @@ WAITING_BYTES_MAX = 256 * 1024
 COUNTED_TYPES = frozenset({'A', 'AAAA', 'ANY', 'CNAME', 'HTTPS', 'MX', 'NS', 'PTR', 'SOA', 'SRV', 'TXT'})
 """Query types with their own series in the metrics. All other types share one."""
 DURATION_S = tuple(0.00025 * 2**n for n in range(16))
+ANSWER_COUNT = slice(6, 8)
+"""Where a message's header has the number of its answer records."""
 
 Reply = Callable[[bytes], None]
 
@@ -53,6 +55,8 @@ class DnsServer:
         self._zone = zone
         self._forwarder = forwarder
         self.names = Names(zone, machine)
+        self.on_resolved: Callable[[str, str, Answer | None, str], None] = lambda name, kind, answer, client: None
+        """Called before a response with records is sent. It gets the query, the answer of `names` and the client."""
         self._group: asyncio.TaskGroup | None = None
         self._asking = Shares[asyncio.Task[None]]()
         self.streams = Shares['_Stream']()
@@ -128,10 +132,12 @@ class DnsServer:
         counted = query.type if query.type in COUNTED_TYPES else 'other'
         self._requests.labels(*where, 'tcp' if stream else 'udp', '1', counted).inc()
 
-        def done(answer: bytes, plugin: str) -> None:
-            self._responses.labels(*where, self._code(answer), plugin).inc()
+        def done(response: bytes, plugin: str) -> None:
+            if any(response[ANSWER_COUNT]):
+                self.on_resolved(query.name, query.type, answer, client)
+            self._responses.labels(*where, self._code(response), plugin).inc()
             self._duration.labels(*where).observe(self._env.clock.monotonic() - began)
-            reply(answer)
+            reply(response)
 
         if answer is not None and not answer.alias:
             done(self._built(query, answer, stream=stream), 'kubernetes')

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import socket
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
@@ -20,6 +21,8 @@ from kclient.events import EventRecorder, EventType
 from kclient.informer import Informer
 from kclient.progress import Wakeup
 from kcore.contracts.balancer import CONDITION, entries_of, served_port
+from kcore.contracts.gap_recorder import GapRecorder
+from kcore.contracts.gaps import Gap
 from kcore.env import Env
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, join_address
 from kcore.meta.addresses import cluster_ips
@@ -32,11 +35,22 @@ from knode.network.proxy.imported import EXPORT_INDEX, current, export_of
 from knode.network.proxy.listeners import Listeners
 from knode.network.proxy.metrics import ProxyMetrics, TrafficMetrics
 from knode.network.proxy.model import NOTHING, POD, Backend, Frontend, Health, Plan, Target, namespace_in
-from knode.network.proxy.plan import AGENT, SERVICE_LABEL, Facts, agent_ports, host_ports, plan, published_ports
+from knode.network.proxy.plan import (
+    AGENT,
+    API_SERVICE,
+    DNS_SERVICE,
+    SERVICE_LABEL,
+    Facts,
+    agent_ports,
+    host_ports,
+    plan,
+    published_ports,
+)
 from knode.network.proxy.podside import PodSide
 from knode.network.proxy.ports import ALLOCATED, KINDS, Ports, reason
 from knode.network.proxy.remote import REMOTE_POD
-from knode.network.proxy.sockets import PRIVILEGED_PORTS, has_address
+from knode.network.proxy.scans import reset_after_look
+from knode.network.proxy.sockets import PRIVILEGED_PORTS, abort, has_address
 from knode.network.proxy.traced import publish_route, with_warnings
 from knode.network.proxy.work import Work
 from knode.network.traced import TracedNetwork
@@ -50,6 +64,7 @@ EVENTS_MAX = 5
 DRAIN_LOOK_S = 0.5
 SERVICE_INDEX = 'service'
 PRIVATE_INDEX = 'private-ip'
+LOOKED_OPEN = 'A client took its port for open, as `nc -z` does, although the pod took no connection. Send a request.'
 
 
 def service_of(piece: Obj) -> Iterable[str]:
@@ -92,6 +107,7 @@ class Proxier:
         pods: Informer,
         events: EventRecorder,
         registry: CollectorRegistry,
+        gaps: GapRecorder,
         side: PodSide | None = None,
         machines: Sequence[Machines] = (),
         listeners: Listeners | None = None,
@@ -117,6 +133,7 @@ class Proxier:
         self._facts = facts
         self._prefix = prefix
         self._events = events
+        self._gaps = gaps
         self._metrics = ProxyMetrics(registry)
         self._registry = registry
         self._dirty = Backlog[str]()
@@ -167,7 +184,7 @@ class Proxier:
         networks = self._side.networks if self._side else None
         work = Work(self._env, self._prefix, networks, self._listeners, self._traced)
         work.has_service = partial(self._services.store.by_index, PRIVATE_INDEX)
-        work.on_reset = self._warn_of_reset
+        work.reset_client = partial(self._reset_client, work)
         ports = Ports(work, self._refused)
         if self._traced is not None:
             ports.on_change = partial(publish_route, self._traced, work)
@@ -349,6 +366,23 @@ class Proxier:
         if routed:
             text += '; pods with their own network and port-forward can'
         self._emit(key, text, 'Normal' if routed and unprivileged else 'Warning')
+
+    def _reset_client(self, work: Work, sock: socket.socket, target: Target, backend: Backend) -> None:
+        self._warn_of_reset(target, backend)
+        subject = self._users_frontend(target, backend)
+        if subject:
+            reset_after_look(sock, work, partial(self._gaps.record_case, Gap.CONNECTIONS, LOOKED_OPEN, subject))
+        else:
+            abort(sock)
+
+    def _users_frontend(self, target: Target, backend: Backend) -> str:
+        """The Service or the pod with a host port that a client has dialled; empty if it is a part of Kubeling."""
+        if backend.via or backend.through or target.service in {API_SERVICE, DNS_SERVICE}:
+            return ''
+        if self._services.store.get(target.service):
+            return f'Service {target.service}'
+        is_host_port = target.port_name.startswith(POD)
+        return f'Pod {target.service.removeprefix(POD)}' if is_host_port else ''
 
     def _warn_of_reset(self, target: Target, backend: Backend) -> None:
         """Report that a Service's port has looked open, which it would not behind kube-proxy."""

@@ -95,8 +95,7 @@ def join(sock: socket.socket, client: str, route: Route, work: Work) -> None:
         if end is None:
             work.connections -= 1
             work.refused += 1
-            abort(sock)
-            work.on_reset(route.target, backend)
+            work.reset_client(sock, route.target, backend)
             return
         Relay(SocketEnd(sock, work), end, client, work)
 

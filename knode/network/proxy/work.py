@@ -19,7 +19,7 @@ from knode.network.proxy.listeners import Listeners
 from knode.network.proxy.model import Address, Backend, Target
 from knode.network.proxy.remote import Nowhere, Remote
 from knode.network.proxy.shares import Shares
-from knode.network.proxy.sockets import Then, from_source, toward
+from knode.network.proxy.sockets import Then, abort, from_source, toward
 from knode.network.traced import TracedNetwork, real_endpoint
 
 CONNECTIONS_MAX = 4_000
@@ -71,8 +71,8 @@ class Work:
         self.node = networks.node if networks else None
         self.has_service: Callable[[str], object] = lambda ip: False
         """Whether a Service has this cluster IP, if it lies outside 127.0.0.0/8."""
-        self.on_reset: Callable[[Target, Backend], None] = lambda target, backend: None
-        """Called when the proxy resets an accepted connection. It gets the last backend that did not answer."""
+        self.reset_client: Callable[[socket.socket, Target, Backend], None] = lambda sock, target, backend: abort(sock)
+        """Resets an accepted client for which no backend has answered. It gets the last backend that was tried."""
         self.address = ''
         """The node's address, unless it is a loopback address."""
         self.listeners = listeners or Listeners()

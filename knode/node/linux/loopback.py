@@ -171,6 +171,11 @@ def moved_mark(kind: int, address: str, port: int) -> str:
     return f'{address}/{kind:d}/{port}'
 
 
+def exact_mark(real: Endpoint) -> str:
+    """The mark which says that a pod has bound a real TCP endpoint by its own address, and not by a wildcard."""
+    return f'exact/{real[0]}/{real[1]}'
+
+
 def published_mark(port: int) -> str:
     """The mark that keeps pods off a port which `--publish` needs on all addresses of the machine."""
     return f'published/{port}'

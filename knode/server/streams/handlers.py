@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import structlog
 from aiohttp import web
 
+from kcore.contracts.gap_recorder import GapRecorder
 from kcore.tasks import first
 from knode.network.netns.node import NodeNetwork
 from knode.node.errors import BadRequestError, NodeError, NotFoundError, ShimError
@@ -46,7 +47,8 @@ class NotRunningError(NodeError):
 
 
 class StreamHandlers:
-    def __init__(self, workers: Workers, node: NodeNetwork | None = None) -> None:
+    def __init__(self, workers: Workers, node: NodeNetwork | None = None, gaps: GapRecorder | None = None) -> None:
+        self._gaps = gaps
         self._workers = workers
         self._node = node
 
@@ -93,7 +95,7 @@ class StreamHandlers:
         return await relay(request, address, partial(self._node.connect, address, port), tls=tls)
 
     async def _forward(self, request: web.Request) -> web.StreamResponse:
-        pod = PodPorts(self._pod(request))
+        pod = PodPorts(self._pod(request), self._gaps)
         if asks_for_spdy(request) or TUNNELLED in request.headers.get(OFFER, ''):
             return await portforward.serve(request, pod)
         if _is_websocket(request):

@@ -8,6 +8,7 @@ import socket
 from kcore.contracts.clusterdns import ADDRESS_ANNOTATION
 from kcore.meta.gvk import CONFIGMAPS, NODES, PODS, SERVICES
 from kcore.meta.objects import annotations_of
+from tests.support.knode.network.gaps import failing_cases
 from tests.support.ports import free_port
 
 SERVER = r"""
@@ -64,3 +65,4 @@ async def test_a_pod_finds_the_machine_a_node_a_rewritten_name_and_a_stub_domain
         finally:
             await pods.client.delete(CONFIGMAPS, 'coredns-custom', 'kube-system')
     assert found.split() == [server['status']['hostIP'], '127.7.7.7', address]
+    assert 'It leads to your machine only here' in ' '.join(failing_cases(pods.machine.data))

@@ -17,6 +17,7 @@ from scripts.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, WITHIN_S, World, condition, first, says
 from tests.support.containers.servers import VALIDATING, WEBHOOK, patiently, probed, refusal
 from tests.support.hush import hushed
+from tests.support.knode.network.gaps import failing_cases
 
 PAGE = '<h1>Welcome to nginx!</h1>'
 
@@ -63,20 +64,24 @@ async def test_probes_reach_a_low_port_and_port_forward_the_localhost_of_the_pod
 import http.server, os, socketserver, threading
 with open('index.html', 'w') as page:
     print('here', file=page)
-for address in (('127.0.0.1', 81), (os.environ['POD_IP'], 80)):
+for address in (('127.0.0.1', 81), ('0.0.0.0', 82), (os.environ['POD_IP'], 80)):
     server = socketserver.ThreadingTCPServer(address, http.server.SimpleHTTPRequestHandler)
     threading.Thread(target=server.serve_forever).start()
 threading.Event().wait()
 """
     await pods.create('p', 'python3', '-c', script, image='small-python', container=probes)
     await pods.ready('p')
-    argv = [pods.machine.kubectl_path, '-n', pods.namespace, 'port-forward', '--address=127.0.0.1', 'p', ':80', ':81']
+    argv = [pods.machine.kubectl_path, '-n', pods.namespace, 'port-forward', '--address=127.0.0.1', 'p']
+    argv += [':81', ':82', ':80']
+    is_gap = []
     with subprocess.Popen(argv, env=pods.machine.environment, stdout=subprocess.PIPE, text=True) as forward:
         try:
-            for line in [forward.stdout.readline() for _ in range(2)]:
+            for line in [forward.stdout.readline() for _ in range(3)]:
                 assert (await ask('127.0.0.1', int(line.split(':')[1].split()[0]))).endswith('here\n')
+                is_gap.append(f'Pod {pods.namespace}/p: Port-forward' in ' '.join(failing_cases(pods.machine.data)))
         finally:
             forward.kill()
+    assert is_gap == [False, False, True]
 
 
 async def test_why_says_on_which_address_and_port_a_program_listens(pods):

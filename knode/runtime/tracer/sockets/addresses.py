@@ -107,6 +107,8 @@ class PodView:
         self._bound[kind, real] = host
         if port and port != real[1]:
             self._marks.add(loopback.moved_mark(kind, real[0], port))
+        if port and kind == socket.SOCK_STREAM:  # port forwarding asks
+            (self._marks.add if host == self.address else self._marks.discard)(loopback.exact_mark(real))
         for name, address in self.localhosts.items():
             mark = self._forwarding(kind, name, port or real[1])
             if real[0] == self.real and name in WILDCARDS.get(host, ()) and not self._is_taken(kind, address, port):

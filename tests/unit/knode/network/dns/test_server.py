@@ -165,6 +165,14 @@ def addresses(answer: dns.message.Message) -> list[str]:
     return [r.to_text() for s in answer.answer for r in s if s.rdtype == 1]
 
 
+async def test_only_queries_that_get_records_count_as_resolved(world):
+    resolved = []
+    world.server.on_resolved = lambda name, kind, answer, client: resolved.append(name)
+    for name in ('web.ns.svc.cluster.local', 'none.ns.svc.cluster.local', 'example.com', 'none.example'):
+        await ask(name)
+    assert resolved == ['web.ns.svc.cluster.local', 'example.com']
+
+
 async def test_cluster_names_are_answered_authoritatively_in_any_letter_case(world):
     answer = await ask('WEB.ns.svc.Cluster.LOCAL')
     assert addresses(answer) == ['127.96.0.5']

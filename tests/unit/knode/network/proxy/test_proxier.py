@@ -15,10 +15,11 @@ from prometheus_client import CollectorRegistry
 
 from kclient.informer import Informer
 from kclient.reflector import Begin, Commit, Delete, Put
+from kcore.contracts.gap_recorder import GapRecorder
 from kcore.env import Env
 from kcore.meta.gvk import ENDPOINTSLICES, PODS, SERVICES
 from kcore.tasks import start_detached, stop
-from knode.network.proxy import backlog, work
+from knode.network.proxy import backlog, scans, work
 from knode.network.proxy.health import HealthPort
 from knode.network.proxy.model import Frontend, Health
 from knode.network.proxy.plan import Facts
@@ -26,6 +27,7 @@ from knode.network.proxy.proxier import SERVICE_INDEX, Proxier, service_of
 from knode.network.proxy.remote import Nowhere
 from scripts.lab.waiting import until
 from tests.support import loops
+from tests.support.knode.network.gaps import failing_cases
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
 VIP = f'{NET}.101'
@@ -34,7 +36,7 @@ POD = f'127.{70 + os.getpid() % 20}.{os.getpid() // 20 % 250}.103'
 
 
 @pytest.fixture
-async def world(env: Env, request: pytest.FixtureRequest) -> Any:
+async def world(env: Env, request: pytest.FixtureRequest, tmp_path) -> Any:
     client: Any = SimpleNamespace(env=env)
     made = SimpleNamespace(
         services=Informer(client, SERVICES),
@@ -54,6 +56,7 @@ async def world(env: Env, request: pytest.FixtureRequest) -> Any:
         pods=made.pods,
         events=events,
         registry=made.registry,
+        gaps=GapRecorder(env, tmp_path / 'node-1'),
         min_sync_s=getattr(request, 'param', 0.0),
     )
     made.proxier, serial = proxier, iter(range(1, 1000))
@@ -155,6 +158,47 @@ async def test_a_service_that_looks_open_although_its_backend_is_closed_gets_an_
     kind, reason, text = world.told[0]
     assert (kind, reason) == ('Service', 'BackendUnreachable')
     assert text.startswith(f'{closed}:8080 took no connection')
+
+
+@pytest.fixture
+async def closed_ports(world):
+    """A Service and a host port whose pods listen on nothing."""
+    world.service()
+    world.slice(POD.removesuffix('3') + '4')
+    world.pod(containers=[{'ports': [{'hostPort': 18081, 'containerPort': 8081}]}])
+    await until(lambda: world.registry.get_sample_value('kubeling_proxy_frontends') == 3)
+
+
+@pytest.mark.parametrize(
+    ('ip', 'port', 'subject'),
+    [('vip', 18080, 'Service d/s'), ('node', 30080, 'Service d/s'), ('node', 18081, 'Pod d/p')],
+)
+@pytest.mark.usefixtures('closed_ports')
+async def test_a_client_that_takes_a_closed_port_for_open_fails_a_strict_run(tmp_path, ip, port, subject):
+    assert listens(VIP if ip == 'vip' else NODE, port)
+    await until(lambda: failing_cases(tmp_path))
+    assert failing_cases(tmp_path)[0].startswith(f'{subject}: A client took its port for open')
+
+
+@pytest.mark.parametrize('request_bytes', [b'GET', b''])
+@pytest.mark.usefixtures('closed_ports')
+async def test_a_client_that_sends_or_waits_is_reset_and_has_no_gap(tmp_path, request_bytes):
+    with socket.create_connection((VIP, 18080)) as client:
+        client.sendall(request_bytes)
+        client.setblocking(False)
+        with pytest.raises(ConnectionResetError):
+            await asyncio.get_running_loop().sock_recv(client, 1)
+    assert not failing_cases(tmp_path)
+
+
+@pytest.mark.usefixtures('closed_ports')
+async def test_a_client_that_gave_up_waiting_before_the_backend_failed_has_no_gap(world, tmp_path, monkeypatch):
+    monkeypatch.setattr(scans, 'SCAN_S', 0.02)
+    with socket.create_connection((VIP, 18080), timeout=0.06) as client, pytest.raises(TimeoutError):
+        client.recv(1)  # blocks the proxy too
+    await until(lambda: world.told)
+    await world.proxier.idle()
+    assert not failing_cases(tmp_path)
 
 
 async def test_an_address_of_another_machine_is_ignored_silently_unless_it_is_the_cluster_ip(world):
