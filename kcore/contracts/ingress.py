@@ -32,6 +32,8 @@ EXTERNAL_NAMES_ANNOTATION = 'kubeling.dev/ingress-external-names'
 DEFAULT_MARK = 'ingressclass.kubernetes.io/is-default-class'
 RESOLVED = 'Resolved'
 """The reason of the event that takes a warning back. Its message ends with a colon and that of the warning."""
+MESSAGE_CHARS_MAX = 32_768
+"""The longest message of a condition that the definitions of Gateway API accept."""
 LABELS = {'app.kubernetes.io/managed-by': 'kubeling-ingress'}
 """The labels of the Services that hold the proxy's addresses."""
 
@@ -64,7 +66,7 @@ def conditions(obj: Obj, old: Iterable[Obj] | None, verdicts: Mapping[str, Verdi
                 'type': kind,
                 'status': str(holds),
                 'reason': reason or kind,
-                'message': message,
+                'message': message[:MESSAGE_CHARS_MAX],
                 'observedGeneration': obj['metadata'].get('generation', 1),
                 'lastTransitionTime': known[kind]['lastTransitionTime'] if same else format_time(now),
             }

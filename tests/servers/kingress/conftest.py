@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import grpc
 import pytest
 
+from kapi.crd.strategy import CustomStrategy
 from kcore.env.loop import Loop
 from tests.support.kcontrol.fixtures import pki
 from tests.support.kingress.lab import PATIENCE_S, PODS, Lab
@@ -45,6 +46,15 @@ def lab(shared_lab: Lab):
     crashes = shared_lab.crashes
     shared_lab.crashes = []
     assert not crashes
+
+
+@pytest.fixture
+def stored_earlier(monkeypatch):
+    """Lets a test store objects that break the rules of their CRDs, as releases could that lacked those rules.
+
+    The proxy's writes of their statuses are still validated.
+    """
+    monkeypatch.setattr(CustomStrategy, 'validate', lambda self, new, old: iter(()))
 
 
 @pytest.fixture

@@ -69,6 +69,7 @@ def test_a_backend_needs_the_authority_and_a_name_of_its_policy(lab: Lab, get):
     assert b'BackendTLSPolicy does not accept' in get().body
 
 
+@pytest.mark.usefixtures('stored_earlier')
 def test_a_backend_with_an_invalid_policy_gets_no_request(lab: Lab, get):
     route(lab, rule('a'))
     for validation, reasons in (

@@ -4,10 +4,20 @@ from __future__ import annotations
 
 import socket
 import ssl
+from datetime import UTC, datetime
 
 import pytest
 
-from kcore.contracts.ingress import CONTROLLER, GATEWAYCLASSES, GATEWAYS, GROUP, HTTPROUTES, REFERENCEGRANTS
+from kcore.contracts.ingress import (
+    CONTROLLER,
+    GATEWAYCLASSES,
+    GATEWAYS,
+    GROUP,
+    HTTPROUTES,
+    REFERENCEGRANTS,
+    Verdict,
+    conditions,
+)
 from kcore.meta.gvk import NAMESPACES, SERVICES
 from kingress.plan.routes import ignored_fields
 from scripts.lab.waiting import until_sync
@@ -120,6 +130,7 @@ def test_a_taken_port_or_service_name_is_reported(lab: Lab):
 
 
 @covers('GatewayListenerUnsupportedProtocol', 'GatewayInvalidRouteKind')
+@pytest.mark.usefixtures('stored_earlier')
 def test_invalid_listeners_do_not_stop_valid_ones(lab: Lab):
     def kinds(name: str, *names: str) -> dict:
         return WEB | {'name': name, 'hostname': name, 'allowedRoutes': {'kinds': [{'kind': one} for one in names]}}
@@ -138,6 +149,15 @@ def test_invalid_listeners_do_not_stop_valid_ones(lab: Lab):
     assert found['some'] == (1, {'ResolvedRefs': 'InvalidRouteKinds'})
     assert found['web'][1]['Conflicted'] == found['twin'][1]['Conflicted'] == 'HostnameConflict'
     assert [len(one['supportedKinds']) for one in lab.get(GATEWAYS, 'gw')['status']['listeners']] == [0, 0, 1, 2, 2]
+
+
+@pytest.mark.usefixtures('stored_earlier')
+def test_objects_with_names_and_errors_that_earlier_releases_accepted_get_their_statuses(lab: Lab):
+    get = gateway(lab, WEB | {'name': 'My_Web'})
+    assert route(lab, rule('a'), parents=[{'sectionName': 'My_Web'}]) == [{}]
+    assert (get().outcome, listeners(lab)) == ('a', {'My_Web': (1, {})})
+    wordy = rule('a', 'path: {type: Exact, value: ' + 'x' * 3000 + '}')
+    assert route(lab, *[wordy] * 16) == [{'Accepted': 'UnsupportedValue'}]
 
 
 @covers('GatewayInvalidTLSConfiguration', 'GatewayWithAttachedRoutes')
@@ -199,7 +219,7 @@ def test_a_listener_decides_from_which_namespaces_routes_attach(lab: Lab):
 def test_a_parent_reference_selects_listeners_by_name_and_port(lab: Lab):
     get = gateway(lab, WEB, WEB | {'name': 'more', 'port': 18081})
     wrong = [{'sectionName': 'none'}, {'port': 81}, {'sectionName': 'more', 'port': 80}]
-    assert route(lab, rule('a'), parents=wrong) == [{'Accepted': 'NoMatchingParent'}] * 3
+    assert [route(lab, rule('a'), parents=[one]) for one in wrong] == [[{'Accepted': 'NoMatchingParent'}]] * 3
     for parent in ({'port': 18081}, {'sectionName': 'more'}):
         route(lab, rule('a'), parents=[parent])
         assert (get().outcome, get(port=18081).outcome, listeners(lab)) == (404, 'a', {'web': (0, {}), 'more': (1, {})})
@@ -242,7 +262,9 @@ def test_https_listeners_have_their_own_certificates_and_connections(lab: Lab):
 def test_the_route_status_of_other_controllers_is_kept_and_ours_is_removed_with_the_gateway(lab: Lab):
     route(lab, rule('a'))
     assert lab.warned('UnknownParent', 'Gateway default/gw does not exist')
-    foreign = {'controllerName': 'example.com/other', 'parentRef': {'name': 'theirs'}, 'conditions': []}
+    accepted = conditions(lab.get(HTTPROUTES, 'r'), None, {'Accepted': Verdict()}, datetime(2026, 1, 1, tzinfo=UTC))
+    parent = {'group': GROUP, 'kind': 'Gateway', 'name': 'theirs'}
+    foreign = {'controllerName': 'example.com/other', 'parentRef': parent, 'conditions': accepted}
     lab.call(lab.admin.patch(HTTPROUTES, 'r', {'status': {'parents': [foreign]}}, 'default', subresource='status'))
     gateway(lab)
     found = lab.get(HTTPROUTES, 'r')

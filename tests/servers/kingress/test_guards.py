@@ -60,6 +60,7 @@ def test_the_requests_of_a_refused_pattern_do_not_fall_to_an_open_rule(lab: Lab)
     assert outcomes('/admin/users', '/ADMIN/users', '/admin/public/pictures', '/shop') == [503, 503, 'c', 'a']
 
 
+@pytest.mark.usefixtures('stored_earlier')
 def test_the_requests_of_an_invalid_match_do_not_fall_to_an_open_rule(lab: Lab):
     get = gateway(lab)
     route(lab, rule('a'), rule('a', '/admin'), name='open')

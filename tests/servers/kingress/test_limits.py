@@ -66,6 +66,7 @@ def test_a_malformed_certificate_breaks_only_its_listener(lab: Lab, change):
     assert [found.get('ResolvedRefs') for _, found in listeners(lab).values()] == [None, 'InvalidCertificateRef']
 
 
+@pytest.mark.usefixtures('stored_earlier')
 def test_a_rule_is_built_once_for_all_matches_listeners_and_parents(lab: Lab, monkeypatch):
     get = gateway(lab, WEB, WEB | {'name': 'other', 'port': 28081})
     moved = rule('', '/a', '/b/c', requestRedirect='path: {type: ReplacePrefixMatch, replacePrefixMatch: /new}')
@@ -84,6 +85,7 @@ def test_a_rule_is_built_once_for_all_matches_listeners_and_parents(lab: Lab, mo
     assert lab.call(work()) == (1, 4)
 
 
+@pytest.mark.usefixtures('stored_earlier')
 def test_a_route_has_at_most_128_matches(lab: Lab):
     gateway(lab)
     half = rule('a', *(f'/{n}' for n in range(64)))

@@ -85,6 +85,7 @@ def test_routes_of_one_host_merge_and_the_older_wins_a_tie(lab: Lab, get):
 
 @covers('HTTPRouteInvalidBackendRefUnknownKind', 'HTTPRouteInvalidNonExistentBackendRef', 'HTTPRouteNoBackendRefs')
 @covers('HTTPRoutePartiallyInvalidViaInvalidReferenceGrant')
+@pytest.mark.usefixtures('stored_earlier')
 def test_an_invalid_rule_answers_500_and_spares_the_others(lab: Lab, get):
     def to(**ref: str) -> dict:
         return {'backendRefs': [{'name': 'a', 'port': 80} | ref]}
@@ -140,7 +141,7 @@ def test_filters_work_on_rules_and_on_backends(lab: Lab, get):
     edit = 'set: [{name: X-Set, value: new}], add: [{name: X-Add, value: more}], remove: [X-OLD]'
     edits = filter_list(requestHeaderModifier=edit, responseHeaderModifier=edit, urlRewrite='hostname: inner')
     for place in (
-        lambda filters: rule('a') | {'filters': filters},
+        lambda filters: rule('a' if filters is edits else '') | {'filters': filters},
         lambda filters: {'backendRefs': [{'name': 'a', 'port': 80, 'filters': filters}]},
     ):
         route(lab, place(edits))

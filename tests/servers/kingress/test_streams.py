@@ -141,7 +141,8 @@ def test_one_port_passes_tls_through_terminates_it_and_serves_https_by_server_na
     terminating = https('end.test', {'name': 'own'}) | {'protocol': 'TLS'}
     empty = PASSTHROUGH | {'name': 'empty', 'hostname': '*.empty.test'}
     get = gateway(lab, PASSTHROUGH, empty, terminating, https('web.test', {'name': 'own'}))
-    assert route(lab, rule('a'), parents=[{}, {'sectionName': 'tls'}]) == [{}, {'Accepted': 'NotAllowedByListeners'}]
+    parents = [{'sectionName': 'web.test'}, {'sectionName': 'tls'}]
+    assert route(lab, rule('a'), parents=parents) == [{}, {'Accepted': 'NotAllowedByListeners'}]
     hosts = ['*.test', 'web.test', 'x.empty.test']
     for service, section in (('secure', 'tls'), ('b', 'end.test')):
         route(lab, backends(service), name=service, kind=TLSROUTES, hostnames=hosts, parents=[{'sectionName': section}])

@@ -8,7 +8,6 @@ from dataclasses import replace
 import pytest
 
 from kapi import addons, requestinfo
-from kapi.loops.addons import Addons
 from kapi.registry.own import OwnWrites
 from kapi.server.helm import HelmClients
 from kclient.errors import AlreadyExists, Invalid, NotFound
@@ -17,6 +16,7 @@ from kcontrol.kinds import STORAGECLASSES
 from kcore.contracts.ingress import GROUP, INGRESSCLASSES, STREAMROUTES
 from kcore.meta.gvk import CONFIGMAPS, Resource
 from kcore.meta.objects import annotations_of, name_of, uid_of
+from tests.support.kapi.addons import start_again
 from tests.support.plane import run_virtually
 
 APISERVICES = Resource('apiregistration.k8s.io', 'v1', 'apiservices', 'APIService', namespaced=False)
@@ -83,15 +83,6 @@ async def server_side_apply(plane, resource, obj):
     await plane.admin.patch(resource, name_of(obj), obj, kind='apply', field_manager='kubectl')
 
 
-async def start_again(plane):
-    """Do what the API server of another release does at its start."""
-    server = plane.server
-    record = await plane.admin.get(CONFIGMAPS, 'kubeling-addons', 'kube-system')
-    await plane.admin.update(CONFIGMAPS, record | {'data': {k: f'old{v}' for k, v in record['data'].items()}})
-    await Addons(server.own.of_additions(), server.catalog, server.custom, ['gateway', 'ingress', 'storage']).install()
-    await server.bootstrap()
-
-
 def test_built_in_objects_yield_to_each_way_of_installing_and_return_with_the_users_data():
     async def stored(plane) -> list[dict]:
         return [await plane.admin.get(resource, name) for resource, name, _ in CHART]
@@ -99,7 +90,7 @@ def test_built_in_objects_yield_to_each_way_of_installing_and_return_with_the_us
     async def scenario(plane):
         await asyncio.sleep(1)
         built_in = await stored(plane)
-        spec = {'rules': [{'backendRefs': [{'name': 'db'}]}]}
+        spec = {'rules': [{'backendRefs': [{'name': 'db', 'port': 5432}]}]}
         routes = [
             await plane.admin.create(TCPROUTES, {'metadata': {'name': 'a', 'namespace': 'default'}, 'spec': spec})
         ]
