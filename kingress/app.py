@@ -9,6 +9,8 @@ from contextlib import closing, suppress
 
 from kclient.api import Client
 from kclient.kubeconfig import load
+from kcore.contracts.gap_recorder import GapRecorder
+from kcore.contracts.gaps import outer_collection
 from kcore.env import Env
 from kcore.env.openfiles import raise_open_files
 from kcore.process import Ready
@@ -30,7 +32,10 @@ async def run(config: IngressConfig, env: Env, ready: Ready) -> None:
         dialer = Dialer(env, client.config.servers, config.private_ranges, config.load_balancer_cidr, config.policy_dir)
         with closing(dialer):
             await dialer.prepare()
-            controller = Controller(client, config.identity, dialer.dial, connections_max, domain=config.cluster_domain)
+            gaps = GapRecorder(env, config.gap_dir, collection=outer_collection())
+            controller = Controller(
+                client, config.identity, dialer.dial, connections_max, gaps=gaps, domain=config.cluster_domain
+            )
             controller.server.true_client = dialer.true_client
             try:
                 await first(controller.run(ready), *([_answer_pings()] if config.supervised else []))

@@ -14,6 +14,7 @@ from kclient.informer import InformerSet, Store, by_namespace, strip_managed_fie
 from kclient.progress import Wakeup
 from kcore.contracts import catchup, ingress
 from kcore.contracts.clusterdns import DOMAIN
+from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.simulation import REAL_NODES
 from kcore.meta.gvk import CONFIGMAPS, ENDPOINTSLICES, NAMESPACES, NODES, SECRETS, SERVICES, Resource
 from kcore.meta.objects import Obj, key_of
@@ -61,8 +62,16 @@ class Controller:
     """Keeps one process's routing tables current with the API."""
 
     def __init__(
-        self, client: Client, identity: str, dial: Dial, connections_max: int = CONNECTIONS_MAX, *, domain: str = DOMAIN
+        self,
+        client: Client,
+        identity: str,
+        dial: Dial,
+        connections_max: int = CONNECTIONS_MAX,
+        *,
+        gaps: GapRecorder,
+        domain: str = DOMAIN,
     ) -> None:
+        self.gaps = gaps
         self._domain = domain
         client = client.of_component(catchup.component(catchup.INGRESS, identity))
         self._client = client
@@ -143,6 +152,7 @@ class Controller:
             shares,
             clock.monotonic,
             self.server.ask,
+            self.gaps.record_case,
             self._domain,
         )
 

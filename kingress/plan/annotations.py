@@ -11,14 +11,16 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TypeVar
 
-from kcore.meta.objects import Obj, annotations_of, namespace_of
+from kcore.meta.objects import Obj, annotations_of, key_of, namespace_of
 from kingress.plan import guards, values
 from kingress.plan.auth import COMPANIONS, Authentication
 from kingress.plan.model import Plan
+from kingress.plan.nginx import IGNORED_ANNOTATION, effective_names, may_be_for_nginx
 from kingress.plan.served import Served
 from kingress.plan.specs import PREFIX
 from kingress.routing import filters
 from kingress.routing.messages import Filter
+from kingress.routing.nginx import RESPONSE_FRAME_BYTES, RESPONSE_HEAD_BYTES, NginxCheck
 from kingress.routing.table import Limits
 
 T = TypeVar('T')
@@ -51,11 +53,20 @@ class Annotations:
         self.www = read('from-to-www-redirect', values.flag, False)
         self.app_root = self._text('app-root', partial(filters.redirect_to, 302))
         self.wire = read('backend-protocol', values.wire, None)
+        body_bytes: int | None = read('proxy-body-size', values.size, None)
+        self.nginx = NginxCheck(
+            plan.record_case,
+            f'Ingress {key_of(ingress)}',
+            limits_body=body_bytes is None,
+            response_headers_bytes=read('proxy-buffer-size', values.size, RESPONSE_HEAD_BYTES) - RESPONSE_FRAME_BYTES,
+            buffers_uploads=self._left.get('proxy-request-buffering') != 'off',
+        )
         self.limits = Limits(
-            read('proxy-body-size', values.size, 0),
+            body_bytes or 0,
             read('proxy-connect-timeout', values.seconds, 5),
             read('proxy-send-timeout', values.seconds, 60),
             read('proxy-read-timeout', values.seconds, 60),
+            nginx=self.nginx if may_be_for_nginx(ingress) else None,
         )
         self.filters: tuple[Filter, ...] = ()
         self.client_check = self.forward_auth = None
@@ -91,6 +102,9 @@ class Annotations:
         if self._left:
             ignored = ', '.join(PREFIX + name for name in sorted(self._left))
             self._plan.warn(self._ingress, 'IgnoredAnnotation', f'the built-in ingress ignores {ignored}')
+        effective = ', '.join(effective_names(self._left))
+        if effective:
+            self.nginx.ignored[IGNORED_ANNOTATION] = f'{self.nginx.subject} ({effective})'
 
     def _close(self, key: str, why: object) -> None:
         self.closes_hosts |= key.rpartition('/')[2].startswith(guards.OF_HOST)

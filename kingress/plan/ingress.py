@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from kcore.contracts.balancer import INGRESS_ANNOTATION, entries_of
+from kcore.contracts.gaps import Gap
 from kcore.contracts.ingress import CONTROLLER, DEFAULT_MARK, INGRESSCLASSES, INGRESSES, class_of
 from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import Obj, annotations_of, key_of, name_of, namespace_of, spec_of, uid_of
@@ -14,7 +15,7 @@ from kingress.plan.addresses import Frontend
 from kingress.plan.annotations import Annotations
 from kingress.plan.hosts import HostSettings
 from kingress.plan.model import Plan, Port, Unusable
-from kingress.plan.nginx import refusals
+from kingress.plan.nginx import BUILT_IN_CLASS, IGNORED_CANARY, NGINX, REFUSED_PATH, refusals
 from kingress.plan.served import Served
 from kingress.plan.specs import SPECIAL, hosts_of, paths_of
 from kingress.plan.tls import Certificates, Contexts
@@ -25,8 +26,7 @@ from kingress.routing.patterns import any_case, metered, outline
 from kingress.routing.table import Backend, PathKind, Paths, Rule, Site, patterns
 
 SERVICE = {'namespace': 'kube-system', 'name': 'kubeling-ingress', 'annotations': {INGRESS_ANNOTATION: 'true'}}
-NGINX = 'nginx'
-"""The class name of ingress-nginx. It is served unless another controller has an IngressClass of this name."""
+USES_BUILT_IN_CLASS = 'It has the built-in IngressClass, which is the default here. Set ingressClassName.'
 KINDS: dict[str, PathKind] = {'Exact': 'exact', 'Prefix': 'prefix', 'ImplementationSpecific': 'start'}
 ACME = '/.well-known/acme-challenge/'
 CLOSED = Rule((Backend(filters=(filters.refuse(503, 'the Ingress cannot be served as written; see its events'),)),))
@@ -107,6 +107,8 @@ class _Table:
         self.hosts: dict[bytes, Paths] = defaultdict(Paths)
         self._owners: dict[tuple[bytes, str, bytes], Obj] = {}
         self._with_regex: set[tuple[str, bytes]] = set()
+        self._canaries: dict[tuple[bytes, str | None], Annotations] = {}
+        """The canary Ingresses, by host and path."""
         self.settings = HostSettings(plan)
 
     async def fill(self, ingresses: list[Obj]) -> Contexts:
@@ -117,10 +119,10 @@ class _Table:
             await plan.pause()
             with plan.alone(ingress):
                 notes = Annotations(plan, ingress, served=own, redirects_to_tls=class_of(ingress) == NGINX)
-                for text in refusals(ingress) if class_of(ingress) == NGINX else ():
-                    plan.warn(ingress, 'RefusedByNginx', text)
+                self._report_differences(ingress, notes)
                 if notes.canary:
                     plan.warn(ingress, 'NotServed', 'a canary Ingress gets no traffic; use the weights of an HTTPRoute')
+                    self._canaries |= {(host, entry.get('path')): notes for host, entry in paths_of(ingress)}
                 else:
                     served.append((ingress, notes))
                     self._survey(ingress, notes)
@@ -140,6 +142,16 @@ class _Table:
                 unmatched = filters.refuse(404, 'no rule matches this host and path')
                 self.hosts[host].add('prefix', b'/', _answering(check, unmatched))
         return contexts
+
+    def _report_differences(self, ingress: Obj, notes: Annotations) -> None:
+        """Report what would fail elsewhere even without a request."""
+        plan = self._plan
+        if class_of(ingress) in {'', BUILT_IN_CLASS}:
+            plan.record_case(Gap.BUILT_IN_FEATURES, USES_BUILT_IN_CLASS, notes.nginx.subject)
+        for text in refusals(ingress) if notes.limits.nginx else ():
+            plan.record_case(Gap.INGRESS, REFUSED_PATH, notes.nginx.subject)
+            if class_of(ingress) == NGINX:
+                plan.warn(ingress, 'RefusedByNginx', text)
 
     def _survey(self, ingress: Obj, notes: Annotations) -> None:
         namespace = namespace_of(ingress)
@@ -176,6 +188,9 @@ class _Table:
         owner = self._owners.setdefault(key, ingress)
         if owner is not ingress:
             plan.warn(ingress, 'Conflict', f'Ingress {key_of(owner)} already serves {host.decode()}{text[:200]}')
+        canary = self._canaries.get((host, entry.get('path')))
+        if canary:
+            notes.nginx.ignored[IGNORED_CANARY] = canary.nginx.subject
         rule = CLOSED
         pattern = outline(text.encode()) if special else None
         with plan.alone(ingress):

@@ -25,6 +25,7 @@ from kcore.meta.objects import Obj, annotations_of, key_of, labels_of, namespace
 from kingress.plan.shares import Shares
 from kingress.routing import certificates
 from kingress.routing.forwardauth import Ask
+from kingress.routing.nginx import RecordCase
 from kingress.routing.table import Address, Backend, Site, Wire
 
 SECRET_KEYS = 'tls.crt', 'tls.key', 'ca.crt', 'ca.crl', 'auth'
@@ -95,6 +96,7 @@ class Plan:
     shares: Shares
     clock: Callable[[], float]
     ask: Ask
+    record_case: RecordCase
     domain: str = DOMAIN
 
     sites: dict[str, dict[Address, Site]] = field(default_factory=lambda: {'TCP': {}, 'UDP': {}})

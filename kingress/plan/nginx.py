@@ -1,16 +1,29 @@
-"""What the admission webhook of ingress-nginx refuses in an Ingress's paths, with its default settings.
+"""What ingress-nginx does differently with an Ingress: the paths that it refuses, and the annotations that it applies.
 
 Snippets and a path that another Ingress has are refused there too, and have their own warnings here.
-Source: kubernetes/ingress-nginx, internal/ingress/inspector.
+Source: kubernetes/ingress-nginx, internal/ingress/{inspector,annotations}.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
-from kcore.meta.objects import Obj
-from kingress.plan.specs import paths_of
+from kcore.contracts.ingress import class_of
+from kcore.meta.objects import Obj, annotations_of
+from kingress.plan.specs import PREFIX, paths_of
+
+NGINX = 'nginx'
+"""The class name of ingress-nginx. It is served unless another controller has an IngressClass of this name."""
+BUILT_IN_CLASS = 'kubeling'
+REFUSED_PATH = (
+    'ingress-nginx refuses one of its paths. '
+    'An expression needs the pathType ImplementationSpecific, and words such as /etc/passwd are forbidden.'
+)
+IGNORED_ANNOTATION = 'Requests were served without these annotations, which ingress-nginx applies. Test them there.'
+IGNORED_CANARY = (
+    'This canary got none of the requests for its paths. Test it there, or use the weights of an HTTPRoute.'
+)
 
 _PLAIN = re.compile(r'[\w./-]*', re.ASCII)
 _FORBIDDEN = (
@@ -19,6 +32,27 @@ _FORBIDDEN = (
 )
 _DIRECTIVES = ('alias', 'root')
 """These words are forbidden before a semicolon."""
+_EFFECTIVE = frozenset({
+    'custom-headers', 'custom-http-errors', 'default-backend', 'limit-connections', 'limit-rate', 'limit-rpm',
+    'limit-rps', 'mirror-target', 'proxy-cookie-domain', 'proxy-cookie-path', 'proxy-http-version',
+    'proxy-redirect-from', 'proxy-ssl-secret', 'satisfy', 'session-cookie-domain', 'session-cookie-secure',
+    'upstream-hash-by',
+})  # fmt: skip
+"""The ignored annotations that change what a client or a backend gets. The others tune nginx, or refine these."""
+_NEUTRAL_VALUES = frozenset({'', '0', 'false', 'off', '1.1', 'all'})
+"""The values with which those change nothing. The last two are the defaults of proxy-http-version and satisfy."""
+
+
+def may_be_for_nginx(ingress: Obj) -> bool:
+    """Whether ingress-nginx may serve the Ingress elsewhere. A class such as `traefik` says that it will not."""
+    name = class_of(ingress)
+    has_annotations = any(key.startswith(PREFIX) for key in annotations_of(ingress))
+    return name in {'', BUILT_IN_CLASS} or NGINX in name or has_annotations
+
+
+def effective_names(ignored: Mapping[str, str]) -> list[str]:
+    """The names of those ignored annotations that have an effect in ingress-nginx."""
+    return sorted(name for name in ignored.keys() & _EFFECTIVE if ignored[name].strip().lower() not in _NEUTRAL_VALUES)
 
 
 def refusals(ingress: Obj) -> Iterator[str]:

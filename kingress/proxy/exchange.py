@@ -18,6 +18,7 @@ from kingress.proxy.http1 import tunnel
 from kingress.proxy.peers import Downstream, Upstream
 from kingress.proxy.pool import Pool
 from kingress.routing.messages import METHODS, UNKNOWN, ClientCertificate, Filter, Malformed, Request, Response, answer
+from kingress.routing.nginx import IDLE_WEBSOCKET, LARGE_RESPONSE_HEAD
 from kingress.routing.paths import normalise
 from kingress.routing.table import Address, Backend, Limits, Rule, Site
 
@@ -117,6 +118,9 @@ class Exchange:
         if rule is None:
             self.fail(404, 'no rule matches this host and path')
             return
+        nginx = rule.limits.nginx
+        if nginx is not None:
+            nginx.on_request(request)
         self.follow(rule)
 
     def follow(self, rule: Rule) -> None:
@@ -227,6 +231,10 @@ class Exchange:
             request.body = b''
             return
         self._quiet_s = 0
+        nginx = self._rule.limits.nginx
+        if nginx is not None:
+            is_answered = self._responding and not self._backend.wire.http2  # nginx does not buffer gRPC
+            nginx.on_upload(request, self._passed + len(request.body), is_answered=is_answered)
         for mirror in self._mirrors:
             mirror.follow(request, self._passed)
         if self._up is None:
@@ -257,14 +265,27 @@ class Exchange:
             down.send(response)
         else:
             self._responding = True
+            nginx = self._rule.limits.nginx
+            if nginx is not None and len(response.headers) > nginx.response_headers_bytes and self._is_buffered(up):
+                nginx.report(LARGE_RESPONSE_HEAD)
             for change in self._request.after:
                 change(response)
             if response.status == 204:  # RFC 9110, section 8.6
                 response.length = UNKNOWN
             down.begin(response)
             if response.upgrade:
-                tunnel(up, down)
+                tunnel(up, down, self._after_silence)
         response.body = b''
+
+    def _is_buffered(self, up: Upstream | None) -> bool:
+        """Whether nginx needs the response's head in one buffer. It does not for gRPC, or for a response of its own."""
+        return up is not None and not self._backend.wire.http2
+
+    def _after_silence(self, seconds: int) -> None:
+        """Called when an upgraded connection carries data again."""
+        limits = self._rule.limits
+        if limits.nginx is not None and 0 < limits.read_s < seconds:
+            limits.nginx.report(IDLE_WEBSOCKET)
 
     def on_backend_lost(self, why: str, *, unprocessed: bool = False) -> None:
         self._up = None

@@ -7,6 +7,7 @@ message ends.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 
 from kcore.network.relay import End
 from kingress.routing.messages import Message
@@ -59,6 +60,8 @@ class Http1(asyncio.Protocol):
         self._reading = True
         self.rest = b''
         """The bytes received after a whole message: further requests, or the start of another protocol."""
+        self.silent_s = 0
+        """For a client that has switched protocols: how long neither side has sent anything."""
 
     def _read(self, on: bool) -> None:
         if on != self._reading and not self.transport.is_closing():
@@ -80,14 +83,17 @@ class Http1(asyncio.Protocol):
             self.transport.write(data)
 
 
-def tunnel(first: object, second: object) -> None:
-    """From now on, copy bytes between two connections. Only HTTP/1.1 switches protocols."""
-    assert isinstance(first, Http1)
-    assert isinstance(second, Http1)
-    first.flush()
-    second.flush()
-    up = _Tunnel(first)
-    down = _Tunnel(second)
+def tunnel(backend: object, client: object, after_silence: Callable[[int], None]) -> None:
+    """From now on, copy bytes between two connections. Only HTTP/1.1 switches protocols.
+
+    after_silence: gets the seconds without data, when data arrive again.
+    """
+    assert isinstance(backend, Http1)
+    assert isinstance(client, Http1)
+    backend.flush()
+    client.flush()
+    up = _Tunnel(backend, client, after_silence)
+    down = _Tunnel(client, client, after_silence)
     up.attach(down)
     down.attach(up)
 
@@ -95,14 +101,22 @@ def tunnel(first: object, second: object) -> None:
 class _Tunnel(End):
     """One end of an upgraded connection, such as a WebSocket. It takes over the transport of `own`."""
 
-    def __init__(self, own: Http1) -> None:
+    def __init__(self, own: Http1, client: Http1, after_silence: Callable[[int], None]) -> None:
         super().__init__()
         self._own = own
+        self._client = client
+        self._after_silence = after_silence
         self._early = [own.rest] if own.rest else []
         self._has_ended = own.transport.is_closing()
         self.connection_made(own.transport)
         own.transport.set_protocol(self)
         own._read(True)
+
+    def data_received(self, data: bytes) -> None:
+        if self._client.silent_s:
+            self._after_silence(self._client.silent_s)
+            self._client.silent_s = 0
+        super().data_received(data)
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)

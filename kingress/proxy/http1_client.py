@@ -157,7 +157,9 @@ class Http1Client(Http1):
     def tick(self) -> None:
         if self._exchange is not None:
             self._exchange.tick()
-        elif not self._tunnel:
+        elif self._tunnel:
+            self.silent_s += 1
+        else:
             self._left_s -= 1
             if self._left_s <= 0:
                 self.abort()

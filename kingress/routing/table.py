@@ -14,6 +14,7 @@ from typing import Literal, NamedTuple, TypeVar
 from kcore.ip import IPRange, within
 from kingress.routing.certificates import Pair, ServerContext
 from kingress.routing.messages import NO_ORIGIN, Filter, Malformed, Origin, Request, Verifier, host_of
+from kingress.routing.nginx import NginxCheck
 from kingress.routing.patterns import Matcher, Pattern
 
 T = TypeVar('T')
@@ -79,6 +80,8 @@ class Limits:
     read_s: float = 0
     """The longest time without progress of the response."""
     total_s: float = 0
+    nginx: NginxCheck | None = None
+    """The further limits of ingress-nginx, which are only reported."""
 
 
 @dataclass(slots=True)

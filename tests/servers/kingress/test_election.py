@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.ingress import INGRESSES
 from kcore.meta.gvk import SERVICES
 from kingress.controller import Controller
@@ -30,7 +31,9 @@ class Proxy:
         self.at('services', then=lambda: self.writes.append(plane.now_s()))
         self.at('leases', then=lambda: self.renewals.append(plane.now_s()))
         self.host = plane.host(f'10.0.2.{ord(name)}')
-        controller = Controller(plane.client(f'proxy-{name}', self.host.name), name, dial=None)
+        controller = Controller(
+            plane.client(f'proxy-{name}', self.host.name), name, dial=None, gaps=GapRecorder(plane.env, None)
+        )
         self.process = plane.start_on(self.host.name, controller.run(lambda: None))
 
     def at(self, resource, **fault):

@@ -31,6 +31,7 @@ from kcontrol.controllers import CONTROLLERS
 from kcontrol.runner import Runner
 from kcore import tasks
 from kcore.contracts.balancer import CONDITION, LOWEST_PORT_ANNOTATION
+from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.ingress import INGRESSES
 from kcore.env import Env
 from kcore.meta.gvk import ENDPOINTSLICES, EVENTS, NAMESPACES, NODES, SECRETS, SERVICES
@@ -170,7 +171,8 @@ class Lab:
         self._stack.push_async_callback(tasks.stop, asyncio.ensure_future(runner.run()))
         for name in ('a', 'b', 'c', 'secure'):
             self.ports[name] = await self._echo(name)
-        self.controller = Controller(await client('kubeling:ingress'), 'lab', from_host)
+        gaps = GapRecorder(self._env, None)
+        self.controller = Controller(await client('kubeling:ingress'), 'lab', from_host, gaps=gaps)
         self._stack.push_async_callback(self.controller.server.close, 0)
         await self._start(self.controller.run)
 
