@@ -101,12 +101,13 @@ class Exchange:
     def start(self) -> None:
         request = self._request
         session = self._session
+        own_headers = request.headers
         try:
             if request.method not in _FORWARDED:
                 _check_method(request.method)
             normalise(request)
             request.headers = b'%bX-Request-ID: %b\r\n%bX-Forwarded-Host: %b\r\n' % (
-                request.headers,
+                own_headers,
                 request.id or hexlify(session.listener.rng.getrandbits(128).to_bytes(16)),
                 session.forwarded,
                 request.authority,
@@ -120,7 +121,7 @@ class Exchange:
             return
         nginx = rule.limits.nginx
         if nginx is not None:
-            nginx.on_request(request)
+            nginx.on_request(request, own_headers)
         self.follow(rule)
 
     def follow(self, rule: Rule) -> None:

@@ -24,6 +24,8 @@ RESPONSE_FRAME_BYTES = len(b'HTTP/1.1 200 OK\r\n\r\n')
 _REQUEST_FRAME_BYTES = len(b'  HTTP/1.1\r\n')
 """What a request line has besides its method and its target."""
 _UNDERSCORE = ord('_')
+_has_underscore_before_colon = re.compile(rb'_[^:\s_]*+:').search
+"""A quick test, which spares most requests with cookies the exact one."""
 _has_underscore_in_name = re.compile(rb'(?:[^:_]++:[^\n]*+\n)*+[^:_]*+_').match
 
 LARGE_BODY = 'A request had a body of over 1 MiB, for which ingress-nginx returns 413. Set proxy-body-size.'
@@ -63,12 +65,11 @@ class NginxCheck:
     def report(self, case: str) -> None:
         self.record_case(Gap.INGRESS, case, self.subject)
 
-    def on_request(self, request: Request) -> None:
-        """Judge the head of a client's request. Each request comes here, so the first conditions are cheap."""
-        headers = request.headers
-        if len(headers) + len(request.target) > LINE_BYTES and _is_too_long(request):
+    def on_request(self, request: Request, headers: bytes) -> None:
+        """Judge the head of a request, with the client's own headers. The first conditions are cheap."""
+        if len(headers) + len(request.target) > LINE_BYTES and _is_too_long(request, headers):
             self.report(LONG_LINE)
-        if _UNDERSCORE in headers and _has_underscore_in_name(headers):
+        if _UNDERSCORE in headers and _has_underscore_before_colon(headers) and _has_underscore_in_name(headers):
             self.report(UNDERSCORE_IN_NAME)
         if request.length > BODY_BYTES and self.limits_body:
             self.report(LARGE_BODY)
@@ -83,7 +84,7 @@ class NginxCheck:
             self.report(STREAMED_UPLOAD)
 
 
-def _is_too_long(request: Request) -> bool:
+def _is_too_long(request: Request, headers: bytes) -> bool:
     first_line = len(request.method) + len(request.target) + _REQUEST_FRAME_BYTES
-    lines = [first_line, *map(len, request.headers.splitlines(keepends=True))]
+    lines = [first_line, *map(len, headers.splitlines(keepends=True))]
     return max(lines) > LINE_BYTES or sum(lines) > REQUEST_HEAD_BYTES
