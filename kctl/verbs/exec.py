@@ -9,7 +9,8 @@ import click
 from kclient.blocking.errors import CommandError
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
-from kctl.verbs.lib import completing, streams
+from kctl.leniency import LenientForm, record_form
+from kctl.verbs.lib import completing, flags, streams
 from kctl.verbs.lib.containers import default_container, valid_container
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import named
@@ -28,6 +29,8 @@ def command(session: Session, args: tuple[str, ...], **options: Any) -> int:
     if len(args) < 2:
         raise CommandError('you must specify at least one command for the container')
     pod = _pod(session, args[0])
+    if flags.BEFORE_DASHES not in click.get_current_context().meta:
+        record_form(LenientForm.EXEC, f'kctl exec {args[0]}')
     container = valid_container(pod, options['container'] or default_container(pod, quiet=options['quiet']))
     tty = streams.can_use_tty(stdin=options['stdin'], asked=options['tty'])
     code = streams.connect(session, pod, container, streams.Streams(options['stdin'], tty), args[1:])

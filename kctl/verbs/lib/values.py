@@ -17,6 +17,7 @@ import click
 from kclient.blocking.errors import CommandError
 from kcore.meta import names, quantity, selectors
 from kcore.meta.objects import Obj
+from kctl.leniency import LenientForm, record_form
 from kctl.verbs.lib import flags
 from kubeling.files import read
 
@@ -105,6 +106,8 @@ def collect(asked: dict[str, Any]) -> dict[str, bytes]:
         if key in found:
             raise CommandError(f'cannot add key "{key}", another key by that name already exists')
         found[key] = value
+    if asked['env_files'] and (asked['literals'] or asked['from_files']):
+        record_form(LenientForm.ENV_FILE, f'kctl create --from-env-file={asked["env_files"][0]}')
     return found
 
 
