@@ -7,10 +7,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from kapi.admission.celauthz import Decisions
+from kapi.leniency import Leniency, LenientCase
 from kcore.cel.engine import Budget, OverBudget
 from kcore.cel.lexer import CompileError
 from kcore.cel.library.times import Duration, Timestamp
-from kcore.cel.releases import of_release
 from kcore.cel.values import EvalError, Maybe, type_name
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
@@ -42,13 +42,9 @@ class Scope:
         except (EvalError, OverBudget) as e:
             raise CelError(f"expression '{text}' resulted in error: {e}") from None
 
-    def warnings(self, gates: Gates) -> list[str]:
-        """Warnings about the calls so far on which this release of Kubernetes would fail.
-
-        The checker cannot see these calls where their arguments are `dyn`.
-        """
-        lacking = sorted(name for library, name in self._budget.extras if library not in of_release(gates))
-        return [f'Kubernetes {gates.release} fails on this use of {name}()' for name in lacking]
+    def warnings(self, owner: str) -> list[Leniency]:
+        """Warnings about the calls so far on which Kubernetes would fail. owner: what has the expressions."""
+        return [Leniency(LenientCase.CEL_CALL, f'{owner}: {text}') for text in self._budget.warnings()]
 
     def truth(self, text: str) -> bool:
         found = self.value(text)

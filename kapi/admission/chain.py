@@ -19,6 +19,7 @@ from kapi.errors import Forbidden
 from kapi.memo import Memo
 from kapi.registry.kind import Kind
 from kapi.registry.options import DeleteOptions, WriteOptions, admission_options
+from kapi.registry.strategy import Path
 from kapi.storage.base import StorageError
 from kapi.storage.cache import Cache
 from kapi.storage.resource import ResourceCache
@@ -68,6 +69,8 @@ class Attributes:
     """The state of reinvocation. It is set once a mutating webhook or policy has matched the write."""
     is_patched: bool = False
     """Whether a webhook or policy has patched the object."""
+    empties: Sequence[Path] = ()
+    """See `Write.empties`."""
     named_in_url: bool = True
     """False for a POST of a new object; true also for a PUT or an apply that creates one."""
 

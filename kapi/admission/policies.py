@@ -122,7 +122,10 @@ class Policies:
         if not conditions:
             return True
         names = condition_names(seen) | {'params': params}
-        return Scope(names, decisions, seen.kind.strategy.gates, bound.rules.get('variables') or ()).holds(conditions)
+        scope = Scope(names, decisions, seen.kind.strategy.gates, bound.rules.get('variables') or ())
+        is_met = scope.holds(conditions)
+        seen.warnings += scope.warnings(bound.title)
+        return is_met
 
     def scope(self, seen: Attributes, bound: BoundPolicy, params: Obj | None, decisions: Decisions) -> Scope:
         """The scope of the policy's validations, or of one mutation."""

@@ -17,6 +17,7 @@ from kcore.features.gates import Gates
 
 TYPES = ('array', 'boolean', 'integer', 'number', 'object', 'string')
 UNSUPPORTED = ('$ref', 'id', 'definitions', 'dependencies', 'patternProperties', 'additionalItems')
+_FINE_IF_EMPTY = ('definitions', 'patternProperties')
 _BESIDE_STATUS = {
     **{
         word[0].lower() + word[1:]: word
@@ -68,7 +69,7 @@ def check_keywords(props: Props, at: str, gates: Gates) -> Iterator[Invalid]:
     if kind == 'null':
         yield forbidden(f'{at}.type', 'type cannot be set to null, use nullable as an alternative')
     for word in UNSUPPORTED:
-        if word in props:
+        if props.get(word) if word in _FINE_IF_EMPTY else word in props:
             yield forbidden(f'{at}.{word}', f'{word} is not supported')
     if props.get('items') and isinstance(props['items'], list):
         yield forbidden(f'{at}.items', 'items must be a schema object and not an array')

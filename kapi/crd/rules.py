@@ -150,7 +150,7 @@ class Evaluation:
         self._gates = gates
         self._ratchet = ratchet
         self._sound = sound
-        self._budget = Budget(gates)
+        self.budget = Budget(gates)
         self._stopped = False
         self._converted: dict[tuple[int, int], Any] = {}
         self._broken: list[Invalid] = []
@@ -198,7 +198,7 @@ class Evaluation:
     ) -> None:
         named = rule.message or rule.source
         try:
-            if self._budget.evaluate(rule.source, names) is not True:
+            if self.budget.evaluate(rule.source, names) is not True:
                 where = '.'.join(filter(None, (at, rule.field_path))) or NO_FIELD
                 found = self.spared if not rule.mentions_old and same() else self._broken
                 found.append(_refusal(rule, where, self._subject(kind, value), self._message(rule, names)))
@@ -206,7 +206,7 @@ class Evaluation:
         except OverBudget as e:
             self._stopped = True
             why = f"'{e}': no further validation rules will be run due to call cost exceeds limit for rule: {named}"
-            why = str(e) if self._budget.left < 0 else why
+            why = str(e) if self.budget.left < 0 else why
         except NoOverload as e:
             why = f"'{e}': call arguments did not match a supported operator, function or macro signature"
             why += f' for rule: {named}'
@@ -226,7 +226,7 @@ class Evaluation:
         As upstream, a failed messageExpression falls back to the plain message. Raises OverBudget.
         """
         try:
-            found = self._budget.evaluate(rule.message_expression or 'null', names)
+            found = self.budget.evaluate(rule.message_expression or 'null', names)
         except (EvalError, CompileError):
             return rule.text
         text = found.strip() if isinstance(found, str) else ''

@@ -6,13 +6,16 @@ Source: apiextensions-apiserver pkg/registry/customresource/{strategy,status_str
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from functools import cached_property
 
 import orjson
 
 from kapi.crd.embedded import check_embedded
+from kapi.crd.overflow import has_overflow, sets_overflowing
 from kapi.crd.rules import Evaluation, RuleNode
 from kapi.crd.values import MISSING, NO_FIELD, Values, printed_null
 from kapi.errors import Forbidden
+from kapi.leniency import Leniency, LenientCase
 from kapi.registry.broken import complaints, invalid
 from kapi.registry.metadata import STANDARD_FINALIZERS
 from kapi.registry.strategy import STATUS_OWNS_NO_METADATA, Invalid, Strategy
@@ -66,6 +69,8 @@ class CustomStrategy(Strategy):
         self._scale = subresources.get('scale') or {}
         self._sound: set[int] = set()
         """Hashes of objects that passed all rules. Their unchanged parts need no second evaluation."""
+        self._may_call_extras = False
+        """Whether a rule has ever made a call on which Kubernetes fails."""
 
     def default(self, obj: Obj) -> None:
         self._schema.default(obj)
@@ -116,6 +121,8 @@ class CustomStrategy(Strategy):
         is_sound = digest is not None and old is not MISSING and _digest(old) in self._sound
         evaluation = Evaluation(self.gates, ratchet=True, sound=is_sound)
         found = evaluation.run(self._rules, new, old)
+        if evaluation.budget.extras and evaluation.budget.warnings():
+            self._may_call_extras = True
         yield from found
         if digest is not None and not found and not evaluation.spared:
             if len(self._sound) >= SOUND_KEPT:
@@ -141,6 +148,22 @@ class CustomStrategy(Strategy):
                 yield invalid(path, value, 'should be a non-negative integer' if value < 0 else most)
 
     def status_warnings(self, new: Obj, old: Obj) -> Iterator[str]:
+        yield from self._spared(new, old)
+        yield from self._leniencies(new, old)
+
+    @cached_property
+    def _has_overflow(self) -> bool:
+        return has_overflow(self._schema.props)
+
+    def _leniencies(self, new: Obj, old: Obj | None) -> Iterator[Leniency]:
+        if self._has_overflow and sets_overflowing(self._schema.props, new, old):
+            yield Leniency(LenientCase.OVERFLOWING_MAXIMUM)
+        if self._rules is not None and self._may_call_extras:
+            evaluation = Evaluation(self.gates)
+            evaluation.run(self._rules, new, MISSING if old is None else old)
+            yield from (Leniency(LenientCase.CEL_CALL, text) for text in evaluation.budget.warnings())
+
+    def _spared(self, new: Obj, old: Obj) -> Iterator[str]:
         """The rules that the object breaks in its unchanged parts, also outside of its status."""
         if self._rules is not None and _digest(new) not in self._sound:
             evaluation = Evaluation(self.gates, ratchet=True)
@@ -149,7 +172,8 @@ class CustomStrategy(Strategy):
 
     def warnings(self, new: Obj, old: Obj | None) -> Iterator[str]:
         if self._rules is not None and old is not None:
-            yield from self.status_warnings(new, old)
+            yield from self._spared(new, old)
+        yield from self._leniencies(new, old)
         known = finalizers_of(old or {})
         for finalizer in sorted(set(finalizers_of(new)) - {*known, *STANDARD_FINALIZERS}):
             if '/' not in finalizer:

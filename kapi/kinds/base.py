@@ -10,9 +10,10 @@ from typing import Any
 
 import orjson
 
+from kapi.kinds.empties import refusable_empties
 from kapi.kinds.field import Field, Root
 from kapi.kinds.gates import drop_gated
-from kapi.registry.strategy import Invalid, Strategy
+from kapi.registry.strategy import Invalid, Path, Strategy
 from kcore.meta import names
 from kcore.meta.objects import Obj
 from kcore.meta.quantity import QuantityError
@@ -38,6 +39,9 @@ class BuiltinStrategy(Strategy):
     def adapt(self, new: Obj, old: Obj | None) -> list[str]:
         drop_gated(new, old, self.gates)
         return []
+
+    def refusable_empties(self, sent: Obj) -> list[Path]:
+        return refusable_empties(sent)
 
     def check(self, obj: Field) -> None:
         """Validate the object, both on a create and on an update."""

@@ -6,7 +6,7 @@ Source: pkg/features/kube_features.go, pkg/api/pod/util.go, and the strategies o
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from typing import Any
@@ -14,7 +14,7 @@ from typing import Any
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj, controller_of, get_path
 
-_POD_SPECS = {
+POD_SPECS = {
     'Pod': 'spec',
     'PodTemplate': 'template.spec',
     'CronJob': 'spec.jobTemplate.spec.template.spec',
@@ -58,14 +58,14 @@ class Gated:
 
 
 def _drop_stop_signals(spec: Obj) -> None:
-    for container, key in [*_find(spec, _steps(f'{_CONTAINERS}.lifecycle'))]:
+    for container, key in [*_find(spec, steps_of(f'{_CONTAINERS}.lifecycle'))]:
         if container[key].pop('stopSignal', None) is not None and not container[key]:
             del container[key]
 
 
 def _drop_image_volumes(spec: Obj) -> None:
     names = {volume.get('name') for volume in spec['volumes'] if 'image' in volume}
-    for holder, key in [(spec, 'volumes'), *_find(spec, _steps(f'{_CONTAINERS}.volumeMounts'))]:
+    for holder, key in [(spec, 'volumes'), *_find(spec, steps_of(f'{_CONTAINERS}.volumeMounts'))]:
         holder[key] = [item for item in holder[key] if item.get('name') not in names]
         if not holder[key]:
             del holder[key]
@@ -228,7 +228,7 @@ def drop_gated(new: Obj, old: Obj | None, gates: Gates) -> None:
         if old and gate.kept_by and get_path(old, gate.kept_by):
             continue
         if gate.drop is not None:
-            gate.drop(get_path(new, _POD_SPECS[kind]) if 'PodSpec' in gate.fields else new)
+            gate.drop(get_path(new, POD_SPECS[kind]) if 'PodSpec' in gate.fields else new)
         else:
             for holder, key in found:
                 del holder[key]
@@ -252,7 +252,7 @@ Steps = tuple[tuple[str, ...], ...]
 Tree = dict[str, 'Tree']
 
 
-def _steps(path: str) -> Steps:
+def steps_of(path: str) -> Steps:
     return tuple(tuple(step.split('|')) for step in path.split('.'))
 
 
@@ -260,18 +260,22 @@ def _steps(path: str) -> Steps:
 def _closed(kind: str, gates: Gates) -> dict[str, list[Steps]]:
     found = {}
     for name, gate in FIELDS.items():
-        in_spec = gate.fields.get('PodSpec', ()) if kind in _POD_SPECS else ()
-        paths = [*gate.fields.get(kind, ()), *(f'{_POD_SPECS[kind]}.{path}' for path in in_spec)]
+        in_spec = gate.fields.get('PodSpec', ()) if kind in POD_SPECS else ()
+        paths = [*gate.fields.get(kind, ()), *(f'{POD_SPECS[kind]}.{path}' for path in in_spec)]
         if paths and not gates.is_open(name) and (not gate.since or gates.is_open(gate.since)):
-            found[name] = [*map(_steps, paths)]
+            found[name] = [*map(steps_of, paths)]
     return found
 
 
 @cache
 def _tree(kind: str, gates: Gates) -> Tree:
     """The paths of a kind's closed gates as a tree, so that one walk shows whether an object uses any."""
+    return tree_of(path for paths in _closed(kind, gates).values() for path in paths)
+
+
+def tree_of(paths: Iterable[Steps]) -> Tree:
     tree: Tree = {}
-    for path in sorted((path for paths in _closed(kind, gates).values() for path in paths), key=len, reverse=True):
+    for path in sorted(paths, key=len, reverse=True):
         level = [tree]
         for keys in path:
             level = [node.setdefault(key, {}) for node in level for key in keys]

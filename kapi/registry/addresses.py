@@ -18,6 +18,7 @@ from typing import Any
 import orjson
 
 from kapi.errors import InternalError, InvalidObject
+from kapi.leniency import Leniency, LenientCase
 from kapi.registry import families
 from kapi.registry.broken import invalid
 from kapi.registry.catalog import key_prefix
@@ -66,7 +67,7 @@ class ServiceAddresses:
         numbers |= {n for n in (spec.get('healthCheckNodePort'),) if n}
         return found + [f'{PORTS}{n}' for n in sorted(numbers)]
 
-    async def claim(self, new: Obj, old: Obj | None, *, dry_run: bool) -> list[str]:
+    async def claim(self, new: Obj, old: Obj | None, *, dry_run: bool, warnings: list[str]) -> list[str]:
         """Reserve the addresses and ports that a Service names, and allocate the missing ones.
 
         Raises InvalidObject, InternalError.
@@ -77,7 +78,7 @@ class ServiceAddresses:
         try:
             for key in self.held(new):
                 if key not in before:
-                    await self._take(key, new, claimed, dry_run=dry_run)
+                    await self._take(key, new, claimed, warnings, dry_run=dry_run)
             kind = spec.get('type') or 'ClusterIP'
             if kind != 'ExternalName' and spec.get('clusterIP') != 'None':
                 await self._cluster_ips(new, claimed, dry_run=dry_run)
@@ -168,12 +169,15 @@ class ServiceAddresses:
                 return key
         raise InternalError('failed to allocate: range is full')
 
-    async def _take(self, key: str, new: Obj, claimed: list[str], *, dry_run: bool) -> None:
+    async def _take(self, key: str, new: Obj, claimed: list[str], warnings: list[str], *, dry_run: bool) -> None:
         """Claim an address that the client has chosen."""
         await self._cache.fresh()  # the ranges and users' IPAddresses are read from it
+        is_restored = key.startswith(IPS) and self._cache.peek(shown_key(key)) is not None
         unchecked = dry_run and key.startswith(PORTS)  # as in upstream's dry run
         in_range = unchecked or self.gives(key, ready=True)
         if in_range and await self._create(key, new, claimed, dry_run=dry_run):
+            if is_restored:
+                warnings.append(Leniency(LenientCase.RESTORED_ADDRESS))
             return
         address = key.rpartition('/')[2]
         if key.startswith(IPS):

@@ -8,6 +8,7 @@ from typing import Any
 
 from kapi.registry.kind import Kind
 from kapi.registry.options import Validation
+from kapi.registry.strategy import Path
 from kapi.schemas.builtin import find
 from kapi.schemas.normal import normalise as normalise_value
 from kcore.meta import quantity
@@ -15,7 +16,6 @@ from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kcore.meta.schema import Node
 
-Path = tuple[str | int, ...]
 Conform = Callable[[Resource, Obj, Validation], tuple[Obj, list[str]]]
 """A function that normalises and prunes an object by its schema, and also returns warnings. It raises BadRequest."""
 
@@ -104,6 +104,14 @@ def dropped(obj: Obj, paths: Iterable[Path]) -> list[str]:
     A default may have filled the other paths.
     """
     return sorted({str(path[0]) for path in paths if reduce(_step, path, obj) is None})
+
+
+def put_back(obj: Obj, paths: Iterable[Path]) -> None:
+    """Undo the dropping of empty values, each as an empty list, where the object still has the field's holder."""
+    for *above, key in paths:
+        holder = reduce(_step, above, obj)
+        if holder is not None:
+            holder.setdefault(str(key), [])
 
 
 def _step(value: Any, key: Any) -> Any:

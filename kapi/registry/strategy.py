@@ -16,6 +16,7 @@ from typing import Literal, Self
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj
 
+Path = tuple[str | int, ...]
 Cause = Literal[
     'FieldValueRequired',
     'FieldValueInvalid',
@@ -146,6 +147,10 @@ class Strategy:
 
     def validate_for_hooks(self, new: Obj, old: Obj | None) -> list[Invalid]:
         """Those errors of `validate` with which the registry's hooks cannot read the object."""
+        return []
+
+    def refusable_empties(self, sent: Obj) -> list[Path]:
+        """The paths of the empty lists and maps of a request that may be refused, unlike absent ones."""
         return []
 
     def note_empty(self, new: Obj, old: Obj, fields: list[str]) -> Iterable[Invalid]:

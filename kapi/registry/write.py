@@ -15,9 +15,9 @@ import orjson
 from kapi.authn.user import User
 from kapi.registry import metadata
 from kapi.registry.kind import Kind
-from kapi.registry.normal import Path, keep_amounts, normalise
+from kapi.registry.normal import keep_amounts, normalise
 from kapi.registry.options import WriteOptions
-from kapi.registry.strategy import Invalid
+from kapi.registry.strategy import Invalid, Path
 from kapi.storage.codec import clone
 from kapi.storage.entries import CacheEntry
 from kcore.features.gates import Gates
@@ -154,7 +154,7 @@ class Write:
     asked: Kind | None = None
     """The kind that the request's URL names, which may be an alias of the stored kind."""
     empties: Sequence[Path] = ()
-    """Where the request has an empty list or map in a field of `Strategy.tells_empty`."""
+    """Where the request has an empty list or map in `Strategy.tells_empty` or `Strategy.refusable_empties`."""
     review: Callable[[Obj, Obj], Awaitable[None]] | None = None
     """The validating admission of an `admitted` update, if it needs the valid new object and the old one."""
     has_empty_metadata: bool = False

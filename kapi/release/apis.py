@@ -10,6 +10,7 @@ from dataclasses import replace
 from kapi import kinds
 from kapi.kinds.admissionregistration import mutatingadmissionpolicy, mutatingadmissionpolicybinding
 from kapi.kinds.authentication.selfsubjectreview import BETA
+from kapi.leniency import Leniency, LenientCase
 from kapi.registry.kind import Kind
 from kcore.features.choice import Choice
 from kcore.features.gates import Gates, truth_of
@@ -76,7 +77,8 @@ def _is_kept(r: Resource, gates: Gates) -> bool:
 
 def _with_warning(kind: Kind, gates: Gates) -> Kind:
     what = f'{kind.resource.api_version} {kind.resource.kind}'
-    return replace(kind, deprecation=f'{what} is not served by Kubernetes {gates.release}; it is available in v1.36+')
+    text = f'{what} is not served by Kubernetes {gates.release}; it is available in v1.36+'
+    return replace(kind, deprecation=Leniency(LenientCase.EARLY_KIND, text))
 
 
 def _names(r: Resource, *, is_early: bool) -> tuple[str, ...]:

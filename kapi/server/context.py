@@ -14,8 +14,8 @@ from kapi.authn.user import ANONYMOUS, User
 from kapi.faults.rule import Request
 from kapi.flow.fairness import Seat
 from kapi.registry.kind import Kind
-from kapi.registry.normal import Path
 from kapi.registry.options import WriteOptions
+from kapi.registry.strategy import Path
 from kapi.registry.write import WHOLE, Rules, Write
 from kapi.requestinfo import RequestInfo
 from kapi.server.negotiation import PLAIN, Form

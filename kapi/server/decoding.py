@@ -149,6 +149,11 @@ def conform(ctx: Context, kind: Kind, obj: Obj, validation: Validation, *, stric
     if kind.strategy.tells_empty and ctx.info.verb != 'create':
         nodes = ctx.server.schemas.node(kind.resource).fields
         ctx.empties[:] = [at for key in kind.strategy.tells_empty for at in empties(nodes[key], obj.get(key), (key,))]
+    elif ctx.info.subresource != 'status':
+        ctx.empties[:] = kind.strategy.refusable_empties(obj)
+        if ctx.empties:  # some of the fields may be unknown in this release
+            known = set(empties(ctx.server.schemas.node(kind.resource), obj))
+            ctx.empties[:] = filter(known.__contains__, ctx.empties)
     fine, warnings = ctx.server.schemas.conform(kind.resource, obj, validation, strict_error=strict_error)
     ctx.warnings.extend(warnings)
     if fine.get('metadata') is None:

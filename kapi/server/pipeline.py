@@ -22,7 +22,7 @@ from kapi.flow import inflight, work
 from kapi.flow.levels import FlowControlRefusal
 from kapi.registry.catalog import key_prefix
 from kapi.registry.options import text
-from kapi.server import audit, browsers, causes, faults, siblings
+from kapi.server import audit, browsers, causes, faults, leniencies, siblings
 from kapi.server.accounting import count_long_running, record_metrics
 from kapi.server.authorization import AuthorizationError, authorize, impersonate
 from kapi.server.connection import WireResponse
@@ -185,6 +185,8 @@ async def serve(ctx: Context) -> WireResponse:
         reply = ctx.reply
         assert reply is not None, 'dispatch leaves a reply'
         causes.record_scheduler_verdicts(ctx)
+        if ctx.warnings:
+            leniencies.record_warned(ctx)
     except UnknownPath:
         reply = not_found_text()
     except AuthorizationError as e:

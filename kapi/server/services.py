@@ -37,6 +37,7 @@ from kapi.storage.base import Storage
 from kapi.storage.cache import Cache
 from kapi.usage.figures import Figures
 from kapi.usage.trends import Trends
+from kcore.contracts.gap_recorder import GapRecorder
 from kcore.env import Env
 from kcore.features.choice import Choice
 from kcore.features.gates import Gates
@@ -54,6 +55,7 @@ class Services:
 
     config: ApiConfig
     env: Env
+    gaps: GapRecorder
 
     # the release
     choice: Choice

@@ -16,7 +16,7 @@ from kcore.cel.library.operators import has_key
 from kcore.cel.names import unescape
 from kcore.cel.parser import EXPRESSIONS_KEPT, Expr, TooDeep, parse
 from kcore.cel.prices import PRICES, TURNS
-from kcore.cel.releases import NOT_EVERYWHERE
+from kcore.cel.releases import NOT_EVERYWHERE, of_release
 from kcore.cel.values import NONE, TYPE_NAMES, Domains, EvalError, Maybe, NoOverload, UInt, Unreadable
 from kcore.features.gates import DEFAULT, Gates
 
@@ -39,6 +39,14 @@ class Budget:
         self.left = BUDGET
         self.extras: set[tuple[str, str]] = set()
         """The library and the name of each function that was called and that some release of Kubernetes lacks."""
+
+    def warnings(self) -> list[str]:
+        """Warnings about the calls so far on which this release of Kubernetes would fail.
+
+        The checker cannot see these calls where their arguments are `dyn`, and lets stored expressions keep them.
+        """
+        lacking = sorted(name for library, name in self.extras if library not in of_release(self.gates))
+        return [f'Kubernetes {self.gates.release} fails on this use of {name}()' for name in dict.fromkeys(lacking)]
 
     def evaluate(self, source: str, names: Mapping[str, Any]) -> Any:
         """Evaluate an expression and charge its cost. Raises CompileError, EvalError, OverBudget."""
@@ -263,12 +271,21 @@ def _call(name: str, parts: list[Step], price: Callable[..., int] | None) -> Ste
         overload = implementation(name, *map(type, given))
         if overload.library in NOT_EVERYWHERE:
             f.budget.extras.add((overload.library, name))
+            if name in {'sort', 'distinct'}:
+                _note_comparisons(f, name, given[0])
         f.left -= 1 if price is None else price(*given)
         if f.left < 0:
             raise OverBudget
         return overload.call(*given)
 
     return run
+
+
+def _note_comparisons(f: _Frame, name: str, items: list[Any]) -> None:
+    """Note a call that exceeds upstream's cost limit, because upstream charges it for each pair of the items."""
+    factor = 2.1 if items and isinstance(items[0], str | bytes) else 2
+    if factor * len(items) ** 2 > f.left:
+        f.budget.extras.add(('extras', name))
 
 
 def _last_index(target: Step, part: Step) -> Step:
@@ -315,7 +332,10 @@ def _loop(e: Expr, parts: list[Step]) -> Step:
             if filters:
                 rounds = (key for key in rounds if _bool(filters[0](f)))
             found = _fold(e.word, f, rounds, body)
-            return sorted_by(_list(over), found) if e.word == 'sortBy' else found
+            if e.word != 'sortBy':
+                return found
+            _note_comparisons(f, e.word, found)
+            return sorted_by(_list(over), found)
         finally:
             f.names = outer
 

@@ -189,7 +189,7 @@ def in_scope(quota: Obj, resource: str, obj: Obj) -> bool:
     if resource == 'persistentvolumeclaims':
         classes = attributes_classes(obj)
         return all(w['scopeName'] == 'VolumeAttributesClass' and _selects(w, classes) for w in wanted)
-    return resource == 'pods' and all(_matches(w, spec_of(obj)) for w in wanted)
+    return resource == 'pods' and all(_matches(w, obj) for w in wanted)
 
 
 def attributes_classes(claim: Obj) -> set[str]:
@@ -201,22 +201,29 @@ def attributes_classes(claim: Obj) -> set[str]:
     return {n for n in named if n}
 
 
-def _matches(wanted: Obj, spec: Obj) -> bool:
+def _matches(wanted: Obj, pod: Obj) -> bool:
+    spec = spec_of(pod)
     match wanted['scopeName']:
         case 'Terminating':
             return (spec.get('activeDeadlineSeconds') or -1) >= 0
         case 'NotTerminating':
             return spec.get('activeDeadlineSeconds') is None
         case 'BestEffort':
-            return best_effort(spec)
+            return _is_best_effort(pod)
         case 'NotBestEffort':
-            return not best_effort(spec)
+            return not _is_best_effort(pod)
         case 'PriorityClass':
             name = spec.get('priorityClassName')
             return _selects(wanted, {name} if name else set())
         case 'CrossNamespacePodAffinity':
             return _crosses(spec)
     return False
+
+
+def _is_best_effort(pod: Obj) -> bool:
+    """The class in the status decides. The request that created the pod may have set it."""
+    stated = status_of(pod).get('qosClass')
+    return stated == 'BestEffort' if stated else best_effort(spec_of(pod))
 
 
 def best_effort(spec: Obj) -> bool:

@@ -21,24 +21,14 @@ class Known:
 
 KNOWN = (
     Known('A number beyond float64', here='number is infinity'),
-    Known('An empty `overhead`', there='^403 .*Pod Overhead set without', here='^201'),
-    Known('An empty `overhead`', there='^422 [^|]*(at pod-level|an Ephemeral Container)$', sent=r'":(\[\]|\{\})'),
-    Known('An empty `overhead`', there=r'^422 (\S*metadata\.\w+: Forbidden: cannot be set)( \| \1)?$', sent=r': ?\[\]'),
-    Known('An empty `overhead`', there='^422 [^|]*`devices` is allowed$', sent=r'(devices|sharedCounters)"?: ?\[\]'),
     Known("A ControllerRevision's `data`", there=r'^422 data: Invalid value: [^|]*immutable$', here='^200'),
     Known('Endpoints and EndpointSlices may have loopback addresses', there=r'^422 [^|]*in the loopback range[^|]*$'),
-    Known(
-        'An empty list or map at the root of a schema',
-        there='^422 spec.validation.openAPIV3Schema: Invalid value: (apiextensions.JSONSchemaProps|{"ID")',
-        sent=r'"(enum|allOf|anyOf|oneOf|definitions|patternProperties|x-kubernetes-list-map-keys)":(\[\]|\{\})',
-    ),
     Known(
         'An empty list that Go writes',
         there=r'Update .*: (rules|ports|endpoints|spec\.\S*(devices|requests))$',
         sent=r'(rules|ports|endpoints|devices|requests)":\[\]',
     ),
     Known("A MutatingAdmissionPolicy's object literals", there=r'^422 spec.mutations[^|]*must evaluate to [^|]*$'),
-    Known('The `fieldRef` of a warning', there=r'^422 [^|]*fieldRef: [^|]*invalid JSONPath[^|]*$'),
 )
 
 

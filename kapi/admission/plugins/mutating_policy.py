@@ -100,7 +100,7 @@ class MutatingPolicies(DynamicPlugin):
         scope = partial(self._policies.scope, seen, bound, params, decisions)
         for mutation in bound.rules.get('mutations') or ():
             try:
-                obj = await decisions.during(partial(self._mutated, seen, mutation, scope))
+                obj = await decisions.during(partial(self._mutated, seen, mutation, scope, bound.title))
             except patch.ValueDiffers:  # a `test` operation makes a patch conditional
                 applied = True
                 continue
@@ -114,13 +114,16 @@ class MutatingPolicies(DynamicPlugin):
         state.note_call(self.name, key, bound.rules)
         return applied
 
-    def _mutated(self, seen: Attributes, mutation: Obj, scope: Callable[[], Scope]) -> Obj:
+    def _mutated(self, seen: Attributes, mutation: Obj, new_scope: Callable[[], Scope], title: str) -> Obj:
         """A copy of the object after one mutation. Raises CelError, Undecided, InternalError, ValueDiffers."""
         assert seen.obj is not None
-        if mutation.get('patchType') == 'JSONPatch':
-            operations = scope().value((mutation.get('jsonPatch') or {}).get('expression') or '')
-            return decoded(seen, _patched(seen.obj, operations), self._conform, 'Strict')
-        wanted = scope().value((mutation.get('applyConfiguration') or {}).get('expression') or '')
+        is_patch = mutation.get('patchType') == 'JSONPatch'
+        scope = new_scope()
+        source = mutation.get('jsonPatch' if is_patch else 'applyConfiguration') or {}
+        wanted = scope.value(source.get('expression') or '')
+        seen.warnings += scope.warnings(title)
+        if is_patch:
+            return decoded(seen, _patched(seen.obj, wanted), self._conform, 'Strict')
         try:
             return decoded(seen, clone(self._applied(seen, wanted)), self._conform)
         except (NotApplicable, fields.FieldsError, ApiError) as e:

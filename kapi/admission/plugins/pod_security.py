@@ -25,6 +25,7 @@ from kapi.admission.podsecurity.settings import (
 )
 from kapi.admission.podsecurity.templates import TEMPLATES, template_of
 from kapi.errors import InvalidObject
+from kapi.leniency import Leniency, LenientCase
 from kapi.registry.strategy import Invalid
 from kapi.storage.cache import Cache
 from kapi.storage.scans import cost_of
@@ -100,6 +101,8 @@ class PodSecurity(Plugin):
             a.annotations[ENFORCE_POLICY] = str(policy.enforce)
             if broken(policy.enforce):
                 raise a.forbidden(f'violates {broken(policy.enforce)}')
+            if _is_later(policy.enforce.version, self._latest) and broken(Standard(policy.enforce.level, 'latest')):
+                a.warnings.append(Leniency(LenientCase.LATER_STANDARDS))
         if broken(policy.warn):
             a.warnings.append(f'would violate {broken(policy.warn)}')
 
@@ -165,10 +168,14 @@ def _judged(pod: Obj) -> tuple[object, ...]:
     return images, annotations_of(pod).get(NETWORK)
 
 
+def _is_later(version: str, latest: Version) -> bool:
+    return (version_of(version, latest) or latest) > latest
+
+
 def _later_versions(namespace: Obj, old: Obj | None, latest: Version) -> Iterator[str]:
     for key in (f'{PREFIX}{mode}-version' for mode in MODES):
         version = labels_of(namespace).get(key, '')
-        if version != labels_of(old or {}).get(key) and (version_of(version, latest) or latest) > latest:
+        if version != labels_of(old or {}).get(key) and _is_later(version, latest):
             yield (
                 f'metadata.labels[{key}]: these standards need Kubernetes {version[1:]}; '
                 f'Kubernetes {latest[0]}.{latest[1]} applies its own instead'

@@ -43,7 +43,7 @@ class RuntimeClass(Plugin):
         fixed = (await self._class_of(a) or {}).get('overhead')
         if fixed is not None:
             _check_overhead(a, overhead, fixed.get('podFixed'))
-        elif overhead:
+        elif overhead or (('spec', 'overhead') in a.empties and not a.is_patched):
             why = 'pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead'
             raise a.forbidden(why)
 

@@ -113,7 +113,7 @@ class ValidatingPolicies(DynamicPlugin):
             return [] if bound.may_fail else self._act(a, bound, Broken(str(e)))
         scope = self._policies.scope(a, bound, params, decisions)
         denials = [denial for broken in _judge(bound, scope) for denial in self._act(a, bound, broken)]
-        a.warnings.extend(f'{bound.title}: {text}' for text in scope.warnings(a.kind.strategy.gates))
+        a.warnings += scope.warnings(bound.title)
         for note in bound.rules.get('auditAnnotations') or ():
             try:
                 value = scope.value(note.get('valueExpression') or 'null')

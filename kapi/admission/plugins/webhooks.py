@@ -102,9 +102,15 @@ class _Webhooks(DynamicPlugin):
         conditions = hook.spec.get('matchConditions')
         if not conditions:
             return True
-        gates = seen.kind.strategy.gates
+
+        def evaluate() -> bool:
+            scope = Scope(condition_names(seen), decisions, seen.kind.strategy.gates)
+            is_met = scope.holds(conditions)
+            seen.warnings += scope.warnings(f'webhook "{hook.name}"')
+            return is_met
+
         try:
-            return await decisions.during(lambda: Scope(condition_names(seen), decisions, gates).holds(conditions))
+            return await decisions.during(evaluate)
         except CelError as e:
             if hook.may_fail:
                 return False

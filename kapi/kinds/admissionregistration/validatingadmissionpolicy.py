@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 
 from kapi.kinds.admissionregistration.expressions import Expressions
+from kapi.kinds.admissionregistration.field_refs import syntax_error
 from kapi.kinds.admissionregistration.policies import PolicyStrategy
 from kapi.kinds.admissionregistration.webhooks import GROUP
 from kapi.kinds.field import Field, repeated
@@ -45,8 +46,14 @@ class ValidatingAdmissionPolicyStrategy(PolicyStrategy):
     def check_status(self, status: Field) -> None:
         check_conditions(status['conditions'])
         for warning in status['typeChecking']['expressionWarnings']:
-            warning['fieldRef'].require()
+            _field_ref(warning['fieldRef'].holding(warning['fieldRef'].text.strip()))
             warning['warning'].require()
+
+
+def _field_ref(ref: Field) -> None:
+    why = syntax_error(ref.text)
+    if ref.require() and why:
+        ref.invalid(f'invalid JSONPath: {why}')
 
 
 def _validation(validation: Field, expressions: Expressions) -> None:

@@ -57,6 +57,7 @@ class PodStrategy(BuiltinStrategy):
     status_keeps = ('ownerReferences',)
     returns_deleted_object = True
     graceful = True
+    status_on_create = True  # `prepare` keeps only its class of service
     keeps_normal_form = True
     spares_equal_parts = True
 
@@ -99,7 +100,7 @@ class PodStrategy(BuiltinStrategy):
             return
         if 'resources' in spec and self.gates.is_open(LATE_DEFAULTS):
             default_pod_resources(spec, thorough=True)
-        new['status'] = {'phase': 'Pending', 'qosClass': qos_class(new, self.gates)}
+        new['status'] = {'phase': 'Pending', 'qosClass': status_of(new).get('qosClass') or qos_class(new, self.gates)}
         if spec.get('schedulingGates'):
             new['status']['conditions'] = [_GATED | {'lastTransitionTime': new['metadata'].get('creationTimestamp')}]
         if 'affinity' in spec or 'topologySpreadConstraints' in spec:

@@ -88,7 +88,10 @@ def _container(container: Field, spec: Field) -> None:
     _none_removed(resources, 'resource')
     if not container.gates.is_open('a resize may lower a memory limit'):
         _memory_limit(resources['limits'].entry('memory'), container)
-    if _fixed(resources.value) == _fixed(resources.old) and not container['resizePolicy'].changed:
+    # Upstream drops the claims before it compares a container with the stored one, so any claim is a change.
+    is_compared_whole = is_init and container.get('restartPolicy') != 'Always' and not resizes_init
+    is_same = _fixed(resources.value) == _fixed(resources.old) and not container['resizePolicy'].changed
+    if is_same and (is_compared_whole or not resources['claims']):
         return
     if is_init and resizes_init:
         container.forbidden('only cpu and memory resources for init or sidecar containers are mutable')

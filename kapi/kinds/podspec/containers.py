@@ -73,8 +73,8 @@ def _runs_once(container: Field) -> None:
 
 def _ephemeral(containers: Sequence[Field], targets: Collection[str]) -> None:
     for container in containers:
-        pointers = container.present('lifecycle', 'restartPolicy', *PROBES)
-        for field in (*container.filled('ports', 'resources', 'resizePolicy', 'restartPolicyRules'), *pointers):
+        others = container.present('resizePolicy', 'restartPolicyRules', 'lifecycle', 'restartPolicy', *PROBES)
+        for field in (*container.present('ports'), *container.filled('resources'), *others):
             field.forbidden(_NOT_EPHEMERAL)
         for mount in container['volumeMounts']:
             for field in mount.filled('subPath', 'subPathExpr'):

@@ -59,7 +59,7 @@ class ResourceSliceStrategy(BuiltinStrategy):
         terms = spec['nodeSelector']['nodeSelectorTerms']
         if spec['nodeSelector'].given and len(terms) != 1:
             terms.wrong(f'{shown(terms.value)}: must have exactly one node selector term')
-        if spec['sharedCounters'] and spec['devices']:
+        if spec['sharedCounters'].given and spec['devices'].given:
             spec.holding('').invalid('only one of `sharedCounters` or `devices` is allowed')
         advanced = any(device.filled('taints', 'consumesCounters') for device in spec['devices'])
         for device in distinct(items(spec['devices'], 64 if advanced else 128), 'name'):

@@ -15,7 +15,7 @@ from kapi.registry.encoding import encoded, rehearsed
 from kapi.registry.kind import Kind
 from kapi.registry.normal import normalise
 from kapi.registry.verbs.reservations import Reservations
-from kapi.registry.verbs.steps import Writer, attributes_of, complete, converted, mutate, refuse
+from kapi.registry.verbs.steps import Writer, attributes_of, complete, converted, errors_of_empties, mutate, refuse
 from kapi.registry.write import Write
 from kapi.storage.base import KeyExists
 from kapi.storage.codec import copies
@@ -72,6 +72,8 @@ async def _create_once(writer: Writer, attributes: Attributes, obj: Obj, write: 
         obj['metadata']['generation'] = 1
     errors = chain(metadata.validate_new(kind, obj), write.in_view(strategy.validate(obj, None), obj, None))
     broken = await writer.off_loop(errors) if strategy.is_slow_to_validate(obj) else list(errors)
+    if write.empties and not attributes.is_patched:  # the JSON that was patched had none
+        broken += await errors_of_empties(writer, kind, obj, None, write)
     hooks = writer.hooks.get(kind.resource.qualified)
     complete(hooks, kind, obj, None, broken)
     refuse(kind, obj, metadata.unsafe_names(obj['metadata']))

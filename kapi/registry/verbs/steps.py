@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 
 import orjson
 
@@ -12,7 +12,7 @@ from kapi.errors import InvalidObject
 from kapi.registry import metadata
 from kapi.registry.catalog import Catalog, key_prefix
 from kapi.registry.kind import Kind
-from kapi.registry.normal import Conform
+from kapi.registry.normal import Conform, put_back
 from kapi.registry.ownership import Ownership
 from kapi.registry.strategy import Invalid
 from kapi.registry.verbs.reservations import Hooks
@@ -118,7 +118,27 @@ def attributes_of(
         annotations=write.annotations,
         request_options=write.options,
         converted_from=write.asked,
+        empties=write.empties,
     )
+
+
+async def errors_of_empties(writer: Writer, kind: Kind, new: Obj, old: Obj | None, write: Write) -> list[Invalid]:
+    """The further errors that a normalised object has with the empty lists and maps of its request.
+
+    Both forms are validated as new objects, because no comparison with the stored one counts these values.
+    """
+    strategy = kind.strategy
+    sent = clone(new)
+    put_back(sent, write.empties)
+    if old is not None:
+        sent = write.rules.shape(kind, sent, old)
+    strategy.adapt(sent, old)
+
+    def further() -> Iterator[Invalid]:
+        known = set(strategy.validate(new, None))
+        yield from (error for error in strategy.validate(sent, None) if error not in known)
+
+    return await writer.off_loop(further()) if strategy.is_slow_to_validate(new) else list(further())
 
 
 def complete(hooks: Hooks | None, kind: Kind, new: Obj, old: Obj | None, broken: list[Invalid]) -> None:

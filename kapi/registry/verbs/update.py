@@ -17,7 +17,17 @@ from kapi.registry.encoding import encoded, rehearsed, unless_same
 from kapi.registry.kind import Kind
 from kapi.registry.normal import dropped
 from kapi.registry.verbs.reservations import Reservations
-from kapi.registry.verbs.steps import Moved, Writer, attributes_of, complete, converted, mutate, refuse, unmoved
+from kapi.registry.verbs.steps import (
+    Moved,
+    Writer,
+    attributes_of,
+    complete,
+    converted,
+    errors_of_empties,
+    mutate,
+    refuse,
+    unmoved,
+)
 from kapi.registry.write import Write
 from kapi.storage.base import KeyMissing, RevisionConflict, Versioned
 from kapi.storage.codec import clone, encode
@@ -141,7 +151,10 @@ async def _updated(
     is_slow = not write.subresource and strategy.is_slow_to_validate(new)
     broken += await writer.off_loop(errors) if is_slow else errors
     emptied = dropped(new, write.empties) if write.empties and not attributes.is_patched else None
-    broken += strategy.note_empty(new, old, emptied) if emptied else ()
+    if emptied and strategy.tells_empty:
+        broken += strategy.note_empty(new, old, emptied)
+    elif emptied:
+        broken += await errors_of_empties(writer, kind, new, old, write)
     complete(None if write.subresource else writer.hooks.get(kind.resource.qualified), kind, new, old, broken)
     if differ_only_in_time(new, old) and not write.has_empty_metadata:
         new['metadata']['managedFields'] = old['metadata']['managedFields']

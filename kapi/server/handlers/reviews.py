@@ -8,6 +8,8 @@ import orjson
 
 from kapi.authn.identity import BadToken
 from kapi.errors import BadRequest, InvalidObject, NotAcceptable
+from kapi.kinds.authentication.selfsubjectreview import BETA
+from kapi.leniency import Leniency, LenientCase
 from kapi.registry import metadata
 from kapi.registry.kind import Kind
 from kapi.registry.options import write_options
@@ -20,6 +22,8 @@ from kcore.meta.times import format_time
 
 
 async def whoami(ctx: Context, review: Obj) -> Reply:
+    if review['apiVersion'] == BETA.resource.api_version and not ctx.server.gates.is_open(BETA.gate):
+        ctx.warnings.append(Leniency(LenientCase.REMOVED_REVIEW))
     review['metadata'] = {'creationTimestamp': format_time(ctx.server.env.clock.wall())}
     review['status'] = {'userInfo': ctx.user.info()}
     return Reply(orjson.dumps(review), 201)

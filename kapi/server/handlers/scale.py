@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 
 from kapi.errors import Conflict, NotFound
+from kapi.leniency import Leniency, LenientCase
 from kapi.registry.kind import Kind, Scale
 from kapi.registry.metadata import check_name, check_uid, place, repair_admitted
 from kapi.registry.options import write_options
@@ -81,7 +82,10 @@ async def patch(ctx: Context, kind: Kind, scale: Scale) -> Reply:
     config = await read_part(ctx, kind, write.options, what=SCALES)
 
     async def applied(before: Obj) -> Obj:
-        return decoded(ctx, SCALES, await ctx.server.registry.ownership.apply(SCALES, before, config, write))
+        new = decoded(ctx, SCALES, await ctx.server.registry.ownership.apply(SCALES, before, config, write))
+        if kind.edition and new.get('spec') != before.get('spec'):  # upstream may accept one that changes nothing
+            ctx.warnings.append(Leniency(LenientCase.CUSTOM_SCALE_APPLY))
+        return new
 
     return await _written(ctx, kind, scale, write, applied)
 

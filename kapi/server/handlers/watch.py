@@ -16,14 +16,15 @@ from functools import partial
 from aiohttp import web
 
 from kapi.catchup.relay import Question
-from kapi.errors import Expired, InternalError, to_status
+from kapi.errors import BadRequest, Expired, InternalError, to_status
+from kapi.leniency import LenientCase
 from kapi.registry.conversion import Conversion
 from kapi.registry.kind import Kind
 from kapi.registry.listing import scope_of, settle
 from kapi.registry.options import ListOptions
 from kapi.registry.selection import Selection, select
 from kapi.schemas.builtin import empty_metadata
-from kapi.server import audit, helm, websockets
+from kapi.server import audit, helm, leniencies, websockets
 from kapi.server.context import Context
 from kapi.server.gzipstream import GzipStream
 from kapi.server.handlers import catchup
@@ -42,6 +43,7 @@ from kapi.storage.scans import selected
 from kapi.storage.watchers import Deliveries, Delivery, Ended, Matches, Overflow, Watcher, replay
 from kcore import routine
 from kcore.contracts.catchup import QUESTION
+from kcore.contracts.continuity import FALLBACK_HEADER
 from kcore.contracts.continuity import HEADER as RUNS_HEADER
 from kcore.features.gates import HEADER as RELEASE_HEADER
 from kcore.meta.objects import Obj
@@ -63,9 +65,13 @@ GO_CLIENTS = (') kubernetes/', helm.AGENT)
 async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
     options = read_options(ctx)
     is_early = options.initial_events is not None and not ctx.server.gates.is_open('WatchList')
-    if is_early and not any(mark in ctx.user_agent for mark in GO_CLIENTS):
-        ctx.warnings.append(WATCH_LIST)
     selection = select(kind, options)
+    is_named_in_path = ctx.info.name and ctx.info.path.rstrip('/').endswith(f'/{ctx.info.name}')
+    if is_named_in_path and selection.fields.requirements:
+        _check_selected_name(ctx.info.name, selection)
+    if is_early and not _falls_back(ctx):
+        ctx.warnings.append(WATCH_LIST)
+        leniencies.record(ctx, LenientCase.EARLY_WATCH_LIST)
     view = view_of(ctx, kind)
     name = ctx.info.name or selection.name
     prefix, scope = scope_of(kind, namespace_of(ctx, kind), name)
@@ -98,6 +104,18 @@ async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
         if watcher is not None:
             ctx.server.cache.unsubscribe(prefix, scope, watcher)
     return response.socket if isinstance(response, Messages) else response
+
+
+def _check_selected_name(name: str, selection: Selection) -> None:
+    """Raise BadRequest unless the field selector requires the name. Upstream sorts its terms, and takes the first."""
+    names = (r.value for r in selection.fields.requirements if (r.field, r.op) == ('metadata.name', '='))
+    if min(names, default='') != name:
+        raise BadRequest("fieldSelector metadata.name doesn't match requested name")
+
+
+def _falls_back(ctx: Context) -> bool:
+    """Whether the client lists instead if its initial events are refused."""
+    return FALLBACK_HEADER in ctx.headers or any(mark in ctx.user_agent for mark in GO_CLIENTS)
 
 
 def _opened(ctx: Context, options: ListOptions, watcher: Watcher | None, runs: str) -> Sink:

@@ -85,3 +85,10 @@ def test_a_quota_selects_claims_by_the_attributes_class_they_have_or_are_about_t
     assert [n for n, o in claims.items() if in_scope(quota, 'persistentvolumeclaims', o)] == selected.split()
     assert not in_scope(quota, 'pods', {'spec': {}})
     assert not in_scope({'spec': {'scopes': ['NotTerminating']}}, 'persistentvolumeclaims', claims['gold'])
+
+
+def test_the_class_in_a_pods_status_decides_its_scope():
+    quota = {'spec': {'scopes': ['BestEffort']}}
+    pod = {'spec': {'containers': [{}]}}
+    assert in_scope(quota, 'pods', pod)
+    assert not in_scope(quota, 'pods', pod | {'status': {'qosClass': 'Guaranteed'}})

@@ -1,0 +1,43 @@
+"""The cases in which the API server accepts a request that Kubernetes refuses.
+
+The code that lets one pass adds a `Leniency` to the request's warnings. If the request succeeds,
+`kapi.server.leniencies` records it as the gap `api-requests`.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Self
+
+
+class LenientCase(StrEnum):
+    """A value is the sentence in the summary of a run."""
+
+    LOCALHOST_ENDPOINT = "An endpoint has a loopback address, which Kubernetes refuses. Use a node's address."
+    EARLY_KIND = 'This release of Kubernetes does not serve the kind in this version. Choose 1.36 or later.'
+    EARLY_WATCH_LIST = 'A watch had sendInitialEvents, which Kubernetes 1.33 refuses. List first, or choose 1.34.'
+    LATER_STANDARDS = (
+        'Only the Pod Security Standards of a later release allow the pod. Kubernetes applies its own, and refuses it.'
+    )
+    REMOVED_REVIEW = 'Kubernetes no longer serves this kind as v1beta1. Use v1, or a newer kubectl.'
+    CEL_CALL = 'A CEL expression made a call on which Kubernetes fails. The warning of the request names it.'
+    OVERFLOWING_MAXIMUM = (
+        'An integer has a maximum of about 2^63 or more, which overflows in Kubernetes on x86-64. Leave the bound out.'
+    )
+    CUSTOM_SCALE_APPLY = (
+        'An apply to /scale of a custom resource gets 500 from Kubernetes 1.34. Use a merge patch or an update.'
+    )
+    RESTORED_ADDRESS = 'Its cluster IP had an IPAddress already, so Kubernetes refuses it. Do not restore IPAddresses.'
+
+
+class Leniency(str):
+    """The text of a warning about such a case."""
+
+    __slots__ = ('case',)
+    case: LenientCase
+
+    def __new__(cls, case: LenientCase, text: str = '') -> Self:
+        """text: the warning, if it can say more than the case."""
+        made = super().__new__(cls, text or case)
+        made.case = case
+        return made

@@ -1,0 +1,29 @@
+"""Records the gap `api-requests` for a request that has succeeded only here; see `kapi.leniency`."""
+
+from __future__ import annotations
+
+from kapi.leniency import Leniency, LenientCase
+from kapi.server.context import Context
+from kcore.contracts.gaps import Gap
+
+_READS = ('get', 'list', 'watch')
+_COMPONENTS = ('system:kube-', 'system:node:')
+_OF_THE_CLIENT = frozenset({LenientCase.LOCALHOST_ENDPOINT, LenientCase.EARLY_KIND, LenientCase.EARLY_WATCH_LIST})
+"""The cases that are no gap in a component's request. The others follow from the user's templates and policies."""
+
+
+def record_warned(ctx: Context) -> None:
+    """Record the cases among the warnings of a write. A client may read a kind only because discovery lists it."""
+    for warning in () if ctx.info.verb in _READS else ctx.warnings:
+        if isinstance(warning, Leniency):
+            record(ctx, warning.case)
+
+
+def record(ctx: Context, case: LenientCase) -> None:
+    if ctx.kind is None or (case in _OF_THE_CLIENT and ctx.user.name.startswith(_COMPONENTS)):
+        return
+    r = ctx.kind.resource
+    namespace = ctx.info.namespace if r.namespaced else ''
+    name = ctx.info.name or ctx.new_name or '*'
+    subject = f'{r.kind} {namespace}/{name}' if namespace else f'{r.kind} {name}'
+    ctx.server.gaps.record_case(Gap.API_REQUESTS, case.value, subject)

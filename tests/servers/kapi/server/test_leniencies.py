@@ -1,0 +1,213 @@
+"""The gap `api-requests`: a request that succeeds only here fails a strict run, and its neighbours do not."""
+
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+
+import pytest
+
+from kapi.leniency import LenientCase
+from kclient.informer import Informer
+from kcore import tasks
+from kcore.env import Env
+from kcore.meta.gvk import ENDPOINTSLICES
+from kubeling.gaps import TEST_CLUSTERS, GapPolicy, GapReport
+from kubeling.testing import Cluster
+from tests.support.kapi.admission.pods import CORE, label, pod
+from tests.support.kapi.admission.webhooks import GROUP, RULE, binding, configuration, install
+from tests.support.kapi.crd.fixtures import Custom, acting, definition
+from tests.support.kapi.crd.schemas import INT, RULES, fields
+
+SLICES = '/apis/discovery.k8s.io/v1/namespaces/default/endpointslices'
+SERVICE = {'selector': {'app': 'web'}, 'ports': [{'port': 80}]}
+LONG_SORT = 'lists.range(object.metadata.name == "odd" ? 710 : 700).sort() != []'
+CONTAINS = 'dyn(["a"]).contains("a")'
+
+
+@pytest.fixture
+def run(serve, tmp_path):
+    """Starts a server. `gaps()` has the cases with their subjects, and checks that a strict run fails for any."""
+
+    def gaps():
+        report = GapReport()
+        report.add_cluster(Env.real().disk, tmp_path)
+        found = {LenientCase(case): subject for case, subject in report.cases.get('api-requests', {}).items()}
+        assert GapPolicy(is_strict=True).fails(report) == bool(found)
+        return found
+
+    @asynccontextmanager
+    async def started(**settings):
+        async with serve(gap_dir=tmp_path / 'api-1', **settings) as world, acting(world.server):
+            yield SimpleNamespace(api=await world.user('admin', 'system:masters'), user=world.user, gaps=gaps)
+
+    return started
+
+
+def endpoints(name, address):
+    return {'metadata': {'name': name}, 'subsets': [{'addresses': [{'ip': address}], 'ports': [{'port': 80}]}]}
+
+
+def endpoint_slice(name, address):
+    family = 'IPv6' if ':' in address else 'IPv4'
+    return {'metadata': {'name': name}, 'addressType': family, 'endpoints': [{'addresses': [address]}]}
+
+
+@pytest.mark.parametrize(
+    ('path', 'build', 'address', 'kind'),
+    [(f'{CORE}/endpoints', endpoints, '127.0.0.1', 'Endpoints'), (SLICES, endpoint_slice, '::1', 'EndpointSlice')],
+)
+async def test_an_endpoint_at_localhost_is_a_gap_unless_a_controller_wrote_it(run, path, build, address, kind):
+    async with run() as one:
+        manager = await one.user('system:kube-controller-manager', 'system:masters')
+        assert (await manager.post(path, build('copied', address))).status == 201
+        assert (await one.api.patch(f'{path}/copied', {'metadata': {'labels': {'a': 'b'}}})).status == 200
+        assert (await one.api.post(path, build('of-a-pod', '127.64.0.5'))).status == 201
+        assert (await one.api.post(path, build('copied', address))).status == 409
+        assert one.gaps() == {}
+        assert (await one.api.post(f'{path}?dryRun=All', build('web', address))).status == 201
+        assert one.gaps() == {LenientCase.LOCALHOST_ENDPOINT: f'{kind} default/web'}
+
+
+@pytest.mark.parametrize(('release', 'gaps'), [('1.34', [LenientCase.EARLY_KIND]), ('1.36', [])])
+async def test_a_write_of_a_mutating_policys_kind_is_a_gap_before_its_release(run, release, gaps):
+    bindings = f'{GROUP}/mutatingadmissionpolicybindings'
+    async with run(kubernetes_version=release, runtime_config=('api/all=true',)) as one:
+        assert (await one.api.get(bindings)).status == 200
+        assert one.gaps() == {}
+        assert (await one.api.post(bindings, {'metadata': {'name': 'b'}, 'spec': {'policyName': 'p'}})).status == 201
+        assert list(one.gaps()) == gaps
+
+
+@pytest.mark.parametrize(('release', 'gaps'), [('1.33', [LenientCase.EARLY_WATCH_LIST]), ('1.34', [])])
+async def test_initial_events_are_a_gap_where_they_are_refused_and_the_client_cannot_list(run, release, gaps):
+    watch = '/api/v1/namespaces?watch=true&sendInitialEvents=true&resourceVersionMatch=NotOlderThan'
+    async with run(kubernetes_version=release) as one:
+        for agent, expected in (('app/v1 (linux/amd64) kubernetes/0000000', []), ('app', gaps)):
+            async with one.api.watch(watch, headers={'User-Agent': agent}):
+                assert list(one.gaps()) == expected
+
+
+async def test_our_own_informers_and_controllers_cause_no_gap(monkeypatch):
+    monkeypatch.setattr(TEST_CLUSTERS, 'report', GapReport())
+    async with Cluster(kubernetes='1.33') as cluster:
+        await cluster.apply({'apiVersion': 'v1', 'kind': 'Service', 'metadata': {'name': 'web'}, 'spec': SERVICE})
+        informer = Informer(cluster.client, ENDPOINTSLICES)
+        running = tasks.start_detached('informer', informer.run())
+        await informer.synced()
+        await tasks.stop(running)
+    assert 'api-requests' not in TEST_CLUSTERS.report.cases
+
+
+async def test_later_standards_are_a_gap_for_a_pod_that_only_they_allow(run):
+    newer = {'sysctls': [{'name': 'net.ipv4.tcp_notsent_lowat', 'value': '1'}]}
+    async with run(kubernetes_version='1.34') as one:
+        await label(one.api, **{'enforce': 'baseline', 'enforce-version': 'v1.37'})
+        assert (await one.api.post(f'{CORE}/pods', pod('plain'))).status == 201
+        assert one.gaps() == {}
+        assert (await one.api.post(f'{CORE}/pods', pod('tuned', securityContext=newer))).status == 201
+        assert one.gaps() == {LenientCase.LATER_STANDARDS: 'Pod default/tuned'}
+
+
+async def test_the_beta_version_of_whoami_is_a_gap(run):
+    async with run() as one:
+        for version, gaps in (('v1', []), ('v1beta1', [LenientCase.REMOVED_REVIEW])):
+            assert (await one.api.post(f'/apis/authentication.k8s.io/{version}/selfsubjectreviews', {})).status == 201
+            assert list(one.gaps()) == gaps
+
+
+def _if_odd(expression):
+    return f'object.metadata.name != "odd" || {expression}'
+
+
+def _mutation(expression):
+    operations = f'[JSONPatch{{op: "add", path: "/data", value: {{"a": string({expression})}}}}]'
+    return {'mutations': [{'patchType': 'JSONPatch', 'jsonPatch': {'expression': operations}}]}
+
+
+@pytest.mark.parametrize(
+    ('phase', 'spec'),
+    [
+        ('validating', {'validations': [{'expression': _if_odd(CONTAINS)}]}),
+        ('validating', {'validations': [{'expression': LONG_SORT}]}),
+        (
+            'validating',
+            {
+                'validations': [{'expression': 'true'}],
+                'matchConditions': [{'name': 'c', 'expression': _if_odd(CONTAINS)}],
+            },
+        ),
+        ('mutating', _mutation(_if_odd('math.greatest(1, 2) == 2')) | {'reinvocationPolicy': 'Never'}),
+    ],
+)
+async def test_a_policys_call_on_which_kubernetes_fails_is_a_gap_once_it_runs(run, phase, spec):
+    body = {
+        'metadata': {'name': 'p'},
+        'spec': {'matchConstraints': {'resourceRules': [RULE | {'operations': ['CREATE']}]}, **spec},
+    }
+    bound = binding('Deny') if phase == 'validating' else {'metadata': {'name': 'b'}, 'spec': {'policyName': 'p'}}
+    async with run(kubernetes_version='1.36') as one:
+        assert (await one.api.post(f'{GROUP}/{phase}admissionpolicies', body)).status == 201
+        assert (await one.api.post(f'{GROUP}/{phase}admissionpolicybindings', bound)).status == 201
+        await _only_the_odd_map_is_a_gap(one)
+
+
+async def test_such_a_call_in_a_webhooks_condition_is_a_gap(run, authority):
+    never = {'name': 'c', 'expression': f'!({_if_odd(CONTAINS)})'}
+    async with run() as one:
+        await install(one.api, 'validating', configuration(authority, 1, matchConditions=[never]))
+        await _only_the_odd_map_is_a_gap(one)
+
+
+async def _only_the_odd_map_is_a_gap(one):
+    for name, gaps in (('plain', {}), ('odd', {LenientCase.CEL_CALL: 'ConfigMap default/odd'})):
+        made = await one.api.post(f'{CORE}/configmaps', {'metadata': {'name': name}})
+        assert made.status == 201, made.text
+        assert one.gaps() == gaps
+
+
+@pytest.mark.parametrize(
+    ('odd', 'case'),
+    [
+        (INT | {'maximum': 2**63 - 1}, LenientCase.OVERFLOWING_MAXIMUM),
+        (INT | {RULES: [{'rule': CONTAINS}]}, LenientCase.CEL_CALL),
+    ],
+)
+async def test_a_field_that_kubernetes_cannot_check_is_a_gap_once_it_has_a_value(run, odd, case):
+    async with run(kubernetes_version='1.34') as one:
+        custom = Custom(one.api)
+        items = fields(odd=odd, plain=INT | {'maximum': 2**63 - 1024})
+        await custom.declare(definition({'type': 'array', 'maxItems': 9, 'items': items}))
+        assert (await custom.create([{'plain': 1}], 'plain')).status == 201
+        assert one.gaps() == {}
+        assert (await custom.create([{'odd': 1}], 'odd')).status == 201
+        assert one.gaps() == {case: 'CronTab default/odd'}
+
+
+async def test_an_apply_that_scales_a_custom_resource_is_a_gap(run):
+    paths = {'specReplicasPath': '.spec.replicas', 'statusReplicasPath': '.status.replicas'}
+    scale = {'apiVersion': 'autoscaling/v1', 'kind': 'Scale', 'metadata': {'name': 'x'}, 'spec': {'replicas': 2}}
+    async with run() as one:
+        custom = Custom(one.api)
+        await custom.declare(definition(subresources={'scale': paths}))
+        await custom.create({'replicas': 1})
+        path = f'{custom.path}/x/scale?fieldManager=m'
+        assert (await one.api.patch(path, scale)).status == 200
+        assert (await one.api.patch(path, scale, 'apply-patch')).status == 200
+        assert one.gaps() == {}
+        larger = scale | {'spec': {'replicas': 3}}
+        assert (await one.api.patch(f'{path}&force=true', larger, 'apply-patch')).status == 200
+        assert one.gaps() == {LenientCase.CUSTOM_SCALE_APPLY: 'CronTab default/x'}
+
+
+async def test_a_service_that_takes_a_restored_ip_address_is_a_gap(run):
+    service = {'metadata': {'name': 'web'}, 'spec': SERVICE | {'clusterIP': '127.96.0.77'}}
+    addresses = '/apis/networking.k8s.io/v1/ipaddresses'
+    async with run() as one:
+        for _ in range(2):
+            assert (await one.api.post(f'{CORE}/services', service)).status == 201
+            saved = (await one.api.get(f'{addresses}/127.96.0.77')).json
+            await one.api.delete(f'{CORE}/services/web')
+        assert one.gaps() == {}
+        del saved['metadata']['resourceVersion']
+        assert (await one.api.post(addresses, saved)).status == 201
+        assert (await one.api.post(f'{CORE}/services', service)).status == 201
+        assert one.gaps() == {LenientCase.RESTORED_ADDRESS: 'Service default/web'}
