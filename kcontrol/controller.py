@@ -24,6 +24,8 @@ from kcontrol.expectations import Expectations
 from kcontrol.figures import Figures
 from kcontrol.templates import Templates
 from kcore.ages import Deadlines
+from kcore.contracts.gap_recorder import GapRecorder
+from kcore.contracts.gaps import Gap
 from kcore.env import Env
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.gvk import Resource
@@ -178,6 +180,7 @@ class Ctx:
     only: FieldSelectors = field(default_factory=dict)
     pacer: SharedPacer = field(default_factory=SharedPacer)
     """All controllers of a manager share it, because one change of a pod can start a large pass in several."""
+    gaps: GapRecorder | None = None
     has_started: bool = False
     """False while the watches report the objects that were there before this term of leadership."""
     _indexed: dict[Resource, Informer] = field(default_factory=dict, init=False)
@@ -248,6 +251,11 @@ class Ctx:
 
     def event(self, obj: Obj, type_: Literal['Normal', 'Warning'], reason: str, message: str) -> None:
         self.recorder.event(obj, type_, reason, message)
+
+    def record_gap(self, gap: Gap, case: str, resource: Resource, obj: Obj) -> None:
+        """Record that an object has relied on something that Kubernetes lacks; see `kctl help strict`."""
+        if self.gaps is not None:
+            self.gaps.record_case(gap, case, f'{resource.kind} {key_of(obj)}')
 
     async def create(self, r: Resource, obj: Obj, *, owner: str | None = None) -> Obj:
         """Create an object.

@@ -22,7 +22,7 @@ from kclient.discovery import Discovery
 from kclient.errors import ApiError, Conflict, Deposed, Forbidden, NotFound
 from kclient.events import EventRecorder
 from kclient.informer import InformerSet, strip_managed_fields
-from kclient.queue import WorkQueue
+from kclient.queue import RETRY_CAP_S, WorkQueue
 from kcontrol.config import ControlConfig
 from kcontrol.controller import Controller, Ctx, Keys, Loop, Result, Terminal, controller_keys, no_keys
 from kcontrol.figures import RUNNING
@@ -31,10 +31,12 @@ from kcontrol.templates import FEDERATION, WORKLOAD_CONTROLLERS, Templates
 from kcontrol.throttle import Throttle
 from kcontrol.triggers import Triggers, trigger_of
 from kcore.contracts.causes import Cause, reference
-from kcore.contracts.pace import AUTOSCALER, JOB, KUBERNETES
+from kcore.contracts.gap_recorder import GapRecorder
+from kcore.contracts.gaps import outer_collection
+from kcore.contracts.pace import AGGREGATED_ROLE, AUTOSCALER, JOB, KUBERNETES, QUOTA, RETRY
 from kcore.env import Env
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, Resource
-from kcore.meta.objects import Obj, key_of, status_of
+from kcore.meta.objects import Obj, key_of, spec_of, status_of
 from kcore.pacing import Pacer, SharedPacer, run_in_slices
 from kcore.steps import Steps
 from kcore.tasks import start, start_essential, start_restarting
@@ -57,6 +59,9 @@ BEHIND_S = 5.0
 
 The event that shows the controller its own write usually comes earlier.
 """
+
+AWAITED_DELAY_S = 0.5
+"""`caught_up` waits for a shorter delay of Kubernetes' pace, which stands for a controller's work, not a timer."""
 
 IN_WORK_MAX_S = 600.0
 """A reconcile that takes longer than this is reported as stuck by /healthz. Its requests have deadlines of 30 s."""
@@ -84,9 +89,11 @@ class Runner:
         self._triggers: dict[str, Triggers] = defaultdict(Triggers)
         templates = Templates()
         pacer = SharedPacer()
+        gaps = GapRecorder(env, config.gap_dir, collection=outer_collection())
+        retry_cap_s = RETRY.seconds if config.pace == KUBERNETES else RETRY_CAP_S
         for declared in controllers:
             recorder = EventRecorder(client, env, component_of(declared.name))
-            queue: WorkQueue[str] = WorkQueue(env)
+            queue: WorkQueue[str] = WorkQueue(env, cap_s=retry_cap_s)
             client.progress.track(f'{declared.name} controller', queue.has_work)
             limit = Throttle(declared.name, REQUESTS_AT_ONCE) if config.pace == KUBERNETES else REQUESTS_AT_ONCE
             ctx = Ctx(
@@ -101,6 +108,7 @@ class Runner:
                 gates=client.release.gates,
                 only=declared.only,
                 pacer=pacer,
+                gaps=gaps,
             )
             ctx.templates = templates
             if declared.name == FEDERATION:
@@ -347,6 +355,11 @@ def _upstream_delay_s(controller: str, resource: Resource, old: Obj | None, new:
     # The Job controller's own writes to pods do not wait: ours takes several passes where upstream's takes one.
     if controller == 'job' and resource == PODS and old and new and status_of(old) != status_of(new):
         return JOB.seconds
+    # Upstream's two controllers have no timer, but the client's next request is faster than their write.
+    if controller == 'resourcequota' and resource != PODS and spec_of(old or {}) != spec_of(new or {}):
+        return QUOTA.seconds
+    if controller == 'clusterrole-aggregation':
+        return AGGREGATED_ROLE.seconds
     return 0.0
 
 
@@ -363,7 +376,10 @@ def _feed(ctx: Ctx, declared: Controller, triggers: Triggers) -> Steps[None]:
                 delay_s = _upstream_delay_s(declared.name, resource, old, new) if is_paced else 0.0
                 for key in sorted(found):  # a set has another order in each process
                     triggers.add(key, trigger_of(resource, old, new, primary=primary))
-                    ctx.queue.add_after(key, delay_s)
+                    if 0 < delay_s < AWAITED_DELAY_S:
+                        ctx.queue.postpone(key, delay_s)
+                    else:
+                        ctx.queue.add_after(key, delay_s)
 
         if keys is not no_keys:
             yield from ctx.informer(resource).subscribing(changed)

@@ -66,6 +66,7 @@ class Authentication:
         self._issuers = oidc.Issuers(issuers)
         kubeconfig = config.authentication_token_webhook_config_file
         self._webhook = from_kubeconfig(kubeconfig, env, proxies, locate=config.mounted) if kubeconfig else None
+        self._static = StaticTokens(config.token_auth_file, env) if config.token_auth_file else None
         self.union = Authenticators(
             Certificates(config, env, cache, note_expiry),
             self._bearer(cache, note_use),
@@ -73,13 +74,18 @@ class Authentication:
             self._anonymous(),
         )
 
+    @property
+    def token_file_has_mark(self) -> bool:
+        """Whether the token file begins with a byte order mark."""
+        return self._static is not None and self._static.has_mark
+
     def _bearer(self, cache: Cache, note_use: Callable[[Obj], Awaitable[None]]) -> TokenAuthenticator:
         config = self._config
         env = self._env
         audiences = self.tokens.audiences
         chain: list[TokenAuthenticator] = []
-        if config.token_auth_file:
-            chain.append(ForApiAudiences(StaticTokens(config.token_auth_file, env), audiences))
+        if self._static:
+            chain.append(ForApiAudiences(self._static, audiences))
         chain.append(ServiceAccountTokens(self.tokens, cache, env, note_use))
         if config.enable_bootstrap_token_auth:
             chain.append(ForApiAudiences(BootstrapTokens(cache, env), audiences))

@@ -7,6 +7,7 @@ bootstrap}.
 from __future__ import annotations
 
 import base64
+import codecs
 import hashlib
 import hmac
 import re
@@ -37,7 +38,9 @@ class StaticTokens:
         """Read the token file. Raises BadTokenFile."""
         self._users: dict[bytes, User] = {}
         try:
-            for token, name, uid, *rest in _records(env.disk.read(path).decode('utf-8-sig'), path):
+            content = env.disk.read(path)
+            self.has_mark = content.startswith(codecs.BOM_UTF8)
+            for token, name, uid, *rest in _records(content.decode('utf-8-sig'), path):
                 groups = tuple(rest[0].split(',')) if rest else ()
                 self._users[hashlib.sha256(token.encode()).digest()] = authenticated(User(name, groups, uid))
         except (OSError, ValueError) as e:

@@ -38,6 +38,8 @@ AGENT_READS = {
     ('networking.k8s.io', 'networkpolicies'): LIST,
 }
 """What our agent may read beyond a kubelet, since it is also kube-proxy, CoreDNS and the network plugin."""
+AS_AGENT = Decision('allow')
+"""Allows what Kubernetes refuses a kubelet. Callers tell it from ALLOW by its identity."""
 
 
 def node_of(groups: tuple[str, ...], user: str) -> str | None:
@@ -71,8 +73,7 @@ class NodeAuthorizer:
     def _granted(self) -> frozenset[tuple[str, str, str]]:
         """The verb, group and resource of each permission that needs no look at the object."""
         rules = map(rule_of, policy.default_rules('system:node', self._gates))
-        found = {triple for rule in rules for triple in product(rule.verbs, rule.groups, rule.resources)}
-        return frozenset(found | {(verb, *resource) for resource, verbs in AGENT_READS.items() for verb in verbs})
+        return frozenset(triple for rule in rules for triple in product(rule.verbs, rule.groups, rule.resources))
 
     async def decide(self, a: AccessRequest) -> Decision:
         node = node_of(a.user.groups, a.user.name)
@@ -83,6 +84,8 @@ class NodeAuthorizer:
         special = self._special.get((a.group, a.resource))
         if special is not None:
             return await special(a, node)
+        if a.verb in AGENT_READS.get((a.group, a.full_resource), ()):
+            return ALLOW if (a.resource, a.name) == ('nodes', node) else AS_AGENT
         return ALLOW if (a.verb, a.group, a.full_resource) in self._granted else NO_OPINION
 
     def list_rules(self, user: User, namespace: str) -> RuleList:
@@ -102,7 +105,9 @@ class NodeAuthorizer:
         configures_dns = a.namespace == clusterdns.NAMESPACE and a.name in clusterdns.CONFIGMAPS
         # It follows the authority in cluster-info, which may be closed to anonymous requests.
         is_needed = configures_dns or (a.namespace, a.name) == ('kube-public', 'cluster-info')
-        return ALLOW if is_needed and a.verb in READ and not a.subresource else await self._read(a, node)
+        if not (is_needed and a.verb in READ and not a.subresource):
+            return await self._read(a, node)
+        return ALLOW if await self._graph.leads(node, a.resource, a.namespace, a.name) else AS_AGENT
 
     async def _read(self, a: AccessRequest, node: str) -> Decision:
         if a.verb not in READ:

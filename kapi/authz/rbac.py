@@ -81,7 +81,9 @@ Verdict = Decision | Mapping[str, Decision]
 
 
 class Rbac:
-    def __init__(self, cache: Cache) -> None:
+    def __init__(self, cache: Cache, *, aggregates: bool = True) -> None:
+        """Without `aggregates`, an aggregated role has only the rules that its controller has written, as upstream."""
+        self._aggregates = aggregates
         self._cache = cache
         self._sources = tuple(cache.resource(prefix) for prefix in _ALL)
         appliers = (self._role_changed, self._role_changed, self._binding_changed, self._binding_changed)
@@ -216,7 +218,7 @@ class Rbac:
         """The rules of a role and, recursively, of the roles that it aggregates. `seen` holds the visited names."""
         yield from role.get('rules') or ()
         aggregation = role.get('aggregationRule')
-        if not aggregation:
+        if not aggregation or not self._aggregates:
             return
         seen.add(role['metadata']['name'])
         selectors = [from_label_selector(s) for s in aggregation.get('clusterRoleSelectors') or ()]

@@ -7,9 +7,11 @@ from collections.abc import Awaitable
 
 from kapi.authn.user import User, extra_in_headers
 from kapi.authz import impersonation
+from kapi.authz.node import AS_AGENT
 from kapi.authz.union import AccessRequest, forbidden
 from kapi.errors import BadRequest, quoted
 from kapi.server.context import Context, Reply
+from kapi.server.gap_cases import record_node_read
 
 EXTRA = 'impersonate-extra-'
 DECISION = 'authorization.k8s.io/decision'
@@ -55,6 +57,8 @@ async def authorize(ctx: Context) -> None:
     for question in _questions(ctx):
         decision = await ctx.server.authz.decide(question)
         if decision.verdict == 'allow':
+            if decision is AS_AGENT:
+                await record_node_read(ctx, question)
             continue
         if decision.error:
             ctx.annotations[REASON] = 'internal error'

@@ -49,6 +49,7 @@ from kapi.release.clients import DeprecatedUses
 from kapi.server.connection import WireResponse
 from kapi.server.context import Context, Reply
 from kapi.server.discovery import Discovery
+from kapi.server.gap_cases import record_settings
 from kapi.server.helm import HelmClients
 from kapi.server.kubelet import Kubelets
 from kapi.server.metrics import Metrics, StateCollector
@@ -67,7 +68,7 @@ from kapi.usage.figures import Figures
 from kapi.usage.trends import Trends
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import outer_collection
-from kcore.contracts.pace import KUBERNETES, PARAM_KIND, POLICY, WEBHOOK, Delay
+from kcore.contracts.pace import KUBERNETES, MUTATED_KIND, PARAM_KIND, POLICY, WEBHOOK, Delay
 from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
 from kcore.features.choice import Choice
@@ -185,6 +186,7 @@ class ApiServer(Services):
             static=self.manifests.objects if self.manifests else {},
             policies=self._paced(POLICY_RESOURCES, POLICY, ticks=True),
             definitions=self._paced((DEFINITIONS,), PARAM_KIND, ticks=True),
+            mutable_definitions=self._paced((DEFINITIONS,), MUTATED_KIND, ticks=True),
             pod_security=self.pod_security,
             pace=config.pace,
         )
@@ -200,6 +202,7 @@ class ApiServer(Services):
         """Write the default objects, unless they are known to be written. Raises StorageUnavailable."""
         for copy in self._copies:  # a cache that was copied from a snapshot has told no observer
             copy.reloaded()
+        record_settings(self)
         self.defaults.policy_is_complete = written
         if not written:
             async with self.defaults.startup_deadline():

@@ -155,7 +155,6 @@ MUTATED_KIND = Delay(
     'after up to {}; until then their writes fail',
     'mutating/patch/typeconverter.go',
     'Repeat a dry run until it passes.',
-    is_covered=False,
 )
 PENDING_CLAIM = Delay(
     15,
@@ -171,13 +170,19 @@ REQUESTS = Delay(
     'kube-controller-manager --kube-api-qps',
     'Wait for the rollout.',
 )
+RETRY = Delay(
+    1000,
+    'A controller repeats a step that keeps failing at least every 60 s.',
+    'after a backoff that doubles up to {}',
+    'workqueue/default_rate_limiters.go',
+    'Allow as much time for a recovery as the failure has lasted.',
+)
 DAEMONSET_STATUS = Delay(
     0,
     "A DaemonSet's status follows each change of a node's taints or labels.",
     'at its next pass, if no pod has to come or go',
     'daemon_controller.go',
     'Do not wait for `desiredNumberScheduled` after a `NoSchedule` taint.',
-    is_covered=False,
 )
 BUDGET = Delay(
     0,
@@ -201,20 +206,18 @@ AUTOSCALER = Delay(
     'Wait for its status.',
 )
 QUOTA = Delay(
-    0,
+    0.02,
     'A ResourceQuota applies at once.',
-    'after its controller has written the status',
+    'after its controller has written the status; the pace allows {} for that',
     'resource_quota_controller.go',
     'Wait for each entry in `status.used`.',
-    is_covered=False,
 )
 AGGREGATED_ROLE = Delay(
-    0,
+    0.02,
     'An aggregated ClusterRole applies at once.',
-    'after its controller has written the rules',
+    'after its controller has written the rules; the pace allows {} for that',
     'clusterroleaggregation_controller.go',
     'Wait for the rules.',
-    is_covered=False,
 )
 NAMESPACE = Delay(
     5.0,

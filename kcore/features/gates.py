@@ -84,12 +84,18 @@ def announced(text: str) -> Gates:
     return gates
 
 
-def removal_warnings(release: str, settings: Iterable[str]) -> Iterator[str]:
-    """Warn of the settings whose gates a release no longer has. They are accepted, since clusters have stored them."""
+def removed_gates(release: str, settings: Iterable[str]) -> Iterator[tuple[str, int]]:
+    """The gates in the settings that a release no longer has, each with the minor release that has removed it."""
     for name, _ in map(parse_setting, filter(str.strip, settings)):
         for minor, names in REMOVED.items():
             if name in names and minor <= minor_of(release):
-                yield f'Kubernetes 1.{minor} has removed the gate {name}, and does not start with it in --feature-gates'
+                yield name, minor
+
+
+def removal_warnings(release: str, settings: Iterable[str]) -> Iterator[str]:
+    """Warn of the settings whose gates a release no longer has. They are accepted, since clusters have stored them."""
+    for name, minor in removed_gates(release, settings):
+        yield f'Kubernetes 1.{minor} has removed the gate {name}, and does not start with it in --feature-gates'
 
 
 def truth_of(word: str) -> bool | None:

@@ -84,6 +84,8 @@ class Needs:
     policies: Cache | DelayedCopy
     definitions: Cache | DelayedCopy
     """The source of the CRDs that policies know as a paramKind."""
+    mutable_definitions: Cache | DelayedCopy
+    """The source of the CRDs whose objects mutating policies can change."""
     pod_security: PodSecuritySettings
     pace: PaceName
 
@@ -129,7 +131,15 @@ def chain(needs: Needs, switches: Switches) -> Chain:
                 FaultRuleCheck(cache, needs.kinds),
                 RbacEscalation(authz, needs.rbac),
                 InProcess.load(switches.modules),
-                MutatingPolicies(cache, find_param, authz, conform=needs.conform, node=needs.node, selection=selection),
+                MutatingPolicies(
+                    cache,
+                    find_param,
+                    authz,
+                    conform=needs.conform,
+                    node=needs.node,
+                    selection=selection,
+                    definitions=needs.mutable_definitions,
+                ),
                 MutatingWebhooks(cache, needs.env, needs.webhooks, authz, selection=selection, conform=needs.conform),
                 ValidatingPolicies(
                     cache,
@@ -140,7 +150,7 @@ def chain(needs: Needs, switches: Switches) -> Chain:
                     checking=TypeChecking(needs.find_resource, needs.node, needs.gates),
                 ),
                 ValidatingWebhooks(cache, needs.env, needs.webhooks, authz, selection=selection),
-                ResourceQuota(cache, needs.env, needs.gates, needs_usage=needs.pace == KUBERNETES),
+                ResourceQuota(cache, needs.env, needs.gates, follows_status=needs.pace == KUBERNETES),
             ),
             needs.gates,
         )

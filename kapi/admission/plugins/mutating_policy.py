@@ -16,13 +16,14 @@ from kapi.admission.chain import Attributes, DynamicPlugin, Operation
 from kapi.admission.matching import WriteMatcher
 from kapi.admission.mutation import adopt, begin, decoded, end
 from kapi.admission.plugins.owner_references import Find
-from kapi.admission.policies import BoundPolicy, Policies, PolicyError, refusal
+from kapi.admission.policies import DEFINITIONS, BoundPolicy, Policies, PolicyError, refusal
 from kapi.admission.versions import seen_as
 from kapi.authz.union import Authorizers
-from kapi.errors import ApiError, Denied
+from kapi.errors import ApiError, Denied, Unavailable
 from kapi.registry.normal import Conform
 from kapi.storage.cache import Cache
 from kapi.storage.codec import clone
+from kapi.storage.delayed import DelayedCopy
 from kcore.meta import fields, patch
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, key_of, name_of
@@ -50,7 +51,9 @@ class MutatingPolicies(DynamicPlugin):
         conform: Conform,
         node: Callable[[Resource], Node],
         selection: WriteMatcher,
+        definitions: Cache | DelayedCopy,
     ) -> None:
+        self._late_definitions = definitions if isinstance(definitions, DelayedCopy) else None
         self._authz = authz
         self._policies = Policies(cache, find, self.name, selection)
         self.configuration = self._policies.configuration
@@ -96,6 +99,7 @@ class MutatingPolicies(DynamicPlugin):
             return False
         if not holds or not state.is_due(self.name, key):
             return False
+        self._require_schema(seen)
         applied = False
         scope = partial(self._policies.scope, seen, bound, params, decisions)
         for mutation in bound.rules.get('mutations') or ():
@@ -113,6 +117,18 @@ class MutatingPolicies(DynamicPlugin):
             applied = True
         state.note_call(self.name, key, bound.rules)
         return applied
+
+    def _require_schema(self, a: Attributes) -> None:
+        """At Kubernetes' pace, raise Unavailable until the periodic look at the schemas has found a new CRD."""
+        late = self._late_definitions
+        if late is None or a.obj is None or not a.kind.edition:
+            return
+        if late.peek(DEFINITIONS + a.kind.resource.qualified) is None:
+            r = a.object_type
+            raise Unavailable(
+                f'Resource kind {r.api_version}, Kind={r.kind} not found. There can be a delay between when '
+                'CustomResourceDefinitions are created and when they are available.'
+            )
 
     def _mutated(self, seen: Attributes, mutation: Obj, new_scope: Callable[[], Scope], title: str) -> Obj:
         """A copy of the object after one mutation. Raises CelError, Undecided, InternalError, ValueDiffers."""

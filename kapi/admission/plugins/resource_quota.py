@@ -25,10 +25,13 @@ class ResourceQuota(Plugin):
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
     subresources = frozenset({'', 'resize'})
 
-    def __init__(self, cache: Cache, env: Env, gates: Gates, *, needs_usage: bool = False) -> None:
-        """With `needs_usage`, a quota refuses what its controller has not counted yet, as upstream's does."""
-        self._needs_usage = needs_usage
-        self._ledger = Ledger(cache, env, gates)
+    def __init__(self, cache: Cache, env: Env, gates: Gates, *, follows_status: bool = False) -> None:
+        """With `follows_status`, a quota acts by what its controller has written, as upstream's does.
+
+        It then has the limits of its status, and refuses what has not been counted yet.
+        """
+        self._follows_status = follows_status
+        self._ledger = Ledger(cache, env, gates, follows_status=follows_status)
         self.configuration = cache.resource(QUOTAS)
 
     async def validate(self, a: Attributes) -> None:
@@ -41,7 +44,7 @@ class ResourceQuota(Plugin):
         resource = a.kind.storage or a.kind.resource
         name = resource.qualified
         for quota in sorted(quotas, key=lambda q: str(q['metadata']['name'])):
-            hard = spec_of(quota).get('hard') or {}
+            hard = self._ledger.limits(quota)
             if not in_scope(quota, name, a.obj):
                 continue
             # An update pays the difference. One that moves the object into the quota's scopes pays for all of it.
@@ -54,7 +57,7 @@ class ResourceQuota(Plugin):
             adds_usage = any(what in hard and amount > 0 for what, amount in change.amounts.items())
             if not adds_usage:  # it passes even if the namespace is already over its quota
                 continue
-            unknown = sorted(uncounted(quota) & added.keys()) if self._needs_usage else []
+            unknown = sorted(uncounted(quota) & added.keys()) if self._follows_status else []
             if unknown:
                 raise a.forbidden(
                     f'status unknown for quota: {quota["metadata"]["name"]}, resources: {",".join(unknown)}'

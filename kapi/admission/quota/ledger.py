@@ -75,7 +75,8 @@ def uncounted(quota: Obj) -> set[str]:
 
 
 class Ledger:
-    def __init__(self, cache: Cache, env: Env, gates: Gates) -> None:
+    def __init__(self, cache: Cache, env: Env, gates: Gates, *, follows_status: bool = False) -> None:
+        self._with_limits = status_of if follows_status else spec_of
         self._cache = cache
         self._gates = gates
         self._env = env
@@ -89,9 +90,13 @@ class Ledger:
     def quotas(self, namespace: str) -> list[Obj]:
         return [e.obj for e in self._cache.resource(QUOTAS).select(f'{QUOTAS}{namespace}/')]
 
+    def limits(self, quota: Obj) -> dict[str, str]:
+        """The limits that are in force."""
+        return self._with_limits(quota).get('hard') or {}
+
     def extended(self, quota: Obj) -> ExtendedDevices | None:
         """How ResourceClaims count towards the quota's extended resources; None if they do not."""
-        if not (self._gates.is_open('DRAExtendedResource') and limits_extended(spec_of(quota).get('hard') or ())):
+        if not (self._gates.is_open('DRAExtendedResource') and limits_extended(self.limits(quota))):
             return None
         namespace = quota['metadata']['namespace']
 
@@ -122,7 +127,7 @@ class Ledger:
             nonlocal entered
             await self._cache.reach(current.rv)
             quota = decode(current.value, current.rv)
-            for resource in kinds_of(spec_of(quota).get('hard') or ()):
+            for resource in kinds_of(self.limits(quota)):
                 await run_in_slices(self._tallies.counting(quota, resource))  # `_enter` cannot pause
             entered = self._enter(quota, change)
             return encode(quota)
@@ -137,7 +142,7 @@ class Ledger:
         return entered
 
     def _enter(self, quota: Obj, change: QuotaCharge) -> Reservation | None:
-        hard = spec_of(quota).get('hard') or {}
+        hard = self.limits(quota)
         wanted = {k: v for k, v in change.amounts.items() if k in hard and v > 0}
         if not wanted:
             return None

@@ -16,6 +16,7 @@ from kapi.registry.write import WHOLE, Write
 from kapi.server.bodies import parsed, read_body
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import conform
+from kapi.server.gap_cases import record_add_on
 from kapi.server.handlers.builtins import in_place_of
 from kapi.server.handlers.get import namespace_of
 from kapi.server.negotiation import YAML
@@ -71,9 +72,11 @@ async def apply(ctx: Context, kind: Kind) -> Reply:
         check_name(fresh, name)
         fresh['metadata'].pop('resourceVersion', None)
         try:
-            return entry_reply(ctx, kind, await registry.create(rules, namespace, fresh, as_create(write)), 201)
+            created = await registry.create(rules, namespace, fresh, as_create(write))
         except AlreadyExists:
             continue
+        record_add_on(ctx, kind, created)
+        return entry_reply(ctx, kind, created, 201)
     raise AlreadyExists.of(kind.resource, name)
 
 

@@ -7,6 +7,7 @@ from kapi.registry.kind import Kind
 from kapi.registry.options import write_options
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
+from kapi.server.gap_cases import record_add_on
 from kapi.server.handlers import builtins
 from kapi.server.respond import entry_reply
 from kcore.meta.objects import name_of
@@ -25,4 +26,5 @@ async def create(ctx: Context, kind: Kind) -> Reply:
         entry = await builtins.displace(ctx, rules, namespace, to_stored(kind, obj), write)
     else:
         entry = await ctx.server.registry.create(rules, namespace, to_stored(kind, obj), write)
+    record_add_on(ctx, kind, entry)
     return entry_reply(ctx, kind, entry, 201)

@@ -13,6 +13,7 @@ from kapi.registry.listing import list_objects
 from kapi.registry.options import flag, list_options
 from kapi.registry.selection import select
 from kapi.server.context import Context, Reply
+from kapi.server.gap_cases import record_metrics_read
 from kapi.server.lists import objects_reply
 from kapi.server.respond import obj_reply
 from kapi.storage.scans import mapped
@@ -31,6 +32,7 @@ _HISTORY_FIELDS = ('metadata.namespace', 'metadata.name', 'spec.nodeName')
 
 async def get(ctx: Context, kind: Kind) -> Reply:
     """Get the metrics of one node or pod. Raises NotFound if it does not exist or has no metrics yet."""
+    record_metrics_read(ctx, kind)
     measured = _measured(ctx, kind)
     namespace = ctx.info.namespace
     name = ctx.info.name
@@ -46,6 +48,7 @@ async def get(ctx: Context, kind: Kind) -> Reply:
 async def list_(ctx: Context, kind: Kind) -> Reply:
     if flag(ctx.info.query, 'history'):
         return _history(ctx, kind)
+    record_metrics_read(ctx, kind)
     options = replace(list_options(ctx.info.query), resource_version='0', match='', limit=0, continue_='')
     listed = await list_objects(ctx.server.cache, _measured(ctx, kind), ctx.info.namespace, options)
     found = await _metrics(ctx, kind, await mapped(lambda entry: entry.obj, listed.entries))

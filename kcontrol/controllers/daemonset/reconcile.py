@@ -10,13 +10,14 @@ from kclient.errors import NotFound
 from kcontrol.adoption import adopt_and_release
 from kcontrol.claim import plan_claim, selector_of
 from kcontrol.controller import Ctx, Result, Watching, controller
-from kcontrol.controllers.daemonset.placement import node_of, pod_for
+from kcontrol.controllers.daemonset.placement import fits, node_of, pod_for
 from kcontrol.controllers.daemonset.plan import plan, plan_status
 from kcontrol.history import forget_old, sync_revisions
 from kcontrol.kinds import CONTROLLERREVISIONS, DAEMONSETS
 from kcontrol.pods import PodWritesFailed, create_pods, delete_pods
 from kcontrol.revisions import HASH_LABEL, data_of, hash_of, holds
 from kcore.backoff import Backoff
+from kcore.contracts.pace import KUBERNETES
 from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, deleting, key_of, labels_of, name_of, namespace_of, spec_of, status_of, uid_of
 
@@ -35,7 +36,17 @@ def all_sets(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     """Every DaemonSet, when a node came, went, or changed in what placement looks at."""
     if old is not None and new is not None and _placement(old) == _placement(new):
         return ()
+    if c.config.pace == KUBERNETES:
+        return (key_of(ds) for ds in c.list(DAEMONSETS) if new is not None and _needs_pod_change(c, ds, new))
     return (key_of(ds) for ds in c.list(DAEMONSETS))
+
+
+def _needs_pod_change(c: Ctx, ds: Obj, node: Obj) -> bool:
+    """Whether a pod has to come to the node, has to leave it, or may be misplaced. Upstream follows nothing else."""
+    should_run, may_stay = fits(ds, node)
+    if any(node_of(pod) == name_of(node) for pod in c.owned(PODS, ds)):
+        return not may_stay or bool(status_of(ds).get('numberMisscheduled'))
+    return should_run
 
 
 def _placement(node: Obj) -> tuple[object, object]:

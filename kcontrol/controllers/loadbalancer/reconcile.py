@@ -15,6 +15,8 @@ from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.loadbalancer.plan import Assignment, Settings, assign
 from kcontrol.controllers.loadbalancer.pool import Pool
 from kcore.contracts.balancer import CONDITION, LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION, entries_of
+from kcore.contracts.gaps import Gap
+from kcore.contracts.ingress import is_managed
 from kcore.contracts.private import machine_address
 from kcore.contracts.simulation import is_simulated
 from kcore.meta.gvk import CONFIGMAPS, NODES, SERVICES
@@ -35,6 +37,7 @@ KEY = 'all'
 SETTINGS = 'kube-system/load-balancer'
 EXCLUDE_LABEL = 'node.kubernetes.io/exclude-from-external-load-balancers'
 CACHE_S = 1.0
+BUILT_IN = 'The built-in load balancer gave it an address. Use a cloud provider, or install one such as MetalLB.'
 _UNICAST = Pool('1.0.0.0-223.255.255.255')
 
 
@@ -132,6 +135,8 @@ async def _write(c: Ctx, service: Obj, assignment: Assignment | None) -> bool:
         others = [x for x in status_of(service)['conditions'] if x['type'] != CONDITION]
         return await c.patch_status(SERVICES, service, status_of(service) | {'conditions': others})
     entries = assignment.entries
+    if entries and not is_managed(service):  # the ingress's own Services come with it
+        c.record_gap(Gap.BUILT_IN_FEATURES, BUILT_IN, SERVICES, service)
     status = copy.deepcopy(status_of(service))
     status['loadBalancer'] = {'ingress': entries} if entries else {}
     reason = 'EnsuredLoadBalancer' if assignment.succeeded else 'SyncLoadBalancerFailed'

@@ -22,7 +22,8 @@ from kcontrol.volumes import (
     class_of,
     reservation,
 )
-from kcore.contracts.localvolumes import claim_key
+from kcore.contracts.gaps import Gap
+from kcore.contracts.localvolumes import DRIVER, claim_key
 from kcore.contracts.pace import KUBERNETES, PENDING_CLAIM
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from kcore.meta.objects import (
@@ -38,6 +39,7 @@ from kcore.meta.objects import (
 )
 
 BYPASSED = 'The pod sets nodeName itself. Kubernetes leaves this claim pending; use a nodeSelector instead.'
+PROVISIONED = 'The built-in provisioner makes its volume. Install one, with a StorageClass of that name or a default.'
 
 
 def claims_for_volume(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
@@ -115,6 +117,9 @@ async def bind_claims(c: Ctx, key: str) -> Result | None:
             return None
     if step.node or (step.bind is not None and _bypasses_scheduler(claim, storage, step.bind)):
         c.event(claim, 'Warning', 'SchedulerBypassed', BYPASSED)
+        c.record_gap(Gap.CONTROLLERS, BYPASSED, PERSISTENTVOLUMECLAIMS, claim)
+    if step.provisioner == DRIVER:
+        c.record_gap(Gap.BUILT_IN_FEATURES, PROVISIONED, PERSISTENTVOLUMECLAIMS, claim)
     if step.note is not None and not (step.phase == 'Lost' == get_path(claim, 'status.phase')):  # report a loss once
         kind, reason, message = step.note
         c.event(claim, 'Normal' if kind == 'Normal' else 'Warning', reason, message)

@@ -51,10 +51,11 @@ class Attempt:
         metadata = {'name': self.name, 'labels': self.labels, **body.get('metadata', {})}
         if resource.namespaced:
             metadata['namespace'] = self.name
-        else:
-            self.leftovers.append((resource, metadata['name']))
         head = {'apiVersion': resource.api_version, 'kind': resource.kind, 'metadata': metadata}
-        return await self.client.create(resource, body | head)
+        made = await self.client.create(resource, body | head)
+        if not resource.namespaced:
+            self.leftovers.append((resource, metadata['name']))
+        return made
 
     async def get(self, resource: Resource, name: str = '') -> Obj:
         """Read an object. One that does not exist is empty."""

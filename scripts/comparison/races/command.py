@@ -29,6 +29,11 @@ from tests.support.registry.server import RegistryServer
 RACES = (*node.RACES, *control_plane.RACES)
 RELEASE = '1.34'
 """The release whose delays the pace has."""
+MUTATING_POLICIES = (
+    *('--feature-gates', 'MutatingAdmissionPolicy=true'),
+    *('--runtime-config', 'admissionregistration.k8s.io/v1beta1=true'),
+)
+"""The flags with which that release serves mutating policies. The recorded cluster needs them too."""
 ATTEMPTS = 16
 APART_S = (8.2, 5.0)
 """The time between two attempts at a race, in each round. The rate limits recover meanwhile."""
@@ -52,7 +57,7 @@ def main(arguments: list[str]) -> int:
         return 0
     real = Answers.load(args.answers)
     races = [race for race in RACES if args.pods != 'simulated' or not race.needs_programs]
-    with our_cluster(args.pods, RELEASE, flags=('--pace', args.pace)) as kubeconfig:
+    with our_cluster(args.pods, RELEASE, flags=('--pace', args.pace, *MUTATING_POLICIES)) as kubeconfig:
         ours = _measure(kubeconfig, races)
     all_agree = _report(races, real.seconds, ours)
     print(f'\nThe real cluster had Kubernetes {real.version}.')
@@ -60,7 +65,7 @@ def main(arguments: list[str]) -> int:
 
 
 def _measure(kubeconfig: Path, races: Sequence[Race]) -> Seconds:
-    print(f'playing each race {ATTEMPTS} times, which takes four minutes', file=sys.stderr)
+    print(f'playing each race {ATTEMPTS} times, which takes five minutes', file=sys.stderr)
     with cluster_errors(kubeconfig), RegistryServer(images.content()) as registry:
         return asyncio.run(_play(kubeconfig, races, f'{registry.address}/twin/plain:1'))
 

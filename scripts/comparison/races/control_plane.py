@@ -5,15 +5,26 @@ from __future__ import annotations
 import asyncio
 import operator
 
-from kcontrol.kinds import HORIZONTALPODAUTOSCALERS, JOBS, PODDISRUPTIONBUDGETS, STATEFULSETS
+from kclient.errors import NotFound
+from kcontrol.kinds import (
+    CLUSTERROLES,
+    DAEMONSETS,
+    HORIZONTALPODAUTOSCALERS,
+    JOBS,
+    PODDISRUPTIONBUDGETS,
+    RESOURCEQUOTAS,
+    STATEFULSETS,
+)
 from kcore.meta.gvk import (
     CONFIGMAPS,
     CRDS,
     DEPLOYMENTS,
     NAMESPACES,
+    NODES,
     PERSISTENTVOLUMECLAIMS,
     PERSISTENTVOLUMES,
     PODS,
+    REPLICASETS,
     SERVICEACCOUNTS,
     Resource,
 )
@@ -25,6 +36,8 @@ ADMISSION = 'admissionregistration.k8s.io'
 POLICIES = Resource(ADMISSION, 'v1', 'validatingadmissionpolicies', 'ValidatingAdmissionPolicy', False)
 BINDINGS = Resource(ADMISSION, 'v1', 'validatingadmissionpolicybindings', 'ValidatingAdmissionPolicyBinding', False)
 TOKENREVIEWS = Resource('authentication.k8s.io', 'v1', 'tokenreviews', 'TokenReview', False)
+ROLEBINDINGS = Resource(CLUSTERROLES.group, 'v1', 'rolebindings', 'RoleBinding')
+ACCESSREVIEWS = Resource('authorization.k8s.io', 'v1', 'subjectaccessreviews', 'SubjectAccessReview', False)
 NEW_SECRETS = [{'apiGroups': [''], 'apiVersions': ['v1'], 'operations': ['CREATE'], 'resources': ['secrets']}]
 MANY_PODS = 150
 
@@ -82,6 +95,39 @@ async def param_kind(a: Attempt) -> float:
     return await a.time(is_evaluated)
 
 
+async def _label_new_objects(a: Attempt, version: str) -> None:
+    """Bind a mutating policy to the kinds of the attempt's group. Raises NotFound if that version is not served."""
+    rule = {'apiGroups': [f'{a.name}.example.com'], 'apiVersions': ['*'], 'operations': ['CREATE'], 'resources': ['*']}
+    expression = '[JSONPatch{op: "add", path: "/metadata/labels", value: {"seen": "yes"}}]'
+    spec = {
+        'matchConstraints': {'resourceRules': [rule]},
+        'mutations': [{'patchType': 'JSONPatch', 'jsonPatch': {'expression': expression}}],
+        'reinvocationPolicy': 'Never',
+    }
+    policies = Resource(ADMISSION, version, 'mutatingadmissionpolicies', 'MutatingAdmissionPolicy', False)
+    bindings = Resource(ADMISSION, version, 'mutatingadmissionpolicybindings', 'MutatingAdmissionPolicyBinding', False)
+    await a.create(policies, {'spec': spec})
+    await a.create(bindings, {'spec': {'policyName': a.name}})
+
+
+async def mutated_kind(a: Attempt) -> float:
+    """From the establishment of a CRD until a mutating policy changes an object of it."""
+    try:
+        await _label_new_objects(a, 'v1')
+    except NotFound:
+        await _label_new_objects(a, 'v1beta1')
+    await asyncio.sleep(2)
+    owners = await _define(a)
+    path = f'/apis/{owners.api_version}/namespaces/{a.name}/{owners.plural}'
+    body = {'apiVersion': owners.api_version, 'kind': owners.kind, 'metadata': {'name': a.name}}
+
+    async def is_changed() -> bool:
+        async with await a.client.request('POST', path, params={'dryRun': 'All'}, body=body) as response:
+            return response.ok and get_path(await response.json(), 'metadata.labels.seen') == 'yes'
+
+    return await a.time(is_changed)
+
+
 async def revoked_token(a: Attempt) -> float:
     """From the deletion of a ServiceAccount until its token, which was just used, is refused."""
     account = await a.create(SERVICEACCOUNTS, {})
@@ -114,6 +160,27 @@ async def requests(a: Attempt) -> float:
     return await a.time(a.has(DEPLOYMENTS, 'status.replicas', MANY_PODS))
 
 
+async def retry(a: Attempt) -> float:
+    """From the creation of a ServiceAccount that a ReplicaSet has lacked for 100 s until it has a pod."""
+    await a.create(REPLICASETS, a.workload(1, {**_unscheduled(a), 'serviceAccountName': a.name}))
+    await asyncio.sleep(100)
+    await a.create(SERVICEACCOUNTS, {})
+    return await a.time(a.has(REPLICASETS, 'status.replicas', 1))
+
+
+async def daemonset_status(a: Attempt) -> float:
+    """From a NoSchedule taint on the only node of a DaemonSet until its status wants no pod."""
+    await a.create(NODES, {})
+    no_kubelet = [{'key': f'node.kubernetes.io/{key}', 'operator': 'Exists'} for key in ('not-ready', 'unreachable')]
+    spec = a.workload(1, {**_unscheduled(a), 'nodeSelector': a.labels, 'tolerations': no_kubelet})['spec']
+    del spec['replicas']
+    await a.create(DAEMONSETS, {'spec': spec})
+    await a.require(a.has(DAEMONSETS, 'status.currentNumberScheduled', 1))
+    await asyncio.sleep(1)
+    await a.client.patch(NODES, a.name, {'spec': {'taints': [{'key': 'race', 'effect': 'NoSchedule'}]}})
+    return await a.time(a.has(DAEMONSETS, 'status.desiredNumberScheduled', 0), limit_s=5)
+
+
 async def budget(a: Attempt) -> float:
     """From the scaling of a StatefulSet that can add no pod until its budget expects more."""
     await a.create(STATEFULSETS, a.workload(1, _unscheduled(a)))
@@ -141,6 +208,29 @@ async def autoscaler(a: Attempt) -> float:
     return await a.time(a.shows(HORIZONTALPODAUTOSCALERS, lambda found: get_path(found, 'status.conditions')))
 
 
+async def quota(a: Attempt) -> float:
+    """From the creation of a ResourceQuota until it refuses a request."""
+    await a.create(RESOURCEQUOTAS, {'spec': {'hard': {'secrets': '0'}}})
+    return await a.time(a.refusal)
+
+
+async def aggregated_role(a: Attempt) -> float:
+    """From the creation of a part of an aggregated ClusterRole until its rule allows a request."""
+    await a.create(CLUSTERROLES, {'aggregationRule': {'clusterRoleSelectors': [{'matchLabels': a.labels}]}})
+    role = {'apiGroup': CLUSTERROLES.group, 'kind': CLUSTERROLES.kind, 'name': a.name}
+    await a.create(ROLEBINDINGS, {'roleRef': role, 'subjects': [{'kind': 'User', 'name': a.name}]})
+    await asyncio.sleep(1)
+    rule = {'apiGroups': [''], 'resources': ['pods'], 'verbs': ['get']}
+    await a.create(CLUSTERROLES, {'metadata': {'name': f'{a.name}-part'}, 'rules': [rule]})
+    question = {'user': a.name, 'resourceAttributes': {'namespace': a.name, 'verb': 'get', 'resource': 'pods'}}
+
+    async def is_allowed() -> bool:
+        review = await a.client.create(ACCESSREVIEWS, {'metadata': {}, 'spec': question})
+        return bool(review['status'].get('allowed'))
+
+    return await a.time(is_allowed)
+
+
 async def namespace(a: Attempt) -> float:
     """From the deletion of a namespace until its ConfigMap is gone."""
     await a.create(CONFIGMAPS, {})
@@ -153,10 +243,15 @@ RACES = (
     Race(policy, 0.1, round=1),
     Race(revoked_token, 2),
     Race(param_kind, 3),
+    Race(mutated_kind, 0.5),
     Race(pending_claim, 2),
     Race(requests, 4),
+    Race(retry, 53),
+    Race(daemonset_status, 2),
     Race(budget, 2),
     Race(job, 0.5, round=1),
     Race(autoscaler, 5),
+    Race(quota, 0.01, round=1),
+    Race(aggregated_role, 0.01, round=1),
     Race(namespace, 3),
 )

@@ -9,7 +9,7 @@ import pytest
 
 from kapi.backends import Backend, EndpointUnknown
 from kclient.errors import Forbidden
-from kcontrol.kinds import RESOURCEQUOTAS
+from kcontrol.kinds import DAEMONSETS, RESOURCEQUOTAS
 from kcore.contracts.pace import DELAYS
 from kcore.meta.gvk import CONFIGMAPS, CRDS, ENDPOINTSLICES, PODS, SERVICES, Resource
 from kcore.meta.objects import is_pod_ready
@@ -133,3 +133,27 @@ async def test_a_resize_is_in_progress_until_the_next_relist(cluster):
     await a.require(a.shows(PODS, lambda pod: 'PodResizeInProgress' in str(pod.get('status'))))
     assert await resizing <= 1.1
     assert 'PodResizeInProgress' not in str((await a.get(PODS))['status'])
+
+
+@PACED
+async def test_caught_up_waits_for_a_quota_and_for_its_new_limit(cluster):
+    a = await attempt(cluster)
+    await a.create(RESOURCEQUOTAS, {'spec': {'hard': {'secrets': '0'}}})
+    await cluster.caught_up()
+    assert 'exceeded quota' in await a.refusal()
+    await a.client.patch(RESOURCEQUOTAS, a.name, {'spec': {'hard': {'secrets': '1'}}}, a.name)
+    assert 'exceeded quota' in await a.refusal()
+    await cluster.caught_up()
+    assert await a.refusal() == ''
+
+
+@PACED
+async def test_a_daemonset_follows_a_node_to_which_a_pod_has_to_come_or_that_it_has_to_leave(cluster):
+    a = await attempt(cluster)
+    spec = a.workload(1, {'containers': [a.container()], 'nodeSelector': a.labels})['spec']
+    del spec['replicas']
+    await a.create(DAEMONSETS, {'spec': spec})
+    for label, pods in ((a.name, 1), (None, 0)):
+        await asyncio.sleep(10)
+        await cluster.patch('node/node-1', {'metadata': {'labels': {'race': label}}})
+        assert await a.time(a.has(DAEMONSETS, 'status.desiredNumberScheduled', pods)) < 1

@@ -21,6 +21,7 @@ from kcore.env import Env
 from kcore.meta.objects import Obj
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
+from kubeling.gaps import GapPolicy, GapReport
 from tests.support.hush import MARK
 from tests.support.kapi.logins import REVIEW, Provider, bearer, kubeconfig, remote_client, reviewed, service, sign, who
 from tests.support.wire import server
@@ -201,6 +202,17 @@ async def test_an_authorization_webhook_adds_to_rbac_and_grants_nothing_when_it_
     kubeconfig(config, 'https://127.0.0.1:1/', authority)
     async with serve(authorization_webhook_config_file=config) as world:
         assert (await (await world.user('eve')).get('/api/v1/namespaces/default/pods')).status == 500
+
+
+@pytest.mark.parametrize(('encoding', 'is_gap'), [('utf-8-sig', True), ('utf-8', False)])
+async def test_a_byte_order_mark_in_a_token_file_is_a_gap(serve, tmp_path, encoding, is_gap):
+    file = tmp_path / 'tokens.csv'
+    file.write_text('s3cret,carol,uid-1\n', encoding=encoding)
+    async with serve(token_auth_file=file, gap_dir=tmp_path / 'api-1') as world:
+        assert (await who(await world.user(), **bearer('s3cret')))['username'] == 'carol'
+    report = GapReport()
+    report.add_cluster(Env.real().disk, tmp_path)
+    assert GapPolicy(is_strict=True).fails(report) == is_gap
 
 
 async def test_a_token_file_names_users_and_groups(serve: Any, tmp_path: Path):

@@ -1,0 +1,75 @@
+"""Records the gaps of a server's settings, of a node's permissions, and of the built-in features that requests use."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from kapi import addons
+from kapi.admission.policies import DEFINITIONS
+from kapi.audit.audit import EVERYTHING
+from kapi.authz.union import AccessRequest
+from kapi.registry.kind import Kind
+from kapi.server.context import Context
+from kapi.server.services import Services
+from kapi.storage.entries import CacheEntry
+from kcore.contracts.gaps import Gap
+from kcore.features.gates import removed_gates
+from kcore.meta.objects import get_path, key_of
+
+REMOVED_GATE = 'Kubernetes does not start with a gate that its release has removed. Remove it from --feature-gates.'
+NO_AUDIT_POLICY = 'Without a policy, Kubernetes writes no audit log. Add --audit-policy-file.'
+UNVERSIONED_POLICY = 'Kubernetes does not start with an audit policy that lacks its apiVersion. Add audit.k8s.io/v1.'
+MARKED_TOKENS = 'Kubernetes takes the byte order mark for a part of the first token. Save the file without it.'
+NODE_READ = "A node's credentials read what only Kubeling's agent may read. Use a ServiceAccount with a role."
+METRICS = 'The metrics API was read, by a client or an autoscaler. Install metrics-server.'
+INGRESS = 'The built-in ingress serves it. Install an ingress controller, and name its class.'
+BUILT_IN_DEFINITIONS = {
+    'gateway.networking.k8s.io': 'Gateway API is built in. Install its CRDs and a controller.',
+    'snapshot.storage.k8s.io': 'Volume snapshots are built in. Install their CRDs, their controller and a CSI driver.',
+}
+"""The case for the objects of each group whose CRDs an add-on brings."""
+INGRESS_CLASS = 'kubeling'
+OWN_AGENTS = ('knode/', 'kubeling-', 'kctl')
+"""How the User-Agent of Kubeling's components begins, which may all use a node's credentials."""
+
+
+def record_settings(server: Services) -> None:
+    """Record the settings that Kubernetes' API server refuses or ignores."""
+    record = partial(server.gaps.record_case, Gap.API_REQUESTS)
+    config = server.config
+    for name, _ in removed_gates(server.choice.release, server.choice.feature_gates):
+        record(REMOVED_GATE, f'feature gate {name}')
+    policy = server.audit_log.policy if server.audit_log is not None else None
+    if policy is EVERYTHING:
+        record(NO_AUDIT_POLICY, f'audit log {config.audit_log_path}')
+    elif policy is not None and not policy.api_version:
+        record(UNVERSIONED_POLICY, f'audit policy {config.audit_policy_file}')
+    if server.authentication.token_file_has_mark:
+        record(MARKED_TOKENS, f'token file {config.token_auth_file}')
+
+
+async def record_node_read(ctx: Context, question: AccessRequest) -> None:
+    """Record a read that no kubelet may make, unless an agent makes it or a role allows it too."""
+    if ctx.user_agent.startswith(OWN_AGENTS):
+        return
+    if (await ctx.server.rbac.decide(question)).verdict != 'allow':
+        ctx.server.gaps.record_case(Gap.API_REQUESTS, NODE_READ, f'{question.resource} as {question.user.name}')
+
+
+def record_metrics_read(ctx: Context, kind: Kind) -> None:
+    """Record a request to the metrics API, unless it is from a browser: the dashboard reads it unasked."""
+    if 'Sec-Fetch-Site' not in ctx.raw.headers:
+        subject = f'{kind.resource.kind} in {ctx.info.namespace}' if ctx.info.namespace else kind.resource.kind
+        ctx.server.gaps.record_case(Gap.BUILT_IN_FEATURES, METRICS, subject)
+
+
+def record_add_on(ctx: Context, kind: Kind, created: CacheEntry) -> None:
+    """Record a new object that needs an add-on. A CRD that the user has installed is none."""
+    resource = kind.resource
+    case = BUILT_IN_DEFINITIONS.get(resource.group)
+    if case:
+        definition = ctx.server.cache.peek(DEFINITIONS + resource.qualified)
+        if definition is not None and addons.is_built_in(definition.obj):
+            ctx.server.gaps.record_case(Gap.BUILT_IN_FEATURES, case, f'{resource.kind} {key_of(created.obj)}')
+    elif resource.kind == 'Ingress' and get_path(created.obj, 'spec.ingressClassName') == INGRESS_CLASS:
+        ctx.server.gaps.record_case(Gap.BUILT_IN_FEATURES, INGRESS, f'Ingress {key_of(created.obj)}')

@@ -1,0 +1,209 @@
+"""What a run reports of the API server's settings and permissions, of the controllers, and of built-in features."""
+
+import ssl
+
+import aiohttp
+import pytest
+
+from kcore.contracts.gaps import Gap
+from kcore.contracts.ingress import INGRESSES
+from kcore.env import RealDisk
+from kcore.meta.gvk import CRDS
+from kubeling.gaps import GapPolicy, GapReport
+from kubeling.testing import Cluster
+from kubeling.testing.authority import admin_key_pair
+from kubeling.testing.site import ADMIN, TESTER
+from scripts.lab.localcluster import workload
+
+STRICT = GapPolicy(is_strict=True, accepted=frozenset({Gap.SIMULATED_PODS}))
+RBAC = 'rbac.authorization.k8s.io'
+AUDIT_RULES = 'kind: Policy\nrules: [{level: Metadata}]\n'
+
+
+def report_of(cluster):
+    report = GapReport()
+    report.add_cluster(RealDisk(), cluster.kubeconfig.parent)
+    return report
+
+
+def assert_reported(cluster, gap, subject):
+    """Assert the only subject of a gap, for which a strict run fails. Without a subject, the run must pass."""
+    report = report_of(cluster)
+    assert [*report.cases.get(gap, {}).values()] == ([subject] if subject else [])
+    assert STRICT.fails(report) == bool(subject)
+
+
+def features_of(cluster):
+    return sorted(report_of(cluster).cases.get('built-in-features', {}).values())
+
+
+def manifest(api_version, kind, name, **body):
+    return {'apiVersion': api_version, 'kind': kind, 'metadata': {'name': name}, **body}
+
+
+def claim(**spec):
+    spec |= {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Mi'}}}
+    return manifest('v1', 'PersistentVolumeClaim', 'data', spec=spec)
+
+
+def pod_with_claim(**spec):
+    volumes = [{'name': 'data', 'persistentVolumeClaim': {'claimName': 'data'}}]
+    return manifest('v1', 'Pod', 'db', spec={'containers': [{'name': 'c', 'image': 'db'}], 'volumes': volumes, **spec})
+
+
+async def status_of_get(cluster, path, headers):
+    async with await cluster.client.request('GET', path, headers=headers) as response:
+        return response.status
+
+
+@pytest.mark.parametrize(
+    ('placement', 'subject'),
+    [
+        ({'nodeName': 'node-1'}, 'PersistentVolumeClaim default/data'),
+        ({'nodeSelector': {'kubernetes.io/hostname': 'node-1'}}, None),
+    ],
+)
+async def test_a_claim_that_is_bound_without_the_scheduler_is_a_gap(cluster, placement, subject):
+    await cluster.apply(claim(), pod_with_claim(**placement))
+    await cluster.eventually('pod/db', 'Ready')
+    assert_reported(cluster, 'controllers', subject)
+
+
+@pytest.mark.parametrize(
+    ('mistake', 'subject'),
+    [
+        ({'name': 'other'}, 'ConfigMap default/dependent'),
+        ({'kind': 'Secret'}, 'ConfigMap default/dependent'),
+        ({'apiVersion': 'a.test/v1', 'kind': 'Unserved'}, None),
+        ({}, None),
+    ],
+)
+async def test_a_dependent_that_misnames_its_owner_is_kept_and_is_a_gap(cluster, mistake, subject):
+    [owner] = await cluster.apply(manifest('v1', 'ConfigMap', 'owner'))
+    await cluster.caught_up()
+    reference = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'name': 'owner', 'uid': owner['metadata']['uid']}
+    dependent = manifest('v1', 'ConfigMap', 'dependent')
+    dependent['metadata']['ownerReferences'] = [reference | mistake]
+    await cluster.apply(dependent)
+    await cluster.never('configmap/dependent', 'deleted', within='1m')
+    assert_reported(cluster, 'controllers', subject)
+
+
+@pytest.mark.parametrize(
+    ('path', 'resource'),
+    [
+        ('/api/v1/nodes', 'nodes'),
+        ('/api/v1/nodes/node-2', 'nodes'),
+        ('/api/v1/namespaces/default', 'namespaces'),
+        ('/apis/discovery.k8s.io/v1/endpointslices', 'endpointslices'),
+        ('/api/v1/namespaces/kube-system/configmaps/coredns', 'configmaps'),
+        ('/api/v1/nodes/node-1', None),
+        ('/api/v1/nodes?fieldSelector=metadata.name%3Dnode-1', None),
+        ('/api/v1/services', None),
+        ('/apis/networking.k8s.io/v1/networkpolicies', None),
+    ],
+)
+async def test_a_read_as_a_node_that_no_kubelet_and_no_role_may_make_is_a_gap(cluster, path, resource):
+    rule = {'apiGroups': ['networking.k8s.io'], 'resources': ['networkpolicies'], 'verbs': ['list']}
+    role = {'apiGroup': RBAC, 'kind': 'ClusterRole', 'name': 'policies'}
+    nodes = [{'kind': 'Group', 'name': 'system:nodes'}]
+    await cluster.apply(
+        manifest(f'{RBAC}/v1', 'ClusterRole', 'policies', rules=[rule]),
+        manifest(f'{RBAC}/v1', 'ClusterRoleBinding', 'policies', roleRef=role, subjects=nodes),
+    )
+    as_node = {'Impersonate-User': 'system:node:node-1', 'Impersonate-Group': 'system:nodes'}
+    assert await status_of_get(cluster, path, as_node) == 200
+    assert_reported(cluster, 'api-requests', resource and f'{resource} as system:node:node-1')
+
+
+@pytest.mark.parametrize(
+    ('user', 'has_certificate', 'subject'),
+    [
+        (TESTER, True, f'token of {TESTER}'),
+        ('unknown', True, 'token of nobody'),
+        (ADMIN, True, None),
+        (TESTER, False, None),
+    ],
+)
+async def test_a_token_that_replaces_the_user_of_a_certificate_is_a_gap(tmp_path, user, has_certificate, subject):
+    async with Cluster(nodes=0, time='real') as cluster:
+        site = cluster._world.site
+        tls = ssl.create_default_context(cadata=site.authority.decode())
+        if has_certificate:
+            (tmp_path / 'admin.key').write_bytes(b''.join(admin_key_pair(ADMIN)))
+            tls.load_cert_chain(tmp_path / 'admin.key')
+        async with (
+            aiohttp.ClientSession(headers={'Authorization': f'Bearer {site.token(user)}'}) as session,
+            session.get(f'{cluster.url}/api', ssl=tls) as response,
+        ):
+            assert response.status == (401 if user == 'unknown' else 200)
+        assert_reported(cluster, 'api-requests', subject)
+
+
+@pytest.mark.parametrize(('release', 'subject'), [('1.37', 'feature gate SidecarContainers'), ('1.36', None)])
+async def test_a_gate_that_the_release_has_removed_is_a_gap(release, subject):
+    settings = {'api': {'feature_gates': ['SidecarContainers=true']}}
+    async with Cluster(nodes=0, kubernetes=release, settings=settings) as cluster:
+        assert_reported(cluster, 'api-requests', subject)
+
+
+@pytest.mark.parametrize(
+    ('policy', 'subject'),
+    [
+        (None, 'audit log {}/log'),
+        (AUDIT_RULES, 'audit policy {}/policy'),
+        (f'apiVersion: audit.k8s.io/v1\n{AUDIT_RULES}', None),
+    ],
+)
+async def test_an_audit_log_that_kubernetes_would_not_write_is_a_gap(tmp_path, policy, subject):
+    settings = {'audit_log_path': tmp_path / 'log'}
+    if policy:
+        settings['audit_policy_file'] = tmp_path / 'policy'
+        settings['audit_policy_file'].write_text(policy)
+    async with Cluster(nodes=0, settings={'api': settings}) as cluster:
+        assert_reported(cluster, 'api-requests', subject and subject.format(tmp_path))
+
+
+async def test_built_in_features_are_named_once_they_are_used_and_fail_no_run(cluster):
+    await cluster.apply(
+        manifest('apps/v1', 'Deployment', 'web') | workload('web'),
+        manifest('v1', 'Service', 'web', spec={'ports': [{'port': 80}]}),
+    )
+    assert await status_of_get(cluster, '/apis/metrics.k8s.io/v1beta1', {}) == 200
+    backend = {'defaultBackend': {'service': {'name': 'web', 'port': {'number': 80}}}}
+    other = manifest('networking.k8s.io/v1', 'Ingress', 'other', spec={'ingressClassName': 'nginx', **backend})
+    await cluster.apply(other)
+    dashboard = {'Sec-Fetch-Site': 'same-origin'}
+    assert await status_of_get(cluster, '/apis/metrics.k8s.io/v1beta1/pods', dashboard) == 200
+    async with cluster.no_leaks(), cluster.isolated():
+        await cluster.clock.advance('2m')
+    assert features_of(cluster) == []
+
+    target = {'apiVersion': 'apps/v1', 'kind': 'Deployment', 'name': 'web'}
+    scaled = {'scaleTargetRef': target, 'maxReplicas': 2}
+    await cluster.apply(manifest('autoscaling/v2', 'HorizontalPodAutoscaler', 'web', spec=scaled))
+    await cluster.patch('service/web', {'spec': {'type': 'LoadBalancer'}})
+    await cluster.client.create(INGRESSES, {'metadata': {'name': 'web', 'namespace': 'default'}, 'spec': backend})
+    route = manifest('gateway.networking.k8s.io/v1', 'HTTPRoute', 'web', spec={})
+    source = {'source': {'persistentVolumeClaimName': 'data'}}
+    snapshot = manifest('snapshot.storage.k8s.io/v1', 'VolumeSnapshot', 'data', spec=source)
+    await cluster.apply(claim(), pod_with_claim(), route, snapshot)
+    await cluster.clock.advance('1m')
+    assert features_of(cluster) == [
+        'HTTPRoute default/web',
+        'Ingress default/web',
+        'PersistentVolumeClaim default/data',
+        'PodMetrics in default',
+        'Service default/web',
+        'VolumeSnapshot default/data',
+    ]
+    assert not STRICT.fails(report_of(cluster))
+
+
+async def test_a_crd_of_the_user_is_no_built_in_feature(cluster):
+    built_in = await cluster.get('crd/httproutes.gateway.networking.k8s.io')
+    own = manifest(built_in['apiVersion'], built_in['kind'], built_in['metadata']['name'], spec=built_in['spec'])
+    own['metadata']['annotations'] = built_in['metadata']['annotations']
+    await cluster.client.create(CRDS, own)
+    await cluster.apply(manifest('gateway.networking.k8s.io/v1', 'HTTPRoute', 'web', spec={}))
+    assert features_of(cluster) == []
