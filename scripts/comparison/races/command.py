@@ -29,11 +29,8 @@ from tests.support.registry.server import RegistryServer
 RACES = (*node.RACES, *control_plane.RACES)
 RELEASE = '1.34'
 """The release whose delays the pace has."""
-MUTATING_POLICIES = (
-    *('--feature-gates', 'MutatingAdmissionPolicy=true'),
-    *('--runtime-config', 'admissionregistration.k8s.io/v1beta1=true'),
-)
-"""The flags with which that release serves mutating policies. The recorded cluster needs them too."""
+MUTATING_POLICIES = ('--feature-gates', 'MutatingAdmissionPolicy=true')
+"""A recorded cluster needs this too, and `--runtime-config admissionregistration.k8s.io/v1beta1=true`."""
 ATTEMPTS = 16
 APART_S = (8.2, 5.0)
 """The time between two attempts at a race, in each round. The rate limits recover meanwhile."""
