@@ -37,6 +37,11 @@ CONTROLLER_INDEX = 'controller'
 NAMESPACE_INDEX = 'namespace'
 DISCOVERY_S = 30.0
 """How long the result of API discovery is cached."""
+PACED_CATCH_UP_S = 0.1
+"""At Kubernetes' pace, the delay until a controller looks again for its own write.
+
+That pass comes even if the write has shown meanwhile. A later one would follow changes that upstream overlooks.
+"""
 PACED_FROM = 50
 PACE_MIN_S = 0.2
 PACE_PER_OBJECT_S = 0.0001

@@ -24,7 +24,17 @@ from kclient.events import EventRecorder
 from kclient.informer import InformerSet, strip_managed_fields
 from kclient.queue import RETRY_CAP_S, WorkQueue
 from kcontrol.config import ControlConfig
-from kcontrol.controller import Controller, Ctx, Keys, Loop, Result, Terminal, controller_keys, no_keys
+from kcontrol.controller import (
+    PACED_CATCH_UP_S,
+    Controller,
+    Ctx,
+    Keys,
+    Loop,
+    Result,
+    Terminal,
+    controller_keys,
+    no_keys,
+)
 from kcontrol.figures import RUNNING
 from kcontrol.metrics import Metrics
 from kcontrol.templates import FEDERATION, WORKLOAD_CONTROLLERS, Templates
@@ -284,7 +294,7 @@ async def work_once(declared: Controller, ctx: Ctx, key: str) -> str:
     """
     if not ctx.sees_itself(key):
         # It would decide from what it has itself changed since, and meet a conflict. The event of its write is coming.
-        ctx.queue.postpone(key, BEHIND_S)
+        ctx.queue.postpone(key, PACED_CATCH_UP_S if ctx.config.pace == KUBERNETES else BEHIND_S)
         return 'behind'
     if key in ctx.expectations and ctx.get(declared.primary, key) is None:
         ctx.expectations.forget(key)

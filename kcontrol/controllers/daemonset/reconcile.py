@@ -9,7 +9,7 @@ from kclient.confirm import confirm_spec
 from kclient.errors import NotFound
 from kcontrol.adoption import adopt_and_release
 from kcontrol.claim import plan_claim, selector_of
-from kcontrol.controller import Ctx, Result, Watching, controller
+from kcontrol.controller import PACED_CATCH_UP_S, Ctx, Result, Watching, controller
 from kcontrol.controllers.daemonset.placement import fits, node_of, pod_for
 from kcontrol.controllers.daemonset.plan import plan, plan_status
 from kcontrol.history import forget_old, sync_revisions
@@ -66,7 +66,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         )
         return None
     if not c.caught_up(key, PODS):
-        return Result(CATCH_UP_S)
+        return Result(PACED_CATCH_UP_S if c.config.pace == KUBERNETES else CATCH_UP_S)
     found = await sync_revisions(c, ds, DAEMONSETS)
     if found is None:
         return Result(0)
