@@ -32,6 +32,13 @@ SELDOM_IMPORTED = (
     'site-packages/(.*/tests|fontTools|kubernetes(_asyncio)?|matplotlib|mypyc?|numpy|PIL|playwright|setuptools)/'
 )
 # Only development needs these, and they are most of the source code that it installs.
+LOCK_FILES = {
+    'requirements': 'requirements.lock',
+    'requirements-quick': 'scripts/locks/quick.lock',
+    'requirements-dev': 'scripts/locks/dev.lock',
+    'requirements-site': 'scripts/locks/site.lock',
+}
+# The file of each lock. An environment records what it has installed under the lock's name.
 LOCKS = {
     '': ('requirements-dev', 'requirements-quick', 'requirements'),
     '--quick': ('requirements-dev', 'requirements-quick'),
@@ -123,7 +130,7 @@ def link(site, folder_of_scripts):
 
 
 def install(lock, stamp):
-    name = os.path.basename(lock)
+    name = os.path.relpath(lock, ROOT)
     folder = os.path.basename(VENV)
     other = unsupported()
     if other:
@@ -163,7 +170,7 @@ def install(lock, stamp):
 
 def ensure(option):
     """Install the environment if it is stale. Each lock has all of `requirements.lock`, in the same versions."""
-    wanted = [(os.path.join(ROOT, name + '.lock'), os.path.join(VENV, '.' + name)) for name in LOCKS[option]]
+    wanted = [(os.path.join(ROOT, LOCK_FILES[name]), os.path.join(VENV, '.' + name)) for name in LOCKS[option]]
     if any(installed(stamp) == digest(lock) != '' for lock, stamp in wanted):
         return
     os.makedirs(os.path.dirname(VENV), exist_ok=True)

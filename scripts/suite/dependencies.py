@@ -20,8 +20,8 @@ MANYLINUX = 'manylinux_{}_{}'.format(*bootstrap.OLDEST_GLIBC)
 PLATFORMS = (f'x86_64-{MANYLINUX}', f'aarch64-{MANYLINUX}', 'x86_64-apple-darwin', 'aarch64-apple-darwin')
 """The platforms for which docs/start/install.md promises wheels, as uv names them."""
 OLDEST_MACOS = '13.0'
-LOCKS = ('requirements.lock', 'requirements-dev.lock')
-"""The locks that the scripts install. `requirements-quick.lock` is a part of the second."""
+LOCKS = ('requirements.lock', 'scripts/locks/dev.lock')
+"""The locks that the scripts install. `scripts/locks/quick.lock` is a part of the second."""
 RANGES = ('pyproject.toml', '--extra=test')
 """The arguments of uv for what `pip install "kubeling[test]"` asks for."""
 
@@ -78,7 +78,7 @@ def add_test_tools(python: Path, scratch: Path) -> None:
     installed = uv('pip', 'freeze', f'--python={python}').splitlines()
     kept = scratch / 'kept.txt'
     kept.write_text('\n'.join(line for line in installed if not line.startswith('pytest==')))
-    tools = shutil.copy(ROOT / 'requirements-dev.lock', scratch / 'tools.txt')  # uv prefers the versions that it finds
+    tools = shutil.copy(ROOT / 'scripts/locks/dev.lock', scratch / 'tools.txt')  # uv prefers the versions that it finds
     uv('pip', 'compile', f'--python={python}', 'pyproject.toml', '--extra=dev', '-c', kept, '-o', tools)
     install(python, '-r', tools)
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import tomllib
 from importlib.metadata import PackageNotFoundError, distribution
-from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
@@ -13,7 +12,10 @@ from packaging.utils import canonicalize_name
 
 from kcore import __version__
 from kcore.env.aiohttp_internals import TESTED_RELEASES
+from scripts.bootstrap import LOCK_FILES
 from tests.support.paths import ROOT
+
+USERS_QUICK_AND_DEV = ('requirements.lock', 'scripts/locks/quick.lock', 'scripts/locks/dev.lock')
 
 
 def locked(text: str) -> dict[str, str]:
@@ -53,7 +55,7 @@ def missing(wanted: list[Requirement], lock: dict[str, str]) -> list[str]:
     return problems
 
 
-@pytest.mark.parametrize('name', ['requirements.lock', 'requirements-quick.lock', 'requirements-dev.lock'])
+@pytest.mark.parametrize('name', USERS_QUICK_AND_DEV)
 def test_a_lock_file_names_all_that_its_packages_need(name: str) -> None:
     lock = locked((ROOT / name).read_text())
     assert lock
@@ -61,7 +63,7 @@ def test_a_lock_file_names_all_that_its_packages_need(name: str) -> None:
 
 
 def test_a_missing_package_is_found_even_if_only_an_extra_needs_it() -> None:
-    lock = locked((ROOT / 'requirements-dev.lock').read_text())
+    lock = locked((ROOT / 'scripts/locks/dev.lock').read_text())
     assert missing([Requirement('httpx2[http2]')], lock) == []
     del lock['h2']
     assert [p.split('<')[0].split('>')[0] for p in missing([Requirement('httpx2[http2]')], lock)] == ['h2']
@@ -78,14 +80,14 @@ def test_the_change_log_begins_with_the_version_of_the_package() -> None:
     assert first == f'## {__version__}'
 
 
-@pytest.mark.parametrize('name', ['requirements-dev.lock', 'requirements-site.lock'])
+@pytest.mark.parametrize('name', ['scripts/locks/dev.lock', 'scripts/locks/site.lock'])
 def test_users_get_the_versions_that_were_tested_and_documented(name: str) -> None:
     users = locked((ROOT / 'requirements.lock').read_text())
     assert users.items() - locked((ROOT / name).read_text()).items() == set()
 
 
 def test_the_quick_lock_has_the_users_packages_and_the_versions_of_the_other_tests() -> None:
-    users, quick, dev = (locked((ROOT / f'requirements{name}.lock').read_text()) for name in ('', '-quick', '-dev'))
+    users, quick, dev = (locked((ROOT / name).read_text()) for name in USERS_QUICK_AND_DEV)
     assert users.items() - quick.items() == set()
     assert quick.items() - dev.items() == set()
 
@@ -93,13 +95,13 @@ def test_the_quick_lock_has_the_users_packages_and_the_versions_of_the_other_tes
 def test_only_the_lock_of_the_site_has_its_packages() -> None:
     group = tomllib.loads((ROOT / 'pyproject.toml').read_text())['dependency-groups']['site']
     names = {canonicalize_name(Requirement(line).name) for line in group}
-    assert names <= locked((ROOT / 'requirements-site.lock').read_text()).keys()
-    assert names & locked((ROOT / 'requirements-dev.lock').read_text()).keys() == set()
+    assert names <= locked((ROOT / 'scripts/locks/site.lock').read_text()).keys()
+    assert names & locked((ROOT / 'scripts/locks/dev.lock').read_text()).keys() == set()
 
 
-@pytest.mark.parametrize('lock', sorted(ROOT.glob('requirements*.lock')), ids=lambda lock: lock.name)
-def test_a_lock_has_hashes_and_names_no_host(lock: Path) -> None:
-    text = lock.read_text()
+@pytest.mark.parametrize('name', LOCK_FILES.values())
+def test_a_lock_has_hashes_and_names_no_host(name: str) -> None:
+    text = (ROOT / name).read_text()
     entries = [line for line in text.replace('\\\n', '').splitlines() if line[:1].isalnum()]
     assert [entry for entry in entries if '--hash=sha256:' not in entry] == []
     assert re.findall(r'\S*://\S*', text) == []

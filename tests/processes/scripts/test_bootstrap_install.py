@@ -19,10 +19,10 @@ from scripts.imports import ROOT
 @pytest.fixture
 def script(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ModuleType:
     """The script in an empty checkout on a supported system. It notes its commands in `ran` instead of running them."""
-    (tmp_path / 'scripts').mkdir()
+    (tmp_path / 'scripts/locks').mkdir(parents=True)
     (tmp_path / 'requirements.lock').write_text('a==1')
-    (tmp_path / 'requirements-quick.lock').write_text('a==1\nb==1')
-    (tmp_path / 'requirements-dev.lock').write_text('a==1\nb==1\nc==1')
+    (tmp_path / 'scripts/locks/quick.lock').write_text('a==1\nb==1')
+    (tmp_path / 'scripts/locks/dev.lock').write_text('a==1\nb==1\nc==1')
     venv.create(tmp_path / 'envs' / 'other', with_pip=False, symlinks=True)
     monkeypatch.setenv('KUBELING_VENV', 'envs/other/')
     spec = spec_from_file_location('bootstrap', shutil.copy(ROOT / 'scripts' / 'bootstrap.py', tmp_path / 'scripts'))
@@ -57,7 +57,7 @@ def test_wheels_are_installed_once_into_the_directory_that_kubeling_venv_names(
 def test_the_quick_tests_install_less_and_the_other_tests_add_the_rest(script: ModuleType) -> None:
     for option in ('--quick', '', '--quick', '--dev'):
         script.ensure(option)
-    assert [Path(pip[-1]).name for pip in script.ran] == ['requirements-quick.lock', 'requirements-dev.lock']
+    assert [Path(pip[-1]).name for pip in script.ran] == ['quick.lock', 'dev.lock']
 
 
 @pytest.mark.parametrize(
