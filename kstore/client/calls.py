@@ -42,8 +42,8 @@ INFLIGHT_MAX = 2_048
 _NO_WATCH = 0
 _TXN = int(Action.TXN)
 _STATUS = int(Op.STATUS)
-_REPEATABLE = (WRITE, Op.KEEPALIVE, Op.LEASE_TTL)
-"""The requests for the leader that may be sent again when their outcome is unknown."""
+REPEATABLE = (WRITE, Op.KEEPALIVE, Op.LEASE_TTL)
+"""The requests for the leader that may be sent again when their outcome is unknown: all but ADMIN."""
 LARGE_BYTES = 64 * 1024
 """The size from which a write is not sent twice merely to reach the leader directly."""
 RETRY_S = 0.02
@@ -348,7 +348,7 @@ class Calls:
             return
         error = from_wire(code, message[2])
         elsewhere = isinstance(error, Corrupt) and len(self._connector.endpoints) > 1
-        if elsewhere or error.retriable or (isinstance(error, Timeout) and call.op in _REPEATABLE):
+        if elsewhere or error.retriable or (isinstance(error, Timeout) and call.op in REPEATABLE):
             call.error = error
             asyncio.get_running_loop().call_later(RETRY_S, self._again, call)
             if isinstance(error, NoLeader | Stopped | Corrupt) and not self._connector.is_searching:

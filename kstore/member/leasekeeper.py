@@ -24,7 +24,7 @@ from kcore.pacing import begin, run_in_slices
 from kcore.steps import Steps
 from kcore.tasks import set_within
 from kstore.command import Action, Command
-from kstore.errors import StoreError, TooLarge
+from kstore.errors import BadRequest, StoreError, TooLarge
 from kstore.member.barrier import ReadBarrier
 from kstore.member.proof import PROOF_S, LeadershipProof
 from kstore.member.revocations import Revocations
@@ -124,10 +124,18 @@ class LeaseKeeper:
         self._barrier.read(ready)
 
     def serve(self, ticket: Ticket) -> None:
-        """Serve a KEEPALIVE or LEASE_TTL request at the leader. The ticket's body is the id of the lease."""
-        if ticket.op == Op.LEASE_TTL:
+        """Serve a KEEPALIVE or LEASE_TTL request at the leader. Raises BadRequest for any other operation.
+
+        The ticket's body is the id of the lease.
+        """
+        if ticket.op == Op.KEEPALIVE:
+            self._keep_alive(ticket)
+        elif ticket.op == Op.LEASE_TTL:
             self._barrier.read(partial(self._describe, ticket))
-            return
+        else:
+            raise BadRequest(f'LeaseKeeper.serve has no case for operation {ticket.op!r}')
+
+    def _keep_alive(self, ticket: Ticket) -> None:
         now = self._clock.monotonic()
         # A successor of 0.2.0 would not allow for PROOF_S, so at level 1 each renewal needs a read of its own.
         is_simple = self._fsm.level > 1 and self._surely_lives(ticket.body, now)

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
+from kstore.client.calls import REPEATABLE
 from kstore.command import Action, Command
 from kstore.errors import BadRequest
 from kstore.member.admin import Admin
@@ -31,7 +32,7 @@ REQUESTS = (
     [Op.STATUS],
     [Op.REVISION],
     [Op.HASH, 0],
-    [Op.SNAPSHOT, 1],
+    [Op.SNAPSHOT, 0],
     [Op.DEFRAG],
     [Op.USAGE, b'/', 1],
     [Op.CANCEL, 1],
@@ -41,6 +42,8 @@ REQUESTS = (
     [Op.ADMIN, 'remove', 1],
     [Op.ADMIN, 'move-leader', 1],
 )
+"""A well-formed request of each operation that a client may send."""
+BETWEEN_MEMBERS = {Op.ALARMS, Op.ASK_TERM, Op.CONFIRM_TERM}
 WRONG_VALUES = (True, 1.0, 'text', [1], {1: 1})
 """No field of a request takes one of these. The first two compare equal to 1."""
 
@@ -79,6 +82,35 @@ def malformed_variants(request: list) -> Iterator[list]:
 
 def raise_type_error(*_: object) -> None:
     raise TypeError('a planted bug')
+
+
+def test_the_table_has_a_request_of_each_operation():
+    listed = {op for op, *_ in REQUESTS}
+    assert set(Op) - BETWEEN_MEMBERS == listed, 'add a well-formed request to REQUESTS in this file'
+
+
+async def test_each_operation_has_a_handler_and_each_one_for_the_leader_is_served_there_and_may_be_repeated(
+    stores, monkeypatch
+):
+    for_leader = set()
+    submit = Router.submit
+
+    def note_and_submit(router, op, *arguments):
+        for_leader.add(Op(op))
+        submit(router, op, *arguments)
+
+    store = await stores(1)
+    await (await store.client()).put(b'/ready', b'')
+    monkeypatch.setattr(Router, 'submit', note_and_submit)
+    async with connected(store) as code_of:
+        for op, *arguments in REQUESTS:
+            if op == Op.ADMIN:  # these rows would change the membership
+                continue
+            code = await code_of(op, *arguments)
+            in_member = '`services` in kstore/member/member.py, or its case in the `serve` that is listed there'
+            place = in_member if op in for_leader else '_HANDLERS in kstore/member/requests.py'
+            assert code != BadRequest.code, f'{op.name} is refused: it lacks its entry in {place}'
+    assert for_leader == set(REPEATABLE), 'correct REPEATABLE in kstore/client/calls.py'
 
 
 async def test_each_wrong_type_and_number_of_arguments_is_refused_on_a_connection_that_stays_open(stores):

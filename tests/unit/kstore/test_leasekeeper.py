@@ -7,10 +7,13 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
 from kcore.sim import World
 from kstore.command import Action, Command
 from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend
+from kstore.errors import BadRequest
 from kstore.member.leasekeeper import CHECKPOINT_S, LEASE_TICK_S, LeaseKeeper
 from kstore.member.proof import PROOF_S
 from kstore.member.tickets import Ticket
@@ -208,3 +211,10 @@ def test_a_lease_granted_between_two_checks_does_not_expire_late():
         assert stage.log.reads
 
     stage.run(main)
+
+
+def test_a_request_that_the_keeper_does_not_know_is_refused_and_renews_nothing() -> None:
+    stage = Stage()
+    with pytest.raises(BadRequest, match='has no case for operation'):
+        stage.keeper.serve(Ticket(Op.LEASES, LEASE, lambda _: None, deadline=0))
+    assert stage.log.reads == []
