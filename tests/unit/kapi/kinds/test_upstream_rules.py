@@ -1,12 +1,12 @@
-"""Validation, defaults and warnings of Kubernetes, as the tables in `upstream/` state them.
+"""Validation, defaults and warnings of Kubernetes, as the tables in `tests/golden/validation` state them.
 
-A table starts with `= RESOURCE PATH | SOURCE FILE` and is applied to that resource's object in `upstream/valid.yaml`.
+A table starts with `= RESOURCE PATH | SOURCE FILE` and is applied to that resource's object in `valid.yaml`.
 A row is a merge patch at PATH, then `=>` and the outcome. `BEFORE -> AFTER` is an update, through /status if AFTER
 writes the status. The outcome is `ok`, `has {FIELDS}`, `warns TEXT; TEXT`, or all errors as `FIELD: TEXT; FIELD: TEXT`,
 where FIELD is the end of an error's path and TEXT a part of its message; `$` marks the message's end.
 `BEFORE ~> AFTER` is a resize. `lacks TEXT; TEXT` is about the stored object, and `shows COLUMN=TEXT` about its table.
 
-The tables of `upstream/` state 1.33. A row in `upstream/changes/` begins with the releases that have its outcome:
+The tables state 1.33. A row in their subfolder `changes/` begins with the releases that have its outcome:
 `1.35` for all from that one on, or `1.34-1.35`. The release before them must have another outcome.
 """
 
