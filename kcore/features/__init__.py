@@ -19,4 +19,5 @@ To add a release:
    - Read each new `Allow…` option: it says what an update of an older object may keep.
 5. Implement what is new behind its name. A new kind gets `Kind.gate`, and a new column `Col.gate`. Rules of default
    roles go into kapi/authz/roles with their gate, and CEL libraries into kcore/cel/releases.py.
+6. Compare the admission plugins of pkg/kubeapiserver/options/plugins.go with tests/house/test_admission_plugins.py.
 """
