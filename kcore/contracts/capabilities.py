@@ -4,7 +4,6 @@ from __future__ import annotations
 
 ANNOTATION = 'node.kubeling.dev/capabilities'
 """The Node annotation with a JSON list of rows: what containers need, what they get, and an administrator's command."""
-NO_REGISTRY = 'its settings name no registry'
 NO_IMAGES = 'stand-ins only'
 """How the row `images` begins on a node that runs no images of registries."""
 TRACED = 'tracing, which is no isolation'

@@ -51,6 +51,7 @@ from knode.pods.watchdog import Watchdog
 from knode.pods.workers import Workers
 from knode.runtime.capabilities import encoded, notices, table
 from knode.runtime.driver import DEFAULT, features
+from knode.runtime.shim.refusal import ImageRefusal
 from knode.server.access import Access
 from knode.server.api import NodeServer
 from knode.server.stats import StatsHandlers
@@ -84,7 +85,7 @@ class AgentParts:
         handover: Handover | None = None,
         *,
         platform: Platform,
-        why_traced: str = '',
+        why_traced: ImageRefusal | None = None,
     ) -> None:
         self._why_traced = why_traced
         self._client = client = client.of_component(catchup.component(catchup.NODE, config.name))

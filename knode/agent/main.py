@@ -45,6 +45,7 @@ from knode.runtime.choice import Choice, choose_for_node
 from knode.runtime.driver import DEFAULT
 from knode.runtime.process import ProcessDriver
 from knode.runtime.registry import make_drivers
+from knode.runtime.shim.refusal import ImageRefusal
 
 if TYPE_CHECKING:
     from knode.agent.join import Credentials  # takes `cryptography` in, which an agent with credentials has no use for
@@ -119,7 +120,7 @@ async def serve(
     *,
     metrics: KubeletMetrics | None = None,
     handover: Handover | None = None,
-    why_traced: str = '',
+    why_traced: ImageRefusal | None = None,
 ) -> None:
     """Run the agent with an API client that the caller provides.
 

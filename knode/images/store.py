@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any, Literal
 
 import structlog
 
-from kcore.contracts.capabilities import NO_REGISTRY
 from kcore.env import Env
 from kcore.tasks import start_detached
 from knode.images import catalogue
@@ -26,6 +25,7 @@ from knode.images.reference import parse
 from knode.images.registry.keyring import Keyring
 from knode.images.registry.progress import Progress
 from knode.node.errors import ImageError, InvalidImageName
+from knode.runtime.shim.refusal import ImageRefusal, RefusalCause
 
 if TYPE_CHECKING:
     from knode.images.registry.images import RegistryImages
@@ -136,13 +136,13 @@ class ImageStore:
         self.registry.unfit = unfit
         if 'registry' in self._sources or self.registry.records.all():
             await self.registry.prepare()
-            log.info('images', sources=self._sources, refusal=self.registry.refusal)
+            log.info('images', sources=self._sources, refusal=str(self.registry.refusal or ''))
 
     @property
-    def refusal(self) -> str:
-        """Why this node pulls no images from registries; empty if it does."""
+    def refusal(self) -> ImageRefusal | None:
+        """Why this node pulls no images from registries; None if it does."""
         if self.registry is None or 'registry' not in self._sources:
-            return NO_REGISTRY
+            return ImageRefusal(RefusalCause.NO_REGISTRY)
         return self.registry.refusal
 
     async def close(self) -> None:

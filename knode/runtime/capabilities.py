@@ -13,13 +13,12 @@ from dataclasses import astuple, dataclass
 
 import orjson
 
-from kcore.contracts.capabilities import NO_IMAGES, NO_REGISTRY, TRACED
+from kcore.contracts.capabilities import NO_IMAGES, TRACED
 from kcore.env import Disk
 from knode.node.linux.userns import Ids, available, subordinate
 from knode.runtime import delegation, remedies
-from knode.runtime.choice import NO_NAMESPACE
 from knode.runtime.driver import Capabilities
-from knode.runtime.shim.contract import NO_OVERLAY, NO_POD
+from knode.runtime.shim.refusal import ImageRefusal, RefusalCause
 
 FIRST_PORT = 'net.ipv4.ip_unprivileged_port_start'
 OTHER_DISK = '(as yourself) choose a --data-dir, or a TMPDIR for `kctl cluster run`, on ext4, XFS or Btrfs'
@@ -40,12 +39,17 @@ class Row:
 
 
 def table(
-    can: Capabilities, images: str, disk: Disk, *, private: bool = False, why_traced: str = ''
+    can: Capabilities,
+    images: ImageRefusal | None,
+    disk: Disk,
+    *,
+    private: bool = False,
+    why_traced: ImageRefusal | None = None,
 ) -> tuple[Row, ...]:
     """The rows that describe this machine.
 
-    images:      why the node runs no images of registries; empty if it does.
-    why_traced:  why a traced node has no namespaces; empty if tracing was requested.
+    images:      why the node runs no images of registries; None if it does.
+    why_traced:  why a traced node has no namespaces; None if tracing was requested.
     """
     if can.simulated:
         return (Row('pods', 'simulated'),)
@@ -73,21 +77,23 @@ def encoded(rows: tuple[Row, ...]) -> str:
     return orjson.dumps([astuple(row) for row in rows]).decode()
 
 
-def _for_namespaces(refusal: str, disk: Disk) -> str:
+def _for_namespaces(refusal: ImageRefusal | None, disk: Disk) -> str:
     """The remedy for this reason why namespaces run no images."""
-    if refusal.startswith(NO_OVERLAY):
+    cause = refusal.cause if refusal else None
+    if cause is RefusalCause.NO_OVERLAY:
         return OTHER_DISK
-    by_engine = refusal.startswith(NO_POD) and remedies.engine_around(disk)
-    return remedies.namespaces(disk) if by_engine or refusal.endswith(NO_NAMESPACE) else ''
+    by_engine = cause is RefusalCause.NO_POD and remedies.engine_around(disk)
+    return remedies.namespaces(disk) if by_engine or cause is RefusalCause.NO_USER_NAMESPACE else ''
 
 
-def _without_pulls(can: Capabilities, why: str) -> str:
+def _without_pulls(can: Capabilities, why: ImageRefusal | None) -> str:
     """The images of a node that pulls none."""
-    runs_loaded = why == NO_REGISTRY and can.ids is not None and 'images' not in can.refusals
+    by_choice = why is not None and why.cause is RefusalCause.NO_REGISTRY
+    runs_loaded = by_choice and can.ids is not None and 'images' not in can.refusals
     return 'stand-ins and loaded images' if runs_loaded else NO_IMAGES
 
 
-def _traced_rows(can: Capabilities, images: str, disk: Disk, why: str) -> Iterator[Row]:
+def _traced_rows(can: Capabilities, images: ImageRefusal | None, disk: Disk, why: ImageRefusal | None) -> Iterator[Row]:
     remedy = _for_namespaces(why, disk) if why else TO_AUTO
     yield Row('sandbox', f'{TRACED} ({why or "on request"})', remedy)
     yield Row('images', f'{_without_pulls(can, images)} ({images})' if images else REAL_IMAGES)
@@ -96,7 +102,7 @@ def _traced_rows(can: Capabilities, images: str, disk: Disk, why: str) -> Iterat
     yield Row('limits', limits(can.controllers), '' if images else delegation.remedy(can.controllers))
 
 
-def _rows(can: Capabilities, images: str, disk: Disk, *, private: bool) -> Iterator[Row]:
+def _rows(can: Capabilities, images: ImageRefusal | None, disk: Disk, *, private: bool) -> Iterator[Row]:
     unlock = remedies.namespaces(disk) if can.ids is None else ''
     engine = remedies.engine_around(disk)
     masked = 'pids' in can.refusals and engine  # /proc/sys is then read-only, too
@@ -105,7 +111,7 @@ def _rows(can: Capabilities, images: str, disk: Disk, *, private: bool) -> Itera
     def own(what: str, have: str, without: str, why: str, remedy: str) -> Row:
         return Row(what, f'{without} ({why})', remedy) if why else Row(what, have)
 
-    yield own('images', REAL_IMAGES, _without_pulls(can, images), images, _for_namespaces(images, disk))
+    yield own('images', REAL_IMAGES, _without_pulls(can, images), str(images or ''), _for_namespaces(images, disk))
     yield _users(can.ids, can.kept_ids) if can.ids is not None else Row('users', "only the agent's", unlock)
     yield own('processes', 'each pod sees its own', "the machine's", can.refusals.get('pids', ''), unlock or unmask)
     network = 'each pod and each node has its own, with a private address' if private else 'each pod has its own'

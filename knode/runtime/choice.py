@@ -17,9 +17,8 @@ from knode.node.linux import userns
 from knode.runtime import requests
 from knode.runtime.driver import ContainerSpec, Mount, Root, Sandbox
 from knode.runtime.shim.contract import TRIAL_COMMAND
+from knode.runtime.shim.refusal import ImageRefusal, RefusalCause
 
-NO_NAMESPACE = 'no user namespace'
-"""The end of the reason why a user without user namespaces runs no images in namespaces."""
 TRIAL = Path(__file__).parent / 'shim' / 'trial.py'
 TRIAL_DIRECTORY = '/etc'
 """The directory that the trial covers with its own files, unseen by others. It always exists, and holds no Python."""
@@ -38,8 +37,8 @@ class Choice(NamedTuple):
     """The chosen sandbox, and the reason against namespaces."""
 
     kind: SandboxKind
-    refusal: str = ''
-    """Why `auto` found namespaces unfit; empty if they are fit, or were not tried."""
+    refusal: ImageRefusal | None = None
+    """Why `auto` found namespaces unfit; None if they are fit, or were not tried."""
 
 
 @functools.cache
@@ -51,9 +50,9 @@ def choose(setting: SandboxSetting, directory: Path | None) -> Choice:
     if setting == 'namespaces':
         return Choice(SandboxKind.NAMESPACES)
     if setting == 'tracing':
-        refusal = _try('tracing')
-        if refusal:
-            raise BadSetting(f'--sandbox tracing needs ptrace and seccomp, which this machine refuses: {refusal}')
+        why = _try('tracing')
+        if why:
+            raise BadSetting(f'--sandbox tracing needs ptrace and seccomp, which this machine refuses: {why}')
         return Choice(SandboxKind.TRACING)
     refusal = namespace_refusal(directory)
     if refusal and not _try('tracing'):
@@ -66,13 +65,15 @@ def choose_for_node(setting: SandboxSetting, directory: Path | None, machine_pro
     return choose('namespaces' if setting == 'auto' and machine_programs == 'refuse' else setting, directory)
 
 
-def namespace_refusal(directory: Path | None) -> str:
-    """Why no pod would start in namespaces; empty if one does. See `choose`."""
+def namespace_refusal(directory: Path | None) -> ImageRefusal | None:
+    """Why no pod would start in namespaces; None if one does. See `choose`."""
     ids = userns.available()
     if ids is None:
-        return f'the kernel gives user {os.geteuid()} {NO_NAMESPACE}'
+        return ImageRefusal(RefusalCause.NO_USER_NAMESPACE, str(os.geteuid()))
     store = str(directory.absolute()) if directory else ''
-    return _try('namespaces', ids, store, *_trial_requests(ids, with_image=bool(store)))
+    answer = _try('namespaces-cause', ids, store, *_trial_requests(ids, with_image=bool(store)))
+    cause, _, detail = answer.partition('\n')
+    return ImageRefusal(RefusalCause[cause], detail) if cause else None
 
 
 def _trial_requests(ids: userns.Ids, *, with_image: bool) -> tuple[str, str]:

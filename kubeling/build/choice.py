@@ -7,7 +7,7 @@ from pathlib import Path
 
 from knode.node.linux import host, kernel
 from knode.node.linux.userns import Ids
-from knode.runtime.door.commands import NO_POD, TRIAL_COMMAND
+from knode.runtime.door.commands import TRIAL_COMMAND, ImageRefusal, RefusalCause
 from kubeling.build import running
 from kubeling.build.cache import Cache, key_of
 from kubeling.build.errors import BuildError
@@ -49,7 +49,7 @@ def _namespace_refusal(cache: Cache) -> str:
     from knode.runtime.choice import namespace_refusal  # noqa: PLC0415 — most builds find the record
 
     draft = cache.draft()
-    refusal = namespace_refusal(draft).replace(str(draft), str(cache.root.parent))
+    refusal = str(namespace_refusal(draft) or '').replace(str(draft), str(cache.root.parent))
     # A RUN needs more than a pod, which can do without a /proc of its own.
     refusal = refusal or _run_refusal(_in_namespaces(ids), draft)
     if not refusal:
@@ -83,5 +83,5 @@ def _run_refusal(sandbox: BuildSandbox, draft: Path) -> str:
         isolated(sandbox.ids, run)
     except BuildError as e:
         if TRIAL_COMMAND not in str(e):
-            return f'{NO_POD}: {e}'
+            return str(ImageRefusal(RefusalCause.NO_POD, str(e)))
     return ''

@@ -28,8 +28,7 @@ from knode.images.registry.routes import add_routes
 from knode.network.netns.node import NodeNetwork
 from knode.node.errors import ImageError
 from knode.node.linux import userns
-from knode.runtime.choice import NO_NAMESPACE
-from knode.runtime.shim.contract import NO_OVERLAY
+from knode.runtime.shim.refusal import ImageRefusal, RefusalCause
 
 if TYPE_CHECKING:
     from knode.images.registry.hosted import Hosted
@@ -71,7 +70,7 @@ class RegistryImages:
         self._http: aiohttp.ClientSession | None = None
         self._preparing = asyncio.Lock()
         self._prepared = False
-        self.refusal = ''
+        self.refusal: ImageRefusal | None = None
         """Why this node cannot run OCI images. Set by `prepare`."""
         self.unfit = ''
         """Why the runtime cannot give a container a root of its own."""
@@ -83,10 +82,10 @@ class RegistryImages:
                 return
             ids = await self._env.disk.offload(userns.in_use)
             if ids is None:
-                self.refusal = f'the kernel gives user {os.geteuid()} {NO_NAMESPACE}'
+                self.refusal = ImageRefusal(RefusalCause.NO_USER_NAMESPACE, str(os.geteuid()))
                 return
             if self.unfit:
-                self.refusal = f'a container cannot have its own root: {self.unfit}'
+                self.refusal = ImageRefusal(RefusalCause.NO_OWN_ROOT, self.unfit)
                 return
             store = LayerStore(self._env, self.place.root, self.place.node, ids)
             try:
@@ -94,7 +93,8 @@ class RegistryImages:
                 self._prepared = True
             except (OSError, ImageError) as e:
                 if not (isinstance(e, OSError) and is_full(e)):
-                    self.refusal = f'{NO_OVERLAY} in {self.place.root}: {getattr(e, "strerror", e)}'
+                    detail = f'{self.place.root}: {getattr(e, "strerror", e)}'
+                    self.refusal = ImageRefusal(RefusalCause.NO_OVERLAY, detail)
                     return
             self._installer = Installer(store, self.records)
             await self._installer.convert_loaded()
@@ -169,7 +169,7 @@ class RegistryImages:
         """The reason why a stand-in may replace this image, or nothing if it may not."""
         if self.records.known(reference):
             return ''
-        return self.refusal or await self._reach.why_not(reference.host)
+        return str(self.refusal) if self.refusal else await self._reach.why_not(reference.host)
 
     async def remove(self, image_id: str) -> int:
         """Remove an image that no container uses. Returns the bytes freed. Raises ImageError, OSError."""

@@ -14,14 +14,16 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from knode.runtime.shim import accounts, child, mounts, rootfs
-from knode.runtime.shim.contract import NO_POD, TRIAL_COMMAND
+from knode.runtime.shim.contract import TRIAL_COMMAND
 from knode.runtime.shim.namespaced import NamespaceSandbox
+from knode.runtime.shim.refusal import ImageRefusal, RefusalCause
 from knode.runtime.shim.sandbox import ShimSandbox, StartError
 
 __all__ = [
-    'NO_POD',
     'TRIAL_COMMAND',
     'Exit',
+    'ImageRefusal',
+    'RefusalCause',
     'StartError',
     'accounts',
     'enter_root',

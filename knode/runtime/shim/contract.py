@@ -17,10 +17,6 @@ UNOWNED = 'user.kubeling.unowned'
 """The extended attribute of a directory whose files were written with one user id."""
 UNOWNED_FOR_ROOT = 'trusted.kubeling.unowned'
 """The attribute `UNOWNED` on a node that runs as the machine's root. No container can set it to get root's files."""
-NO_OVERLAY = 'overlayfs does not work'
-"""The beginning of the reason why a file system cannot hold images for namespaces."""
-NO_POD = 'no container starts in namespaces'
-"""The beginning of the reason why a machine that has namespaces cannot use them."""
 TRIAL_COMMAND = 'no-such-command-of-the-trial'
 """The command of a container that tries a sandbox. No such program exists, and the search for it is the last step of a
 start. So an error that names it means that the sandbox works."""

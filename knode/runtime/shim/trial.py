@@ -1,10 +1,11 @@
 """A program that tries a sandbox for `knode.runtime.choice`. It prints why the sandbox fails, or else nothing.
 
-Its arguments are `tracing`, or `namespaces IDS STORE POD CONTAINER`. POD and CONTAINER are requests in JSON, which
-go through the code of a real shim. If the container starts, overlayfs is tried in STORE, unless that is empty.
+Its arguments are `tracing`, or `namespaces-cause IDS STORE POD CONTAINER`. POD and CONTAINER are requests in JSON,
+which go through the code of a real shim. If the container starts, overlayfs is tried in STORE, unless that is empty.
+The second form prints a line with the name of the cause, and then its detail.
 
 After an upgrade, a running supervisor still starts agents of the earlier release, and they run this file.
-So each form of the arguments has to stay.
+So each form of the arguments has to stay: `namespaces`, with the same ones, prints the message alone.
 """
 
 from __future__ import annotations
@@ -22,8 +23,9 @@ from knode.node.linux import host, kernel, userns
 from knode.runtime.shim import pod, probe
 from knode.runtime.shim.children import Children
 from knode.runtime.shim.container import Container
-from knode.runtime.shim.contract import NO_OVERLAY, NO_POD, TRIAL_COMMAND
+from knode.runtime.shim.contract import TRIAL_COMMAND
 from knode.runtime.shim.loop import Loop
+from knode.runtime.shim.refusal import ImageRefusal, RefusalCause
 from knode.runtime.shim.sandbox import StartError
 
 
@@ -33,15 +35,15 @@ def _tracing_refusal() -> str:
     return refusal()
 
 
-def _namespace_refusal(ids: str, store: str, request: str, spec: str) -> str:
+def _namespace_refusal(ids: str, store: str, request: str, spec: str) -> ImageRefusal | None:
     userns.enter(userns.Ids(ids))
     _hide_mounts()
     try:
         _try_pod(json.loads(request), json.loads(spec))
     except StartError as e:
-        return f'{NO_POD}: {e}'
+        return ImageRefusal(RefusalCause.NO_POD, str(e))
     why = probe.overlay_failure(store) if store else ''
-    return f'{NO_OVERLAY} in {store}: {why}' if why else ''
+    return ImageRefusal(RefusalCause.NO_OVERLAY, f'{store}: {why}') if why else None
 
 
 def _refusal_for_0_3(ids: str, store: str) -> str:
@@ -125,7 +127,12 @@ def _outcome(work: Callable[[], object]) -> dict[str, object]:
 def _refusal(sandbox: str, *arguments: str) -> str:
     if sandbox == 'tracing':
         return _tracing_refusal()
-    return _refusal_for_0_3(*arguments) if len(arguments) == 2 else _namespace_refusal(*arguments)
+    if len(arguments) == 2:
+        return _refusal_for_0_3(*arguments)
+    refusal = _namespace_refusal(*arguments)
+    if refusal is None:
+        return ''
+    return f'{refusal.cause.name}\n{refusal.detail}' if sandbox == 'namespaces-cause' else str(refusal)
 
 
 if __name__ == '__main__':

@@ -26,6 +26,7 @@ from knode.images.store import ImageStore
 from knode.node.errors import ImageError
 from knode.node.linux.asroot import COMMAND
 from knode.pods.metrics import KubeletMetrics
+from knode.runtime.shim.refusal import ImageRefusal, RefusalCause
 from tests.support.paths import ROOT
 from tests.support.registry.content import Entry, digest_of, tar
 from tests.support.registry.images import open_images, pull
@@ -51,7 +52,7 @@ async def test_a_pulled_image_has_the_settings_that_a_container_needs(open_image
     }
     made = served.content.image('app', '1', [BASE, OWN], config=config)
     images = await open_images()
-    assert images.refusal == ''
+    assert images.refusal is None
     image = await pull(images, served, 'app:1')
     assert (image.entrypoint, image.cmd, dict(image.env)) == (('/run',), ('x',), {'A': '1'})
     assert (image.user, image.cwd, image.stop_signal, image.digest) == ('me', '/w', 'SIGINT', made['digest'])
@@ -99,8 +100,8 @@ async def test_a_stand_in_may_run_only_if_the_node_never_had_the_real_image(open
     silent = await open_images(hosts=away)
     assert await mirror.why_not(parse('nginx')) == ''
     assert 'registry 127.0.0.1:9 cannot be reached' in await silent.why_not(parse('127.0.0.1:9/x'))
-    silent.refusal = 'no'
-    assert await silent.why_not(parse('nginx')) == 'no'
+    silent.refusal = ImageRefusal(RefusalCause.NO_OWN_ROOT, 'no')
+    assert await silent.why_not(parse('nginx')) == 'a container cannot have its own root: no'
     await mirror.pull(parse('nginx:1'), Keyring(), Progress())
     assert await silent.why_not(parse('nginx:2')) == ''
 

@@ -9,8 +9,9 @@ import sys
 import pytest
 
 from knode.node.linux import host, userns
-from knode.runtime.choice import TRIAL, Choice, SandboxKind, choose, choose_for_node
+from knode.runtime.choice import TRIAL, Choice, SandboxKind, choose, choose_for_node, namespace_refusal
 from knode.runtime.process import ProcessDriver
+from knode.runtime.shim.refusal import RefusalCause
 from tests.support.containers import deny
 
 pytestmark = pytest.mark.needs('userns')
@@ -50,12 +51,28 @@ def test_an_agent_of_0_3_still_gets_its_answer_after_an_upgrade(tmp_path):
     assert answer(tmp_path, sys.executable, deny.__file__, 'ENOSYS', 'mount_setattr').startswith('mounts\n')
 
 
+def test_an_agent_of_0_7_still_gets_the_message_alone(tmp_path, monkeypatch):
+    answers = []
+    run = subprocess.run
+
+    def run_earlier_form_too(argv, **options):
+        earlier = ['namespaces' if word == 'namespaces-cause' else word for word in argv]
+        answers.append(run(earlier, **options).stdout)
+        return run(argv, **options)
+
+    (tmp_path / 'file').touch()
+    monkeypatch.setattr(subprocess, 'run', run_earlier_form_too)
+    refusal = namespace_refusal(tmp_path / 'file')
+    assert refusal.cause is RefusalCause.NO_OVERLAY
+    assert answers[-1] == str(refusal)
+
+
 def test_a_store_without_overlays_means_tracing_unless_pods_must_stay_off_the_machine(tmp_path):
     store = tmp_path / 'no-directory'
     store.touch()
     choice = choose_for_node('auto', store, 'allow')
     assert choice.kind is SandboxKind.TRACING
-    assert choice.refusal.startswith(f'overlayfs does not work in {store}: ')
+    assert str(choice.refusal).startswith(f'overlayfs does not work in {store}: ')
     assert choose_for_node('auto', store, 'refuse').kind is SandboxKind.NAMESPACES
     assert choose_for_node('tracing', store, 'refuse').kind is SandboxKind.TRACING
 

@@ -13,15 +13,19 @@ from knode.runtime import capabilities
 from knode.runtime.capabilities import encoded, table
 from knode.runtime.driver import Capabilities
 from knode.runtime.shim import probe
+from knode.runtime.shim.refusal import ImageRefusal, RefusalCause
 from kubeling.cluster.reports.capabilities import tables
 from tests.support.containers.sysctls import IN_DOCKER, IN_PODMAN, UBUNTU, Settings
 
 NO_NAMESPACE = dict.fromkeys(('mounts', 'pids', 'network'), 'no user namespace')
+NOT_FOR_USER = ImageRefusal(RefusalCause.NO_USER_NAMESPACE, '1000')
+NO_OVERLAY = ImageRefusal(RefusalCause.NO_OVERLAY, '/mnt/c: invalid argument')
+NO_REGISTRY = ImageRefusal(RefusalCause.NO_REGISTRY)
 
 
 def rows(ids, refusals=(), images=None, **settings):
     can = Capabilities(ids=ids, refusals=dict(refusals))
-    found = table(can, can.refusals.get('mounts', '') if images is None else images, Settings(**settings))
+    found = table(can, images, Settings(**settings))
     return {row.what: (row.have, row.remedy) for row in found}
 
 
@@ -50,19 +54,19 @@ DOCKER = (
     ],
 )  # fmt: skip
 def test_a_machine_without_user_namespaces_names_a_lasting_remedy_for_each_cause(settings, remedy):
-    found = rows(None, NO_NAMESPACE, **settings)
-    assert found['images'] == ('stand-ins only (no user namespace)', remedy)
+    found = rows(None, NO_NAMESPACE, NOT_FOR_USER, **settings)
+    assert found['images'] == ('stand-ins only (the kernel gives user 1000 no user namespace)', remedy)
     assert found['network'] == ("the machine's (no user namespace)", remedy)
     assert found['users'] == ("only the agent's", remedy)
 
 
 def test_the_remedy_for_images_fits_the_reason():
-    assert '--data-dir' in rows(Ids.SINGLE, images='overlayfs does not work in /mnt/c: invalid argument')['images'][1]
-    assert rows(None, NO_NAMESPACE, images='its settings name no registry', **UBUNTU)['images'][1] == ''
+    assert '--data-dir' in rows(Ids.SINGLE, images=NO_OVERLAY)['images'][1]
+    assert rows(None, NO_NAMESPACE, images=NO_REGISTRY, **UBUNTU)['images'][1] == ''
 
 
 def test_a_node_that_asks_no_registry_still_runs_loaded_images():
-    have, _ = rows(Ids.SINGLE, images='its settings name no registry')['images']
+    have, _ = rows(Ids.SINGLE, images=NO_REGISTRY)['images']
     assert have.startswith('stand-ins and loaded images')
 
 
@@ -73,7 +77,7 @@ def test_a_masked_proc_has_a_remedy_only_in_docker():
 
 
 def test_a_long_remedy_is_printed_once_below_the_table():
-    said = encoded(table(Capabilities(refusals=NO_NAMESPACE), 'no user namespace', Settings(**IN_DOCKER)))
+    said = encoded(table(Capabilities(refusals=NO_NAMESPACE), NOT_FOR_USER, Settings(**IN_DOCKER)))
     [text] = tables([{'metadata': {'name': 'n', 'annotations': {ANNOTATION: said}}}])
     assert text.splitlines()[1].endswith('[1]')
     assert text.splitlines()[-1] == f'[1] (on the host) {DOCKER}'
@@ -81,8 +85,8 @@ def test_a_long_remedy_is_printed_once_below_the_table():
 
 
 def test_the_options_of_podman_are_advised_only_to_a_user_who_runs_podman(monkeypatch):
-    why = 'no container starts in namespaces: sethostname: Operation not permitted'
-    said = encoded(table(Capabilities(ids=Ids.TRACED), '', Settings(**IN_PODMAN), why_traced=why))
+    why = ImageRefusal(RefusalCause.NO_POD, 'sethostname: Operation not permitted')
+    said = encoded(table(Capabilities(ids=Ids.TRACED), None, Settings(**IN_PODMAN), why_traced=why))
     nodes = [{'metadata': {'name': 'n', 'annotations': {ANNOTATION: said}}}]
     assert '(on the host) podman run --security-opt' in tables(nodes)[0]
     monkeypatch.setenv('KUBELING_CONTAINER_DATA', '/data')
@@ -121,9 +125,9 @@ def test_low_ports_are_listed_only_while_the_kernel_restricts_them():
 
 @pytest.mark.parametrize(
     ('why', 'remedy'),
-    [('no user namespace', DOCKER), ('overlayfs does not work', '--data-dir'), ('', '--sandbox auto')],
+    [(NOT_FOR_USER, DOCKER), (NO_OVERLAY, '--data-dir'), (None, '--sandbox auto')],
 )
 def test_a_traced_node_says_that_it_isolates_nothing_and_how_to_get_namespaces(why, remedy):
-    row = table(Capabilities(ids=Ids.TRACED), '', Settings(**IN_DOCKER), why_traced=why)[0]
+    row = table(Capabilities(ids=Ids.TRACED), None, Settings(**IN_DOCKER), why_traced=why)[0]
     assert row.have == f'tracing, which is no isolation ({why or "on request"})'
     assert remedy in row.remedy
