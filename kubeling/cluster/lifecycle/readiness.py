@@ -21,7 +21,6 @@ from kcore.contracts.simulation import REAL_NODES, SIMULATED
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES, NODES, SERVICEACCOUNTS
 from kcore.tasks import causes, start
-from kubeling.cluster.directory.intact import RESTORE
 from kubeling.cluster.errors import ClusterError, LeftRunning
 from kubeling.cluster.lifecycle.registry import announce
 from kubeling.cluster.lifecycle.simulated import delete_surplus
@@ -54,6 +53,8 @@ class Reports:
         self._ready: set[str] = set()
         self._trouble: dict[str, str] = {}
         self._deaths = Counter[str]()
+        self._damaged: set[str] = set()
+        """The components whose latest end was due to damaged data."""
         self._refusal = ''
         self._ended = False
         self._changed = asyncio.Condition()
@@ -75,9 +76,13 @@ class Reports:
                 if what == 'ready':
                     self._ready.add(name)
                     self._trouble.pop(name, None)
+                    self._damaged.discard(name)
                 elif what == 'died':
                     self._deaths[name] += 1
                     self._trouble[name] = ''.join(detail).removeprefix(f'{name}: ')  # as `Config.load` prints it
+                    self._damaged.discard(name)
+                elif what == 'damaged':
+                    self._damaged.add(name)
                 elif what in ('refused', 'ends'):
                     self._refusal = ''.join(detail)
                 self._changed.notify_all()
@@ -97,7 +102,7 @@ class Reports:
             if any(self._deaths[name] >= PROGRAM_DEATHS_MAX for name in programs):
                 return True
             troubles = [self._trouble.get(name, '') for name in names]
-            damaged = sum(RESTORE in text for text in troubles)
+            damaged = len(names & self._damaged)
             return self._ended or damaged > len(names) - need or all(map(_REFUSED_FLAG.match, troubles))
 
         async with self._changed:

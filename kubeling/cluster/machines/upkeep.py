@@ -32,7 +32,7 @@ class MachineUpkeep(Upkeep):
 
     def report(self, what: str, component: str, detail: str) -> None:
         """Print the supervisor's failures, unless they follow from the machine's retirement."""
-        if what not in ('started', 'ready', 'stopped') and not retirement.reason(self._layout, self._env):
+        if what not in ('started', 'ready', 'stopped', 'damaged') and not retirement.reason(self._layout, self._env):
             say(f'! {component} {what}: {detail}')
 
     def components(self) -> list[Component]:

@@ -22,6 +22,7 @@ from pathlib import Path
 
 from kcore.backoff import Backoff
 from kcore.env import Env
+from kcore.tasks import EXIT_DAMAGED
 from knode.node.linux.host import watch_removals
 from kubeling.cluster.directory import api_pause, faults, intact
 from kubeling.cluster.directory.logs import last_error
@@ -270,6 +271,8 @@ class Supervisor:
         error = last_error(self._log_of(child)) if code > 0 else 'it was asked to stop'
         why = f'signal {-code}' if code < 0 else error or f'exit code {code}'
         self.report('died', child.component.name, f'{why} (starts again in {delay:.1f} s)')
+        if code == EXIT_DAMAGED:
+            self.report('damaged', child.component.name, '')
 
     def _log_of(self, child: Child) -> Path:
         """The log whose last line says why the child has ended."""

@@ -24,6 +24,22 @@ async def test_a_refused_flag_ends_the_wait_while_the_supervisor_runs(program):
     assert reports.trouble({'manager-1'}) == 'manager-1: --scheduler-config x: No such file'
 
 
+async def test_the_wait_ends_only_once_too_many_members_have_damaged_data():
+    ours, theirs = os.pipe()
+    reports = Reports(ours)
+    members = {'store-1', 'store-2', 'store-3'}
+    async with asyncio.TaskGroup() as group, asyncio.timeout(20):
+        group.create_task(reports.read())
+        os.write(theirs, b'died store-1 a bad checksum\ndamaged store-1\ndied store-2 signal 9\nready store-3\n')
+        await reports.until_ready(members, 1)
+        os.write(theirs, b'ready store-2\n')
+        await reports.until_ready(members, 2)
+        os.write(theirs, b'died store-4 a bad checksum\ndamaged store-4\n')
+        with pytest.raises(ClusterError):
+            await reports.until_ready({'store-1', 'store-4', 'store-3'}, 2)
+        os.close(theirs)
+
+
 async def test_an_upstream_program_that_keeps_ending_ends_the_wait():
     ours, theirs = os.pipe()
     reports = Reports(ours)
