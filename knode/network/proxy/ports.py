@@ -20,8 +20,21 @@ from knode.network.proxy.udp import UdpPort
 from knode.network.proxy.work import Work
 
 KINDS: dict[str, type[TcpPort] | type[UdpPort]] = {'TCP': TcpPort, 'UDP': UdpPort}
-ALLOCATED = 'the cluster has given this port to another Service'
-Refused = Callable[[str, Frontend, str], None]
+
+
+class ListenFailure(NamedTuple):
+    """Why a frontend has no socket."""
+
+    text: str
+    errno: int | None = None
+
+    @staticmethod
+    def of(error: OSError) -> ListenFailure:
+        return ListenFailure(reason(error), error.errno)
+
+
+ALLOCATED = ListenFailure('the cluster has given this port to another Service')
+Refused = Callable[[str, Frontend, ListenFailure], None]
 """Called with a Service, one of its frontends, and why listening there failed."""
 
 
@@ -50,7 +63,7 @@ class Ports:
         self._choices: dict[str, Choice] = {}
         self.on_change: Callable[[Frontend, Route | None], None] = lambda frontend, route: None
         """Called with each frontend whose route has changed, and the new route or None."""
-        self.closed: dict[Frontend, str] = {}
+        self.closed: dict[Frontend, ListenFailure] = {}
         """Frontends at which listening failed, with the reason."""
 
     def __len__(self) -> int:
@@ -144,9 +157,9 @@ class Ports:
             self._shares.add(frontend, claim.namespace)
             port.follow(route)
         else:
-            self._report(frontend, '' if self._ended else self._listen(frontend, route, claim.namespace))
+            self._report(frontend, None if self._ended else self._listen(frontend, route, claim.namespace))
 
-    def _report(self, frontend: Frontend, why: str) -> None:
+    def _report(self, frontend: Frontend, why: ListenFailure | None) -> None:
         if not why:
             self.closed.pop(frontend, None)
             return
@@ -155,13 +168,13 @@ class Ports:
             self.closed[frontend] = why
             self._refused(route.target.service, frontend, why)
 
-    def _listen(self, frontend: Frontend, route: Route, namespace: str) -> str:
-        """Listen at a frontend. Returns the reason for a failure, or an empty string."""
+    def _listen(self, frontend: Frontend, route: Route, namespace: str) -> ListenFailure | None:
+        """Listen at a frontend. Returns the reason for a failure, or None."""
         kind = KINDS.get(frontend.protocol)
         most = self._work.ports_max
         if kind is None:
-            return f'{frontend.protocol} is not served'
-        full = f'this node listens at {most} addresses already, and the namespace has its share of them'
+            return ListenFailure(f'{frontend.protocol} is not served')
+        full = ListenFailure(f'this node listens at {most} addresses already, and the namespace has its share of them')
         evicted = None
         if len(self._open) >= most:
             evicted = self._shares.giving_way(namespace)
@@ -178,16 +191,16 @@ class Ports:
             else:
                 self._open[frontend] = kind((frontend.ip, frontend.port), route, self._work)
         except OSError as e:
-            return reason(e)
+            return ListenFailure.of(e)
         self._shares.add(frontend, namespace)
         if evicted is not None:
             self._unlisten(evicted)
             self._report(evicted, full)
-        return reason(OSError(refusal, os.strerror(refusal))) if refusal else ''
+        return ListenFailure.of(OSError(refusal, os.strerror(refusal))) if refusal else None
 
     def _failed(self, frontend: Frontend, error: OSError) -> None:
         self._unlisten(frontend)
-        self._report(frontend, reason(error))
+        self._report(frontend, ListenFailure.of(error))
 
     def _unlisten(self, frontend: Frontend) -> None:
         self._shares.discard(frontend)

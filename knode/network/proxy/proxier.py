@@ -47,7 +47,7 @@ from knode.network.proxy.plan import (
     published_ports,
 )
 from knode.network.proxy.podside import PodSide
-from knode.network.proxy.ports import ALLOCATED, KINDS, Ports, reason
+from knode.network.proxy.ports import ALLOCATED, KINDS, ListenFailure, Ports, reason
 from knode.network.proxy.remote import REMOTE_POD
 from knode.network.proxy.scans import reset_after_look
 from knode.network.proxy.sockets import PRIVILEGED_PORTS, abort, has_address
@@ -343,26 +343,28 @@ class Proxier:
             await port.start()
             self._health[number] = port
 
-    def _refused(self, key: str, frontend: Frontend, why: str) -> None:
+    def _refused(self, key: str, frontend: Frontend, why: ListenFailure) -> None:
         """Report a frontend that could not be bound. Lack of privilege is normal if pods reach it all the same."""
         if self._told[key] >= EVENTS_MAX:
             return
-        unprivileged = why == reason(OSError(errno.EACCES, ''))
+        unprivileged = why.errno in (errno.EACCES, errno.EPERM)
         if key == REMOTE_POD:
             if self._machines and not unprivileged:
                 self._told[key] += 1
-                self._machines[0].warn('RemotePodNotServed', f'programs of this machine cannot reach {frontend}: {why}')
+                self._machines[0].warn(
+                    'RemotePodNotServed', f'programs of this machine cannot reach {frontend}: {why.text}'
+                )
             return
         service = self._services.store.get(key)
         if service and self._is_expected(service, frontend, why):
             return
         self._told[key] += 1
         if frontend.on_node:
-            self._emit(key, f'{frontend} is not served: {why}')
+            self._emit(key, f'{frontend} is not served: {why.text}')
             return
         has_networks = self._traced is not None or (self._side is not None and self._side.routes)
-        routed = has_networks and frontend.protocol in KINDS and why != ALLOCATED
-        text = f'this machine cannot reach {frontend}: {why}'
+        routed = has_networks and frontend.protocol in KINDS and why is not ALLOCATED
+        text = f'this machine cannot reach {frontend}: {why.text}'
         if routed:
             text += '; pods with their own network and port-forward can'
         self._emit(key, text, 'Normal' if routed and unprivileged else 'Warning')
@@ -395,7 +397,7 @@ class Proxier:
         )
         self._emit(target.service, text, kind='BackendUnreachable')
 
-    def _is_expected(self, service: Obj, frontend: Frontend, why: str) -> bool:
+    def _is_expected(self, service: Obj, frontend: Frontend, why: ListenFailure) -> bool:
         """Whether the frontend is served on another port, or may be by another machine."""
         entry = next((e for e in entries_of(service) if e.get('ip') == frontend.ip), {})
         if frontend.port < PRIVILEGED_PORTS and served_port(entry, frontend.port) != frontend.port:
@@ -404,7 +406,7 @@ class Proxier:
             entry and get_condition(service, CONDITION) and self._facts().address.startswith(IPV4_LOOPBACK_PREFIX)
         )
         needed = only_here or frontend.ip == service['spec'].get('clusterIP')
-        return not needed and why == reason(OSError(errno.EADDRNOTAVAIL, ''))
+        return not needed and why.errno == errno.EADDRNOTAVAIL
 
     def _emit(self, key: str, text: str, level: EventType = 'Warning', kind: str = 'ServiceNotServed') -> None:
         log.warning('service is not served', object=key, err=text)

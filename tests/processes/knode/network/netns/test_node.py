@@ -74,7 +74,7 @@ async def test_the_agent_listens_in_the_nodes_network_and_dials_no_private_addre
     refused = []
     a, b, node = [await pod(networks, address) for address in (A, B, NODE)]
     work = Work(Env.real(), lambda: 24, networks)
-    ports = Ports(work, lambda key, frontend, why: refused.append((frontend.port, why)))
+    ports = Ports(work, lambda key, frontend, why: refused.append((frontend.port, why.text)))
     gate = Gate(await networks.outlet(IPv4Network('10.0.0.0/24')), networks.between, ports.route, work)
     await b.do('listen', 'web', '0.0.0.0', 80)
     await node.do('listen', 'taken', '0.0.0.0', 81)

@@ -325,7 +325,7 @@ async def test_a_failure_to_listen_is_reported_once_and_retried(proxy, serve):
         proxy.set(to(10, 11))
         [(service, frontend, why)] = proxy.told
         assert (service, frontend) == ('d/s', TCP)
-        assert 'another process has taken the port' in why
+        assert 'another process has taken the port' in why.text
         taken.close()
     proxy.ports.settle(TCP)
     assert not proxy.ports.closed
@@ -338,7 +338,7 @@ async def test_privileged_ports_and_unsupported_protocols_are_reported(proxy, mo
 
     monkeypatch.setattr('knode.network.proxy.listeners.listen_tcp', refuse)
     proxy.set(to(10, frontends=(TCP, Frontend('SCTP', VIP, PORT))))
-    assert [why for _, _, why in proxy.told] == [
+    assert [why.text for _, _, why in proxy.told] == [
         'ports below net.ipv4.ip_unprivileged_port_start take privilege that the node agent does not have',
         'SCTP is not served',
     ]
