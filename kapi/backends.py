@@ -52,6 +52,14 @@ class EndpointUnknown(Exception):
     """The Service is missing, has no such port, or no ready address."""
 
 
+class ServiceMissing(EndpointUnknown):
+    """The Service does not exist."""
+
+
+class ServicePortMissing(EndpointUnknown):
+    """The Service has no such port."""
+
+
 class Endpoint(NamedTuple):
     host: str
     port: int
@@ -148,13 +156,13 @@ class Resolver:
         """A ready host and port behind the Service, chosen by chance. Raises EndpointUnknown."""
         entry = self._cache.peek(f'{_SERVICES}{namespace}/{name}')
         if entry is None:
-            raise EndpointUnknown(f'service "{name}" not found in namespace "{namespace}"')
+            raise ServiceMissing(f'service "{name}" not found in namespace "{namespace}"')
         spec = spec_of(entry.obj)
         if spec.get('type') == 'ExternalName':
             return Endpoint(str(spec.get('externalName')), port)
         wanted = next((p for p in spec.get('ports') or () if p.get('port') == port), None)
         if wanted is None:
-            raise EndpointUnknown(f'no service port {port} found for service "{name}"')
+            raise ServicePortMissing(f'no service port {port} found for service "{name}"')
         ready = [found for found in self._ready(namespace, name, wanted) if not is_simulated_address(found.host)]
         if not ready:
             raise EndpointUnknown(f'no endpoints available for service "{name}"')

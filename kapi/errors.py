@@ -45,6 +45,14 @@ class BadRequest(ApiError):
     """The request cannot be understood."""
 
 
+class UndecodableObject(BadRequest):
+    """An object does not fit its kind. `why` is the end of the message, which some other messages repeat alone."""
+
+    def __init__(self, kind: str, version: str, why: str, *, sent_kind: str = '') -> None:
+        super().__init__(f'{sent_kind or kind} in version "{version}" cannot be handled as a {kind}: {why}')
+        self.why = why
+
+
 class Unauthorized(ApiError):
     """Credentials are invalid, or are needed and missing."""
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from kapi.admission.chain import Attributes
 from kapi.admission.reinvocation import Reinvocation
 from kapi.admission.versions import check_version, take_over
-from kapi.errors import BadRequest, InternalError
+from kapi.errors import BadRequest, InternalError, UndecodableObject
 from kapi.registry.normal import Conform, normalise
 from kapi.registry.options import Validation
 from kapi.schemas.builtin import definitions
@@ -65,7 +65,7 @@ def decoded(seen: Attributes, patched: Obj, conform: Conform, validation: Valida
     except DecodeError as e:
         raise InternalError(f"couldn't get version/kind; {e}") from None
     except BadRequest as e:
-        raise InternalError(str(e).rpartition(f'cannot be handled as a {seen.object_type.kind}: ')[2]) from None
+        raise InternalError(e.why if isinstance(e, UndecodableObject) else str(e)) from None
 
 
 async def adopt(a: Attributes, seen: Attributes, obj: Obj) -> None:

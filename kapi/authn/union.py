@@ -24,6 +24,10 @@ log = structlog.get_logger('kapi.authn')
 INVALID_TOKEN = 'invalid bearer token'  # noqa: S105 — a message
 
 
+class UnknownToken(BadToken):
+    """No authenticator knows the token."""
+
+
 class AuthnRequest(Protocol):
     """A request, with the warnings for its response and the annotations for its audit event."""
 
@@ -69,10 +73,11 @@ class Authenticators:
                     if user is not None and found.user.name != user.name:
                         self.on_other_user(found.user.name)
                     return found.user
+            except UnknownToken:
+                has_failed = True
             except BadToken as e:
                 has_failed = True
-                if str(e) != INVALID_TOKEN:
-                    log.info('token was refused', why=str(e), path=request.info.path)
+                log.info('token was refused', why=str(e), path=request.info.path)
         if user is not None:
             self.on_other_user('')
         if has_failed or not self._anonymous.allows(request.info.path):
@@ -98,7 +103,7 @@ class Authenticators:
         except BadToken as e:
             raise BadToken(f'[{INVALID_TOKEN}, {e}]') from None
         if found is None:
-            raise BadToken(INVALID_TOKEN)
+            raise UnknownToken(INVALID_TOKEN)
         return found
 
 

@@ -14,7 +14,7 @@ import structlog
 
 from kapi.aggregation import documents
 from kapi.aggregation.aggregator import PREFIX, Aggregator, Remote
-from kapi.backends import EndpointUnknown, Transport
+from kapi.backends import EndpointUnknown, ServiceMissing, ServicePortMissing, Transport
 from kapi.crd.registrar import Registrar
 from kapi.errors import ApiError
 from kapi.kinds.apiregistration.apiservice import ALWAYS_AVAILABLE, KIND
@@ -143,12 +143,13 @@ class ApiServices:
         path = f'/apis/{remote.group}/{remote.version}'
         try:
             url = self._transport.url(backend, path)
+        except ServiceMissing:
+            message = f'service/{backend.service} in "{backend.namespace}" is not present'
+            return Health('False', 'ServiceNotFound', message)
+        except ServicePortMissing as e:
+            return Health('False', 'ServicePortError', str(e))
         except EndpointUnknown as e:
-            if 'not found' in str(e):
-                return Health(
-                    'False', 'ServiceNotFound', f'service/{backend.service} in "{backend.namespace}" is not present'
-                )
-            return Health('False', 'ServicePortError' if 'service port' in str(e) else 'MissingEndpoints', str(e))
+            return Health('False', 'MissingEndpoints', str(e))
         # As upstream's, the probe trusts any certificate. Discovery and the requests of users verify it.
         unverified = replace(remote, backend=replace(backend, ca_bundle='', insecure=True))
         try:

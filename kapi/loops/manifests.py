@@ -6,7 +6,7 @@ from kapi.admission.configuration import AdmissionSettings
 from kapi.admission.manifests import Manifests
 from kapi.admission.matching import CONFIGURATION_GROUP
 from kapi.errors import BadRequest, InvalidObject
-from kapi.kinds.admissionregistration.base import RESERVED
+from kapi.kinds.admissionregistration.base import ConfigurationStrategy
 from kapi.registry.catalog import Catalog
 from kapi.server.schemas import Schemas
 from kcore.env import Env
@@ -23,7 +23,8 @@ def load(settings: AdmissionSettings, env: Env, catalog: Catalog, schemas: Schem
         obj, _ = schemas.conform(kind.resource, manifest, 'Strict')
         obj.setdefault('metadata', {})
         kind.strategy.default(obj)
-        errors = [error for error in kind.strategy.validate(obj, None) if not error.message.endswith(RESERVED)]
+        assert isinstance(kind.strategy, ConfigurationStrategy)
+        errors = kind.strategy.manifest_errors(obj)
         if errors:
             raise InvalidObject(manifest['kind'], CONFIGURATION_GROUP, name_of(obj), errors)
         return obj

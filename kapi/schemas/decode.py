@@ -28,11 +28,21 @@ class DecodeError(ValueError):
     """The body is not an object of this kind (400); the text is upstream's."""
 
 
-class StrictError(DecodeError):
+class KindMismatch(DecodeError):
+    """A parsed object does not fit the schema of its kind."""
+
+    def __init__(self, kind: str, version: str, why: str) -> None:
+        super().__init__(f'{kind} in version "{version}" cannot be handled as a {kind}: {why}')
+        self.kind = kind
+        self.version = version
+        self.why = why
+
+
+class StrictError(KindMismatch):
     """Unknown or duplicate fields under `Strict` (400 on create and update, 422 on patch)."""
 
-    def __init__(self, message: str, errors: list[str]) -> None:
-        super().__init__(message)
+    def __init__(self, kind: str, version: str, errors: list[str]) -> None:
+        super().__init__(kind, version, f'strict decoding error: {", ".join(errors)}')
         self.errors = errors
 
 
@@ -107,22 +117,18 @@ def conform(obj: Obj, schema: Schema, validation: Validation = 'Warn', strict_er
             return obj, []
         found = schema.inspect(obj)
         if found.type_error:
-            raise DecodeError(_cannot(schema, found.type_error))
+            raise KindMismatch(schema.kind, schema.version, found.type_error)
         strict = [strict_error, *found.strict] if strict_error else found.strict
         if strict and validation == 'Strict':
-            raise StrictError(_cannot(schema, f'strict decoding error: {", ".join(strict)}'), strict)
+            raise StrictError(schema.kind, schema.version, strict)
         plain = schema.merged(obj)
         schema.prune(plain)
         schema.normalise(plain)
     except RecursionError:
-        raise DecodeError(_cannot(schema, 'json: exceeded max depth')) from None
+        raise KindMismatch(schema.kind, schema.version, 'json: exceeded max depth') from None
     return plain, warnings(strict) if validation == 'Warn' else []
 
 
 def warnings(strict: list[str]) -> list[str]:
     """Turn strict decoding errors into warnings. A YAML parser's report gives one warning for each line."""
     return [line for text in strict for line in text.removeprefix('yaml: unmarshal errors:\n  ').split('\n  ')]
-
-
-def _cannot(schema: Schema, why: str) -> str:
-    return f'{schema.kind} in version "{schema.version}" cannot be handled as a {schema.kind}: {why}'

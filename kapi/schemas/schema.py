@@ -39,6 +39,12 @@ class Pairs(dict[str, Any]):
         self.pairs = pairs
 
 
+class _Strict(str):
+    """An unknown or duplicate field, which only strict decoding refuses."""
+
+    __slots__ = ()
+
+
 class _Fatal(str):
     """The error of a Go type with its own decoder. It ends the decoding, and so hides the errors before it."""
 
@@ -63,7 +69,7 @@ class Schema:
         for error in _walk(self.root, obj, '', '', self.root):
             if isinstance(error, _Fatal):
                 return SchemaErrors(error, found.strict)
-            if not _is_strict(error):
+            if not isinstance(error, _Strict):
                 found.type_error = found.type_error or error
             elif len(found.strict) < STRICT_ERRORS_MAX and error not in found.strict:
                 found.strict.append(error)
@@ -96,7 +102,7 @@ def _walk(node: Node, value: Any, at: str, plain: str, owner: Node) -> Iterator[
                 return
             for key, item, repeated in _pairs(value):
                 if repeated:
-                    yield f'duplicate field "{_join(at, key)}"'
+                    yield _Strict(f'duplicate field "{_join(at, key)}"')
                 if node.items is not None:
                     yield from _walk(node.items, item, _join(at, key), plain, owner)
         case 'array':
@@ -107,17 +113,15 @@ def _walk(node: Node, value: Any, at: str, plain: str, owner: Node) -> Iterator[
                 for i, item in enumerate(value):
                     yield from _walk(node.items, item, f'{at}[{i}]', plain, owner)
         case 'any' if node.either is not None:
-            yield from (_Fatal(error) for error in _walk_either(node, value, plain, owner) if not _is_strict(error))
+            yield from (
+                _Fatal(error) for error in _walk_either(node, value, plain, owner) if not isinstance(error, _Strict)
+            )
         case _:
             try:
                 normaliser_of(node)(value)
             except ValueError:
                 error = goerrors.of_scalar(node, value, plain, owner)
                 yield _Fatal(error) if node.type in {'quantity', 'int-or-string', 'time', 'micro-time'} else error
-
-
-def _is_strict(error: str) -> bool:
-    return error.startswith(('unknown field', 'duplicate field'))
 
 
 def _walk_either(node: Node, value: Any, plain: str, owner: Node) -> Iterator[str]:
@@ -138,10 +142,10 @@ def _walk_object(node: Node, value: dict[str, Any], at: str, plain: str) -> Iter
         where = _join(at, key)
         child = node.fields.get(key)
         if child is None:
-            yield f'unknown field "{where}"'
+            yield _Strict(f'unknown field "{where}"')
             continue
         if repeated:
-            yield f'duplicate field "{where}"'
+            yield _Strict(f'duplicate field "{where}"')
         yield from _walk(child, item, where, _join(plain, key), node)
 
 

@@ -18,7 +18,7 @@ from typing import Any
 import orjson
 
 from kapi.schemas.builtin import definitions
-from kapi.schemas.decode import DecodeError, StrictError, Validation
+from kapi.schemas.decode import KindMismatch, StrictError, Validation
 from kapi.schemas.schema import STRICT_ERRORS_MAX, Pairs, Schema
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj
@@ -95,25 +95,23 @@ class Structural:
             elif isinstance(metadata, dict):
                 found = self.meta.inspect(metadata)
                 if found.type_error:
-                    raise DecodeError(
-                        self._cannot(found.type_error.replace('field ', f'field {self.kind}.metadata.', 1))
-                    )
+                    raise self._mismatch(found.type_error.replace('field ', f'field {self.kind}.metadata.', 1))
                 strict += [_below('metadata', text) for text in found.strict]
             strict += islice(unknown(self.meta, self._written.props, obj, '', root=True), STRICT_ERRORS_MAX)
             if strict and validation == 'Strict':
-                raise StrictError(self._cannot(f'strict decoding error: {", ".join(strict)}'), strict)
+                raise StrictError(self.kind, self.version, strict)
             plain: Obj = orjson.loads(orjson.dumps(obj)) if isinstance(obj, Pairs) else obj
             if isinstance(plain.get('metadata'), dict):
                 self.meta.prune(plain['metadata'])
                 self.meta.normalise(plain['metadata'])
             why = next(_malformed(self.meta, self.props, plain, ''), None)
             if why:
-                raise DecodeError(self._cannot(why))
+                raise self._mismatch(why)
             if strict:
                 prune(self.meta, self._written.props, plain, root=True)
             tidy(self.meta, self.props, plain)
         except RecursionError:
-            raise DecodeError(self._cannot('json: exceeded max depth')) from None
+            raise self._mismatch('json: exceeded max depth') from None
         return plain, strict if validation == 'Warn' else []
 
     def prune(self, obj: Obj) -> None:
@@ -146,8 +144,8 @@ class Structural:
         self.default(copied)
         return obj if copied == obj else copied
 
-    def _cannot(self, why: str) -> str:
-        return f'{self.kind} in version "{self.version}" cannot be handled as a {self.kind}: {why}'
+    def _mismatch(self, why: str) -> KindMismatch:
+        return KindMismatch(self.kind, self.version, why)
 
 
 class Shape:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kapi.errors import BadRequest, UnsupportedMediaType
+from kapi.errors import BadRequest, UndecodableObject, UnsupportedMediaType
 from kapi.registry.kind import Kind
 from kapi.registry.normal import empties
 from kapi.registry.options import Validation, WriteOptions
@@ -62,7 +62,7 @@ async def _parsed(ctx: Context, r: Resource, data: bytes, media: str) -> tuple[O
                 f'the body of the request was in an unknown format - accepted media types include: {JSON}, {YAML}'
             )
     except protobuf.MessageError as e:
-        raise BadRequest(f'{r.kind} in version "{r.version}" cannot be handled as a {r.kind}: {e}') from e
+        raise UndecodableObject(r.kind, r.version, str(e)) from e
     except DecodeError as e:
         raise _unrecognized(r, f"couldn't get version/kind; {e}", data) from e
     except (ProtobufError, NotYaml) as e:
@@ -100,17 +100,14 @@ def _converts(r: Resource, obj: Obj, gates: Gates) -> None:
         why = f'converting ({version}.{name}) to ({r.group.partition(".")[0] or "core"}.{r.kind}): unknown conversion'
     else:
         return
-    raise BadRequest(f'{name} in version "{version}" cannot be handled as a {r.kind}: {why}')
+    raise UndecodableObject(r.kind, version, why, sent_kind=name)
 
 
 def _says_what_it_is(kind: Kind, obj: Obj, data: bytes) -> None:
     """Raise BadRequest unless a custom resource names its kind and version. A built-in one's follow from the URL."""
     r = kind.resource
     if not obj.get('kind'):
-        raise BadRequest(
-            f'{r.kind} in version "{r.version}" cannot be handled as a {r.kind}: '
-            f"Object 'Kind' is missing in '{data.decode(errors='replace')}'"
-        )
+        raise UndecodableObject(r.kind, r.version, f"Object 'Kind' is missing in '{data.decode(errors='replace')}'")
     if not obj.get('apiVersion'):
         raise BadRequest(f'the API version in the data () does not match the expected API version ({r.api_version})')
 
@@ -125,10 +122,8 @@ def check_type(kind: Kind, obj: Obj) -> None:
             f'the API version in the data ({version}) does not match the expected API version ({r.api_version})'
         )
     if name and name != r.kind:
-        raise BadRequest(
-            f'{name} in version "{r.version}" cannot be handled as a {r.kind}: '
-            f'the kind in the data ({name}) does not match the expected kind ({r.kind})'
-        )
+        why = f'the kind in the data ({name}) does not match the expected kind ({r.kind})'
+        raise UndecodableObject(r.kind, r.version, why, sent_kind=name)
     obj['apiVersion'] = r.api_version
     obj['kind'] = r.kind
 
@@ -160,8 +155,6 @@ def conform(ctx: Context, kind: Kind, obj: Obj, validation: Validation, *, stric
         fine['metadata'] = {}
     if not isinstance(fine['metadata'], dict):
         r = kind.resource
-        raise BadRequest(
-            f'{r.kind} in version "{r.version}" cannot be handled as a {r.kind}: json: cannot unmarshal '
-            f'into Go struct field {r.kind}.metadata of type v1.ObjectMeta'
-        )
+        why = f'json: cannot unmarshal into Go struct field {r.kind}.metadata of type v1.ObjectMeta'
+        raise UndecodableObject(r.kind, r.version, why)
     return fine

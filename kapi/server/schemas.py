@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from kapi import schemas as builtin
 from kapi.crd.openapi import component_name, components
-from kapi.errors import BadRequest
+from kapi.errors import BadRequest, UndecodableObject
 from kapi.registry.kind import Kind
 from kapi.registry.options import Validation
 from kapi.schemas.builtin import definitions
+from kapi.schemas.decode import KindMismatch
 from kapi.schemas.protobuf import decode
 from kapi.schemas.structural import Structural
 from kcore.features.gates import DEFAULT, Gates
@@ -63,8 +64,8 @@ class Schemas:
                 return custom.conform(obj, validation, strict_error)
             assert schema is not None
             return builtin.conform(obj, schema, validation, strict_error)
-        except builtin.DecodeError as e:
-            raise BadRequest(str(e)) from e
+        except KindMismatch as e:
+            raise UndecodableObject(e.kind, e.version, e.why) from e
 
     def decode_protobuf(self, data: bytes) -> Obj:
         """Decode a protobuf body, which names its own type. Raises BadRequest."""

@@ -16,21 +16,21 @@ from kcore.meta.schema import ANY, Node
 _NUMERIC = frozenset(('int32', 'int64', 'number'))
 _TEXT = frozenset(('string', 'bytes'))
 _USUAL_TYPES = {'string': str, 'quantity': str, 'int32': int, 'int64': int, 'boolean': bool}
-_REPEATED = ': duplicate entries for key '
 _GO_TYPES = {str: 'string', bool: 'bool', int: 'int64', float: 'float64'}
 
 
-def misfits(obj: Any, schema: Node, *, some_keys: bool = False) -> list[str]:
+def misfits(obj: Any, schema: Node, *, some_keys: bool = False, may_repeat: bool = False) -> list[str]:
     """One sentence per value that the schema has no place for; none when `obj` may be merged.
 
     some_keys: an item of a list needs only one of the list's keys, not all.
+    may_repeat: items of a list may share a key.
     """
-    return list(_walk(obj, schema, some_keys))
+    return list(_walk(obj, schema, some_keys, may_repeat))
 
 
 def stored_misfits(obj: Obj, schema: Node, *, some_keys: bool) -> list[str]:
     """The `misfits` of a stored or converted object. Its list items may share a key, and its metadata is sound."""
-    return [error for error in _walk(obj | {'metadata': None}, schema, some_keys) if _REPEATED not in error]
+    return misfits(obj | {'metadata': None}, schema, some_keys=some_keys, may_repeat=True)
 
 
 def wrapped(value: Any, node: Node) -> Any:
@@ -49,22 +49,22 @@ def joined(errors: list[str]) -> str:
     return errors[0] if len(errors) == 1 else '\n  '.join(('errors:', *errors))
 
 
-def _walk(value: Any, node: Node, some_keys: bool) -> Sequence[str]:
+def _walk(value: Any, node: Node, some_keys: bool, may_repeat: bool) -> Sequence[str]:
     """Yield the errors of a value, with paths relative to it. Callers prepend theirs, so a valid object builds none."""
     if value is None or node.type == 'any' or type(value) is _USUAL_TYPES.get(node.type):
         return ()
     match node.type:
         case 'object' | 'map' if isinstance(value, dict):
-            return _fields(value, node, some_keys)
+            return _fields(value, node, some_keys, may_repeat)
         case 'array' if isinstance(value, list):
-            return _items(value, node, some_keys)
+            return _items(value, node, some_keys, may_repeat)
         case 'object' | 'map' | 'array':
             return [f': expected {"list" if node.type == "array" else "map"}, got &{{{go_value(value)}}}']
         case _:
             return list(_scalar(value, node))
 
 
-def _fields(value: dict[str, Any], node: Node, some_keys: bool) -> list[str]:
+def _fields(value: dict[str, Any], node: Node, some_keys: bool, may_repeat: bool) -> list[str]:
     errors = []
     for key, item in value.items():
         child = node.child(key)
@@ -73,13 +73,13 @@ def _fields(value: dict[str, Any], node: Node, some_keys: bool) -> list[str]:
             if node.type == 'object' and not (node.preserve_unknown or node.prunes_unknown or is_empty_struct):
                 errors.append(f'.{key}: field not declared in schema')
         elif child.type != 'string' or type(item) is not str:
-            below = _walk(item, child, some_keys)
+            below = _walk(item, child, some_keys, may_repeat)
             if below:
                 errors += [f'.{key}{error}' for error in below]
     return errors
 
 
-def _items(value: list[Any], node: Node, some_keys: bool) -> list[str]:
+def _items(value: list[Any], node: Node, some_keys: bool, may_repeat: bool) -> list[str]:
     child = node.items or ANY
     errors = []
     seen: set[str] = set()
@@ -92,10 +92,11 @@ def _items(value: list[Any], node: Node, some_keys: bool) -> list[str]:
                 continue
             element = element_of(item, node)
             if element in seen:
-                errors.append(_REPEATED + show((element,)))
+                if not may_repeat:
+                    errors.append(f': duplicate entries for key {show((element,))}')
                 continue
             seen.add(element)
-        below = _walk(item, child, some_keys)
+        below = _walk(item, child, some_keys, may_repeat)
         if below:
             where = show((element,)) if element else f'[{i}]'
             errors += [where + error for error in below]

@@ -158,7 +158,7 @@ class MutatingPolicies(DynamicPlugin):
         if errors:
             raise NotApplicable(f'failed to convert patch object to typed object: {joined(errors)}')
         if a.kind.edition:  # a custom resource still has what an earlier patch added against its schema
-            errors = [error for error in misfits(a.obj, node, some_keys=some_keys) if 'duplicate entries' not in error]
+            errors = misfits(a.obj, node, some_keys=some_keys, may_repeat=True)
             if errors:
                 raise NotApplicable(f'failed to convert original object to typed object: {joined(errors)}')
         place = _atomic(wanted, node, '')

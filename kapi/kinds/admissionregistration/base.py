@@ -8,6 +8,8 @@ from __future__ import annotations
 from kapi.admission.matching import STATIC_SUFFIX
 from kapi.kinds.base import BuiltinStrategy
 from kapi.kinds.field import Field
+from kapi.registry.strategy import Invalid
+from kcore.meta.objects import Obj
 
 RESERVED = (
     f'names ending with "{STATIC_SUFFIX}" are reserved for static manifest-based configurations '
@@ -22,6 +24,10 @@ class ConfigurationStrategy(BuiltinStrategy):
         name = obj['metadata']['name']
         if name.text.endswith(STATIC_SUFFIX) and self.gates.is_open('ManifestBasedAdmissionControlConfig'):
             name.invalid(RESERVED)
+
+    def manifest_errors(self, obj: Obj) -> list[Invalid]:
+        """The errors of a static manifest. It may have a reserved name, which is all that `check_create` refuses."""
+        return self.found(obj, None, self.check_name, self.check)
 
     def warn(self, obj: Field) -> None:
         name = obj['metadata']['name']

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from kapi.errors import BadRequest
+from kapi.errors import UndecodableObject
 from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.compare import differences
 from kapi.kinds.field import Field
@@ -42,7 +42,7 @@ class DaemonSetStrategy(WorkloadStrategy):
         known, sent = (annotations_of(obj).get(TEMPLATE_GENERATION, '0') for obj in (old or new, new))
         if not re.fullmatch('[-+]?[0-9]+', sent) and (old is None or sent != known):
             why = f'strconv.ParseInt: parsing "{sent}": invalid syntax'
-            raise BadRequest(f'DaemonSet in version "v1" cannot be handled as a DaemonSet: {why}')
+            raise UndecodableObject('DaemonSet', 'v1', why)
         count = int(known) if re.fullmatch('[1-9][0-9]{0,17}', known) else 1
         if old is not None and differences(old['spec'].get('template'), new['spec'].get('template')):
             count += 1

@@ -13,7 +13,7 @@ from typing import Any
 
 import orjson
 
-from kapi.errors import BadRequest, InvalidObject, TooLarge, UnsupportedMediaType
+from kapi.errors import BadRequest, InvalidObject, TooLarge, UndecodableObject, UnsupportedMediaType
 from kapi.flow.turns import PLACE_BYTES
 from kapi.registry.alias import stored_kind, to_served, to_stored
 from kapi.registry.broken import invalid
@@ -124,7 +124,7 @@ class Patch:
         try:
             return self._decoded(old, new, strict)
         except BadRequest as e:
-            why = str(e).partition(f'cannot be handled as a {self.kind.resource.kind}: ')[2] or str(e)
+            why = e.why if isinstance(e, UndecodableObject) else str(e)
         body = orjson.loads(self.data)
         if self.media == STRATEGIC:
             with suppress(BadRequest):
