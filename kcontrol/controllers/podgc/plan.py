@@ -4,10 +4,26 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from enum import Enum
 
 from kcore.meta.objects import Obj, condition_is, deleting, is_pod_finished, spec_of, status_of
 
 OUT_OF_SERVICE = 'node.kubernetes.io/out-of-service'
+
+
+class DeletionCause(Enum):
+    ORPHANED = 'orphaned'
+    UNSCHEDULED = 'unscheduled'
+    OUT_OF_SERVICE = 'out-of-service'
+    TOO_MANY = 'terminated'
+
+
+_MESSAGES = {
+    DeletionCause.ORPHANED: 'PodGC: node no longer exists',
+    DeletionCause.UNSCHEDULED: 'PodGC: unscheduled and terminating',
+    DeletionCause.OUT_OF_SERVICE: 'PodGC: node out-of-service',
+    DeletionCause.TOO_MANY: 'PodGC: too many finished pods',
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -15,36 +31,28 @@ class Doomed:
     """A pod to delete with grace 0, and why."""
 
     pod: Obj
-    why: str
+    cause: DeletionCause
     fail_first: bool
     """Whether to mark the pod as Failed first, so that its owner counts it correctly."""
 
     @property
     def disrupted(self) -> bool:
         """Whether the pod is marked as disrupted, which is so when its node is gone."""
-        return self.why == _ORPHANED
+        return self.cause is DeletionCause.ORPHANED
 
     @property
     def relies_on_node(self) -> bool:
         """Whether the state of the pod's node is the reason."""
-        return self.why in (_ORPHANED, _OUT_OF_SERVICE)
+        return self.cause in (DeletionCause.ORPHANED, DeletionCause.OUT_OF_SERVICE)
 
     @property
     def label(self) -> str:
         """The reason of the deletion, as the label of upstream's metrics."""
-        return _LABELS[self.why]
+        return self.cause.value
 
-
-_ORPHANED = 'PodGC: node no longer exists'
-_UNSCHEDULED = 'PodGC: unscheduled and terminating'
-_OUT_OF_SERVICE = 'PodGC: node out-of-service'
-_TOO_MANY = 'PodGC: too many finished pods'
-_LABELS = {
-    _ORPHANED: 'orphaned',
-    _UNSCHEDULED: 'unscheduled',
-    _OUT_OF_SERVICE: 'out-of-service',
-    _TOO_MANY: 'terminated',
-}
+    @property
+    def why(self) -> str:
+        return _MESSAGES[self.cause]
 
 
 def node_of(pod: Obj) -> str:
@@ -62,15 +70,15 @@ def plan(pods: Sequence[Obj], gone_nodes: Iterable[str], out_of_service: Iterabl
     for pod in pods:
         uid = str(pod['metadata']['uid'])
         if node_of(pod) in gone:
-            doomed[uid] = Doomed(pod, _ORPHANED, not is_pod_finished(pod))
+            doomed[uid] = Doomed(pod, DeletionCause.ORPHANED, not is_pod_finished(pod))
         elif deleting(pod) and not node_of(pod):
-            doomed[uid] = Doomed(pod, _UNSCHEDULED, not is_pod_finished(pod))
+            doomed[uid] = Doomed(pod, DeletionCause.UNSCHEDULED, not is_pod_finished(pod))
         elif deleting(pod) and node_of(pod) in out:
-            doomed[uid] = Doomed(pod, _OUT_OF_SERVICE, not is_pod_finished(pod))
+            doomed[uid] = Doomed(pod, DeletionCause.OUT_OF_SERVICE, not is_pod_finished(pod))
     if threshold > 0:
         finished = sorted(filter(is_pod_finished, pods), key=_turn)
         for pod in finished[: max(0, len(finished) - threshold)]:
-            doomed.setdefault(str(pod['metadata']['uid']), Doomed(pod, _TOO_MANY, False))
+            doomed.setdefault(str(pod['metadata']['uid']), Doomed(pod, DeletionCause.TOO_MANY, False))
     return [*doomed.values()]
 
 

@@ -50,9 +50,11 @@ class Judgement:
     """The evidence for an alarm."""
     blocker: str = ''
     """For `not compared`: what stood in the way, and the remedy. It is empty if the rule leaves nothing to compare."""
+    mask: Mask | None = None
+    """For `not compared`: the rule that applies."""
 
     def is_due_to(self, *masks: Mask) -> bool:
-        return any(self.detail == str(mask) for mask in masks)
+        return self.mask in masks
 
 
 def judge(
@@ -357,7 +359,7 @@ class _Judge:
 def _excused(mask: Mask, blocker: str = '') -> Judgement:
     if mask is Mask.DECLINED:
         return Judgement('declined', mask.value)
-    return Judgement('not compared', str(mask), blocker=blocker)
+    return Judgement('not compared', str(mask), blocker=blocker, mask=mask)
 
 
 def _wait_for_application(*runs: Record) -> Judgement | None:
