@@ -110,7 +110,7 @@ def conform(obj: Obj, schema: Schema, validation: Validation = 'Warn', strict_er
     """The object in its normal form, and warnings for its sender.
 
     `strict_error` is what a strict parser found wrong before. `obj` may be changed in place.
-    Raises DecodeError on a wrong type, StrictError on unknown or duplicate fields.
+    Raises KindMismatch on a wrong type, StrictError on unknown or duplicate fields.
     """
     try:
         if not strict_error and schema.normalise(obj):

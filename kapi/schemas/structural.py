@@ -84,7 +84,7 @@ class Structural:
 
         `strict_error` is what a strict parser found wrong before.
         Wrong types below `metadata` are refused here; elsewhere they are the validation's business, as upstream.
-        Raises DecodeError, StrictError.
+        Raises KindMismatch, StrictError.
         """
         strict = [strict_error] if strict_error else []
         try:
