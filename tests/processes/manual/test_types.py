@@ -12,6 +12,7 @@ import pytest
 from tests.support.manual.pages import PAGES, blocks, name
 from tests.support.paths import ROOT
 
+EXAMPLES = ('examples/signer/pod_signer.py', *ROOT.glob('examples/store/*.py'))
 EXCERPTS = ("TYPES['flexVolume']", "{\n    ('apps', 'deployments')")
 """The beginnings of blocks that are lines for a file of the product. The tests of those files execute them."""
 
@@ -30,6 +31,6 @@ def test_the_python_examples_of_the_manual_pass_strict_type_checking(tmp_path: P
                     text.write(code)
     files = sorted(tmp_path.glob('*.py'))
     assert files
-    argv = [sys.executable, '-m', 'mypy', '--strict', *files, 'examples/signer/pod_signer.py']
+    argv = [sys.executable, '-m', 'mypy', '--strict', *files, *EXAMPLES]
     done = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
