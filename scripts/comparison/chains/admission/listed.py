@@ -98,7 +98,7 @@ LISTED = (
         consequences=_ONLY_UPSTREAM_GOES_ON,
     ),
     Listed(
-        'An apply to `/scale` works',
+        'An apply to `/scale` can change',
         there='request to convert CR to an invalid group/version: autoscaling/v1',
         consequences=_ONLY_WE_GO_ON,
     ),
