@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import ClassVar
 
 from knode.network.mesh.frames import WINDOW_BYTES, BadFrame, Kind
 from knode.network.mesh.link import Link
@@ -33,6 +34,9 @@ class _End:
 
 class Stream(_End):
     """The `End` of a relayed connection that leads over a link. What arrives before `start` is kept."""
+
+    writes_per_turn: ClassVar[int] = 1
+    """The link sends a turn's frames together. With more, the other agent would wait for them, and be idle."""
 
     def __init__(self, link: Link, number: int) -> None:
         super().__init__(link, number)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol
+from typing import ClassVar, Protocol
 
 
 class End(Protocol):
@@ -11,6 +11,8 @@ class End(Protocol):
 
     room: int
     """The bytes that `write` takes now. If they were none and there are some again, it calls the other's `resume`."""
+    writes_per_turn: ClassVar[int]
+    """The most calls of `write` before other connections get their turn."""
 
     @property
     def held_bytes(self) -> int:

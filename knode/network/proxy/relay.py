@@ -15,14 +15,13 @@ import contextlib
 import errno
 import socket
 from collections.abc import Callable
+from typing import ClassVar
 
 from kcore.env.readiness import ERROR, HANG_UP, READABLE, WRITABLE, Watcher
 from knode.network.proxy import sockets
 from knode.network.proxy.end import End
 from knode.network.proxy.work import CHUNK_BYTES, Work
 
-ROUNDS_MAX = 4
-"""Most reads in one direction of a connection before others get their turn."""
 WRITING_S = 5.0
 """How long a program may write to a peer that is gone, without reading that peer's last bytes, before it is reset."""
 SENT_LOOK_MIN_S = 0.001
@@ -76,6 +75,7 @@ class SocketEnd:
         '_work',
         'room',
     )
+    writes_per_turn: ClassVar[int] = 4
 
     def __init__(self, sock: socket.socket, work: Work, *, was_cut: bool = False) -> None:
         """was_cut: a call on the socket has already returned a reset."""
@@ -189,7 +189,7 @@ class SocketEnd:
             return
         other = self._other
         work = self._work
-        for _ in range(ROUNDS_MAX):
+        for _ in range(other.writes_per_turn):
             room = other.room
             if not room:
                 self._watch()
