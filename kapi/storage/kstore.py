@@ -22,7 +22,6 @@ from kapi.storage.base import (
     KeyExists,
     KeyMissing,
     Page,
-    Replaced,
     StorageError,
     StorageFull,
     StorageUnavailable,
@@ -30,6 +29,7 @@ from kapi.storage.base import (
     Versioned,
 )
 from kapi.storage.leases import Leases
+from kapi.storage.replaced import Replaced
 from kapi.storage.retry import delete_loop, update_loop
 from kcore.env import Env
 from kcore.ip import split_address

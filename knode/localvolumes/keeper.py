@@ -37,7 +37,7 @@ from knode.localvolumes.pauser import Pauser
 from knode.localvolumes.store import Call, Store, perform
 from knode.node.config import NodeConfig
 from knode.node.errors import ShimError
-from knode.runtime.shim.contract import KUBELET_PODS
+from knode.runtime.kubelet_paths import KUBELET_PODS
 
 if TYPE_CHECKING:
     from knode.runtime.node_root import NodeRoot

@@ -27,7 +27,8 @@ from kcore.env import Env
 from knode.node.config import NodeConfig
 from knode.node.errors import ShimError
 from knode.runtime.driver import Handle, Mount
-from knode.runtime.shim.contract import KUBELET_PODS, NODE_ROOT_FD
+from knode.runtime.kubelet_paths import KUBELET_PODS
+from knode.runtime.shim.contract import NODE_ROOT_FD
 from knode.runtime.shim.liveness import is_running
 from knode.runtime.shim.state import STATE_FILE, latest
 from knode.runtime.shim_client import ShimConnection

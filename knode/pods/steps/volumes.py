@@ -25,7 +25,7 @@ from knode.pods.volumes.types.content import credential_users
 from knode.pods.volumes.types.empty_dir import in_memory
 from knode.pods.volumes.types.host_path import below_logs
 from knode.runtime.driver import Capabilities, ContainerSpec, Mount
-from knode.runtime.shim.contract import KUBELET_PODS
+from knode.runtime.kubelet_paths import KUBELET_PODS
 from knode.runtime.shim.mounts import MountError, open_beneath
 
 log = structlog.get_logger('knode.volumes')

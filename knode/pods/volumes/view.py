@@ -32,7 +32,7 @@ from knode.pods.state import PodState
 from knode.pods.volumes import claims, mount_options, sharing
 from knode.pods.volumes.types.volume import named_in
 from knode.runtime.driver import Mount
-from knode.runtime.shim.contract import KUBELET_PODS
+from knode.runtime.kubelet_paths import KUBELET_PODS
 
 if TYPE_CHECKING:
     from knode.runtime.node_root import NodeRoot

@@ -9,8 +9,6 @@ TERM_GRACE_S = 5.0
 """The containers' grace period when the shim itself gets SIGTERM."""
 NODE_ROOT_FD = 200
 """The descriptor under which a shim keeps the mount namespace of its node's root directory."""
-KUBELET_PODS = '/var/lib/kubelet/pods'
-"""Where a node's root directory shows the volumes of its pods."""
 OF_CSI = 'kubernetes.io~csi'
 """The directory among a pod's `volumes` there whose mounts belong to CSI drivers."""
 UNOWNED = 'user.kubeling.unowned'
