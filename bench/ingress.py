@@ -32,6 +32,7 @@ from kingress.dial import from_host
 from kingress.proxy.pool import Pool
 from kingress.proxy.server import Server
 from kingress.routing import certificates
+from kingress.routing.nginx import NginxCheck
 from kingress.routing.table import Backend, Limits, Paths, Rule, Site
 from scripts.lab import progress
 from scripts.lab.waiting import until_sync
@@ -86,10 +87,11 @@ Load = Callable[[str, Mark], dict[str, float]]
 
 
 async def proxy(address: str, ready: Connection) -> None:
+    limits = Limits(read_s=60, nginx=NginxCheck(lambda gap, case, subject: None, 'Ingress ns/app'))
     hosts = {f'app-{n}.example.com'.encode(): Paths() for n in range(100)}
     for paths in hosts.values():
         for path in (b'/', b'/api', b'/shop', b'/static', b'/account'):
-            paths.add('prefix', path, Rule((Backend('ns/app'),), Limits(read_s=60)))
+            paths.add('prefix', path, Rule((Backend('ns/app'),), limits))
     endpoints = [(BACKEND, PORTS['http'])]
     server = Server(Pool(lambda service, port: endpoints, from_host), random.Random())
     plain = Site({b'': hosts})

@@ -22,7 +22,7 @@ UNVERSIONED_POLICY = 'Kubernetes does not start with an audit policy that lacks 
 MARKED_TOKENS = 'Kubernetes takes the byte order mark for a part of the first token. Save the file without it.'
 NODE_READ = "A node's credentials read what only Kubeling's agent may read. Use a ServiceAccount with a role."
 METRICS = 'The metrics API was read, by a client or an autoscaler. Install metrics-server.'
-INGRESS = 'The built-in ingress serves it. Install an ingress controller, and name its class.'
+INGRESS = 'It has the built-in IngressClass, which is the default here. Install a controller, and name its class.'
 BUILT_IN_DEFINITIONS = {
     'gateway.networking.k8s.io': 'Gateway API is built in. Install its CRDs and a controller.',
     'snapshot.storage.k8s.io': 'Volume snapshots are built in. Install their CRDs, their controller and a CSI driver.',

@@ -32,8 +32,6 @@ class Delay(NamedTuple):
     source: str
     """Upstream's flag, or its file in kubernetes/kubernetes."""
     advice: str
-    is_covered: bool = True
-    """Whether `--pace kubernetes` has this delay."""
 
     def until_tick(self, now: float) -> float:
         """The seconds from `now` to the next tick of a timer with this period."""

@@ -7,9 +7,8 @@ from kcore.contracts.pace import DELAYS
 
 def reference() -> str:
     """The Markdown of the table."""
-    lines = ['| here | on Kubernetes | source | what to do | `--pace kubernetes` |', '|---|---|---|---|---|']
+    lines = ['| here | on Kubernetes | source | what to do |', '|---|---|---|---|']
     for delay in DELAYS.values():
         there = delay.there.format(f'{delay.seconds:g} s')
-        covered = 'covers it' if delay.is_covered else '**does not cover it**'
-        lines.append(f'| {delay.here} | {there} | `{delay.source}` | {delay.advice} | {covered} |')
+        lines.append(f'| {delay.here} | {there} | `{delay.source}` | {delay.advice} |')
     return '\n'.join(lines)

@@ -15,7 +15,7 @@ from kingress.plan.addresses import Frontend
 from kingress.plan.annotations import Annotations
 from kingress.plan.hosts import HostSettings
 from kingress.plan.model import Plan, Port, Unusable
-from kingress.plan.nginx import BUILT_IN_CLASS, IGNORED_CANARY, NGINX, REFUSED_PATH, refusals
+from kingress.plan.nginx import IGNORED_CANARY, NGINX, REFUSED_PATH, refusals
 from kingress.plan.served import Served
 from kingress.plan.specs import SPECIAL, hosts_of, paths_of
 from kingress.plan.tls import Certificates, Contexts
@@ -26,7 +26,6 @@ from kingress.routing.patterns import any_case, metered, outline
 from kingress.routing.table import Backend, PathKind, Paths, Rule, Site, patterns
 
 SERVICE = {'namespace': 'kube-system', 'name': 'kubeling-ingress', 'annotations': {INGRESS_ANNOTATION: 'true'}}
-USES_BUILT_IN_CLASS = 'It has the built-in IngressClass, which is the default here. Set ingressClassName.'
 KINDS: dict[str, PathKind] = {'Exact': 'exact', 'Prefix': 'prefix', 'ImplementationSpecific': 'start'}
 ACME = '/.well-known/acme-challenge/'
 CLOSED = Rule((Backend(filters=(filters.refuse(503, 'the Ingress cannot be served as written; see its events'),)),))
@@ -146,8 +145,6 @@ class _Table:
     def _report_differences(self, ingress: Obj, notes: Annotations) -> None:
         """Report what would fail elsewhere even without a request."""
         plan = self._plan
-        if class_of(ingress) in {'', BUILT_IN_CLASS}:
-            plan.record_case(Gap.BUILT_IN_FEATURES, USES_BUILT_IN_CLASS, notes.nginx.subject)
         for text in refusals(ingress) if notes.limits.nginx else ():
             plan.record_case(Gap.INGRESS, REFUSED_PATH, notes.nginx.subject)
             if class_of(ingress) == NGINX:

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 import structlog
 from aiohttp import web
 
-from kcore.contracts.gap_recorder import GapRecorder
 from kcore.tasks import first
 from knode.network.netns.node import NodeNetwork
 from knode.node.errors import BadRequestError, NodeError, NotFoundError, ShimError
@@ -27,6 +26,9 @@ from knode.server.streams.portforward import TUNNELLED
 from knode.server.streams.remote import STDERR, STDOUT, RemoteStreams, exit_status, failure
 from knode.server.streams.spdy_remote import SpdyStreams
 from knode.server.streams.upgraded import asks_for_spdy
+
+if TYPE_CHECKING:  # a running agent of 0.5.0 cannot load it
+    from kcore.contracts.gap_recorder import GapRecorder
 
 if TYPE_CHECKING:  # a running agent of 0.6.0 may import this module late, and its driver lacks the name
     from knode.runtime.driver import ContainerRecord

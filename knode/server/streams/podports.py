@@ -11,10 +11,10 @@ import socket
 import ssl
 from collections.abc import Awaitable, Callable
 from functools import partial
+from typing import TYPE_CHECKING
 
 from aiohttp import web
 
-from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import Gap
 from kcore.contracts.programs import is_stand_in
 from kcore.ip import IPV4, join_address
@@ -27,6 +27,9 @@ from knode.node.linux import loopback
 from knode.node.linux.permits import API_CLIENT
 from knode.pods.state import PodState
 from knode.runtime.driver import LOCALHOST
+
+if TYPE_CHECKING:  # a running agent of 0.5.0 cannot load it
+    from kcore.contracts.gap_recorder import GapRecorder
 
 CONNECT_TIMEOUT_S = 5.0
 """The time for connecting to a pod's port. Port forwarding reports a timeout on its error channel."""

@@ -143,11 +143,3 @@ def test_routes_and_the_classes_of_other_controllers_are_not_held_to_the_limits_
     lab.ingress('/ a', ingressClassName='traefik', nginx={'enable-cors': 'true'})
     assert fetch('/', {'api_key': 'x'}).outcome == 'a'
     assert failures(report()) == {nginx.UNDERSCORE_IN_NAME: FRONT}
-
-
-def test_an_ingress_without_a_class_is_named_as_a_feature_and_fails_no_run(lab: Lab, report):
-    lab.ingress('x.test/ a', name='classed', ingressClassName='nginx')
-    assert not report().feature_lines()
-    lab.ingress('/ a')
-    assert FRONT in report().feature_lines()[1]
-    assert not failures(report())

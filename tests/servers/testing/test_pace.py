@@ -28,9 +28,8 @@ async def attempt(cluster, name='race'):
     return made
 
 
-def test_each_covered_delay_has_a_race_and_a_recording():
-    covered = {name for name, delay in DELAYS.items() if delay.is_covered}
-    assert {race.name for race in RACES} == Answers.load(RECORDED).seconds.keys() == covered
+def test_each_delay_has_a_race_and_a_recording():
+    assert {race.name for race in RACES} == Answers.load(RECORDED).seconds.keys() == DELAYS.keys()
 
 
 @pytest.mark.parametrize('pace', ['kubeling', 'kubernetes'])
