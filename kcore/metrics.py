@@ -91,5 +91,5 @@ class _Release(Collector):
         build.add_metric((f'v{gates.version}', '1', str(gates.minor)), 1)
         enabled = GaugeMetricFamily('kubernetes_feature_enabled', '1 for an enabled feature gate.', labels=('name',))
         for name in GATES:
-            enabled.add_metric((name,), gates.is_open(name))
+            enabled.add_metric((name,), gates.is_enabled(name))
         yield from (build, enabled)

@@ -50,7 +50,7 @@ class Manifests:
         """The objects by kind and name, in the order of names. Only the kinds of configured plugins are keys."""
         self._directories = directories
         try:
-            if self._directories and not gates.is_open('ManifestBasedAdmissionControlConfig'):
+            if self._directories and not gates.is_enabled('ManifestBasedAdmissionControlConfig'):
                 raise ValueError('staticManifestsDir needs the feature gate ManifestBasedAdmissionControlConfig')
             for plugin in self._directories:
                 self._load(plugin)

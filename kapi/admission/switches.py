@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from kapi.admission.chain import Plugin
 from kcore.contracts.programs import MachinePrograms
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.tasks import BadSetting
 
@@ -30,11 +31,9 @@ OWN = frozenset(
 )
 """Plugins that cannot be disabled. Upstream has them outside of admission, or under other names."""
 LATER = {
-    'NodeDeclaredFeatureValidator': 'admission has a plugin for declared features',
-    'PodResizeValidator': 'admission refuses a resize beyond the node',
-    **dict.fromkeys(
-        ('JobValidation', 'PodGroupProtection', 'PodGroupWorkloadExists'), 'admission has plugins for pod groups'
-    ),
+    'NodeDeclaredFeatureValidator': ungated.DECLARED_FEATURES_PLUGIN,
+    'PodResizeValidator': ungated.RESIZE_MUST_FIT_NODE,
+    **dict.fromkeys(('JobValidation', 'PodGroupProtection', 'PodGroupWorkloadExists'), ungated.POD_GROUP_PLUGINS),
 }
 """For each newer plugin, the release rule from which the flags accept its name.
 
@@ -54,7 +53,9 @@ class Switches:
 
     def chosen(self, plugins: Sequence[Plugin], gates: Gates) -> list[Plugin]:
         """The enabled ones of `plugins`. Raises BadSetting for a name that is unknown, or in both lists."""
-        names = {p.name for p in plugins} - OWN - LATER.keys() | {n for n, rule in LATER.items() if gates.is_open(rule)}
+        names = {p.name for p in plugins} - OWN - LATER.keys() | {
+            n for n, rule in LATER.items() if gates.is_enabled(rule)
+        }
         for flag, given in (('enable', self.on), ('disable', self.off)):
             unknown = [n for n in given if n not in names]
             if unknown:
@@ -66,4 +67,4 @@ class Switches:
         off = (OFF - set(self.on)) | set(self.off)
         if self.machine_programs == 'allow':
             off |= {'MachinePrograms'}
-        return [p for p in plugins if p.name not in off and (not p.gate or gates.is_open(p.gate))]
+        return [p for p in plugins if p.name not in off and (not p.gate or gates.is_enabled(p.gate))]

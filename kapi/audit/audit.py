@@ -20,6 +20,7 @@ from kapi.configfile import parse_strictly
 from kapi.requestinfo import RequestInfo
 from kcore import gostruct
 from kcore.env import AppendFile, Env
+from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta import names
 from kcore.meta.times import format_micro
@@ -160,7 +161,7 @@ def _complaints(policy: Policy, gates: Gates) -> Iterator[str]:
     if not policy.rules:
         yield 'rules: a policy without rules would keep nothing'
     yield from _unknown_stages('', policy.omit_stages)
-    special_groups = {'', '*'} if gates.is_open('audit rules may name all groups') else {''}
+    special_groups = {'', '*'} if gates.is_enabled(ungated.AUDIT_GROUP_WILDCARD) else {''}
     for i, rule in enumerate(policy.rules):
         at = f'rules[{i}].'
         if rule.level not in LEVELS:

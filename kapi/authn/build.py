@@ -23,6 +23,7 @@ from kapi.configfile import ConfigFile
 from kapi.storage.cache import Cache
 from kcore.contracts.pace import KUBERNETES, REVOKED_TOKEN
 from kcore.env import Env
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 from kcore.network import pem
@@ -134,7 +135,7 @@ def check_front_proxy(config: ApiConfig, env: Env, gates: Gates) -> None:
     if len(files) < 2 or config.requestheader_allowed_names:
         return
     users, proxies = ({b.data for b in pem.blocks(env.disk.read(file).decode(errors='replace'))} for file in files)
-    if users & proxies and gates.is_open('a shared authority needs the names of front proxies'):
+    if users & proxies and gates.is_enabled(ungated.SHARED_CA_NEEDS_PROXY_NAMES):
         raise BadSetting('--requestheader-client-ca-file overlaps --client-ca, so set --requestheader-allowed-names')
 
 

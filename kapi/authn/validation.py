@@ -27,6 +27,7 @@ from kcore.cel import compiler, releases
 from kcore.cel.lexer import CompileError
 from kcore.cel.parser import Expr, parse
 from kcore.cel.types import BOOL, DYN, STRING, Type, list_of, map_of, struct
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta import names
 
@@ -54,7 +55,7 @@ def read(document: Any, own_issuer: str, gates: Gates) -> Configuration:
 
 
 def _errors(configuration: Configuration, own_issuer: str, gates: Gates) -> Errors:
-    versions = ['v1alpha1', 'v1beta1', *(['v1'] if gates.is_open('AuthenticationConfiguration has v1') else ())]
+    versions = ['v1alpha1', 'v1beta1', *(['v1'] if gates.is_enabled(ungated.AUTHENTICATION_CONFIG_V1) else ())]
     api_versions = [f'apiserver.config.k8s.io/{version}' for version in versions]
     if configuration.api_version not in api_versions:
         yield not_supported('apiVersion', configuration.api_version, api_versions)

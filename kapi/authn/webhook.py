@@ -13,6 +13,7 @@ from kapi.authn.identity import BadToken, TokenInfo, intersection
 from kapi.authn.remote import TIMEOUT_S, RemoteClient, RemoteError
 from kapi.authn.user import User, authenticated
 from kcore import gostruct
+from kcore.features import ungated
 from kcore.features.gates import Gates
 
 log = structlog.get_logger('kapi.authn.webhook')
@@ -55,7 +56,7 @@ class WebhookTokens:
         self._remote = remote
         self._api_version = f'authentication.k8s.io/{version}'
         self._api_audiences = api_audiences
-        self._metadata = {} if gates.is_open('empty creationTimestamp is omitted') else {'creationTimestamp': None}
+        self._metadata = {} if gates.is_enabled(ungated.EMPTY_TIMESTAMP_OMITTED) else {'creationTimestamp': None}
 
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenInfo | None:
         try:

@@ -13,6 +13,7 @@ from typing import Annotated, Any, get_args
 from kapi.authz import conditions
 from kapi.config import ApiConfig, AuthorizationMode, ReviewVersion
 from kcore import gostruct
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta import names
 
@@ -132,7 +133,7 @@ def _webhook_problems(webhook: WebhookSettings, gates: Gates) -> Iterator[str]:
     ):
         if ttl < _ZERO:
             yield f'{word}TTL: must be > 0s'
-        if switch is not None and not gates.is_open('authorization webhooks can disable their cache'):
+        if switch is not None and not gates.is_enabled(ungated.AUTHORIZER_CACHE_OPTIONAL):
             yield f'cache{word.title()}Requests: unknown field in Kubernetes {gates.release}'
     yield from _one_of('subjectAccessReviewVersion', webhook.subject_access_review_version, get_args(ReviewVersion))
     yield from _one_of('failurePolicy', webhook.failure_policy, ['NoOpinion', 'Deny'])

@@ -66,7 +66,7 @@ class NodeAuthorizer:
             ('resource.k8s.io', 'resourceslices'): self._slice,
             (LOCALVOLUMES.group, LOCALVOLUMES.plural): self._local_volume,
         }
-        if gates.is_open('PodCertificateRequest'):
+        if gates.is_enabled('PodCertificateRequest'):
             self._special['certificates.k8s.io', 'podcertificaterequests'] = self._certificate_request
 
     @cached_property

@@ -55,7 +55,9 @@ def _entries() -> dict[str, Obj]:
 
 
 def _holds(row: Obj, gates: Gates) -> bool:
-    return ('if' not in row or gates.is_open(row['if'])) and not ('unless' in row and gates.is_open(row['unless']))
+    return ('if' not in row or gates.is_enabled(row['if'])) and not (
+        'unless' in row and gates.is_enabled(row['unless'])
+    )
 
 
 def _rule(row: Obj, gates: Gates) -> Obj:

@@ -21,6 +21,7 @@ from kapi.authz.selectors import field_requirements, label_requirements
 from kapi.authz.union import NO_OPINION, AccessRequest, Decision
 from kcore import gostruct
 from kcore.env import Env
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 
@@ -52,7 +53,7 @@ class WebhookAuthorizer:
         self._remote = remote
         self._settings = settings
         self._env = env
-        self._metadata = {} if gates.is_open('empty creationTimestamp is omitted') else {'creationTimestamp': None}
+        self._metadata = {} if gates.is_enabled(ungated.EMPTY_TIMESTAMP_OMITTED) else {'creationTimestamp': None}
         self._cached: dict[bytes, tuple[float, _Status]] = {}
 
     async def decide(self, a: AccessRequest) -> Decision:

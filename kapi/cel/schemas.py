@@ -17,6 +17,7 @@ from kcore.cel.library.times import duration, timestamp
 from kcore.cel.names import RESERVED, escape
 from kcore.cel.types import STRING, Type, list_of, map_of
 from kcore.cel.values import EvalError, Unequal, Unordered, Unreadable, WithNulls, identity
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.formats import go_duration
 
@@ -26,7 +27,6 @@ _FORMATS: Mapping[str, Callable[[str], Any]] = {
     'duration': lambda text: duration(go_duration(text)),
     'byte': base64.b64decode,
 }
-_COMPARES_NULLS = 'CEL compares objects that have nulls'
 _UNHASHABLE: Mapping[type, str] = {dict: 'map[string]interface {}', list: '[]interface {}', bytes: '[]uint8'}
 """Go's names of the types that cannot be the keys of its maps."""
 
@@ -81,7 +81,9 @@ def to_cel(props: Props | None, value: Any, made: dict[tuple[int, int], Any], ga
             k: to_cel(child(props, k), v, made, gates) for k, v in value.items() if v is not None or k not in named
         }
         nulls = len(value) - len(fields)
-        made[key] = WithNulls(fields, nulls, is_comparable=gates.is_open(_COMPARES_NULLS)) if nulls else fields
+        made[key] = (
+            WithNulls(fields, nulls, is_comparable=gates.is_enabled(ungated.CEL_COMPARES_NULLS)) if nulls else fields
+        )
     else:
         items = [to_cel(props.get('items'), item, made, gates) for item in value]
         made[key] = _unordered(props, value, items) if props.get(LIST_TYPE) in {'set', 'map'} else items

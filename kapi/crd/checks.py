@@ -22,6 +22,7 @@ from kapi.registry.broken import forbidden, invalid
 from kapi.registry.strategy import Invalid
 from kapi.schemas.builtin import definitions
 from kapi.schemas.structural import EMBEDDED, LIST_TYPE, PRESERVE, TYPE_META, Props, unknown
+from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 
 SCHEMA_DEPTH_MAX = 100
@@ -73,7 +74,7 @@ def check_schema(
 class _Walk:
     def __init__(self, gates: Gates) -> None:
         self._gates = gates
-        self._short_names = gates.is_open('the cost of CEL rules assumes names of 253 characters')
+        self._short_names = gates.is_enabled(ungated.CEL_COST_BOUNDS_NAMES)
         self.structure: list[Invalid] = []
         self.keywords: list[Invalid] = []
         self.unsupported = False

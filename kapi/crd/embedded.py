@@ -15,6 +15,7 @@ from kapi.registry.metadata import validate_embedded
 from kapi.registry.strategy import Invalid
 from kapi.schemas.builtin import definitions
 from kapi.schemas.structural import EMBEDDED, TYPE_META, Props
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta import names
 from kcore.meta.objects import Obj
@@ -45,7 +46,7 @@ def _resource(gates: Gates, obj: Obj) -> Iterator[Invalid]:
     for key in TYPE_META[:2]:
         text = obj.get(key)
         if key not in obj:
-            yield required(key, '' if gates.is_open('errors are shorter') else 'must not be empty')
+            yield required(key, '' if gates.is_enabled(ungated.SHORTER_ERRORS) else 'must not be empty')
         elif not isinstance(text, str):
             yield invalid(key, text, 'must be a string')
         elif not text:

@@ -21,6 +21,7 @@ from kcore.cel.lexer import CompileError
 from kcore.cel.parser import parse
 from kcore.cel.releases import STORED, for_new_expressions
 from kcore.cel.types import BOOL, DYN, STRING, Type, optional_of
+from kcore.features import ungated
 from kcore.features.gates import Gates
 
 EXPRESSION_CHARS_MAX = 10_000
@@ -59,7 +60,7 @@ def check_rule_fields(props: Props, at: str, gates: Gates) -> Iterator[Invalid]:
     """The errors in the rules' fields that can be found without compiling."""
 
     def wrong(key: str, why: str) -> Invalid:
-        return invalid(f'{where}.{key}', raw[key], why if gates.is_open('errors are shorter') else f'{key} {why}')
+        return invalid(f'{where}.{key}', raw[key], why if gates.is_enabled(ungated.SHORTER_ERRORS) else f'{key} {why}')
 
     for i, raw in enumerate(props.get(RULES_WORD) or ()):
         where = f'{at}.{RULES_WORD}[{i}]'

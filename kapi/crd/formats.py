@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kapi.schemas.structural import LIST_TYPE, Props, children
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.formats import FORMATS, NAME_FORMATS, Check, mac_of_go_1_26
 
-RANGES = 'numbers of custom resources must fit their format'
 _NUMERIC = {'integer': ('int32', 'int64'), 'number': ('float', 'double')}
 _FLOAT_MAX = (2 - 2**-24) * 2.0**127
 """The first number that is rounded to infinity in 32 bits."""
@@ -21,33 +21,37 @@ _LIMITS = {'int32': (-(2**31), 2**31 - 1), 'float': (-_FLOAT_MAX + 2**76, _FLOAT
 def text_check(props: Props, gates: Gates) -> Check | None:
     """The check of a string's format, whose hyphens do not count; None if the release ignores that format."""
     word = props.get('format', '').replace('-', '')
-    if not word or (props.get('type', 'string') != 'string' and gates.is_open(RANGES)):
+    if not word or (props.get('type', 'string') != 'string' and gates.is_enabled(ungated.NUMBERS_MUST_FIT_FORMAT)):
         return None
-    if word == 'mac' and gates.is_open('MAC addresses need no separators'):
+    if word == 'mac' and gates.is_enabled(ungated.MAC_WITHOUT_SEPARATORS):
         return mac_of_go_1_26
-    return FORMATS.get(word) or (NAME_FORMATS.get(word) if gates.is_open('CRDs have formats for names') else None)
+    return FORMATS.get(word) or (NAME_FORMATS.get(word) if gates.is_enabled(ungated.CRD_NAME_FORMATS) else None)
 
 
 def number_format(props: Props, gates: Gates) -> str:
     """The format of a number; empty if the release ignores it."""
     word: str = props.get('format', '')
-    return word if word in _NUMERIC.get(props.get('type', ''), ()) and gates.is_open(RANGES) else ''
+    return (
+        word
+        if word in _NUMERIC.get(props.get('type', ''), ()) and gates.is_enabled(ungated.NUMBERS_MUST_FIT_FORMAT)
+        else ''
+    )
 
 
 def number_range(props: Props, gates: Gates) -> tuple[float, float] | None:
     """The lowest and the highest number that a type and its format can hold; None if nothing checks that."""
-    if not gates.is_open(RANGES):
+    if not gates.is_enabled(ungated.NUMBERS_MUST_FIT_FORMAT):
         return None
     whole = (-(2**63), 2**63 - 1) if props.get('type') == 'integer' else None
     return _LIMITS.get(number_format(props, gates), whole)
 
 
 def schema_warnings(schemas: list[Props], gates: Gates) -> list[str]:
-    if not gates.is_open('unknown formats in CRDs get a warning'):
+    if not gates.is_enabled(ungated.UNKNOWN_FORMAT_WARNING):
         return []
     everywhere = [found for props in schemas for found in _all(props)]
     found = [f'unrecognized format "{props["format"]}"' for props in everywhere if _is_unknown(props, gates)]
-    if gates.is_open('sets of objects in CRDs get a warning'):
+    if gates.is_enabled(ungated.OBJECT_SET_WARNING):
         sets = {
             p['items'].get('type') for p in everywhere if p.get(LIST_TYPE) == 'set' and type(p.get('items')) is dict
         }
@@ -57,7 +61,9 @@ def schema_warnings(schemas: list[Props], gates: Gates) -> list[str]:
 
 
 def _is_unknown(props: Props, gates: Gates) -> bool:
-    is_judged = 'format' in props and (props.get('type') == 'string' or gates.is_open(RANGES))
+    is_judged = 'format' in props and (
+        props.get('type') == 'string' or gates.is_enabled(ungated.NUMBERS_MUST_FIT_FORMAT)
+    )
     return is_judged and not (text_check(props, gates) or number_format(props, gates))
 
 

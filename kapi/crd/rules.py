@@ -21,6 +21,7 @@ from kcore.cel.engine import Budget, OverBudget
 from kcore.cel.lexer import CompileError
 from kcore.cel.parser import parse
 from kcore.cel.values import NONE, EvalError, Maybe, NoOverload
+from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.equality import equal
 
@@ -216,7 +217,7 @@ class Evaluation:
 
     def _subject(self, kind: str, value: Any) -> str:
         """The part of a failed rule's error that shows the value or its type, with a leading colon."""
-        if not self._gates.is_open('errors of CEL rules show the value'):
+        if not self._gates.is_enabled(ungated.CEL_ERRORS_SHOW_VALUE):
             return f': "{kind}"'
         return '' if kind in {'array', 'object'} else f': {printed(value)}'
 

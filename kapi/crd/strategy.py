@@ -20,13 +20,13 @@ from kapi.registry.broken import complaints, invalid
 from kapi.registry.metadata import STANDARD_FINALIZERS
 from kapi.registry.strategy import STATUS_OWNS_NO_METADATA, Invalid, Strategy
 from kapi.schemas.structural import TYPE_META, Structural, WholeFloat
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta import names
 from kcore.meta.equality import equal
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, finalizers_of, get_path
 
-FORBIDDEN_CREATES = 'creates under a terminating CRD are forbidden'
 TERMINATING = 'create not allowed while custom resource definition is terminating'
 INT32_MAX = 2**31 - 1
 SOUND_KEPT = 4_096
@@ -59,7 +59,7 @@ class CustomStrategy(Strategy):
     ) -> None:
         """Set up the strategy of one CRD version. `terminating` is the resource, if its definition is being deleted."""
         self.gates = gates
-        if gates.is_open('status writes own no metadata of custom resources'):
+        if gates.is_enabled(ungated.CUSTOM_STATUS_OWNS_NO_METADATA):
             self.unowned = STATUS_OWNS_NO_METADATA
         self._terminating = terminating
         self._schema = schema
@@ -79,7 +79,7 @@ class CustomStrategy(Strategy):
         """Raise `metadata.generation` for any change outside the metadata and the status subresource."""
         meta = new['metadata']
         if old is None:
-            if self._terminating and self.gates.is_open(FORBIDDEN_CREATES):
+            if self._terminating and self.gates.is_enabled(ungated.TERMINATING_CRD_FORBIDS_CREATES):
                 raise Forbidden.on(self._terminating, meta.get('name', ''), TERMINATING)
             meta['generation'] = 1
             return

@@ -22,6 +22,7 @@ from kapi.registry.broken import duplicate, required, shown, too_long, too_many
 from kapi.registry.strategy import Cause, Invalid
 from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, Props, WholeFloat, child, children
 from kcore.cel.library.conversions import text as go_text
+from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta import patterns
 from kcore.meta.equality import equal
@@ -204,7 +205,7 @@ def printed(value: Any) -> str:
 
 
 def printed_null(gates: Gates) -> str:
-    return 'null' if gates.is_open('errors of custom resources print null without quotes') else '"null"'
+    return 'null' if gates.is_enabled(ungated.NULL_WITHOUT_QUOTES) else '"null"'
 
 
 class Judge:

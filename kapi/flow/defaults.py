@@ -5,6 +5,7 @@ Agents, leases and controllers have levels of their own, so that no flood of ord
 
 from __future__ import annotations
 
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 
@@ -136,5 +137,5 @@ SCHEMAS: tuple[Obj, ...] = (
 
 def retired(gates: Gates) -> tuple[str, ...]:
     """The names of the schemas that only earlier releases have."""
-    is_retired = gates.is_open('leader election by Endpoints has no flow schemas')
+    is_retired = gates.is_enabled(ungated.NO_ENDPOINTS_FLOW_SCHEMAS)
     return ('endpoint-controller', 'workload-leader-election') if is_retired else ()

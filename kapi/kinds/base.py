@@ -103,12 +103,12 @@ class BuiltinStrategy(Strategy):
     def _recheck_name(self, obj: Field) -> None:
         changed = obj.value['metadata'].get('generateName') != obj.old['metadata'].get('generateName')
         until = self.rechecks_name_until
-        if changed and self.rechecks_name and not (until and self.gates.is_open(until)):
+        if changed and self.rechecks_name and not (until and self.gates.is_enabled(until)):
             self.check_name(obj)
 
     def check_name(self, obj: Field) -> None:
         check = type(self).name_check
-        if self.checks_prefix_until and self.gates.is_open(self.checks_prefix_until):
+        if self.checks_prefix_until and self.gates.is_enabled(self.checks_prefix_until):
             obj['metadata']['name'].optional(check)
         elif check is not names.path_segment:  # the registry checks that for every kind
             check_names(obj['metadata'], check)

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from typing import Any
 
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj, controller_of, get_path
 
@@ -99,7 +100,7 @@ FIELDS = {
                 'initContainers.restartPolicy',
             ]
         },
-        since='containers have restart policies',
+        since=ungated.CONTAINER_RESTART_POLICIES,
         is_ordinary=_is_sidecar,
     ),
     'ContainerStopSignals': Gated({'PodSpec': [f'{_CONTAINERS}.lifecycle.stopSignal']}, _drop_stop_signals),
@@ -129,7 +130,7 @@ FIELDS = {
             status=[f'{_RESULTS}.shareID|consumedCapacity', 'devices.shareID'],
         )
         | {'ResourceSlice': ['spec.devices.allowMultipleAllocations', 'spec.devices.capacity.*.requestPolicy']},
-        kept={'distinctAttribute': 'claims keep two gated fields'},
+        kept={'distinctAttribute': ungated.CLAIMS_KEEP_GATED_FIELDS},
     ),
     'DRADerivedAttributes': Gated(_of_claims(f'{_REQUESTS}.derivedAttributes')),
     'DRADeviceBindingConditions': Gated(
@@ -139,7 +140,7 @@ FIELDS = {
     'DRADeviceCompatibilityGroups': Gated({'ResourceSlice': ['spec.devices.consumesCounters.compatibilityGroups']}),
     'DRADeviceTaints': Gated(
         _of_claims(f'{_REQUESTS}.tolerations') | {'ResourceSlice': ['spec.devices.taints']},
-        kept={'tolerations': 'claims keep two gated fields'},
+        kept={'tolerations': ungated.CLAIMS_KEEP_GATED_FIELDS},
     ),
     'DRAExtendedResource': Gated(
         {'DeviceClass': ['spec.extendedResourceName'], 'Pod': ['status.extendedResourceClaimStatus']}
@@ -221,7 +222,7 @@ def drop_gated(new: Obj, old: Obj | None, gates: Gates) -> None:
         return
     for name, paths in _closed(kind, gates).items():
         gate = FIELDS[name]
-        kept = {key for key, rule in gate.kept.items() if gates.is_open(rule)}
+        kept = {key for key, rule in gate.kept.items() if gates.is_enabled(rule)}
         found = [(holder, key) for holder, key in _uses(new, gate, paths) if key not in kept]
         if not found or _uses(old, gate, paths):
             continue
@@ -262,7 +263,7 @@ def _closed(kind: str, gates: Gates) -> dict[str, list[Steps]]:
     for name, gate in FIELDS.items():
         in_spec = gate.fields.get('PodSpec', ()) if kind in POD_SPECS else ()
         paths = [*gate.fields.get(kind, ()), *(f'{POD_SPECS[kind]}.{path}' for path in in_spec)]
-        if paths and not gates.is_open(name) and (not gate.since or gates.is_open(gate.since)):
+        if paths and not gates.is_enabled(name) and (not gate.since or gates.is_enabled(gate.since)):
             found[name] = [*map(steps_of, paths)]
     return found
 

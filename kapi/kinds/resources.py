@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache
 
 from kapi.kinds.field import NOT_NEGATIVE, Field
+from kcore.features import ungated
 from kcore.meta import names, quantity
 from kcore.meta.objects import Obj
 
@@ -76,7 +77,7 @@ def container_resource_name(name: str) -> names.Complaints:
 
 def check_resource_name(name: Field, check: names.NameCheck = container_resource_name) -> None:
     for complaint in check(name.text):
-        if name.gates.is_open('errors are shorter'):
+        if name.gates.is_enabled(ungated.SHORTER_ERRORS):
             name.invalid(complaint)
         else:
             name.wrong(f'{name.text}: {complaint}')

@@ -10,15 +10,12 @@ from collections.abc import Collection, Mapping, Sequence
 
 from kapi.kinds import formats
 from kapi.kinds.field import IMMUTABLE, Field, Root, unique
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.ip import family_of, is_mapped, parse_cidr, parse_ip, unmapped
 from kcore.meta import names
 from kcore.meta.objects import Obj
 
-DECLARATIVE = 'errors match declarative validation'
-"""The release rule with which errors took the types and fields that upstream's generated validation reports."""
-MORE_DECLARATIVE = 'more errors match declarative validation'
-"""A later release rule that extends DECLARATIVE to more errors."""
 STRICT_ADDRESSES = 'StrictIPCIDRValidation'
 PROTOCOLS = ('SCTP', 'TCP', 'UDP')
 CONDITION_STATES = ('False', 'True', 'Unknown')
@@ -28,12 +25,12 @@ _INTEGER = re.compile('[-+]?[0-9]{1,18}')
 
 
 def service_name(gates: Gates) -> names.NameCheck:
-    return names.dns_label if gates.is_open('RelaxedServiceNameValidation') else names.dns_1035_label
+    return names.dns_label if gates.is_enabled('RelaxedServiceNameValidation') else names.dns_1035_label
 
 
 def check_tagged_immutable(holder: Field, *keys: str) -> None:
     """Refuse a change of fields that upstream tags `+k8s:immutable`. Its generated check does not show the value."""
-    if not holder.gates.is_open(MORE_DECLARATIVE):
+    if not holder.gates.is_enabled(ungated.MORE_DECLARATIVE_ERRORS):
         holder.immutable(*keys)
         return
     for key in keys:
@@ -122,7 +119,7 @@ def check_token_lifetime(seconds: Field) -> None:
 
 def check_conditions(conditions: Field) -> None:
     """Validate a list of metav1.Condition."""
-    declarative = conditions.gates.is_open(MORE_DECLARATIVE)
+    declarative = conditions.gates.is_enabled(ungated.MORE_DECLARATIVE_ERRORS)
     unique([c.holding(c['type'].text) if declarative else c['type'] for c in conditions if declarative or c['type']])
     for condition in conditions:
         if not declarative or condition['type'].require('is required'):
@@ -152,12 +149,14 @@ def check_named_ports(ports: Field) -> None:
 
 def check_ip(field: Field, check: names.NameCheck = formats.ip, stored: Collection[str] = ()) -> None:
     """Validate an IP address in a field that once took ambiguous ones. Those that are `stored` may stay."""
-    strict = formats.ambiguous_ip(field.text) and field.text not in stored and field.gates.is_open(STRICT_ADDRESSES)
+    strict = formats.ambiguous_ip(field.text) and field.text not in stored and field.gates.is_enabled(STRICT_ADDRESSES)
     field.matches(formats.ambiguous_ip if strict else check)
 
 
 def check_cidr(field: Field, stored: Collection[str] = ()) -> None:
-    strict = formats.ambiguous_cidr(field.text) and field.text not in stored and field.gates.is_open(STRICT_ADDRESSES)
+    strict = (
+        formats.ambiguous_cidr(field.text) and field.text not in stored and field.gates.is_enabled(STRICT_ADDRESSES)
+    )
     field.matches(formats.ambiguous_cidr if strict else formats.cidr)
 
 
@@ -185,7 +184,7 @@ def warn_ip(field: Field) -> None:
     address = parse_ip(plain) if ':' in plain or plain != field.text else None
     if address and (is_mapped(address) or plain != field.text):
         future = 'will be considered invalid in a future Kubernetes release'
-        verdict = 'is invalid' if field.gates.is_open(DECLARATIVE) else future
+        verdict = 'is invalid' if field.gates.is_enabled(ungated.DECLARATIVE_ERRORS) else future
         field.warn(f'non-standard IP address "{field.text}" {verdict}: use "{unmapped(address)}"')
     elif address and str(address) != field.text:
         field.warn(f'IPv6 address "{field.text}" should be in RFC 5952 canonical format ("{address}")')

@@ -27,13 +27,14 @@ import structlog
 
 from kapi.registry.kind import Kind
 from kapi.registry.misfiled import Misfiled
-from kapi.schemas.builtin import OMITTED_TIMESTAMP, find
+from kapi.schemas.builtin import find
 from kapi.schemas.normal import INT_RANGES
 from kapi.schemas.schema import Schema
 from kapi.schemas.structural import PRESERVE, children
 from kapi.storage.base import Batch, Change, Check, Event, Page, Storage, Versioned
 from kapi.storage.codec import encode
 from kapi.storage.scans import rewritten
+from kcore.features import ungated
 from kcore.meta.objects import Obj, get_path
 from kcore.meta.schema import Node
 from kcore.meta.times import format_micro, parse_time
@@ -53,9 +54,11 @@ class EarlierObjects:
     def __init__(self, inner: Storage, kinds: Iterable[Kind], *, keep_templates: bool = False) -> None:
         self._inner = inner
         self._kinds = {(k.resource.api_version.encode(), k.resource.kind.encode()): k for k in kinds}
-        self._omits_null = any(k.strategy.gates.is_open(OMITTED_TIMESTAMP) for k in self._kinds.values())
+        self._omits_null = any(
+            k.strategy.gates.is_enabled(ungated.EMPTY_TIMESTAMP_OMITTED) for k in self._kinds.values()
+        )
         self._keep_templates = keep_templates and not self._omits_null  # 0.2.0 serves only Kubernetes 1.33
-        self._has_max_unavailable = any(k.strategy.gates.is_open(_MAX_UNAVAILABLE) for k in self._kinds.values())
+        self._has_max_unavailable = any(k.strategy.gates.is_enabled(_MAX_UNAVAILABLE) for k in self._kinds.values())
         self._workloads: set[str] = set()
         """The keys of workloads whose stored pod template may still have the form of Kubeling 0.2.0."""
         self._misfiled = Misfiled(self._kinds.values())

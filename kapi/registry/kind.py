@@ -51,7 +51,7 @@ class Col:
     """The column is shown only while this gate is closed."""
 
     def is_shown(self, gates: Gates) -> bool:
-        return (not self.gate or gates.is_open(self.gate)) and not (self.until and gates.is_open(self.until))
+        return (not self.gate or gates.is_enabled(self.gate)) and not (self.until and gates.is_enabled(self.until))
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +155,7 @@ class Kind:
                 selectable={
                     label: source
                     for label, source in self.selectable.items()
-                    if label not in self.selectable_gates or gates.is_open(self.selectable_gates[label])
+                    if label not in self.selectable_gates or gates.is_enabled(self.selectable_gates[label])
                 },
                 alias=self.alias and replace(self.alias, stored=self.alias.stored.under(gates)),
                 _gates=gates,

@@ -25,6 +25,7 @@ from kapi.storage.entries import CacheEntry
 from kapi.storage.resource import ResourceCache
 from kapi.storage.scans import ENTRY_ROWS, cost_of, selected
 from kapi.storage.watchers import Matches
+from kcore.features import ungated
 from kcore.pacing import Pacer
 
 PAGE_READ_FACTOR = 4
@@ -91,7 +92,7 @@ def _upstream_reads_etcd(kind: Kind, options: ListOptions) -> bool:
     """
     if options.continue_ or not options.resource_version:
         return True
-    return _is_exact(options) and not kind.strategy.gates.is_open('exact lists need no conversion webhook')
+    return _is_exact(options) and not kind.strategy.gates.is_enabled(ungated.EXACT_LISTS_SKIP_CONVERSION)
 
 
 def _is_exact(options: ListOptions) -> bool:

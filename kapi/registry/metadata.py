@@ -17,6 +17,7 @@ from kapi.registry.kind import Kind
 from kapi.registry.options import FIELD_MANAGER_CHARS_MAX
 from kapi.registry.strategy import Invalid
 from kapi.registry.wording import worded
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -166,7 +167,6 @@ def check_uid(resource: Resource, wanted: Obj, stored: Obj | None) -> None:
         raise Conflict.of(resource, metadata['name'], why)
 
 
-_INDEXED_OWNERS = 'more errors match declarative validation'
 _IMMUTABLE = ('name', 'uid', 'deletionTimestamp', 'deletionGracePeriodSeconds')
 
 
@@ -191,7 +191,7 @@ def validate_new(kind: Kind, obj: Obj) -> Iterator[Invalid]:
     generation = metadata.get('generation') or 0
     if generation < 0:
         yield invalid('metadata.generation', generation, 'must be greater than or equal to 0')
-    yield from validate_common(metadata, {}, indexed=kind.strategy.gates.is_open(_INDEXED_OWNERS))
+    yield from validate_common(metadata, {}, indexed=kind.strategy.gates.is_enabled(ungated.MORE_DECLARATIVE_ERRORS))
     finalizers = metadata.get('finalizers')
     if finalizers:
         yield from _finalizers(kind, finalizers)
@@ -208,7 +208,7 @@ def unsafe_names(metadata: Obj) -> list[Invalid]:
 def validate_change(kind: Kind, new: Obj, old: Obj) -> Iterator[Invalid]:
     given = new['metadata']
     stored = old['metadata']
-    yield from validate_common(given, stored, indexed=kind.strategy.gates.is_open(_INDEXED_OWNERS))
+    yield from validate_common(given, stored, indexed=kind.strategy.gates.is_enabled(ungated.MORE_DECLARATIVE_ERRORS))
     if given.get('generateName') != stored.get('generateName'):
         yield from unsafe_names(given)
     for field in _IMMUTABLE:
@@ -237,7 +237,7 @@ def validate_embedded(metadata: Obj, gates: Gates) -> Iterator[Invalid]:
             yield from complaints(f'metadata.{key}', metadata[key], check(metadata[key]))
     if (metadata.get('generation') or 0) < 0:
         yield invalid('metadata.generation', metadata['generation'], 'must be greater than or equal to 0')
-    yield from validate_common(metadata, {}, indexed=gates.is_open(_INDEXED_OWNERS))
+    yield from validate_common(metadata, {}, indexed=gates.is_enabled(ungated.MORE_DECLARATIVE_ERRORS))
     for finalizer in metadata.get('finalizers') or ():
         yield from complaints('metadata.finalizers', finalizer, names.label_key(finalizer))
 

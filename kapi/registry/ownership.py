@@ -19,6 +19,7 @@ from kapi.registry.write import Part, Write
 from kapi.schemas.normal import zero
 from kapi.storage.codec import clone
 from kcore.env import Env
+from kcore.features import ungated
 from kcore.meta import fields
 from kcore.meta.gvk import PODS, Resource
 from kcore.meta.managers import entry_of
@@ -84,7 +85,7 @@ class Ownership:
                 elsewhere = await self._changes_elsewhere(kind, old, sent if sent and kind.edition else new, write)
         except ConversionFailed:
             # The update goes on, as upstream. Source: managedfields/internal/fieldmanager.go, UpdateNoErrors.
-            keeps = self._gates.is_open('managed fields outlast a failed conversion')
+            keeps = self._gates.is_enabled(ungated.MANAGERS_OUTLAST_CONVERSION)
             entries = old['metadata'].get('managedFields') if old and keeps else None
         else:
             entries = fields.record_update(

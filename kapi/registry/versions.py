@@ -16,6 +16,7 @@ from kapi.registry.conversion import Definition
 from kapi.registry.kind import Kind
 from kapi.schemas.normal import normalise
 from kapi.storage.codec import clone
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta import fields
 from kcore.meta.fieldsets import describe
@@ -25,7 +26,6 @@ from kcore.meta.objects import Obj
 from kcore.meta.schema import Node
 from kcore.meta.typed import joined, stored_misfits
 
-SOME_KEYS = 'applied list items need only some of their keys'
 Compare = Callable[[Obj, Obj, Node], fields.Changes]
 """Finds what a write changes, from the old object, the new one, and their schema."""
 
@@ -144,6 +144,6 @@ async def convert_custom(definition: Definition, gates: Gates, hub: str, obj: Ob
 
 def check_types(obj: Obj, schema: Node, gates: Gates) -> None:
     """Raise ConversionFailed if a custom resource has a value that its schema has no place for."""
-    errors = stored_misfits(obj, schema, some_keys=gates.is_open(SOME_KEYS))
+    errors = stored_misfits(obj, schema, some_keys=gates.is_enabled(ungated.PARTIAL_KEYS_IN_APPLY))
     if errors:
         raise ConversionFailed(joined(errors))

@@ -9,13 +9,14 @@ import re
 from dataclasses import replace
 
 from kapi.registry.strategy import Invalid
+from kcore.features import ungated
 from kcore.features.gates import Gates
 
 _LABEL = '[a-z0-9]([-a-z0-9]*[a-z0-9])?'
 _SEARCH_LABEL = '_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?'
 _OF_LABEL_VALUES = r'([lL]abels|[sS]elector|matchExpressions\[\d+]\.values\[\d+]|\.operator|\.value|forZones.*)$'
 _CHANGES: dict[str, tuple[tuple[str, str, str], ...]] = {
-    'errors are shorter': (
+    ungated.SHORTER_ERRORS: (
         *((rf'ownerReferences\.{key}$', f'{key} must not', 'must not') for key in ('kind', 'name', 'uid')),
         (r'conditions\[\d+]\.(lastTransitionTime|reason)$', ': must be set', ''),
         (r'conditions\[\d+]\.type$', ': must not be empty', ''),
@@ -32,13 +33,13 @@ _CHANGES: dict[str, tuple[tuple[str, str, str], ...]] = {
         (r'^spec\.validations\[\d+]\.message$', ': message must', ': must'),
         ('type$', "type must be 'Exempt' if and only if name", "must be 'Exempt' if and only if `name`"),
     ),
-    'errors speak of label keys and bytes': (
+    ungated.ERRORS_SAY_KEYS_AND_BYTES: (
         ('', 'a qualified name must consist', 'a valid label key must consist'),
         ('', 'name part must be no more than 63 characters', 'name part must be no more than 63 bytes'),
         ('', 'prefix part must be no more than 253 characters', 'prefix part must be no more than 253 bytes'),
         (_OF_LABEL_VALUES, 'must be no more than 63 characters', 'must be no more than 63 bytes'),
     ),
-    'a refused resize names its gate': (
+    ungated.RESIZE_REFUSAL_NAMES_GATE: (
         (
             r'^\[]$',
             'pods with pod-level resources cannot be resized',
@@ -46,8 +47,8 @@ _CHANGES: dict[str, tuple[tuple[str, str, str], ...]] = {
             'InPlacePodLevelResourcesVerticalScalingEnabled feature gate is disabled',
         ),
     ),
-    'errors match declarative validation': (('resizePolicy$', 'when `restartPolicy`', 'when pod `restartPolicy`'),),
-    'more errors match declarative validation': (
+    ungated.DECLARATIVE_ERRORS: (('resizePolicy$', 'when `restartPolicy`', 'when pod `restartPolicy`'),),
+    ungated.MORE_DECLARATIVE_ERRORS: (
         ('^roleRef$', 'cannot change roleRef', 'field is immutable'),
         (r'^rules\[\d+]\.verbs$', ': verbs must contain at least one value', ''),
         ('maxReplicas$', ': must be set and greater than 0', ''),
@@ -64,7 +65,7 @@ def worded(error: Invalid, gates: Gates) -> Invalid:
     """The validation error as the served Kubernetes release words it."""
     message = error.message
     for rule, changes in _CHANGES.items():
-        for field, old, new in changes if gates.is_open(rule) else ():
+        for field, old, new in changes if gates.is_enabled(rule) else ():
             if old in message and re.search(field, error.field):
                 message = new.join(message.rsplit(old, 1))
     return replace(error, message=message)

@@ -12,6 +12,7 @@ from kapi.kinds.admissionregistration import mutatingadmissionpolicy, mutatingad
 from kapi.kinds.authentication.selfsubjectreview import BETA
 from kapi.leniency import Leniency, LenientCase
 from kapi.registry.kind import Kind
+from kcore.features import ungated
 from kcore.features.choice import Choice
 from kcore.features.gates import Gates, truth_of
 from kcore.meta.gvk import Resource
@@ -43,7 +44,7 @@ def served(choice: Choice) -> list[Kind]:
     named: set[str] = set()
     for kind in BUILT_IN:
         r = kind.resource
-        is_open = not kind.gate or gates.is_open(kind.gate)
+        is_open = not kind.gate or gates.is_enabled(kind.gate)
         is_extra = not is_open and (r in _EARLY or kind is BETA)
         if not (is_open or is_extra):
             continue
@@ -72,7 +73,7 @@ def _is_kept(r: Resource, gates: Gates) -> bool:
 
     Stored policies must stay in force in every release.
     """
-    return r in _EARLY or gates.is_open('inherited clusters list SelfSubjectReview v1beta1')
+    return r in _EARLY or gates.is_enabled(ungated.INHERITED_BETA_SELF_REVIEW)
 
 
 def _with_warning(kind: Kind, gates: Gates) -> Kind:

@@ -119,7 +119,7 @@ def _of_pods(
 
 
 def _opens(gate: str, now: Gates, then: Gates) -> bool:
-    return then.is_open(gate) and not now.is_open(gate)
+    return then.is_enabled(gate) and not now.is_enabled(gate)
 
 
 def _lost_streams(role: Obj, now: Gates, then: Gates) -> Iterator[tuple[Verdict, str]]:

@@ -22,13 +22,13 @@ from typing import Any
 import orjson
 
 from kapi.schemas.schema import Schema
+from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.gvk import Resource
 from kcore.meta.schema import TEXT, Node, NodeType
 
 JSON_SCHEMA = 'io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps'
 OBJECT_META = 'io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta'
-OMITTED_TIMESTAMP = 'empty creationTimestamp is omitted'
 _TYPES: dict[str, NodeType] = {
     's': 'string',
     'd': 'number',
@@ -176,7 +176,7 @@ def schema_for(resource: Resource, gates: Gates = DEFAULT) -> Schema:
 
 def empty_metadata(gates: Gates) -> Json:
     """What Go writes for an ObjectMeta without any field."""
-    return {} if gates.is_open(OMITTED_TIMESTAMP) else {'creationTimestamp': None}
+    return {} if gates.is_enabled(ungated.EMPTY_TIMESTAMP_OMITTED) else {'creationTimestamp': None}
 
 
 def component_names(group: str, version: str, gates: Gates = DEFAULT) -> dict[str, str]:

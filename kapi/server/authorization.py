@@ -12,6 +12,7 @@ from kapi.authz.union import AccessRequest, forbidden
 from kapi.errors import BadRequest, quoted
 from kapi.server.context import Context, Reply
 from kapi.server.gap_cases import record_node_read
+from kcore.features import ungated
 
 EXTRA = 'impersonate-extra-'
 DECISION = 'authorization.k8s.io/decision'
@@ -36,10 +37,10 @@ async def _impersonate(ctx: Context) -> None:
     wanted = _wanted_user(ctx)
     if not wanted.name:
         if wanted.groups or wanted.extra or wanted.uid:
-            error = BadRequest if gates.is_open('impersonation without a user is a bad request') else AuthorizationError
+            error = BadRequest if gates.is_enabled(ungated.IMPERSONATION_NEEDS_USER) else AuthorizationError
             raise error('requested impersonation without impersonating a user')
         return
-    modes = gates.is_open('ConstrainedImpersonation')
+    modes = gates.is_enabled('ConstrainedImpersonation')
     user, ctx.constraint = await impersonation.impersonate(ctx.server.authz, wanted, _questions(ctx), modes=modes)
     ctx.impersonator = ctx.user.name
     ctx.user = user
@@ -101,5 +102,5 @@ def _needs_create(ctx: Context) -> bool:
     info = ctx.info
     upgrades = 'Upgrade' in ctx.raw.headers
     if info.plural == 'pods' and info.subresource in {'exec', 'attach', 'portforward'}:
-        return upgrades or ctx.server.gates.is_open('AuthorizePodWebsocketUpgradeCreatePermission')
+        return upgrades or ctx.server.gates.is_enabled('AuthorizePodWebsocketUpgradeCreatePermission')
     return upgrades and (info.plural, info.subresource) == ('nodes', 'proxy')

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kapi import addons
-from kapi.crd.strategy import FORBIDDEN_CREATES, TERMINATING
+from kapi.crd.strategy import TERMINATING
 from kapi.errors import BadRequest, MethodNotAllowed, NotFound
 from kapi.registry.kind import Kind
 from kapi.server import helm
@@ -16,6 +16,7 @@ from kapi.server.nonresource import nonresource
 from kapi.server.respond import narrow_form
 from kapi.server.routes import COMPUTED, VERBS, subresource_of
 from kcore.contracts.catchup import PATH as CATCH_UP_PATH
+from kcore.features import ungated
 from kcore.features.choice import PATH as RELEASE_PATH
 from kcore.logql.model import API as LOKI_API
 from kcore.meta.names import path_segment
@@ -100,7 +101,9 @@ def _resource_handler(ctx: Context, kind: Kind) -> Handler:
     if info.verb not in kind.verbs:
         if not (kind.edition and info.verb == 'create'):
             raise _unsupported(kind, info.verb)
-        if not ctx.server.gates.is_open(FORBIDDEN_CREATES):  # or else the strategy refuses it, by its name
+        if not ctx.server.gates.is_enabled(
+            ungated.TERMINATING_CRD_FORBIDS_CREATES
+        ):  # or else the strategy refuses it, by its name
             raise MethodNotAllowed(TERMINATING)
     return COMPUTED.get((info.group, info.plural), VERBS)[info.verb]
 

@@ -17,6 +17,7 @@ from kapi.server import openapiv2
 from kapi.server.discovery import Advertised, groups_of
 from kapi.server.openapipaths import Paths, discovery_path
 from kapi.server.schemas import Schemas
+from kcore.features import ungated
 from kcore.meta.objects import Obj
 from kcore.pacing import run_in_slices
 from kcore.steps import PAUSE, Steps, at_once
@@ -174,7 +175,7 @@ class OpenApi:
         r = kinds[0].resource
         schemas = document['components']['schemas']
         named = {('', 'v1'), (r.group, r.version)}
-        if not kinds[0].edition and self._schemas.gates.is_open('OpenAPI names only its own group for shared kinds'):
+        if not kinds[0].edition and self._schemas.gates.is_enabled(ungated.OPENAPI_OWN_GROUP_ONLY):
             for name in schemas.keys() & {f'{META}.DeleteOptions', f'{META}.WatchEvent'}:
                 kept = [gvk for gvk in schemas[name][KINDS] if (gvk['group'], gvk['version']) in named]
                 schemas[name] = schemas[name] | {KINDS: kept}

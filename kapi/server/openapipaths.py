@@ -15,6 +15,7 @@ from kapi.registry.kind import Kind
 from kapi.schemas.openapi import META, reference
 from kapi.server.discovery import Advertised
 from kapi.server.schemas import Schemas
+from kcore.features import ungated
 from kcore.meta.gvk import NAMESPACES, Resource
 from kcore.meta.objects import Obj
 
@@ -135,7 +136,7 @@ class Paths:
         schema = answer = reference(name) if self._schemas.known(body) else {'type': 'object'}
         media: tuple[str, ...] = (_JSON, _YAML) if custom else (_JSON, _YAML, _PROTOBUF)
         query = (_CUSTOM_QUERY if custom else _QUERY).get(action, ())
-        if 'sendInitialEvents' in query and self._schemas.gates.is_open('OpenAPI has the parameter shardSelector'):
+        if 'sendInitialEvents' in query and self._schemas.gates.is_enabled(ungated.OPENAPI_SHARD_SELECTOR):
             query = tuple(sorted((*query, 'shardSelector')))
         request: Obj = {}
         if action in {'list', 'watch', 'watchlist'}:

@@ -17,6 +17,7 @@ from kapi.why.findings import Finding, ago, counted, listed, pairs
 from kapi.why.generic import held_by_restore
 from kcore.contracts.causes import FilterVerdict
 from kcore.contracts.machines import HOLD_PREFIX
+from kcore.features import ungated
 from kcore.meta import quantity
 from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, get_condition, is_pod_finished, meta, name_of, spec_of, status_of
@@ -78,7 +79,7 @@ async def unscheduled(reader: Reader, ref: Ref, pod: Obj) -> Finding:
     per_node = re.search(r'available: \d', said)
     text = remarks[0].value.decode() if remarks and per_node else ''
     named = await reader.may(Ref(NODES))
-    if not named and reader.gates.is_open('the scheduler names no taints'):
+    if not named and reader.gates.is_open(ungated.SCHEDULER_NAMES_NO_TAINTS):
         text = _TAINT.sub('untolerated taint(s)', text)
     verdicts = FilterVerdict.parse_all(text) if text else []
     reasons = ', '.join(

@@ -14,6 +14,7 @@ from kapi.why.findings import NAMES_MAX, Finding, counted, listed
 from kcore.allocator.inventory import ANY_NODE, Device, DeviceId, Inventory, Usage
 from kcore.allocator.requests import Alternatives, ClassMissing, Effort, OutOfSteps, Request, Selector, requests_of
 from kcore.allocator.search import AllocationError, Search
+from kcore.features import ungated
 from kcore.meta.devices import DEVICECLASSES, DEVICETAINTRULES, RESOURCECLAIMS, RESOURCESLICES, results_of
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import Obj, key_of, labels_of, name_of, status_of
@@ -223,7 +224,7 @@ class Survey:
             advice = 'Wait until other parts of the same hardware are released, or ask for a smaller part.'
             return Cause('DeviceCounters', 'the others overlap with devices that are taken', advice)
 
-        if self.reader.gates.is_open('devices of unfinished pools are skipped'):
+        if self.reader.gates.is_open(ungated.UNFINISHED_POOLS_SKIPPED):
             yield Step('in a complete pool', is_settled, unsettled)
         yield Step('without a taint', lambda device: not any(request.untolerated(device)), tainted)
         yield Step('free', lambda device: request.admin or not self._usage.blocks(device), taken)

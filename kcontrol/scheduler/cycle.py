@@ -160,7 +160,7 @@ class Scheduler:
                 start_restarting(group, f'{name} events', recorder.run, self._env)
             # Nodes, namespaces and placed pods must be known before the first decision.
             await self._follow(group, await self._informers())
-            if self.gates.is_open('DynamicResourceAllocation'):
+            if self.gates.is_enabled('DynamicResourceAllocation'):
                 needed = asyncio.Event()
                 self.core.cache.devices.load = needed.set
                 start(group, 'scheduler devices', self._follow_devices(group, needed))

@@ -101,7 +101,7 @@ class Devices:
 
     def backed(self, pod: PodInfo) -> dict[str, str]:
         """The pod's extended resources that devices can provide, each with its class."""
-        if not self.gates.is_open('DRAExtendedResource'):
+        if not self.gates.is_enabled('DRAExtendedResource'):
             return {}
         if self._by_resource is None:
             self._by_resource = classes_by_resource(self.classes.list())
@@ -110,7 +110,7 @@ class Devices:
     def claims_of(self, pod: PodInfo) -> list[Obj] | None:
         """The claims that a pod names. None while one is missing, foreign, being deleted or being allocated."""
         found: dict[str, Obj] = {}
-        entries = spec_of(pod.obj).get('resourceClaims') if self.gates.is_open('DynamicResourceAllocation') else None
+        entries = spec_of(pod.obj).get('resourceClaims') if self.gates.is_enabled('DynamicResourceAllocation') else None
         for entry in entries or ():
             name = claim_name(pod.obj, entry)
             if name == '':
@@ -130,7 +130,7 @@ class Devices:
         backed = self.backed(pod)
         if claims is None:
             return 'waiting for the resource claims of the pod'
-        if not self.gates.is_open('DRASchedulerFilterTimeout'):
+        if not self.gates.is_enabled('DRASchedulerFilterTimeout'):
             looks = math.inf
         try:
             return DeviceNeeds(self, pod, claims, backed, looks) if claims or backed else None

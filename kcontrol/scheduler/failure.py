@@ -14,6 +14,7 @@ from kcontrol.scheduler.devices import DeviceNeeds
 from kcontrol.scheduler.plugins import devices
 from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.preemption import Budget, Candidate, ineligible, preempt
+from kcore.features import ungated
 from kcore.meta.objects import Obj, status_of
 
 NO_NODES = 'no nodes available to schedule pods'
@@ -55,11 +56,11 @@ def failure_of(attempt: Attempt, budgets: Sequence[Budget], rng: random.Random) 
     message = attempt.message(refusals)
     notes = []
     released = None
-    if attempt.profile.deallocates and gates.is_open('DynamicResourceAllocation'):
+    if attempt.profile.deallocates and gates.is_enabled('DynamicResourceAllocation'):
         if attempt.obstacle and devices.NAME not in attempt.filters:  # upstream's plugin then misses its own state
             return Failure(pod, f'{message} not found'), refusals
         note, released = _release(attempt, refusals)
-        notes = [note] if released or gates.is_open('the scheduler reports that it released no claim') else []
+        notes = [note] if released or gates.is_enabled(ungated.NO_RELEASED_CLAIM_REPORTED) else []
     failure = Failure(pod, '', released=released)
     why = ineligible(attempt, refusals) if attempt.profile.preempts else ''
     if why:
@@ -70,7 +71,7 @@ def failure_of(attempt: Attempt, budgets: Sequence[Budget], rng: random.Random) 
         if isinstance(outcome, Candidate):
             count = len(outcome.victims)
             found = f'found a potential placement for pod on node {outcome.node}, preempting {count} victims'
-            notes = [f'preemption: {found}'] if gates.is_open('the scheduler reports where it preempts') else []
+            notes = [f'preemption: {found}'] if gates.is_enabled(ungated.PREEMPTION_NODE_REPORTED) else []
             waiting = attempt.cache.nominated.get(outcome.node, {}).values()
             outranked = tuple(other for other in waiting if other.priority < pod.priority)
             failure = failure._replace(nominated=outcome.node, victims=outcome.victims, outranked=outranked)

@@ -63,7 +63,7 @@ class Reporter:
 
     async def expect(self, pod: PodInfo) -> None:
         """Tell others, such as an autoscaler, the node of a pod whose binding has to wait. Source: KEP-5278."""
-        if self._gates.is_open('NominatedNodeNameForExpectation'):
+        if self._gates.is_enabled('NominatedNodeNameForExpectation'):
             await self._patch_status(pod, {'nominatedNodeName': pod.node})
 
     async def _release(self, pod: PodInfo, claim: Obj) -> None:
@@ -103,7 +103,7 @@ class Reporter:
                     **self._observed(pod),
                 }
             ]
-        expected = failure.was_placed and self._gates.is_open('NominatedNodeNameForExpectation')
+        expected = failure.was_placed and self._gates.is_enabled('NominatedNodeNameForExpectation')
         if expected or failure.nominated != (status_of(pod.obj).get('nominatedNodeName') or ''):
             patch['nominatedNodeName'] = failure.nominated or None
         return patch
@@ -112,7 +112,7 @@ class Reporter:
         generation = pod.obj['metadata'].get('generation')
         return (
             {'observedGeneration': generation}
-            if generation and self._gates.is_open('PodObservedGenerationTracking')
+            if generation and self._gates.is_enabled('PodObservedGenerationTracking')
             else {}
         )
 

@@ -180,7 +180,7 @@ class Reserver:
         if FINALIZER not in finalizers_of(claim):
             claim = await self._patch(claim, {'metadata': {'finalizers': [*finalizers_of(claim), FINALIZER]}})
         status['allocation'] = dict(use.allocation)
-        if self._core.cache.gates.is_open('DRADeviceBindingConditions'):
+        if self._core.cache.gates.is_enabled('DRADeviceBindingConditions'):
             status['allocation']['allocationTimestamp'] = format_time(self._env.clock.wall())
         try:
             return await self._patch(claim, {'status': status})

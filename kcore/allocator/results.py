@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from kcore.allocator.inventory import Device, DeviceId
 from kcore.allocator.requests import Request
 from kcore.allocator.search import Pick
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.devices import results_of
 from kcore.meta.objects import Obj, get_path, name_of, spec_of, status_of
@@ -17,7 +18,7 @@ def allocation(claim: Obj, picks: Sequence[Pick], node: str, gates: Gates, new_i
     own = [pick for pick in picks if pick.request.claim is claim]
     requests = list(dict.fromkeys(pick.request for pick in own))
     config = [*_of_classes(requests), *_of_claim(claim, requests, gates)]
-    if gates.is_open('allocations list each configuration once'):
+    if gates.is_open(ungated.CONFIGURATIONS_LISTED_ONCE):
         config = [_without_names_of_all(one, requests) for one in config]
     devices = _given(results=[_result(pick, new_id) for pick in own], config=config)
     return {'devices': devices, **_given(nodeSelector=_node_selector([pick.device for pick in own], node))}
@@ -83,7 +84,7 @@ def _of_claim(claim: Obj, requests: Sequence[Request], gates: Gates) -> Iterator
     for config in get_path(claim, 'spec.devices.config') or ():
         named = config.get('requests')
         times = sum(not one.names.isdisjoint(named) for one in requests) if named else 1
-        if gates.is_open('allocations list each configuration once'):
+        if gates.is_open(ungated.CONFIGURATIONS_LISTED_ONCE):
             times = min(times, 1)
         yield from [{'source': 'FromClaim', **config}] * times
 

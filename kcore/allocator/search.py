@@ -16,6 +16,7 @@ from typing import NamedTuple
 from kcore.allocator.capacity import consumption
 from kcore.allocator.inventory import Counters, Device, Offer, Pool, PoolId, Usage
 from kcore.allocator.requests import Alternatives, Effort, Request
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta import quantity
 from kcore.meta.devices import RESULTS_MAX
@@ -50,7 +51,7 @@ class Search:
         self._selecting = selecting
         self._looks = looks
         self._pools = {pool.id: pool for pool, _ in offers}
-        self._strict = gates.is_open('devices of unfinished pools are skipped')
+        self._strict = gates.is_open(ungated.UNFINISHED_POOLS_SKIPPED)
         self._picks: list[Pick] = []
         self._by_claim = Counter[int]()
         """The number of picks, by the identity of their claim."""
@@ -214,7 +215,7 @@ class Search:
             verdict = selector.verdict(device, self._selecting)
             if isinstance(verdict, str):
                 where = f'{selector.origin}: selector #{selector.number}'
-                if self._gates.is_open('errors of selectors name the device'):
+                if self._gates.is_open(ungated.SELECTOR_ERRORS_NAME_DEVICE):
                     where += f' on device {device.id}'
                     verdict += f'. {_ADVICE}' if 'no such key:' in verdict else ''
                 raise AllocationError(f'{where}: CEL runtime error: {verdict}')

@@ -18,6 +18,7 @@ from kcore.cel.parser import EXPRESSIONS_KEPT, Expr, TooDeep, parse
 from kcore.cel.prices import PRICES, TURNS
 from kcore.cel.releases import NOT_EVERYWHERE, of_release
 from kcore.cel.values import NONE, TYPE_NAMES, Domains, EvalError, Maybe, NoOverload, UInt, Unreadable
+from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 
 CALL_COST_MAX = 1_000_000
@@ -294,7 +295,7 @@ def _last_index(target: Step, part: Step) -> Step:
     def run(f: _Frame) -> Any:
         within = target(f)
         wanted = part(f)
-        if within == '' != wanted and not f.budget.gates.is_open('CEL searches an empty string from its end'):
+        if within == '' != wanted and not f.budget.gates.is_open(ungated.CEL_EMPTY_STRING_FROM_END):
             raise EvalError('index out of range: -1')
         return _call('lastIndexOf', [lambda _: within, lambda _: wanted], PRICES.get('lastIndexOf'))(f)
 

@@ -8,17 +8,18 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from kcore.features import ungated
 from kcore.features.gates import Gates
 
 _ALWAYS = frozenset({
     'standard', 'strings', 'lists', 'regex', 'urls', 'authorizer', 'optionals', 'quantities', 'formatting', 'sets',
     'checked literals', 'addresses', 'formats', 'selectors', 'two variables',
 })  # fmt: skip
-_EVALUATED = {'list extensions': 'CEL has list extensions', 'includes': 'CEL has includes()'}
+_EVALUATED = {'list extensions': ungated.CEL_LIST_EXTENSIONS, 'includes': ungated.CEL_INCLUDES}
 _ACCEPTED = {
-    'semver': 'new CEL expressions may use semver',
-    'list extensions': 'new CEL expressions may use list extensions',
-    'includes': 'new CEL expressions may use includes()',
+    'semver': ungated.NEW_CEL_SEMVER,
+    'list extensions': ungated.NEW_CEL_LIST_EXTENSIONS,
+    'includes': ungated.NEW_CEL_INCLUDES,
 }
 """For each CEL library, the gate or rule that lets new expressions use it. `_EVALUATED` has those for evaluation."""
 STORED = _ALWAYS | _ACCEPTED.keys() | {'patches', 'extras'}

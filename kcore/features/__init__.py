@@ -10,7 +10,8 @@ To add a release:
    the new fields that need a line in kapi/schemas/descriptions.json.
 3. Compare upstream's versioned_feature_list.yaml with the previous one. Give each gate that opens its first release in
    `GATES`, and end `settable` for those that are locked. List the new fields of closed gates in kapi/kinds/gates.py.
-4. Give each change without a gate a row in `RULES`, and one in tests/golden/validation/changes. To find them:
+4. Give each change without a gate a constant in `ungated.py`, and a row in tests/golden/validation/changes.
+   To find them:
    - Read the whole change log, also its bug fixes. Run ./scripts/twin if you have the server.
    - Diff the two tags group by group: pkg/apis/*/validation, pkg/apis/*/v*/defaults.go, pkg/api, pkg/registry and
      pkg/printers. Then diff apimachinery, apiserver and apiextensions-apiserver.

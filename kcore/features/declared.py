@@ -17,18 +17,20 @@ RESTART_ALL = 'RestartAllContainersOnContainerExits'
 
 def declared(gates: Gates) -> list[str]:
     """The features of a node, sorted."""
-    features = (WEBSOCKETS, POD_RESIZE, INIT_RESIZE, RESTART_ALL) if gates.is_open('NodeDeclaredFeatures') else ()
-    return [name for name in features if gates.is_open(name)]
+    features = (WEBSOCKETS, POD_RESIZE, INIT_RESIZE, RESTART_ALL) if gates.is_enabled('NodeDeclaredFeatures') else ()
+    return [name for name in features if gates.is_enabled(name)]
 
 
 def needed(pod: Obj, gates: Gates) -> frozenset[str]:
     """The features that a node needs to get this pod."""
-    return frozenset({RESTART_ALL} if gates.is_open('NodeDeclaredFeatures') and can_restart_all(spec_of(pod)) else ())
+    return frozenset(
+        {RESTART_ALL} if gates.is_enabled('NodeDeclaredFeatures') and can_restart_all(spec_of(pod)) else ()
+    )
 
 
 def needed_to_update(old: Obj, new: Obj, gates: Gates) -> frozenset[str]:
     """The features that a pod's node needs to follow this change."""
-    if not gates.is_open('NodeDeclaredFeatures'):
+    if not gates.is_enabled('NodeDeclaredFeatures'):
         return frozenset()
     before = spec_of(old)
     after = spec_of(new)

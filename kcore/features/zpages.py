@@ -26,7 +26,7 @@ class Page(NamedTuple):
 
 
 def paths(gates: Gates) -> list[str]:
-    return [path for path, gate in GATES.items() if gates.is_open(gate)]
+    return [path for path, gate in GATES.items() if gates.is_enabled(gate)]
 
 
 def flagz(settings: Mapping[str, object]) -> Page:

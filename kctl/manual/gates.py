@@ -12,7 +12,7 @@ from kcore.tasks import BadSetting
 
 def state(name: str, minor: int) -> str:
     """A gate's default in a release, in bold if a user can change it."""
-    is_open = gates_of(f'1.{minor}').is_open(name)
+    is_open = gates_of(f'1.{minor}').is_enabled(name)
     word = 'on' if is_open else 'off'
     try:
         gates_of(f'1.{minor}', [f'{name}={not is_open}'])

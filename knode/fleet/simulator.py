@@ -66,7 +66,7 @@ async def _publisher(config: FleetConfig, client: Client, nodes: Informer) -> Pu
     """The publisher of the nodes' devices; None if they have none, and no earlier start has left slices."""
     label = SIMULATOR, str(config.number)
     if not config.devices:
-        if not client.release.gates.is_open('DynamicResourceAllocation'):
+        if not client.release.gates.is_enabled('DynamicResourceAllocation'):
             return None
         if not (await client.list(RESOURCESLICES, label_selector='='.join(label), limit=1)).items:
             return None

@@ -23,6 +23,7 @@ from kcore.backoff import Backoff
 from kcore.contracts.machines import taint_of
 from kcore.contracts.private import MACHINE_ANNOTATION
 from kcore.env import Env
+from kcore.features import ungated
 from kcore.meta.addresses import pod_cidrs
 from kcore.meta.gvk import LEASES, NODES
 from kcore.meta.objects import Obj, owner_ref, status_of, uid_of
@@ -346,7 +347,7 @@ class NodeKeeper:
         Without a uid it has the name in that place, by which `kubectl describe node` finds the event too.
         """
         name = self._config.name
-        has_uid = self._release.gates.is_open('events of a node have its uid')
+        has_uid = self._release.gates.is_enabled(ungated.NODE_EVENTS_HAVE_UID)
         uid = uid_of(self._node) if has_uid and self._node else name
         return {'apiVersion': 'v1', 'kind': 'Node', 'metadata': {'name': name, 'uid': uid}}
 

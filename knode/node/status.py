@@ -8,6 +8,7 @@ from datetime import datetime
 from typing import Any
 
 from kcore import __version__
+from kcore.features import ungated
 from kcore.features.declared import declared
 from kcore.features.gates import Gates
 from kcore.meta import quantity
@@ -105,7 +106,7 @@ def node_status(
     addresses = [*(('InternalIP', ip) for ip in internal), ('ExternalIP', external), ('Hostname', machine.hostname)]
     capacity = resources(machine)
     # The size of a disk is measured in Ki. Other units come from the settings, and stay.
-    if machine.storage.endswith('Ki') and gates.is_open('ephemeral storage has decimal units'):
+    if machine.storage.endswith('Ki') and gates.is_enabled(ungated.DECIMAL_EPHEMERAL_STORAGE):
         capacity['ephemeral-storage'] = quantity.format(quantity.value(machine.storage))
     status: dict[str, Any] = {
         'capacity': capacity,
@@ -125,7 +126,7 @@ def node_status(
             'systemUUID': machine.machine_id,
         },
     }
-    if gates.is_open('KubeletInUserNamespace'):
+    if gates.is_enabled('KubeletInUserNamespace'):
         status['nodeInfo']['runningInUserNamespace'] = machine.in_user_namespace
     features = declared(gates)
     if features:

@@ -173,7 +173,7 @@ class NodeServices:
 
     @property
     def backoff_cap_s(self) -> float:
-        return self.max_restart_period_s if self.gates.is_open('KubeletCrashLoopBackOffMax') else BACKOFF_CAP_S
+        return self.max_restart_period_s if self.gates.is_enabled('KubeletCrashLoopBackOffMax') else BACKOFF_CAP_S
 
     async def driver_for(self, pod: Obj) -> RuntimeDriver:
         """The driver that the pod's RuntimeClass names as its handler.

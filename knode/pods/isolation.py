@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Literal
 
 from kcore.contracts.programs import NETWORK, is_machine_program
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 from knode.node.errors import ShimError
@@ -54,7 +55,7 @@ def sysctls(pod: Obj) -> dict[str, str]:
 
 
 def forbidden_sysctl(pod: Obj, gates: Gates) -> PodFailure | None:
-    later = gates.is_open('tcp_slow_start_after_idle and tcp_notsent_lowat are safe')
+    later = gates.is_enabled(ungated.MORE_SAFE_TCP_SYSCTLS)
     for name in sysctls(pod):
         is_safe = name in SAFE_SYSCTLS or (later and name in LATER_SYSCTLS)
         field, word = ('hostNetwork', 'net') if name.startswith('net.') else ('hostIPC', 'ipc')

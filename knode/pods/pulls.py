@@ -17,6 +17,7 @@ import structlog
 from kclient.errors import ClientError
 from kcore.backoff import Backoff
 from kcore.contracts.programs import is_machine_program, is_stand_in
+from kcore.features import ungated
 from kcore.meta.gvk import SECRETS
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_duration
@@ -41,7 +42,6 @@ ERR_IMAGE_PULL_S = 1.0
 """How long ErrImagePull is shown before ImagePullBackOff takes its place."""
 LOGIN_EVENTS_MAX = 3
 """Most events of one pull about unused logins. More would crowd out the event about its result."""
-WARNS_AFTER_FAILURE = 'only a failed pull reports missing pull secrets'
 OWN_LOGINS = 'KubeletEnsureSecretPulledImages'
 
 Say = Callable[[str, str, str], None]
@@ -129,7 +129,7 @@ class Pulls:
         if isinstance(found, Wait) and request.key not in self._under_way:
             self._waiters[request.user] = Waiter(reference, self._offered[request.user], partial(self._wake, request))
             arrivals.add(self._waiters[request.user])
-            if found.reason == 'ErrImagePull' and self._host.gates.is_open(WARNS_AFTER_FAILURE):
+            if found.reason == 'ErrImagePull' and self._host.gates.is_enabled(ungated.PULL_SECRET_WARNING_ON_FAILURE):
                 await self._report_missing_secrets(self._state.pod)
         return found
 
@@ -183,7 +183,7 @@ class Pulls:
 
     async def _may_use(self, image: Image) -> bool:
         state = self._state
-        if not image.logins or not self._host.gates.is_open(OWN_LOGINS):
+        if not image.logins or not self._host.gates.is_enabled(OWN_LOGINS):
             return True
         attempts = state.driver.observe(state.handle) if state.handle else ()
         if any(image.id in {r.facts.image_id, *r.facts.volume_images} for r in attempts):  # a restart needs no API
@@ -200,7 +200,7 @@ class Pulls:
                 say('Warning', 'PullSkipped', f'{text}, and fail if none has it. Set imagePullPolicy: IfNotPresent')
                 self._host.record_pod_case(Case.PULL_SKIPPED, self._state.pod)
         else:
-            allowed = ' and can be accessed by the pod' if self._host.gates.is_open(OWN_LOGINS) else ''
+            allowed = ' and can be accessed by the pod' if self._host.gates.is_enabled(OWN_LOGINS) else ''
             say('Normal', 'Pulled', f'Container image "{reference}" already present on machine{allowed}')
 
     def end_back_offs(self) -> None:
@@ -285,7 +285,7 @@ class Pulls:
 
     async def look_for_secrets(self, pod: Obj) -> None:
         """Report missing pull secrets at a pod's start, in the releases that do so."""
-        if not self._host.gates.is_open(WARNS_AFTER_FAILURE):
+        if not self._host.gates.is_enabled(ungated.PULL_SECRET_WARNING_ON_FAILURE):
             await self._report_missing_secrets(pod)
 
     async def _report_missing_secrets(self, pod: Obj) -> None:
@@ -299,7 +299,7 @@ class Pulls:
 
     async def _keyring(self, pod: Obj) -> Keyring:
         found, _ = await self._secrets(pod)
-        return of_secrets(found, marked=self._host.gates.is_open(OWN_LOGINS))
+        return of_secrets(found, marked=self._host.gates.is_enabled(OWN_LOGINS))
 
     async def _secrets(self, pod: Obj) -> tuple[list[Mapping[str, Any]], list[str]]:
         """The existing pull secrets, and the names of the missing ones."""

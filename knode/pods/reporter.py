@@ -50,8 +50,8 @@ class Reporter:
             self._host.metrics.pod_runs(self._env.clock.monotonic() - self._seen_at)
             self._seen_at = None
         gates = self._host.gates
-        if state.checkpoint.claims and gates.is_open('ResourceHealthStatus'):
-            self._host.claims.add_health(state, now, messages=gates.is_open('ResourceHealthStatusMessage'))
+        if state.checkpoint.claims and gates.is_enabled('ResourceHealthStatus'):
+            self._host.claims.add_health(state, now, messages=gates.is_enabled('ResourceHealthStatusMessage'))
         self._announce_backoff(now)
         self._announce_shortfalls(view)
         finished = done and not state.removed

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 import orjson
 import structlog
 
+from kcore.features import ungated
 from kcore.meta.objects import Obj
 from knode.node.errors import ShimError
 from knode.pods import sizes
@@ -150,8 +151,8 @@ class Resizer:
         self.error = problem
 
     def _emit(self, level: str, step: str, pod: Obj, generation: int, error: str = '') -> None:
-        every_step = self._host.gates.is_open('each step of a resize is an event')
-        if not every_step and not (step == 'Completed' and self._host.gates.is_open('a completed resize is an event')):
+        every_step = self._host.gates.is_enabled(ungated.RESIZE_STEP_EVENTS)
+        if not every_step and not (step == 'Completed' and self._host.gates.is_enabled(ungated.RESIZE_COMPLETED_EVENT)):
             return
         summary: dict[str, object] = {
             key: [{'name': c['name'], 'resources': c.get('resources') or {}} for c in pod['spec'][key]]

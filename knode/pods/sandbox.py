@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
+from kcore.features import ungated
 from kcore.meta.devices import uses_claims
 from kcore.meta.times import format_time
 from knode.node.errors import DeviceError, NoAddress, ShimError, VolumeError
@@ -95,7 +96,7 @@ class Sandboxes:
             raise ShimError(why)
 
     def _warn_of_repeated_claims(self) -> None:
-        if self._host.gates.is_open('a pod may have two volumes of one claim'):
+        if self._host.gates.is_enabled(ungated.TWO_VOLUMES_OF_ONE_CLAIM):
             return
         for name in mounted_twice(self._state.pod):
             text = f'Several volumes name the claim "{name}", so a kubelet before 1.35 would not start this pod'

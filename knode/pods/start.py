@@ -8,6 +8,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from kclient.errors import ClientError
+from kcore.features import ungated
 from kcore.meta.restarts import restart_policy
 from knode.node.errors import ContainerConfigError, NodeError, RunError, SecurityLevelUnknown
 from knode.pods import impossible
@@ -129,7 +130,7 @@ class Starter:
     def _announce(self, action: Start, record: ContainerRecord) -> None:
         name = action.container['name']
         self._host.metrics.container_started(action.kind, '' if record.started_ns else 'RunContainerError')
-        nameless = self._host.gates.is_open('events of a start do not name the container')
+        nameless = self._host.gates.is_enabled(ungated.START_EVENTS_WITHOUT_NAME)
         self._emit(action, 'Normal', 'Created', 'Container created' if nameless else f'Created container: {name}')
         if record.started_ns:
             self._emit(action, 'Normal', 'Started', 'Container started' if nameless else f'Started container {name}')

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any
 
+from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj, status_of
 from kcore.meta.restarts import can_restart_all, should_restart
@@ -80,7 +81,7 @@ def status(view: View, place: Place) -> dict[str, Any]:
     generation = _generation(view, place)
     if generation:
         result['observedGeneration'] = generation
-    if place.gates.is_open('InPlacePodLevelResourcesVerticalScaling'):
+    if place.gates.is_enabled('InPlacePodLevelResourcesVerticalScaling'):
         result |= sizes.pod_status(view)
     if lists['init']:
         result['initContainerStatuses'] = _still_completed(view, lists['init'], old)
@@ -132,7 +133,9 @@ def _refused(view: View, place: Place, failure: PodFailure) -> dict[str, Any]:
 
 def _generation(view: View, place: Place) -> int:
     """The generation that the status reports as observed; 0 for none."""
-    return int(view.pod['metadata'].get('generation', 0)) if place.gates.is_open('PodObservedGenerationTracking') else 0
+    return (
+        int(view.pod['metadata'].get('generation', 0)) if place.gates.is_enabled('PodObservedGenerationTracking') else 0
+    )
 
 
 def _still_completed(view: View, statuses: list[dict[str, Any]], old: Obj) -> list[dict[str, Any]]:
@@ -356,7 +359,7 @@ RESIZES = frozenset({'PodResizePending', 'PodResizeInProgress'})
 
 def _sandbox_ready(view: View, gates: Gates) -> tuple[bool, str, str]:
     is_ready = bool(view.sandbox) and phase(view) not in TERMINAL_PHASES
-    if is_ready or not gates.is_open('a pod without a sandbox has the reason PodSandboxNotReady'):
+    if is_ready or not gates.is_enabled(ungated.SANDBOX_NOT_READY_REASON):
         return is_ready, '', ''
     had_one = view.sandbox or any(view.latest(c['name']) for c, _ in containers_of(view.spec))
     return False, 'PodSandboxNotReady', 'pod sandbox is not ready' if had_one else 'no pod sandbox exists'

@@ -8,12 +8,13 @@ from collections.abc import Iterator
 
 import pytest
 
+from kcore.features import ungated
 from kcore.features.gates import gates_of
 from kcore.features.table import GATES, OLDEST, RULES, Gate
 from scripts.imports import ROOT
 from tests.support.modules import ALL
 
-INSIDE = ('kcore.features.table', 'kcore.features.gates', 'kcore.features.choice')
+INSIDE = ('kcore.features.table', 'kcore.features.ungated', 'kcore.features.gates', 'kcore.features.choice')
 OUTSIDE = {name: path for name, path in ALL.items() if name not in INSIDE}
 _NUMBER = re.compile(r"gates\.minor|\b(NEWEST|OLDEST)\b|'v?1\.3\d")
 _ORDER = (ast.Lt, ast.LtE, ast.Gt, ast.GtE)
@@ -42,10 +43,12 @@ def test_a_comparison_of_releases_is_found(source: str) -> None:
 
 def test_each_row_is_asked_for_or_is_plainly_always_open_and_each_question_has_a_row() -> None:
     source = ''.join(path.read_text() for path in OUTSIDE.values())
+    source += ''.join(path.read_text() for path in (ROOT / 'kapi/authz/roles').glob('*.yaml'))
+    asked = {getattr(ungated, constant) for constant in re.findall(r'\bungated\.([A-Z]\w+)', source)}
+    asked |= {name for name in GATES if repr(name) in source}
     rows = GATES | RULES
-    roles = ''.join(path.read_text() for path in (ROOT / 'kapi/authz/roles').glob('*.yaml'))
-    assert [n for n, gate in rows.items() if gate != Gate(0) and repr(n) not in source and f': {n}' not in roles] == []
-    assert {*re.findall(r"\bgates\.is_(?:enabled|open)\('([^']+)'\)", source)} <= rows.keys()
+    assert [n for n, gate in rows.items() if gate != Gate(0) and n not in asked and f': {n}' not in source] == []
+    assert {*re.findall(r"\bgates\.is_(?:enabled|open)\('([^']+)'\)", source)} <= GATES.keys()
 
 
 def test_no_rule_is_settable_or_always_open() -> None:

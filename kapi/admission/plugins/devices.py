@@ -71,7 +71,7 @@ class DeviceRights(Plugin):
     def __init__(self, cache: Cache, authz: union.Authorizers, gates: Gates) -> None:
         self._cache = cache
         self._authz = authz
-        self._by_parts = gates.is_open('DRAResourceClaimGranularStatusAuthorization')
+        self._by_parts = gates.is_enabled('DRAResourceClaimGranularStatusAuthorization')
 
     async def validate(self, a: Attributes) -> None:
         new = a.obj or {}

@@ -24,6 +24,7 @@ from kapi.registry.normal import Conform
 from kapi.storage.cache import Cache
 from kapi.storage.codec import clone
 from kapi.storage.delayed import DelayedCopy
+from kcore.features import ungated
 from kcore.meta import fields, patch
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, key_of, name_of
@@ -150,7 +151,7 @@ class MutatingPolicies(DynamicPlugin):
             raise NotApplicable('ApplyConfiguration must be an object')
         wanted |= {'apiVersion': a.object_type.api_version, 'kind': a.object_type.kind}
         node = self._node(a.object_type)
-        some_keys = a.kind.strategy.gates.is_open('applied list items need only some of their keys')
+        some_keys = a.kind.strategy.gates.is_enabled(ungated.PARTIAL_KEYS_IN_APPLY)
         errors = misfits(wanted, node, some_keys=some_keys)
         body = a.subresource_type
         if body is not None and body.kind != 'Binding':  # upstream looks in the OpenAPI of the body's own group

@@ -19,6 +19,7 @@ from kapi.storage.cache import Cache
 from kcore.contracts import simulation
 from kcore.contracts.nodelabels import is_reserved_label
 from kcore.contracts.users import NODE_USER, NODES_GROUP
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, annotations_of, labels_of, spec_of, status_of
@@ -119,7 +120,7 @@ class NodeRestriction(Plugin):
         if spec.get('nodeName') != node:
             raise a.forbidden(f'node "{node}" can only create {OWN_PODS}')
         await self._check_mirror_owner(a, pod['metadata'], node)
-        is_strict = self._gates.is_open('mirror pods may refer to no object of any kind')
+        is_strict = self._gates.is_enabled(ungated.MIRROR_PODS_REFER_TO_NOTHING)
         named = api_reference(spec) if is_strict else _reference_in_1_33(spec)
         if named:
             raise a.forbidden(f'node "{node}" can not create pods that reference {named}')

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from kapi.admission.chain import Attributes, Operation, Plugin, look_up
 from kapi.storage.cache import Cache
+from kcore.features import ungated
 from kcore.features.declared import needed_to_update
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj, labels_of, name_of, spec_of, status_of
@@ -52,7 +53,7 @@ class NodeDeclaredFeatureValidator(_Resize):
 
 class PodResizeValidator(_Resize):
     name = 'PodResizeValidator'
-    gate = 'admission refuses a resize beyond the node'
+    gate = ungated.RESIZE_MUST_FIT_NODE
 
     async def validate(self, a: Attributes) -> None:
         node = await self._node(a)

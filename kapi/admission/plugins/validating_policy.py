@@ -23,6 +23,7 @@ from kapi.authz.union import Authorizers
 from kapi.errors import ApiError, InvalidObject, TooLarge
 from kapi.storage.cache import Cache
 from kapi.storage.codec import escaped
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj, status_of
 
@@ -59,7 +60,7 @@ class ValidatingPolicies(DynamicPlugin):
         selection: WriteMatcher,
         gates: Gates,
     ) -> None:
-        self._failures_max = FAILURES_MAX if gates.is_open('the audit log lists all failed validations') else 1
+        self._failures_max = FAILURES_MAX if gates.is_enabled(ungated.AUDIT_LISTS_ALL_FAILURES) else 1
         self._checking = checking
         self._authz = authz
         self._policies = Policies(cache, find, self.name, selection)

@@ -30,6 +30,7 @@ from kapi.registry.normal import Conform
 from kapi.storage.cache import Cache
 from kapi.storage.codec import escaped
 from kcore.env import Env
+from kcore.features import ungated
 from kcore.meta import patch as patches
 from kcore.meta.objects import Obj
 from kcore.meta.selectors import SelectorError
@@ -202,7 +203,7 @@ def _operations(hook: Hook, a: Attributes, response: Response) -> list[Obj]:
     try:
         operations = operations_of(response)
     except ValueError as e:
-        if a.kind.strategy.gates.is_open('an undecodable patch is a failed call'):
+        if a.kind.strategy.gates.is_enabled(ungated.UNDECODABLE_PATCH_FAILS_CALL):
             raise CallFailed(f'received undecodable patch in webhook response: {e}') from None
         raise InternalError(str(e)) from None
     if operations and a.obj is None:

@@ -96,7 +96,7 @@ class Ledger:
 
     def extended(self, quota: Obj) -> ExtendedDevices | None:
         """How ResourceClaims count towards the quota's extended resources; None if they do not."""
-        if not (self._gates.is_open('DRAExtendedResource') and limits_extended(self.limits(quota))):
+        if not (self._gates.is_enabled('DRAExtendedResource') and limits_extended(self.limits(quota))):
             return None
         namespace = quota['metadata']['namespace']
 

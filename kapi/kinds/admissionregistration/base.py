@@ -9,6 +9,7 @@ from kapi.admission.matching import STATIC_SUFFIX
 from kapi.kinds.base import BuiltinStrategy
 from kapi.kinds.field import Field
 from kapi.registry.strategy import Invalid
+from kcore.features import ungated
 from kcore.meta.objects import Obj
 
 RESERVED = (
@@ -22,7 +23,7 @@ class ConfigurationStrategy(BuiltinStrategy):
 
     def check_create(self, obj: Field) -> None:
         name = obj['metadata']['name']
-        if name.text.endswith(STATIC_SUFFIX) and self.gates.is_open('ManifestBasedAdmissionControlConfig'):
+        if name.text.endswith(STATIC_SUFFIX) and self.gates.is_enabled('ManifestBasedAdmissionControlConfig'):
             name.invalid(RESERVED)
 
     def manifest_errors(self, obj: Obj) -> list[Invalid]:
@@ -31,5 +32,5 @@ class ConfigurationStrategy(BuiltinStrategy):
 
     def warn(self, obj: Field) -> None:
         name = obj['metadata']['name']
-        if name.text.endswith(STATIC_SUFFIX) and self.gates.is_open('names of admission manifests get a warning'):
+        if name.text.endswith(STATIC_SUFFIX) and self.gates.is_enabled(ungated.MANIFEST_NAME_WARNING):
             name.warn(RESERVED)

@@ -10,6 +10,7 @@ from kapi.kinds.base import put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, count_of
 from kapi.registry.kind import Col, Kind
+from kcore.features import ungated
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 
@@ -21,7 +22,7 @@ class MutatingAdmissionPolicyStrategy(PolicyStrategy):
 
     def default(self, obj: Obj) -> None:
         super().default(obj)
-        if not self.gates.is_open('mutating policies must state their reinvocation'):
+        if not self.gates.is_enabled(ungated.REINVOCATION_POLICY_REQUIRED):
             put_defaults(obj['spec'], reinvocationPolicy='Never')
 
     def check(self, obj: Field) -> None:

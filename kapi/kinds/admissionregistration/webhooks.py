@@ -57,7 +57,7 @@ class WebhooksStrategy(ConfigurationStrategy):
 
     def warn(self, obj: Field) -> None:
         super().warn(obj)
-        for hook in obj['webhooks'] if self.gates.is_open('ExcludeAdmissionWebhookVirtualResources') else ():
+        for hook in obj['webhooks'] if self.gates.is_enabled('ExcludeAdmissionWebhookVirtualResources') else ():
             for rule in hook['rules']:
                 groups = [group for group in REVIEWS if group in rule['apiGroups']]
                 for resource in (f'{r}.{g}' for g in groups for r in REVIEWS[g] if r in rule['resources']):

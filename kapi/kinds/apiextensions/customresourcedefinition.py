@@ -20,6 +20,7 @@ from kapi.registry.broken import invalid
 from kapi.registry.kind import Col, Kind, Status
 from kapi.registry.strategy import STATUS_OWNS_NO_METADATA, Invalid
 from kapi.registry.table import CREATED_AT
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, condition_is, get_path, set_condition, spec_of, status_of
@@ -194,7 +195,7 @@ def _short_names(crd: Obj, _now: datetime) -> str:
     return ','.join(get_path(crd, 'spec.names.shortNames') or ())
 
 
-_column = partial(Col, gate='CRDs show their scope and versions')
+_column = partial(Col, gate=ungated.CRD_SCOPE_COLUMNS)
 KIND = Kind(
     resource=Resource(
         'apiextensions.k8s.io', 'v1', 'customresourcedefinitions', 'CustomResourceDefinition', namespaced=False

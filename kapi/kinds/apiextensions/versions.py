@@ -18,6 +18,7 @@ from kapi.kinds.field import Field
 from kapi.registry.broken import too_many
 from kapi.registry.strategy import Invalid
 from kapi.schemas.structural import Props
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta import names
 from kcore.meta.objects import Obj, get_path
@@ -50,7 +51,7 @@ def check_versions(spec: Field) -> None:
         version['name'].matches(joined_label)
         _deprecation(version)
         if _schema(version.value) is None:
-            why = '' if spec.gates.is_open('errors are shorter') else 'schemas are required'
+            why = '' if spec.gates.is_enabled(ungated.SHORTER_ERRORS) else 'schemas are required'
             version['schema']['openAPIV3Schema'].required(why)
     for columns, _ in _hoisted(spec, 'additionalPrinterColumns'):
         for column in columns:
@@ -81,7 +82,7 @@ def _all_equal(values: list[Any]) -> bool:
 
 
 def _refuse_apart(selectable: Field, *, is_hoisted: bool) -> None:
-    is_short = selectable.gates.is_open('errors are shorter')
+    is_short = selectable.gates.is_enabled(ungated.SHORTER_ERRORS)
     schema = '`version.schema.openAPIV3Schema`' if is_short else 'version.schema.openAPIV3Schema'
     why = 'may only be set when ' + ('validations.schema is included' if is_hoisted else f'{schema} is not included')
     selectable.holding('').invalid(why if is_short else f'selectableFields {why}')

@@ -15,6 +15,7 @@ from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, SELECTOR, labels_at, nu
 from kapi.kinds.rules import check_int_or_percent
 from kapi.kinds.workloads import WorkloadStrategy, check_keeps_running, check_workload_selector
 from kapi.registry.kind import Col, Kind, Status
+from kcore.features import ungated
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, annotations_of
 
@@ -23,7 +24,7 @@ TEMPLATE_GENERATION = 'deprecated.daemonset.template.generation'
 
 
 class DaemonSetStrategy(WorkloadStrategy):
-    rechecks_name_until = 'more updates take any generateName'
+    rechecks_name_until = ungated.UPDATES_TAKE_ANY_GENERATE_NAME
 
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)

@@ -8,12 +8,13 @@ from kapi.kinds.podspec.defaults import default_template
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, SELECTOR, number
 from kapi.kinds.workloads import WorkloadStrategy, check_replica_set_spec
 from kapi.registry.kind import Col, Kind, Scale, Status
+from kcore.features import ungated
 from kcore.meta import gvk
 from kcore.meta.objects import Obj
 
 
 class ReplicaSetStrategy(WorkloadStrategy):
-    rechecks_name_until = 'more updates take any generateName'
+    rechecks_name_until = ungated.UPDATES_TAKE_ANY_GENERATE_NAME
 
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)

@@ -12,9 +12,10 @@ from kapi.kinds.podspec.defaults import default_template
 from kapi.kinds.podspec.spec import check_template, check_template_metadata
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES
 from kapi.kinds.resources import normalize_resources
-from kapi.kinds.rules import MORE_DECLARATIVE, check_int_or_percent
+from kapi.kinds.rules import check_int_or_percent
 from kapi.kinds.workloads import WorkloadStrategy, check_keeps_running, check_workload_selector
 from kapi.registry.kind import Col, Kind, Scale, Status
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
@@ -29,7 +30,6 @@ _MUTABLE = (
     'persistentVolumeClaimRetentionPolicy',
     'minReadySeconds',
 )
-_VALIDATED = 'templates of StatefulSets are validated'
 _FIXED = (
     "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', "
     "'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden"
@@ -52,7 +52,7 @@ class StatefulSetStrategy(WorkloadStrategy):
             update.setdefault('rollingUpdate', {})
         if update['type'] == 'RollingUpdate' and 'rollingUpdate' in update:
             put_defaults(update['rollingUpdate'], partition=0)
-            if self.gates.is_open('MaxUnavailableStatefulSet'):
+            if self.gates.is_enabled('MaxUnavailableStatefulSet'):
                 put_defaults(update['rollingUpdate'], maxUnavailable=1)
         fill_empty(
             spec.setdefault('persistentVolumeClaimRetentionPolicy', {}), whenDeleted='Retain', whenScaled='Retain'
@@ -76,7 +76,7 @@ class StatefulSetStrategy(WorkloadStrategy):
         spec['ordinals'].not_negative('start')
         if not check_workload_selector(spec, 'statefulset'):
             spec['selector'].invalid('')
-        elif self.gates.is_open(_VALIDATED):
+        elif self.gates.is_enabled(ungated.STATEFULSET_TEMPLATE_VALIDATED):
             check_template(_as_its_pods(spec))
         else:
             check_template_metadata(spec['template'])
@@ -84,12 +84,14 @@ class StatefulSetStrategy(WorkloadStrategy):
 
     def check_create(self, obj: Field) -> None:
         obj['spec']['serviceName'].optional(names.dns_label)
-        for claim in obj['spec']['volumeClaimTemplates'] if self.gates.is_open(_VALIDATED) else ():
+        for claim in (
+            obj['spec']['volumeClaimTemplates'] if self.gates.is_enabled(ungated.STATEFULSET_TEMPLATE_VALIDATED) else ()
+        ):
             check_claim_spec(claim['spec'])
 
     def check_update(self, obj: Field) -> None:
         spec = obj['spec']
-        if self.gates.is_open(MORE_DECLARATIVE):
+        if self.gates.is_enabled(ungated.MORE_DECLARATIVE_ERRORS):
             spec.immutable('selector', 'volumeClaimTemplates', 'serviceName', 'podManagementPolicy')
         elif differences(without(spec.old, *_MUTABLE), without(spec.value, *_MUTABLE)):
             spec.forbidden(_FIXED)

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
-from kapi.kinds.rules import MORE_DECLARATIVE
 from kapi.registry.broken import shown
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.objects import Obj
 from kcore.meta.selectors import SelectorError, parse_field_selector, parse_label_selector
@@ -29,7 +29,7 @@ class AccessReviewStrategy(PlainStrategy):
         metadata = obj['metadata']
         resource = spec['resourceAttributes']
         path = spec['nonResourceAttributes']
-        if resource.given == path.given and self.gates.is_open(MORE_DECLARATIVE):
+        if resource.given == path.given and self.gates.is_enabled(ungated.MORE_DECLARATIVE_ERRORS):
             spec.wrong(f'{shown(path.value)}: {_ONE_QUESTION}')
         elif resource.given and path.given:
             path.invalid('cannot be specified in combination with resourceAttributes')

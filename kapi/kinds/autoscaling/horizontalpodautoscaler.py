@@ -8,8 +8,9 @@ from kapi.kinds.base import PlainStrategy, ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, UNKNOWN, UNSET, number, text
 from kapi.kinds.resources import check_amount, check_resource_name
-from kapi.kinds.rules import DECLARATIVE, check_reference
+from kapi.kinds.rules import check_reference
 from kapi.registry.kind import Col, Kind, Status
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
@@ -32,7 +33,7 @@ class HorizontalPodAutoscalerStrategy(PlainStrategy):
 
     @property
     def generation(self) -> bool:  # type: ignore[override]
-        return self.gates.is_open('HPAGeneration')
+        return self.gates.is_enabled('HPAGeneration')
 
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)
@@ -49,8 +50,8 @@ class HorizontalPodAutoscalerStrategy(PlainStrategy):
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']
-        spec['minReplicas'].at_least(0 if self.gates.is_open('HPAScaleToZero') else 1)
-        if not self.gates.is_open(DECLARATIVE):
+        spec['minReplicas'].at_least(0 if self.gates.is_enabled('HPAScaleToZero') else 1)
+        if not self.gates.is_enabled(ungated.DECLARATIVE_ERRORS):
             spec['maxReplicas'].positive('must be greater than 0')
         elif spec['maxReplicas'].require('must be set and greater than 0'):
             spec['maxReplicas'].at_least(1)
@@ -75,7 +76,7 @@ class HorizontalPodAutoscalerStrategy(PlainStrategy):
 
 
 def _check_api_version(ref: Field, *, needs_group: bool) -> None:
-    if not ref.gates.is_open('autoscalers must name the group of their target'):
+    if not ref.gates.is_enabled(ungated.AUTOSCALER_TARGET_NEEDS_GROUP):
         return
     version = ref['apiVersion']
     if version.text.count('/') > 1:

@@ -12,6 +12,7 @@ from kapi.kinds.podspec.warnings import warn_name
 from kapi.kinds.printing import AGE, NONE, UNSET, age_at, containers_cell, count_of, selector_at, text
 from kapi.registry.kind import Col, Kind, Status
 from kcore import cron
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
@@ -29,7 +30,7 @@ class CronJobStrategy(BuiltinStrategy):
         put_defaults(spec, suspend=False, successfulJobsHistoryLimit=3, failedJobsHistoryLimit=1)
         job = ensure_spec(spec.setdefault('jobTemplate', {}))
         default_template(job.setdefault('template', {}), self.gates)
-        if self.gates.is_open('a CronJob defaults the status of pod conditions'):
+        if self.gates.is_enabled(ungated.CRONJOB_CONDITION_DEFAULTS):
             default_failure_rules(job)
 
     def check(self, obj: Field) -> None:

@@ -15,6 +15,7 @@ from kapi.kinds.podspec.warnings import warn_name
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, SELECTOR, changed_by
 from kapi.kinds.workloads import check_workload_selector, misses
 from kapi.registry.kind import Col, Kind, Status
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, condition_is, deleting, get_path, labels_of, name_of, spec_of, uid_of
@@ -127,10 +128,12 @@ def _check_template_update(template: Field, stored: Obj) -> None:
     started = get_path(stored, 'status.startTime')
     at_rest = suspended and (not started or condition_is(stored, 'Suspended')) and not get_path(stored, 'status.active')
     moves = (
-        at_rest if template.gates.is_open('MutableSchedulingDirectivesForSuspendedJobs') else suspended and not started
+        at_rest
+        if template.gates.is_enabled('MutableSchedulingDirectivesForSuspendedJobs')
+        else suspended and not started
     )
     old, new = (_without_scheduling(one) if moves else one for one in (template.old, template.value))
-    if at_rest and template.gates.is_open('MutablePodResourcesForSuspendedJobs'):
+    if at_rest and template.gates.is_enabled('MutablePodResourcesForSuspendedJobs'):
         if differences(_without_resources(old['spec']), _without_resources(new['spec'])):
             template['spec'].invalid(IMMUTABLE)
     elif differences(old, new):
@@ -193,7 +196,9 @@ KIND = Kind(
     subresources=(Status(),),
     columns=(
         *changed_by(
-            'Jobs show SuccessCriteriaMet', Col('Status', _status, description='Where the job stands.'), _finer_status
+            ungated.JOBS_SHOW_SUCCESS_CRITERIA,
+            Col('Status', _status, description='Where the job stands.'),
+            _finer_status,
         ),
         Col('Completions', _completions, description='Pods that succeeded, of all that should.'),
         Col('Duration', _duration, description='How long it ran.'),

@@ -6,8 +6,8 @@ import itertools
 
 from kapi.kinds.batch.job_spec import check_indexes
 from kapi.kinds.field import Field, unique
-from kapi.kinds.rules import DECLARATIVE
 from kapi.kinds.workloads import check_counts
+from kcore.features import ungated
 from kcore.meta.times import parse_time
 
 _SUCCESS = ('Complete', 'SuccessCriteriaMet')
@@ -90,7 +90,7 @@ def _times(status: Field, *, complete: bool, may_restart: bool) -> None:
     if end and end.old and _moment(end) != _moment(end.stored):
         end.invalid('completionTime cannot be mutated')
     if start.old and not may_restart and (not start or _moment(start) != _moment(start.stored)):
-        if status.gates.is_open(DECLARATIVE):
+        if status.gates.is_enabled(ungated.DECLARATIVE_ERRORS):
             start.invalid('field is immutable for unsuspended job once set')
         else:
             start.required('startTime cannot be removed for unsuspended job')

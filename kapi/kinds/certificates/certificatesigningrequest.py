@@ -16,6 +16,7 @@ from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, NONE, text
 from kapi.kinds.rules import CONDITION_STATES
 from kapi.registry.kind import Col, Kind, Status
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path, spec_of, status_of
@@ -88,7 +89,7 @@ def _conditions(conditions: Field) -> None:
         condition['status'].choice(*(('True',) if kind.value in FINAL else CONDITION_STATES))
         seen.add(kind.value)
         if kind.value in {'Approved', 'Denied'} and seen >= {'Approved', 'Denied'}:
-            at_list = conditions.gates.is_open('a contradictory approval is reported at its list')
+            at_list = conditions.gates.is_enabled(ungated.APPROVAL_ERROR_AT_LIST)
             where = conditions.holding(kind.value) if at_list else kind
             where.invalid('Approved and Denied conditions are mutually exclusive')
     for stored in conditions.old or ():

@@ -32,7 +32,7 @@ def check_storage_modes(spec: Field) -> None:
 def check_claim_spec(spec: Field) -> None:
     check_storage_modes(spec)
     check_selector(spec['selector'])
-    if spec.gates.is_open('VolumeAttributesClass'):  # a template keeps the name also while the gate is closed
+    if spec.gates.is_enabled('VolumeAttributesClass'):  # a template keeps the name also while the gate is closed
         spec['volumeAttributesClassName'].optional()
     size = spec['resources'].entry('storage').holding(spec['resources']['requests'].get('storage'))
     if size.require() and size.amount <= 0:

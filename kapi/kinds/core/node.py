@@ -12,10 +12,11 @@ from kapi.kinds.field import POSITIVE, Field, repeated
 from kapi.kinds.podspec.placement import EFFECTS
 from kapi.kinds.printing import AGE, NONE, UNKNOWN, Cell, boolean, changed_by, text
 from kapi.kinds.resources import check_amount, normalize_resources
-from kapi.kinds.rules import MORE_DECLARATIVE, check_cidr, check_one_per_family, warn_cidr
+from kapi.kinds.rules import check_cidr, check_one_per_family, warn_cidr
 from kapi.registry.kind import Col, Kind, Status
 from kapi.schemas import schema_for
 from kapi.schemas.decode import DecodeError, conform
+from kcore.features import ungated
 from kcore.meta import gvk, names
 from kcore.meta.objects import Obj, get_condition, spec_of, status_of
 
@@ -78,7 +79,7 @@ class NodeStrategy(PlainStrategy):
         for key, name in (('podCIDRs', 'podCIDR'), ('providerID', 'providerID')):
             if not spec[key].old or not spec[key].changed:
                 continue
-            if key == 'providerID' and self.gates.is_open(MORE_DECLARATIVE):
+            if key == 'providerID' and self.gates.is_enabled(ungated.MORE_DECLARATIVE_ERRORS):
                 spec[key].wrong(f'null: field cannot be {"modified" if spec[key] else "cleared"} once set')
             else:
                 spec[key].forbidden(f'node updates may not change {name} except from "" to valid')
@@ -209,7 +210,7 @@ KIND = Kind(
         Col('Internal-IP', _address('InternalIP'), priority=1, description='Address inside the cluster.'),
         Col('External-IP', _address('ExternalIP'), priority=1, description='Address outside the cluster.'),
         Col('OS-Image', text(f'{_INFO}.osImage', UNKNOWN), priority=1, description='Operating system.'),
-        *changed_by('IngressClasses show the default, and Nodes their architecture', _KERNEL, _kernel),
+        *changed_by(ungated.DEFAULT_AND_ARCH_COLUMNS, _KERNEL, _kernel),
         Col(
             'Container-Runtime',
             text(f'{_INFO}.containerRuntimeVersion', UNKNOWN),

@@ -21,6 +21,7 @@ from kapi.kinds.printing import AGE, UNSET, text
 from kapi.kinds.resources import is_extended, normalize_resources
 from kapi.kinds.rules import warn_keys
 from kapi.registry.kind import Col, Kind, Status
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path, spec_of
@@ -61,7 +62,7 @@ class PersistentVolumeClaimStrategy(PlainStrategy):
         attributes = spec['volumeAttributesClassName']
         bound = obj['status'].get('phase') == 'Bound'
         may_change = {
-            attributes.path: bound or not self.gates.is_open('VolumeAttributesClass'),
+            attributes.path: bound or not self.gates.is_enabled('VolumeAttributesClass'),
             spec['volumeName'].path: not spec['volumeName'].old,
             class_name.path: class_added,
             size.path: bound,
@@ -88,7 +89,7 @@ class PersistentVolumeClaimStrategy(PlainStrategy):
             if _is_resizable(allocated.holding(size.key)):
                 _check_size(size)
         states = status['allocatedResourceStatuses']
-        if not self.gates.is_open('errors are shorter'):
+        if not self.gates.is_enabled(ungated.SHORTER_ERRORS):
             states = states.named('allocatedResourceStatus')
         for name, state in (states.value or {}).items():
             _is_resizable(states.holding(name))

@@ -38,6 +38,7 @@ from kapi.kinds.rules import warn_ip
 from kapi.registry.kind import Kind, Status
 from kapi.registry.strategy import Invalid
 from kcore.contracts import simulation
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta import gvk
 from kcore.meta.objects import Obj, annotations_of, is_pod_finished, spec_of, status_of
@@ -95,10 +96,10 @@ class PodStrategy(BuiltinStrategy):
     def prepare(self, new: Obj, old: Obj | None) -> None:
         spec = new['spec']
         if old is not None:
-            if 'resources' in old['spec'] and self.gates.is_open(LATE_DEFAULTS):  # an older client leaves them out
+            if 'resources' in old['spec'] and self.gates.is_enabled(LATE_DEFAULTS):  # an older client leaves them out
                 spec.setdefault('resources', copy.deepcopy(old['spec']['resources']))
             return
-        if 'resources' in spec and self.gates.is_open(LATE_DEFAULTS):
+        if 'resources' in spec and self.gates.is_enabled(LATE_DEFAULTS):
             default_pod_resources(spec, thorough=True)
         new['status'] = {'phase': 'Pending', 'qosClass': status_of(new).get('qosClass') or qos_class(new, self.gates)}
         if spec.get('schedulingGates'):
@@ -113,7 +114,7 @@ class PodStrategy(BuiltinStrategy):
         if qos:
             fill_empty(status, qosClass=qos)
         _keep_generations(status, before)
-        if self.gates.is_open('a status write keeps the claim statuses of a pod'):
+        if self.gates.is_enabled(ungated.STATUS_KEEPS_CLAIM_STATUSES):
             put_defaults(status, **{key: copy.deepcopy(before[key]) for key in _CLAIM_STATUSES if key in before})
 
     def check(self, obj: Field) -> None:

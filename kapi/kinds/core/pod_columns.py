@@ -11,6 +11,7 @@ from typing import Any
 
 from kapi.kinds.printing import AGE, NONE, changed_by, text
 from kapi.registry.kind import Col
+from kcore.features import ungated
 from kcore.meta.objects import Obj, condition_is, is_pod_finished, is_pod_ready, spec_of, status_of
 from kcore.meta.times import age
 
@@ -161,7 +162,7 @@ def row_conditions(pod: Obj) -> list[Obj]:
 POD_COLUMNS = (
     Col('Ready', _ready, description='Containers that are ready, of all that should be.'),
     *changed_by(
-        'a pod shows the reason of a failed container',
+        ungated.POD_SHOWS_FAILURE_REASON,
         Col('Status', _first_status, description='State of the containers taken together.'),
         _status,
     ),

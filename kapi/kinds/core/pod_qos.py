@@ -36,7 +36,7 @@ def qos_class(pod: Obj, gates: Gates = DEFAULT) -> str:
 
 def _decides(resources: Obj, gates: Gates) -> bool:
     """Whether the pod's own resources decide its class, instead of those of its containers."""
-    if not gates.is_open('PodLevelResourcesFixKubeletQOSClass'):
+    if not gates.is_enabled('PodLevelResourcesFixKubeletQOSClass'):
         return True
     return any(map(is_pod_level, (resources.get('limits') or {}) | (resources.get('requests') or {})))
 

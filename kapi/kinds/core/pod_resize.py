@@ -10,6 +10,7 @@ from kapi.kinds.field import Field
 from kapi.kinds.podspec.annotated import MIRROR
 from kapi.kinds.podspec.defaults import LATE_DEFAULTS, default_pod
 from kapi.kinds.podspec.pod_resources import default_pod_resources
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj, annotations_of, spec_of
 
@@ -20,13 +21,13 @@ _WHOLE_PODS = 'InPlacePodLevelResourcesVerticalScaling'
 
 def take_pod_resources(wanted: Obj, pod: Obj, gates: Gates) -> None:
     """Copy the requested `spec.resources` into the pod, which has the requested resources of its containers."""
-    if not (gates.is_open(_WHOLE_PODS) and gates.is_open('PodLevelResources')):
+    if not (gates.is_enabled(_WHOLE_PODS) and gates.is_enabled('PodLevelResources')):
         return
     if 'resources' in spec_of(wanted):
         pod['spec']['resources'] = wanted['spec']['resources']
-    elif not gates.is_open(LATE_DEFAULTS):
+    elif not gates.is_enabled(LATE_DEFAULTS):
         pod['spec'].pop('resources', None)
-    if 'resources' in pod['spec'] and gates.is_open(LATE_DEFAULTS):
+    if 'resources' in pod['spec'] and gates.is_enabled(LATE_DEFAULTS):
         default_pod(pod, gates)
         default_pod_resources(pod['spec'], thorough=True)
 
@@ -36,7 +37,7 @@ def check_resize(pod: Field) -> None:
     has_own = spec['resources'] or spec['resources'].old
     if MIRROR in annotations_of(pod.old):
         pod.entry('').forbidden('static pods cannot be resized')
-    elif has_own and not pod.gates.is_open(_WHOLE_PODS):
+    elif has_own and not pod.gates.is_enabled(_WHOLE_PODS):
         pod.entry('').forbidden('pods with pod-level resources cannot be resized')
     elif spec['os'].get('name') == 'windows':
         pod.entry('').forbidden('windows pods cannot be resized')
@@ -76,7 +77,7 @@ def _whole_pod(resources: Field) -> None:
 def _container(container: Field, spec: Field) -> None:
     resources = container['resources']
     is_init = container.parent.key == 'initContainers'
-    resizes_init = container.gates.is_open('InPlacePodVerticalScalingInitContainers')
+    resizes_init = container.gates.is_enabled('InPlacePodVerticalScalingInitContainers')
     if is_init and container.get('restartPolicy') != 'Always' and container.changed:
         if not resizes_init:
             spec.forbidden('resources for non-sidecar init containers are immutable')
@@ -86,7 +87,7 @@ def _container(container: Field, spec: Field) -> None:
                 'non-sidecar init containers with a resize policy of RestartContainer cannot be resized'
             )
     _none_removed(resources, 'resource')
-    if not container.gates.is_open('a resize may lower a memory limit'):
+    if not container.gates.is_enabled(ungated.RESIZE_LOWERS_MEMORY_LIMIT):
         _memory_limit(resources['limits'].entry('memory'), container)
     # Upstream drops the claims before it compares a container with the stored one, so any claim is a change.
     is_compared_whole = is_init and container.get('restartPolicy') != 'Always' and not resizes_init

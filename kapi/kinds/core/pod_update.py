@@ -11,6 +11,7 @@ from kapi.kinds.podspec.annotated import MIRROR
 from kapi.kinds.podspec.claims import check_claim_statuses, check_device_health, check_extended_claim_status
 from kapi.kinds.podspec.placement import REQUIRED
 from kapi.kinds.rules import check_ip, check_one_per_family
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.objects import Obj, annotations_of
 from kcore.meta.restarts import can_restart_all, should_restart
@@ -132,7 +133,7 @@ def _containers(statuses: Field) -> None:
         check_device_health(statuses)
     if not [status for status in statuses.value if 'user' in status]:
         return
-    uid_max = _UINT32_MAX if statuses.gates.is_open('a container may report any uid of 32 bits') else INT32_MAX
+    uid_max = _UINT32_MAX if statuses.gates.is_enabled(ungated.CONTAINER_UID_OF_32_BITS) else INT32_MAX
     for user in (status['user']['linux'] for status in statuses):
         if statuses.parent.parent['spec']['os'].get('name') == 'windows':
             user.forbid('cannot be set for a windows pod')
@@ -153,7 +154,7 @@ def _transitions(statuses: Field) -> None:
     containers = {
         container.get('name'): container for container in spec.get(statuses.key.replace('Statuses', 's')) or ()
     }
-    must_exist = statuses.gates.is_open('ContainerRestartRules')
+    must_exist = statuses.gates.is_enabled('ContainerRestartRules')
     alive = {status.get('name') for status in statuses if 'terminated' not in status['state']}
     for before in statuses.stored:
         name = before.get('name')
@@ -165,7 +166,11 @@ def _transitions(statuses: Field) -> None:
 
 def _nominated_node(name: Field) -> None:
     name.optional()
-    if name and name.parent.parent['spec']['nodeName'] and name.gates.is_open('ClearingNominatedNodeNameAfterBinding'):
+    if (
+        name
+        and name.parent.parent['spec']['nodeName']
+        and name.gates.is_enabled('ClearingNominatedNodeNameAfterBinding')
+    ):
         name.forbidden('may not be set on pods that are already bound to a node')
 
 

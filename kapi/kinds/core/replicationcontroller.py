@@ -10,13 +10,14 @@ from kapi.kinds.podspec.warnings import warn_pod
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, labels_at, number
 from kapi.kinds.workloads import MISMATCH, WorkloadStrategy, check_keeps_running
 from kapi.registry.kind import Col, Kind, Scale, Status
+from kcore.features import ungated
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
 
 
 class ReplicationControllerStrategy(WorkloadStrategy):
     default_propagation = 'Orphan'
-    checks_prefix_until = 'ReplicationControllers take any generateName'
+    checks_prefix_until = ungated.RC_ANY_GENERATE_NAME
 
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)

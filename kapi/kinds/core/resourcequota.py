@@ -16,6 +16,7 @@ from kapi.kinds.resources import (
     resource_name,
 )
 from kapi.registry.kind import Col, Kind, Status
+from kcore.features import ungated
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
 
@@ -65,7 +66,7 @@ class ResourceQuotaStrategy(PlainStrategy):
             _amounts(amounts, spared=status.parent['spec']['hard'].value or ())
 
     def warn(self, obj: Field) -> None:
-        if obj.old is not None or not self.gates.is_open('quotas with requests above limits get a warning'):
+        if obj.old is not None or not self.gates.is_enabled(ungated.QUOTA_REQUESTS_WARNING):
             return
         hard = obj['spec']['hard']
         for name in CONTAINER_RESOURCES:

@@ -24,6 +24,7 @@ from kapi.kinds.printing import AGE, NONE, balancer_addresses, labels_at, text
 from kapi.kinds.rules import balancer_warnings, service_name
 from kapi.registry.kind import Col, Kind, Status
 from kapi.registry.strategy import Invalid
+from kcore.features import ungated
 from kcore.meta import gvk
 from kcore.meta.objects import Obj, get_path, spec_of
 
@@ -45,7 +46,7 @@ class ServiceStrategy(PlainStrategy):
     `kapi.registry.addresses` allocates addresses and node ports. Source: pkg/registry/core/service.
     """
 
-    rechecks_name_until = 'more updates take any generateName'
+    rechecks_name_until = ungated.UPDATES_TAKE_ANY_GENERATE_NAME
     returns_deleted_object = True
     create_on_update = True
     create_through_status = True

@@ -16,6 +16,7 @@ from kapi.kinds.rules import (
     warn_cidr,
     warn_ip,
 )
+from kcore.features import ungated
 from kcore.ip import family_of
 from kcore.meta import names
 from kcore.meta.objects import Obj
@@ -139,7 +140,7 @@ def _traffic(spec: Field) -> None:
     timeout = spec['sessionAffinityConfig']['clientIP']['timeoutSeconds']
     timeout.between(1, _AFFINITY_TIMEOUT_S_MAX, f'must be greater than 0 and less than {_AFFINITY_TIMEOUT_S_MAX}')
     spec['internalTrafficPolicy'].one_of(*TRAFFIC_POLICIES)
-    same = ('PreferSameZone', 'PreferSameNode') if spec.gates.is_open('PreferSameTrafficDistribution') else ()
+    same = ('PreferSameZone', 'PreferSameNode') if spec.gates.is_enabled('PreferSameTrafficDistribution') else ()
     spec['trafficDistribution'].one_of('PreferClose', *same)
     policy = spec['externalTrafficPolicy']
     port = spec['healthCheckNodePort']
@@ -207,16 +208,16 @@ def warn_service(obj: Field) -> None:
     ignored, when = ('externalName', 'is not') if has_cluster_ip(spec.value) else ('externalIPs', 'is')
     if spec[ignored]:
         obj.warn(f'spec.{ignored} is ignored when spec.type {when} "ExternalName"')
-    if spec.get('trafficDistribution') == 'PreferClose' and obj.gates.is_open('PreferClose gets a warning'):
+    if spec.get('trafficDistribution') == 'PreferClose' and obj.gates.is_enabled(ungated.PREFER_CLOSE_WARNING):
         spec['trafficDistribution'].warn('"PreferClose" is deprecated; use "PreferSameZone"')
     if spec.get('type') == 'ClusterIP' and spec.get('clusterIP') == HEADLESS:
         _warn_headless(spec)
-    elif spec['externalIPs'] and has_cluster_ip(spec.value) and obj.gates.is_open('externalIPs get a warning'):
+    elif spec['externalIPs'] and has_cluster_ip(spec.value) and obj.gates.is_enabled(ungated.EXTERNAL_IPS_WARNING):
         obj.warn('spec.externalIPs is deprecated and may no longer be implemented in some clusters')
 
 
 def _warn_headless(spec: Field) -> None:
-    if spec.gates.is_open('settings that a headless Service ignores get a warning'):
+    if spec.gates.is_enabled(ungated.HEADLESS_SERVICE_WARNINGS):
         affinity = ['SessionAffinity'] if spec.get('sessionAffinity') != 'None' else []
         for key in (*(field.key for field in spec.filled('loadBalancerIP', 'externalIPs')), *affinity):
             spec.parent.warn(f'spec.{key} is ignored for headless services')

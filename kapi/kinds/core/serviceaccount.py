@@ -6,6 +6,7 @@ from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, count_of
 from kapi.registry.kind import Col, Kind
+from kcore.features import ungated
 from kcore.meta import gvk
 from kcore.meta.objects import Obj
 
@@ -32,7 +33,7 @@ KIND = Kind(
             'Secrets',
             count_of('secrets'),
             description='Number of secrets it may use.',
-            until='ServiceAccounts show no count of secrets',
+            until=ungated.NO_SECRETS_COLUMN,
         ),
         AGE,
     ),

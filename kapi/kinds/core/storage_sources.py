@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from kapi.kinds import formats
 from kapi.kinds.base import fill_empty, put_defaults
 from kapi.kinds.field import Field
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.objects import Obj
 
@@ -102,7 +103,7 @@ def only_source(holder: Field, order: Sequence[str]) -> Field | None:
 
 
 def check_driver_name(name: Field) -> None:
-    if not name.require() and name.gates.is_open('errors are not repeated'):
+    if not name.require() and name.gates.is_enabled(ungated.NO_REPEATED_ERRORS):
         return
     name.max_bytes(63)
     name.matches(lambda text: names.dns_subdomain(text.lower()))

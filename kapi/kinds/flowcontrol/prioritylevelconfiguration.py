@@ -10,8 +10,8 @@ from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.flowcontrol.flowschema import EXEMPT, GROUP, FlowControlStrategy
 from kapi.kinds.printing import AGE, NONE, text
-from kapi.kinds.rules import DECLARATIVE
 from kapi.registry.kind import Col, Kind, Status
+from kcore.features import ungated
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path, name_of
 
@@ -58,7 +58,7 @@ class PriorityLevelConfigurationStrategy(FlowControlStrategy):
 
 
 def _type(kind: Field, *supported: str) -> None:
-    (kind.choice if kind.gates.is_open(DECLARATIVE) else kind.exactly)(*supported)
+    (kind.choice if kind.gates.is_enabled(ungated.DECLARATIVE_ERRORS) else kind.exactly)(*supported)
 
 
 def _response(response: Field) -> None:

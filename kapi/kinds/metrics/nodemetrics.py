@@ -6,6 +6,7 @@ from dataclasses import replace
 from datetime import datetime
 
 from kapi.registry.kind import Col, Kind
+from kcore.features import ungated
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 
@@ -23,4 +24,4 @@ KIND = Kind(
     verbs=('get', 'list'),
     columns=(used('cpu'), used('memory'), WINDOW),
 )
-V1 = replace(KIND, resource=replace(KIND.resource, version='v1'), gate='metrics.k8s.io has v1')
+V1 = replace(KIND, resource=replace(KIND.resource, version='v1'), gate=ungated.METRICS_API_V1)

@@ -8,6 +8,7 @@ from functools import reduce
 
 from kapi.kinds.metrics.nodemetrics import WINDOW
 from kapi.registry.kind import Col, Kind
+from kcore.features import ungated
 from kcore.meta import quantity
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -26,4 +27,4 @@ KIND = Kind(
     verbs=('get', 'list'),
     columns=(_used('cpu'), _used('memory'), WINDOW),
 )
-V1 = replace(KIND, resource=replace(KIND.resource, version='v1'), gate='metrics.k8s.io has v1')
+V1 = replace(KIND, resource=replace(KIND.resource, version='v1'), gate=ungated.METRICS_API_V1)

@@ -10,6 +10,7 @@ from kapi.kinds.printing import AGE, NONE, changed_by, text
 from kapi.kinds.rules import check_reference
 from kapi.registry.kind import Col, Kind
 from kapi.registry.table import NAME
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, annotations_of, get_path, name_of
@@ -59,7 +60,7 @@ KIND = Kind(
     strategy=IngressClassStrategy(),
     name_first=False,
     columns=(
-        *changed_by('IngressClasses show the default, and Nodes their architecture', NAME, _name),
+        *changed_by(ungated.DEFAULT_AND_ARCH_COLUMNS, NAME, _name),
         Col('Controller', text('spec.controller'), description='Name of the controller.'),
         Col('Parameters', _parameters, description='Object with more settings.'),
         AGE,

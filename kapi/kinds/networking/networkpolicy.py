@@ -5,9 +5,10 @@ from __future__ import annotations
 from kapi.kinds.base import BuiltinStrategy, ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, selector_at
-from kapi.kinds.rules import DECLARATIVE, check_cidr, check_selector, warn_cidr
+from kapi.kinds.rules import check_cidr, check_selector, warn_cidr
 from kapi.registry.kind import Col, Kind
 from kcore.contracts.peers import NAMED_PAIRS_MAX, named_pairs
+from kcore.features import ungated
 from kcore.ip import parse_cidr
 from kcore.meta.gvk import NETWORKPOLICIES
 from kcore.meta.objects import Obj
@@ -18,7 +19,7 @@ SELECTORS_MAX = 1_000
 
 class NetworkPolicyStrategy(BuiltinStrategy):
     tells_empty = ('spec',)
-    rechecks_name_until = DECLARATIVE
+    rechecks_name_until = ungated.DECLARATIVE_ERRORS
 
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)

@@ -32,7 +32,7 @@ class ServiceCidrStrategy(PlainStrategy):
 
     def under(self, gates: Gates) -> Self:
         bound = super().under(gates)
-        bound.separates_status = gates.is_open('ServiceCIDRStatusFieldWiping')
+        bound.separates_status = gates.is_enabled('ServiceCIDRStatusFieldWiping')
         bound.status_on_create = not bound.separates_status
         return bound
 

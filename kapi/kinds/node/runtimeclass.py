@@ -9,8 +9,9 @@ from kapi.kinds.podspec.placement import check_tolerations
 from kapi.kinds.podspec.warnings import DEPRECATED_NODE_LABELS
 from kapi.kinds.printing import AGE, text
 from kapi.kinds.resources import check_resources
-from kapi.kinds.rules import DECLARATIVE, check_labels, check_tagged_immutable
+from kapi.kinds.rules import check_labels, check_tagged_immutable
 from kapi.registry.kind import Col, Kind
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 
@@ -20,12 +21,12 @@ class RuntimeClassStrategy(PlainStrategy):
     unconditional_update = False
 
     def check(self, obj: Field) -> None:
-        if not self.gates.is_open(DECLARATIVE) or obj['handler'].require():
+        if not self.gates.is_enabled(ungated.DECLARATIVE_ERRORS) or obj['handler'].require():
             obj['handler'].matches(names.dns_label)
         check_resources(obj['overhead'].holding({'limits': obj['overhead'].get('podFixed')}))
         check_labels(obj['scheduling']['nodeSelector'])
         tolerations = obj['scheduling']['tolerations']
-        once = self.gates.is_open('errors are not repeated')
+        once = self.gates.is_enabled(ungated.NO_REPEATED_ERRORS)
         check_tolerations(tolerations if once else tolerations.at('scheduling.tolerations.tolerations'))
         for toleration in repeated(tolerations, *TOLERATION_KEYS):
             toleration.duplicate()

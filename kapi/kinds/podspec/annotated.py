@@ -13,6 +13,7 @@ from kapi.kinds.podspec.defaults import CONTAINER_LISTS, containers_of
 from kapi.kinds.podspec.placement import check_tolerations
 from kapi.schemas import schema_for
 from kapi.schemas.decode import DecodeError, conform
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, annotations_of, spec_of
@@ -22,7 +23,6 @@ APPARMOR = 'container.apparmor.security.beta.kubernetes.io/'
 SECCOMP_POD = 'seccomp.security.alpha.kubernetes.io/pod'
 SECCOMP_CONTAINER = 'container.seccomp.security.alpha.kubernetes.io/'
 APPARMOR_DEPRECATED = 'deprecated since v1.30; use the "appArmorProfile" field instead'
-FIELDS_ONLY = 'AppArmor fields are not copied to annotations'
 _TOLERATIONS = 'scheduler.alpha.kubernetes.io/tolerations'
 _DELETION_COST = 'controller.kubernetes.io/pod-deletion-cost'
 _INTEGER = re.compile('0|(-0*|(?!0))[0-9]{1,10}')
@@ -151,7 +151,7 @@ def match_apparmor(pod: Obj, gates: Gates) -> Iterator[str]:
         key = APPARMOR + container.get('name', '')
         own = container.get('securityContext', {}).get('appArmorProfile')
         if key not in notes:
-            needs_annotation = (own or shared) and not gates.is_open(FIELDS_ONLY)
+            needs_annotation = (own or shared) and not gates.is_enabled(ungated.APPARMOR_FIELDS_ONLY)
             effective = shared if own is None else own
             text = _annotation_of(effective) if needs_annotation else ''
             if text:

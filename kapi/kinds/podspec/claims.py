@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from kapi.kinds.field import Field, repeated, unique
-from kapi.kinds.rules import DECLARATIVE
 from kapi.registry.broken import shown
 from kapi.registry.strategy import Invalid
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.objects import Obj
 
@@ -63,7 +63,7 @@ def check_claim_statuses(statuses: Field) -> None:
         if status['name'].text not in known:
             status['name'].invalid('must match the name of an entry in `spec.resourceClaims`')
         claim = status['resourceClaimName']
-        (claim if statuses.gates.is_open(DECLARATIVE) else claim.named('name')).if_set()
+        (claim if statuses.gates.is_enabled(ungated.DECLARATIVE_ERRORS) else claim.named('name')).if_set()
 
 
 def _containers_by_name(spec: Field, *keys: str) -> dict[str, Field]:
@@ -117,7 +117,7 @@ def check_device_health(statuses: Field) -> None:
 
 def _reported_names(reports: Field, container: Field, extended: Field) -> None:
     used: list[Obj] = list(container['resources'].get('claims') or ())
-    if reports.gates.is_open('device health may name the claim of an extended resource'):
+    if reports.gates.is_enabled(ungated.HEALTH_OF_EXTENDED_CLAIMS):
         used += [
             {'name': extended.get('resourceClaimName'), 'request': mapping.get('requestName')}
             for mapping in extended['requestMappings']

@@ -13,11 +13,11 @@ from kapi.kinds.podspec.restarts import check_restarts
 from kapi.kinds.podspec.security import check_container_security, pod_spec_of
 from kapi.kinds.resources import check_resources
 from kapi.kinds.rules import PROTOCOLS
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.objects import Obj
 
 PULL_POLICIES = ('Always', 'IfNotPresent', 'Never')
-_NO_DEVICES = 'pods with their own users have no block devices'
 _NOT_EPHEMERAL = 'cannot be set for an Ephemeral Container'
 
 
@@ -65,9 +65,7 @@ def _runs_once(container: Field) -> None:
     for field in container.present('lifecycle', *PROBES):
         field.forbidden('may not be set for init containers without restartPolicy=Always')
     for policy in (resize['restartPolicy'] for resize in container.each('resizePolicy')):
-        if policy.value == 'RestartContainer' and policy.gates.is_open(
-            'init containers are never restarted for a resize'
-        ):
+        if policy.value == 'RestartContainer' and policy.gates.is_enabled(ungated.RESIZE_SPARES_INIT_CONTAINERS):
             policy.invalid("must not be set to 'RestartContainer' for non-sidecar initContainers")
 
 
@@ -142,7 +140,7 @@ def _mount_options(mount: Field, container: Field) -> None:
 def _devices(container: Field, volumes: Mapping[str, Obj]) -> None:
     devices = container['volumeDevices']
     mounts = container['volumeMounts']
-    if pod_spec_of(container).get('hostUsers') is False and devices.gates.is_open(_NO_DEVICES):
+    if pod_spec_of(container).get('hostUsers') is False and devices.gates.is_enabled(ungated.NO_DEVICES_WITH_OWN_USERS):
         devices.forbidden('when `hostUsers` is false')
     _disjoint(mounts, 'mountPath', devices, 'devicePath')
     _disjoint(devices, 'devicePath', mounts, 'mountPath')

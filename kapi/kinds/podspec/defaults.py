@@ -60,7 +60,7 @@ def default_pod(pod: Obj, gates: Gates) -> None:
         if spec.get('hostNetwork'):
             for port in container.get('ports') or ():
                 fill_empty(port, hostPort=port.get('containerPort', 0))
-    if 'resources' in spec and gates.is_open('PodLevelResources') and not gates.is_open(LATE_DEFAULTS):
+    if 'resources' in spec and gates.is_enabled('PodLevelResources') and not gates.is_enabled(LATE_DEFAULTS):
         default_pod_resources(spec, thorough=False)
 
 
@@ -89,7 +89,7 @@ def default_pod_spec(spec: Obj, gates: Gates) -> None:
         default_container(container)
     for volume in spec.get('volumes') or ():
         default_volume(volume)
-        if 'image' in volume and gates.is_open('ImageVolume'):
+        if 'image' in volume and gates.is_enabled('ImageVolume'):
             fill_empty(volume['image'], pullPolicy=pull_policy(volume['image'].get('reference') or ''))
     normalize_resources(spec.get('overhead'))
     if 'resources' in spec:

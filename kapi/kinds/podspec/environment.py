@@ -68,7 +68,7 @@ def check_env_from(sources: Field) -> None:
 def _value_from(source: Field) -> None:
     refs = source.present(*_SOURCES)
     if not refs:
-        *others, last = (f'`{key}`' for key in _SOURCES if key != 'fileKeyRef' or source.gates.is_open('EnvFiles'))
+        *others, last = (f'`{key}`' for key in _SOURCES if key != 'fileKeyRef' or source.gates.is_enabled('EnvFiles'))
         source.holding('').invalid(f'must specify one of: {", ".join(others)} or {last}')
     elif source.parent['value']:
         source.holding('').invalid('may not be specified when `value` is not empty')

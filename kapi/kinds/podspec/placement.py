@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from kapi.kinds.field import Field, Root, repeated
 from kapi.kinds.rules import check_requirement, check_selector
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta import names
 from kcore.meta.objects import Obj, labels_of
@@ -33,7 +34,7 @@ def check_tolerations(tolerations: Field) -> None:
         if operator == 'Exists':
             if value:
                 toleration['operator'].holding(value).invalid("value must be empty when `operator` is 'Exists'")
-        elif operator in {'Lt', 'Gt'} and toleration.gates.is_open('errors of tolerations list Lt and Gt'):
+        elif operator in {'Lt', 'Gt'} and toleration.gates.is_enabled(ungated.TOLERATION_ERRORS_LIST_LT_GT):
             toleration['operator'].unsupported('Equal', 'Exists', 'Lt', 'Gt')  # their gate is closed
         elif operator and operator != 'Equal':
             toleration['operator'].unsupported('Equal', 'Exists')
@@ -125,7 +126,7 @@ def merge_label_keys(pod: Obj, gates: Gates) -> None:
     """Turn the label keys of a new pod's terms into requirements. Source: pkg/registry/core/pod/strategy.go."""
     labels = labels_of(pod)
     spec = Root(pod)['spec']
-    spread = spec['topologySpreadConstraints'] if gates.is_open(_MERGED_SPREAD) else ()
+    spread = spec['topologySpreadConstraints'] if gates.is_enabled(_MERGED_SPREAD) else ()
     for term in (*pod_affinity_terms(spec['affinity']), *spread):
         for key in term.each('matchLabelKeys', 'mismatchLabelKeys'):
             if key.value in labels and 'labelSelector' in term:
@@ -158,7 +159,7 @@ def check_spread(constraints: Field) -> None:
             policy.one_of('Honor', 'Ignore')
         check_selector(constraint['labelSelector'])
         constraint['topologyKey'].require('can not be empty')
-        (_label_keys if constraint.gates.is_open(_MERGED_SPREAD) else _unmerged_label_keys)(constraint)
+        (_label_keys if constraint.gates.is_enabled(_MERGED_SPREAD) else _unmerged_label_keys)(constraint)
     for constraint in repeated(reversed(list(constraints)), 'topologyKey', 'whenUnsatisfiable'):
         pair = f'{{{constraint["topologyKey"].text}, {constraint["whenUnsatisfiable"].text}}}'
         constraint['{topologyKey, whenUnsatisfiable}'].holding(pair).duplicate()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kapi.kinds.field import Field
-from kapi.kinds.rules import DECLARATIVE
+from kcore.features import ungated
 from kcore.meta.restarts import RESTART_ALL
 
 RULES_MAX = 20
@@ -15,13 +15,13 @@ def check_restarts(container: Field, *, init: bool) -> None:
         return
     policy = container['restartPolicy']
     rules = container['restartPolicyRules']
-    if not container.gates.is_open('containers have restart policies'):
+    if not container.gates.is_enabled(ungated.CONTAINER_RESTART_POLICIES):
         if init:
             policy.one_of('Always')
         else:
             policy.forbid('may not be set for non-init containers')
         return
-    restarts_all = container.gates.is_open('RestartAllContainersOnContainerExits')
+    restarts_all = container.gates.is_enabled('RestartAllContainersOnContainerExits')
     if init and policy.value == 'Always' and not restarts_all:
         rules.forbid('restartPolicyRules are not allowed for init containers with restart policy Always')
         return
@@ -42,7 +42,7 @@ def check_restarts(container: Field, *, init: bool) -> None:
 
 
 def _at_most(items: Field, limit: int) -> None:
-    if items.gates.is_open(DECLARATIVE):
+    if items.gates.is_enabled(ungated.DECLARATIVE_ERRORS):
         items.max_items(limit)
     elif len(items) > limit:
         items.too_long(limit)

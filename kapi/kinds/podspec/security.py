@@ -7,6 +7,7 @@ import re
 from kapi.kinds import formats
 from kapi.kinds.field import INT32_MAX, Field, unique
 from kapi.kinds.podspec.defaults import CONTAINER_LISTS, containers_of
+from kcore.features import ungated
 from kcore.meta import names
 
 _SYSCTL = re.compile(r'([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?')
@@ -49,7 +50,7 @@ def _adds_sys_admin(context: Field) -> bool:
 
 def _may_keep_sys_admin(spec: Field) -> bool:
     """Whether the stored spec has a container that adds CAP_SYS_ADMIN without asking for escalation."""
-    if not spec.gates.is_open('updates may keep CAP_SYS_ADMIN without escalation'):
+    if not spec.gates.is_enabled(ungated.UPDATES_KEEP_SYS_ADMIN):
         return False
     contexts = (container['securityContext'] for container in spec.stored.each(*CONTAINER_LISTS))
     return any(_adds_sys_admin(context) and not context['allowPrivilegeEscalation'] for context in contexts)
@@ -64,7 +65,7 @@ def check_pod_security(spec: Field) -> None:
         context['supplementalGroupsPolicy'].one_of('Merge', 'Strict')
         policy = context.present('seLinuxChangePolicy')
         if policy:
-            policy[0].one_of(*(('MountOption',) if spec.gates.is_open('SELinuxMount') else ()), 'Recursive')
+            policy[0].one_of(*(('MountOption',) if spec.gates.is_enabled('SELinuxMount') else ()), 'Recursive')
     if spec.get('shareProcessNamespace') and spec.get('hostPID'):
         shared = spec['securityContext']['shareProcessNamespace'].holding(True)
         shared.invalid('ShareProcessNamespace and HostPID cannot both be enabled')

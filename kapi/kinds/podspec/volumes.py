@@ -11,6 +11,7 @@ from kapi.kinds.podspec import certificates
 from kapi.kinds.podspec.defaults import FILE_MODE
 from kapi.kinds.podspec.environment import FILE_FIELDS, check_field_ref, check_resource_ref
 from kapi.kinds.rules import check_claim_template_metadata, check_token_lifetime
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.objects import Obj, name_of
 
@@ -59,7 +60,7 @@ def _needs_image_references(volumes: Field) -> bool:
     is_pod = isinstance(volumes.parent.parent, Root)
     if is_pod:
         return True
-    if not volumes.gates.is_open('image volumes of templates need a reference'):
+    if not volumes.gates.is_enabled(ungated.TEMPLATE_IMAGE_VOLUME_REFERENCE):
         return False
     return all(volume['image'].get('reference') for volume in volumes.old or () if 'image' in volume)
 

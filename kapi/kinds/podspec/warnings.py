@@ -11,7 +11,6 @@ from kapi.kinds.field import Field, Root, repeated, repeats
 from kapi.kinds.podspec.annotated import (
     APPARMOR,
     APPARMOR_DEPRECATED,
-    FIELDS_ONLY,
     SECCOMP_CONTAINER,
     SECCOMP_POD,
     has_interpreted_annotation,
@@ -21,6 +20,7 @@ from kapi.kinds.podspec.defaults import CONTAINER_LISTS
 from kapi.kinds.podspec.placement import PREFERRED, REQUIRED, pod_affinity_terms
 from kapi.kinds.resources import warn_fractional_bytes
 from kapi.kinds.rules import warn_ip, warn_keys
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.objects import Obj
 
@@ -124,7 +124,7 @@ def _annotations(pod: Field, containers: Sequence[Field]) -> None:
         note = notes.entry(APPARMOR + container['name'].text)
         if not note.given or 'appArmorProfile' in container['securityContext']:
             continue
-        if profile is None or (pod.gates.is_open(FIELDS_ONLY) and profile != profile_of(note.text)):
+        if profile is None or (pod.gates.is_enabled(ungated.APPARMOR_FIELDS_ONLY) and profile != profile_of(note.text)):
             note.warn(APPARMOR_DEPRECATED)
 
 

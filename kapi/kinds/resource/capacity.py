@@ -7,6 +7,7 @@ from itertools import pairwise
 
 from kapi.kinds.field import NOT_NEGATIVE, POSITIVE, Field
 from kapi.kinds.resource.rules import distinct, items
+from kcore.features import ungated
 from kcore.meta import quantity
 
 FRACTIONS = 'DRAFractionalCapacityRange'
@@ -33,7 +34,7 @@ def _values(values: Field, default: Field, capacity: Field) -> None:
         if before.amount > value.amount:
             value.invalid('values must be sorted in ascending order')
     options = items(values, 10)
-    exact = values.gates.is_open(FRACTIONS)
+    exact = values.gates.is_enabled(FRACTIONS)
     for option in distinct(options, identity=lambda o: f'{o.amount.normalize():f}' if exact else str(_whole(o))):
         if option.amount > capacity.amount:
             option.invalid(f'option is larger than capacity value: {capacity.text}')
@@ -45,7 +46,7 @@ def _range(span: Field, default: Field, capacity: Field) -> None:
     low = span['min']
     high = span['max']
     default = span['default'].holding(default.value)
-    named = span.gates.is_open('errors of a capacity range name the default')
+    named = span.gates.is_enabled(ungated.CAPACITY_ERRORS_NAME_DEFAULT)
     for bound in span.present('min', 'max'):
         if bound.amount > capacity.amount:
             bound.invalid(f'{bound.key} is larger than capacity value: {capacity.text}')
@@ -56,7 +57,7 @@ def _range(span: Field, default: Field, capacity: Field) -> None:
     if high.given and default.amount > high.amount:
         (default if named else default.named('max')).invalid(f'default is more than max: {high.text}')
     amounts = [default, *span.present('min', 'max', 'step')]
-    exact = span.gates.is_open(FRACTIONS)
+    exact = span.gates.is_enabled(FRACTIONS)
     too_fine = [one for one in amounts if exact and (Fraction(one.amount) * 1000).denominator > 1]
     if too_fine:
         for one in too_fine:
@@ -75,7 +76,7 @@ def _steps(span: Field, reached: list[Field], capacity: Field) -> None:
         step.invalid(f'one step {quantity.add(low.text, step.text)} is larger than capacity value: {capacity.text}')
     if not _check_int64(span, [*reached, low, step]):
         return
-    number = quantity.milli if span.gates.is_open(FRACTIONS) else quantity.value
+    number = quantity.milli if span.gates.is_enabled(FRACTIONS) else quantity.value
     for value in reached:
         if (number(value.text) - number(low.text)) % number(step.text):
             value.named('step').invalid(f'value is not a multiple of a given step ({step.text}) from ({low.text})')
@@ -83,8 +84,8 @@ def _steps(span: Field, reached: list[Field], capacity: Field) -> None:
 
 def _check_int64(span: Field, amounts: list[Field]) -> bool:
     """Report the amounts of a range of whole numbers that are negative or too large. Returns whether none is."""
-    in_millis = span.gates.is_open(FRACTIONS) and any(Fraction(one.amount).denominator > 1 for one in amounts)
-    if in_millis or not span.gates.is_open('capacity ranges with a step must fit int64'):
+    in_millis = span.gates.is_enabled(FRACTIONS) and any(Fraction(one.amount).denominator > 1 for one in amounts)
+    if in_millis or not span.gates.is_enabled(ungated.CAPACITY_STEP_FITS_INT64):
         return True
     outside = [one for one in amounts if one.amount < 0 or quantity.overflows(one.text)]
     for one in outside:

@@ -7,7 +7,6 @@ from collections.abc import Collection
 from kapi.kinds.base import fill_empty
 from kapi.kinds.field import Field
 from kapi.kinds.resource.rules import (
-    DECLARATIVE,
     check_configuration,
     check_qualified,
     check_selectors,
@@ -15,6 +14,7 @@ from kapi.kinds.resource.rules import (
     effects,
     items,
 )
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.objects import Obj, get_path
 
@@ -54,7 +54,7 @@ def check_spec(spec: Field) -> None:
         attributes = constraint.present('matchAttribute', 'distinctAttribute')
         if attributes:
             check_qualified(attributes[0], fully=True)
-        elif spec.gates.is_open('DRAConsumableCapacity'):
+        elif spec.gates.is_enabled('DRAConsumableCapacity'):
             constraint.required(
                 'exactly one of "matchAttribute" or "distinctAttribute" is required, but multiple fields are set'
             )
@@ -84,7 +84,7 @@ def _request(request: Field) -> None:
     choices = request['firstAvailable']
     if exactly.given and choices:
         request.wrong(f'null: {_ONE_FORM}, but multiple fields are set')
-        if request.gates.is_open(DECLARATIVE):
+        if request.gates.is_enabled(ungated.DECLARATIVE_DEVICE_ERRORS):
             return
     elif not exactly.given and not choices:
         request.required(_ONE_FORM)

@@ -8,6 +8,7 @@ from kapi.kinds.printing import AGE
 from kapi.kinds.resource.rules import check_configuration, check_selectors, has_long_selectors, items
 from kapi.kinds.resources import is_extended
 from kapi.registry.kind import Kind
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.devices import DEVICECLASSES
 from kcore.meta.objects import Obj
@@ -15,7 +16,7 @@ from kcore.meta.objects import Obj
 
 class DeviceClassStrategy(BuiltinStrategy):
     returns_deleted_object = True
-    checks_prefix_until = 'DeviceClasses take any generateName'
+    checks_prefix_until = ungated.DEVICE_CLASS_ANY_GENERATE_NAME
 
     def is_slow_to_validate(self, obj: Obj) -> bool:
         return has_long_selectors(obj)

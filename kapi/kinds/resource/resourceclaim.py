@@ -13,7 +13,6 @@ from kapi.kinds.podspec.placement import check_node_selector
 from kapi.kinds.printing import AGE
 from kapi.kinds.resource import claim_spec
 from kapi.kinds.resource.rules import (
-    DECLARATIVE,
     check_binding_conditions,
     check_configuration,
     check_driver,
@@ -23,9 +22,10 @@ from kapi.kinds.resource.rules import (
     has_long_selectors,
     items,
 )
-from kapi.kinds.rules import MORE_DECLARATIVE, check_conditions, check_tagged_immutable
+from kapi.kinds.rules import check_conditions, check_tagged_immutable
 from kapi.registry.kind import Col, Kind, Status
 from kapi.registry.strategy import RESET_FOR_STATUS, STATUS_OWNS_NO_METADATA
+from kcore.features import ungated
 from kcore.ip import is_mapped, parse_cidr, parse_ip, unmapped
 from kcore.meta import names
 from kcore.meta.devices import RESOURCECLAIMS, RESULTS_MAX, results_of, share_of
@@ -57,7 +57,7 @@ class ResourceClaimStrategy(PlainStrategy):
 
     def check_update(self, obj: Field) -> None:
         check_tagged_immutable(obj, 'spec')
-        if obj['spec'].changed and not obj.gates.is_open(DECLARATIVE):
+        if obj['spec'].changed and not obj.gates.is_enabled(ungated.DECLARATIVE_DEVICE_ERRORS):
             claim_spec.check_spec(obj['spec'])
 
     def check_status(self, status: Field) -> None:
@@ -71,7 +71,7 @@ class ResourceClaimStrategy(PlainStrategy):
             return
         if allocation.old is None:
             _allocation(allocation, claim_spec.request_names(claim['spec']))
-        elif not self.gates.is_open(MORE_DECLARATIVE):
+        elif not self.gates.is_enabled(ungated.MORE_DECLARATIVE_ERRORS):
             status.immutable('allocation')
         elif allocation.changed:
             allocation.wrong('null: field cannot be modified once set')

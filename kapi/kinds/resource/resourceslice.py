@@ -11,7 +11,6 @@ from kapi.kinds.podspec.placement import check_node_selector
 from kapi.kinds.printing import AGE, text
 from kapi.kinds.resource.capacity import check_policy
 from kapi.kinds.resource.rules import (
-    DECLARATIVE,
     check_binding_conditions,
     check_driver,
     check_pool,
@@ -22,6 +21,7 @@ from kapi.kinds.resource.rules import (
 )
 from kapi.registry.broken import shown
 from kapi.registry.kind import Col, Kind
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.devices import RESOURCESLICES
 from kcore.meta.objects import Obj
@@ -74,7 +74,7 @@ class ResourceSliceStrategy(BuiltinStrategy):
 
     def warn(self, obj: Field) -> None:
         driver = obj['spec']['driver']
-        if driver.text != driver.text.lower() and obj.gates.is_open('uppercase device drivers get a warning'):
+        if driver.text != driver.text.lower() and obj.gates.is_enabled(ungated.UPPERCASE_DRIVER_WARNING):
             driver.warn(f'driver names should be lowercase; "{driver.text}" contains uppercase characters')
 
 
@@ -129,7 +129,7 @@ def _device(device: Field) -> None:
 
 def _entries(mapping: Field, shown_max: int) -> Iterator[tuple[Field, Field]]:
     """Cursors on the key and the value of each entry. Their paths show at most `shown_max` characters of the key."""
-    at_map = mapping.gates.is_open('errors in keys of device maps name the map')
+    at_map = mapping.gates.is_enabled(ungated.DEVICE_KEY_ERRORS_NAME_MAP)
     kept = shown_max - 3
     for key, value in (mapping.value or {}).items():
         label = key if len(key) <= shown_max else f'{key[: (kept + 1) // 2]}...{key[-(kept // 2) :]}'
@@ -147,7 +147,11 @@ def _attribute(attribute: Field) -> None:
     if count > 1:
         attribute.invalid(why)
     elif not count:
-        (attribute.holding('').invalid if attribute.gates.is_open(DECLARATIVE) else attribute.required)(why)
+        (
+            attribute.holding('').invalid
+            if attribute.gates.is_enabled(ungated.DECLARATIVE_DEVICE_ERRORS)
+            else attribute.required
+        )(why)
 
 
 def _counters(holder: Field, name: str) -> None:
@@ -164,7 +168,7 @@ KIND = Kind(
     strategy=ResourceSliceStrategy(),
     gate='DynamicResourceAllocation',
     selectable={path: path for path in ('spec.nodeName', 'spec.driver', 'spec.pool.name')},
-    selectable_gates={'spec.pool.name': 'slices are selected by pool'},
+    selectable_gates={'spec.pool.name': ungated.SLICES_SELECTED_BY_POOL},
     columns=(
         Col('Node', text('spec.nodeName'), description='The node that has the devices.'),
         Col('Driver', text('spec.driver'), description='The driver that publishes them.'),

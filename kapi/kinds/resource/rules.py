@@ -10,10 +10,10 @@ import orjson
 
 from kapi.kinds.core.storage_sources import check_driver_name
 from kapi.kinds.field import Field
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.objects import Obj
 
-DECLARATIVE = 'device errors match declarative validation'
 TEXT_BYTES_MAX = 10 * 1024
 """The most bytes of a CEL expression, a driver's parameters or a device's status data."""
 _IDENTIFIER = re.compile('[A-Za-z_][A-Za-z0-9_]*')
@@ -45,13 +45,15 @@ def distinct(listed: Sequence[Field], key: str = '', identity: Callable[[Field],
             value = item.value
         mark = orjson.dumps(value)
         if mark in seen:
-            (item[key] if key and not item.gates.is_open(DECLARATIVE) else item).holding(value).duplicate()
+            (item[key] if key and not item.gates.is_enabled(ungated.DECLARATIVE_DEVICE_ERRORS) else item).holding(
+                value
+            ).duplicate()
         seen.add(mark)
     return listed
 
 
 def check_driver(name: Field) -> None:
-    if not name and name.gates.is_open(DECLARATIVE):
+    if not name and name.gates.is_enabled(ungated.DECLARATIVE_DEVICE_ERRORS):
         name.required()
     else:
         check_driver_name(name)
@@ -67,7 +69,7 @@ def check_pool(name: Field) -> None:
 def check_qualified(name: Field, *, fully: bool = False) -> None:
     """Validate the name of an attribute or a capacity. Like upstream, this accepts any name with two slashes."""
     parts = name.text.split('/')
-    declarative = name.gates.is_open(DECLARATIVE)
+    declarative = name.gates.is_enabled(ungated.DECLARATIVE_DEVICE_ERRORS)
     if not name and not declarative:
         name.required('name required')
         return
@@ -129,7 +131,7 @@ def check_json_object(field: Field) -> None:
 
 
 def effects(field: Field) -> tuple[str, ...]:
-    return 'NoExecute', 'NoSchedule', *(['None'] if field.gates.is_open('device taints may have no effect') else ())
+    return 'NoExecute', 'NoSchedule', *(['None'] if field.gates.is_enabled(ungated.DEVICE_TAINT_WITHOUT_EFFECT) else ())
 
 
 def check_taint(taint: Field) -> None:

@@ -29,7 +29,7 @@ class CSIDriverStrategy(PlainStrategy):
             seLinuxMount=False,
         )
         fill_empty(obj['spec'], volumeLifecycleModes=['Persistent'])
-        if self.gates.is_open('VolumeLimitScaling'):
+        if self.gates.is_enabled('VolumeLimitScaling'):
             put_defaults(obj['spec'], preventPodSchedulingIfMissing=False)
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
@@ -59,7 +59,7 @@ class CSIDriverStrategy(PlainStrategy):
     def warn(self, obj: Field) -> None:
         requests = obj['spec']['tokenRequests']
         decided = 'serviceAccountTokenInSecrets' in obj['spec']
-        if requests and requests.changed and not decided and self.gates.is_open('CSIServiceAccountTokenSecrets'):
+        if requests and requests.changed and not decided and self.gates.is_enabled('CSIServiceAccountTokenSecrets'):
             obj.warn(
                 'spec.serviceAccountTokenInSecrets is unset; if supported by this CSI driver, set to true to prevent '
                 'possible logging of tokens in volume attributes'

@@ -33,7 +33,7 @@ class CSINodeStrategy(PlainStrategy):
     def check_update(self, obj: Field) -> None:
         drivers = obj['spec']['drivers']
         before = {driver.get('name'): driver for driver in drivers.old or ()}
-        free = ('allocatable',) if self.gates.is_open('MutableCSINodeAllocatableCount') else ()
+        free = ('allocatable',) if self.gates.is_enabled('MutableCSINodeAllocatableCount') else ()
         for driver in drivers:
             if without(before.get(driver.get('name'), driver.value), *free) != without(driver.value, *free):
                 drivers.holding(driver.value).invalid(IMMUTABLE)

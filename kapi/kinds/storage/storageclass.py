@@ -12,15 +12,14 @@ from kapi.kinds.base import PlainStrategy, put_defaults
 from kapi.kinds.field import Field, repeated, unique
 from kapi.kinds.podspec.warnings import DEPRECATED_NODE_LABELS
 from kapi.kinds.printing import AGE, changed_by, flag, text
-from kapi.kinds.rules import DECLARATIVE, check_tagged_immutable
+from kapi.kinds.rules import check_tagged_immutable
 from kapi.registry.broken import forbidden
 from kapi.registry.kind import Col, Kind
 from kapi.registry.strategy import Invalid
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, name_of
-
-_ONE_DEFAULT = 'lists mark only the effective default StorageClass'
 
 
 class StorageClassStrategy(PlainStrategy):
@@ -43,13 +42,13 @@ class StorageClassStrategy(PlainStrategy):
     def check_update(self, obj: Field) -> None:
         check_tagged_immutable(obj, 'volumeBindingMode')
         for key in ('parameters', 'provisioner', 'reclaimPolicy'):
-            if self.gates.is_open(DECLARATIVE):
+            if self.gates.is_enabled(ungated.DECLARATIVE_ERRORS):
                 check_tagged_immutable(obj, key)
             elif obj.get(key) != obj[key].old:
                 obj[key].forbidden(f'updates to {key} are forbidden.')
 
     def note_empty(self, new: Obj, old: Obj, fields: list[str]) -> list[Invalid]:
-        if self.gates.is_open(DECLARATIVE):
+        if self.gates.is_enabled(ungated.DECLARATIVE_ERRORS):
             return []
         return [forbidden(key, f'updates to {key} are forbidden.') for key in fields if not old.get(key)]
 
@@ -88,7 +87,7 @@ def _marked_name(obj: Obj, _now: datetime) -> str:
 
 def _list_columns(kind: Kind, classes: Sequence[Obj]) -> tuple[Col, ...]:
     """The columns of a list, whose names mark the class that a new claim would get."""
-    if not kind.strategy.gates.is_open(_ONE_DEFAULT):
+    if not kind.strategy.gates.is_enabled(ungated.ONE_DEFAULT_STORAGE_CLASS):
         return kind.columns
     default = DefaultStorageClass.default_among(classes)
     name, *others = kind.columns
@@ -103,7 +102,7 @@ KIND = Kind(
     name_first=False,
     list_columns=_list_columns,
     columns=(
-        *changed_by(_ONE_DEFAULT, _NAME, text('metadata.name')),
+        *changed_by(ungated.ONE_DEFAULT_STORAGE_CLASS, _NAME, text('metadata.name')),
         Col('Provisioner', text('provisioner'), description='Who makes the volumes.'),
         Col('ReclaimPolicy', text('reclaimPolicy', 'Delete'), description='What happens when one is released.'),
         Col('VolumeBindingMode', text('volumeBindingMode', 'Immediate'), description='When claims are bound.'),

@@ -10,9 +10,10 @@ from kapi.kinds.core.persistentvolume import check_volume_spec
 from kapi.kinds.core.storage_sources import check_driver_name, default_storage_source
 from kapi.kinds.field import INT32_MAX, Field
 from kapi.kinds.printing import AGE, flag, text
-from kapi.kinds.rules import DECLARATIVE, check_tagged_immutable
+from kapi.kinds.rules import check_tagged_immutable
 from kapi.registry.kind import Col, Kind, Status
 from kapi.registry.strategy import RESET_FOR_STATUS, STATUS_OWNS_NO_METADATA, Invalid
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
@@ -51,7 +52,7 @@ class VolumeAttachmentStrategy(PlainStrategy):
 
     def check_update(self, obj: Field) -> None:
         check_tagged_immutable(obj, 'spec')
-        if self.gates.is_open(DECLARATIVE):
+        if self.gates.is_enabled(ungated.DECLARATIVE_ERRORS):
             self.check_create(obj)
 
     def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:

@@ -11,7 +11,6 @@ from kapi.registry.alias import stored_kind, to_served, to_stored
 from kapi.registry.kind import Kind
 from kapi.registry.metadata import check_name
 from kapi.registry.options import WriteOptions, write_options
-from kapi.registry.versions import SOME_KEYS
 from kapi.registry.write import WHOLE, Write
 from kapi.server.bodies import parsed, read_body
 from kapi.server.context import Context, Reply
@@ -22,10 +21,10 @@ from kapi.server.handlers.get import namespace_of
 from kapi.server.negotiation import YAML
 from kapi.server.respond import entry_reply
 from kapi.storage.codec import clone
+from kcore.features import ungated
 from kcore.meta.objects import Obj
 from kcore.meta.typed import joined, misfits, wrapped
 
-PARSED_FIRST = 'a patch is parsed before its object is read'
 _OPTIONAL_METADATA = frozenset(('labels', 'annotations', 'finalizers', 'ownerReferences', 'generateName'))
 CREATE_RACES_MAX = 5
 """How often an apply retries while the object keeps appearing and vanishing between its create and its update."""
@@ -109,7 +108,7 @@ async def _read_config(ctx: Context, kind: Kind, options: WriteOptions) -> Obj:
         raise BadRequest('metadata.managedFields must be nil')
     _check_fit(ctx, kind, config)
     if strict_error and options.field_validation == 'Strict':
-        what = 'patch' if ctx.server.gates.is_open(PARSED_FIRST) else 'YAML'
+        what = 'patch' if ctx.server.gates.is_enabled(ungated.PATCH_PARSED_FIRST) else 'YAML'
         raise BadRequest(f'error strict decoding {what}: error converting YAML to JSON: {strict_error}')
     if strict_error and options.field_validation == 'Warn':
         ctx.warnings += strict_error.split('\n  ')[1:]
@@ -132,7 +131,7 @@ def decoded(ctx: Context, kind: Kind, merged: Obj) -> Obj:
 
 def _check_fit(ctx: Context, kind: Kind, config: Obj) -> None:
     """Raise BadRequest unless all of the configuration fits the schema, because an apply never prunes."""
-    some_keys = ctx.server.gates.is_open(SOME_KEYS)
+    some_keys = ctx.server.gates.is_enabled(ungated.PARTIAL_KEYS_IN_APPLY)
     errors = misfits(config, ctx.server.schemas.node(kind.resource), some_keys=some_keys)
     if errors:
         r = kind.resource

@@ -13,6 +13,7 @@ from kapi.registry.write import Rules, Write, draft_of
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.admit import mutate_new
+from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.gvk import PODS, Resource
 from kcore.meta.objects import Obj, get_condition, set_condition, spec_of
@@ -42,14 +43,14 @@ async def bind(ctx: Context, kind: Kind) -> Reply:
     if not target.get('name') or target.get('kind', 'Node') not in {'', 'Node'}:
         raise InvalidObject.single('Binding', '', 'target.name', 'Required value', 'FieldValueRequired')
     bad_name = names.dns_subdomain(target['name'])
-    if bad_name and ctx.server.gates.is_open('a binding needs a valid node name'):
+    if bad_name and ctx.server.gates.is_enabled(ungated.BINDING_NODE_NAME_CHECKED):
         raise InvalidObject('Binding', '', name, complaints('target.name', target['name'], bad_name))
     await ctx.server.admission.validate(attributes)
     pods = ctx.server.catalog.find('', 'v1', 'pods')
     assert pods is not None
     now = ctx.server.env.clock.wall()
     gates = ctx.server.gates
-    copied = ('annotations', 'labels') if gates.is_open('PodTopologyLabelsAdmission') else ('annotations',)
+    copied = ('annotations', 'labels') if gates.is_enabled('PodTopologyLabelsAdmission') else ('annotations',)
 
     async def transform(pod: Obj) -> Obj:
         _check(pod, binding, name)
@@ -60,7 +61,7 @@ async def bind(ctx: Context, kind: Kind) -> Reply:
             if given:
                 pod['metadata'].setdefault(field, {}).update(given)
         set_condition(pod, 'PodScheduled', 'True', now)
-        if gates.is_open('ClearingNominatedNodeNameAfterBinding'):
+        if gates.is_enabled('ClearingNominatedNodeNameAfterBinding'):
             pod['status'].pop('nominatedNodeName', None)
         return pod
 

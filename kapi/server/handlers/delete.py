@@ -45,7 +45,7 @@ async def read_options(ctx: Context) -> DeleteOptions:
     if data:
         media = body_media(ctx.raw.headers.get('Content-Type', ''))
         body = ctx.server.schemas.decode_protobuf(data) if media == PROTOBUF else (await parsed(ctx, data, media))[0]
-    knows_unsafe = ctx.server.gates.is_open('AllowUnsafeMalformedObjectDeletion')
+    knows_unsafe = ctx.server.gates.is_enabled('AllowUnsafeMalformedObjectDeletion')
     return delete_options(ctx.info.query, body, knows_unsafe=knows_unsafe)
 
 

@@ -24,6 +24,7 @@ from kapi.registry.write import STATUS, Write
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.admit import mutate_new
+from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import (
@@ -182,7 +183,7 @@ async def _take_permission(ctx: Context, budget: Obj, pod: Obj, options: WriteOp
                 f'The disruption budget {name} {_REFUSES}: too many pending evictions not confirmed by PDB controller'
             )
             details = (
-                {'causes': _causes(cause)} if ctx.server.gates.is_open('all refused evictions have a cause') else {}
+                {'causes': _causes(cause)} if ctx.server.gates.is_enabled(ungated.EVICTION_ALWAYS_HAS_CAUSE) else {}
             )
             raise Forbidden.on(poddisruptionbudget.KIND.resource, name, why, **details)
         status['disruptionsAllowed'] = allowed - 1
@@ -197,7 +198,7 @@ def _shortage(budget: Obj, gates: Gates) -> str:
     """Why a budget allows no disruption."""
     wanted, healthy = (status_of(budget).get(key, 0) for key in ('desiredHealthy', 'currentHealthy'))
     counts = f'needs {wanted} healthy pods and has {healthy} currently'
-    if not gates.is_open('refused evictions name the condition of the budget'):
+    if not gates.is_enabled(ungated.EVICTION_NAMES_CONDITION):
         return counts
     condition = get_condition(budget, 'DisruptionAllowed') or {}
     reason = condition.get('reason')

@@ -26,9 +26,10 @@ from kapi.schemas.schema import STRICT_ERRORS_MAX, Pairs
 from kapi.server.bodies import read_body
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import check_type, conform
-from kapi.server.handlers.apply import PARSED_FIRST, apply
+from kapi.server.handlers.apply import apply
 from kapi.server.handlers.get import namespace_of
 from kapi.server.respond import entry_reply
+from kcore.features import ungated
 from kcore.meta import patch as patches
 from kcore.meta.gvk import SECRETS
 from kcore.meta.objects import Obj, name_of
@@ -85,7 +86,7 @@ async def read_patch(ctx: Context, kind: Kind, options: WriteOptions, *, what: K
         loaded = orjson.loads(data)
     except orjson.JSONDecodeError:
         # Go takes some JSON that orjson refuses, such as broken UTF-8.
-        if ctx.server.gates.is_open(PARSED_FIRST) and gojson.syntax_error(data):
+        if ctx.server.gates.is_enabled(ungated.PATCH_PARSED_FIRST) and gojson.syntax_error(data):
             raise BadRequest('invalid JSON patch') from None
         loaded = None
     return Patch(ctx, target, media, data, options.field_validation, loaded)
@@ -137,7 +138,7 @@ class Patch:
     def _patched(self, old: Obj, body: Any) -> Obj:
         try:
             if self.media == JSON_PATCH:
-                refuses = self.ctx.server.gates.is_open('a JSON patch cannot replace the object by a scalar')
+                refuses = self.ctx.server.gates.is_enabled(ungated.JSON_PATCH_NEEDS_OBJECT)
                 return patches.json_patch(old, body, keeps_root=not refuses)
             if self.media == MERGE_PATCH:
                 return dict(patches.merge_patch(old, body))

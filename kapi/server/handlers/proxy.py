@@ -36,6 +36,7 @@ from kapi.server.websockets import offered
 from kcore.contracts.programs import enforced_level
 from kcore.contracts.simulation import is_simulated_address
 from kcore.env.net import Network
+from kcore.features import ungated
 from kcore.ip import join_address
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.network.http import VERBATIM, failure_text, session
@@ -156,7 +157,7 @@ async def _service(ctx: Context, kind: Kind, named: Named) -> Target:
 async def _ready_endpoints(ctx: Context, service: Obj, port: Obj) -> list[Endpoint]:
     """The endpoints behind a port of a Service, in its primary IP family. Raises NotFound."""
     name = service['metadata']['name']
-    if not ctx.server.gates.is_open('the proxy of a Service reads EndpointSlices'):
+    if not ctx.server.gates.is_enabled(ungated.SERVICE_PROXY_READS_SLICES):
         return list(ready_in_endpoints(await _get(ctx, 'endpoints', ctx.info.namespace, name), port))
     await ctx.server.cache.fresh()
     primary = (spec_of(service).get('ipFamilies') or ())[:1]

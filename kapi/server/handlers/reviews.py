@@ -22,7 +22,7 @@ from kcore.meta.times import format_time
 
 
 async def whoami(ctx: Context, review: Obj) -> Reply:
-    if review['apiVersion'] == BETA.resource.api_version and not ctx.server.gates.is_open(BETA.gate):
+    if review['apiVersion'] == BETA.resource.api_version and not ctx.server.gates.is_enabled(BETA.gate):
         ctx.warnings.append(Leniency(LenientCase.REMOVED_REVIEW))
     review['metadata'] = {'creationTimestamp': format_time(ctx.server.env.clock.wall())}
     review['status'] = {'userInfo': ctx.user.info()}

@@ -27,10 +27,10 @@ from kapi.server.handlers.admit import attributes_of
 from kapi.server.handlers.apply import apply_options, decoded, read_part
 from kapi.server.handlers.get import namespace_of
 from kapi.server.handlers.patch import APPLY, media_of, read_patch
-from kapi.server.handlers.update import IGNORES_UID
 from kapi.server.respond import obj_reply, served_obj
 from kapi.storage.codec import clone
 from kapi.storage.entries import CacheEntry
+from kcore.features import ungated
 from kcore.meta.objects import Obj, name_of, uid_of
 
 
@@ -59,7 +59,7 @@ async def update(ctx: Context, kind: Kind, scale: Scale) -> Reply:
     try:
         return await _written(ctx, kind, scale, ctx.write(options), replaced)
     except NotFound:
-        if not ctx.server.gates.is_open(IGNORES_UID):
+        if not ctx.server.gates.is_enabled(ungated.MISSING_OBJECT_UID_IGNORED):
             place(kind, wanted, namespace_of(ctx, kind))
             check_name(wanted, ctx.info.name)
             check_uid(kind.resource, wanted, None)

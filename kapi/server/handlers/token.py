@@ -36,7 +36,7 @@ async def token(ctx: Context, kind: Kind) -> Reply:
     request = await read_object(ctx, kind, options, what=TOKEN_REQUESTS)
     namespace = ctx.info.namespace
     name = ctx.info.name
-    checks_uid = ctx.server.gates.is_open('TokenRequestServiceAccountUIDValidation')
+    checks_uid = ctx.server.gates.is_enabled('TokenRequestServiceAccountUIDValidation')
     if not checks_uid:
         wipe(request['metadata'])
     put_defaults(request['spec'], expirationSeconds=LIFETIME_S)

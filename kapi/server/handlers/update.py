@@ -13,9 +13,8 @@ from kapi.server.handlers.apply import as_create, creates_missing, may_create
 from kapi.server.handlers.get import namespace_of
 from kapi.server.respond import entry_reply
 from kapi.storage.codec import copies
+from kcore.features import ungated
 from kcore.meta.objects import Obj
-
-IGNORES_UID = 'an update of a missing object ignores its uid'
 
 
 async def update(ctx: Context, kind: Kind) -> Reply:
@@ -43,7 +42,7 @@ async def update(ctx: Context, kind: Kind) -> Reply:
         # Source: Store.Update in apiserver's registry/generic/registry/store.go.
         stored = next(versions)
         creates = kind.strategy.create_on_update and creates_missing(ctx, kind)
-        if creates or not ctx.server.gates.is_open(IGNORES_UID):
+        if creates or not ctx.server.gates.is_enabled(ungated.MISSING_OBJECT_UID_IGNORED):
             check_uid(rules.resource, stored, None)
         if not creates:
             raise

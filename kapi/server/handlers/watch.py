@@ -64,7 +64,7 @@ GO_CLIENTS = (') kubernetes/', helm.AGENT)
 
 async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
     options = read_options(ctx)
-    is_early = options.initial_events is not None and not ctx.server.gates.is_open('WatchList')
+    is_early = options.initial_events is not None and not ctx.server.gates.is_enabled('WatchList')
     selection = select(kind, options)
     is_named_in_path = ctx.info.name and ctx.info.path.rstrip('/').endswith(f'/{ctx.info.name}')
     if is_named_in_path and selection.fields.requirements:
@@ -125,7 +125,7 @@ def _opened(ctx: Context, options: ListOptions, watcher: Watcher | None, runs: s
     headers = {'Content-Type': media, 'Audit-Id': ctx.audit_id, 'Cache-Control': 'no-cache, private'}
     headers |= ctx.response_headers
     is_list = options.initial_events and options.bookmarks
-    zipped = is_list and takes_gzip(ctx) and ctx.server.gates.is_open('WatchListCompression')
+    zipped = is_list and takes_gzip(ctx) and ctx.server.gates.is_enabled('WatchListCompression')
     response = GzipStream(ctx.server.env, headers) if zipped else Streamed(headers=headers)
     response.headers[RELEASE_HEADER] = ctx.server.gates.text
     response.headers[RUNS_HEADER] = runs

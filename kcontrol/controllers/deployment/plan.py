@@ -23,6 +23,7 @@ from kcontrol.controllers.deployment.status import (
     plan_status,
     terminating,
 )
+from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.gvk import DEPLOYMENTS
 from kcore.meta.names import DNS_SUBDOMAIN_MAX
@@ -180,7 +181,7 @@ def new_set(d: Obj, old: Sequence[Obj], gates: Gates) -> Obj:
     }
     if d['spec'].get('minReadySeconds'):
         spec['minReadySeconds'] = d['spec']['minReadySeconds']
-    cut = gates.is_open('long names of Deployments are cut for their ReplicaSets')
+    cut = gates.is_enabled(ungated.REPLICASET_NAMES_CUT)
     stem = name_of(d)[: DNS_SUBDOMAIN_MAX - len(digest) - 1] if cut else name_of(d)
     return {
         'apiVersion': 'apps/v1',
@@ -233,7 +234,7 @@ def next_status(view: DeploymentView, now: datetime, note: Text | None) -> Obj:
     """The Deployment's status after a pass, computed from the objects as they were before it."""
     status = plan_status(view.deployment, view.new, view.sets, now, note=note)
     status.pop('terminatingReplicas', None)
-    if view.gates.is_open('DeploymentReplicaSetTerminatingReplicas'):
+    if view.gates.is_enabled('DeploymentReplicaSetTerminatingReplicas'):
         count = terminating(view.sets)
         if count is not None:
             status['terminatingReplicas'] = count

@@ -30,6 +30,7 @@ from kcontrol.controllers.horizontalpodautoscaler.replicas import (
     propose,
     requests_of,
 )
+from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta import quantity
 from kcore.meta.discovery import versions
@@ -304,7 +305,7 @@ def _refusal(code: int, path: str, raw: bytes) -> str:
 
 def _current(kind: str, source: Obj, proposal: Proposal, gates: Gates) -> Obj:
     is_total = kind in ('Object', 'External') and (source.get('target') or {}).get('averageValue') is None
-    binary = source.get('name') == 'memory' and gates.is_open('autoscalers show memory in binary units')
+    binary = source.get('name') == 'memory' and gates.is_enabled(ungated.AUTOSCALER_BINARY_UNITS)
     text = quantity.format(Decimal(proposal.average).scaleb(-3), 'BinarySI' if binary else 'DecimalSI')
     amount: Obj = {'value' if is_total else 'averageValue': text}
     if proposal.utilization is not None:

@@ -53,7 +53,7 @@ def reads_metrics(hpa: Obj, current: int, gates: Gates) -> bool:
     A target without replicas is left alone, unless the autoscaler itself has taken it there.
     """
     spec = hpa['spec']
-    if current or not gates.is_open('HPAScaleToZero'):
+    if current or not gates.is_enabled('HPAScaleToZero'):
         return int(spec.get('minReplicas', 1)) <= current <= int(spec['maxReplicas'])
     without_pods = any(metric.get('type') in {'Object', 'External'} for metric in spec.get('metrics') or ())
     return condition_is(hpa, AT_ZERO) and (without_pods or spec.get('minReplicas') != 0)
@@ -162,7 +162,7 @@ def _result(
 def during_rescale(step: AutoscalerPlan, now: datetime, gates: Gates) -> Obj:
     """The autoscaler's status with the condition that says whether it takes the target to zero."""
     holder = _holder({'status': step.status})
-    if gates.is_open('HPAScaleToZero'):
+    if gates.is_enabled('HPAScaleToZero'):
         there = ('True', AT_ZERO, 'the HPA controller scaled the workload to zero')
         elsewhere = ('False', 'NotScaledToZero', 'the HPA controller did not scale the workload to zero')
         _say(holder, AT_ZERO, elsewhere if step.replicas else there, now)

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
+from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, deleting, get_condition, get_path, is_pod_ready, name_of, spec_of, status_of
@@ -104,13 +105,13 @@ def requests_of(pod: Obj, resource: str, container: str = '', gates: Gates = DEF
     Raises NoMetric if a container requests none.
     """
     own = not container and get_path(pod, 'spec.resources.requests')
-    if own and gates.is_open('autoscalers use the requests of the pod'):
+    if own and gates.is_enabled(ungated.AUTOSCALER_POD_REQUESTS):
         whole = pod_total(spec_of(pod), 'requests', exactly).get(resource)
         if whole is None:
             raise NoMetric(f'missing pod-level request for {resource} in Pod {name_of(pod)}')
         return math.ceil(whole * 1000)
     counted = [c for c in long_running(spec_of(pod)) if container in ('', c.get('name'))]
-    if container and not counted and gates.is_open('autoscalers report a missing container'):
+    if container and not counted and gates.is_enabled(ungated.AUTOSCALER_MISSING_CONTAINER):
         raise NoMetric(f'container {container} not found in Pod {name_of(pod)}')
     total = 0
     for c in counted:

@@ -195,7 +195,7 @@ def plan(
     if success is not None:
         return _end(status, counted, active, ending, ('SuccessCriteriaMet', 'Complete', success, now))
     if job['spec'].get('suspend'):
-        if gates.is_open('MutableSchedulingDirectivesForSuspendedJobs') and not condition_is(job, 'Suspended'):
+        if gates.is_enabled('MutableSchedulingDirectivesForSuspendedJobs') and not condition_is(job, 'Suspended'):
             status.pop('startTime', None)
         return _suspend(job, status, counted, active, now)
     return _carry_on(job, status, counted, (active, ending, pods), now, lost=lost)

@@ -217,7 +217,7 @@ async def _hear(c: Ctx, monitor: Monitor, node: Obj, now: float) -> Obj:
         heart.since -= silent_before_s(lease, c.now(), min(election_s, c.config.node_monitor_grace_period_s / 2))
     if not silent(node, heart, now, c.config.node_monitor_grace_period_s, c.config.node_startup_grace_period_s):
         return node
-    asks_first = readiness(node) != 'Unknown' and c.gates.is_open('NodeControllerLeaseCircuitBreaker')
+    asks_first = readiness(node) != 'Unknown' and c.gates.is_enabled('NodeControllerLeaseCircuitBreaker')
     if asks_first and await _has_newer_lease(c, node, lease):
         return node
     status = {**status_of(node), 'conditions': unknown_conditions(node, c.now())}

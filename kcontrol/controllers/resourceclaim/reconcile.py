@@ -11,6 +11,7 @@ from kclient.retry import change
 from kcontrol.adoption import finalizers_without
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.resourceclaim.plan import from_template, is_done, made_for
+from kcore.features import ungated
 from kcore.meta.devices import (
     FINALIZER,
     RESOURCECLAIMS,
@@ -117,7 +118,7 @@ async def _generate(c: Ctx, pod: Obj, entry: Obj) -> Obj | None:
     if template is None:
         complain(f'resource claim template "{name}": resourceclaimtemplate.resource.k8s.io "{name}" not found')
         return None
-    blocks = c.gates.is_open('generated claims block the deletion of their pod')
+    blocks = c.gates.is_enabled(ungated.CLAIMS_BLOCK_POD_DELETION)
     try:
         return await c.create(
             RESOURCECLAIMS, from_template(pod, entry, template, blocks_deletion=blocks), owner=key_of(pod)

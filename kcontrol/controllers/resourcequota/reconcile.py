@@ -76,7 +76,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         counts.pop(key, None)
         return None
     hard = spec_of(quota).get('hard') or {}
-    by_claims = c.gates.is_open('DRAExtendedResource') and limits_extended(hard)
+    by_claims = c.gates.is_enabled('DRAExtendedResource') and limits_extended(hard)
     informers: dict[str, Informer] = {}
     for name in sorted({*map(resource_of, hard), *([DEVICE_CLAIMS] if by_claims else ())}):
         informer = await _informer(c, name)

@@ -15,6 +15,7 @@ from datetime import datetime
 from kcontrol.controllers.replicaset.plan import available_in_s, next_available_s
 from kcontrol.controllers.statefulset.identity import ordinal_of, revision_of, start_of, wanted
 from kcontrol.numbers import resolve
+from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj, deleting, get_path, is_pod_finished, is_pod_ready, status_of
 
@@ -109,7 +110,7 @@ def plan(view: StatefulSetView) -> StatefulSetPlan:
         if view.ordered and view.condemned:
             return StatefulSetPlan(tuple(create), tuple(delete))
     if not create and not delete and view.rolling:
-        delete += _update_several(view) if view.gates.is_open('MaxUnavailableStatefulSet') else _update_one(view)
+        delete += _update_several(view) if view.gates.is_enabled('MaxUnavailableStatefulSet') else _update_one(view)
     return StatefulSetPlan(tuple(create), tuple(delete))
 
 
@@ -144,7 +145,7 @@ def _scale_down(view: StatefulSetView) -> list[Obj] | None:
     if not view.ordered:
         return [view.pods[o] for o in condemned if not deleting(view.pods[o])]
     highest = view.pods[condemned[0]]
-    fine = view.available if view.gates.is_open('StatefulSets wait for available pods to scale down') else view.healthy
+    fine = view.available if view.gates.is_enabled(ungated.SCALE_DOWN_WAITS_FOR_AVAILABLE) else view.healthy
     unhealthy = [o for o in sorted(view.pods) if not fine(view.pods[o])]
     # The one that holds everything up may itself be the one to go.
     if deleting(highest) or (not view.available(highest) and unhealthy[:1] != condemned[:1]):
@@ -198,7 +199,7 @@ def plan_status(view: StatefulSetView) -> Obj:
     }
     current = view.current
     complete = counts['updatedReplicas'] == counts['replicas'] == counts['readyReplicas'] == len(wanted(view.owner))
-    if complete and (view.rolling or view.gates.is_open('OnDelete completes the update of a StatefulSet')):
+    if complete and (view.rolling or view.gates.is_enabled(ungated.ON_DELETE_COMPLETES_UPDATE)):
         current = view.update
         counts['currentReplicas'] = counts['updatedReplicas']
     old = {k: v for k, v in status_of(view.owner).items() if k not in counts}

@@ -38,6 +38,7 @@ from kcontrol.controllers.statefulset.plan import (
 from kcontrol.history import forget_old, sync_revisions
 from kcontrol.kinds import CONTROLLERREVISIONS, STATEFULSETS
 from kcontrol.pods import PodWritesFailed, Words, create_pods, delete_pods
+from kcore.features import ungated
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PODS
 from kcore.meta.objects import Obj, deleting, get_path, key_of, labels_of, name_of, namespace_of, status_of
 from kcore.pacing import Pacer
@@ -109,7 +110,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
 
 def _verb(c: Ctx, verb: str) -> str:
     """The first word of an event's message."""
-    return verb.capitalize() if c.gates.is_open('events of StatefulSets begin with a capital') else verb
+    return verb.capitalize() if c.gates.is_enabled(ungated.STATEFULSET_EVENTS_CAPITALISED) else verb
 
 
 def _words(c: Ctx, owner: Obj) -> Words:

@@ -73,7 +73,7 @@ async def protect_claims(c: Ctx, key: str) -> Result | None:
         return None
     used = not _by_release(claim) or in_use(claim, c.indexed(PODS, by_used_claim, key)) or await _in_use_now(c, claim)
     await _keep(c, PERSISTENTVOLUMECLAIMS, claim, CLAIM_FINALIZER, used=used)
-    if not deleting(claim) and c.gates.is_open('PersistentVolumeClaimUnusedSinceTime'):
+    if not deleting(claim) and c.gates.is_enabled('PersistentVolumeClaimUnusedSinceTime'):
         await _mark_use(c, claim)
     return None
 

@@ -24,6 +24,7 @@ from kcontrol.scheduler.plugins.nodeaffinity import admitted
 from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.terms import REQUIRED, parse_node_rules
 from kcore.allocator.results import binding_failure, unmet_conditions
+from kcore.features import ungated
 from kcore.meta.devices import claim_name, claim_names, is_made_for
 from kcore.meta.objects import Obj, get_path, key_of, name_of, namespace_of, spec_of
 
@@ -65,7 +66,7 @@ def _filter(needs: DeviceNeeds | str | None, cache: Cache) -> Filter | str | Non
 
 def _scores(needs: DeviceNeeds | str | None, cache: Cache, nodes: NodeSet) -> Scores | None:
     """Score highest the nodes that serve the earliest alternatives of the requests."""
-    if not isinstance(needs, DeviceNeeds) or not cache.gates.is_open('nodes are scored by their device alternatives'):
+    if not isinstance(needs, DeviceNeeds) or not cache.gates.is_enabled(ungated.DEVICE_ALTERNATIVES_SCORED):
         return None
     base = needs.settled_score
     sums = regroup(
@@ -102,7 +103,7 @@ def waits_for(pod: PodInfo, cache: Cache) -> Mapping[Happening, Hint] | None:
     """
     devices = cache.devices
     entries = spec_of(pod.obj).get('resourceClaims') or ()
-    if devices.load is not None and (entries or cache.gates.is_open('DRAExtendedResource')):
+    if devices.load is not None and (entries or cache.gates.is_enabled('DRAExtendedResource')):
         devices.load()
         return {Happening.DEVICE_CLASS: always}
     if devices.claims_of(pod) is not None:

@@ -12,6 +12,7 @@ from kcontrol.scheduler.cache import Cache
 from kcontrol.scheduler.framework import MAX_SCORE, Plugin, Scores
 from kcontrol.scheduler.nodeset import NodeSet, refine, regroup
 from kcontrol.scheduler.podinfo import PodInfo
+from kcore.features import ungated
 
 BYTES_MIN = 23 * 2**20
 """A node that has at most this many bytes of the pod's images scores 0."""
@@ -24,7 +25,7 @@ def prefer_present(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:
     table = cache.table
     containers = [*(spec.get('initContainers') or ()), *(spec.get('containers') or ())]
     images = [container.get('image') or '' for container in containers]
-    if 'volumes' in spec and cache.gates.is_open('image volumes count for image locality'):
+    if 'volumes' in spec and cache.gates.is_enabled(ungated.IMAGE_VOLUME_LOCALITY):
         images += (volume['image'].get('reference') or '' for volume in spec['volumes'] if 'image' in volume)
     sums = {0: nodes}
     for image in images:

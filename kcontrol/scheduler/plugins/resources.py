@@ -12,6 +12,7 @@ from kcontrol.scheduler.nodeset import refine
 from kcontrol.scheduler.plugins.allocation import LoadScorer, least_allocated
 from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.resources import PODS, Amounts
+from kcore.features import ungated
 
 _FITS = Rejection(())
 
@@ -31,7 +32,7 @@ def plugin(score: LoadScorer | None = None, ignored: frozenset[str] = frozenset(
         requests = wanted(pod)
         table = cache.table
         backed = cache.devices.backed(pod) if pod.wants_devices else ()
-        final = cache.gates.is_open('preemption skips nodes that are too small')
+        final = cache.gates.is_enabled(ungated.PREEMPTION_SKIPS_SMALL_NODES)
         groups = {_FITS: table.all}
         for name, amount in requests.items():
             short = table.free.below(name, amount, table.all)

@@ -16,6 +16,7 @@ from kcontrol.scheduler.terms import (
     Taint,
     tolerated,
 )
+from kcore.features import ungated
 
 SOFT = 'PreferNoSchedule'
 
@@ -42,7 +43,7 @@ def _first_barrier(pod: PodInfo, taints: Iterable[Taint]) -> tuple[str, str] | N
 def check_taints(pod: PodInfo, cache: Cache) -> Filter | None:
     if not cache.table.taints:
         return None
-    return Filter(untolerated(pod, cache.table, named=not cache.gates.is_open('the scheduler names no taints')))
+    return Filter(untolerated(pod, cache.table, named=not cache.gates.is_enabled(ungated.SCHEDULER_NAMES_NO_TAINTS)))
 
 
 def prefer_untainted(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:

@@ -12,6 +12,7 @@ from kcontrol.scheduler.framework import Filter, Happening, Hint, Plugin, Reject
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.plugins.volumes import is_own_claim
 from kcontrol.scheduler.podinfo import PodInfo
+from kcore.features import ungated
 from kcore.meta.objects import name_of, spec_of
 
 DISK_TAKEN = Rejection(('node(s) had no available disk',))
@@ -49,7 +50,7 @@ def check_restrictions(pod: PodInfo, cache: Cache) -> Filter | None:
         return any(name in claims for p in node.pods.values() if p.namespace == pod.namespace for name, _ in p.claims)
 
     holders = {name for name, node in cache.nodes.items() if claims and holds_claim(node)}
-    taken = CLAIM_IN_USE if cache.gates.is_open('the scheduler calls a ReadWriteOncePod claim in use') else CLAIM_TAKEN
+    taken = CLAIM_IN_USE if cache.gates.is_enabled(ungated.SINGLE_POD_CLAIM_IN_USE) else CLAIM_TAKEN
 
     def check(node: NodeInfo) -> Rejection | None:
         if any(_conflicts(disk, node, shareable=shareable) for disk, shareable in disks):

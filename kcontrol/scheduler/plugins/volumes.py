@@ -48,7 +48,7 @@ def plugin(shape: Sequence[tuple[int, int]] = MOST_FREE) -> Plugin:
     curve = curve_of(shape)
 
     def prefer_room(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:
-        if not pod.claims or not cache.gates.is_open('StorageCapacityScoring') or cache.volumes.obstacle(pod):
+        if not pod.claims or not cache.gates.is_enabled('StorageCapacityScoring') or cache.volumes.obstacle(pod):
             return None
         needs = cache.volumes.needs(pod)
         scores: dict[int, NodeSet] = {}

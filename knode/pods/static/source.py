@@ -71,7 +71,7 @@ class StaticSource:
         by_name: dict[tuple[str, str], Obj] = {}
         errors = {}
         for file, pod in sorted(self._pods.items()):
-            if self._release.gates.is_open('PreventStaticPodAPIReferences'):
+            if self._release.gates.is_enabled('PreventStaticPodAPIReferences'):
                 try:
                     check_references(pod)
                 except ManifestError as e:

@@ -84,7 +84,7 @@ class Scenario:
     gate: str = ''
 
     def runs_with(self, gates: Gates) -> bool:
-        return not self.gate or gates.is_open(self.gate)
+        return not self.gate or gates.is_enabled(self.gate)
 
 
 SCENARIOS: list[Scenario] = []
@@ -109,7 +109,7 @@ class Side:
     def __init__(self, client: Client) -> None:
         self.client = client
         self.kubelet = Kubelet(client)
-        served = KINDS | (DEVICE_KINDS if client.release.gates.is_open('DynamicResourceAllocation') else {})
+        served = KINDS | (DEVICE_KINDS if client.release.gates.is_enabled('DynamicResourceAllocation') else {})
         self.informers = {kind: Informer(client, r, indexers={'scenario': _by_scenario}) for kind, r in served.items()}
         self.hashes: dict[str, dict[str, str]] = {}
         """By namespace: each template hash, and its number in the order of appearance."""

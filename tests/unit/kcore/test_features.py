@@ -22,7 +22,7 @@ from kubeling.cluster.compat import nearest
 )
 def test_a_gate_has_the_default_of_its_release_unless_the_flag_changes_it(release, settings, is_open):
     gates = gates_of(release, settings)
-    assert gates.is_open('PodLevelResources') is is_open
+    assert gates.is_enabled('PodLevelResources') is is_open
     assert announced(gates.text) is gates
 
 
@@ -53,7 +53,7 @@ def test_a_request_changes_only_what_it_names():
     chosen = Choice.of(RequestedChoice('v1.33.4', ('PodLevelResources=false',), ('batch/v1=false',)))
     moved = chosen.after(RequestedChoice('1.35'))
     assert moved == Choice('1.35', ('PodLevelResources=false',), ('batch/v1=false',))
-    assert not moved.gates.is_open('PodLevelResources')
+    assert not moved.gates.is_enabled('PodLevelResources')
     assert moved.after(RequestedChoice(feature_gates=())) == Choice('1.35', (), ('batch/v1=false',))
     assert Choice.of(RequestedChoice()).gates is DEFAULT
     assert INHERITED.after(RequestedChoice('1.34')).is_inherited

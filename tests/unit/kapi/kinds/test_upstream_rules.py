@@ -157,7 +157,7 @@ def test_a_change_holds_in_its_releases_and_not_in_the_one_before():
         wrong += [f'{line} in 1.{minor}: {why}' for minor in minors if (why := failure_of(row, minor))]
         gate = row.kind.gate
         earlier = minors[0] - 1
-        if (not gate or gates_of(f'1.{earlier}').is_open(gate)) and not failure_of(row, earlier):
+        if (not gate or gates_of(f'1.{earlier}').is_enabled(gate)) and not failure_of(row, earlier):
             wrong.append(f'{line} holds a release earlier')
     assert not wrong, '\n'.join(wrong)
 

@@ -72,7 +72,7 @@ def test_every_description_belongs_to_a_real_field_and_the_main_fields_have_one(
 def test_every_field_of_every_kind_has_a_description():
     definitions = {}
     for gates, kind in product(EVERY_RELEASE, (*KINDS, *GOVERNING, *VIRTUAL)):
-        if not kind.gate or gates.is_open(kind.gate):
+        if not kind.gate or gates.is_enabled(kind.gate):
             name = schema_for(kind.resource, gates).root.name
             definitions |= {f'{gates.release} {n}': d for n, d in referred(reference(name), gates).items()}
     fields = [(name, f, shape) for name, d in definitions.items() for f, shape in d.get('properties', {}).items()]
