@@ -15,12 +15,12 @@ from bench.common import Settings, now
 from bench.figures import Figures, emit
 from kapi.authn.keys import FixedKeys, key_set, new_key
 from kapi.authn.service_account import ServiceAccountTokens
-from kapi.authn.tokens import Tokens
+from kapi.authn.tokens import TokenIssuer
 from kapi.authn.user import User
 from kapi.authz.node import NodeAuthorizer
 from kapi.authz.rbac import Rbac
 from kapi.authz.union import AccessRequest
-from kapi.flow.fairness import Fairness
+from kapi.flow.fairness import PriorityAndFairness
 from kapi.requestinfo import parse
 from kapi.storage.base import Event
 from kapi.storage.cache import Cache
@@ -61,8 +61,8 @@ def loaded(env: Env) -> Cache:
 def cases(cache: Cache, env: Env) -> dict[str, Call]:
     rbac = Rbac(cache)
     node = NodeAuthorizer(cache, DEFAULT)
-    fairness = Fairness(cache, 600, now)
-    tokens = Tokens(FixedKeys(key_set(new_key())), ISSUER, (ISSUER,), env)
+    fairness = PriorityAndFairness(cache, 600, now)
+    tokens = TokenIssuer(FixedKeys(key_set(new_key())), ISSUER, (ISSUER,), env)
     accounts = ServiceAccountTokens(tokens, cache, env)
     entry = cache.peek('/registry/serviceaccounts/default/app')
     assert entry is not None, 'loaded above'

@@ -27,7 +27,7 @@ from bench.api import PODS, pod
 from bench.common import Settings, now
 from bench.figures import Figures, emit
 from kapi import requestinfo
-from kapi.admission.chain import Attributes, Chain
+from kapi.admission.chain import AdmissionChain, Attributes
 from kapi.config import ApiConfig
 from kapi.server.context import Context, Reply
 from kapi.server.pipeline import PIPELINE, request_timeout_s
@@ -38,7 +38,7 @@ from kcore import tasks
 from kcore.env import Env
 from kcore.network.deadlines import Deadline
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import Leaf
+from kubeling.cluster.pki.credentials import LeafCertificate
 from scripts.lab import progress
 
 CALLS = 3_000
@@ -72,10 +72,10 @@ class Body:
         return self._data
 
 
-class TimedChain(Chain):
+class TimedChain(AdmissionChain):
     """A copy of an admission chain that records how long each phase takes."""
 
-    def __init__(self, original: Chain, samples: Samples) -> None:
+    def __init__(self, original: AdmissionChain, samples: Samples) -> None:
         super().__init__(original._plugins)
         self._samples = samples
 
@@ -96,8 +96,8 @@ async def serving(directory: Path) -> AsyncIterator[tuple[ApiServer, bytes]]:
     """Yield an API server with storage in memory, and the certificate of a user with the role `edit`."""
     env = Env.real(seed=1)
     authority = Authority(directory, env)
-    cert, key = authority.ensure(Leaf('apiserver', 'kube-apiserver', serves=('127.0.0.1',)))
-    dev, _ = authority.ensure(Leaf('dev', 'dev', groups=('devs',)))
+    cert, key = authority.ensure(LeafCertificate('apiserver', 'kube-apiserver', serves=('127.0.0.1',)))
+    dev, _ = authority.ensure(LeafCertificate('dev', 'dev', groups=('devs',)))
     flags = ['--tls-cert', str(cert), '--tls-key', str(key), '--client-ca', str(authority.file)]
     config = ApiConfig.load(flags, prog='bench')
     server = ApiServer(config, env, open_storage('memory://', env))

@@ -17,7 +17,7 @@ import uvloop
 from bench.api import PODS, pod
 from bench.common import Settings, kstore, now
 from bench.figures import Figures, emit
-from kcore.contracts.causes import HEADER, Cause
+from kcore.contracts.causes import CAUSE_HEADER, Cause
 from scripts.lab import progress
 from scripts.lab.apiserver import Connection, Server, connected, request, serving
 
@@ -42,7 +42,7 @@ QUERIES = {
 def _caused(data: bytes, number: int) -> bytes:
     owner = 'apps/replicasets/default/bench@'
     cause = Cause(controller='replicaset', reconcile=str(number), object=owner, trigger=f'{owner}{number}')
-    return data.replace(b'Host: x', f'Host: x\r\n{HEADER}: {cause.header()}'.encode(), 1)
+    return data.replace(b'Host: x', f'Host: x\r\n{CAUSE_HEADER}: {cause.header()}'.encode(), 1)
 
 
 async def _send(connection: Connection, requests: Iterator[bytes]) -> None:

@@ -29,11 +29,11 @@ from bench.proxy import process, used_us
 from kcore.env.openfiles import raise_open_files
 from kcore.process import GC_THRESHOLDS
 from kingress.dial import from_host
-from kingress.proxy.pool import Pool
-from kingress.proxy.server import Server
+from kingress.proxy.pool import BackendPool
+from kingress.proxy.server import ProxyServer
 from kingress.routing import certificates
 from kingress.routing.nginx import NginxCheck
-from kingress.routing.table import Backend, Limits, Paths, Rule, Site
+from kingress.routing.table import Backend, HostRules, PortSite, RoutingRule, RuleLimits
 from scripts.lab import progress
 from scripts.lab.waiting import until_sync
 
@@ -87,15 +87,15 @@ Load = Callable[[str, Mark], dict[str, float]]
 
 
 async def proxy(address: str, ready: Connection) -> None:
-    limits = Limits(read_s=60, nginx=NginxCheck(lambda gap, case, subject: None, 'Ingress ns/app'))
-    hosts = {f'app-{n}.example.com'.encode(): Paths() for n in range(100)}
+    limits = RuleLimits(read_s=60, nginx=NginxCheck(lambda gap, case, subject: None, 'Ingress ns/app'))
+    hosts = {f'app-{n}.example.com'.encode(): HostRules() for n in range(100)}
     for paths in hosts.values():
         for path in (b'/', b'/api', b'/shop', b'/static', b'/account'):
-            paths.add('prefix', path, Rule((Backend('ns/app'),), limits))
+            paths.add('prefix', path, RoutingRule((Backend('ns/app'),), limits))
     endpoints = [(BACKEND, PORTS['http'])]
-    server = Server(Pool(lambda service, port: endpoints, from_host), random.Random())
-    plain = Site({b'': hosts})
-    secure = Site({b'': hosts}, {b'': certificates.fallback()})
+    server = ProxyServer(BackendPool(lambda service, port: endpoints, from_host), random.Random())
+    plain = PortSite({b'': hosts})
+    secure = PortSite({b'': hosts}, {b'': certificates.fallback()})
     assert not server.serve({(address, PORTS['http']): plain, (address, PORTS['https']): secure})
     gc.set_threshold(*GC_THRESHOLDS)
     gc.freeze()

@@ -24,9 +24,9 @@ from bench.common import Settings, latencies, now
 from bench.figures import Figures, emit
 from kcore.env import Env
 from knode.network.dns import messages
-from knode.network.dns.forward import Forwarder
+from knode.network.dns.forward import DnsForwarder
 from knode.network.dns.server import DnsServer
-from knode.network.dns.zone import Sources, Zone
+from knode.network.dns.zone import Zone, ZoneSources
 from knode.network.proxy.model import Backend, Frontend, Plan, Target
 from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
@@ -86,8 +86,8 @@ async def names(ready: Connection) -> None:
         'metadata': {'name': 'web', 'namespace': 'ns'},
         'spec': {'clusterIP': '127.96.0.5', 'ports': [{'name': 'http', 'port': 80}]},
     }
-    sources = Sources({'ns/web': service}.get, lambda ip: [], lambda key: [], lambda ip: [], lambda name: True)
-    server = DnsServer(Env.real(), Zone(sources, 'cluster.local', NAMES), Forwarder(list), CollectorRegistry())
+    sources = ZoneSources({'ns/web': service}.get, lambda ip: [], lambda key: [], lambda ip: [], lambda name: True)
+    server = DnsServer(Env.real(), Zone(sources, 'cluster.local', NAMES), DnsForwarder(list), CollectorRegistry())
     ready.send(True)
     await server.run(NAMES, PORT)
 

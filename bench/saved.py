@@ -46,7 +46,7 @@ META = {'name': 'db', 'namespace': 'default', 'labels': {'app': 'db'}}
 
 
 def run(settings: Settings) -> None:
-    if not (os.path.exists(PSQL) and userns.available()):
+    if not (os.path.exists(PSQL) and userns.best_user_id_mode()):
         print(f'bench saved: skipped: it needs user namespaces and {PSQL}', file=sys.stderr)
         return
     definitions, rows = (2, 1000) if settings.smoke else (DEFINITIONS, ROWS)

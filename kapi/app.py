@@ -20,15 +20,15 @@ from kapi.loops import endpoints
 from kapi.loops.release import next_choice
 from kapi.memo import expire_memos
 from kapi.release import record
-from kapi.schemas.builtin import definitions
+from kapi.schemas.builtin import builtin_definitions
 from kapi.server.listener import Listener, ListeningSockets
 from kapi.server.service import ApiServer
 from kapi.storage.base import Storage, StorageError, StorageUnavailable
-from kapi.storage.encryption import KEYS_LOOK_S, EncryptedStorage, encrypted
+from kapi.storage.encryption import KEYS_LOOK_S, EncryptedStorage, with_encryption
 from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.env import Env, aiohttp_internals
-from kcore.features.choice import Choice, RequestedChoice, load
+from kcore.features.choice import ReleaseChoice, RequestedChoice, load
 from kcore.features.gates import Gates, removal_warnings
 from kcore.ip import join_address, split_address
 from kcore.network.tls import Identity
@@ -66,7 +66,7 @@ async def run(config: ApiConfig, env: Env, ready: Ready) -> None:
         driver = open_storage(config.storage, env)
     except ValueError as e:
         raise tasks.BadSetting(f'--storage: {e}') from None
-    storage = encrypted(driver, config.encryption_key_file, env, skips=config.skip_unreadable_secrets)
+    storage = with_encryption(driver, config.encryption_key_file, env, skips=config.skip_unreadable_secrets)
     server = _build(config, env, storage, _expected(config, env))  # while the store elects its leader
     try:
         await _patiently(storage.start)
@@ -86,7 +86,7 @@ async def run(config: ApiConfig, env: Env, ready: Ready) -> None:
         await server.close()
 
 
-async def _run_server(server: ApiServer, storage: Storage, tls: ssl.SSLContext, ready: Ready) -> Choice:
+async def _run_server(server: ApiServer, storage: Storage, tls: ssl.SSLContext, ready: Ready) -> ReleaseChoice:
     """Serve until the cluster's Kubernetes release or its API settings change, and return the new choice."""
     await _patiently(server.cache.load)
     async with asyncio.TaskGroup() as group:
@@ -103,13 +103,13 @@ async def _run_server(server: ApiServer, storage: Storage, tls: ssl.SSLContext, 
     return choice
 
 
-def _expected(config: ApiConfig, env: Env) -> Choice:
+def _expected(config: ApiConfig, env: Env) -> ReleaseChoice:
     """The Kubernetes release and gates that the store probably has, judging by the release file or the flags."""
-    noted = load(env.disk, config.release_file, Choice) if config.release_file else None
-    return noted or Choice.of(RequestedChoice(config.kubernetes_version))
+    noted = load(env.disk, config.release_file, ReleaseChoice) if config.release_file else None
+    return noted or ReleaseChoice.of(RequestedChoice(config.kubernetes_version))
 
 
-def _build(config: ApiConfig, env: Env, storage: Storage, choice: Choice) -> ApiServer:
+def _build(config: ApiConfig, env: Env, storage: Storage, choice: ReleaseChoice) -> ApiServer:
     _load_schemas(choice.gates)
     return ApiServer(config, env, storage, choice)
 
@@ -117,7 +117,7 @@ def _build(config: ApiConfig, env: Env, storage: Storage, choice: Choice) -> Api
 def _load_schemas(gates: Gates) -> None:
     """Load the schemas at the start. Without them the server would report ready and then fail every write."""
     try:
-        definitions(gates)
+        builtin_definitions(gates)
     except (OSError, EOFError, ValueError, zlib.error) as e:
         why = f'cannot read the schemas of Kubernetes {gates.release}; reinstall Kubeling: {e}'
         raise tasks.BadSetting(why) from e
@@ -156,7 +156,7 @@ async def _keep_sealed(storage: EncryptedStorage) -> NoReturn:
             await asyncio.sleep(STORAGE_RETRY_S)
 
 
-async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> Choice:
+async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> ReleaseChoice:
     config = server.config
     low_level = Listener(server.handle, turns=server.fairness.loop_budget)
     if not aiohttp_internals.ALLOWED:

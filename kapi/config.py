@@ -10,7 +10,7 @@ from kcore.contracts.pace import PACE_HELP, PaceName
 from kcore.contracts.programs import MachinePrograms
 from kcore.ip import ip_ranges, join_ranges
 from kcore.settings import Address, Config, Field, Networks, relation
-from kcore.validation import After
+from kcore.validation import CheckedBy
 
 OIDC_ALGORITHMS = ('ES256', 'ES384', 'ES512', 'PS256', 'PS384', 'PS512', 'RS256', 'RS384', 'RS512')
 AuthorizationMode = Literal['AlwaysAllow', 'AlwaysDeny', 'Node', 'RBAC', 'Webhook']
@@ -55,7 +55,7 @@ class ApiConfig(Config):
     )
     proxy_client_key_file: Path | None = Field(None, description='Key of --proxy-client-cert-file.')
     kubelet_ca: Path | None = Field(None, description='CA of the node agents; default: --client-ca.')
-    service_cidr: Annotated[str, After(_network)] = Field(
+    service_cidr: Annotated[str, CheckedBy(_network)] = Field(
         '127.96.0.0/16', description='Addresses for Services; the first is the API itself. Dual stack: two ranges.'
     )
     private_ranges: Networks = Field((), description='Address ranges of pods and Services that only nodes reach.')
@@ -151,7 +151,7 @@ class ApiConfig(Config):
     )
     pace: PaceName = Field('kubeling', description=PACE_HELP)
     addons: bool = Field(False, description='Install the built-in add-ons, such as the default StorageClass.')
-    disable_addons: Annotated[tuple[str, ...], After(_known_addons)] = Field(
+    disable_addons: Annotated[tuple[str, ...], CheckedBy(_known_addons)] = Field(
         (), description='Add-ons that --addons leaves out.'
     )
     admission_modules: tuple[str, ...] = Field((), description='Python modules with admission plugins.')

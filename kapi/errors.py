@@ -130,7 +130,7 @@ class Conflict(ApiError):
         return cls(text, details=_details(resource, name))
 
 
-MODIFIED = 'the object has been modified; please apply your changes to the latest version and try again'
+MODIFIED_MESSAGE = 'the object has been modified; please apply your changes to the latest version and try again'
 
 
 class Expired(ApiError):

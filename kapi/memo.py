@@ -16,11 +16,11 @@ ENTRY_BYTES = 512
 """The overhead that is counted for each memo entry besides its text: its objects' headers and its slot."""
 EXPIRY_S = 300.0
 """The interval at which a server empties its memos."""
-_memos: WeakValueDictionary[int, Memo[Any, Any]] = WeakValueDictionary()
+_memos: WeakValueDictionary[int, BoundedCache[Any, Any]] = WeakValueDictionary()
 """All memos of this process, by their id, because a dict cannot be the member of a set."""
 
 
-class Memo(dict[K, V]):
+class BoundedCache(dict[K, V]):
     """A bounded cache that is read as a dict and written with `keep`. When it is full, it starts again empty."""
 
     def __init__(self) -> None:

@@ -20,7 +20,7 @@ _NAMESPACE_SUBRESOURCES = frozenset({'status', 'finalize'})
 _INTEGER = re.compile(r'[+-]?[0-9]+')
 LOG_TAIL = '/loki/api/v1/tail'
 LONG_SUBRESOURCES = frozenset({'exec', 'attach', 'portforward', 'proxy', 'log'})
-LONG_PATHS = frozenset({'/debug/store/watch', LOG_TAIL, catchup.PATH})
+LONG_PATHS = frozenset({'/debug/store/watch', LOG_TAIL, catchup.CAUGHT_UP_PATH})
 QUERY_FIELDS_MAX = 1_000
 """The most query parameters of one request; more get 400."""
 KNOWN_TARGETS_MAX = 4_096

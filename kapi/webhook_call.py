@@ -9,9 +9,9 @@ from typing import Any
 
 import orjson
 
-from kapi.backends import Backend, Transport
+from kapi.backends import Backend, BackendTransport
 from kcore.meta.objects import Obj
-from kcore.network.calls import SUCCESS, NoReply, call
+from kcore.network.calls import SUCCESS_CODES, NoReply, call_with_retries
 
 ERROR_BYTES_MAX = 2048
 """How much of an error page is quoted."""
@@ -51,7 +51,7 @@ class StatusDetails:
 
 
 @dataclass(slots=True)
-class Status:
+class WebhookStatus:
     """The Status in a webhook's response, for `kcore.gostruct`."""
 
     metadata: dict[str, Any] | None = None
@@ -63,7 +63,7 @@ class Status:
 
 
 async def post_review(
-    transport: Transport,
+    transport: BackendTransport,
     backend: Backend,
     review: Obj,
     *,
@@ -75,16 +75,16 @@ async def post_review(
     sent = {'Content-Type': _JSON, 'Accept': f'{_JSON}, */*', **(headers or {})}
     send = partial(transport.send, backend, 'POST', backend.path, sent, data=orjson.dumps(review), bytes_max=bytes_max)
     try:
-        reply = await call(send, timeout_s)
+        reply = await call_with_retries(send, timeout_s)
     except NoReply as e:
         raise NoResponse(f'Post "{backend.shown}": {e}') from None
-    if reply.status in SUCCESS and reply.body:
+    if reply.status in SUCCESS_CODES and reply.body:
         return reply.body
     raise NoResponse(_failure(reply.status, reply.headers.get('Content-Type', ''), reply.body))
 
 
 def _failure(code: int, media: str, body: bytes) -> str:
-    if code in SUCCESS:
+    if code in SUCCESS_CODES:
         return f'0-length response with status code: {code} and content type: {media or _JSON}'
     if code in _REFUSALS:
         return _REFUSALS[code]

@@ -25,10 +25,9 @@ from kclient.progress import Progress
 from kclient.release import Release
 from kclient.transport import READS, Call, HttpTransport, Observer
 from kcore.contracts import catchup
-from kcore.contracts.continuity import FALLBACK_HEADER
-from kcore.contracts.continuity import HEADER as RUNS_HEADER
+from kcore.contracts.continuity import FALLBACK_HEADER, RUNS_HEADER
 from kcore.env import Env
-from kcore.features.gates import HEADER as RELEASE_HEADER
+from kcore.features.gates import RELEASE_HEADER
 from kcore.meta.gvk import BadNameError, Resource
 from kcore.meta.objects import Obj
 from kcore.network.http import failure_text

@@ -29,7 +29,9 @@ async def caught_up(client: Client, *, timeout_s: float = catchup.TIMEOUT_S) -> 
     if not 0 < timeout_s < math.inf:
         raise ValueError(f'the timeout must be positive and finite, not {timeout_s:g}s')
     params = {'timeout': f'{timeout_s:f}s'}
-    response = await client.request('GET', catchup.PATH, params=params, deadline_s=timeout_s + REQUEST_DEADLINE_S)
+    response = await client.request(
+        'GET', catchup.CAUGHT_UP_PATH, params=params, deadline_s=timeout_s + REQUEST_DEADLINE_S
+    )
     await expect_success(response)
 
 

@@ -103,7 +103,7 @@ def issued(csr: Obj) -> bytes | None:
     return None
 
 
-def validity(pem: bytes) -> tuple[datetime, datetime]:
+def validity_period(pem: bytes) -> tuple[datetime, datetime]:
     """When the first of these certificates begins and ends. Raises ValueError."""
     certificate = x509.load_pem_x509_certificate(pem)
     return certificate.not_valid_before_utc, certificate.not_valid_after_utc

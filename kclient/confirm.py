@@ -30,7 +30,7 @@ async def read(client: Client, r: Resource, name: str, namespace: str | None = N
         raise
 
 
-async def confirm(client: Client, r: Resource, obj: Obj) -> None:
+async def confirm_version(client: Client, r: Resource, obj: Obj) -> None:
     """Raise Conflict unless the server has exactly this version of the object."""
     await _confirm_fields(client, r, obj, ('uid', 'resourceVersion'))
 
@@ -44,10 +44,10 @@ async def confirm_absent(client: Client, r: Resource, name: str, namespace: str 
     """Raise Conflict if an object has this name."""
     found = await read(client, r, name, namespace)
     if found is not None:
-        raise outdated(r, found)
+        raise outdated_error(r, found)
 
 
-def outdated(r: Resource, obj: Obj) -> Conflict:
+def outdated_error(r: Resource, obj: Obj) -> Conflict:
     """The error for an object that the cache does not show as the server has it."""
     return Conflict(failure(409, 'Conflict', f'the cache of {r} is behind for {key_of(obj)}'))
 
@@ -55,4 +55,4 @@ def outdated(r: Resource, obj: Obj) -> Conflict:
 async def _confirm_fields(client: Client, r: Resource, obj: Obj, fields: tuple[str, ...]) -> None:
     found = await read(client, r, name_of(obj), namespace_of(obj) or None)
     if found is None or any(found['metadata'].get(field) != obj['metadata'].get(field) for field in fields):
-        raise outdated(r, obj)
+        raise outdated_error(r, obj)

@@ -10,7 +10,7 @@ import orjson
 from kclient.api import Client
 from kclient.errors import ApiError, Unavailable, failure, from_status
 from kcore.caches import sized_cache
-from kcore.meta.discovery import AGGREGATED, Known, Version, resources, versions
+from kcore.meta.discovery import AGGREGATED, GroupVersion, ServedResource, parse_resources, parse_versions
 from kcore.meta.gvk import Resource
 
 DOCUMENTS_MAX = 4
@@ -49,7 +49,7 @@ async def discover(client: Client) -> Discovery:
     """Discover the resources of all API groups. Raises ApiError only if the list of groups cannot be read."""
     served: dict[str, Served] = {}
     failed: dict[str, str] = {}
-    for version in (Version('', 'v1', True), *versions_in('/apis', await _get(client, '/apis', AGGREGATED))):
+    for version in (GroupVersion('', 'v1', True), *versions_in('/apis', await _get(client, '/apis', AGGREGATED))):
         if version.stale:
             failed[version.api_version] = f'stale GroupVersion discovery: {version.api_version}'
         else:
@@ -65,14 +65,14 @@ async def discover(client: Client) -> Discovery:
 
 
 @sized_cache(DOCUMENTS_MAX)
-def versions_in(path: str, raw: bytes) -> tuple[Version, ...]:
+def versions_in(path: str, raw: bytes) -> tuple[GroupVersion, ...]:
     """The versions in the answer at `/api` or `/apis`. Raises Unavailable if that is no JSON."""
-    return tuple(versions(dict(_decoded(path, raw))))
+    return tuple(parse_versions(dict(_decoded(path, raw))))
 
 
 @sized_cache(DOCUMENTS_MAX)
-def _resources_in(version: Version, raw: bytes) -> tuple[Known, ...]:
-    return tuple(resources(version, dict(_decoded(version.path, raw))))
+def _resources_in(version: GroupVersion, raw: bytes) -> tuple[ServedResource, ...]:
+    return tuple(parse_resources(version, dict(_decoded(version.path, raw))))
 
 
 async def _get(client: Client, path: str, accept: str = 'application/json') -> bytes:

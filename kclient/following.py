@@ -16,7 +16,7 @@ from kcore.backoff import Backoff
 log = structlog.get_logger('kclient.release')
 
 
-async def following(client: Client, work: Callable[[], Coroutine[Any, Any, object]]) -> None:
+async def run_with_release(client: Client, work: Callable[[], Coroutine[Any, Any, object]]) -> None:
     """Run `work` until it returns. `client.release.gates` are the cluster's during each run."""
     await _ask(client)
     while True:

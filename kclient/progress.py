@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Literal
 
-from kcore.contracts.catchup import QUESTION
+from kcore.contracts.catchup import CATCH_UP_ANNOTATION
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, annotations_of
 
@@ -90,7 +90,7 @@ class Progress:
         version = str(bookmark['metadata']['resourceVersion'])
         if version.isdecimal():
             position.revision = int(version)
-        question = annotations_of(bookmark).get(QUESTION, '')
+        question = annotations_of(bookmark).get(CATCH_UP_ANNOTATION, '')
         revision = question.partition('/')[2]
         if revision.isdecimal() and question not in self._questions:
             self._questions.append(question)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from urllib.parse import urlsplit
 
 from kclient.errors import ConfigError
-from kcore.network.proxies import PORTS, Proxies
+from kcore.network.proxies import PROXY_PORTS, Proxies
 
 
 def proxy_for(server: str, chosen: str = '') -> str:
@@ -19,7 +19,7 @@ def proxy_for(server: str, chosen: str = '') -> str:
     url = found if '://' in found else f'http://{found}'
     try:
         parts = urlsplit(url)
-        is_usable = parts.scheme in PORTS and parts.hostname and parts.port != 0
+        is_usable = parts.scheme in PROXY_PORTS and parts.hostname and parts.port != 0
     except ValueError:  # its text has a part of the URL, which may be the password
         is_usable = False
     if not is_usable:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 
-from kcore.features.gates import DEFAULT, Gates, announced
+from kcore.features.gates import DEFAULT, Gates, parse_announced_gates
 from kcore.meta.objects import Obj
 
 
@@ -39,12 +39,12 @@ class Release:
     def hear(self, header: str | None) -> None:
         """Update the gates from a response's `Kubeling-Release` header. A server that sends none serves 1.33."""
         if header is not None or not self.known.is_set():
-            self.set(announced(header or ''))
+            self.set(parse_announced_gates(header or ''))
 
     def hear_version(self, version: Obj) -> None:
         """Take the release from the `/version` of upstream's API server, which may emulate an earlier one."""
         minor = str(version.get('emulationMinor') or version.get('minor', '')).removesuffix('+')
-        self.set(announced(','.join((f'1.{minor}', *self.assumed_gates))))
+        self.set(parse_announced_gates(','.join((f'1.{minor}', *self.assumed_gates))))
 
     def on_change(self, listener: Callable[[], object]) -> None:
         self._listeners.append(listener)

@@ -27,12 +27,12 @@ from kclient.failover import Failover, R, Response
 from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
 from kclient.servers import without_login
-from kcore.contracts.causes import HEADER as CAUSE
+from kcore.contracts.causes import CAUSE_HEADER
 from kcore.env import Env
 from kcore.network import http
 from kcore.network.deadlines import Deadline, Deadlines
 from kcore.network.dialer import Dialer
-from kcore.network.route import Route, open_route
+from kcore.network.route import ServerRoute, open_route
 from kcore.network.shared_route import SharedRoute
 from kcore.network.socks import add_socks
 
@@ -120,7 +120,7 @@ class HttpTransport:
         self._failed_at = -math.inf
         """When they last could not be fetched."""
         self._sessions: dict[str, aiohttp.ClientSession] = {}
-        self._routes: dict[tuple[str, str], Route] = {}
+        self._routes: dict[tuple[str, str], ServerRoute] = {}
         """The prepared route for requests, by connection pool and server."""
         self._watch_routes: dict[str, SharedRoute] = {}
         """The prepared route for watches, by server."""
@@ -137,7 +137,7 @@ class HttpTransport:
         if self._closed:
             raise Unavailable(failure(503, 'ServiceUnavailable', 'the client is closed'))
 
-    def _route(self, lane: str, server: str) -> Route:
+    def _route(self, lane: str, server: str) -> ServerRoute:
         self._check_open()
         route = self._routes.get((lane, server))
         if route is None:
@@ -321,7 +321,7 @@ class HttpTransport:
             headers['Authorization'] = f'Bearer {self.config.token}'
         cause = causes.CURRENT.get()
         if call.method not in READS and cause is not None:
-            headers[CAUSE] = cause.header()
+            headers[CAUSE_HEADER] = cause.header()
         headers.extend(call.headers)
         return headers
 

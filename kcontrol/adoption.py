@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kclient.confirm import outdated
+from kclient.confirm import outdated_error
 from kclient.errors import Conflict, Invalid, NotFound
 from kcontrol.claim import Claim
 from kcontrol.controller import Ctx
@@ -24,7 +24,7 @@ async def adopt_and_release(
         fresh = await c.client.get(owner_resource, meta['name'], meta.get('namespace'))
         # The cache may be behind: an owner that is going away, or a namesake, must not adopt.
         if fresh['metadata']['uid'] != meta['uid'] or deleting(fresh):
-            raise outdated(owner_resource, owner)
+            raise outdated_error(owner_resource, owner)
     for obj in claim.adopt:
         refs = [*_references_without(obj, owner), owner_ref(owner, owner_resource)]
         others = finalizers_without(obj, finalizer)

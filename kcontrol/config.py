@@ -8,12 +8,12 @@ from typing import Annotated
 
 from kclient.election import Timing
 from kcontrol import aliases
-from kcore.contracts.clusterdns import DOMAIN
+from kcore.contracts.clusterdns import CLUSTER_DOMAIN
 from kcore.contracts.pace import NAMESPACE, PACE_HELP, PaceName
 from kcore.contracts.private import NODE_PREFIX, node_capacity
 from kcore.ip import IPV4, family_of, ip_ranges, join_ranges
 from kcore.settings import Address, Config, Field, IpAddress, Networks, relation
-from kcore.validation import After
+from kcore.validation import CheckedBy
 
 
 def _identity(value: str) -> str:
@@ -60,20 +60,22 @@ class ControlConfig(Config):
 
     kubeconfig: Path = Field(description='Kubeconfig of the controller manager.')
     scheduler_kubeconfig: Path | None = Field(None, description='Kubeconfig of the scheduler; default: --kubeconfig.')
-    identity: Annotated[str, After(_identity)] = Field(description='Unique name in leader election.')
+    identity: Annotated[str, CheckedBy(_identity)] = Field(description='Unique name in leader election.')
     http: Address | None = Field(None, description='HOST:PORT for /healthz, /metrics and /debug.')
-    cluster_cidr: Annotated[str, After(_pod_ranges)] = Field(
+    cluster_cidr: Annotated[str, CheckedBy(_pod_ranges)] = Field(
         '127.64.0.0/16', description='Address range for pods. Dual stack: two ranges.'
     )
-    cluster_domain: str = Field(DOMAIN, description='Domain of Services, for backends of the type ExternalName.')
+    cluster_domain: str = Field(
+        CLUSTER_DOMAIN, description='Domain of Services, for backends of the type ExternalName.'
+    )
     private_ranges: Networks = Field((), description='Address ranges of pods and Services that only nodes reach.')
     cluster_dns: IpAddress = Field('', description='Address of the Service kube-system/kube-dns; empty: there is none.')
-    load_balancer_cidr: Annotated[str, After(_cidr)] = Field(
+    load_balancer_cidr: Annotated[str, CheckedBy(_cidr)] = Field(
         '127.192.0.0/16', description='Addresses of load balancers, unless ConfigMap kube-system/load-balancer has any.'
     )
     policy_dir: Path | None = Field(None, description="The local nodes' --policy-dir, which the ingress proxy reads.")
     gap_dir: Path | None = Field(None, description="Directory for this manager's list of gaps; see `kctl help strict`.")
-    controllers: Annotated[tuple[str, ...], After(_our_controllers)] = Field(
+    controllers: Annotated[tuple[str, ...], CheckedBy(_our_controllers)] = Field(
         ('*',), description='Controllers to run: * for all, -name to disable one.'
     )
     beside_upstream: bool = Field(

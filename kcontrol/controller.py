@@ -23,7 +23,7 @@ from kcontrol.config import ControlConfig
 from kcontrol.expectations import Expectations
 from kcontrol.figures import Figures
 from kcontrol.templates import Templates
-from kcore.ages import Deadlines
+from kcore.ages import DeletionDeadlines
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import Gap
 from kcore.env import Env
@@ -192,11 +192,11 @@ class Ctx:
     """The results of `informer`, which the handlers ask for at every event."""
 
     @property
-    def deadlines(self) -> Deadlines:
+    def deadlines(self) -> DeletionDeadlines:
         """The guard against a wrong clock. A controller asks it before deleting an object because of its age."""
         if 'deadlines' not in self.state:
-            self.state['deadlines'] = Deadlines(self.env.clock)
-        return cast('Deadlines', self.state['deadlines'])
+            self.state['deadlines'] = DeletionDeadlines(self.env.clock)
+        return cast('DeletionDeadlines', self.state['deadlines'])
 
     def pace(self, key: str, objects: int, *, weight: float = 1.0) -> None:
         """Declare that this pass handles so many objects, each `weight` times as costly as a ReplicaSet's pod.

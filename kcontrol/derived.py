@@ -16,7 +16,7 @@ class Follower(Protocol):
 F = TypeVar('F', bound=Follower)
 
 
-def derived(c: Ctx, r: Resource, kind: type[F]) -> F:
+def derived_index(c: Ctx, r: Resource, kind: type[F]) -> F:
     """The controller's single instance of the class `kind`. It is fed every cached object of `r`, and every change."""
     name = kind.__qualname__
     if name not in c.state:

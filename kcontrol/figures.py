@@ -52,7 +52,7 @@ CRONJOB_SKEW_S = Figure(
     buckets=_doubling(1.0, 10),
 )
 SLICE_CHANGES = Figure('endpoint_slice_controller_changes', 'Writes of EndpointSlices.', ('operation',))
-SLICES = Figure('endpoint_slice_controller_num_endpoint_slices', 'EndpointSlices there are.', gauge=True)
+SLICE_COUNT = Figure('endpoint_slice_controller_num_endpoint_slices', 'EndpointSlices there are.', gauge=True)
 SLICES_WANTED = Figure(
     'endpoint_slice_controller_desired_endpoint_slices', 'EndpointSlices there would be at the least.', gauge=True
 )

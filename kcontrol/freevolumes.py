@@ -2,7 +2,7 @@
 
 Volumes of one kind are kept in order of size: all together, under each of their labels, and under the places that
 their node affinity names. A search reads the shortest of the lists that must hold its answer. It finds the first
-result of `kcontrol.volumes.matches`, or for a node the smallest.
+result of `kcontrol.volumes.fitting_volumes`, or for a node the smallest.
 """
 
 from __future__ import annotations
@@ -11,7 +11,16 @@ from bisect import bisect_left, insort
 from collections.abc import Container, Iterable, Iterator, Mapping
 from decimal import Decimal
 
-from kcontrol.volumes import ATTRIBUTES, admits, asked_of, class_of, is_free, mode_of, selector_of, size_of
+from kcontrol.volumes import (
+    ATTRIBUTES_CLASS_FIELD,
+    class_of,
+    is_free,
+    is_reachable_from,
+    mode_of,
+    requested_size,
+    selector_of,
+    size_of,
+)
 from kcore.meta.objects import Obj, deleting, get_path, labels_of, name_of
 
 _Kind = tuple[str, str, str]
@@ -59,17 +68,17 @@ class FreeVolumes:
         if not shelves:
             del self._shelves[_kind(volume)]
 
-    def search(self, claim: Obj) -> Search:
-        return Search(claim, self._volumes, self._shelves.get(_kind(claim), {}))
+    def search(self, claim: Obj) -> VolumeSearch:
+        return VolumeSearch(claim, self._volumes, self._shelves.get(_kind(claim), {}))
 
 
-class Search:
+class VolumeSearch:
     """The free volumes that fit one claim. It is valid until the index changes."""
 
     def __init__(self, claim: Obj, volumes: Mapping[str, Obj], shelves: Mapping[_Tag, _Shelf]) -> None:
         self._volumes = volumes
         self._shelves = shelves
-        self._asked = asked_of(claim)
+        self._asked = requested_size(claim)
         self._modes = set(_modes(claim))
         self._selector = selector_of(claim)
         tags = _ALL, *(('label', *label) for label in self._selector.needs)
@@ -94,7 +103,7 @@ class Search:
                 size, name = row[at]
                 volume = self._volumes[name]
                 is_wanted = name not in but and self._selector.matches(labels_of(volume))
-                if is_wanted and (not node or admits(volume, node, labels)):
+                if is_wanted and (not node or is_reachable_from(volume, node, labels)):
                     found.append((0 if node else len(modes), size, name))
                     break
         return self._volumes[min(found)[2]] if found else None
@@ -105,7 +114,7 @@ def _length(shelves: Iterable[_Shelf]) -> int:
 
 
 def _kind(obj: Obj) -> _Kind:
-    return class_of(obj), obj['spec'].get(ATTRIBUTES) or '', mode_of(obj['spec'])
+    return class_of(obj), obj['spec'].get(ATTRIBUTES_CLASS_FIELD) or '', mode_of(obj['spec'])
 
 
 def _modes(obj: Obj) -> tuple[str, ...]:

@@ -19,7 +19,7 @@ from kcontrol.metrics import Metrics
 from kcontrol.runner import Runner
 from kcore.env import Env
 from kcore.metrics import CONTENT_TYPE, scrape
-from kcore.network.serving import serving
+from kcore.network.serving import serving_app
 from kcore.tasks import start_essential
 
 
@@ -77,7 +77,7 @@ async def serve_health(group: asyncio.TaskGroup, address: str, env: Env, manager
     app.router.add_get('/metrics', metrics)
     app.router.add_get('/debug/queues', queues)
     server = AsyncExitStack()
-    bound = await server.enter_async_context(serving(env.net, app, address))
+    bound = await server.enter_async_context(serving_app(env.net, app, address))
 
     async def hold() -> None:
         async with server:

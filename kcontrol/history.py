@@ -13,7 +13,7 @@ from kcontrol.adoption import adopt_and_release
 from kcontrol.claim import plan_claim
 from kcontrol.controller import Ctx
 from kcontrol.kinds import CONTROLLERREVISIONS
-from kcontrol.revisions import data_of, equal_to, holds, new_revision, next_number, obsolete
+from kcontrol.revisions import data_of, equal_to, new_revision, next_number, obsolete, revision_has_data
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, deleting, name_of, namespace_of, status_of
 
@@ -47,7 +47,7 @@ async def _create(c: Ctx, owner: Obj, resource: Resource, number: int) -> Obj | 
         return await c.client.create(CONTROLLERREVISIONS, wanted)
     except AlreadyExists:
         there = await c.client.get(CONTROLLERREVISIONS, name_of(wanted), namespace_of(wanted))
-    if holds(there, data_of(owner)):
+    if revision_has_data(there, data_of(owner)):
         return there  # whoever owns it: another name for the same template would replace every pod
     collisions = int(status_of(owner).get('collisionCount') or 0)
     await c.patch_status(resource, owner, {**status_of(owner), 'collisionCount': collisions + 1})

@@ -24,7 +24,7 @@ from kcore.backoff import Backoff
 from kcore.contracts import catchup
 from kcore.contracts.ingress import GATEWAYS, INGRESSES
 from kcore.env import Env, Process
-from kcore.log import DESCRIPTOR
+from kcore.log import LOG_DESCRIPTOR
 from kcore.meta.objects import Obj
 from kcore.tasks import first, start_restarting
 
@@ -127,7 +127,7 @@ class Proxies:
         ours, theirs = socket.socketpair()
         with ours, theirs:
             spawn = self._env.processes.spawn
-            child = await spawn(command, cwd=PACKAGES, stdin=theirs.fileno(), stderr=DESCRIPTOR.get())
+            child = await spawn(command, cwd=PACKAGES, stdin=theirs.fileno(), stderr=LOG_DESCRIPTOR.get())
             try:
                 await first(child.wait(), self._kill_when_silent(child, ours, number))
                 return await child.wait()

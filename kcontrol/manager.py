@@ -16,7 +16,7 @@ from kclient.api import Client
 from kclient.discovery import discover
 from kclient.election import LeaderElector
 from kclient.errors import ClientError, Deposed
-from kclient.following import following
+from kclient.following import run_with_release
 from kclient.kubeconfig import load
 from kclient.shared_events import share_events
 from kcontrol.config import ControlConfig
@@ -26,7 +26,7 @@ from kcontrol.health import serve_health
 from kcontrol.ingress import Proxies
 from kcontrol.metrics import Metrics
 from kcontrol.runner import Runner, served_only
-from kcontrol.scheduler.cycle import WRITERS, run_scheduler
+from kcontrol.scheduler.cycle import CONCURRENT_WRITES_MAX, run_scheduler
 from kcontrol.scheduler.framework import Policy
 from kcontrol.scheduler.plugins import DEFAULT_POLICY
 from kcore.ages import ClockMark
@@ -60,7 +60,7 @@ async def run(config: ControlConfig, env: Env, ready: Ready) -> None:
 
     Raises ConfigError (kubeconfig), BadSetting, UnknownController.
     """
-    chosen = choose(config, CONTROLLERS)
+    chosen = choose_controllers(config, CONTROLLERS)
     client_config = load(config.kubeconfig, env)
     scheduler_config = load(config.scheduler_kubeconfig, env) if config.scheduler_kubeconfig else client_config
     manager = Manager(config, env)
@@ -84,7 +84,7 @@ async def run(config: ControlConfig, env: Env, ready: Ready) -> None:
         ready()
 
 
-def choose(config: ControlConfig, known: Sequence[Controller | Loop]) -> list[Controller | Loop]:
+def choose_controllers(config: ControlConfig, known: Sequence[Controller | Loop]) -> list[Controller | Loop]:
     """The controllers that --controllers asks for. Raises UnknownController."""
     names = {declared.name for declared in known}
     for asked in config.controllers:
@@ -161,7 +161,7 @@ class Manager:
 
     async def lead_scheduler(self, client: Client) -> None:
         elector = self._elector(client, SCHEDULER_LEASE)
-        guarded = client.guarded(elector.check).lane('scheduler', WRITERS)
+        guarded = client.guarded(elector.check).lane('scheduler', CONCURRENT_WRITES_MAX)
 
         async def lead() -> None:
             await run_scheduler(
@@ -200,7 +200,7 @@ class Manager:
             client.failing_since.clear()  # the informers of an earlier term are gone
             gauge.set(1)
             try:
-                await following(client, lead)
+                await run_with_release(client, lead)
             finally:
                 gauge.set(0)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 
-def resolve(value: int | str | None, total: int, *, up: bool) -> int:
+def resolve_percentage(value: int | str | None, total: int, *, up: bool) -> int:
     """Resolve a number or a percentage of `total`, rounded up or down. None is 0. Raises ValueError on other text."""
     if value is None:
         return 0
@@ -17,6 +17,6 @@ def resolve(value: int | str | None, total: int, *, up: bool) -> int:
 
 def rollout_bounds(surge: int | str | None, unavailable: int | str | None, replicas: int) -> tuple[int, int]:
     """A rollout's maxSurge and maxUnavailable as counts. They are never both 0, since nothing could move then."""
-    extra = resolve(surge, replicas, up=True)
-    missing = resolve(unavailable, replicas, up=False)
+    extra = resolve_percentage(surge, replicas, up=True)
+    missing = resolve_percentage(unavailable, replicas, up=False)
     return (extra, missing) if extra or missing else (0, 1)

@@ -12,7 +12,7 @@ PAGE = 250
 """The most objects of one response."""
 
 
-async def pages(
+async def list_pages(
     client: Client, resource: Resource, namespace: str | None = None, *, metadata_only: bool = False
 ) -> AsyncIterator[ObjectList]:
     """The pages of one consistent list, at least one. Raises ApiError, also if the list's version expires meanwhile."""
@@ -25,10 +25,10 @@ async def pages(
             return
 
 
-async def objects(
+async def list_in_pages(
     client: Client, resource: Resource, namespace: str | None = None, *, metadata_only: bool = False
 ) -> AsyncIterator[Obj]:
     """The objects of one consistent list. Raises ApiError, so a loop that ends has seen them all."""
-    async for page in pages(client, resource, namespace, metadata_only=metadata_only):
+    async for page in list_pages(client, resource, namespace, metadata_only=metadata_only):
         for obj in page.items:
             yield obj

@@ -26,7 +26,7 @@ PARALLEL_MAX = 50
 
 
 @dataclass(frozen=True, slots=True)
-class Words:
+class PodEventMessages:
     """The message templates of the owner's events. `{name}` is the pod's name, and `{error}` what went wrong."""
 
     created: str = 'Created pod: {name}'
@@ -37,7 +37,7 @@ class Words:
     """Whether a pod of the same name may still exist. AlreadyExists then causes no event."""
 
 
-PLAIN = Words()
+PLAIN = PodEventMessages()
 
 
 class PodWritesFailed(Exception):
@@ -53,7 +53,7 @@ class PodWritesFailed(Exception):
         self.done = done
 
 
-async def create_pods(c: Ctx, owner: Obj, pods: Sequence[Obj], words: Words = PLAIN) -> list[Obj]:
+async def create_pods(c: Ctx, owner: Obj, pods: Sequence[Obj], words: PodEventMessages = PLAIN) -> list[Obj]:
     """Create pods in growing batches (slow start). Raises PodWritesFailed after the first batch with a failure."""
     made: list[Obj] = []
 
@@ -75,7 +75,7 @@ async def create_pods(c: Ctx, owner: Obj, pods: Sequence[Obj], words: Words = PL
     return made
 
 
-async def _create(c: Ctx, owner: Obj, pod: Obj, words: Words) -> Obj:
+async def _create(c: Ctx, owner: Obj, pod: Obj, words: PodEventMessages) -> Obj:
     try:
         made = await c.create(PODS, pod, owner=key_of(owner))
     except ApiError as e:
@@ -89,7 +89,13 @@ async def _create(c: Ctx, owner: Obj, pod: Obj, words: Words) -> Obj:
 
 
 async def delete_pods(
-    c: Ctx, resource: Resource, owner: Obj, pods: Sequence[Obj], words: Words = PLAIN, *, is_final: bool = False
+    c: Ctx,
+    resource: Resource,
+    owner: Obj,
+    pods: Sequence[Obj],
+    words: PodEventMessages = PLAIN,
+    *,
+    is_final: bool = False,
 ) -> None:
     """Delete pods of an owner of the kind `resource`, unless the pod or the owner's spec has changed meanwhile.
 
@@ -106,7 +112,7 @@ async def delete_pods(
         raise PodWritesFailed('FailedDelete', errors[0])
 
 
-async def _delete(c: Ctx, owner: Obj, pod: Obj, words: Words, *, conditional: bool) -> None:
+async def _delete(c: Ctx, owner: Obj, pod: Obj, words: PodEventMessages, *, conditional: bool) -> None:
     try:
         await c.delete(PODS, pod, conditional=conditional, owner=key_of(owner))
     except (NotFound, Conflict):

@@ -43,13 +43,13 @@ def _dated(template: Obj) -> Obj:
     return {**template, 'metadata': {**(template.get('metadata') or {}), 'creationTimestamp': None}}
 
 
-def holds(revision: Obj, data: Obj) -> bool:
+def revision_has_data(revision: Obj, data: Obj) -> bool:
     """Whether the revision holds `data`. Only Kubernetes 1.33 writes a template's empty `creationTimestamp`."""
     template = get_path(revision, 'data.spec.template')
     return isinstance(template, dict) and _dated(template) == _dated(data['spec']['template'])
 
 
-def restored(owner: Obj, revision: Obj) -> Obj:
+def with_template_of(owner: Obj, revision: Obj) -> Obj:
     """`owner` with the template that `revision` holds."""
     template = {k: v for k, v in revision['data']['spec']['template'].items() if k != '$patch'}
     return {**owner, 'spec': {**owner['spec'], 'template': template}}
@@ -74,7 +74,7 @@ def next_number(revisions: Sequence[Obj]) -> int:
 def equal_to(owner: Obj, revisions: Iterable[Obj]) -> Obj | None:
     """The newest revision that holds `owner`'s template."""
     wanted = data_of(owner)
-    return next((r for r in reversed(by_number(revisions)) if holds(r, wanted)), None)
+    return next((r for r in reversed(by_number(revisions)) if revision_has_data(r, wanted)), None)
 
 
 def new_revision(owner: Obj, resource: Resource, number: int) -> Obj:

@@ -37,13 +37,13 @@ from kcontrol.controller import (
 )
 from kcontrol.figures import RUNNING
 from kcontrol.metrics import Metrics
-from kcontrol.templates import FEDERATION, WORKLOAD_CONTROLLERS, Templates
+from kcontrol.templates import FEDERATION_CONTROLLER, WORKLOAD_CONTROLLERS, Templates
 from kcontrol.throttle import Throttle
 from kcontrol.triggers import Triggers, trigger_of
-from kcore.contracts.causes import Cause, reference
+from kcore.contracts.causes import Cause, object_reference
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import outer_collection
-from kcore.contracts.pace import AGGREGATED_ROLE, AUTOSCALER, JOB, KUBERNETES, QUOTA, RETRY
+from kcore.contracts.pace import AGGREGATED_ROLE, AUTOSCALER, JOB, KUBERNETES_PACE, QUOTA, RETRY
 from kcore.env import Env
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, Resource
 from kcore.meta.objects import Obj, key_of, spec_of, status_of
@@ -100,12 +100,12 @@ class Runner:
         templates = Templates()
         pacer = SharedPacer()
         gaps = GapRecorder(env, config.gap_dir, collection=outer_collection())
-        retry_cap_s = RETRY.seconds if config.pace == KUBERNETES else RETRY_CAP_S
+        retry_cap_s = RETRY.seconds if config.pace == KUBERNETES_PACE else RETRY_CAP_S
         for declared in controllers:
             recorder = EventRecorder(client, env, component_of(declared.name))
             queue: WorkQueue[str] = WorkQueue(env, cap_s=retry_cap_s)
             client.progress.track(f'{declared.name} controller', queue.has_work)
-            limit = Throttle(declared.name, REQUESTS_AT_ONCE) if config.pace == KUBERNETES else REQUESTS_AT_ONCE
+            limit = Throttle(declared.name, REQUESTS_AT_ONCE) if config.pace == KUBERNETES_PACE else REQUESTS_AT_ONCE
             ctx = Ctx(
                 client.lane('controllers', limit),
                 env,
@@ -121,7 +121,7 @@ class Runner:
                 gaps=gaps,
             )
             ctx.templates = templates
-            if declared.name == FEDERATION:
+            if declared.name == FEDERATION_CONTROLLER:
                 templates.known.clear()
             ctx.primary = declared.primary if isinstance(declared, Controller) else None
             self._recorders.append(recorder)
@@ -201,7 +201,7 @@ class Runner:
             cause = Cause(
                 controller=declared.name,
                 reconcile=str(next(self._reconciles)),
-                object=reference(declared.primary, key),
+                object=object_reference(declared.primary, key),
                 trigger=trigger.version if trigger else '',
             )
             try:
@@ -294,7 +294,7 @@ async def work_once(declared: Controller, ctx: Ctx, key: str) -> str:
     """
     if not ctx.sees_itself(key):
         # It would decide from what it has itself changed since, and meet a conflict. The event of its write is coming.
-        ctx.queue.postpone(key, PACED_CATCH_UP_S if ctx.config.pace == KUBERNETES else BEHIND_S)
+        ctx.queue.postpone(key, PACED_CATCH_UP_S if ctx.config.pace == KUBERNETES_PACE else BEHIND_S)
         return 'behind'
     if key in ctx.expectations and ctx.get(declared.primary, key) is None:
         ctx.expectations.forget(key)
@@ -375,7 +375,7 @@ def _upstream_delay_s(controller: str, resource: Resource, old: Obj | None, new:
 
 def _feed(ctx: Ctx, declared: Controller, triggers: Triggers) -> Steps[None]:
     """Register the informer handlers that turn changes of the watched resources into keys in the controller's queue."""
-    is_paced = ctx.config.pace == KUBERNETES
+    is_paced = ctx.config.pace == KUBERNETES_PACE
 
     def follow(resource: Resource, keys: Keys) -> Steps[None]:
         primary = resource == declared.primary

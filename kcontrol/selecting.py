@@ -15,7 +15,7 @@ LABEL_INDEX = 'label'
 SelectorOf = Callable[[Obj], LabelSelector]
 
 
-def selected(c: Ctx, r: Resource, namespace: str, selector: LabelSelector) -> list[Obj]:
+def objects_matching(c: Ctx, r: Resource, namespace: str, selector: LabelSelector) -> list[Obj]:
     """The cached objects that a selector matches. `namespace` is empty for a cluster-scoped resource."""
     terms = _terms(namespace, selector.needs)
     if terms:
@@ -30,7 +30,7 @@ def selected(c: Ctx, r: Resource, namespace: str, selector: LabelSelector) -> li
 
 
 def by_label(obj: Obj) -> list[str]:
-    """The index function of LABEL_INDEX. `selected` builds that index at its first use, unless it is declared."""
+    """The index function of LABEL_INDEX. `objects_matching` builds an undeclared index at its first use."""
     return _terms(namespace_of(obj), labels_of(obj).items())
 
 
@@ -38,7 +38,7 @@ def _terms(namespace: str, labels: Iterable[tuple[str, str]]) -> list[str]:
     return [f'{namespace}/{key}={value}' for key, value in labels]
 
 
-class Selectors:
+class SelectorsByKey:
     """The selectors of objects, by the objects' keys."""
 
     def __init__(self) -> None:
@@ -63,26 +63,26 @@ class Selectors:
                     yield key
 
 
-def selecting(c: Ctx, r: Resource, selector_of: SelectorOf, *objects: Obj | None) -> Iterable[str]:
+def keys_selecting(c: Ctx, r: Resource, selector_of: SelectorOf, *objects: Obj | None) -> Iterable[str]:
     """Keys of the objects of `r` that select one of `objects` in their namespace. A key may repeat."""
-    indexes: dict[Resource, Selectors] = c.state.setdefault('selectors', {})
+    indexes: dict[Resource, SelectorsByKey] = c.state.setdefault('selectors', {})
     index = indexes.get(r)
     if index is None:
-        made = index = indexes[r] = Selectors()
+        made = index = indexes[r] = SelectorsByKey()
         c.informer(r).on_change(lambda old, new: made.put(key_of(new or old or {}), selector_of(new) if new else None))
     return index.selecting(objects) if index else ()
 
 
-def indexing(r: Resource, selector_of: SelectorOf) -> Watching:
+def watch_for_index(r: Resource, selector_of: SelectorOf) -> Watching:
     """A watch that builds the index of `selecting` at the controller's start, in steps, instead of at its first use.
 
     It must precede the watches that use the index.
     """
 
     def put(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-        indexes: dict[Resource, Selectors] = c.state.setdefault('selectors', {})
+        indexes: dict[Resource, SelectorsByKey] = c.state.setdefault('selectors', {})
         if r not in indexes:
-            indexes[r] = Selectors()
+            indexes[r] = SelectorsByKey()
         indexes[r].put(key_of(new or old or {}), selector_of(new) if new else None)
         return ()
 

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 
-FEDERATION = 'federation'
+FEDERATION_CONTROLLER = 'federation'
 """The name of the controller that knows which workloads are templates for member clusters."""
 WORKLOAD_CONTROLLERS = frozenset(
     {
@@ -31,5 +31,5 @@ class Templates:
         self.in_work: set[tuple[Resource, str]] = set()
         """Workloads that a controller of the hub is reconciling. They are not propagated before it is done."""
         self.known = asyncio.Event()
-        """Cleared until FEDERATION has read the policies, or has found that this is no hub."""
+        """Cleared until FEDERATION_CONTROLLER has read the policies, or has found that this is no hub."""
         self.known.set()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from kcore.contracts.causes import reference
+from kcore.contracts.causes import object_reference
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, deleting, key_of
 
@@ -27,7 +27,7 @@ def trigger_of(resource: Resource, old: Obj | None, new: Obj | None, *, primary:
         weight = 2
     else:
         weight = int(old is not None and not deleting(old) and (new is None or deleting(new)))
-    return Trigger(weight, reference(resource, key_of(obj), meta.get('resourceVersion', '')))
+    return Trigger(weight, object_reference(resource, key_of(obj), meta.get('resourceVersion', '')))
 
 
 class Triggers:

@@ -24,13 +24,13 @@ from kcore.meta.objects import (
 )
 from kcore.meta.selectors import EVERYTHING, LabelSelector, from_label_selector
 
-COMPLETED = 'pv.kubernetes.io/bind-completed'
-BY_CONTROLLER = 'pv.kubernetes.io/bound-by-controller'
+BIND_COMPLETED = 'pv.kubernetes.io/bind-completed'
+BOUND_BY_CONTROLLER = 'pv.kubernetes.io/bound-by-controller'
 SELECTED_NODE = 'volume.kubernetes.io/selected-node'
 CLASS_ANNOTATION = 'volume.beta.kubernetes.io/storage-class'
-ATTRIBUTES = 'volumeAttributesClassName'
+ATTRIBUTES_CLASS_FIELD = 'volumeAttributesClassName'
 CURRENT_ATTRIBUTES = 'currentVolumeAttributesClassName'
-DELAYED = 'WaitForFirstConsumer'
+WAIT_FOR_FIRST_CONSUMER = 'WaitForFirstConsumer'
 """The binding mode of classes whose claims are bound with the placement of a pod."""
 
 
@@ -69,13 +69,13 @@ def refers_to(volume: Obj, claim: Obj) -> bool:
     return named and ref.get('uid') in (None, '', uid_of(claim))
 
 
-def mismatch(volume: Obj, claim: Obj) -> str:
+def why_unfit(volume: Obj, claim: Obj) -> str:
     """Why the volume cannot serve the claim, as the API's users read it; empty when it can."""
     spec = spec_of(volume)
     wanted = spec_of(claim)
     if deleting(volume):
         return f'the volume is marked for deletion "{name_of(volume)}"'
-    if size_of(volume) < asked_of(claim):
+    if size_of(volume) < requested_size(claim):
         return 'requested PV is too small'
     if class_of(volume) != class_of(claim):
         return 'storageClassName does not match'
@@ -84,7 +84,7 @@ def mismatch(volume: Obj, claim: Obj) -> str:
 
 def _unsuited(spec: Obj, wanted: Obj) -> str:
     """Why a volume's spec cannot serve a claim's, even if it is reserved for that claim; empty if it can."""
-    if (spec.get(ATTRIBUTES) or '') != (wanted.get(ATTRIBUTES) or ''):
+    if (spec.get(ATTRIBUTES_CLASS_FIELD) or '') != (wanted.get(ATTRIBUTES_CLASS_FIELD) or ''):
         return 'volumeAttributesClassName does not match'
     if mode_of(spec) != mode_of(wanted):
         return 'incompatible volumeMode'
@@ -101,7 +101,7 @@ def size_of(volume: Obj) -> Decimal:
     return quantity.parse(get_path(volume, 'spec.capacity.storage') or '0')
 
 
-def asked_of(claim: Obj) -> Decimal:
+def requested_size(claim: Obj) -> Decimal:
     return quantity.parse(get_path(claim, 'spec.resources.requests.storage') or '0')
 
 
@@ -110,7 +110,7 @@ def reserved_for(claim: Obj, volumes: Iterable[Obj]) -> Obj | None:
     for volume in volumes:
         if get_path(volume, 'spec.claimRef') is None or not refers_to(volume, claim) or deleting(volume):
             continue
-        if size_of(volume) >= asked_of(claim) and not _unsuited(volume['spec'], claim['spec']):
+        if size_of(volume) >= requested_size(claim) and not _unsuited(volume['spec'], claim['spec']):
             return volume
     return None
 
@@ -125,14 +125,14 @@ def selector_of(claim: Obj) -> LabelSelector:
     return EVERYTHING if selector is None else from_label_selector(selector)
 
 
-def matches(claim: Obj, volumes: Iterable[Obj]) -> list[Obj]:
+def fitting_volumes(claim: Obj, volumes: Iterable[Obj]) -> list[Obj]:
     """The free volumes that fit, best first: those that offer the least beyond the access modes asked for, by size."""
     selector = selector_of(claim)
-    free = (v for v in volumes if is_free(v) and not mismatch(v, claim) and selector.matches(labels_of(v)))
+    free = (v for v in volumes if is_free(v) and not why_unfit(v, claim) and selector.matches(labels_of(v)))
     return sorted(free, key=lambda v: (len(v['spec'].get('accessModes') or ()), size_of(v), name_of(v)))
 
 
-def admits(volume: Obj, node: str, labels: Mapping[str, str]) -> bool:
+def is_reachable_from(volume: Obj, node: str, labels: Mapping[str, str]) -> bool:
     """Whether the volume can be reached from the node of that name and those labels."""
     required = get_path(volume, 'spec.nodeAffinity.required')
     if not required:
@@ -141,7 +141,7 @@ def admits(volume: Obj, node: str, labels: Mapping[str, str]) -> bool:
     return any(term.matches(node, labels) for term in terms)
 
 
-def allows(storage: Obj, labels: Mapping[str, str]) -> bool:
+def class_allows_node(storage: Obj, labels: Mapping[str, str]) -> bool:
     """Whether the class may have volumes on a node with these labels."""
     terms = storage.get('allowedTopologies') or ()
     return not terms or any(
@@ -149,13 +149,13 @@ def allows(storage: Obj, labels: Mapping[str, str]) -> bool:
     )
 
 
-def reservation(volume: Obj, claim: Obj) -> Obj | None:
+def reservation_patch(volume: Obj, claim: Obj) -> Obj | None:
     """The patch that reserves the volume for the claim; None if it is reserved already."""
     ref = get_path(volume, 'spec.claimRef') or {}
     if ref.get('uid') and refers_to(volume, claim):
         return None
     # A reservation that a person made stays theirs: it is not dropped when the claim chooses otherwise.
-    mark = {} if ref else {'metadata': {'annotations': {BY_CONTROLLER: 'yes'}}}
+    mark = {} if ref else {'metadata': {'annotations': {BOUND_BY_CONTROLLER: 'yes'}}}
     return {'spec': {'claimRef': claim_ref(claim)}, **mark}
 
 

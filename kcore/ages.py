@@ -24,7 +24,7 @@ STEP_S_MIN = 30.0
 LOOK_S = 2.0
 
 
-class Deadlines:
+class DeletionDeadlines:
     """Times the deletions that the API defines by wall time, and distrusts implausible time stamps."""
 
     def __init__(self, clock: Clock) -> None:

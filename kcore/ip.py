@@ -136,7 +136,7 @@ def parse_cidr(text: str) -> IPRange | None:
         return None
 
 
-def canonical(address: str) -> str:
+def canonical_address(address: str) -> str:
     """The one spelling of an IPv6 address that sockets report. Any other text is returned as it is."""
     return str(parse_ip(address) or address) if ':' in address else address
 
@@ -147,12 +147,12 @@ def within(host: str, ranges: Iterable[IPRange]) -> bool:
     return address is not None and any(address in one for one in ranges)
 
 
-def packed(address: str) -> bytes:
+def pack_address(address: str) -> bytes:
     """The bytes of an address of either family, in network order. Raises OSError."""
     return family_of(address).pack(address)
 
 
-def unpacked(data: bytes) -> str:
+def unpack_address(data: bytes) -> str:
     """The text of an address of either family. Raises ValueError."""
     return (IPV4 if len(data) == IPV4.size else IPV6).unpack(data)
 

@@ -17,7 +17,7 @@ from typing import Literal
 import structlog
 
 Level = Literal['debug', 'info', 'warning', 'error']
-DESCRIPTOR = ContextVar('DESCRIPTOR', default=2)
+LOG_DESCRIPTOR = ContextVar('DESCRIPTOR', default=2)
 """The descriptor of the running component's log. It is standard error, unless several components share the process."""
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
-from kcore.steps import TURN_ROWS, Job, Steps, T
+from kcore.steps import TURN_ROWS, SteppedJob, Steps, T
 
 SHARED_ROWS_MIN = 128
 """A `SharedPacer` ignores a lower cost, because counting needs a callback in the next iteration."""
@@ -52,7 +52,7 @@ class SharedPacer:
         self._cost = 0
 
 
-async def finish(job: Job[T]) -> T:
+async def finish(job: SteppedJob[T]) -> T:
     with contextlib.closing(job):
         while not job.advance():  # noqa: ASYNC110 — this lets other work run, and waits for nothing
             await asyncio.sleep(0)
@@ -61,14 +61,14 @@ async def finish(job: Job[T]) -> T:
 
 async def run_in_slices(steps: Steps[T]) -> T:
     """Do the work. Short work is done without a pause."""
-    return await finish(Job(steps))
+    return await finish(SteppedJob(steps))
 
 
-def begin(steps: Steps[None]) -> None:
+def start_in_slices(steps: Steps[None]) -> None:
     """Begin work in a callback, which cannot wait for it. Short work is done on return, and the rest follows."""
-    _advance(Job(steps))
+    _advance(SteppedJob(steps))
 
 
-def _advance(job: Job[None]) -> None:
+def _advance(job: SteppedJob[None]) -> None:
     if not job.advance():
         asyncio.get_running_loop().call_soon(_advance, job)

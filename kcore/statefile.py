@@ -26,7 +26,7 @@ class Damaged(ValueError):
     """Stored bytes are not those that were written. The caller adds the command that repairs the file."""
 
 
-def seal(data: bytes) -> bytes:
+def add_checksum(data: bytes) -> bytes:
     """The text of a JSON object, with its checksum."""
     if not data.startswith(b'{'):
         raise ValueError('only a JSON object can have a checksum')
@@ -35,8 +35,8 @@ def seal(data: bytes) -> bytes:
     return _head(rest) + rest
 
 
-def unseal(data: bytes) -> dict[str, Any]:
-    """The object that `seal` was given, or an older one without a checksum. Raises Damaged."""
+def verify_checksum(data: bytes) -> dict[str, Any]:
+    """The object that `add_checksum` was given, or an older one without a checksum. Raises Damaged."""
     if sum(a == b for a, b in zip(data, _MARK, strict=False)) >= len(_MARK) - _MARK_DAMAGE_MAX:
         rest = data[_HEAD_BYTES:]
         if data[:_HEAD_BYTES] != _head(rest):
@@ -53,13 +53,13 @@ def unseal(data: bytes) -> dict[str, Any]:
 
 def write_state(disk: Disk, path: Path, state: Mapping[str, Any], *, sync: bool = True) -> None:
     """Replace the file, as `Disk.replace` does. Raises OSError."""
-    disk.replace(path, seal(json.dumps(state, separators=(',', ':')).encode()), sync=sync)
+    disk.replace(path, add_checksum(json.dumps(state, separators=(',', ':')).encode()), sync=sync)
 
 
 def read_state(disk: Disk, path: Path) -> dict[str, Any]:
     """Read and verify a state file. Raises FileNotFoundError, and Damaged with a message that names the file."""
     try:
-        return unseal(disk.read(path))
+        return verify_checksum(disk.read(path))
     except Damaged as e:
         raise Damaged(f'{path} is damaged: {e}') from None
 

@@ -20,7 +20,7 @@ T = TypeVar('T')
 Steps = Generator[int, None, T]
 
 
-class Job(Generic[T]):
+class SteppedJob(Generic[T]):
     """A running computation that advances in steps. Finish it or close it."""
 
     result: T
@@ -47,7 +47,7 @@ class Job(Generic[T]):
 
 def at_once(steps: Steps[T]) -> T:
     """Do the work without a pause."""
-    job = Job(steps)
+    job = SteppedJob(steps)
     while not job.advance():
         pass
     return job.result

@@ -8,7 +8,7 @@ from types import FrameType
 
 from kcore import output
 
-SIGNALLED = 128
+SIGNAL_EXIT_BASE = 128
 """Shells report this plus the signal's number as the exit code of a signalled command."""
 
 
@@ -25,11 +25,11 @@ class Terminal:
         """The exit code of a command that has returned `code`. A command whose output was lost has not succeeded."""
         lost = output.loss()
         if self._hung_up:
-            return SIGNALLED + signal.SIGHUP
+            return SIGNAL_EXIT_BASE + signal.SIGHUP
         if lost is None or code != 0:
             return code
         if isinstance(lost, BrokenPipeError):
-            return SIGNALLED + signal.SIGPIPE
+            return SIGNAL_EXIT_BASE + signal.SIGPIPE
         print(f'error: standard output could not be written: {lost.strerror}', file=sys.stderr)
         return 1
 

@@ -17,13 +17,13 @@ from typing import Annotated, Any, Literal, NamedTuple, TypedDict, Union, cast, 
 from pydantic_core import CoreSchema, PydanticCustomError, core_schema
 
 
-class Before(NamedTuple):
+class ConvertedBy(NamedTuple):
     """In `Annotated`: a function that converts the given value before its type is checked. It may raise ValueError."""
 
     function: Callable[[Any], object]
 
 
-class After(NamedTuple):
+class CheckedBy(NamedTuple):
     """In `Annotated`: a function that gets a value of the right type, and returns it or raises ValueError."""
 
     function: Callable[[Any], object]
@@ -47,9 +47,9 @@ def schema_of(annotation: Any, bounds: Bounds | None = None) -> CoreSchema:
     arguments = get_args(annotation)
     if origin is Annotated:
         match arguments:
-            case inner, Before(function):
+            case inner, ConvertedBy(function):
                 return core_schema.no_info_before_validator_function(function, schema_of(inner, bounds))
-            case inner, After(function):
+            case inner, CheckedBy(function):
                 return core_schema.no_info_after_validator_function(function, schema_of(inner, bounds))
             case inner, dict() as more:
                 return schema_of(inner, cast(Bounds, {**(bounds or {}), **more}))

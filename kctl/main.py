@@ -14,15 +14,15 @@ from typing import Any
 
 import click
 
-from kclient.blocking.errors import CommandError, Failures, Lacking, Refused, Unreachable
+from kclient.blocking.errors import CommandError, ObjectFailures, Refused, Unreachable, UnsupportedUsage
 from kcore import KUBERNETES, __version__, imports, output
 from kcore.meta.gvk import BadNameError
 from kcore.terminal import Terminal
 from kctl.terminal import adapt_to
 from kctl.verbs.lib import completing, kubectl_only
 from kctl.verbs.lib.flags import first_word, for_click
-from kctl.verbs.lib.session import GLOBAL_OPTIONS, WORDS, Flags, for_completion
-from kctl.verbs.lib.suggestions import Commands, with_advice
+from kctl.verbs.lib.session import COMMAND_LINE_KEY, GLOBAL_OPTIONS, GlobalFlags, for_completion
+from kctl.verbs.lib.suggestions import AdvisingGroup, with_advice
 from kctl.verbs.lib.summaries import HELP_WITHOUT_ARGUMENTS
 
 SECTIONS = {
@@ -106,11 +106,11 @@ VERBS = {verb: place for verbs in SECTIONS.values() for verb, place in verbs.ite
 EPILOG = 'Begin with `kctl help first-cluster`. `kctl help manual` lists all pages.'
 
 
-class Root(Commands):
+class Root(AdvisingGroup):
     """The group of all verbs. It imports a verb when it is asked for."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        ctx.meta[WORDS] = tuple(args)
+        ctx.meta[COMMAND_LINE_KEY] = tuple(args)
         if ctx.resilient_parsing:
             ctx.meta[completing.OPEN_SESSION] = for_completion
             return super().parse_args(ctx, args)
@@ -137,7 +137,7 @@ class Root(Commands):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if args[0] in kubectl_only.VERBS:
-            raise Lacking(f'`{args[0]}` is for kubectl')
+            raise UnsupportedUsage(f'`{args[0]}` is for kubectl')
         if isinstance(ctx.obj, Terminal):
             adapt_to(args)
         return super().resolve_command(ctx, args)
@@ -149,7 +149,7 @@ class Root(Commands):
 @click.pass_context
 def cli(ctx: click.Context, /, **flags: Any) -> None:
     """kctl controls a Kubeling cluster, or any other Kubernetes."""
-    ctx.obj = Flags(**flags)
+    ctx.obj = GlobalFlags(**flags)
 
 
 def main(args: Sequence[str] | None = None) -> int:
@@ -180,11 +180,11 @@ def _run(words: list[str], terminal: Terminal | None) -> int:
         return fail(f'error: {e.format_message()}')
     except (CommandError, BadNameError) as e:
         return fail(with_advice(f'error: {e}', words))
-    except Lacking as e:
-        return fail(with_advice(f'error: {e}. {Lacking.ADVICE}', words), Lacking.EXIT_CODE)
+    except UnsupportedUsage as e:
+        return fail(with_advice(f'error: {e}. {UnsupportedUsage.ADVICE}', words), UnsupportedUsage.EXIT_CODE)
     except Refused as e:
         return fail(e.text())
-    except (Unreachable, Failures) as e:
+    except (Unreachable, ObjectFailures) as e:
         return fail(with_advice(str(e), words))
     except (KeyboardInterrupt, click.Abort):
         return 130

@@ -11,12 +11,12 @@ from typing import Any
 import click
 
 from kclient.blocking import jsonpath
-from kclient.blocking.errors import CommandError, Lacking
-from kclient.blocking.jsonpath import escaped
+from kclient.blocking.errors import CommandError, UnsupportedUsage
+from kclient.blocking.jsonpath import with_html_escapes
 from kcore import goyaml
 from kcore.meta.objects import Obj
 from kctl.leniency import LenientForm, record_form
-from kubeling.files import read
+from kubeling.files import read_argument_file
 from kubeling.text.columns import Columns
 
 FORMATS = ('name', 'yaml', 'json', 'jsonpath', 'jsonpath-as-json', 'jsonpath-file', 'custom-columns')
@@ -116,7 +116,7 @@ def to_yaml(obj: Any) -> str:
 
 def to_json(obj: Any) -> str:
     """An object as JSON with sorted keys, indented by four blanks."""
-    return escaped(json.dumps(obj, indent=4, sort_keys=True, ensure_ascii=False)) + '\n'
+    return with_html_escapes(json.dumps(obj, indent=4, sort_keys=True, ensure_ascii=False)) + '\n'
 
 
 def label(obj: Obj) -> str:
@@ -193,14 +193,14 @@ class Format:
         self._first = True
         allowed = sorted((*FORMATS, *(('wide', 'custom-columns-file') if tables else ())))
         if self.name in KUBECTL_FORMATS:
-            raise Lacking(f'the output format {self.name} is for kubectl')
+            raise UnsupportedUsage(f'the output format {self.name} is for kubectl')
         if name and self.name not in allowed:
             problem = f'unable to match a printer suitable for the output format "{output}"'
             raise CommandError(f'{problem}, allowed formats are: {",".join(allowed)}')
         if self.name.startswith('jsonpath') and not self._template:
             raise CommandError('template format specified but no template given')
         if self.name.endswith('-file'):
-            self._read(read(Path(self._template)).decode('utf-8-sig', 'replace'))
+            self._read(read_argument_file(Path(self._template)).decode('utf-8-sig', 'replace'))
         if self.name.startswith('jsonpath'):
             if '{' not in self._template:
                 record_form(LenientForm.JSONPATH, f'kctl -o {output}')

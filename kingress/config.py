@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from kcore.contracts.clusterdns import DOMAIN
+from kcore.contracts.clusterdns import CLUSTER_DOMAIN
 from kcore.settings import Config, Field, Networks
 
 
@@ -15,7 +15,9 @@ class IngressConfig(Config):
 
     kubeconfig: Path = Field(description='Kubeconfig with the ClusterRole kubeling:ingress.')
     identity: str = Field(min_length=1, description='Unique name in the election of the process that writes statuses.')
-    cluster_domain: str = Field(DOMAIN, description='Domain of Services, for backends of the type ExternalName.')
+    cluster_domain: str = Field(
+        CLUSTER_DOMAIN, description='Domain of Services, for backends of the type ExternalName.'
+    )
     private_ranges: Networks = Field((), description='Address ranges of pods and Services that only nodes reach.')
     load_balancer_cidr: str = Field(
         '127.192.0.0/16', description='Loopback range of load balancers, which locates traced pods.'

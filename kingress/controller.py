@@ -13,7 +13,7 @@ from kclient.election import LeaderElector
 from kclient.informer import InformerSet, Store, by_namespace, strip_managed_fields
 from kclient.progress import Wakeup
 from kcore.contracts import catchup, ingress
-from kcore.contracts.clusterdns import DOMAIN
+from kcore.contracts.clusterdns import CLUSTER_DOMAIN
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.simulation import REAL_NODES
 from kcore.meta.gvk import CONFIGMAPS, ENDPOINTSLICES, NAMESPACES, NODES, SECRETS, SERVICES, Resource
@@ -23,11 +23,11 @@ from kcore.tasks import start_essential, start_restarting
 from kingress.endpoints import Endpoints
 from kingress.plan.addresses import release_unused
 from kingress.plan.ingress import plan_ingresses
-from kingress.plan.model import CONFIG_BYTES_MAX, NAMESPACE_INDEX, SECRET_KEYS, Plan, machine_of
+from kingress.plan.model import CONFIG_BYTES_MAX, NAMESPACE_INDEX, SECRET_KEYS, RoutingPlan, machine_of
 from kingress.plan.routes import plan_gateways
-from kingress.plan.shares import Shares
-from kingress.proxy.pool import Dial, Pool
-from kingress.proxy.server import CONNECTIONS_MAX, Server
+from kingress.plan.shares import LimitShares
+from kingress.proxy.pool import BackendPool, Dial
+from kingress.proxy.server import CONNECTIONS_MAX, ProxyServer
 from kingress.routing.table import Address
 from kingress.writer import NAME, Writer
 
@@ -69,7 +69,7 @@ class Controller:
         connections_max: int = CONNECTIONS_MAX,
         *,
         gaps: GapRecorder,
-        domain: str = DOMAIN,
+        domain: str = CLUSTER_DOMAIN,
     ) -> None:
         self.gaps = gaps
         self._domain = domain
@@ -78,8 +78,8 @@ class Controller:
         self._env = client.env
         self._identity = identity
         self._informers = InformerSet(client, transform=_slim)
-        self._pool = Pool(Endpoints(self._informers.get(ENDPOINTSLICES)).lookup, dial)
-        self.server = Server(self._pool, self._env.rng, connections_max)
+        self._pool = BackendPool(Endpoints(self._informers.get(ENDPOINTSLICES)).lookup, dial)
+        self.server = ProxyServer(self._pool, self._env.rng, connections_max)
         self._elector = LeaderElector(client, self._env, NAME, 'kube-system', identity)
         watched = {resource: self._informers.get(resource) for resource in (*ROUTING, SERVICES, NAMESPACES)}
         watched[SECRETS] = self._informers.get(SECRETS, field_selector=NO_HELM_RELEASES)
@@ -89,7 +89,7 @@ class Controller:
         self._stores[CONFIGMAPS] = Store({})
         self._has_config_maps = False
         self._unbound: dict[tuple[str, Address], OSError] = {}
-        self._plan = self._next = self._empty_plan(Shares({}))
+        self._plan = self._next = self._empty_plan(LimitShares({}))
         """The plan in use. It serves until the next one is complete."""
         self._writer: Writer | None = None
         self._stale = Wakeup()
@@ -142,9 +142,9 @@ class Controller:
         finally:
             self._writer = None
 
-    def _empty_plan(self, shares: Shares) -> Plan:
+    def _empty_plan(self, shares: LimitShares) -> RoutingPlan:
         clock = self._env.clock
-        return Plan(
+        return RoutingPlan(
             self._stores,
             clock.wall(),
             self._env.new_uid,
@@ -156,8 +156,8 @@ class Controller:
             self._domain,
         )
 
-    async def _new_plan(self) -> Plan:
-        plan = self._next = self._empty_plan(Shares(self._plan.shares.compiled))
+    async def _new_plan(self) -> RoutingPlan:
+        plan = self._next = self._empty_plan(LimitShares(self._plan.shares.compiled))
         await plan_ingresses(plan)
         await plan_gateways(plan)
         release_unused(plan)

@@ -12,14 +12,14 @@ from pathlib import Path
 import structlog
 
 from kcore.contracts.balancer import INGRESS_CLIENT
-from kcore.contracts.nat64 import untranslated
+from kcore.contracts.nat64 import to_ipv4_if_nat64
 from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
-from kcore.env.net import connected
+from kcore.env.net import connect_or_close
 from kcore.ip import IPV4, family_of, ip_address
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.gate import may_reach
-from knode.network.proxy.sockets import lowest_port, toward
+from knode.network.proxy.sockets import lowest_port, socket_for_backend
 from knode.network.traced import real_endpoint
 from knode.node.errors import NetworkError
 from knode.node.linux import loopback, userns
@@ -41,7 +41,7 @@ async def from_host(host: str, port: int, kind: socket.SocketKind = socket.SOCK_
     A name's addresses are tried in turn. Raises the OSError of the first.
     """
     try:
-        addresses = [untranslated(str(ip_address(host)))]
+        addresses = [to_ipv4_if_nat64(str(ip_address(host)))]
     except ValueError:
         found = await asyncio.get_running_loop().getaddrinfo(host.encode(), port, family=IPV4.domain, type=kind)
         addresses = [str(row[4][0]) for row in found]
@@ -52,7 +52,7 @@ async def from_host(host: str, port: int, kind: socket.SocketKind = socket.SOCK_
     for address in addresses:
         try:
             async with asyncio.timeout(None if address == addresses[-1] else NEXT_ADDRESS_S):
-                return await connected(toward(kind, INGRESS_CLIENT, address), address, port)
+                return await connect_or_close(socket_for_backend(kind, INGRESS_CLIENT, address), address, port)
         except OSError as e:
             errors.append(e)
     raise errors[0]
@@ -77,7 +77,7 @@ class Dialer:
         self._map = loopback.AddressMap(loopback.block_of(balancers), traced) if balancers else loopback.AddressMap()
         self._policies = TracedPolicies(str(policies or ''), self._map)
         self._private = PrivateRanges(private)
-        self._networks = PodNetworks(env, short_hash(min(servers)), userns.available())
+        self._networks = PodNetworks(env, short_hash(min(servers)), userns.best_user_id_mode())
         self._lowest_port = 0
 
     async def prepare(self) -> None:

@@ -14,7 +14,7 @@ from kclient.queue import WorkQueue
 from kcore.contracts.ingress import RESOLVED
 from kcore.meta.objects import Obj, key_of, name_of, namespace_of, uid_of
 from kcore.tasks import start_essential, start_restarting
-from kingress.plan.model import Plan, Write
+from kingress.plan.model import PlannedWrite, RoutingPlan
 
 log = structlog.get_logger('kingress.writer')
 
@@ -30,19 +30,19 @@ REMIND_S = 1800.0
 class Writer:
     """Sends the API writes and the events of the latest plan."""
 
-    def __init__(self, client: Client, plan: Plan) -> None:
+    def __init__(self, client: Client, plan: RoutingPlan) -> None:
         self._client = client
         self._events = EventRecorder(client, client.env, NAME)
         self._writes: WorkQueue[str] = WorkQueue(client.env, cap_s=RETRY_CAP_S)
         self._warnings: WorkQueue[tuple[str, str, str]] = WorkQueue(client.env)
-        self._sent: dict[str, Write] = {}
+        self._sent: dict[str, PlannedWrite] = {}
         """Updates that the cache does not show yet."""
         self._warned: set[tuple[str, str, str]] = set()
         self._reported: dict[tuple[str, str, str], Obj] = {}
         """The warnings that have become events."""
         self.follow(plan)
 
-    def follow(self, plan: Plan) -> None:
+    def follow(self, plan: RoutingPlan) -> None:
         self._plan = plan
         self._sent = {key: write for key, write in self._sent.items() if key in plan.writes}
         for key in plan.writes:
@@ -91,7 +91,7 @@ class Writer:
                 self._writes.add_rate_limited(key, shared=False)
             self._writes.done(key)
 
-    async def _attempt(self, key: str, write: Write) -> bool:
+    async def _attempt(self, key: str, write: PlannedWrite) -> bool:
         verb, resource, obj, cause = write
         try:
             if verb == 'create':

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Annotated
 
 from kcore.settings import Address, Config, Field, relation
-from kcore.validation import After
+from kcore.validation import CheckedBy
 
 ADVICE = (
     'If a majority of the members is healthy, remove this member and add it anew with an empty directory '
@@ -32,7 +32,7 @@ class StoreConfig(Config):
     id: int = Field(1, gt=0, lt=1 << 31, description='ID of this member; a key of --peers.')
     data_dir: Path = Field(description='Directory for the log and the state; created if missing.')
     listen: Address = Field('127.0.0.1:2390', description='HOST:PORT for both clients and peers.')
-    peers: Annotated[dict[int, Address], After(_ids)] = Field(
+    peers: Annotated[dict[int, Address], CheckedBy(_ids)] = Field(
         {}, description='All members as ID=HOST:PORT,...; empty for a single member.'
     )
     join: bool = Field(False, description='Join a running cluster, after `members add`; --peers names its members.')

@@ -22,10 +22,10 @@ log = structlog.get_logger('kstore.datadir')
 
 OWNER = 'member'
 """The name of the file that records which member owns the data directory."""
-ANYONE = 0
+NO_OWNER = 0
 """The owner recorded in a restored directory until its first start."""
 DAMAGE = 'damaged'
-IDENTITY = 'identity.json'
+IDENTITY_FILE = 'identity.json'
 """File of a member that is started with etcd's flags: see `kstore.standalone.identity`."""
 PEER_HISTORIES = 'peers.json'
 """File of what a member knows of its peers' past: see `kstore.member.histories`."""
@@ -48,7 +48,7 @@ def check_not_etcd(data_dir: Path, disk: Disk) -> None:
 
 
 @contextlib.contextmanager
-def hold(data_dir: Path) -> Iterator[None]:
+def lock_directory(data_dir: Path) -> Iterator[None]:
     """Lock an existing data directory against other processes, until the block or this process ends.
 
     Raises Refused, OSError.
@@ -71,11 +71,11 @@ def hold(data_dir: Path) -> Iterator[None]:
 def check_owner(data_dir: Path, disk: Disk, member: int) -> None:
     """Raise Refused for another member's directory: two members with one past could vote twice in a term.
 
-    A damaged file counts as a missing one, because it holds nothing that `claim` cannot write again.
+    A damaged file counts as a missing one, because it holds nothing that `claim_directory` cannot write again.
     """
     path = data_dir / OWNER
     text = disk.read(path) if disk.exists(path) else b''
-    owner = ANYONE
+    owner = NO_OWNER
     found = _OWNER.fullmatch(text)
     if found and zlib.crc32(found[1]) == int(found[4], 16):
         owner = int(found[2])
@@ -87,20 +87,20 @@ def check_owner(data_dir: Path, disk: Disk, member: int) -> None:
             owner = int(found[1])
         elif text:
             log.warning('damaged file is written again', file=str(path))
-    if owner not in (ANYONE, member):
+    if owner not in (NO_OWNER, member):
         raise Refused(
             f'{data_dir} holds the data of member {owner}, not of {member}: '
             'was it copied? Give each member its own; a new one begins with an empty directory'
         )
 
 
-def claim(data_dir: Path, disk: Disk, member: int) -> None:
+def claim_directory(data_dir: Path, disk: Disk, member: int) -> None:
     """Record `member` as the directory's owner. Releases up to 0.2.0 refuse the text, and quote it. Raises OSError."""
     text = b'%d in format %d, which only releases after 0.2.0 can read' % (member, VERSION)
     _write(data_dir / OWNER, disk, b'%s [%08x]\n' % (text, zlib.crc32(text)))
 
 
-def damage(data_dir: Path, disk: Disk) -> str:
+def damage_note(data_dir: Path, disk: Disk) -> str:
     """The note of what the member found damaged, with the remedy; empty if it has served since."""
     try:
         return disk.read(data_dir / DAMAGE).decode(errors='replace').strip()

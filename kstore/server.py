@@ -65,10 +65,10 @@ async def run(config: StoreConfig, env: Env, ready: Ready, site: Site | None = N
     Raises Unusable; OSError when the address is taken; Refused when the data directory is in use, or another member's.
     """
     datadir.check_not_etcd(config.data_dir, env.disk)
-    if site is None and env.disk.exists(config.data_dir / datadir.IDENTITY):
+    if site is None and env.disk.exists(config.data_dir / datadir.IDENTITY_FILE):
         raise Refused(f"{config.data_dir} was made with etcd's flags: start it with those, by the command `kstore`")
     env.disk.mkdir(config.data_dir)
-    with datadir.hold(config.data_dir):
+    with datadir.lock_directory(config.data_dir):
         datadir.check_owner(config.data_dir, env.disk, config.id)
         try:
             _ensure_log(config, env)
@@ -88,7 +88,7 @@ def _ensure_log(config: StoreConfig, env: Env) -> None:
     A new member creates its log before all else, so any other file proves that there was one.
     """
     directory = config.data_dir / 'wal'
-    if wal.begun(directory, env.disk):
+    if wal.has_log(directory, env.disk):
         return
     if config.existing or any(env.disk.exists(config.data_dir / name) for name in (datadir.OWNER, 'state')):
         raise LogCorrupt(f'{directory}: this member has run before, but its log is missing or begins with damage')
@@ -104,7 +104,7 @@ def _one_port(config: StoreConfig, env: Env) -> Site:
 
 
 async def _serve(config: StoreConfig, env: Env, ready: Ready, site: Site, *, drains: bool) -> None:
-    claim = partial(datadir.claim, config.data_dir, env.disk, config.id)
+    claim = partial(datadir.claim_directory, config.data_dir, env.disk, config.id)
     backend = LmdbBackend(config.data_dir / 'state', converting=claim)
     with contextlib.ExitStack() as on_error:
         on_error.callback(backend.close)

@@ -13,7 +13,7 @@ LAUNCHER_HEAD = b'#!/bin/sh\n# Written by Kubeling.\n'
 LAUNCHER_BYTES_MAX = 64 * 1024
 
 
-def read(path: Path) -> bytes:
+def read_argument_file(path: Path) -> bytes:
     """Read a file that the command line names. Raises CommandError."""
     try:
         return Env.real().disk.read(path)

@@ -461,7 +461,7 @@ def pytest_runtest_makereport(
         if chosen:
             words.append(f'--kubeling-kubernetes={",".join(chosen)}')
         add = getattr(report.longrepr, 'addsection', lambda *section: report.sections.append(section))
-        from kcore.env.aiohttp_internals import notice  # noqa: PLC0415 — pytest loads the plugin in every run
+        from kcore.env.aiohttp_internals import fallback_notice  # noqa: PLC0415 — pytest loads the plugin in every run
 
-        add(title, f'replay: {shlex.join(words)}\n{notice()}'.rstrip())
+        add(title, f'replay: {shlex.join(words)}\n{fallback_notice()}'.rstrip())
     return report

@@ -35,9 +35,9 @@ from knode.images.door.directories import remove_tree, temporary_directory
 from knode.node.errors import os_text
 from kubeling.cluster import release
 from kubeling.cluster.access import environment
-from kubeling.cluster.access.foreground import FORWARDED
+from kubeling.cluster.access.foreground import FORWARDED_SIGNALS
 from kubeling.cluster.directory import lock, supervisors
-from kubeling.cluster.directory.processes import survivors
+from kubeling.cluster.directory.processes import wait_for_exit
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import launch, preparation
 from kubeling.cluster.reports import status
@@ -50,12 +50,12 @@ from kubeling.cluster.supervisor.pod_ends import kill_pods
 from kubeling.gaps import TEST_CLUSTERS, GapReport, new_collection
 from kubeling.guard import children
 from kubeling.guard.discovery import find_own_cluster, servers_in, without_servers
-from kubeling.guard.own import ALLOW
+from kubeling.guard.own import ALLOW_VARIABLE
 
 MARK = 'KUBELING_RUN_DIR'
 """The environment variable that identifies the command's processes, also those whose parent has exited."""
 GRACE_S = 5.0
-_REMEDY = f'Let it load the kubeconfig of KUBECONFIG, or set {ALLOW}=1. See `kctl help own-cluster`.'
+_REMEDY = f'Let it load the kubeconfig of KUBECONFIG, or set {ALLOW_VARIABLE}=1. See `kctl help own-cluster`.'
 
 
 @dataclass
@@ -109,7 +109,7 @@ class Throwaway:
             own['KUBELING_REGISTRY'] = layout.registry_host
         if layout and layout.settings.is_upstream:  # a suite that creates its own cluster must not fall back to ours
             own[PROGRAMS_VARIABLE] = layout.settings.control_plane_dir
-        variables = environment.variables(Path(ready['kubeconfig'])) | own
+        variables = environment.child_environment(Path(ready['kubeconfig'])) | own
         found = without_servers(find_own_cluster(os.environ), servers_in(ready['kubeconfig']))
         self._own = found._replace(report=str(self._folder / 'refused'))
         return children.with_guard(variables, self._own) if found.servers else variables
@@ -117,7 +117,7 @@ class Throwaway:
     def check_command(self, argv: Sequence[str], variables: Mapping[str, str]) -> None:
         """Raise ClusterError if the command line selects the user's own cluster."""
         named = self._own.named_by(argv, variables)
-        if named and not variables.get(ALLOW):
+        if named and not variables.get(ALLOW_VARIABLE):
             raise ClusterError(f'the command selects your own cluster: {named}. {_REMEDY}')
 
     def refusals(self) -> str:
@@ -147,7 +147,7 @@ class Throwaway:
     def _keep(self, peer: socket.socket) -> NoReturn:
         try:
             os.setsid()
-            for number in FORWARDED:  # a CI runner signals all processes; the command ends first
+            for number in FORWARDED_SIGNALS:  # a CI runner signals all processes; the command ends first
                 signal.signal(number, lambda *_: None)
             try:
                 with suppress(ConnectionError):
@@ -243,7 +243,7 @@ def _processes(
 ) -> Iterator[Path]:
     owner, _open_until_exit = os.pipe()
     with (
-        lock.exclusive(layout, env) as held,
+        lock.exclusive_lock(layout, env) as held,
         launched(layout, env, held, progress.say, owner=owner, movable=True) as (placed, reports),
     ):
         launch.wait_until_up(placed, reports, env, progress)
@@ -301,4 +301,4 @@ def _stop(roots: Iterable[psutil.Process], number: signal.Signals) -> list[psuti
     for process in found:
         with suppress(psutil.Error):
             process.send_signal(number)
-    return survivors(found, GRACE_S)
+    return wait_for_exit(found, GRACE_S)

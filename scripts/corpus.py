@@ -86,7 +86,7 @@ def read(paths: Iterable[Path], refused: Callable[[str, str], None]) -> list[Man
     """All objects of all files; a file that cannot be read is refused as a whole."""
     found: list[Manifest] = []
     for path in paths:
-        below = (p for p in sorted(path.rglob('*')) if p.suffix in manifests.SUFFIXES and p.is_file())
+        below = (p for p in sorted(path.rglob('*')) if p.suffix in manifests.MANIFEST_SUFFIXES and p.is_file())
         for file in below if path.is_dir() else [path]:
             try:
                 found += manifests.read([str(file)])

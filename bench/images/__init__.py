@@ -29,7 +29,7 @@ PARTS_S = {'pull': 10, 'start': 10, 'traffic': 60, 'pods': 25, 'build': 15, 'mod
 
 
 def run(settings: Settings) -> None:
-    ids = userns.available()
+    ids = userns.best_user_id_mode()
     if ids is None or not all(map(shutil.which, PROGRAMS)):
         sys.exit(f'bench images needs user namespaces and {", ".join(PROGRAMS)}')
     print(f'images: uid {os.geteuid()}, user ids: {ids}, {os.cpu_count()} cores', file=sys.stderr)

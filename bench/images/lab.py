@@ -17,7 +17,7 @@ from kcore.env import Env
 from knode.images.layers.unpacker import remove_trees
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.images import ImageSettings, RegistryImages
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.node.machine import architecture
 from tests.support.registry.recipes import Recipe, agnhost, busybox
 from tests.support.registry.server import RegistryServer
@@ -28,7 +28,7 @@ class Lab:
     settings: Settings
     directory: Path
     registry: RegistryServer
-    ids: Ids
+    ids: UserIdMode
 
     def wants(self, case: str) -> bool:
         return self.settings.wants('images', case)

@@ -22,7 +22,7 @@ from kcore.env import Env
 from kcore.meta.gvk import PODS
 from kcore.tasks import start
 from knode.node.machine import short_hash
-from knode.runtime.disk import usage
+from knode.runtime.disk import disk_usage
 from tests.support.registry.recipes import busybox
 
 COUNT = 100
@@ -101,5 +101,5 @@ def footprint_kib(data: Path) -> dict[str, float]:
     return {
         'pss': sum(map(_pss_bytes, processes(data))) / 1024,
         'kernel': sum(int(meminfo[name].split()[0]) for name in KERNEL_MEMORY),
-        'disk': usage(data / 'node-1')[0] / 1024,
+        'disk': disk_usage(data / 'node-1')[0] / 1024,
     }

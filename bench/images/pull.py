@@ -10,13 +10,13 @@ import time
 from bench.common import now
 from bench.figures import Figures, emit
 from bench.images.lab import Lab, children_cpu_s
-from knode.images.reference import parse
+from knode.images.reference import parse_reference
 from knode.images.registry.keyring import Keyring
 from knode.images.registry.progress import Progress
 
 
 async def measure(lab: Lab) -> None:
-    reference = parse(lab.large_image())
+    reference = parse_reference(lab.large_image())
     content = lab.registry.content
     manifest = json.loads(content.manifests[reference.repository, reference.tag][1])
     ours = Figures()

@@ -13,10 +13,10 @@ from bench.figures import Figures, emit
 from bench.images.lab import Lab, processes_cpu_s, report_starts
 from bench.pods import BenchError
 from kcore.env import Env
-from knode.images.reference import parse
+from knode.images.reference import parse_reference
 from knode.images.registry.keyring import Keyring
 from knode.images.registry.progress import Progress
-from knode.runtime.driver import ContainerSpec, Root, Sandbox
+from knode.runtime.driver import ContainerSpec, ImageRoot, SandboxSpec
 from knode.runtime.process import ProcessDriver
 from tests.support.registry.recipes import busybox
 
@@ -28,7 +28,7 @@ async def measure(lab: Lab) -> None:
     samples: dict[str, list[tuple[float, float]]] = {'plain process': [], 'host: container': [], 'image container': []}
     driver = ProcessDriver(Env.real())
     async with lab.store() as images:
-        layers = (await images.pull(parse(lab.image(busybox)), Keyring(), Progress())).layers
+        layers = (await images.pull(parse_reference(lab.image(busybox)), Keyring(), Progress())).layers
         await driver.prepare()
         try:
             for n in range(lab.count(STARTS)):
@@ -56,9 +56,9 @@ def _process() -> tuple[float, float]:
 async def _container(driver: ProcessDriver, directory: Path, layers: tuple[str, ...]) -> tuple[float, float]:
     directory.mkdir()
     name = directory.name
-    root = Root(layers, f'{directory}/upper', f'{directory}/work') if layers else None
+    root = ImageRoot(layers, f'{directory}/upper', f'{directory}/work') if layers else None
     spec = ContainerSpec(name, 'c', 0, SLEEP, {}, '/', f'{directory}/log', root=root, staging=f'{directory}/staging')
-    handle = await driver.open(Sandbox(name, 'bench', name, str(directory), hostname=name), lambda: None)
+    handle = await driver.open(SandboxSpec(name, 'bench', name, str(directory), hostname=name), lambda: None)
     try:
         shim = psutil.Process(handle.pid)
         before = processes_cpu_s([shim, *shim.children(recursive=True)])

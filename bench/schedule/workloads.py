@@ -11,7 +11,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple
 
-from kcontrol.scheduler.nodeinfo import HOSTNAME, ZONE
+from kcontrol.scheduler.nodeinfo import HOSTNAME_LABEL, ZONE
 from kcontrol.scheduler.terms import PREFERRED, REQUIRED
 from kcore.meta.objects import Obj
 
@@ -21,7 +21,7 @@ REPLICA_SETS = 200
 
 def node(i: int, zones: int = 1, cpu: int = 4_000, memory: int = 32_768) -> Obj:
     """Build a Node. `cpu` is in millicores and `memory` in MiB, as for pods."""
-    meta = {'name': f'node-{i}', 'labels': {HOSTNAME: f'node-{i}', ZONE: f'zone-{i % zones}'}}
+    meta = {'name': f'node-{i}', 'labels': {HOSTNAME_LABEL: f'node-{i}', ZONE: f'zone-{i % zones}'}}
     status = {'capacity': {'cpu': f'{cpu}m', 'memory': f'{memory}Mi', 'pods': '110'}}
     return {'apiVersion': 'v1', 'kind': 'Node', 'metadata': meta, 'spec': {}, 'status': status}
 
@@ -60,7 +60,7 @@ def _together(app: str) -> Obj:
 
 
 def _apart(app: str) -> Obj:
-    return {'affinity': {'podAntiAffinity': {REQUIRED: [_term(app, HOSTNAME)]}}}
+    return {'affinity': {'podAntiAffinity': {REQUIRED: [_term(app, HOSTNAME_LABEL)]}}}
 
 
 def _spread(app: str) -> Obj:
@@ -76,7 +76,9 @@ def _varied_pod(i: int) -> Obj:
     """A pod with its own requests. The scheduling rules differ between the ReplicaSets, which take turns."""
     rng = random.Random(i)
     app = f'app-{i % REPLICA_SETS}'
-    shy = {'affinity': {'podAntiAffinity': {PREFERRED: [{'weight': 50, 'podAffinityTerm': _term(app, HOSTNAME)}]}}}
+    shy = {
+        'affinity': {'podAntiAffinity': {PREFERRED: [{'weight': 50, 'podAffinityTerm': _term(app, HOSTNAME_LABEL)}]}}
+    }
     rules = [{}, {}, {}, _in_two_zones(), _together(app), _apart(app), _spread(app), shy][i % 8]
     return _replica(i, cpu=rng.randint(10, 1_000), memory=rng.randint(16, 2_048), **rules)
 

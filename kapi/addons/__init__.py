@@ -7,7 +7,7 @@ from importlib import resources
 
 import yaml
 
-from kcore.contracts.addons import MANAGER as MANAGER
+from kcore.contracts.addons import ADDON_MANAGER as ADDON_MANAGER
 from kcore.meta.objects import Obj, annotations_of, namespace_of
 
 NAMESPACES = ('', 'kube-system')
@@ -15,7 +15,7 @@ NAMESPACES = ('', 'kube-system')
 
 Elsewhere the name of the field manager means nothing, since any client can take it.
 """
-REPLACES = 'kubeling.dev/replaces-built-in'
+REPLACES_ANNOTATION = 'kubeling.dev/replaces-built-in'
 """Annotation of a user's object that has replaced a built-in one: `default` if that was the default class."""
 DEFAULT_MARK = '/is-default-class'
 NEW_CLUSTERS_ONLY = 'kubeling.dev/default-in-new-clusters-only'
@@ -58,7 +58,11 @@ def managers(obj: Obj) -> set[str]:
 
 def is_built_in(obj: Obj) -> bool:
     """Whether the object is one that Kubeling adds to upstream's defaults. A user may have edited it."""
-    return namespace_of(obj) in NAMESPACES and MANAGER in managers(obj) and REPLACES not in annotations_of(obj)
+    return (
+        namespace_of(obj) in NAMESPACES
+        and ADDON_MANAGER in managers(obj)
+        and REPLACES_ANNOTATION not in annotations_of(obj)
+    )
 
 
 def is_untouched(obj: Obj) -> bool:

@@ -11,7 +11,7 @@ from kapi.leniency import Leniency, LenientCase
 from kcore.cel.engine import Budget, OverBudget
 from kcore.cel.lexer import CompileError
 from kcore.cel.library.times import Duration, Timestamp
-from kcore.cel.values import EvalError, Maybe, type_name
+from kcore.cel.values import EvalError, OptionalValue, type_name
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 
@@ -123,7 +123,7 @@ def _json(value: Any) -> Any:
             return list(map(_json, value))
         case Mapping():
             return {str(key): _json(item) for key, item in value.items()}
-        case Maybe():
+        case OptionalValue():
             return _json(value.value)
         case bytes():
             return base64.b64encode(value).decode()

@@ -13,7 +13,7 @@ from kapi.admission.chain import Attributes
 from kapi.authn.user import AUTHENTICATED, User
 from kapi.authz import union
 from kapi.errors import Forbidden
-from kcore.cel.library.authorizer import Authorizer, Check, Decision, ResourceCheck
+from kcore.cel.library.authorizer import AuthorizationCheck, Authorizer, Decision, ResourceCheck
 
 T = TypeVar('T')
 DECISIONS_MAX = 100
@@ -33,7 +33,7 @@ class Decisions:
         self._made: dict[union.AccessRequest, Decision] = {}
         self.pending: union.AccessRequest | None = None
 
-    def names(self) -> dict[str, Check]:
+    def names(self) -> dict[str, AuthorizationCheck]:
         """The `authorizer` variables for expressions."""
         a = self._a
         r = self._a.request_kind.resource
@@ -47,7 +47,7 @@ class Decisions:
         )
         return {'authorizer': Authorizer(self._decide), 'authorizer.requestResource': own}
 
-    def _decide(self, c: Check, verb: str) -> Decision:
+    def _decide(self, c: AuthorizationCheck, verb: str) -> Decision:
         question = union.AccessRequest(
             self._user(c.account),
             verb,

@@ -16,10 +16,10 @@ import structlog
 from kapi.admission.reinvocation import Reinvocation
 from kapi.authn.user import User
 from kapi.errors import Forbidden
-from kapi.memo import Memo
+from kapi.memo import BoundedCache
 from kapi.registry.kind import Kind
 from kapi.registry.options import DeleteOptions, WriteOptions, admission_options
-from kapi.registry.strategy import Path
+from kapi.registry.strategy import FieldPath
 from kapi.storage.base import StorageError
 from kapi.storage.cache import Cache
 from kapi.storage.resource import ResourceCache
@@ -69,7 +69,7 @@ class Attributes:
     """The state of reinvocation. It is set once a mutating webhook or policy has matched the write."""
     is_patched: bool = False
     """Whether a webhook or policy has patched the object."""
-    empties: Sequence[Path] = ()
+    empties: Sequence[FieldPath] = ()
     """See `Write.empties`."""
     named_in_url: bool = True
     """False for a POST of a new object; true also for a PUT or an apply that creates one."""
@@ -223,13 +223,13 @@ PluginCalls = list[tuple[Plugin, ResourceCache | None]]
 """Plugins in order, each with the configuration without which it is skipped; None if it is always called."""
 
 
-class Chain:
+class AdmissionChain:
     """Runs the admission plugins in order."""
 
     def __init__(self, plugins: Sequence[Plugin]) -> None:
         self._plugins = plugins
         self._dynamic_plugins = [(p, p.configuration) for p in plugins if isinstance(p, DynamicPlugin)]
-        self._cached_calls = Memo[tuple[str, ...], PluginCalls]()
+        self._cached_calls = BoundedCache[tuple[str, ...], PluginCalls]()
 
     def _calls(self, phase: Phase, a: Attributes) -> PluginCalls:
         """The plugins that handle this phase of a write, in the order in which they are called."""

@@ -40,7 +40,7 @@ Prepare = Callable[[Obj], Obj]
 """A function that defaults and validates a manifest as the API does. It raises ApiError."""
 
 
-class Manifests:
+class AdmissionManifests:
     def __init__(self, directories: dict[str, Path], env: Env, gates: Gates, prepare: Prepare) -> None:
         """Load the directory of each plugin. Raises BadSetting."""
         self._disk = env.disk

@@ -22,7 +22,7 @@ from kcore.meta.selectors import SelectorError, from_label_selector
 Equivalents = Callable[[Kind], Sequence[Kind]]
 """A function that gives all kinds that serve the same objects as the given kind."""
 CONFIGURATION_GROUP = 'admissionregistration.k8s.io'
-REVIEWS = {
+UNADMITTED_RESOURCES = {
     'authentication.k8s.io': ('selfsubjectreviews', 'tokenreviews'),
     'authorization.k8s.io': (
         'localsubjectaccessreviews',

@@ -9,9 +9,9 @@ from kapi.admission.chain import Attributes
 from kapi.admission.reinvocation import Reinvocation
 from kapi.admission.versions import check_version, take_over
 from kapi.errors import BadRequest, InternalError, UndecodableObject
-from kapi.registry.normal import Conform, normalise
-from kapi.registry.options import Validation
-from kapi.schemas.builtin import definitions
+from kapi.registry.normal import SchemaConformer, normalise
+from kapi.registry.options import FieldValidation
+from kapi.schemas.builtin import builtin_definitions
 from kapi.schemas.decode import DecodeError, as_object
 from kapi.storage.codec import clone
 from kcore import gostruct
@@ -50,7 +50,7 @@ def begin(a: Attributes) -> Reinvocation:
     return a.reinvocation
 
 
-def decoded(seen: Attributes, patched: Obj, conform: Conform, validation: Validation = 'Ignore') -> Obj:
+def decoded(seen: Attributes, patched: Obj, conform: SchemaConformer, validation: FieldValidation = 'Ignore') -> Obj:
     """Decode the result of a patch of `seen.obj`. Raises InternalError."""
     try:
         as_object(patched)
@@ -86,7 +86,7 @@ async def adopt(a: Attributes, seen: Attributes, obj: Obj) -> None:
         normalise(a.kind, a.obj)
 
 
-def end(a: Attributes, plugin: str, conform: Conform) -> None:
+def end(a: Attributes, plugin: str, conform: SchemaConformer) -> None:
     """End a plugin's pass. Only now does upstream convert a patched object back to the type of the request."""
     state = a.reinvocation
     if state is None:
@@ -97,7 +97,7 @@ def end(a: Attributes, plugin: str, conform: Conform) -> None:
     state.leave(plugin, a.obj)
 
 
-def _convert(a: Attributes, obj: Obj, conform: Conform) -> None:
+def _convert(a: Attributes, obj: Obj, conform: SchemaConformer) -> None:
     if a.kind.edition and a.subresource_type is None:
         check_version(obj, a.kind)
         return
@@ -122,7 +122,7 @@ def is_changed(a: Attributes, seen: Attributes, obj: Obj) -> bool:
     return any('time' in entry and entry not in old for entry in new)
 
 
-def _options(types: Obj, obj: Obj, validation: Validation) -> Obj:
+def _options(types: Obj, obj: Obj, validation: FieldValidation) -> Obj:
     """The patched options of a connection, without unknown and empty ones. Raises Mismatch, InternalError."""
     types = {'apiVersion': str, 'kind': str, **types}
     unknown = [f'unknown field "{key}"' for key in obj if key not in types]
@@ -139,14 +139,14 @@ def _check_type(seen: Attributes, obj: Obj) -> None:
     if (api_version, kind) != (r.api_version, r.kind):
         group, _, version = api_version.rpartition('/')
         key = f'{group}/{version}/{kind}'
-        if key not in _RETIRED and key not in definitions(seen.kind.strategy.gates).kinds:
+        if key not in _RETIRED and key not in builtin_definitions(seen.kind.strategy.gates).kinds:
             scheme = 'pkg/api/legacyscheme/scheme.go:30'
             raise InternalError(f'no kind "{kind}" is registered for version "{api_version}" in scheme "{scheme}"')
         if (group, kind) != (r.group, r.kind):
             raise InternalError(f'converting ({version}.{kind}) to ({r.version}.{r.kind}): unknown conversion')
 
 
-def _custom(r: Resource, obj: Obj, conform: Conform) -> Obj:
+def _custom(r: Resource, obj: Obj, conform: SchemaConformer) -> Obj:
     """A patched custom resource, or its Scale. It keeps unknown and empty fields, which are pruned later."""
     if not obj.get('kind'):
         raise InternalError("Object 'Kind' is missing in the patched object")

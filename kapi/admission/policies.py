@@ -29,13 +29,13 @@ POLICY_RESOURCES = tuple(
     for phase in ('mutating', 'validating')
     for ending in ('policies', 'policybindings')
 )
-DEFINITIONS = key_prefix(CRDS)
+CRD_PREFIX = key_prefix(CRDS)
 
 
 def find_param_kind(find: Find, definitions: Cache | DelayedCopy, group: str, version: str, name: str) -> Kind | None:
     """Find a paramKind. A custom one needs its CRD in `definitions`, which may lag as upstream's discovery does."""
     kind = find(group, version, name)
-    return None if kind and kind.edition and definitions.peek(DEFINITIONS + kind.resource.qualified) is None else kind
+    return None if kind and kind.edition and definitions.peek(CRD_PREFIX + kind.resource.qualified) is None else kind
 
 
 class PolicyError(CelError):

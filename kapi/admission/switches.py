@@ -42,7 +42,7 @@ The plugins for pod groups would act only behind closed gates.
 
 
 @dataclass(frozen=True, slots=True)
-class Switches:
+class PluginSwitches:
     """The names of the admission plugins that the operator turned on and off."""
 
     on: tuple[str, ...] = ()

@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from itertools import islice, product
 
-from kapi.cel.admission import ALWAYS, AUTHORIZER, variables_type
+from kapi.cel.admission import AUTHORIZER_VARIABLES, COMMON_VARIABLES, variables_type
 from kapi.registry.kind import Kind
 from kcore.cel.compiler import check
 from kcore.cel.lexer import CompileError
 from kcore.cel.names import unescape
-from kcore.cel.releases import of_release
+from kcore.cel.releases import libraries_of_release
 from kcore.cel.types import DYN, STRING, Type, list_of, map_of
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.gvk import Resource
@@ -59,7 +59,7 @@ class TypeChecking:
         """Set up the type checking of policies. `find` gives the kind of a group, version and plural."""
         self._find = find
         self._node = node
-        self._libraries = of_release(gates)
+        self._libraries = libraries_of_release(gates)
 
     def status(self, policy: Obj) -> Obj:
         """The policy's `status.typeChecking`; `{}` if there are no warnings."""
@@ -90,7 +90,13 @@ class TypeChecking:
     def _against(self, resource: Resource, spec: Obj, text: str) -> str:
         judged = _type_of(self._node(resource), f'{resource.kind}Type')
         variables: dict[str, Type] = {}
-        names = {**ALWAYS, **AUTHORIZER, 'object': judged, 'oldObject': judged, 'variables': variables_type(variables)}
+        names = {
+            **COMMON_VARIABLES,
+            **AUTHORIZER_VARIABLES,
+            'object': judged,
+            'oldObject': judged,
+            'variables': variables_type(variables),
+        }
         kind = spec.get('paramKind')
         if kind:
             group, _, version = str(kind.get('apiVersion')).rpartition('/')

@@ -8,16 +8,16 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass
 
-from kapi.backends import Backend, Transport
+from kapi.backends import Backend, BackendTransport
 from kapi.registry.catalog import version_rank
 from kapi.storage.cache import Cache
 from kcore.meta.objects import Obj, condition_is, spec_of
 
-PREFIX = '/registry/apiregistration.k8s.io/apiservices/'
+APISERVICE_PREFIX = '/registry/apiregistration.k8s.io/apiservices/'
 
 
 @dataclass(slots=True)
-class Remote:
+class AggregatedApi:
     """One group and version that is served elsewhere."""
 
     name: str
@@ -53,29 +53,29 @@ class Aggregator:
     `generation` grows when clients would see a change.
     """
 
-    def __init__(self, cache: Cache, transport: Transport) -> None:
+    def __init__(self, cache: Cache, transport: BackendTransport) -> None:
         self._cache = cache
         self.transport = transport
         self.generation = 0
         self.outages: Counter[tuple[str, str]] = Counter()
         """How often this server marked an APIService unavailable, by name and reason."""
         self._changes = -1
-        self._remotes: dict[tuple[str, str], Remote] = {}
+        self._remotes: dict[tuple[str, str], AggregatedApi] = {}
 
     def sync(self) -> None:
         """Update the table from the cached APIServices. This costs one comparison if nothing has changed."""
-        resource = self._cache.resource(PREFIX)
+        resource = self._cache.resource(APISERVICE_PREFIX)
         if resource.changes == self._changes:
             return
         self._changes = resource.changes
-        found: dict[tuple[str, str], Remote] = {}
+        found: dict[tuple[str, str], AggregatedApi] = {}
         for entry in resource.entries.values():
             spec = spec_of(entry.obj)
             backend = backend_of(spec)
             if backend is None:
                 continue
             key = (spec.get('group') or '', spec.get('version') or '')
-            remote = Remote(
+            remote = AggregatedApi(
                 entry.obj['metadata']['name'],
                 *key,
                 backend,
@@ -95,7 +95,7 @@ class Aggregator:
     def forget_outages_of_deleted(self) -> None:
         """Drop the counts of APIServices that no longer exist."""
         for name, reason in [*self.outages]:
-            if self._cache.peek(PREFIX + name) is None:
+            if self._cache.peek(APISERVICE_PREFIX + name) is None:
                 del self.outages[name, reason]
 
     def learned(self, group: str, version: str, resources: list[Obj] | None, openapi_url: str) -> None:
@@ -106,14 +106,14 @@ class Aggregator:
             remote.openapi_url = openapi_url
             self.generation += 1
 
-    def remotes(self) -> list[Remote]:
+    def remotes(self) -> list[AggregatedApi]:
         """All remote versions by priority: higher groups first, and within a group the preferred version first."""
         self.sync()
         remotes = sorted(self._remotes.values(), key=lambda r: r.group_priority)
         highest = {r.group: r.group_priority for r in remotes}  # a group has the highest priority of its versions
         return sorted(remotes, key=lambda r: (-highest[r.group], r.group, -r.version_priority, version_rank(r.version)))
 
-    def remote_of(self, path: str) -> Remote | None:
+    def remote_of(self, path: str) -> AggregatedApi | None:
         """The remote that serves a URL path; None if this server does."""
         self.sync()
         if not self._remotes:

@@ -1,7 +1,7 @@
 """Audit: the first matching rule of the policy file decides, and each stage of a request becomes one line.
 
-Whatever a policy says, requests that carry a Secret or a token are kept at Metadata (`secret`). Lines are buffered by
-the kernel only. Source: apiserver pkg/audit/policy, audit.k8s.io/v1.
+Whatever a policy says, requests that carry a Secret or a token are kept at Metadata (`may_hold_secrets`). Lines are
+buffered by the kernel only. Source: apiserver pkg/audit/policy, audit.k8s.io/v1.
 """
 
 from __future__ import annotations
@@ -140,7 +140,7 @@ class Policy:
         """Decide by the first matching rule. A rule's `omitManagedFields` overrides the policy's."""
         for rule in self.rules:
             if rule.matches(info, user):
-                level = 'Metadata' if rule.level != 'None' and secret(info) else rule.level
+                level = 'Metadata' if rule.level != 'None' and may_hold_secrets(info) else rule.level
                 omit = self.omit_managed_fields if rule.omit_managed_fields is None else rule.omit_managed_fields
                 return AuditDecision(level, frozenset(self.omit_stages + rule.omit_stages), omit)
         return NOT_AUDITED
@@ -149,7 +149,7 @@ class Policy:
 EVERYTHING = Policy((Rule('Metadata'),), ('RequestReceived',))
 
 
-def secret(info: RequestInfo) -> bool:
+def may_hold_secrets(info: RequestInfo) -> bool:
     """Whether the bodies of the request or its response may hold secrets, and so must never be logged."""
     return (info.group, info.plural) in _SECRET or info.subresource == 'token'
 
@@ -186,7 +186,7 @@ def _unknown_stages(at: str, stages: tuple[str, ...]) -> Iterator[str]:
 
 
 @dataclass(frozen=True, slots=True)
-class Rotation:
+class LogRotation:
     """A log larger than `size_bytes` is renamed to `<name>.1`, and older ones move on up to `<name>.<backups>`.
 
     With 0 backups all are kept, as in Kubernetes.
@@ -199,7 +199,7 @@ class Rotation:
 class AuditLog:
     """Writes events; a failed write is logged and never fails the request."""
 
-    def __init__(self, policy: Policy, path: Path, env: Env, rotation: Rotation) -> None:
+    def __init__(self, policy: Policy, path: Path, env: Env, rotation: LogRotation) -> None:
         self.policy = policy
         self._path = path
         self._env = env
@@ -261,7 +261,7 @@ class AuditLog:
 
 
 def audit_log(
-    policy_file: Path | None, path: Path | None, env: Env, rotation: Rotation, gates: Gates
+    policy_file: Path | None, path: Path | None, env: Env, rotation: LogRotation, gates: Gates
 ) -> AuditLog | None:
     """Open the audit log; None without a path. Without a policy all requests are logged. Raises BadPolicy."""
     if path is None:

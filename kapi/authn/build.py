@@ -14,14 +14,14 @@ from kapi.authn.identity import ForApiAudiences, TokenAuthenticator
 from kapi.authn.remote import from_kubeconfig
 from kapi.authn.service_account import ServiceAccountTokens
 from kapi.authn.static import BootstrapTokens, StaticTokens
-from kapi.authn.tokens import Tokens
+from kapi.authn.tokens import TokenIssuer
 from kapi.authn.union import Authenticators
 from kapi.authn.webhook import WebhookTokens
 from kapi.authn.x509 import Certificates
 from kapi.config import ApiConfig
 from kapi.configfile import ConfigFile
 from kapi.storage.cache import Cache
-from kcore.contracts.pace import KUBERNETES, REVOKED_TOKEN
+from kcore.contracts.pace import KUBERNETES_PACE, REVOKED_TOKEN
 from kcore.env import Env
 from kcore.features import ungated
 from kcore.features.gates import Gates
@@ -95,7 +95,7 @@ class Authentication:
             webhook = WebhookTokens(self._webhook, config.authentication_token_webhook_version, audiences, self._gates)
             ttl_s = config.authentication_token_webhook_cache_ttl_s
             chain.append(TokenCache(webhook, env.clock, accepted_s=ttl_s, unknown_s=ttl_s))
-        if config.pace == KUBERNETES:
+        if config.pace == KUBERNETES_PACE:
             return TokenCache(TokenUnion(chain), env.clock, accepted_s=REVOKED_TOKEN.seconds, unknown_s=0)
         return TokenUnion(chain)
 
@@ -139,7 +139,7 @@ def check_front_proxy(config: ApiConfig, env: Env, gates: Gates) -> None:
         raise BadSetting('--requestheader-client-ca-file overlaps --client-ca, so set --requestheader-allowed-names')
 
 
-def _tokens(config: ApiConfig, env: Env) -> Tokens:
+def _tokens(config: ApiConfig, env: Env) -> TokenIssuer:
     file = config.service_account_signing_key_file
     if file is None:
         log.warning('no key for service account tokens was given; tokens end with this process')
@@ -147,4 +147,4 @@ def _tokens(config: ApiConfig, env: Env) -> Tokens:
     else:
         source = keys.KeyFiles(file, config.service_account_key_file, env)
     issuer = config.service_account_issuer
-    return Tokens(source, issuer, config.api_audiences or (issuer,), env)
+    return TokenIssuer(source, issuer, config.api_audiences or (issuer,), env)

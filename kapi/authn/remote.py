@@ -24,8 +24,8 @@ from kcore import gostruct
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kcore.network.calls import RETRIES_MAX, SUCCESS, Client, NoReply, Reply, call
-from kcore.network.proxies import PORTS
+from kcore.network.calls import RETRIES_MAX, SUCCESS_CODES, CallClient, NoReply, Reply, call_with_retries
+from kcore.network.proxies import PROXY_PORTS
 from kcore.network.proxy_choice import ProxyChoice
 from kcore.network.trust import foreign_client
 from kcore.tasks import BadSetting
@@ -76,7 +76,7 @@ class RemoteClient:
         self._timeout_s = timeout_s
         self._read_credentials = credentials
         self._credentials = credentials()
-        self._client = Client(env, CONNECTIONS_MAX, proxies)
+        self._client = CallClient(env, CONNECTIONS_MAX, proxies)
 
     async def post(self, body: Obj) -> Obj:
         """Send a review, and return the response's JSON object. Raises RemoteError."""
@@ -119,11 +119,11 @@ class RemoteClient:
         )
         try:
             # Upstream fetches a provider's documents with Go's plain client, which ignores `Retry-After`.
-            reply = await call(send, self._timeout_s, retries=0 if method == 'GET' else RETRIES_MAX)
+            reply = await call_with_retries(send, self._timeout_s, retries=0 if method == 'GET' else RETRIES_MAX)
         except NoReply as e:
             raise (_Transient if e.is_reset else RemoteError)(f'{url}: {e}') from None
         status = reply.status
-        if status in SUCCESS:
+        if status in SUCCESS_CODES:
             return reply
         is_transient = bool(reply.retry_after_s) if status == 503 else status == 429 or status >= 500
         raise (_Transient if is_transient else RemoteError)(f'{url} answered {status}')
@@ -165,7 +165,7 @@ def from_kubeconfig(
 def _fixed_proxy(url: str, env: Env) -> ProxyChoice:
     """The choice that a kubeconfig's `proxy-url` makes. Raises ValueError, whose text lacks the URL's password."""
     parts = urlsplit(url)
-    if parts.scheme not in PORTS or not parts.hostname or parts.port == 0:
+    if parts.scheme not in PROXY_PORTS or not parts.hostname or parts.port == 0:
         raise ValueError('proxy-url must be a URL with the scheme http, https or socks5')
     return ProxyChoice(env.clock, fixed=url)
 

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
 
 from kapi.authn.identity import BadToken, TokenInfo
-from kapi.authn.tokens import LEEWAY_S, BoundObject, Claims, Tokens
+from kapi.authn.tokens import LEEWAY_S, BoundObject, Claims, TokenIssuer
 from kapi.storage.cache import Cache
 from kcore.contracts.tokensecrets import INVALID_SINCE
 from kcore.env import Env
@@ -30,7 +30,7 @@ async def _nothing(_secret: Obj) -> None:
 
 class ServiceAccountTokens:
     def __init__(
-        self, tokens: Tokens, cache: Cache, env: Env, note_use: Callable[[Obj], Awaitable[None]] = _nothing
+        self, tokens: TokenIssuer, cache: Cache, env: Env, note_use: Callable[[Obj], Awaitable[None]] = _nothing
     ) -> None:
         """Set up the authenticator of service account tokens.
 

@@ -18,7 +18,7 @@ from typing import Any
 from kapi.authn.user import AUTHENTICATED, User, authenticated
 from kapi.configfile import warn_of_ignored
 from kapi.storage.cache import Cache
-from kcore.contracts.jointoken import TOKEN
+from kcore.contracts.jointoken import TOKEN_PATTERN
 from kcore.env import Env
 from kcore.meta.times import parse_time
 from kcore.tasks import BadSetting
@@ -86,7 +86,7 @@ class BootstrapTokens:
         self._env = env
 
     async def user_of(self, token: str) -> User | None:
-        match = TOKEN.fullmatch(token)
+        match = TOKEN_PATTERN.fullmatch(token)
         if match is None:
             return None
         entry = self._cache.peek(f'/registry/secrets/kube-system/bootstrap-token-{match[1]}')

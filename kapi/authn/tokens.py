@@ -22,7 +22,7 @@ from kcore.ages import SKEW_S
 from kcore.env import Env
 from kcore.meta.objects import Obj
 
-GROUP = 'system:serviceaccounts'
+SERVICE_ACCOUNTS_GROUP = 'system:serviceaccounts'
 PRIVATE = 'kubernetes.io'
 LEGACY_ISSUER = 'kubernetes/serviceaccount'
 LEGACY = 'kubernetes.io/serviceaccount'
@@ -97,7 +97,7 @@ class Claims:
 
 
 @dataclass(slots=True)
-class Tokens:
+class TokenIssuer:
     """Issues and checks service account tokens. All API servers with the same keys and issuer agree."""
 
     source: KeySource
@@ -248,4 +248,9 @@ def _legacy(payload: _Payload, audiences: tuple[str, ...]) -> Claims:
 
 
 def _user(namespace: str, name: str, uid: str, extra: dict[str, tuple[str, ...]]) -> User:
-    return User(f'system:serviceaccount:{namespace}:{name}', (GROUP, f'{GROUP}:{namespace}', AUTHENTICATED), uid, extra)
+    return User(
+        f'system:serviceaccount:{namespace}:{name}',
+        (SERVICE_ACCOUNTS_GROUP, f'{SERVICE_ACCOUNTS_GROUP}:{namespace}', AUTHENTICATED),
+        uid,
+        extra,
+    )

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from urllib.parse import unquote
 
-MASTERS = 'system:masters'
+MASTERS_GROUP = 'system:masters'
 AUTHENTICATED = 'system:authenticated'
 UNAUTHENTICATED = 'system:unauthenticated'
 CREDENTIAL_ID = 'authentication.kubernetes.io/credential-id'
@@ -34,7 +34,7 @@ class User:
 
 
 ANONYMOUS = User('system:anonymous', (UNAUTHENTICATED,))
-SYSTEM = User('system:apiserver', (MASTERS, AUTHENTICATED))
+API_SERVER_USER = User('system:apiserver', (MASTERS_GROUP, AUTHENTICATED))
 """The user of the API server's own writes, such as those of the bootstrap objects."""
 
 

@@ -20,7 +20,7 @@ from kapi.authn.configuration import (
     JwtRules,
     PrefixedClaimOrExpression,
 )
-from kapi.registry.broken import complaints, duplicate, invalid, not_supported, required, too_many
+from kapi.registry.broken import duplicate, errors_from_complaints, invalid, not_supported, required, too_many
 from kapi.registry.strategy import Invalid
 from kcore import gostruct
 from kcore.cel import compiler, releases
@@ -104,14 +104,14 @@ def url_complaints(url: str, own_issuer: str = '') -> list[str]:
 
 def _issuer_errors(at: str, issuer: Issuer, own_issuer: str) -> Errors:
     if issuer.url:
-        yield from complaints(f'{at}.url', issuer.url, url_complaints(issuer.url, own_issuer))
+        yield from errors_from_complaints(f'{at}.url', issuer.url, url_complaints(issuer.url, own_issuer))
     else:
         yield required(f'{at}.url')
     discovery = issuer.discovery_url
     if discovery:
         if discovery.rstrip('/') == issuer.url.rstrip('/'):
             yield invalid(f'{at}.discoveryURL', discovery, 'discoveryURL must be different from URL')
-        yield from complaints(f'{at}.discoveryURL', discovery, url_complaints(discovery))
+        yield from errors_from_complaints(f'{at}.discoveryURL', discovery, url_complaints(discovery))
     if not issuer.audiences:
         yield required(f'{at}.audiences')
     yield from (required(f'{at}.audiences[{index}]') for index, one in enumerate(issuer.audiences) if not one)
@@ -174,7 +174,7 @@ def _mapping_errors(at: str, mappings: ClaimMappings, gates: Gates) -> Errors:
     yield from _source_errors(f'{at}.uid', mappings.uid, gates)
     for index, extra in enumerate(mappings.extra):
         field = f'{at}.extra[{index}].key'
-        yield from complaints(field, extra.key, names.domain_prefixed_path(extra.key))
+        yield from errors_from_complaints(field, extra.key, names.domain_prefixed_path(extra.key))
         if extra.key != extra.key.lower():
             yield invalid(field, extra.key, 'must be lowercase')
         if f'.{extra.key.partition("/")[0]}'.endswith(('.k8s.io', '.kubernetes.io')):
@@ -203,7 +203,7 @@ def _cel_errors(at: str, source: str, variables: Mapping[str, Type], gates: Gate
         yield required(at)
         return
     try:
-        tree = compiler.check(source, variables, releases.of_release(gates))
+        tree = compiler.check(source, variables, releases.libraries_of_release(gates))
     except CompileError as e:
         yield invalid(at, source, f'compilation failed: {e}')
         return

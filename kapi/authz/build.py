@@ -20,7 +20,7 @@ from kapi.authz.webhook import WebhookAuthorizer
 from kapi.config import ApiConfig
 from kapi.configfile import ConfigFile
 from kapi.storage.cache import Cache
-from kcore.contracts.pace import KUBERNETES
+from kcore.contracts.pace import KUBERNETES_PACE
 from kcore.env import Env
 from kcore.features.gates import Gates
 from kcore.network.proxy_choice import ProxyChoice
@@ -39,7 +39,7 @@ class Authorization:
         self._config = config
         self._gates = gates
         self._proxies = proxies
-        self.rbac = Rbac(cache, aggregates=config.pace != KUBERNETES)
+        self.rbac = Rbac(cache, aggregates=config.pace != KUBERNETES_PACE)
         self._built_in: dict[str, tuple[Authorizer, ...]] = {
             'AlwaysAllow': (AlwaysAllow(),),
             'AlwaysDeny': (AlwaysDeny(),),

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from kapi.authn.user import MASTERS, User
+from kapi.authn.user import MASTERS_GROUP, User
 from kapi.authz.union import ALLOW, NO_OPINION, AccessRequest, Decision
 from kcore.contracts import catchup, ingress, simulation
 from kcore.contracts.users import NODE_USER, NODES_GROUP
@@ -50,7 +50,7 @@ ROLES: Mapping[str, tuple[str, ...]] = {
     'system:kube-controller-manager': (catchup.CONTROLLERS, catchup.MANAGER, catchup.SCHEDULER),
     'system:kube-scheduler': (catchup.SCHEDULER,),
     ingress.USER: (catchup.INGRESS,),
-    simulation.USER: (catchup.SIMULATOR,),
+    simulation.SIMULATOR_USER: (catchup.SIMULATOR,),
 }
 """The components whose progress each user may report."""
 PROBED_PATHS = frozenset({'/version', '/livez', '/readyz'})
@@ -68,8 +68,8 @@ def _is_node(user: User) -> bool:
 def may_speak_for(user: User, component: str) -> bool:
     """Whether a user may report the progress of a component. A node may do so only for itself."""
     if _is_node(user):
-        return component == catchup.component(catchup.NODE, user.name.removeprefix(NODE_USER))
-    return MASTERS in user.groups or component.partition('/')[0] in ROLES.get(user.name, ())
+        return component == catchup.component(catchup.NODE_COMPONENT, user.name.removeprefix(NODE_USER))
+    return MASTERS_GROUP in user.groups or component.partition('/')[0] in ROLES.get(user.name, ())
 
 
 class Components:

@@ -7,17 +7,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kapi.authz.union import aggregate
+from kapi.authz.union import join_errors
 from kcore.cel.compiler import check, instantiation_error
 from kcore.cel.engine import Budget, OverBudget
 from kcore.cel.lexer import CompileError
-from kcore.cel.releases import of_release
+from kcore.cel.releases import libraries_of_release
 from kcore.cel.types import BOOL, STRING, list_of, map_of, struct
 from kcore.cel.values import EvalError
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 
-ATTRIBUTES = ('namespace', 'verb', 'group', 'version', 'resource', 'subresource', 'name')
+RESOURCE_ATTRIBUTE_NAMES = ('namespace', 'verb', 'group', 'version', 'resource', 'subresource', 'name')
 """The text fields of a review's `resourceAttributes`. An AccessRequest has them under the same names."""
 _TEXTS = list_of(STRING)
 _REQUIREMENTS = list_of(struct('kubernetes.SelectorRequirement', key=STRING, operator=STRING, values=_TEXTS))
@@ -27,7 +27,7 @@ _REQUEST = struct(
         'kubernetes.ResourceAttributes',
         fieldSelector=struct('kubernetes.FieldSelectorAttributes', rawSelector=STRING, requirements=_REQUIREMENTS),
         labelSelector=struct('kubernetes.LabelSelectorAttributes', rawSelector=STRING, requirements=_REQUIREMENTS),
-        **dict.fromkeys(ATTRIBUTES, STRING),
+        **dict.fromkeys(RESOURCE_ATTRIBUTE_NAMES, STRING),
     ),
     nonResourceAttributes=struct('kubernetes.NonResourceAttributes', path=STRING, verb=STRING),
     user=STRING,
@@ -44,7 +44,7 @@ class ConditionError(Exception):
 def problem_of(expression: str, gates: Gates) -> str | None:
     """Why an expression is no valid condition, if it is none."""
     try:
-        tree = check(expression, {'request': _REQUEST}, of_release(gates))
+        tree = check(expression, {'request': _REQUEST}, libraries_of_release(gates))
     except CompileError as e:
         return f'compilation failed: {e}'
     return instantiation_error(tree) if tree.type == BOOL else f'must evaluate to bool but got {tree.type}'
@@ -60,5 +60,5 @@ def all_hold(expressions: Iterable[str], spec: Obj) -> bool:
         except (EvalError, OverBudget) as e:
             errors.append(f"cel evaluation error: expression '{expression}' resulted in error: {e}")
     if errors:
-        raise ConditionError(aggregate(errors))
+        raise ConditionError(join_errors(errors))
     return True

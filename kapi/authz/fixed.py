@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from kapi.authn.user import MASTERS, User
-from kapi.authz.rules import EVERYTHING, RuleList
+from kapi.authn.user import MASTERS_GROUP, User
+from kapi.authz.rules import ALL_PERMISSIONS, RuleList
 from kapi.authz.union import ALLOW, NO_OPINION, AccessRequest, Decision
 
 
@@ -11,7 +11,7 @@ class Masters:
     """`system:masters` may do everything, whatever the configuration says."""
 
     async def decide(self, a: AccessRequest) -> Decision:
-        return ALLOW if MASTERS in a.user.groups else NO_OPINION
+        return ALLOW if MASTERS_GROUP in a.user.groups else NO_OPINION
 
 
 class AlwaysAllow:
@@ -19,7 +19,7 @@ class AlwaysAllow:
         return ALLOW
 
     def list_rules(self, user: User, namespace: str) -> RuleList:
-        return RuleList(EVERYTHING)
+        return RuleList(ALL_PERMISSIONS)
 
 
 class AlwaysDeny:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterator
 
 from kapi.storage.cache import Cache
 from kapi.storage.entries import CacheEntry
-from kapi.storage.follower import Follower
+from kapi.storage.follower import ChangeFollower
 from kcore.contracts.localvolumes import LOCALVOLUMES
 from kcore.meta.objects import Obj, annotations_of, spec_of, status_of
 from kcore.meta.podrefs import named_in
@@ -20,7 +20,7 @@ from kcore.meta.podrefs import named_in
 Vertex = tuple[str, str]
 """An object's namespace and name, or a node's name and a resource."""
 Edge = tuple[Vertex, Vertex]
-MIRROR = 'kubernetes.io/config.mirror'
+MIRROR_ANNOTATION = 'kubernetes.io/config.mirror'
 VOLUMES = '/registry/persistentvolumes/'
 CSI_SECRETS = ('nodeStageSecretRef', 'nodePublishSecretRef', 'nodeExpandSecretRef')
 """The Secrets that a node hands to a CSI driver. The others are for the driver's controller."""
@@ -53,7 +53,7 @@ class _Index:
     """The edges that the objects of one resource contribute. Several objects may contribute the same edge."""
 
     def __init__(self, cache: Cache, prefix: str, edges_of: Callable[[Obj], Iterator[Edge]]) -> None:
-        self.follower = Follower(cache.resource(prefix), self._put)
+        self.follower = ChangeFollower(cache.resource(prefix), self._put)
         self._edges_of = edges_of
         self._by_key: dict[str, tuple[Edge, ...]] = {}
         self._targets: dict[Vertex, Counter[Vertex]] = defaultdict(Counter)
@@ -96,7 +96,7 @@ def _needed_by(pod: Obj) -> Iterator[tuple[str, str]]:
     status = status_of(pod)
     name = pod['metadata']['name']
     yield 'pods', name
-    if MIRROR in annotations_of(pod):  # its node has written it, and must not choose its own permissions
+    if MIRROR_ANNOTATION in annotations_of(pod):  # its node has written it, and must not choose its own permissions
         return
     yield from named_in(spec, name)
     claims = [*(spec.get('resourceClaims') or ()), *(status.get('resourceClaimStatuses') or ())]

@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from kapi.authn.tokens import GROUP as ACCOUNTS
-from kapi.authn.user import ANONYMOUS, AUTHENTICATED, MASTERS, UNAUTHENTICATED, User
+from kapi.authn.tokens import SERVICE_ACCOUNTS_GROUP
+from kapi.authn.user import ANONYMOUS, AUTHENTICATED, MASTERS_GROUP, UNAUTHENTICATED, User
 from kapi.authz.union import AccessRequest, Authorizers, forbidden
 from kapi.errors import Forbidden
 from kcore.contracts.users import NODE_USER, NODES_GROUP
@@ -110,7 +110,7 @@ def _identity(base: AccessRequest, wanted: User) -> list[AccessRequest]:
 
 def _check_parts(base: AccessRequest, wanted: User) -> None:
     """Refuse the groups and extra fields that no constrained mode grants."""
-    for group, word in (('', 'empty string'), (MASTERS, MASTERS)):
+    for group, word in (('', 'empty string'), (MASTERS_GROUP, MASTERS_GROUP)):
         if group in wanted.groups:
             question = base._replace(resource='groups', name=group)
             raise forbidden(question, f'impersonating the {word} group is not allowed')
@@ -135,7 +135,7 @@ def _with_groups(wanted: User) -> User:
     if not groups:
         account = _account(wanted.name)
         if account:
-            groups = (ACCOUNTS, f'{ACCOUNTS}:{account[0]}')
+            groups = (SERVICE_ACCOUNTS_GROUP, f'{SERVICE_ACCOUNTS_GROUP}:{account[0]}')
     if wanted.name == ANONYMOUS.name:
         groups = groups if UNAUTHENTICATED in groups else (*groups, UNAUTHENTICATED)
     elif not {AUTHENTICATED, UNAUTHENTICATED} & set(groups):

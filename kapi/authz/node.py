@@ -102,7 +102,7 @@ class NodeAuthorizer:
 
     async def _configmap(self, a: AccessRequest, node: str) -> Decision:
         # Unlike a kubelet, each of our agents is a name server.
-        configures_dns = a.namespace == clusterdns.NAMESPACE and a.name in clusterdns.CONFIGMAPS
+        configures_dns = a.namespace == clusterdns.NAMESPACE and a.name in clusterdns.DNS_CONFIGMAPS
         # It follows the authority in cluster-info, which may be closed to anonymous requests.
         is_needed = configures_dns or (a.namespace, a.name) == ('kube-public', 'cluster-info')
         if not (is_needed and a.verb in READ and not a.subresource):

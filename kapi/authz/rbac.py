@@ -14,11 +14,11 @@ from sys import getsizeof
 
 from kapi.authn.user import User
 from kapi.authz.rules import PolicyRule, RuleList, rule_of
-from kapi.authz.union import NO_OPINION, AccessRequest, Decision, aggregate
-from kapi.memo import Memo
+from kapi.authz.union import NO_OPINION, AccessRequest, Decision, join_errors
+from kapi.memo import BoundedCache
 from kapi.storage.cache import Cache
 from kapi.storage.entries import CacheEntry
-from kapi.storage.follower import Follower
+from kapi.storage.follower import ChangeFollower
 from kcore.meta.objects import Obj
 from kcore.meta.selectors import from_label_selector
 
@@ -87,14 +87,14 @@ class Rbac:
         self._cache = cache
         self._sources = tuple(cache.resource(prefix) for prefix in _ALL)
         appliers = (self._role_changed, self._role_changed, self._binding_changed, self._binding_changed)
-        self._followers = tuple(map(Follower, self._sources, appliers))
+        self._followers = tuple(map(ChangeFollower, self._sources, appliers))
         self._seen = -1
         """The sum of the sources' counters of changes when the index was last complete."""
         self._grants: dict[tuple[str, str], dict[str, Grant]] = {}
         """The grants by subject and namespace (or EVERYWHERE), and then by the binding's key."""
         self._places: dict[str, set[tuple[str, str]]] = {}
         """The keys in `_grants` that each binding has, by the binding's key."""
-        self._verdicts: Memo[tuple[str | tuple[str, ...], ...], Verdict] = Memo()
+        self._verdicts: BoundedCache[tuple[str | tuple[str, ...], ...], Verdict] = BoundedCache()
         self._rules: dict[str, list[PolicyRule]] = {}
         """The rules of each role that has been used, by its key."""
         self._aggregated: set[str] = set()
@@ -114,7 +114,7 @@ class Rbac:
 
     def _refusal(self, a: AccessRequest) -> Decision:
         """The decision when no rule matches. Its reason names the missing roles that the user is bound to."""
-        missing = aggregate(self._missing_roles(a.user, a.namespace))
+        missing = join_errors(self._missing_roles(a.user, a.namespace))
         return Decision('no opinion', f'RBAC: {missing}') if missing else NO_OPINION
 
     def _missing_roles(self, user: User, namespace: str) -> list[str]:

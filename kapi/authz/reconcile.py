@@ -6,15 +6,15 @@ Source: component-helpers/auth/rbac/reconciliation.
 
 from __future__ import annotations
 
-from kapi.addons import REPLACES
+from kapi.addons import REPLACES_ANNOTATION
 from kapi.authz.policy import AUTOUPDATE
-from kapi.authz.rules import rule_of, uncovered
+from kapi.authz.rules import rule_of, uncovered_rules
 from kcore.meta.objects import Obj, annotations_of
 
 
-def complete(stored: Obj, wanted: Obj) -> None:
+def add_missing_defaults(stored: Obj, wanted: Obj) -> None:
     meta = stored['metadata']
-    if annotations_of(stored).get(AUTOUPDATE) == 'false' or REPLACES in annotations_of(stored):
+    if annotations_of(stored).get(AUTOUPDATE) == 'false' or REPLACES_ANNOTATION in annotations_of(stored):
         return
     if stored.get('roleRef') != wanted.get('roleRef'):
         return  # the administrator's own binding: the default subjects must not get its role
@@ -22,7 +22,7 @@ def complete(stored: Obj, wanted: Obj) -> None:
         meta[field] = {**wanted['metadata'][field], **(meta.get(field) or {})}
     if wanted.get('rules') != stored.get('rules'):
         held = [rule_of(r) for r in stored.get('rules') or ()]
-        _add(stored, 'rules', [r for r in wanted.get('rules', ()) if any(uncovered([rule_of(r)], held))])
+        _add(stored, 'rules', [r for r in wanted.get('rules', ()) if any(uncovered_rules([rule_of(r)], held))])
     aggregation = wanted.get('aggregationRule')
     if aggregation:
         _add(stored.setdefault('aggregationRule', {}), 'clusterRoleSelectors', aggregation['clusterRoleSelectors'])

@@ -35,7 +35,7 @@ class PolicyRule:
         return _has(self.groups, a.group) and _resource_matches(self.resources, a.full_resource, a.subresource)
 
 
-EVERYTHING = (PolicyRule(('*',), ('*',), ('*',)), PolicyRule(('*',), paths=('*',)))
+ALL_PERMISSIONS = (PolicyRule(('*',), ('*',), ('*',)), PolicyRule(('*',), paths=('*',)))
 
 
 class RuleList(NamedTuple):
@@ -87,7 +87,7 @@ def rule_of(obj: Obj) -> PolicyRule:
     )
 
 
-def uncovered(wanted: Sequence[PolicyRule], held: Sequence[PolicyRule]) -> Iterator[PolicyRule]:
+def uncovered_rules(wanted: Sequence[PolicyRule], held: Sequence[PolicyRule]) -> Iterator[PolicyRule]:
     """The parts of `wanted` that `held` does not grant, each with one verb and one target.
 
     A rule is taken apart because several held rules may cover it together. A wanted `*` is compared like any other

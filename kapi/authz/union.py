@@ -84,10 +84,10 @@ class Authorizers:
             if decision is not NO_OPINION:
                 undecided.append(decision)
         reasons = '\n'.join(d.reason for d in undecided if d.reason)
-        return Decision('no opinion', reasons, aggregate(d.error for d in undecided if d.error))
+        return Decision('no opinion', reasons, join_errors(d.error for d in undecided if d.error))
 
 
-def aggregate(errors: Iterable[str]) -> str:
+def join_errors(errors: Iterable[str]) -> str:
     """Join errors into one text without duplicates, as upstream's `Aggregate` does."""
     distinct = dict.fromkeys(errors)
     listed = ', '.join(distinct)

@@ -14,7 +14,7 @@ import structlog
 
 from kapi.authn.remote import RemoteClient, RemoteError
 from kapi.authn.user import User
-from kapi.authz.conditions import ATTRIBUTES, ConditionError, all_hold
+from kapi.authz.conditions import RESOURCE_ATTRIBUTE_NAMES, ConditionError, all_hold
 from kapi.authz.configuration import WebhookSettings
 from kapi.authz.rules import RuleList
 from kapi.authz.selectors import field_requirements, label_requirements
@@ -112,7 +112,7 @@ def _spec(a: AccessRequest) -> Obj:
     spec: Obj = {'user': user.name, 'groups': list(user.groups), 'extra': extra, 'uid': user.uid}
     if not a.is_resource:
         return {'nonResourceAttributes': {'path': a.path, 'verb': a.verb}, **spec}
-    attributes: Obj = {field: getattr(a, field) for field in ATTRIBUTES}
+    attributes: Obj = {field: getattr(a, field) for field in RESOURCE_ATTRIBUTE_NAMES}
     for field, requirements in (
         ('fieldSelector', field_requirements(a.field_selector)),
         ('labelSelector', label_requirements(a.label_selector)),

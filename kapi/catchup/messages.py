@@ -19,7 +19,7 @@ from kapi.storage import codec
 from kapi.storage.base import KeyExists, KeyMissing, Versioned
 from kapi.storage.cache import Cache
 from kapi.storage.watchers import Watcher
-from kcore.contracts.catchup import LAGS_MAX, QUESTION
+from kcore.contracts.catchup import CATCH_UP_ANNOTATION, LAGS_MAX
 from kcore.env import Env
 from kcore.meta.objects import Obj, annotations_of
 from kcore.meta.times import format_time
@@ -28,8 +28,8 @@ from kcore.validation import Bounds, schema_of
 log = structlog.get_logger('kapi.catchup')
 
 LEASES = '/registry/coordination.k8s.io/leases/'
-NAME = 'kubeling-catch-up'
-KEY = f'{LEASES}kube-system/{NAME}'
+CATCH_UP_LEASE = 'kubeling-catch-up'
+CATCH_UP_KEY = f'{LEASES}kube-system/{CATCH_UP_LEASE}'
 TTL_S = 60
 
 Name = Annotated[str, Bounds(max_length=400)]
@@ -63,7 +63,7 @@ class Message:
     answers: dict[str, Answer] = field(default_factory=dict)
 
 
-ANSWERS = SchemaValidator(schema_of(Answer))
+ANSWER_VALIDATOR = SchemaValidator(schema_of(Answer))
 _MESSAGES = SchemaValidator(schema_of(Message))
 
 
@@ -79,11 +79,11 @@ class Channel:
     @contextmanager
     def subscription(self) -> Iterator[Watcher]:
         """A watcher for `receive`, which gets the messages from now on."""
-        watcher = self._cache.subscribe(LEASES, KEY, self._cache.revision, None)
+        watcher = self._cache.subscribe(LEASES, CATCH_UP_KEY, self._cache.revision, None)
         try:
             yield watcher
         finally:
-            self._cache.unsubscribe(LEASES, KEY, watcher)
+            self._cache.unsubscribe(LEASES, CATCH_UP_KEY, watcher)
 
     async def send(self, message: Message) -> None:
         """Send a message. Raises StorageError."""
@@ -105,24 +105,27 @@ class Channel:
         async def change(stored: Versioned) -> bytes:
             lease = codec.decode(stored.value, stored.rv)
             # The revision makes a repeated message differ from the stored one, which would not be written again.
-            lease['metadata']['annotations'] = {QUESTION: text, f'{QUESTION}-after': str(stored.rv)}
+            lease['metadata']['annotations'] = {
+                CATCH_UP_ANNOTATION: text,
+                f'{CATCH_UP_ANNOTATION}-after': str(stored.rv),
+            }
             return codec.encode(lease)
 
         try:
-            await self._cache.update(KEY, change, ttl_s=TTL_S)
+            await self._cache.update(CATCH_UP_KEY, change, ttl_s=TTL_S)
         except KeyMissing:
             try:
-                await self._cache.create(KEY, codec.encode(self._new_lease(text)), ttl_s=TTL_S)
+                await self._cache.create(CATCH_UP_KEY, codec.encode(self._new_lease(text)), ttl_s=TTL_S)
             except KeyExists:
-                await self._cache.update(KEY, change, ttl_s=TTL_S)
+                await self._cache.update(CATCH_UP_KEY, change, ttl_s=TTL_S)
 
     def _new_lease(self, text: str) -> Obj:
         metadata = {
-            'name': NAME,
+            'name': CATCH_UP_LEASE,
             'namespace': 'kube-system',
             'uid': self._env.new_uid(),
             'creationTimestamp': format_time(self._env.clock.wall()),
-            'annotations': {QUESTION: text},
+            'annotations': {CATCH_UP_ANNOTATION: text},
         }
         return {'kind': 'Lease', 'apiVersion': 'coordination.k8s.io/v1', 'metadata': metadata, 'spec': {}}
 
@@ -133,9 +136,9 @@ async def receive(watcher: Watcher) -> dict[int, Message]:
     for delivery in await watcher.take():
         if delivery.type == 'DELETED':
             continue
-        text = annotations_of(delivery.entry.obj).get(QUESTION, '')
+        text = annotations_of(delivery.entry.obj).get(CATCH_UP_ANNOTATION, '')
         try:
             messages[delivery.event.rv] = _MESSAGES.validate_json(text)
         except ValidationError:
-            log.warning('a change of the lease is no message', object=NAME)
+            log.warning('a change of the lease is no message', object=CATCH_UP_LEASE)
     return messages

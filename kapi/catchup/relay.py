@@ -12,7 +12,7 @@ import structlog
 from kapi.catchup.messages import Channel, Message, Roster, receive
 from kapi.storage.base import StorageError
 from kapi.storage.cache import Cache
-from kcore.contracts.catchup import NODE
+from kcore.contracts.catchup import NODE_COMPONENT
 from kcore.env import Env
 
 log = structlog.get_logger('kapi.catchup')
@@ -21,7 +21,7 @@ OPEN_S = 60.0
 """How long after a catch-up question the components' answers are accepted."""
 
 
-class Question(NamedTuple):
+class CatchUpQuestion(NamedTuple):
     """A request to the components to report whether they have applied a revision.
 
     Each repetition has a new `serial`.
@@ -36,10 +36,10 @@ class Stream(Protocol):
 
     def is_connected(self) -> bool: ...
 
-    def ask(self, question: Question) -> None: ...
+    def ask(self, question: CatchUpQuestion) -> None: ...
 
 
-class Relay:
+class CatchUpRelay:
     """Forwards the catch-up questions of all API servers to the components that are connected to this one."""
 
     def __init__(self, cache: Cache, env: Env, address: str) -> None:
@@ -80,13 +80,15 @@ class Relay:
                 asked = {rv: message.question for rv, message in messages.items() if 0 < message.question < rv}
                 if asked:
                     self._revision = max(self._revision, *asked.values())
-                    await self._pass_on(Question(max(asked), self._revision))
+                    await self._pass_on(CatchUpQuestion(max(asked), self._revision))
 
-    async def _pass_on(self, question: Question) -> None:
+    async def _pass_on(self, question: CatchUpQuestion) -> None:
         """Publish the list of this server's components, and then ask them, so that no answer overtakes the list."""
         self._open_until = self._env.clock.monotonic() + OPEN_S
         connected = {name for stream, name in self._streams.items() if stream.is_connected()}
-        names = sorted(name for name in connected if not name.startswith(f'{NODE}/'))  # their Nodes list those
+        names = sorted(
+            name for name in connected if not name.startswith(f'{NODE_COMPONENT}/')
+        )  # their Nodes list those
         roster = Roster(revision=question.revision, process=self._process, address=self.address, components=names)
         try:
             await self.channel.send(Message(roster=roster))

@@ -10,11 +10,11 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from kapi.catchup.messages import LEASES, Answer, Message, Roster, receive
-from kapi.catchup.relay import Relay
+from kapi.catchup.relay import CatchUpRelay
 from kapi.history.records import UNRECORDED
 from kapi.storage.base import StorageError
 from kapi.storage.cache import MASTER_LEASES, REGISTRY, Cache
-from kapi.storage.watchers import Ended, Watcher
+from kapi.storage.watchers import WatchEnded, Watcher
 from kcore.contracts import catchup, simulation
 from kcore.env import Clock
 from kcore.meta.objects import Obj, condition_is, name_of
@@ -28,10 +28,10 @@ LEADERS = {'kube-controller-manager': catchup.CONTROLLERS, 'kube-scheduler': cat
 NO_ANSWER = 'no answer (it is down, cut off, or of an older release)'
 
 
-class Wait:
+class CatchUpWait:
     """The state of one client's wait until all components have applied the latest writes."""
 
-    def __init__(self, relay: Relay, cache: Cache, clock: Clock) -> None:
+    def __init__(self, relay: CatchUpRelay, cache: Cache, clock: Clock) -> None:
         self._relay = relay
         self._cache = cache
         self._clock = clock
@@ -56,7 +56,7 @@ class Wait:
                     while is_wanted():
                         if await self._round(watcher):
                             return True
-            except (StorageError, Ended) as e:
+            except (StorageError, WatchEnded) as e:
                 self._store_error = str(e) or type(e).__name__
                 await asyncio.sleep(catchup.REPEAT_S)
         return False
@@ -134,4 +134,4 @@ def _component_of(node: Obj) -> str:
     """The name of the agent or simulator that runs a node."""
     if simulation.is_simulated(node):
         return catchup.component(catchup.SIMULATOR, simulation.simulator_of(simulation.node_number(name_of(node))))
-    return catchup.component(catchup.NODE, name_of(node))
+    return catchup.component(catchup.NODE_COMPONENT, name_of(node))

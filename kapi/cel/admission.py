@@ -54,8 +54,13 @@ _NAMESPACE = struct(
     spec=struct('kubernetes.NamespaceSpec', finalizers=_TEXTS),
     status=struct('kubernetes.NamespaceStatus', conditions=list_of(_CONDITION), phase=STRING),
 )
-ALWAYS: Mapping[str, Type] = {'object': DYN, 'oldObject': DYN, 'request': _REQUEST, 'namespaceObject': _NAMESPACE}
-AUTHORIZER: Mapping[str, Type] = {
+COMMON_VARIABLES: Mapping[str, Type] = {
+    'object': DYN,
+    'oldObject': DYN,
+    'request': _REQUEST,
+    'namespaceObject': _NAMESPACE,
+}
+AUTHORIZER_VARIABLES: Mapping[str, Type] = {
     'authorizer': Type(Authorizer.cel_type),
     'authorizer.requestResource': Type(ResourceCheck.cel_type),
 }

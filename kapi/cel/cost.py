@@ -16,13 +16,13 @@ from operator import or_
 from typing import NamedTuple
 
 from kapi.cel.decls import STRING, Decl
-from kcore.cel.checker import Typed
+from kcore.cel.checker import TypedNode
 from kcore.cel.library import Overload
-from kcore.cel.macros import RESULT
+from kcore.cel.macros import ACCUMULATOR_NAME
 from kcore.cel.parser import Expr
 from kcore.cel.types import OPTIONAL, Type
 
-ENDLESS = 2**64 - 1
+COST_CEILING = 2**64 - 1
 """The value at which sums and products of costs saturate."""
 _BASE = {'list': 10, 'map': 30}
 _TRAVERSE = 0.1
@@ -62,7 +62,7 @@ class Size(NamedTuple):
 
 EMPTY = Size(0, 0)
 ONE = Size(1, 1)
-UNKNOWN = Size(0, ENDLESS)
+UNKNOWN = Size(0, COST_CEILING)
 _LOST = Decl('lost')
 """The declaration of a path that does not exist in the schema."""
 
@@ -95,16 +95,16 @@ def _is_scalar(t: Type) -> bool:
 
 
 def _add(*numbers: int) -> int:
-    return min(sum(numbers), ENDLESS)
+    return min(sum(numbers), COST_CEILING)
 
 
 def _times(a: int, b: int) -> int:
-    return min(a * b, ENDLESS)
+    return min(a * b, COST_CEILING)
 
 
 def _share(number: int, factor: float) -> int:
     """`number` times `factor`, rounded up, in floating point as upstream does."""
-    return min(math.ceil(float(number) * factor), ENDLESS)
+    return min(math.ceil(float(number) * factor), COST_CEILING)
 
 
 def _total(values: Iterable[_Value], more: int = 0) -> int:
@@ -115,7 +115,7 @@ def _elements(a: _Value, b: _Value) -> Size | None:
     return None if a.elements is None or b.elements is None else a.elements | b.elements
 
 
-def estimate(tree: Typed, root: Decl, *, rule: bool = True) -> int:
+def estimate(tree: TypedNode, root: Decl, *, rule: bool = True) -> int:
     """Estimate the worst-case cost of a CEL expression over one variable.
 
     In a validation `rule`, computed elements are assumed to be as large as `self`.
@@ -123,7 +123,7 @@ def estimate(tree: Typed, root: Decl, *, rule: bool = True) -> int:
     try:
         return _Estimate(root, root if rule else _LOST).of(tree).cost
     except RecursionError:
-        return ENDLESS
+        return COST_CEILING
 
 
 class _Estimate:
@@ -132,7 +132,7 @@ class _Estimate:
         self._computed = computed
         self._bound: ChainMap[str, _Value] = ChainMap()
 
-    def of(self, node: Typed) -> _Value:
+    def of(self, node: TypedNode) -> _Value:
         e = node.e
         t = node.type
         if e.kind == 'loop':
@@ -166,26 +166,26 @@ class _Estimate:
         """Follow a value's schema path by one step. For a computed value the path starts anew."""
         return self._computed if on.path is None else pick(on.path) or _LOST
 
-    def _within(self, names: dict[str, _Value], nodes: Sequence[Typed]) -> list[_Value]:
+    def _within(self, names: dict[str, _Value], nodes: Sequence[TypedNode]) -> list[_Value]:
         self._bound = self._bound.new_child(names)
         found = list(map(self.of, nodes))
         self._bound = self._bound.parents
         return found
 
-    def _optional_map(self, node: Typed) -> _Value:
+    def _optional_map(self, node: TypedNode) -> _Value:
         """Estimate an `optMap` or `optFlatMap`. Its source is computed twice: for `hasValue`, and for `value`."""
         source = self.of(node.parts[0])
         [body] = self._within({node.e.bound[0]: _Value(1, source.type)}, node.parts[1:])
         return _Value(_total((source, source, body), 2 + _BASE['list'] + (node.e.word == 'optMap')), node.type)
 
-    def _loop(self, node: Typed) -> _Value:
+    def _loop(self, node: TypedNode) -> _Value:
         over, start = map(self.of, node.parts[:2])
         value = _Value(1, over.type, path=self._step(over, lambda decl: decl.items))
         is_list = over.type.name == 'list'
         keys = self._step(over, lambda decl: (decl.keys or STRING) if decl.kind == 'map' and not is_list else None)
         key = replace(value, path=keys)
         variables = (value,) if is_list and len(node.e.bound) == 1 else (key, value)
-        names = {RESULT: start, **dict(zip(node.e.bound, variables, strict=False))}
+        names = {ACCUMULATOR_NAME: start, **dict(zip(node.e.bound, variables, strict=False))}
         condition, step, result = self._within(names, node.parts[2:])
         cost = _total((over, start, result), _times(over.size.max, _total((condition, step))))
         if node.e.word == 'sortBy':  # it binds its list to a name, and reads that twice
@@ -195,7 +195,7 @@ class _Estimate:
             return _Value(cost, node.type, over.size, elements=step.elements)
         return _Value(cost, node.type, ONE)
 
-    def _call(self, node: Typed, given: list[_Value]) -> _Value:
+    def _call(self, node: TypedNode, given: list[_Value]) -> _Value:
         name = node.e.function
         t = node.type
         match name:
@@ -294,10 +294,12 @@ def _new_list(name: str, overloads: Sequence[Overload], size: Size, arguments: S
     factor = 1.0
     match name:
         case 'lists.range' | 'slice':
-            count = literal(0, ENDLESS) if name == 'lists.range' else (literal(1, size.max) - literal(0, 0)) % 2**64
+            count = (
+                literal(0, COST_CEILING) if name == 'lists.range' else (literal(1, size.max) - literal(0, 0)) % 2**64
+            )
             size = Size(count, count)
         case 'flatten' if arguments:
-            factor = literal(0, ENDLESS)
+            factor = literal(0, COST_CEILING)
         case 'distinct' | 'sort':
             of_texts = any(o.parameters and o.parameters[-1].of[0].name in _TEXTS for o in overloads)
             size = size.times(size)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from kapi.schemas.structural import EMBEDDED, INT_OR_STRING, Props
+from kapi.schemas.structural import EMBEDDED_RESOURCE, INT_OR_STRING, SchemaProps
 from kcore.cel.names import escape, unescape
 
 REQUEST_BYTES = 3 * 1024 * 1024
@@ -35,7 +35,7 @@ class Decl:
     """The size in bytes of the value's shortest possible JSON."""
     items: Decl | None = None
     """The type of a list's elements or a map's values."""
-    properties: Mapping[str, Props] | None = None
+    properties: Mapping[str, SchemaProps] | None = None
     made: dict[str, Decl | None] = field(default_factory=dict, compare=False)
     keys: Decl | None = None
     """The type of a map's keys, if their length has a limit."""
@@ -61,7 +61,7 @@ class Decl:
 STRING = Decl('string')
 
 
-def decl_of(props: Props, *, root: bool = False, short_names: bool = False) -> Decl | None:
+def decl_of(props: SchemaProps, *, root: bool = False, short_names: bool = False) -> Decl | None:
     """The declaration of a schema; None without a type, which hides it from expressions.
 
     `root` means a whole object, which has metadata. With `short_names`, the length of its name is limited.
@@ -75,13 +75,13 @@ def decl_of(props: Props, *, root: bool = False, short_names: bool = False) -> D
         case 'object' if isinstance(props.get('additionalProperties'), dict):
             return _map(props, short_names)
         case 'object':
-            return _object(props, root=root or bool(props.get(EMBEDDED)), short_names=short_names)
+            return _object(props, root=root or bool(props.get(EMBEDDED_RESOURCE)), short_names=short_names)
         case 'string':
             return _string(props)
     return Decl(_KINDS[kind], least=_LEAST[kind]) if kind in _KINDS else None
 
 
-def _list(props: Props, short_names: bool) -> Decl | None:
+def _list(props: SchemaProps, short_names: bool) -> Decl | None:
     items = decl_of(props.get('items') or {}, short_names=short_names)
     if items is None:
         return None
@@ -89,7 +89,7 @@ def _list(props: Props, short_names: bool) -> Decl | None:
     return Decl('list', (REQUEST_BYTES - 2) // (items.least + 1) if most is None else max(most, 0), items=items)
 
 
-def _map(props: Props, short_names: bool) -> Decl | None:
+def _map(props: SchemaProps, short_names: bool) -> Decl | None:
     values = decl_of(props['additionalProperties'], short_names=short_names)
     if values is None:
         return None
@@ -98,10 +98,10 @@ def _map(props: Props, short_names: bool) -> Decl | None:
     return Decl('map', (REQUEST_BYTES - 2) // (values.least + 6) if most is None else max(most, 0), items=values)
 
 
-def _object(props: Props, *, root: bool, short_names: bool) -> Decl:
-    named: dict[str, Props] = dict(props.get('properties') or {})
+def _object(props: SchemaProps, *, root: bool, short_names: bool) -> Decl:
+    named: dict[str, SchemaProps] = dict(props.get('properties') or {})
     if root and not _names_itself(named):
-        text: Props = {'type': 'string'}
+        text: SchemaProps = {'type': 'string'}
         named |= {'apiVersion': text, 'kind': text}
         own = named.get('metadata', {}).get('properties') or {}
         names = {
@@ -115,13 +115,13 @@ def _object(props: Props, *, root: bool, short_names: bool) -> Decl:
     return Decl('object', least=least, properties=named, made=made, short_names=short_names)
 
 
-def _names_itself(named: Mapping[str, Props]) -> bool:
+def _names_itself(named: Mapping[str, SchemaProps]) -> bool:
     """Whether the schema declares apiVersion, kind, name and generateName itself, so that its own limits count."""
     metadata = named.get('metadata', {}).get('properties') or {}
     return {'apiVersion', 'kind'} <= named.keys() and {'name', 'generateName'} <= metadata.keys()
 
 
-def _string(props: Props) -> Decl:
+def _string(props: SchemaProps) -> Decl:
     form = props.get('format')
     limit = props.get('maxLength')
     match form:

@@ -12,11 +12,11 @@ from functools import lru_cache, partial
 from typing import Any
 
 from kapi.cel.decls import Decl
-from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, Props, WholeFloat, child
+from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, SchemaProps, WholeFloat, child_schema
 from kcore.cel.library.times import duration, timestamp
-from kcore.cel.names import RESERVED, escape
+from kcore.cel.names import RESERVED_WORDS, escape
 from kcore.cel.types import STRING, Type, list_of, map_of
-from kcore.cel.values import EvalError, Unequal, Unordered, Unreadable, WithNulls, identity
+from kcore.cel.values import EvalError, IncomparableList, UnorderedList, UnreadableValue, WithNulls, equality_key
 from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.formats import go_duration
@@ -31,11 +31,11 @@ _UNHASHABLE: Mapping[type, str] = {dict: 'map[string]interface {}', list: '[]int
 """Go's names of the types that cannot be the keys of its maps."""
 
 
-class _NoInteger(Unreadable):
+class _NoInteger(UnreadableValue):
     error = 'invalid data, expected int, got float64'
 
 
-class _NoIntOrString(Unreadable):
+class _NoIntOrString(UnreadableValue):
     error = 'invalid data, expected XIntOrString value to be either a string or integer'
 
 
@@ -50,12 +50,12 @@ def type_of_decl(decl: Decl, name: str = 'selfType') -> Type:
 
 
 def _field(decl: Decl, name: str, identifier: str) -> Type | None:
-    identifier = escape(identifier) if identifier in RESERVED else identifier
+    identifier = escape(identifier) if identifier in RESERVED_WORDS else identifier
     found = decl.field(identifier)
     return None if found is None else type_of_decl(found, f'{name}.{identifier}')
 
 
-def to_cel(props: Props | None, value: Any, made: dict[tuple[int, int], Any], gates: Gates) -> Any:
+def to_cel(props: SchemaProps | None, value: Any, made: dict[tuple[int, int], Any], gates: Gates) -> Any:
     """Convert a JSON value to the CEL value that its schema implies. A field that is null counts as absent.
 
     `made` keeps converted lists and maps by identity, so that the parts of one object are converted once.
@@ -78,7 +78,9 @@ def to_cel(props: Props | None, value: Any, made: dict[tuple[int, int], Any], ga
     if isinstance(value, dict):
         named = props.get('properties') or {}
         fields = {
-            k: to_cel(child(props, k), v, made, gates) for k, v in value.items() if v is not None or k not in named
+            k: to_cel(child_schema(props, k), v, made, gates)
+            for k, v in value.items()
+            if v is not None or k not in named
         }
         nulls = len(value) - len(fields)
         made[key] = (
@@ -90,7 +92,7 @@ def to_cel(props: Props | None, value: Any, made: dict[tuple[int, int], Any], ga
     return made[key]
 
 
-def _unordered(props: Props, given: list[Any], items: list[Any]) -> Unordered:
+def _unordered(props: SchemaProps, given: list[Any], items: list[Any]) -> UnorderedList:
     """A set or a keyed list, whose JSON elements `given` have the CEL values `items`.
 
     Upstream compares by looking up CEL values among the JSON ones, and CEL's names of the keys in JSON objects. That
@@ -100,17 +102,17 @@ def _unordered(props: Props, given: list[Any], items: list[Any]) -> Unordered:
     if keys:
         plain = [key for key in keys if _is_own_identifier(key)]
         if len(plain) < len(keys):
-            found = {identity([*map(item.get, plain)]) for item in given if isinstance(item, dict)}
+            found = {equality_key([*map(item.get, plain)]) for item in given if isinstance(item, dict)}
             if len(found) < len(given):
-                return Unequal(items, keys)
-        return Unordered(items, keys)
+                return IncomparableList(items, keys)
+        return UnorderedList(items, keys)
     for before, item in zip(given, items, strict=True):
         name = _UNHASHABLE.get(type(before)) or _UNHASHABLE.get(type(item))
         if name:
-            return Unequal(items, keys, f'internal error: runtime error: hash of unhashable type {name}')
+            return IncomparableList(items, keys, f'internal error: runtime error: hash of unhashable type {name}')
         if type(before) is not type(item):
-            return Unequal(items, keys)
-    return Unordered(items)
+            return IncomparableList(items, keys)
+    return UnorderedList(items)
 
 
 @lru_cache(1024)

@@ -9,16 +9,16 @@ import re
 
 from kcore.meta.objects import Obj, annotations_of, spec_of
 
-ANNOTATION = 'api-approved.kubernetes.io'
+APPROVAL_ANNOTATION = 'api-approved.kubernetes.io'
 _SEE = 'see https://github.com/kubernetes/enhancements/pull/1111'
 
 
-def approval(crd: Obj) -> tuple[str, str]:
+def approval_condition(crd: Obj) -> tuple[str, str]:
     """The reason and message of the approval condition; empty for a group outside the Kubernetes project."""
     if not f'.{spec_of(crd).get("group")}'.endswith(('.k8s.io', '.kubernetes.io')):
         return '', ''
-    text = annotations_of(crd).get(ANNOTATION)
-    needed = f'protected groups must have approval annotation "{ANNOTATION}"'
+    text = annotations_of(crd).get(APPROVAL_ANNOTATION)
+    needed = f'protected groups must have approval annotation "{APPROVAL_ANNOTATION}"'
     if not text:
         return 'MissingAnnotation', f'{needed}, {_SEE}'
     if text.startswith('unapproved'):

@@ -10,7 +10,7 @@ from collections.abc import Container, Iterator
 from dataclasses import dataclass, replace
 from typing import Any
 
-from kapi.cel.cost import ENDLESS
+from kapi.cel.cost import COST_CEILING
 from kapi.cel.decls import Decl, decl_of
 from kapi.crd.embedded import check_embedded
 from kapi.crd.expressions import Compilation, Ruled
@@ -20,8 +20,15 @@ from kapi.crd.structure import FIELD, ITEM, ROOT, alternatives, check_structure
 from kapi.crd.values import MISSING, Judge
 from kapi.registry.broken import forbidden, invalid
 from kapi.registry.strategy import Invalid
-from kapi.schemas.builtin import definitions
-from kapi.schemas.structural import EMBEDDED, LIST_TYPE, PRESERVE, TYPE_META, Props, unknown
+from kapi.schemas.builtin import builtin_definitions
+from kapi.schemas.structural import (
+    EMBEDDED_RESOURCE,
+    LIST_TYPE,
+    PRESERVE_UNKNOWN,
+    TYPE_META,
+    SchemaProps,
+    unknown_field_errors,
+)
 from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 
@@ -53,7 +60,7 @@ class _Context:
 
 
 def check_schema(
-    props: Props, at: str, *, has_status: bool = False, stored: Container[str] = (), gates: Gates = DEFAULT
+    props: SchemaProps, at: str, *, has_status: bool = False, stored: Container[str] = (), gates: Gates = DEFAULT
 ) -> list[Invalid]:
     """All errors of one version's schema. `stored` are the expressions that the definition had before an update."""
     walk = _Walk(gates)
@@ -79,10 +86,12 @@ class _Walk:
         self.keywords: list[Invalid] = []
         self.unsupported = False
         """Whether the schema has a keyword that a structural schema cannot express."""
-        self.defaults: list[tuple[Props, str, bool]] = []
+        self.defaults: list[tuple[SchemaProps, str, bool]] = []
         self.ruled: list[Ruled] = []
 
-    def visit(self, props: Props, at: str, level: str, context: _Context, decl: Decl | None, *, depth: int) -> None:
+    def visit(
+        self, props: SchemaProps, at: str, level: str, context: _Context, decl: Decl | None, *, depth: int
+    ) -> None:
         """Check one schema and its children.
 
         `decl` is its CEL declaration, as a rule on an enclosing schema sees it.
@@ -94,7 +103,7 @@ class _Walk:
         clean = len(self.keywords)
         if RULES_WORD in props and not context.in_alternative:
             decl = decl or decl_of(props, root=level == ROOT, short_names=self._short_names)
-        resource = level == ROOT or EMBEDDED in props
+        resource = level == ROOT or EMBEDDED_RESOURCE in props
         for key, below in (props.get('properties') or {}).items():
             if depth == SCHEMA_DEPTH_MAX or not _PLAIN_LEAF.issuperset(below) or below.get('type') not in _PLAIN_TYPES:
                 inner = _metadata(context, key, level) if resource and key in TYPE_META else context
@@ -106,7 +115,7 @@ class _Walk:
         if RULES_WORD in props and not context.in_alternative and clean == len(self.keywords):
             self.ruled.append(Ruled(at, props[RULES_WORD], decl, context.times, context.uncorrelatable))
 
-    def _below(self, props: Props, at: str, depth: int, context: _Context, decl: Decl | None) -> None:
+    def _below(self, props: SchemaProps, at: str, depth: int, context: _Context, decl: Decl | None) -> None:
         values = props.get('additionalProperties')
         if isinstance(values, dict):
             why = 'inside additionalProperties applying to object metadata' if context.in_metadata else ''
@@ -121,20 +130,20 @@ class _Walk:
         for part, where in (*alternatives(props, at), *_unsupported_parts(props, at)):
             self.visit(part, where, FIELD, replace(context, in_alternative=True), None, depth=depth)
 
-    def _own(self, props: Props, at: str, level: str, context: _Context) -> None:
+    def _own(self, props: SchemaProps, at: str, level: str, context: _Context) -> None:
         self.keywords += check_keywords(props, at, self._gates)
-        if context.in_metadata and EMBEDDED in props:
-            self.keywords.append(forbidden(f'{at}.{EMBEDDED}', 'must not be used inside of resource meta'))
+        if context.in_metadata and EMBEDDED_RESOURCE in props:
+            self.keywords.append(forbidden(f'{at}.{EMBEDDED_RESOURCE}', 'must not be used inside of resource meta'))
         if 'default' in props and context.no_defaults:
             self.keywords.append(forbidden(f'{at}.default', f'must not be set {context.no_defaults}'))
         if 'default' in props and not context.in_map:
             self.defaults.append(
-                (props | {EMBEDDED: True} if level == ROOT else props, f'{at}.default', context.in_metadata)
+                (props | {EMBEDDED_RESOURCE: True} if level == ROOT else props, f'{at}.default', context.in_metadata)
             )
         tupled = isinstance(props.get('items'), list) and props['items']
         if (
             tupled
-            or props.get(PRESERVE) is False
+            or props.get(PRESERVE_UNKNOWN) is False
             or 'additionalItems' in props
             or any(map(props.get, ('$schema', *UNSUPPORTED)))
         ):
@@ -143,7 +152,7 @@ class _Walk:
             self.structure += check_structure(props, at, level)
 
 
-def _unsupported_parts(props: Props, at: str) -> Iterator[tuple[Props, str]]:
+def _unsupported_parts(props: SchemaProps, at: str) -> Iterator[tuple[SchemaProps, str]]:
     """Yield the subschemas under unsupported keywords, each with its path.
 
     They are refused anyway, but upstream reports their errors too.
@@ -164,13 +173,13 @@ def _metadata(context: _Context, key: str, level: str) -> _Context:
 
 
 def _times(above: int | None, most: int | None) -> int | None:
-    return None if above is None or most is None else min(above * max(most, 0), ENDLESS)
+    return None if above is None or most is None else min(above * max(most, 0), COST_CEILING)
 
 
-def _default(props: Props, at: str, in_metadata: bool, rules: Compilation, gates: Gates) -> Iterator[Invalid]:
+def _default(props: SchemaProps, at: str, in_metadata: bool, rules: Compilation, gates: Gates) -> Iterator[Invalid]:
     value = props['default']
-    meta = definitions(gates).object_meta
-    if not in_metadata and any(unknown(meta, props, value, '')):
+    meta = builtin_definitions(gates).object_meta
+    if not in_metadata and any(unknown_field_errors(meta, props, value, '')):
         yield invalid(at, value, 'must not have unknown fields')
     found = list(check_embedded(gates, props, value, MISSING, at)) or Judge(at, gates).errors(props, value)
     if found:
@@ -183,7 +192,7 @@ def _default(props: Props, at: str, in_metadata: bool, rules: Compilation, gates
             yield from _default_rules(props, value, at, gates)
 
 
-def _default_rules(props: Props, value: Any, at: str, gates: Gates) -> list[Invalid]:
+def _default_rules(props: SchemaProps, value: Any, at: str, gates: Gates) -> list[Invalid]:
     """The CEL rules that a default value breaks. The default must pass on a create, and on an update that keeps it."""
     try:
         tree = compile_tree(props)

@@ -10,14 +10,14 @@ from typing import Any
 
 import orjson
 
-from kapi.registry.kind import CellOf, Col
-from kcore.meta.jsonpath import Path, PathError
+from kapi.registry.kind import CellOf, PrinterColumn
+from kcore.meta.jsonpath import JsonPath, PathError
 from kcore.meta.objects import Obj
 from kcore.meta.times import age
 
 VISITS_MAX = 100_000
 """The most values that the path of one cell may visit. Unions and `..` multiply them."""
-_AGE = Col(
+_AGE = PrinterColumn(
     'Age',
     lambda obj, now: age(obj['metadata'].get('creationTimestamp'), now),
     'date',
@@ -25,14 +25,14 @@ _AGE = Col(
 )
 
 
-def _parsed(path: str) -> Path | None:
+def _parsed(path: str) -> JsonPath | None:
     try:
-        return Path(path)
+        return JsonPath(path)
     except PathError:
         return None
 
 
-def cell(path: Path, kind: str) -> CellOf:
+def cell(path: JsonPath, kind: str) -> CellOf:
     """A function that reads a column's value from an object. It gives None for a missing value or a wrong type."""
 
     def value_of(obj: Obj, now: datetime) -> Any:
@@ -58,10 +58,10 @@ def cell(path: Path, kind: str) -> CellOf:
     return value_of
 
 
-def columns_of(declared: Any) -> tuple[Col, ...]:
+def columns_of(declared: Any) -> tuple[PrinterColumn, ...]:
     """The Table columns of a CRD version. Without declared columns there is only the age."""
     columns = tuple(
-        Col(
+        PrinterColumn(
             c['name'],
             cell(path, c['type']),
             c['type'],

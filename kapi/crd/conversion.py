@@ -13,10 +13,10 @@ import weakref
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Protocol
 
-from kapi.registry.encoding import unstored
-from kapi.schemas.structural import Structural
+from kapi.registry.encoding import dry_run_value
+from kapi.schemas.structural import StructuralSchema
 from kapi.storage.entries import CacheEntry
-from kapi.storage.scans import cost_of, mapped
+from kapi.storage.scans import cost_of, map_entries
 from kcore.meta.objects import Obj
 
 WEIGHT = 4
@@ -65,7 +65,7 @@ class VersionView:
     """The objects of a definition as one version shows them; a `Conversion` of `kapi.registry.kind`."""
 
     def __init__(
-        self, api_version: str, storage_version: str, schemas: Mapping[str, Structural], converter: Converter
+        self, api_version: str, storage_version: str, schemas: Mapping[str, StructuralSchema], converter: Converter
     ) -> None:
         self._api_version = api_version
         self._group = api_version.partition('/')[0] + '/'
@@ -95,7 +95,7 @@ class VersionView:
         found = {entry: entry.served_as(self._key) for entry in entries}
         missing = [entry for entry, served in found.items() if served is None]
         if missing:
-            found.update(zip(missing, await mapped(self.seen, missing, weight=WEIGHT), strict=True))
+            found.update(zip(missing, await map_entries(self.seen, missing, weight=WEIGHT), strict=True))
             missing = [e for e in missing if found[e] is None or (bypass_cache and e.served_as(self._review_key))]
         for batch in _batches(missing):
             found.update(zip(batch, await self._by_webhook(batch), strict=True))
@@ -116,7 +116,7 @@ class VersionView:
         return made
 
     async def _by_webhook(self, entries: Sequence[CacheEntry]) -> list[CacheEntry]:
-        objects = await mapped(lambda entry: self._settled(entry.decoded), entries, weight=WEIGHT)
+        objects = await map_entries(lambda entry: self._settled(entry.decoded), entries, weight=WEIGHT)
         converted = dict(zip(entries, await self._converter.convert(objects, self._api_version), strict=True))
 
         def take(entry: CacheEntry) -> CacheEntry:
@@ -125,7 +125,7 @@ class VersionView:
                 entry.keep_served(self._review_key, made)
             return made
 
-        return await mapped(take, entries, weight=WEIGHT)
+        return await map_entries(take, entries, weight=WEIGHT)
 
     async def stored(self, obj: Obj) -> Obj:
         """Convert an object of this version to the storage version."""
@@ -158,6 +158,6 @@ class VersionView:
 
     def _entry_of(self, entry: CacheEntry, obj: Obj) -> CacheEntry:
         """An entry for `obj`, which is the form of `entry` in this version."""
-        made = CacheEntry(entry.key, unstored(obj, 'selfLink' if entry.rv else 'resourceVersion'), entry.rv)
+        made = CacheEntry(entry.key, dry_run_value(obj, 'selfLink' if entry.rv else 'resourceVersion'), entry.rv)
         made.keep_served(self._key, made)
         return made

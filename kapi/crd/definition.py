@@ -11,13 +11,13 @@ from kapi.crd.rules import compile_tree
 from kapi.crd.strategy import CustomStrategy
 from kapi.registry.catalog import version_rank
 from kapi.registry.conversion import Definition
-from kapi.registry.kind import STANDARD_VERBS, Kind, Scale, Status
-from kapi.schemas.structural import PRESERVE, Props, Structural
+from kapi.registry.kind import STANDARD_VERBS, Kind, ScaleSubresource, StatusSubresource
+from kapi.schemas.structural import PRESERVE_UNKNOWN, SchemaProps, StructuralSchema
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, condition_is, get_path
 
-ANYTHING: Props = {'type': 'object', PRESERVE: True}
+ANYTHING: SchemaProps = {'type': 'object', PRESERVE_UNKNOWN: True}
 """The schema of a version that has none. Only an old definition can lack one."""
 
 
@@ -30,7 +30,7 @@ class Version:
     """One version of a CustomResourceDefinition: its `Kind` for the catalog, and its schema."""
 
     kind: Kind
-    schema: Structural
+    schema: StructuralSchema
     served: bool
     storage: bool
 
@@ -40,8 +40,8 @@ def build(crd: Obj, converter: Converter, gates: Gates = DEFAULT) -> tuple[Versi
     spec = crd['spec']
     group = spec['group']
     names = spec['names']
-    schemas: Mapping[str, Structural] = {
-        f'{group}/{v["name"]}': Structural(
+    schemas: Mapping[str, StructuralSchema] = {
+        f'{group}/{v["name"]}': StructuralSchema(
             get_path(v, 'schema.openAPIV3Schema') or ANYTHING, v['name'], names['kind'], gates
         )
         for v in spec['versions']
@@ -64,7 +64,7 @@ def build(crd: Obj, converter: Converter, gates: Gates = DEFAULT) -> tuple[Versi
 
 
 def _kind(
-    crd: Obj, version: Obj, schema: Structural, view: VersionView, gates: Gates, *, definition: Definition
+    crd: Obj, version: Obj, schema: StructuralSchema, view: VersionView, gates: Gates, *, definition: Definition
 ) -> Kind:
     spec = crd['spec']
     names = spec['names']
@@ -93,14 +93,16 @@ def _kind(
     )
 
 
-def _subresources(declared: Obj) -> tuple[Status | Scale, ...]:
-    found: list[Status | Scale] = []
+def _subresources(declared: Obj) -> tuple[StatusSubresource | ScaleSubresource, ...]:
+    found: list[StatusSubresource | ScaleSubresource] = []
     if declared.get('status') is not None:
-        found.append(Status())
+        found.append(StatusSubresource())
     scale = declared.get('scale')
     if scale is not None:
         selector = (scale.get('labelSelectorPath') or '').lstrip('.')
-        found.append(Scale(scale['specReplicasPath'].lstrip('.'), scale['statusReplicasPath'].lstrip('.'), selector))
+        found.append(
+            ScaleSubresource(scale['specReplicasPath'].lstrip('.'), scale['statusReplicasPath'].lstrip('.'), selector)
+        )
     return tuple(found)
 
 

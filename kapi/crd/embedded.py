@@ -10,18 +10,18 @@ from dataclasses import replace
 from typing import Any
 
 from kapi.crd.values import MISSING, places
-from kapi.registry.broken import complaints, invalid, required
+from kapi.registry.broken import errors_from_complaints, invalid, required
 from kapi.registry.metadata import validate_embedded
 from kapi.registry.strategy import Invalid
-from kapi.schemas.builtin import definitions
-from kapi.schemas.structural import EMBEDDED, TYPE_META, Props
+from kapi.schemas.builtin import builtin_definitions
+from kapi.schemas.structural import EMBEDDED_RESOURCE, TYPE_META, SchemaProps
 from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta import names
 from kcore.meta.objects import Obj
 
 
-def check_embedded(gates: Gates, props: Props, new: Any, old: Any, at: str = '') -> Iterator[Invalid]:
+def check_embedded(gates: Gates, props: SchemaProps, new: Any, old: Any, at: str = '') -> Iterator[Invalid]:
     """The errors of embedded resources.
 
     Those that the stored object has too are tolerated, because earlier releases did not check for them.
@@ -31,9 +31,9 @@ def check_embedded(gates: Gates, props: Props, new: Any, old: Any, at: str = '')
     return (error for error in found if error not in stored)
 
 
-def _errors(gates: Gates, props: Props, obj: Any, at: str) -> Iterator[Invalid]:
+def _errors(gates: Gates, props: SchemaProps, obj: Any, at: str) -> Iterator[Invalid]:
     for below, value, where in places(props, obj, at):
-        if where and below.get(EMBEDDED) and isinstance(value, dict):
+        if where and below.get(EMBEDDED_RESOURCE) and isinstance(value, dict):
             yield from (replace(error, field=f'{where}.{error.field}') for error in _resource(gates, value))
 
 
@@ -52,11 +52,11 @@ def _resource(gates: Gates, obj: Obj) -> Iterator[Invalid]:
         elif not text:
             yield invalid(key, text, 'must not be empty')
         elif key == 'kind':
-            yield from complaints(key, text, kind_complaints(text))
+            yield from errors_from_complaints(key, text, kind_complaints(text))
         elif text.count('/') > 1:
             yield invalid(key, text, f'unexpected GroupVersion string: {text}')
     if obj.get('metadata') is not None:
-        why = definitions(gates).object_meta.inspect(obj['metadata']).type_error
+        why = builtin_definitions(gates).object_meta.inspect(obj['metadata']).type_error
         if why:
             yield invalid('metadata', obj['metadata'], why)
         else:

@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass
 
-from kapi.cel.cost import ENDLESS, estimate
+from kapi.cel.cost import COST_CEILING, estimate
 from kapi.cel.decls import Decl
 from kapi.cel.schemas import type_of_decl
-from kapi.crd.paths import BadPath, follow
+from kapi.crd.paths import BadPath, resolve_field_path
 from kapi.crd.rules import RULES_WORD
 from kapi.registry.broken import forbidden, invalid, not_supported, required
 from kapi.registry.strategy import Invalid
-from kapi.schemas.structural import Props, children
+from kapi.schemas.structural import SchemaProps, child_schemas
 from kcore.cel.compiler import check, instantiation_error
 from kcore.cel.lexer import CompileError
 from kcore.cel.parser import parse
@@ -41,7 +41,7 @@ class Ruled:
     """A place in the schema that has CEL rules."""
 
     at: str
-    rules: list[Props]
+    rules: list[SchemaProps]
     decl: Decl | None
     times: int | None
     """How often the part may occur in one object; None if no parent limits that."""
@@ -49,14 +49,14 @@ class Ruled:
     """The outermost enclosing list whose elements cannot be matched with their old values on an update."""
 
 
-def expressions_of(props: Props) -> Iterator[str]:
+def expressions_of(props: SchemaProps) -> Iterator[str]:
     for rule in props.get(RULES_WORD) or ():
         yield from filter(None, (rule.get('rule'), rule.get('messageExpression')))
-    for below in children(props):
+    for below in child_schemas(props):
         yield from expressions_of(below)
 
 
-def check_rule_fields(props: Props, at: str, gates: Gates) -> Iterator[Invalid]:
+def check_rule_fields(props: SchemaProps, at: str, gates: Gates) -> Iterator[Invalid]:
     """The errors in the rules' fields that can be found without compiling."""
 
     def wrong(key: str, why: str) -> Invalid:
@@ -82,7 +82,7 @@ def check_rule_fields(props: Props, at: str, gates: Gates) -> Iterator[Invalid]:
         if _has_breaks(path):
             yield wrong('fieldPath', 'must not contain line breaks')
         try:
-            follow(path, props)
+            resolve_field_path(path, props)
         except BadPath:
             yield wrong('fieldPath', 'must be a valid path')
 
@@ -110,7 +110,7 @@ class Compilation:
         for i, raw in enumerate(place.rules):
             yield from self._rule(raw, f'{place.at}.{RULES_WORD}[{i}]', place, place.decl)
 
-    def _rule(self, raw: Props, at: str, place: Ruled, decl: Decl) -> Iterator[Invalid]:
+    def _rule(self, raw: SchemaProps, at: str, place: Ruled, decl: Decl) -> Iterator[Invalid]:
         own = type_of_decl(decl)
         names = {'self': own, 'oldSelf': optional_of(own) if raw.get('optionalOldSelf') else own}
         uses_old = False
@@ -124,7 +124,7 @@ class Compilation:
                 break
             if key == 'rule':
                 uses_old = parse(raw[key]).mentions('oldSelf')
-                cost = min(cost * (decl.times_max if place.times is None else place.times), ENDLESS)
+                cost = min(cost * (decl.times_max if place.times is None else place.times), COST_CEILING)
             if cost > EXPRESSION_MAX:
                 yield _over(f'{at}.{key}', f'estimated {key} cost', cost, EXPRESSION_MAX)
             self._costs.append((cost, f'{at}.{key}'))

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kapi.schemas.structural import LIST_TYPE, Props, children
+from kapi.schemas.structural import LIST_TYPE, SchemaProps, child_schemas
 from kcore.features import ungated
 from kcore.features.gates import Gates
-from kcore.meta.formats import FORMATS, NAME_FORMATS, Check, mac_of_go_1_26
+from kcore.meta.formats import FORMATS, NAME_FORMATS, FormatCheck, mac_of_go_1_26
 
 _NUMERIC = {'integer': ('int32', 'int64'), 'number': ('float', 'double')}
 _FLOAT_MAX = (2 - 2**-24) * 2.0**127
@@ -18,7 +18,7 @@ _FLOAT_MAX = (2 - 2**-24) * 2.0**127
 _LIMITS = {'int32': (-(2**31), 2**31 - 1), 'float': (-_FLOAT_MAX + 2**76, _FLOAT_MAX - 2**76)}
 
 
-def text_check(props: Props, gates: Gates) -> Check | None:
+def text_check(props: SchemaProps, gates: Gates) -> FormatCheck | None:
     """The check of a string's format, whose hyphens do not count; None if the release ignores that format."""
     word = props.get('format', '').replace('-', '')
     if not word or (props.get('type', 'string') != 'string' and gates.is_enabled(ungated.NUMBERS_MUST_FIT_FORMAT)):
@@ -28,7 +28,7 @@ def text_check(props: Props, gates: Gates) -> Check | None:
     return FORMATS.get(word) or (NAME_FORMATS.get(word) if gates.is_enabled(ungated.CRD_NAME_FORMATS) else None)
 
 
-def number_format(props: Props, gates: Gates) -> str:
+def number_format(props: SchemaProps, gates: Gates) -> str:
     """The format of a number; empty if the release ignores it."""
     word: str = props.get('format', '')
     return (
@@ -38,7 +38,7 @@ def number_format(props: Props, gates: Gates) -> str:
     )
 
 
-def number_range(props: Props, gates: Gates) -> tuple[float, float] | None:
+def number_range(props: SchemaProps, gates: Gates) -> tuple[float, float] | None:
     """The lowest and the highest number that a type and its format can hold; None if nothing checks that."""
     if not gates.is_enabled(ungated.NUMBERS_MUST_FIT_FORMAT):
         return None
@@ -46,7 +46,7 @@ def number_range(props: Props, gates: Gates) -> tuple[float, float] | None:
     return _LIMITS.get(number_format(props, gates), whole)
 
 
-def schema_warnings(schemas: list[Props], gates: Gates) -> list[str]:
+def schema_warnings(schemas: list[SchemaProps], gates: Gates) -> list[str]:
     if not gates.is_enabled(ungated.UNKNOWN_FORMAT_WARNING):
         return []
     everywhere = [found for props in schemas for found in _all(props)]
@@ -60,14 +60,14 @@ def schema_warnings(schemas: list[Props], gates: Gates) -> list[str]:
     return found
 
 
-def _is_unknown(props: Props, gates: Gates) -> bool:
+def _is_unknown(props: SchemaProps, gates: Gates) -> bool:
     is_judged = 'format' in props and (
         props.get('type') == 'string' or gates.is_enabled(ungated.NUMBERS_MUST_FIT_FORMAT)
     )
     return is_judged and not (text_check(props, gates) or number_format(props, gates))
 
 
-def _all(props: Props) -> Iterator[Props]:
+def _all(props: SchemaProps) -> Iterator[SchemaProps]:
     """Yield each nested schema that has a format or a list type.
 
     It uses a stack, because nested generators are slow on large schemas.
@@ -77,5 +77,8 @@ def _all(props: Props) -> Iterator[Props]:
         found = todo.pop()
         if 'format' in found or LIST_TYPE in found:
             yield found
-        below = [*children(found), *(part for word in ('allOf', 'anyOf', 'oneOf') for part in found.get(word) or ())]
+        below = [
+            *child_schemas(found),
+            *(part for word in ('allOf', 'anyOf', 'oneOf') for part in found.get(word) or ()),
+        ]
         todo += reversed([*below, found['not']] if 'not' in found else below)

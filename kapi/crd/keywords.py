@@ -12,7 +12,7 @@ from kapi.crd.rules import RULES_WORD
 from kapi.crd.structure import must_have_type
 from kapi.registry.broken import forbidden, invalid, not_supported, required
 from kapi.registry.strategy import Invalid
-from kapi.schemas.structural import LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE, Props
+from kapi.schemas.structural import LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE_UNKNOWN, SchemaProps
 from kcore.features.gates import Gates
 
 TYPES = ('array', 'boolean', 'integer', 'number', 'object', 'string')
@@ -44,13 +44,13 @@ _BESIDE_STATUS = {
             'Example',
         )
     },
-    PRESERVE: 'XPreserveUnknownFields',
+    PRESERVE_UNKNOWN: 'XPreserveUnknownFields',
     RULES_WORD: 'XValidations',
 }
 """The keywords that a root schema may have if the status is a subresource, with the names that the error uses."""
 
 
-def check_root(props: Props, at: str, *, has_status: bool) -> Iterator[Invalid]:
+def check_root(props: SchemaProps, at: str, *, has_status: bool) -> Iterator[Invalid]:
     when = 'at the root of the schema if the status subresource is enabled'
     if has_status and props.get('type', 'object') != 'object':
         yield invalid(f'{at}.type', props['type'], f'only "object" is allowed as the type {when}')
@@ -62,7 +62,7 @@ def check_root(props: Props, at: str, *, has_status: bool) -> Iterator[Invalid]:
         yield forbidden(f'{at}.nullable', 'nullable cannot be true at the root')
 
 
-def check_keywords(props: Props, at: str, gates: Gates) -> Iterator[Invalid]:
+def check_keywords(props: SchemaProps, at: str, gates: Gates) -> Iterator[Invalid]:
     kind = props.get('type')
     if kind and kind not in TYPES:
         yield not_supported(f'{at}.type', kind, TYPES)
@@ -78,8 +78,8 @@ def check_keywords(props: Props, at: str, gates: Gates) -> Iterator[Invalid]:
         yield forbidden(f'{at}.uniqueItems', why)
     if props.get('properties') and props.get('additionalProperties', True) is not True:
         yield forbidden(f'{at}.additionalProperties', 'additionalProperties and properties are mutual exclusive')
-    if props.get(PRESERVE) is False:
-        yield invalid(f'{at}.{PRESERVE}', False, 'must be true or undefined')
+    if props.get(PRESERVE_UNKNOWN) is False:
+        yield invalid(f'{at}.{PRESERVE_UNKNOWN}', False, 'must be true or undefined')
     if MAP_TYPE in props:
         yield from must_have_type(props, at, 'object', f'{MAP_TYPE} is specified')
         if props[MAP_TYPE] not in {'atomic', 'granular'}:
@@ -89,7 +89,7 @@ def check_keywords(props: Props, at: str, gates: Gates) -> Iterator[Invalid]:
     yield from check_rule_fields(props, at, gates)
 
 
-def _list(props: Props, at: str) -> Iterator[Invalid]:
+def _list(props: SchemaProps, at: str) -> Iterator[Invalid]:
     listing = props.get(LIST_TYPE)
     items = props.get('items')
     if props.get(LIST_KEYS) and listing != 'map':
@@ -112,7 +112,7 @@ def _list(props: Props, at: str) -> Iterator[Invalid]:
                 yield invalid(f'{at}.items.{word}', items.get(LIST_TYPE, 'null'), why)
 
 
-def _map_list(keys: list[str], items: Props | list[Props] | None, at: str) -> Iterator[Invalid]:
+def _map_list(keys: list[str], items: SchemaProps | list[SchemaProps] | None, at: str) -> Iterator[Invalid]:
     if not keys:
         yield required(f'{at}.{LIST_KEYS}', f'must not be empty if {LIST_TYPE} is map')
     if items is None:
@@ -126,7 +126,7 @@ def _map_list(keys: list[str], items: Props | list[Props] | None, at: str) -> It
         yield from _keys(keys, items, at)
 
 
-def _keys(keys: list[str], items: Props, at: str) -> Iterator[Invalid]:
+def _keys(keys: list[str], items: SchemaProps, at: str) -> Iterator[Invalid]:
     fields = items.get('properties') or {}
     needed = set(items.get('required') or ())
     is_object = items.get('type') == 'object'

@@ -12,11 +12,11 @@ from typing import Any
 
 from cryptography import x509
 
-from kapi.crd.approval import approval
+from kapi.crd.approval import approval_condition
 from kcore.meta.objects import Obj, condition_is, get_condition, get_path, set_condition, status_of
 
 
-def accept(crd: Obj, others: Iterable[Obj], now: datetime, *, establish: bool) -> bool:
+def accept_names(crd: Obj, others: Iterable[Obj], now: datetime, *, establish: bool) -> bool:
     """Settle `status.acceptedNames` and the conditions, in place; returns whether anything changed.
 
     others:  the definitions beside this one, of any group.
@@ -51,7 +51,7 @@ def accept(crd: Obj, others: Iterable[Obj], now: datetime, *, establish: bool) -
     accepted.setdefault('kind', '')
     status['acceptedNames'] = accepted
     changed = accepted != before
-    state, why = approval(crd)
+    state, why = approval_condition(crd)
     if state:
         conforms = str(state == 'ApprovedAnnotation')
         changed |= set_condition(crd, 'KubernetesAPIApprovalPolicyConformant', conforms, now, reason=state, message=why)

@@ -9,8 +9,8 @@ from typing import Any
 
 from kapi.registry.kind import Kind
 from kapi.schemas.builtin import OBJECT_META
-from kapi.schemas.openapi import META, reference
-from kapi.schemas.structural import EMBEDDED, INT_OR_STRING, Props
+from kapi.schemas.openapi import META_V1_PACKAGE, schema_reference
+from kapi.schemas.structural import EMBEDDED_RESOURCE, INT_OR_STRING, SchemaProps
 from kcore.meta.gvk import Resource
 from kcore.steps import Steps
 
@@ -19,7 +19,10 @@ FIELD_ROWS = 4
 """The cost of copying the schema of one field, in the unit of `kcore.steps`."""
 _API_VERSION = {'type': 'string', 'description': 'APIVersion defines the group and version that this object follows.'}
 _KIND = {'type': 'string', 'description': 'Name of the type that this object is of.'}
-_METADATA = {'allOf': [reference(OBJECT_META)], 'description': "Standard object's metadata: name, labels, owners."}
+_METADATA = {
+    'allOf': [schema_reference(OBJECT_META)],
+    'description': "Standard object's metadata: name, labels, owners.",
+}
 _NUMBER_OR_TEXT = [{'type': 'integer'}, {'type': 'string'}]
 
 
@@ -28,7 +31,7 @@ def component_name(resource: Resource) -> str:
     return '.'.join((*reversed(resource.group.split('.')), resource.version, resource.kind))
 
 
-def components(kind: Kind, props: Props) -> Steps[dict[str, Json]]:
+def component_schemas(kind: Kind, props: SchemaProps) -> Steps[dict[str, Json]]:
     """The component schemas of one served version: the object and its list."""
     r = kind.resource
     name = component_name(r)
@@ -41,20 +44,20 @@ def components(kind: Kind, props: Props) -> Steps[dict[str, Json]]:
         'properties': {
             'apiVersion': _API_VERSION,
             'kind': _KIND,
-            'metadata': {'allOf': [reference(f'{META}.ListMeta')]},
-            'items': {'type': 'array', 'items': reference(name)},
+            'metadata': {'allOf': [schema_reference(f'{META_V1_PACKAGE}.ListMeta')]},
+            'items': {'type': 'array', 'items': schema_reference(name)},
         },
         'x-kubernetes-group-version-kind': [{'group': r.group, 'version': r.version, 'kind': kind.list_kind}],
     }
     return {name: own, name.removesuffix(r.kind) + kind.list_kind: listed}
 
 
-def _resource(props: Props) -> Json:
+def _resource(props: SchemaProps) -> Json:
     fields = {'apiVersion': _API_VERSION, 'kind': _KIND, **(props.get('properties') or {}), 'metadata': _METADATA}
     return props | {'properties': fields}
 
 
-def _published(props: Props) -> Steps[Json]:
+def _published(props: SchemaProps) -> Steps[Json]:
     """The schema to publish, with the additions that the embedded-resource and int-or-string extensions imply."""
     made = dict(props)
     if props.get('properties'):
@@ -65,7 +68,7 @@ def _published(props: Props) -> Steps[Json]:
     for word in ('items', 'additionalProperties'):
         if isinstance(props.get(word), dict):
             made[word] = yield from _published(props[word])
-    if props.get(EMBEDDED):
+    if props.get(EMBEDDED_RESOURCE):
         made = _resource(made) | {'required': list(dict.fromkeys((*props.get('required', ()), 'kind', 'apiVersion')))}
     if props.get(INT_OR_STRING) and not props.keys() & {'anyOf', 'allOf'}:
         made['anyOf'] = _NUMBER_OR_TEXT

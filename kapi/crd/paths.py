@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 
-from kapi.schemas.structural import Props
+from kapi.schemas.structural import SchemaProps
 
 _TOKEN = re.compile(r"'.*?(?<!\\)'|'.*|[.\[\]]|[^.\[\]]+", re.DOTALL)
 _ESCAPES = dict(zip("abfnrtv'\\", "\a\b\f\n\r\t\v'\\", strict=True))
@@ -17,7 +17,7 @@ class BadPath(ValueError):
     """A field path does not fit the schema; the text is upstream's."""
 
 
-def follow(path: str, props: Props, *, brackets: bool = True) -> tuple[str, Props]:
+def resolve_field_path(path: str, props: SchemaProps, *, brackets: bool = True) -> tuple[str, SchemaProps]:
     """Resolve a field path in a schema. Returns the path as errors show it, and the field's schema. Raises BadPath."""
     tokens = (found[0] for found in _TOKEN.finditer(path))
     shown = ''

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 import structlog
 
-from kapi.backends import Transport
+from kapi.backends import BackendTransport
 from kapi.crd.conversion import Converter, Renaming
 from kapi.crd.definition import Version, build
 from kapi.crd.rules import RuleError
@@ -24,7 +24,7 @@ from kapi.registry.conversion import Definition
 from kapi.server.schemas import Schemas
 from kapi.storage.cache import Cache
 from kapi.storage.entries import CacheEntry
-from kapi.storage.follower import Follower
+from kapi.storage.follower import ChangeFollower
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import Gap
 from kcore.meta.gvk import Resource
@@ -32,7 +32,7 @@ from kcore.meta.objects import Obj, condition_is, get_path
 
 log = structlog.get_logger('kapi.crd')
 
-PREFIX = '/registry/apiextensions.k8s.io/customresourcedefinitions/'
+CRD_PREFIX = '/registry/apiextensions.k8s.io/customresourcedefinitions/'
 WATCH_GRACE_S = 1.0
 """How long the watches of a changed or removed kind may still deliver events before they end."""
 
@@ -46,7 +46,7 @@ class Known:
     versions: tuple[Version, ...]
 
 
-class Registrar:
+class CrdRegistrar:
     """Keeps the catalog and the schemas in step with the definitions."""
 
     def __init__(
@@ -54,7 +54,7 @@ class Registrar:
         cache: Cache,
         catalog: Catalog,
         schemas: Schemas,
-        transport: Transport,
+        transport: BackendTransport,
         new_uid: Callable[[], str],
         *,
         gaps: GapRecorder | None,
@@ -67,7 +67,7 @@ class Registrar:
         self._gaps = gaps
         self.stranded: dict[str, Stranded] = {}
         """The objects of removed versions, by the prefix of their keys. It is usually empty."""
-        self._follower = Follower(cache.resource(PREFIX), self._changed)
+        self._follower = ChangeFollower(cache.resource(CRD_PREFIX), self._changed)
         self._known: dict[str, Known] = {}
         """The registered definitions, by their key in the store."""
 
@@ -86,7 +86,7 @@ class Registrar:
 
     def versions(self, name: str) -> tuple[Version, ...]:
         """The versions of a registered definition; empty for one that is not."""
-        known = self._known.get(PREFIX + name)
+        known = self._known.get(CRD_PREFIX + name)
         return known.versions if known is not None else ()
 
     def report_stranded(self, resource: Resource) -> list[str]:

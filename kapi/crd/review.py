@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from kapi.registry.broken import invalid, too_long
-from kapi.webhook_call import Status
+from kapi.webhook_call import WebhookStatus
 from kcore import gostruct
 from kcore.meta import names
 from kcore.meta.objects import Obj
@@ -26,7 +26,7 @@ class BadConversion(Exception):
 class _Response:
     uid: str = ''
     converted_objects: tuple[Any, ...] = ()
-    result: Status = field(default_factory=Status)
+    result: WebhookStatus = field(default_factory=WebhookStatus)
 
 
 @dataclass(slots=True)

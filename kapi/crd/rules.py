@@ -13,14 +13,14 @@ from typing import Any
 import orjson
 
 from kapi.cel.schemas import to_cel
-from kapi.crd.paths import BadPath, follow
+from kapi.crd.paths import BadPath, resolve_field_path
 from kapi.crd.values import MISSING, NO_FIELD, paired, printed, step, unchanged
 from kapi.registry.strategy import Cause, Invalid
-from kapi.schemas.structural import Props
+from kapi.schemas.structural import SchemaProps
 from kcore.cel.engine import Budget, OverBudget
 from kcore.cel.lexer import CompileError
 from kcore.cel.parser import parse
-from kcore.cel.values import NONE, EvalError, Maybe, NoOverload
+from kcore.cel.values import OPTIONAL_NONE, EvalError, NoOverload, OptionalValue
 from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.equality import equal
@@ -60,7 +60,7 @@ class CelRule:
 class RuleNode:
     """The rules at one place of the schema and below it."""
 
-    props: Props
+    props: SchemaProps
     rules: tuple[CelRule, ...] = ()
     fields: dict[str, RuleNode] = field(default_factory=dict)
     values: RuleNode | None = None
@@ -69,7 +69,7 @@ class RuleNode:
     """Whether any of these rules mentions `oldSelf`."""
 
 
-def _compile_rule(raw: Props, props: Props) -> CelRule:
+def _compile_rule(raw: SchemaProps, props: SchemaProps) -> CelRule:
     """Compile one rule, without checking types.
 
     So a stored definition stays served when the checker gets stricter. Raises RuleError.
@@ -81,7 +81,7 @@ def _compile_rule(raw: Props, props: Props) -> CelRule:
         raise RuleError(f'compilation failed: {e}') from None
     path = raw.get('fieldPath') or ''
     try:
-        path = follow(path, props)[0]
+        path = resolve_field_path(path, props)[0]
     except BadPath:  # stored before paths were checked
         path = path.lstrip('.')
     return CelRule(
@@ -95,17 +95,17 @@ def _compile_rule(raw: Props, props: Props) -> CelRule:
     )
 
 
-def may_have_rules(props: Props) -> bool:
+def may_have_rules(props: SchemaProps) -> bool:
     """Whether a schema's text mentions rules. Searching the text is ten times as fast as walking the schema."""
     return RULES_WORD.encode() in orjson.dumps(props)
 
 
-def compile_tree(props: Props) -> RuleNode | None:
+def compile_tree(props: SchemaProps) -> RuleNode | None:
     """All rules of a schema; None when there are none. Raises RuleError."""
     return _compiled(props) if may_have_rules(props) else None
 
 
-def _compiled(props: Props) -> RuleNode | None:
+def _compiled(props: SchemaProps) -> RuleNode | None:
     if TOWARDS_RULES.isdisjoint(props):
         return None
     node = RuleNode(props, tuple(_compile_rule(raw, props) for raw in props.get(RULES_WORD) or ()))
@@ -179,7 +179,7 @@ class Evaluation:
         if rules:
             given = to_cel(node.props, new, self._converted, self._gates)
             has_old = old is not MISSING and old is not None
-            before = Maybe(to_cel(node.props, old, self._converted, self._gates)) if has_old else NONE
+            before = OptionalValue(to_cel(node.props, old, self._converted, self._gates)) if has_old else OPTIONAL_NONE
             for rule in rules:
                 if not self._stopped and (before.present or not rule.transition):
                     names = {'self': given, 'oldSelf': before if rule.optional_old else before.value}

@@ -16,10 +16,10 @@ from kapi.crd.rules import Evaluation, RuleNode
 from kapi.crd.values import MISSING, NO_FIELD, Values, printed_null
 from kapi.errors import Forbidden
 from kapi.leniency import Leniency, LenientCase
-from kapi.registry.broken import complaints, invalid
+from kapi.registry.broken import errors_from_complaints, invalid
 from kapi.registry.metadata import STANDARD_FINALIZERS
 from kapi.registry.strategy import STATUS_OWNS_NO_METADATA, Invalid, Strategy
-from kapi.schemas.structural import TYPE_META, Structural, WholeFloat
+from kapi.schemas.structural import TYPE_META, StructuralSchema, WholeFloat
 from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta import names
@@ -27,7 +27,7 @@ from kcore.meta.equality import equal
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, finalizers_of, get_path
 
-TERMINATING = 'create not allowed while custom resource definition is terminating'
+CRD_TERMINATING_MESSAGE = 'create not allowed while custom resource definition is terminating'
 INT32_MAX = 2**31 - 1
 SOUND_KEPT = 4_096
 """How many objects of one kind are remembered as having passed all rules."""
@@ -50,7 +50,7 @@ class CustomStrategy(Strategy):
 
     def __init__(
         self,
-        schema: Structural,
+        schema: StructuralSchema,
         rules: RuleNode | None,
         subresources: Mapping[str, Obj | None],
         gates: Gates,
@@ -80,7 +80,7 @@ class CustomStrategy(Strategy):
         meta = new['metadata']
         if old is None:
             if self._terminating and self.gates.is_enabled(ungated.TERMINATING_CRD_FORBIDS_CREATES):
-                raise Forbidden.on(self._terminating, meta.get('name', ''), TERMINATING)
+                raise Forbidden.on(self._terminating, meta.get('name', ''), CRD_TERMINATING_MESSAGE)
             meta['generation'] = 1
             return
         ignored = (*TYPE_META, 'status') if self._has_status else TYPE_META
@@ -206,4 +206,4 @@ def _digest(obj: Obj) -> int | None:
 def _name(meta: Obj) -> Iterator[Invalid]:
     for key, check in (('generateName', names.generate_name(names.dns_subdomain)), ('name', names.dns_subdomain)):
         if meta.get(key):
-            yield from complaints(f'metadata.{key}', meta[key], check(meta[key]))
+            yield from errors_from_complaints(f'metadata.{key}', meta[key], check(meta[key]))

@@ -10,7 +10,15 @@ from collections.abc import Iterator
 from kapi.crd.rules import RULES_WORD
 from kapi.registry.broken import forbidden, invalid, required
 from kapi.registry.strategy import Invalid
-from kapi.schemas.structural import EMBEDDED, INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE, Props
+from kapi.schemas.structural import (
+    EMBEDDED_RESOURCE,
+    INT_OR_STRING,
+    LIST_KEYS,
+    LIST_TYPE,
+    MAP_TYPE,
+    PRESERVE_UNKNOWN,
+    SchemaProps,
+)
 from kcore.meta import patterns
 
 ROOT = 'at the root'
@@ -18,14 +26,14 @@ FIELD = 'for specified object fields'
 ITEM = 'for specified array items'
 _NOT_IN_JUNCTORS = {
     **dict.fromkeys(('type', 'title', 'description', LIST_KEYS, RULES_WORD), 'empty'),
-    **dict.fromkeys(('nullable', PRESERVE, EMBEDDED, INT_OR_STRING), 'false'),
+    **dict.fromkeys(('nullable', PRESERVE_UNKNOWN, EMBEDDED_RESOURCE, INT_OR_STRING), 'false'),
     **dict.fromkeys(('default', LIST_TYPE, MAP_TYPE), 'undefined'),
 }
 _INT_OR_STRING = [{'type': 'integer'}, {'type': 'string'}]
 _FREE_IN_METADATA = frozenset({'type', 'properties', 'default', 'example', 'externalDocs'})
 
 
-def alternatives(props: Props, at: str) -> Iterator[tuple[Props, str]]:
+def alternatives(props: SchemaProps, at: str) -> Iterator[tuple[SchemaProps, str]]:
     """The schemas of allOf, anyOf, oneOf and not, with their paths."""
     for word in ('allOf', 'anyOf', 'oneOf'):
         for i, part in enumerate(props.get(word) or ()):
@@ -34,24 +42,24 @@ def alternatives(props: Props, at: str) -> Iterator[tuple[Props, str]]:
         yield props['not'], f'{at}.not'
 
 
-def must_have_type(props: Props, at: str, wanted: str, when: str) -> Iterator[Invalid]:
+def must_have_type(props: SchemaProps, at: str, wanted: str, when: str) -> Iterator[Invalid]:
     if props.get('type') != wanted:
         why = f'must be {wanted} if {when}'
         yield invalid(f'{at}.type', props['type'], why) if props.get('type') else required(f'{at}.type', why)
 
 
-def check_structure(props: Props, at: str, level: str) -> Iterator[Invalid]:
+def check_structure(props: SchemaProps, at: str, level: str) -> Iterator[Invalid]:
     kind = props.get('type')
     if kind == 'array' and not isinstance(props.get('items'), dict):
         yield required(f'{at}.items', 'must be specified')
-    for word in (PRESERVE, EMBEDDED) if props.get(INT_OR_STRING) else ():
+    for word in (PRESERVE_UNKNOWN, EMBEDDED_RESOURCE) if props.get(INT_OR_STRING) else ():
         if props.get(word):
             yield invalid(f'{at}.{word}', True, f'must be false if {INT_OR_STRING} is true')
-    if props.get(EMBEDDED):
+    if props.get(EMBEDDED_RESOURCE):
         yield from _embedded(props, at)
-    elif not (kind or props.get(INT_OR_STRING) or props.get(PRESERVE)):
+    elif not (kind or props.get(INT_OR_STRING) or props.get(PRESERVE_UNKNOWN)):
         yield required(f'{at}.type', f'must not be empty {level}')
-    if level == ROOT or props.get(EMBEDDED):
+    if level == ROOT or props.get(EMBEDDED_RESOURCE):
         yield from _resource(props.get('properties') or {}, at)
     if level == ROOT:
         yield from _root(props, at)
@@ -61,21 +69,23 @@ def check_structure(props: Props, at: str, level: str) -> Iterator[Invalid]:
     yield from _value_rules(props, at, skipped)
 
 
-def _embedded(props: Props, at: str) -> Iterator[Invalid]:
-    yield from must_have_type(props, at, 'object', f'{EMBEDDED} is true')
+def _embedded(props: SchemaProps, at: str) -> Iterator[Invalid]:
+    yield from must_have_type(props, at, 'object', f'{EMBEDDED_RESOURCE} is true')
     if 'additionalProperties' in props:
-        yield forbidden(f'{at}.additionalProperties', f'must not be used if {EMBEDDED} is set')
-    if not props.get(PRESERVE) and not props.get('properties'):
-        yield required(f'{at}.properties', f'must not be empty if {EMBEDDED} is true without {PRESERVE}')
+        yield forbidden(f'{at}.additionalProperties', f'must not be used if {EMBEDDED_RESOURCE} is set')
+    if not props.get(PRESERVE_UNKNOWN) and not props.get('properties'):
+        yield required(
+            f'{at}.properties', f'must not be empty if {EMBEDDED_RESOURCE} is true without {PRESERVE_UNKNOWN}'
+        )
 
 
-def _resource(fields: Props, at: str) -> Iterator[Invalid]:
+def _resource(fields: SchemaProps, at: str) -> Iterator[Invalid]:
     for key, wanted in (('apiVersion', 'string'), ('kind', 'string'), ('metadata', 'object')):
         if key in fields and fields[key].get('type') != wanted:
             yield invalid(f'{at}.properties[{key}].type', fields[key].get('type', ''), f'must be {wanted}')
 
 
-def _root(props: Props, at: str) -> Iterator[Invalid]:
+def _root(props: SchemaProps, at: str) -> Iterator[Invalid]:
     if 'additionalProperties' in props:
         yield forbidden(f'{at}.additionalProperties', 'must not be used at the root')
     if props.get('type') and props['type'] != 'object':
@@ -88,7 +98,7 @@ def _root(props: Props, at: str) -> Iterator[Invalid]:
         yield from _declared(part, where, props, at)
 
 
-def _declared(part: Props, at: str, props: Props | None, declared_at: str) -> Iterator[Invalid]:
+def _declared(part: SchemaProps, at: str, props: SchemaProps | None, declared_at: str) -> Iterator[Invalid]:
     """Errors for fields that an alternative names but the structure lacks. Upstream checks only the root's."""
     if props is None:
         yield required(declared_at, f'because it is defined in {at}')
@@ -103,7 +113,7 @@ def _declared(part: Props, at: str, props: Props | None, declared_at: str) -> It
         yield from _declared(below, at + step, (props.get('properties') or {}).get(key), declared_at + step)
 
 
-def _value_rules(props: Props, at: str, skipped: set[str]) -> Iterator[Invalid]:
+def _value_rules(props: SchemaProps, at: str, skipped: set[str]) -> Iterator[Invalid]:
     for part, where in alternatives(props, at):
         if where.rpartition('[')[0] not in skipped:
             yield from _alternative(part, where, skipped)
@@ -114,7 +124,7 @@ def _value_rules(props: Props, at: str, skipped: set[str]) -> Iterator[Invalid]:
             yield invalid(f'{at}.pattern', props['pattern'], f"must be a valid regular expression, but isn't: {e}")
 
 
-def _alternative(part: Props, at: str, skipped: set[str]) -> Iterator[Invalid]:
+def _alternative(part: SchemaProps, at: str, skipped: set[str]) -> Iterator[Invalid]:
     yield from _value_rules(part, at, skipped)
     if isinstance(part.get('items'), dict):
         yield from _alternative(part['items'], f'{at}.items', skipped)

@@ -18,10 +18,18 @@ from typing import Any
 import orjson
 
 from kapi.crd.formats import number_format, number_range, text_check
-from kapi.registry.broken import duplicate, required, shown, too_long, too_many
+from kapi.registry.broken import duplicate, format_value, required, too_long, too_many
 from kapi.registry.strategy import Cause, Invalid
-from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, Props, WholeFloat, child, children
-from kcore.cel.library.conversions import text as go_text
+from kapi.schemas.structural import (
+    INT_OR_STRING,
+    LIST_KEYS,
+    LIST_TYPE,
+    SchemaProps,
+    WholeFloat,
+    child_schema,
+    child_schemas,
+)
+from kcore.cel.library.conversions import to_string
 from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta import patterns
@@ -44,12 +52,12 @@ _KEPT_WORDS = (
 class Values:
     """Validates values against one version's schema."""
 
-    def __init__(self, props: Props, gates: Gates = DEFAULT) -> None:
+    def __init__(self, props: SchemaProps, gates: Gates = DEFAULT) -> None:
         self.props = props
         self._gates = gates
 
     @cached_property
-    def _unique(self) -> Props | None:
+    def _unique(self) -> SchemaProps | None:
         return _towards_unique_lists(self.props)
 
     @cached_property
@@ -74,7 +82,9 @@ class Values:
         judge = Judge(only, self._gates)
         if not only:
             return judge.errors(self.props, new, old)
-        return judge.errors(child(self.props, only) or {}, new[only], old.get(only, MISSING)) if only in new else []
+        return (
+            judge.errors(child_schema(self.props, only) or {}, new[only], old.get(only, MISSING)) if only in new else []
+        )
 
     def repetitions(self, new: Any, old: Any = MISSING) -> list[Invalid]:
         """Errors for duplicates in a set or a keyed list. If the stored object has a duplicate, all are tolerated."""
@@ -83,7 +93,7 @@ class Values:
         return [] if _repeats(self._unique, old) else list(_repeated(self.props, new))
 
 
-def _towards_unique_lists(props: Props) -> Props | None:
+def _towards_unique_lists(props: SchemaProps) -> SchemaProps | None:
     """The part of a schema that leads to its sets and keyed lists; None if it has none."""
     kept = {word: props[word] for word in (LIST_TYPE, LIST_KEYS) if word in props and _is_unique(props)}
     for word in ('additionalProperties', 'items'):
@@ -95,11 +105,11 @@ def _towards_unique_lists(props: Props) -> Props | None:
     return kept | {'properties': named} if kept or any(named.values()) else None
 
 
-def _is_unique(props: Props) -> bool:
+def _is_unique(props: SchemaProps) -> bool:
     return props.get(LIST_TYPE) in {'map', 'set'}
 
 
-def _repeats(towards: Props, value: Any) -> bool:
+def _repeats(towards: SchemaProps, value: Any) -> bool:
     """Quickly test whether a set or keyed list has duplicates. The full walk of `_repeated` takes 5 % of a create."""
     if isinstance(value, dict):
         named = towards['properties']
@@ -117,7 +127,7 @@ def _repeats(towards: Props, value: Any) -> bool:
     return False
 
 
-def json_schema(props: Props, formats: dict[str, Callable[[str], bool]], gates: Gates) -> dict[str, Any]:
+def json_schema(props: SchemaProps, formats: dict[str, Callable[[str], bool]], gates: Gates) -> dict[str, Any]:
     """A draft 4 schema that accepts nothing which `Judge` refuses. Patterns and formats become checks in `formats`."""
     built: dict[str, Any] = {word: props[word] for word in _KEPT_WORDS if word in props}
     also: list[dict[str, Any]] = [json_schema(part, formats, gates) for part in props.get('allOf') or ()]
@@ -153,7 +163,7 @@ def json_schema(props: Props, formats: dict[str, Callable[[str], bool]], gates: 
     return built | {'allOf': also} if also else built
 
 
-def _is_odd(props: Props) -> bool:
+def _is_odd(props: SchemaProps) -> bool:
     """Whether the fast JSON Schema validator might disagree with `Judge` here, so that only `Judge` may decide."""
     limits = [props[word] for word in ('minimum', 'maximum') if word in props]
     negated = [props['not']] if 'not' in props else []
@@ -165,15 +175,15 @@ def _is_odd(props: Props) -> bool:
     )
 
 
-def _misfits(props: Props, limits: tuple[float, float], value: float = 0) -> Iterator[str]:
+def _misfits(props: SchemaProps, limits: tuple[float, float], value: float = 0) -> Iterator[str]:
     """Yield upstream's label for the value and for each bound, if the schema's type cannot hold that number."""
     for name, number in (('Checked', value), *((name, props.get(word, 0)) for word, name in _BOUNDS.items())):
         if not limits[0] <= number <= limits[1] or (props['type'] == 'integer' and number % 1):
             yield name
 
 
-def _has_odd(props: Props) -> bool:
-    inner = (*children(props), *(props.get('allOf') or ()), *(props.get('anyOf') or ()))
+def _has_odd(props: SchemaProps) -> bool:
+    inner = (*child_schemas(props), *(props.get('allOf') or ()), *(props.get('anyOf') or ()))
     return _is_odd(props) or any(map(_has_odd, inner))
 
 
@@ -184,7 +194,7 @@ def _matches(pattern: str, text: str) -> bool:
         return True
 
 
-def _types(props: Props) -> list[str]:
+def _types(props: SchemaProps) -> list[str]:
     if props.get(INT_OR_STRING):
         return ['integer', 'string']
     return [props['type']] if props.get('type') else []
@@ -201,7 +211,7 @@ def _is_whole(number: float) -> bool:
 
 def printed(value: Any) -> str:
     """A value as Go prints it in an error."""
-    return go_text(value) if isinstance(value, float) else shown(value)
+    return to_string(value) if isinstance(value, float) else format_value(value)
 
 
 def printed_null(gates: Gates) -> str:
@@ -219,7 +229,7 @@ class Judge:
         self._base = base
         self._visits = 0
 
-    def errors(self, props: Props, value: Any, old: Any = MISSING, at: str = '') -> list[Invalid]:
+    def errors(self, props: SchemaProps, value: Any, old: Any = MISSING, at: str = '') -> list[Invalid]:
         self._visits += 1
         if type(value) is WholeFloat:
             value = int(value)
@@ -238,7 +248,7 @@ class Judge:
             case list():
                 found += self._list(props, value, old, at)
         if props.get('enum') and not any(_is_choice(value, choice) for choice in props['enum']):
-            choices = ', '.join(shown(e if isinstance(e, str) else shown(e)) for e in props['enum'])
+            choices = ', '.join(format_value(e if isinstance(e, str) else format_value(e)) for e in props['enum'])
             given = printed_null(self._gates) if value is None else printed(value)
             why = f'Unsupported value: {given}: supported values: {choices}'
             found.append(Invalid(self._field(at), why, 'FieldValueNotSupported'))
@@ -253,9 +263,9 @@ class Judge:
         return Invalid(self._field(at), f'Invalid value: {printed(value)}: {at} in body {detail}', cause)
 
     def _mistyped(self, at: str, wanted: str, given: str) -> Invalid:
-        return self._wrong(at, given, f'must be of type {wanted}: {shown(given)}', 'FieldValueTypeInvalid')
+        return self._wrong(at, given, f'must be of type {wanted}: {format_value(given)}', 'FieldValueTypeInvalid')
 
-    def _type(self, props: Props, value: Any, at: str) -> Iterator[Invalid]:
+    def _type(self, props: SchemaProps, value: Any, at: str) -> Iterator[Invalid]:
         """Check the value's type. As upstream, a list is also accepted for a string with a format."""
         wanted = _types(props)
         given = _TYPE_NAMES.get(type(value), 'object')
@@ -273,7 +283,7 @@ class Judge:
                 return
         yield self._mistyped(at, ','.join(wanted), given)
 
-    def _text(self, props: Props, value: str, at: str) -> Iterator[Invalid]:
+    def _text(self, props: SchemaProps, value: str, at: str) -> Iterator[Invalid]:
         if len(value) > props.get('maxLength', math.inf):
             yield too_long(self._field(at), props['maxLength'])
         elif len(value) < props.get('minLength', 0):
@@ -284,7 +294,7 @@ class Judge:
         if check and not check(value):
             yield self._mistyped(at, props['format'], value)
 
-    def _number(self, props: Props, value: float, at: str) -> Iterator[Invalid]:
+    def _number(self, props: SchemaProps, value: float, at: str) -> Iterator[Invalid]:
         """Check the bounds of a number. As upstream, they are truncated to integers for an integer."""
         limits = number_range(props, self._gates)
         if limits:
@@ -307,32 +317,32 @@ class Judge:
                 equal_too = '' if props.get(word) else ' or equal to'
                 yield self._wrong(at, value, f'should be {side} than{equal_too} {printed(limit)}')
 
-    def _list(self, props: Props, value: list[Any], old: Any, at: str) -> Iterator[Invalid]:
+    def _list(self, props: SchemaProps, value: list[Any], old: Any, at: str) -> Iterator[Invalid]:
         if isinstance(props.get('items'), dict):
             for i, (item, before) in enumerate(paired(props, value, old)):
                 yield from self.errors(props['items'], item, before, f'{at}[{i}]')
         yield from self._count(props, len(value), 'Items', at)
 
-    def _count(self, props: Props, count: int, what: str, at: str) -> Iterator[Invalid]:
+    def _count(self, props: SchemaProps, count: int, what: str, at: str) -> Iterator[Invalid]:
         if count < props.get(f'min{what}', 0):
             yield self._wrong(at, count, f'should have at least {props[f"min{what}"]} {what.lower()}')
         if count > props.get(f'max{what}', count):
             yield too_many(self._field(at), count, props[f'max{what}'])
 
-    def _object(self, props: Props, value: dict[str, Any], old: Any, at: str) -> Iterator[Invalid]:
+    def _object(self, props: SchemaProps, value: dict[str, Any], old: Any, at: str) -> Iterator[Invalid]:
         yield from self._count(props, len(value), 'Properties', at)
         for key, item in value.items():
-            below = child(props, key)
+            below = child_schema(props, key)
             if below is not None:
                 before = old.get(key, MISSING) if isinstance(old, dict) else MISSING
                 yield from self.errors(below, item, before, f'{at}.{key}' if at else key)
             elif props.get('additionalProperties') is False:
                 yield Invalid(
-                    self._field(at), f'Invalid value: {shown(key)}: {at}.{key} in body is a forbidden property'
+                    self._field(at), f'Invalid value: {format_value(key)}: {at}.{key} in body is a forbidden property'
                 )
         yield from (required(self._field(f'{at}.{key}')) for key in props.get('required') or () if key not in value)
 
-    def _junctors(self, props: Props, value: Any, old: Any, at: str) -> Iterator[Invalid]:
+    def _junctors(self, props: SchemaProps, value: Any, old: Any, at: str) -> Iterator[Invalid]:
         """Check allOf, anyOf, oneOf and not.
 
         If no alternative fits, the errors of the one that reaches furthest into the value are shown.
@@ -366,7 +376,7 @@ def _is_choice(value: Any, choice: Any) -> bool:
     return choice is not None and equal(int(value) if type(value) is float and type(choice) is int else value, choice)
 
 
-def unchanged(props: Props, new: Any, old: Any) -> bool:
+def unchanged(props: SchemaProps, new: Any, old: Any) -> bool:
     """Whether a value equals its old one, for validation ratcheting.
 
     As upstream, the order of a keyed list does not count, and a field without a schema has always changed.
@@ -375,7 +385,7 @@ def unchanged(props: Props, new: Any, old: Any) -> bool:
         if new.keys() != old.keys():
             return False
         for key, item in new.items():
-            below = child(props, key)
+            below = child_schema(props, key)
             if below is None or not unchanged(below, item, old[key]):
                 return False
         return True
@@ -384,14 +394,14 @@ def unchanged(props: Props, new: Any, old: Any) -> bool:
     return old is not MISSING and equal(old, new)
 
 
-def _key(props: Props, item: Any) -> bytes:
+def _key(props: SchemaProps, item: Any) -> bytes:
     """The identity of an element of a set or a keyed list."""
     if props[LIST_TYPE] == 'map':
         item = {key: item[key] for key in props.get(LIST_KEYS) or () if key in item} if isinstance(item, dict) else {}
     return orjson.dumps(item, option=orjson.OPT_SORT_KEYS)
 
 
-def paired(props: Props, new: list[Any], old: Any) -> list[tuple[Any, Any]]:
+def paired(props: SchemaProps, new: list[Any], old: Any) -> list[tuple[Any, Any]]:
     """Pair each element of a list with its old value. Only the elements of a keyed list have one."""
     if props.get(LIST_TYPE) != 'map' or not isinstance(old, list):
         return [(item, MISSING) for item in new]
@@ -399,20 +409,20 @@ def paired(props: Props, new: list[Any], old: Any) -> list[tuple[Any, Any]]:
     return [(item, before.get(_key(props, item), MISSING)) for item in new]
 
 
-def step(props: Props, at: str, key: str) -> str:
+def step(props: SchemaProps, at: str, key: str) -> str:
     """The path of a field, or of an entry of a map."""
     if key not in (props.get('properties') or ()):
         return f'{at}[{key}]'
     return f'{at}.{key}' if at else key
 
 
-def places(props: Props, value: Any, at: str = '') -> Iterator[tuple[Props, Any, str]]:
+def places(props: SchemaProps, value: Any, at: str = '') -> Iterator[tuple[SchemaProps, Any, str]]:
     """Yield `value` and each list and map nested in it for which there is a schema."""
     yield props, value, at
     if isinstance(value, dict):
         for key, item in value.items():
             if isinstance(item, dict | list):
-                below = child(props, key)
+                below = child_schema(props, key)
                 if below is not None:
                     yield from places(below, item, step(props, at, key))
     elif isinstance(value, list) and isinstance(props.get('items'), dict):
@@ -421,7 +431,7 @@ def places(props: Props, value: Any, at: str = '') -> Iterator[tuple[Props, Any,
                 yield from places(props['items'], item, f'{at}[{i}]')
 
 
-def _repeated(root: Props, obj: Any) -> Iterator[Invalid]:
+def _repeated(root: SchemaProps, obj: Any) -> Iterator[Invalid]:
     for props, value, at in places(root, obj):
         if not isinstance(value, list) or not _is_unique(props):
             continue

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from kapi.backends import Backend, Transport
+from kapi.backends import Backend, BackendTransport
 from kapi.crd.review import KIND, BadConversion, converted_objects
 from kapi.errors import ConversionFailed
 from kapi.webhook_call import NoResponse, post_review
@@ -23,7 +23,7 @@ REVIEW_VERSIONS = ('v1', 'v1beta1')
 class Webhook:
     """One definition's conversion webhook."""
 
-    def __init__(self, crd: Obj, transport: Transport, new_uid: Callable[[], str]) -> None:
+    def __init__(self, crd: Obj, transport: BackendTransport, new_uid: Callable[[], str]) -> None:
         webhook = crd['spec']['conversion']['webhook']
         self._backend = Backend.of_webhook(webhook['clientConfig'], TIMEOUT_S)
         self._version = next((v for v in webhook.get('conversionReviewVersions') or () if v in REVIEW_VERSIONS), 'v1')

@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 
 from kapi.errors import ApiError, Denied, Expired
 from kapi.faults.resource import manages_rules
-from kapi.faults.rule import Request, Rule
+from kapi.faults.rule import FaultRule, MatchedRequest
 from kapi.storage.watchers import Delivery, Watcher
 from kcore import routine
 from kcore.meta.objects import name_of, namespace_of
@@ -22,18 +22,18 @@ HELD_CHECK_S = 1.0
 """How often a held watch checks whether it must end."""
 
 
-class Faults:
+class FaultInjector:
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
-        self.rules: list[Rule] = []
-        self.exempt: list[Callable[[Request], bool]] = [manages_rules]
+        self.rules: list[FaultRule] = []
+        self.exempt: list[Callable[[MatchedRequest], bool]] = [manages_rules]
         """Predicates for the requests to which no fault rule applies."""
         self.counted = asyncio.Event()
         """Set when the counts of a rule have changed."""
-        self._watches: dict[Watcher, Request] = {}
-        self._ending: dict[Watcher, Rule] = {}
+        self._watches: dict[Watcher, MatchedRequest] = {}
+        self._ending: dict[Watcher, FaultRule] = {}
 
-    def add(self, rule: Rule) -> None:
+    def add(self, rule: FaultRule) -> None:
         self.rules.append(rule)
         if rule.watch in _ENDING:
             for watcher, request in self._watches.items():
@@ -41,7 +41,7 @@ class Faults:
                     self._ending[watcher] = rule
                     watcher.wake()
 
-    def remove(self, rule: Rule) -> None:
+    def remove(self, rule: FaultRule) -> None:
         """Remove a rule if it is present. The requests and events that it delays continue at once."""
         rule.removed.set()
         self.rules = [other for other in self.rules if other is not rule]
@@ -51,19 +51,19 @@ class Faults:
     def active(self) -> bool:
         return bool(self.rules or self._ending)
 
-    async def before_request(self, request: Request) -> None:
+    async def before_request(self, request: MatchedRequest) -> None:
         """Inject the faults that come before a request. Like the next three methods, it raises ApiError."""
         for rule in self._for_requests(applied=False):
             if not rule.effective and self._strikes(rule, request):
                 await _act(rule, request)
 
-    async def before_create(self, request: Request, name: str) -> None:
+    async def before_create(self, request: MatchedRequest, name: str) -> None:
         """Inject the faults that match a create only by the name in its body."""
         for rule in self._for_requests(applied=False):
             if not rule.effective and not rule.match(request) and self._strikes(rule, _named(rule, request, name)):
                 await _act(rule, request.about(name))
 
-    async def before_write(self, write: Request, rewrite: Callable[[], Awaitable[None]]) -> None:
+    async def before_write(self, write: MatchedRequest, rewrite: Callable[[], Awaitable[None]]) -> None:
         """Inject the faults that come just before an object changes. `rewrite` gives it a new resourceVersion."""
         is_new = write.info.verb == 'create' and not write.info.subresource
         for rule in self._for_requests(applied=False):
@@ -72,25 +72,25 @@ class Faults:
                 if rule.conflict:
                     await rewrite()
 
-    async def before_response(self, request: Request, new_name: str, writes: list[Request]) -> None:
+    async def before_response(self, request: MatchedRequest, new_name: str, writes: list[MatchedRequest]) -> None:
         """Inject the faults that follow a successful request. `writes` has an item for each object that it changed."""
         for rule in self._for_requests(applied=True):
             for candidate in writes if rule.effective else [_named(rule, request, new_name)]:
                 if self._strikes(rule, candidate):
                     await _act(rule, candidate)
 
-    def past_revision(self, request: Request, kept: range) -> int:
+    def past_revision(self, request: MatchedRequest, kept: range) -> int:
         """The old revision, among those `kept`, at which to answer a list. It is 0 if no rule names one."""
         for rule in self.rules:
             if rule.revision and rule.revision in kept and self._strikes(rule, request):
                 return rule.revision
         return 0
 
-    def _for_requests(self, *, applied: bool) -> list[Rule]:
+    def _for_requests(self, *, applied: bool) -> list[FaultRule]:
         return [rule for rule in self.rules if rule.applied == applied and not (rule.watch or rule.revision)]
 
     @contextmanager
-    def watching(self, watcher: Watcher, request: Request) -> Iterator[None]:
+    def watching(self, watcher: Watcher, request: MatchedRequest) -> Iterator[None]:
         self._watches[watcher] = request
         try:
             yield
@@ -138,16 +138,16 @@ class Faults:
             raise Expired(f'too old resource version: {watcher.progress} (injected fault)')
         return None if ending else sent
 
-    def _follows_past(self, rule: Rule, watch: Request) -> bool:
+    def _follows_past(self, rule: FaultRule, watch: MatchedRequest) -> bool:
         """Whether a watch continues a list that the rule has answered from its old revision."""
         if not rule.revision or not rule.injected:
             return False
         return str(rule.revision) in watch.info.query.get('resourceVersion', ()) and self._applies(rule, watch)
 
-    def _applies(self, rule: Rule, request: Request) -> bool:
+    def _applies(self, rule: FaultRule, request: MatchedRequest) -> bool:
         return not rule.removed.is_set() and rule.match(request) and not any(exempt(request) for exempt in self.exempt)
 
-    def _strikes(self, rule: Rule, request: Request) -> bool:
+    def _strikes(self, rule: FaultRule, request: MatchedRequest) -> bool:
         if not self._applies(rule, request):
             return False
         rule.matched += 1
@@ -160,7 +160,7 @@ class Faults:
             self._begin(rule)
         return True
 
-    def _begin(self, rule: Rule) -> None:
+    def _begin(self, rule: FaultRule) -> None:
         rule.has_begun = True
         if rule.on_first:
             rule.on_first()
@@ -168,12 +168,12 @@ class Faults:
             asyncio.get_running_loop().call_later(rule.delay_s, self.remove, rule)
 
 
-def _named(rule: Rule, request: Request, new_name: str) -> Request:
+def _named(rule: FaultRule, request: MatchedRequest, new_name: str) -> MatchedRequest:
     """A create with the name from its body, if the rule lists that verb."""
     return request.about(new_name) if new_name and 'create' in rule.match.verbs else request
 
 
-async def _act(rule: Rule, request: Request) -> None:
+async def _act(rule: FaultRule, request: MatchedRequest) -> None:
     if rule.then:
         await rule.then()
     await _delay(rule, rule.delay_s)
@@ -181,14 +181,14 @@ async def _act(rule: Rule, request: Request) -> None:
         raise _error(rule.status, request)
 
 
-async def _delay(rule: Rule, delay_s: float) -> None:
+async def _delay(rule: FaultRule, delay_s: float) -> None:
     """Wait for this long, or until the rule is removed."""
     with suppress(TimeoutError):
         async with asyncio.timeout(delay_s):
             await rule.removed.wait()
 
 
-def _error(code: int, request: Request) -> ApiError:
+def _error(code: int, request: MatchedRequest) -> ApiError:
     info = request.info
     reason = 'AlreadyExists' if (code, info.verb) == (409, 'create') else _REASONS.get(code, '')
     details = {'name': info.name, 'group': info.group, 'kind': info.plural, 'retryAfterSeconds': int(code == 429)}

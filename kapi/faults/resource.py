@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-from kapi.faults.rule import Match, Request, Rule
+from kapi.faults.rule import FaultRule, MatchedRequest, RequestMatch
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.times import parse_duration
 
 FAULTRULES = Resource('testing.kubeling.dev', 'v1', 'faultrules', 'FaultRule', namespaced=False)
-PREFIX = f'/registry/{FAULTRULES.group}/{FAULTRULES.plural}/'
+FAULT_RULE_PREFIX = f'/registry/{FAULTRULES.group}/{FAULTRULES.plural}/'
 RULES_MAX = 100
 """The most FaultRules of a cluster. Each request is compared with each rule."""
 _PLAIN_FIELDS = ('status', 'applied', 'watch', 'probability', 'skip', 'count', 'effective', 'conflict', 'revision')
 
 
-def manages_rules(request: Request) -> bool:
+def manages_rules(request: MatchedRequest) -> bool:
     return (request.info.group, request.info.plural) == (FAULTRULES.group, FAULTRULES.plural)
 
 
-def rule_of(obj: Obj) -> Rule:
+def rule_of(obj: Obj) -> FaultRule:
     """Parse a FaultRule object.
 
     Raises ValueError: the CRD can be edited, so the types of the fields are not certain.
@@ -28,8 +28,8 @@ def rule_of(obj: Obj) -> Rule:
         match = spec['match']
         verbs, resources = (tuple(map(str, match.get(key, ()))) for key in ('verbs', 'resources'))
         patterns = (str(match.get(key, '')) for key in ('namespace', 'name', 'user', 'userAgent'))
-        return Rule(
-            Match(verbs, resources, *patterns),
+        return FaultRule(
+            RequestMatch(verbs, resources, *patterns),
             delay_s=parse_duration(spec.get('delay', '0')).total_seconds(),
             **{key: spec[key] for key in _PLAIN_FIELDS if key in spec},
         )

@@ -17,18 +17,18 @@ WatchFault = Literal['drop', 'duplicate', 'delay', 'expire', 'close', 'hold', 'm
 WRITES = frozenset(VERBS) - {'get', 'list', 'watch'}
 
 
-class Request(NamedTuple):
+class MatchedRequest(NamedTuple):
     info: RequestInfo
     user: str
     user_agent: str
 
-    def about(self, name: str) -> Request:
+    def about(self, name: str) -> MatchedRequest:
         """This request, as if its URL named an object."""
         return self._replace(info=self.info._replace(name=name))
 
 
 @dataclass(frozen=True, slots=True)
-class Match:
+class RequestMatch:
     """Selects requests for resources. An empty field matches all. Fields other than `verbs` are shell patterns."""
 
     verbs: tuple[str, ...] = ()
@@ -63,7 +63,7 @@ class Match:
             if plural != name:
                 raise ValueError(f'resources are named as in RBAC: {plural!r}, not {name!r}')
 
-    def __call__(self, request: Request) -> bool:
+    def __call__(self, request: MatchedRequest) -> bool:
         info = request.info
         if not info.is_resource or (self.verbs and info.verb not in self.verbs):
             return False
@@ -79,13 +79,13 @@ class Match:
 
 
 @dataclass(slots=True, eq=False)
-class Rule:
+class FaultRule:
     """A fault to inject into matching requests.
 
     The constructor raises ValueError for a rule that could have no effect.
     """
 
-    match: Match = field(default_factory=Match)
+    match: RequestMatch = field(default_factory=RequestMatch)
     status: int = 0
     """The HTTP error to answer with."""
     applied: bool = False

@@ -25,7 +25,7 @@ def _object(name: str, spec: Obj) -> Obj:
     return {'metadata': {'name': name, 'annotations': dict(ANNOTATIONS)}, 'spec': spec}
 
 
-LEVELS: tuple[Obj, ...] = (
+DEFAULT_PRIORITY_LEVELS: tuple[Obj, ...] = (
     _object('exempt', {'type': 'Exempt', 'exempt': {'nominalConcurrencyShares': 0, 'lendablePercent': 0}}),
     _limited('system', 30, 33, 64, 6),
     _limited('node-high', 40, 25, 64, 6),
@@ -90,9 +90,9 @@ _ENDPOINTS_WRITERS = [
     account('kube-system', 'endpointslicemirroring-controller'),
 ]
 _EVERYBODY = [group('system:unauthenticated'), group('system:authenticated')]
-MANDATORY = frozenset({'exempt', 'catch-all'})
+MANDATORY_NAMES = frozenset({'exempt', 'catch-all'})
 """Schemas and levels that apply even while they are deleted."""
-SCHEMAS: tuple[Obj, ...] = (
+DEFAULT_FLOW_SCHEMAS: tuple[Obj, ...] = (
     _schema('exempt', 'exempt', 1, '', _rule([group('system:masters')], _ALL, paths=_PATHS)),
     _schema('probes', 'exempt', 2, '', {'subjects': list(_EVERYBODY), 'nonResourceRules': [_HEALTH]}),
     _schema(

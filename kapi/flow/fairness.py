@@ -13,13 +13,13 @@ from dataclasses import dataclass
 
 from kapi.authn.user import User
 from kapi.flow import work
-from kapi.flow.defaults import LEVELS, MANDATORY, SCHEMAS
+from kapi.flow.defaults import DEFAULT_FLOW_SCHEMAS, DEFAULT_PRIORITY_LEVELS, MANDATORY_NAMES
 from kapi.flow.demand import Claim, Demand, share_out
 from kapi.flow.levels import FlowControlRefusal, Level
 from kapi.flow.matching import flow_of, matches, names_user
 from kapi.flow.stats import Stats
 from kapi.flow.turns import LoopBudget
-from kapi.memo import Memo
+from kapi.memo import BoundedCache
 from kapi.requestinfo import RequestInfo
 from kapi.storage.cache import Cache
 from kcore.meta.objects import Obj, get_path
@@ -82,7 +82,7 @@ class Seat:
         ticket.level.leave(self._width, now)
 
 
-class Fairness:
+class PriorityAndFairness:
     def __init__(self, cache: Cache, seats: int, monotonic: Callable[[], float]) -> None:
         self._schema_cache = cache.resource(SCHEMA_PREFIX)
         self._level_cache = cache.resource(LEVEL_PREFIX)
@@ -95,9 +95,9 @@ class Fairness:
         self.levels: dict[str, Level] = {}
         self.fair_fraction = 0.0
         self._seen: tuple[int, int] = (-1, -1)
-        self._tickets: Memo[tuple[str | tuple[str, ...], ...], Ticket] = Memo()
+        self._tickets: BoundedCache[tuple[str | tuple[str, ...], ...], Ticket] = BoundedCache()
         self._schemas: list[Obj] = []
-        self._schemas_by_user: Memo[tuple[str, tuple[str, ...]], list[Obj]] = Memo()
+        self._schemas_by_user: BoundedCache[tuple[str, tuple[str, ...]], list[Obj]] = BoundedCache()
 
     async def enter(self, ticket: Ticket, width: int) -> Seat:
         """Wait until the request has its seats and may start in an event-loop turn. Raises FlowControlRefusal."""
@@ -170,10 +170,10 @@ class Fairness:
         self._tickets.clear()
         self._schemas_by_user.clear()
         # The mandatory ones hold under whatever is stored, so that a server is never without a catch-all.
-        schemas = {s['metadata']['name']: s for s in SCHEMAS if s['metadata']['name'] in MANDATORY}
+        schemas = {s['metadata']['name']: s for s in DEFAULT_FLOW_SCHEMAS if s['metadata']['name'] in MANDATORY_NAMES}
         schemas |= {e.obj['metadata']['name']: e.obj for e in self._schema_cache.select(SCHEMA_PREFIX)}
         self._schemas = sorted(schemas.values(), key=_precedence)
-        levels = {o['metadata']['name']: o for o in LEVELS if o['metadata']['name'] in MANDATORY}
+        levels = {o['metadata']['name']: o for o in DEFAULT_PRIORITY_LEVELS if o['metadata']['name'] in MANDATORY_NAMES}
         levels |= {e.obj['metadata']['name']: e.obj for e in self._level_cache.select(LEVEL_PREFIX)}
         total = sum(_share(o, 'nominalConcurrencyShares') for o in levels.values()) or 1
         self.levels = {n: self._level(n, o, total) for n, o in levels.items()}

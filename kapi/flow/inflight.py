@@ -6,7 +6,7 @@ health), so that a flood of ordinary requests never looks like dead nodes or los
 
 from __future__ import annotations
 
-from kapi.authn.user import MASTERS, User
+from kapi.authn.user import MASTERS_GROUP, User
 from kapi.flow.levels import FlowControlRefusal
 from kapi.requestinfo import RequestInfo
 from kcore.contracts.users import NODES_GROUP
@@ -26,7 +26,7 @@ def exempt(info: RequestInfo, user: User) -> bool:
     system = user.name in SYSTEM_USERS or NODES_GROUP in user.groups
     if system and (info.plural in EXEMPT_RESOURCES or (info.plural, info.subresource) == ('nodes', 'status')):
         return True
-    return MASTERS in user.groups and user.name in SYSTEM_USERS
+    return MASTERS_GROUP in user.groups and user.name in SYSTEM_USERS
 
 
 class InFlight:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Container
 from datetime import datetime
 
-from kapi.flow.defaults import AUTOUPDATE, MANDATORY
+from kapi.flow.defaults import AUTOUPDATE, MANDATORY_NAMES
 from kapi.flow.fairness import level_of
 from kcore.meta.objects import Obj, get_condition
 from kcore.meta.times import format_time
@@ -18,11 +18,11 @@ from kcore.meta.times import format_time
 DANGLING = 'Dangling'
 
 
-def updated(have: Obj, wanted: Obj) -> Obj:
+def with_default_spec(have: Obj, wanted: Obj) -> Obj:
     """`have` with the spec of `wanted` if the server owns the spec, and with the annotation that states the owner."""
     meta = have['metadata']
     mark = (meta.get('annotations') or {}).get(AUTOUPDATE)
-    if meta['name'] in MANDATORY:
+    if meta['name'] in MANDATORY_NAMES:
         ours = True
     else:
         ours = mark == 'true' if mark in {'true', 'false'} else meta.get('generation') == 1
@@ -34,7 +34,7 @@ def updated(have: Obj, wanted: Obj) -> Obj:
     return have
 
 
-def dangling(schema: Obj, levels: Container[str], now: datetime) -> Obj:
+def dangling_status(schema: Obj, levels: Container[str], now: datetime) -> Obj:
     """A status with the condition that says whether the level of `schema` exists."""
     level = level_of(schema)
     text = f'This FlowSchema references the PriorityLevelConfiguration object named "{level}"'

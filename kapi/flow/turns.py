@@ -124,7 +124,7 @@ class LoopBudget:
         """The queue of the chunks of long responses."""
         self.large_writes = Line(self)
         """The queue of the writes of objects over PLACE_BYTES."""
-        self.reads = Reads(self)
+        self.reads = FlowReadLimiter(self)
         self._notified = notified
         self._notified_before = notified()
         self._flow = ''
@@ -245,7 +245,7 @@ class HeldConnection(Protocol):
     def read(self) -> None: ...
 
 
-class Reads:
+class FlowReadLimiter:
     """Limits how many requests of each flow are parsed in a turn, and holds the connections that must wait."""
 
     def __init__(self, turns: LoopBudget) -> None:

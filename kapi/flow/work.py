@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 
-from kapi.registry.options import flag, text
+from kapi.registry.options import query_flag, text
 from kapi.requestinfo import RequestInfo
 
 OBJECTS_PER_SEAT = 100
@@ -29,7 +29,7 @@ def width(info: RequestInfo, stored: int, most: int) -> int:
 
     Only lists, and watches that begin with one, take more than one, depending on the `stored` objects.
     """
-    if info.name or (info.verb == 'watch' and not flag(info.query, 'sendInitialEvents')):
+    if info.name or (info.verb == 'watch' and not query_flag(info.query, 'sendInitialEvents')):
         return 1
     return max(1, min(most, math.ceil(_looked_at(info, stored) / OBJECTS_PER_SEAT)))
 

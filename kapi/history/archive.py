@@ -18,7 +18,7 @@ from typing import TypeVar
 
 import structlog
 
-from kapi.history.records import FOREVER, LEASES, SECOND, Gap, Record
+from kapi.history.records import FOREVER, LEASE_PREFIX, SECOND, Gap, Record
 from kapi.history.segment import Damaged, Segment, Span, cached_block
 from kcore.ages import RunningTime
 from kcore.env import Env
@@ -253,5 +253,5 @@ def _between(last: Record | None, observed: Record | None, newer: Span) -> Itera
     if observed is None:
         if last is not None:
             yield Record(last.key, newer.start, 'deleted', last.rv + 1, last.value)
-    elif last is None or (last.rv != observed.rv and (newer.gap or not last.key.startswith(LEASES))):
+    elif last is None or (last.rv != observed.rv and (newer.gap or not last.key.startswith(LEASE_PREFIX))):
         yield observed

@@ -7,10 +7,10 @@ from functools import cached_property
 from typing import NamedTuple
 
 from kapi.history import fields
-from kapi.history.records import TOO_LARGE, Note, Record, time_text
+from kapi.history.records import TOO_LARGE, Record, RequestNote, time_text
 from kapi.registry.catalog import key_prefix
 from kapi.storage.codec import decode
-from kapi.storage.encryption import PREFIXES as SEALED
+from kapi.storage.encryption import ENCRYPTED_PREFIXES
 from kcore.contracts.causes import Cause
 from kcore.contracts.users import NODE_USER
 from kcore.meta.gvk import Resource
@@ -78,7 +78,7 @@ class Change:
     def fields(self) -> list[Obj]:
         if not (self.old and self.new) or self.record.type == 'deleted':
             return []
-        return fields.changed_fields(self.old, self.new, secret=self.record.key.startswith(SEALED))
+        return fields.changed_fields(self.old, self.new, secret=self.record.key.startswith(ENCRYPTED_PREFIXES))
 
     @property
     def is_unrecorded(self) -> bool:
@@ -120,8 +120,12 @@ class Change:
             case 'observed' if not self.fields:  # a move of the store gives every object a new resourceVersion
                 return 'stored again without a change'
             case 'observed':
-                return f'changed during a gap: {fields.summary(self.fields)}'
-        return 'deletion requested' if self.requests_deletion else fields.summary(self.fields) or 'no visible change'
+                return f'changed during a gap: {fields.summarise_change(self.fields)}'
+        return (
+            'deletion requested'
+            if self.requests_deletion
+            else fields.summarise_change(self.fields) or 'no visible change'
+        )
 
     def json(self) -> Obj:
         return {
@@ -136,8 +140,8 @@ class Change:
         }
 
 
-def note_of(record: Record) -> Note:
-    return Note(*(record.note or ('',))[: len(Note._fields)])
+def note_of(record: Record) -> RequestNote:
+    return RequestNote(*(record.note or ('',))[: len(RequestNote._fields)])
 
 
 def author_of(record: Record, manager: str = '') -> Obj:

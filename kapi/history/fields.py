@@ -94,7 +94,7 @@ def _by_label(items: list[Any], label: str) -> Obj | None:
     return found if len(found) == len(items) else None
 
 
-def summary(fields: Sequence[Obj]) -> str:
+def summarise_change(fields: Sequence[Obj]) -> str:
     """A short text for a change, such as `spec.replicas: 2 → 5`.
 
     Timestamps are named last, and annotations only if nothing else changed.

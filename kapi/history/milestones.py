@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import orjson
 
-from kapi.history.records import LEASES
+from kapi.history.records import LEASE_PREFIX
 from kapi.storage.base import Event
 from kcore.meta.objects import Obj, condition_is, get_condition, get_path, namespace_of, spec_of, status_of
 
@@ -118,6 +118,6 @@ _RULES: dict[str, Callable[[Obj, Obj], Iterator[Milestone]]] = {
     '/registry/apps/statefulsets/': _workload,
     '/registry/apps/daemonsets/': _workload,
     '/registry/nodes/': _node,
-    LEASES: _lease,
+    LEASE_PREFIX: _lease,
 }
 PREFIXES = tuple(_RULES)

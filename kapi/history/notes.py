@@ -17,14 +17,14 @@ import msgpack
 import orjson
 import structlog
 
-from kapi.authn.user import SYSTEM
-from kapi.history.records import NOTES, Note, Record
+from kapi.authn.user import API_SERVER_USER
+from kapi.history.records import NOTE_PREFIX, Record, RequestNote
 from kapi.storage.base import VALUE_BYTES_MAX, KeyMissing, Storage, StorageError, Versioned
 
 log = structlog.get_logger('kapi.history')
 
-OWN_WRITE = Note(SYSTEM.name)
-REQUEST: ContextVar[Note] = ContextVar('request', default=OWN_WRITE)
+OWN_WRITE = RequestNote(API_SERVER_USER.name)
+CURRENT_REQUEST_NOTE: ContextVar[RequestNote] = ContextVar('request', default=OWN_WRITE)
 """The request that the current task serves."""
 PUBLISH_S = 0.5
 """The pause after publishing a batch of notes."""
@@ -43,21 +43,21 @@ class Notes:
         `name` must be unique to this process. It is empty if no other process can read the store.
         """
         self._storage = storage
-        self.key = NOTES + name if name else ''
+        self.key = NOTE_PREFIX + name if name else ''
         self.by_revision: dict[int, tuple[int, tuple[str, ...]]] = {}
-        """The time and the `Note` of writes that are not recorded yet."""
+        """The time and the `RequestNote` of writes that are not recorded yet."""
         self._outbox: deque[tuple[Any, ...]] = deque(maxlen=NOTES_MAX)
         self._filled = asyncio.Event()
         self._stored: Versioned | None = None
 
     def add(self, rv: int, at: int) -> None:
         """Record the current request as the author of revision `rv`."""
-        note = REQUEST.get()
+        note = CURRENT_REQUEST_NOTE.get()
         if len(self.by_revision) < NOTES_MAX:
             self.by_revision[rv] = at, note
         self.share((rv, at, note))
 
-    def share(self, item: tuple[int, int, Note] | Record) -> None:
+    def share(self, item: tuple[int, int, RequestNote] | Record) -> None:
         if self.key:
             self._outbox.append(item)
             self._filled.set()
@@ -95,7 +95,7 @@ class Notes:
 
     async def _put(self, items: list[tuple[Any, ...]]) -> None:
         packed = base64.b64encode(zlib.compress(msgpack.packb(items), 1)).decode()
-        value = orjson.dumps({'metadata': {'name': self.key.removeprefix(NOTES)}, 'notes': packed})
+        value = orjson.dumps({'metadata': {'name': self.key.removeprefix(NOTE_PREFIX)}, 'notes': packed})
         if len(value) > VALUE_BYTES_MAX // 2:
             await self._put(items[: len(items) // 2])
             await self._put(items[len(items) // 2 :])

@@ -11,7 +11,7 @@ from kapi.errors import NotFound
 from kapi.history.changes import Change, Ref
 from kapi.history.fields import is_status
 from kapi.history.reader import SEARCH_VERSIONS_MAX, Reader
-from kapi.history.records import LEASES, MILESTONE, Record, time_text
+from kapi.history.records import LEASE_PREFIX, MILESTONE, Record, time_text
 from kapi.storage.cache import REGISTRY
 from kapi.storage.scans import ENTRY_ROWS, ROW_BYTES
 from kcore.meta.objects import Obj, uid_of
@@ -79,7 +79,7 @@ def _difference(reader: Reader, ref: Ref, old: Record | None, new: Record | None
     if old is None or new is None:
         return {'object': ref.json(), 'type': 'deleted' if old else 'created', 'fields': []}
     change = Change(ref, new, old, reader.history.opened)
-    renewal = 'spec.renewTime' if ref.key.startswith(LEASES) else None
+    renewal = 'spec.renewTime' if ref.key.startswith(LEASE_PREFIX) else None
     fields = [f for f in change.fields if (status or not is_status(f)) and f['path'] != renewal]
     readable = change.old and change.new
     kind = 'replaced' if readable and uid_of(change.old) != uid_of(change.new) else 'updated'
@@ -120,7 +120,7 @@ async def timeline(reader: Reader, namespace: str, since: int, until: int, limit
         ref = reader.ref(key)
         if ref is None or not await reader.allowed(ref._replace(name='')):
             continue
-        concerns = not namespace or ref.namespace in {namespace, ''} or key.startswith(f'{LEASES}kube-system/')
+        concerns = not namespace or ref.namespace in {namespace, ''} or key.startswith(f'{LEASE_PREFIX}kube-system/')
         if concerns and record.at >= await reader.earliest(ref):
             items.append({'time': time_text(record.at), 'object': ref.json(), **orjson.loads(record.value)})
             if len(items) > limit:

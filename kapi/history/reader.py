@@ -9,11 +9,11 @@ from kapi.authn.user import User
 from kapi.authz.union import AccessRequest, Authorizers, forbidden
 from kapi.errors import Expired
 from kapi.history.changes import Change, Ref
-from kapi.history.records import FOREVER, REMARK, SECOND, Record, Type, time_text
+from kapi.history.records import FOREVER, REMARK, SECOND, Record, RecordType, time_text
 from kapi.history.service import History
 from kapi.registry.catalog import Catalog, key_prefix
 from kapi.storage.cache import Cache, resource_prefix
-from kapi.storage.scans import mapped, selected
+from kapi.storage.scans import first_matches, map_entries
 from kcore.meta.gvk import NAMESPACES, Resource
 from kcore.meta.objects import Obj, split_key, uid_of
 from kcore.meta.times import human_duration
@@ -118,8 +118,8 @@ class Reader:
         ref = Ref(resource, namespace)
         needle = containing.encode()
         entries = self._cache.resource(key_prefix(resource)).select(ref.key) if await self.may(ref) else ()
-        found = await selected(lambda entry: needle in entry.value, list(entries))
-        return await mapped(lambda entry: entry.obj, found)
+        found = await first_matches(lambda entry: needle in entry.value, list(entries))
+        return await map_entries(lambda entry: entry.obj, found)
 
     # — the past —
 
@@ -138,7 +138,7 @@ class Reader:
             lambda: next(filter(wanted, islice(self.changes(ref, earliest, until), SEARCH_VERSIONS_MAX)), None)
         )
 
-    async def remarks(self, ref: Ref, kind: Type, since: int) -> list[Record]:
+    async def remarks(self, ref: Ref, kind: RecordType, since: int) -> list[Record]:
         """The history's remarks of one kind about an object, such as refused writes, newest first."""
         if not await self.may(ref):
             return []

@@ -17,11 +17,11 @@ import structlog
 
 from kapi.history.archive import FAILURES, Archive, SnapshotTooLarge
 from kapi.history.notes import Notes
-from kapi.history.records import LEASES, NOTES, SECOND, UNRECORDED, Record, is_recorded, micros
+from kapi.history.records import LEASE_PREFIX, NOTE_PREFIX, SECOND, UNRECORDED, Record, is_recorded, micros
 from kapi.history.segment import Span
 from kapi.history.writer import Queued, Snapshot, Writer
 from kapi.storage.base import Batch, Event, StorageError, Versioned
-from kapi.storage.cache import MASTER_LEASES, REGISTRY, Cache, Observer
+from kapi.storage.cache import MASTER_LEASES, REGISTRY, Cache, CacheObserver
 from kcore import tasks
 from kcore.env import Clock
 from kcore.meta.times import parse_time
@@ -43,10 +43,10 @@ RETRY_S = 30.0
 REPLAY_S = 60.0
 REPLAY_ITEMS = 2_000
 STOP_S = 1.0
-_SPECIAL = (*UNRECORDED, LEASES)
+_SPECIAL = (*UNRECORDED, LEASE_PREFIX)
 
 
-class Recorder(Observer):
+class Recorder(CacheObserver):
     """Receives the watch cache's changes while `run` runs, and writes them to the archive."""
 
     def __init__(
@@ -96,7 +96,7 @@ class Recorder(Observer):
                 self._fail('the disk was too slow')
 
     def _items(self, event: Event) -> Sequence[Event | Record]:
-        if event.key.startswith(NOTES) and not event.deleted:
+        if event.key.startswith(NOTE_PREFIX) and not event.deleted:
             return self._notes.receive(event.value)
         return (event,) if is_recorded(event) else ()
 

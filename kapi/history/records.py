@@ -6,16 +6,16 @@ import re
 from datetime import UTC, datetime, timedelta
 from typing import Literal, NamedTuple
 
-from kapi.registry.addresses import RANGES
+from kapi.registry.addresses import RANGES_PREFIX
 from kapi.storage.base import Event
-from kapi.storage.cache import MASTER_LEASES, RELEASE
+from kapi.storage.cache import MASTER_LEASES, RELEASE_PREFIX
 from kcore.meta.times import format_micro
 
 SECOND = 1_000_000
 FOREVER = 2**62
-NOTES = '/registry/historynotes/'
-LEASES = '/registry/coordination.k8s.io/leases/'
-UNRECORDED = ('/registry/events/', MASTER_LEASES, NOTES, RANGES, RELEASE)
+NOTE_PREFIX = '/registry/historynotes/'
+LEASE_PREFIX = '/registry/coordination.k8s.io/leases/'
+UNRECORDED = ('/registry/events/', MASTER_LEASES, NOTE_PREFIX, RANGES_PREFIX, RELEASE_PREFIX)
 REMARK = '!'
 """The prefix that turns an object's key into the key of a remark about the object."""
 MILESTONE = '@'
@@ -25,14 +25,14 @@ TOO_LARGE = 'the largest objects do not fit into the history (see --history-max-
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _HOLDER = re.compile(rb'"holderIdentity":"[^"]*"')
 
-Type = Literal['created', 'updated', 'deleted', 'observed', 'refused', 'verdicts', 'milestone']
+RecordType = Literal['created', 'updated', 'deleted', 'observed', 'refused', 'verdicts', 'milestone']
 """The type of a record.
 
 `observed` is a version in a snapshot. `refused` and `verdicts` are remarks: requests that changed nothing.
 """
 
 
-class Note(NamedTuple):
+class RequestNote(NamedTuple):
     """What the API server knows about the request behind a write. New fields go to the end."""
 
     user: str
@@ -48,12 +48,12 @@ class Note(NamedTuple):
 class Record(NamedTuple):
     key: str
     at: int
-    type: Type
+    type: RecordType
     rv: int
     value: bytes
     """Empty for a version of an object that was too large to record."""
     note: tuple[str, ...] | None = None
-    """The fields of the `Note` that describes the request behind this record, if it is known."""
+    """The fields of the `RequestNote` that describes the request behind this record, if it is known."""
 
 
 class Gap(NamedTuple):
@@ -70,7 +70,7 @@ class Gap(NamedTuple):
 
 def is_recorded(event: Event) -> bool:
     """Whether the history keeps a change. It skips Events, the servers' own keys, and renewals of a Lease."""
-    if event.key.startswith(LEASES) and event.prev is not None and not event.deleted:
+    if event.key.startswith(LEASE_PREFIX) and event.prev is not None and not event.deleted:
         return _HOLDER.findall(event.value) != _HOLDER.findall(event.prev)
     return not event.key.startswith(UNRECORDED)
 

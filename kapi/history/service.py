@@ -11,13 +11,12 @@ from typing import TypeVar
 from kapi.config import ApiConfig
 from kapi.errors import Unavailable
 from kapi.history.archive import FAILURES, Archive
-from kapi.history.notes import REQUEST, Notes
+from kapi.history.notes import CURRENT_REQUEST_NOTE, Notes
 from kapi.history.recorder import Recorder
-from kapi.history.records import REMARK, SECOND, Gap, Record, Type
+from kapi.history.records import REMARK, SECOND, Gap, Record, RecordType
 from kapi.storage.base import Storage
 from kapi.storage.cache import Cache
-from kapi.storage.encryption import PREFIXES as SEALED
-from kapi.storage.encryption import EncryptedStorage, Sealed, temporary_sealer
+from kapi.storage.encryption import ENCRYPTED_PREFIXES, EncryptedStorage, UndecryptableValue, temporary_sealer
 from kcore import tasks
 from kcore.env import Env
 
@@ -27,7 +26,7 @@ MEMORY_MIB_MAX = 32
 """The size limit of a history that has no directory and lives in memory."""
 QUERIES_MAX = 2
 """How many queries may read at once. Others wait."""
-REMARKS_MAX: dict[Type, int] = {'refused': 120, 'verdicts': 10_000}
+REMARKS_MAX: dict[RecordType, int] = {'refused': 120, 'verdicts': 10_000}
 """How many remarks of each type are kept per user and minute."""
 FLUSH_WAIT_S = 10.0
 
@@ -44,16 +43,16 @@ class History:
         self.recorder = Recorder(cache, env.clock, self.archive, notes, self._sealer.seal)
         self._queries = asyncio.Semaphore(QUERIES_MAX)
         self._minute = 0
-        self._remarks: Counter[tuple[str, Type]] = Counter()
+        self._remarks: Counter[tuple[str, RecordType]] = Counter()
 
     @property
     def is_running(self) -> bool:
         return self.recorder in self._cache.observers
 
-    def remark(self, key: str, kind: Type, value: bytes) -> None:
+    def remark(self, key: str, kind: RecordType, value: bytes) -> None:
         """Record a remark about an unchanged object, such as a refused write or the scheduler's verdicts."""
         now = self.recorder.now()
-        note = REQUEST.get()
+        note = CURRENT_REQUEST_NOTE.get()
         minute = now // (60 * SECOND)
         if minute != self._minute:
             self._minute = minute
@@ -89,8 +88,12 @@ class History:
     def opened(self, record: Record) -> bytes | None:
         """The record's value in clear text; None if its encryption key is gone."""
         try:
-            return self._sealer.open(record.key, record.value) if record.key.startswith(SEALED) else record.value
-        except Sealed:
+            return (
+                self._sealer.open(record.key, record.value)
+                if record.key.startswith(ENCRYPTED_PREFIXES)
+                else record.value
+            )
+        except UndecryptableValue:
             return None
 
     @property

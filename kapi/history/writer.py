@@ -16,10 +16,10 @@ import structlog
 
 from kapi.history import milestones
 from kapi.history.archive import CLOCK_STEP_MAX, Archive, SnapshotTooLarge
-from kapi.history.records import MILESTONE, Record, Type
+from kapi.history.records import MILESTONE, Record, RecordType
 from kapi.history.segment import Span
 from kapi.storage.base import Event
-from kapi.storage.encryption import PREFIXES as SEALED
+from kapi.storage.encryption import ENCRYPTED_PREFIXES
 from kapi.storage.entries import CacheEntry
 
 log = structlog.get_logger('kapi.history')
@@ -85,7 +85,7 @@ class Writer:
                 continue
             key = item.key
             noted = notes.get(item.rv)
-            kind: Type = 'created' if item.prev is None else 'updated'
+            kind: RecordType = 'created' if item.prev is None else 'updated'
             if item.deleted:
                 kind = 'deleted'
             records.append(Record(key, at, kind, item.rv, self._stored(key, item.value), noted[1] if noted else None))
@@ -111,7 +111,7 @@ class Writer:
     def _stored(self, key: str, value: bytes) -> bytes:
         if len(value) > self._object_bytes_max:
             return b''
-        return self._seal(key, value) if key.startswith(SEALED) else value
+        return self._seal(key, value) if key.startswith(ENCRYPTED_PREFIXES) else value
 
 
 def size_limit(sizes: Sequence[int], budget: int) -> float:

@@ -130,7 +130,7 @@ VIRTUAL: tuple[Kind, ...] = (
     binding.KIND,
     tokenreview.KIND,
     selfsubjectreview.KIND,
-    selfsubjectreview.BETA,
+    selfsubjectreview.BETA_SELF_SUBJECT_REVIEW,
     subjectaccessreview.KIND,
     selfsubjectaccessreview.KIND,
     selfsubjectrulesreview.KIND,

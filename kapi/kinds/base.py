@@ -13,7 +13,7 @@ import orjson
 from kapi.kinds.empties import refusable_empties
 from kapi.kinds.field import Field, Root
 from kapi.kinds.gates import drop_gated
-from kapi.registry.strategy import Invalid, Path, Strategy
+from kapi.registry.strategy import FieldPath, Invalid, Strategy
 from kcore.meta import names
 from kcore.meta.objects import Obj
 from kcore.meta.quantity import QuantityError
@@ -40,7 +40,7 @@ class BuiltinStrategy(Strategy):
         drop_gated(new, old, self.gates)
         return []
 
-    def refusable_empties(self, sent: Obj) -> list[Path]:
+    def refusable_empties(self, sent: Obj) -> list[FieldPath]:
         return refusable_empties(sent)
 
     def check(self, obj: Field) -> None:

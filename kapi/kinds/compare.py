@@ -30,5 +30,5 @@ def _is_same_amount(old: Any, new: Any) -> bool:
         return False
 
 
-def without(value: Obj | None, *keys: str) -> Obj:
+def without_fields(value: Obj | None, *keys: str) -> Obj:
     return {key: item for key, item in (value or {}).items() if key not in keys}

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any
 
 from kapi.kinds.gates import POD_SPECS, Tree, steps_of, tree_of
-from kapi.registry.strategy import Path
+from kapi.registry.strategy import FieldPath
 from kcore.meta.objects import Obj
 
 _METADATA = 'metadata.finalizers|ownerReferences|managedFields'
@@ -36,16 +36,16 @@ def _tree(kind: str) -> Tree:
 _TREES = {kind: _tree(kind) for kind in (*_OWN, *POD_SPECS)}
 
 
-def refusable_empties(obj: Obj) -> list[Path]:
+def refusable_empties(obj: Obj) -> list[FieldPath]:
     """The paths of those fields that are empty in an object, whose types are not checked yet."""
-    found: list[Path] = []
+    found: list[FieldPath] = []
     tree = _TREES.get(obj.get('kind', ''))
     if tree:
         _collect(obj, tree, (), found)
     return found
 
 
-def _collect(value: Any, tree: Tree, path: Path, found: list[Path]) -> None:
+def _collect(value: Any, tree: Tree, path: FieldPath, found: list[FieldPath]) -> None:
     if isinstance(value, list):
         for index, item in enumerate(value):
             if isinstance(item, dict):

@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
-from kapi.registry.kind import Col, TextOf
+from kapi.registry.kind import PrinterColumn, TextOf
 from kcore.contracts import balancer
 from kcore.meta.objects import Obj, get_path
 from kcore.meta.selectors import format_selector
@@ -23,10 +23,10 @@ def age_of(obj: Obj, now: datetime) -> str:
     return age((obj.get('metadata') or {}).get('creationTimestamp'), now)
 
 
-AGE = Col('Age', age_of, description='Time since the object was created.')
+AGE = PrinterColumn('Age', age_of, description='Time since the object was created.')
 
 
-def changed_by(rule: str, column: Col, cell: Cell) -> tuple[Col, Col]:
+def changed_by(rule: str, column: PrinterColumn, cell: Cell) -> tuple[PrinterColumn, PrinterColumn]:
     """Two variants of a column: the given one before the release rule applies, and one with `cell` from then on."""
     return replace(column, until=rule), replace(column, value=cell, gate=rule)
 
@@ -91,11 +91,15 @@ def containers_cell(field: str, path: str = 'spec.template.spec') -> Cell:
     return cell
 
 
-CONTAINERS = Col(
+CONTAINERS = PrinterColumn(
     'Containers', containers_cell('name'), priority=1, description='Names of the containers in the template.'
 )
-IMAGES = Col('Images', containers_cell('image'), priority=1, description='Images of the containers in the template.')
-SELECTOR = Col('Selector', selector_at('spec.selector'), priority=1, description='Label selector of the owned pods.')
+IMAGES = PrinterColumn(
+    'Images', containers_cell('image'), priority=1, description='Images of the containers in the template.'
+)
+SELECTOR = PrinterColumn(
+    'Selector', selector_at('spec.selector'), priority=1, description='Label selector of the owned pods.'
+)
 
 
 def balancer_addresses(obj: Obj) -> list[str]:

@@ -44,7 +44,7 @@ def normalize_resources(resources: Obj | None) -> None:
 @lru_cache(maxsize=quantity.CACHED_QUANTITIES)
 def _normalized(amount: str) -> str:
     too_fine = quantity.canonical(amount).endswith(('u', 'n')) and not amount.startswith('-')
-    return quantity.canonical(f'{quantity.milli(amount)}m') if too_fine else quantity.served(amount)
+    return quantity.canonical(f'{quantity.milli(amount)}m') if too_fine else quantity.canonical_text(amount)
 
 
 def is_extended(name: str) -> bool:

@@ -16,7 +16,7 @@ from typing import NoReturn
 import structlog
 
 from kapi import addons
-from kapi.crd.registrar import PREFIX, Registrar
+from kapi.crd.registrar import CRD_PREFIX, CrdRegistrar
 from kapi.errors import ApiError
 from kapi.kinds.core import configmap
 from kapi.loops.triggers import Changes
@@ -32,8 +32,8 @@ RECORD: Obj = {'metadata': {'namespace': 'kube-system', 'name': 'kubeling-addons
 RETRY_S = 10.0
 
 
-class Addons:
-    def __init__(self, own: OwnWrites, catalog: Catalog, registrar: Registrar, names: Iterable[str]) -> None:
+class AddonInstaller:
+    def __init__(self, own: OwnWrites, catalog: Catalog, registrar: CrdRegistrar, names: Iterable[str]) -> None:
         self._own = own
         self._catalog = catalog
         self._registrar = registrar
@@ -43,7 +43,7 @@ class Addons:
 
     async def run(self) -> NoReturn:
         """Keep installing what the start could not: refused objects, and custom resources of new definitions."""
-        with Changes(self._own.cache, PREFIX) as changes:
+        with Changes(self._own.cache, CRD_PREFIX) as changes:
             while True:
                 await self.install()
                 await changes.wait(RETRY_S if self._pending else None)

@@ -13,9 +13,9 @@ from typing import NoReturn
 import structlog
 
 from kapi.aggregation import documents
-from kapi.aggregation.aggregator import PREFIX, Aggregator, Remote
-from kapi.backends import EndpointUnknown, ServiceMissing, ServicePortMissing, Transport
-from kapi.crd.registrar import Registrar
+from kapi.aggregation.aggregator import APISERVICE_PREFIX, AggregatedApi, Aggregator
+from kapi.backends import BackendTransport, EndpointUnknown, ServiceMissing, ServicePortMissing
+from kapi.crd.registrar import CrdRegistrar
 from kapi.errors import ApiError
 from kapi.kinds.apiregistration.apiservice import ALWAYS_AVAILABLE, KIND
 from kapi.loops.triggers import Changes
@@ -23,7 +23,7 @@ from kapi.registry.catalog import Catalog
 from kapi.registry.own import OwnWrites
 from kapi.storage.base import StorageError
 from kcore.meta.objects import Obj, condition_is, get_condition, set_condition, spec_of
-from kcore.network.calls import NoReply, Reply, call
+from kcore.network.calls import NoReply, Reply, call_with_retries
 
 log = structlog.get_logger('kapi.aggregation')
 
@@ -56,7 +56,12 @@ class ApiServices:
     """The control loop over all APIServices."""
 
     def __init__(
-        self, own: OwnWrites, catalog: Catalog, registrar: Registrar, aggregator: Aggregator, transport: Transport
+        self,
+        own: OwnWrites,
+        catalog: Catalog,
+        registrar: CrdRegistrar,
+        aggregator: Aggregator,
+        transport: BackendTransport,
     ) -> None:
         self._own = own
         self._catalog = catalog
@@ -67,7 +72,7 @@ class ApiServices:
         """The generation of the catalog whose groups are all registered."""
 
     async def run(self) -> NoReturn:
-        with Changes(self._own.cache, PREFIX) as changes:
+        with Changes(self._own.cache, APISERVICE_PREFIX) as changes:
             while True:
                 await self._pass()
                 if await changes.wait(PROBE_INTERVAL_S) and self._damaged():
@@ -108,18 +113,18 @@ class ApiServices:
 
     def _damaged(self) -> bool:
         """Whether a local APIService was deleted or is not yet available."""
-        entries = self._own.cache.resource(PREFIX).entries
+        entries = self._own.cache.resource(APISERVICE_PREFIX).entries
         ours = [e.obj for e in entries.values() if MANAGED in (e.obj['metadata'].get('labels') or {})]
         return not all(condition_is(o, 'Available') for o in ours) or any(
-            PREFIX + n not in entries for n in self._wanted()
+            APISERVICE_PREFIX + n not in entries for n in self._wanted()
         )
 
     async def _register_local(self) -> None:
         wanted = self._wanted()
-        entries = self._own.cache.resource(PREFIX).entries
+        entries = self._own.cache.resource(APISERVICE_PREFIX).entries
         writers = dict.fromkeys(BUILT_IN_METRICS, self._own.of_additions())
         await self._own.of_additions().adopt(KIND, {'metadata': {'name': BUILT_IN_METRICS[0]}})
-        missing = [name for name in wanted if PREFIX + name not in entries]
+        missing = [name for name in wanted if APISERVICE_PREFIX + name not in entries]
         await asyncio.gather(*(writers.get(name, self._own).ensure(KIND, wanted[name]) for name in missing))
         for entry in list(entries.values()):
             name = entry.obj['metadata']['name']
@@ -132,13 +137,13 @@ class ApiServices:
 
     # — remote groups —
 
-    async def _probe(self, remote: Remote) -> None:
+    async def _probe(self, remote: AggregatedApi) -> None:
         health = await self._health(remote)
         await self._set(remote.name, health)
         if health.status == 'True':
             await self._learn(remote)
 
-    async def _health(self, remote: Remote) -> Health:
+    async def _health(self, remote: AggregatedApi) -> Health:
         backend = remote.backend
         path = f'/apis/{remote.group}/{remote.version}'
         try:
@@ -164,12 +169,12 @@ class ApiServices:
             )
         return PASSED
 
-    async def _fetch(self, remote: Remote, path: str, accept: str = 'application/json') -> Reply:
+    async def _fetch(self, remote: AggregatedApi, path: str, accept: str = 'application/json') -> Reply:
         headers = {'Accept': accept, 'X-Remote-User': 'system:kube-aggregator', 'X-Remote-Group': 'system:masters'}
         send = partial(self._transport.send, remote.backend, 'GET', path, headers, bytes_max=PROBE_BYTES_MAX)
-        return await call(send, PROBE_TIMEOUT_S, retries=0)  # the next probe is the retry
+        return await call_with_retries(send, PROBE_TIMEOUT_S, retries=0)  # the next probe is the retry
 
-    async def _learn(self, remote: Remote) -> None:
+    async def _learn(self, remote: AggregatedApi) -> None:
         """Fetch a remote's resources, for aggregated discovery, and the URL of its OpenAPI document."""
         resources = None
         url = remote.openapi_url
@@ -183,7 +188,7 @@ class ApiServices:
             log.info('discovery of an aggregated server was not read', apiservice=remote.name, err=str(e))
         self._aggregator.learned(remote.group, remote.version, resources, url)
 
-    async def _resources(self, remote: Remote) -> list[Obj]:
+    async def _resources(self, remote: AggregatedApi) -> list[Obj]:
         """The remote's resources in the aggregated form. Raises ValueError if it has no valid discovery."""
         found = await self._fetch(remote, '/apis', AGGREGATED)
         if found.status == 200 and 'as=APIGroupDiscoveryList' in found.headers.get('Content-Type', ''):
@@ -194,7 +199,7 @@ class ApiServices:
         return documents.legacy_resources(found.body)
 
     async def _set(self, name: str, health: Health) -> None:
-        entry = self._own.cache.peek(PREFIX + name)
+        entry = self._own.cache.peek(APISERVICE_PREFIX + name)
         if entry is None:
             return
         now = self._own.clock.wall()

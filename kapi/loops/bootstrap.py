@@ -17,10 +17,10 @@ from typing import NoReturn
 import structlog
 
 from kapi.authz import policy
-from kapi.authz.reconcile import complete
+from kapi.authz.reconcile import add_missing_defaults
 from kapi.errors import ApiError, InvalidObject
 from kapi.flow import defaults as flow_defaults
-from kapi.flow.objects import updated
+from kapi.flow.objects import with_default_spec
 from kapi.kinds.core import configmap, namespace, service
 from kapi.kinds.flowcontrol import flowschema, prioritylevelconfiguration
 from kapi.kinds.networking import servicecidr
@@ -30,7 +30,7 @@ from kapi.loops.triggers import every
 from kapi.registry.addresses import ServiceAddresses
 from kapi.registry.own import OwnWrites
 from kcore.contracts.serviceranges import OWN_RANGE
-from kcore.contracts.tokensecrets import SINCE, TRACKING, day
+from kcore.contracts.tokensecrets import TRACKING_CONFIGMAP, TRACKING_SINCE_KEY, format_day
 from kcore.meta.objects import Obj, annotations_of, name_of, set_condition, status_of
 
 log = structlog.get_logger('kapi.bootstrap')
@@ -89,7 +89,10 @@ class Defaults:
             await _attempt(own.ensure(namespace.KIND, {'metadata': {'name': name}}))
         await _attempt(_ensure_service(own, self._addresses.first_ip))
         await _attempt(_ensure_range(own, [*map(str, self._addresses.networks)]))
-        tracking = {'metadata': {'namespace': 'kube-system', 'name': TRACKING}, 'data': {SINCE: day(own.clock.wall())}}
+        tracking = {
+            'metadata': {'namespace': 'kube-system', 'name': TRACKING_CONFIGMAP},
+            'data': {TRACKING_SINCE_KEY: format_day(own.clock.wall())},
+        }
         await _attempt(
             own.ensure(configmap.KIND, tracking), *(own.ensure(priorityclass.KIND, o) for o in PRIORITY_CLASSES)
         )
@@ -97,7 +100,7 @@ class Defaults:
         if not self.policy_is_complete:
             writers = {policy.METRICS_READER: own.of_additions()}
             writes = (
-                writers.get(name_of(o), own).reconcile(RBAC_KINDS[o['kind']], o, complete)
+                writers.get(name_of(o), own).reconcile(RBAC_KINDS[o['kind']], o, add_missing_defaults)
                 for o in policy.default_objects(own.gates)
             )
             reader = {'metadata': {'name': policy.METRICS_READER}}
@@ -123,14 +126,19 @@ async def ensure_flows(own: OwnWrites) -> None:
 
     Levels come first, so that no schema refers to a missing one.
     """
-    await _attempt(*(own.reconcile(prioritylevelconfiguration.KIND, o, updated) for o in flow_defaults.LEVELS))
-    await _attempt(*(_ensure_schema(own, o) for o in flow_defaults.SCHEMAS))
+    await _attempt(
+        *(
+            own.reconcile(prioritylevelconfiguration.KIND, o, with_default_spec)
+            for o in flow_defaults.DEFAULT_PRIORITY_LEVELS
+        )
+    )
+    await _attempt(*(_ensure_schema(own, o) for o in flow_defaults.DEFAULT_FLOW_SCHEMAS))
 
 
 async def _ensure_schema(own: OwnWrites, wanted: Obj) -> None:
     """Write a default FlowSchema. One of an earlier release is deleted, unless an administrator has taken it over."""
     if name_of(wanted) not in flow_defaults.retired(own.gates):
-        await own.reconcile(flowschema.KIND, wanted, updated)
+        await own.reconcile(flowschema.KIND, wanted, with_default_spec)
         return
     stored = own.cached(flowschema.KIND, wanted)
     if stored is not None and annotations_of(stored).get(flow_defaults.AUTOUPDATE) == 'true':

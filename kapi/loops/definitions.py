@@ -16,15 +16,15 @@ from typing import NoReturn
 
 import structlog
 
-from kapi.crd.names import accept
-from kapi.crd.registrar import PREFIX, Registrar
+from kapi.crd.names import accept_names
+from kapi.crd.registrar import CRD_PREFIX, CrdRegistrar
 from kapi.errors import ApiError
 from kapi.kinds.apiextensions.customresourcedefinition import FINALIZER, KIND
 from kapi.loops.triggers import Changes
 from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
 from kapi.registry.own import OwnWrites
-from kapi.registry.write import STATUS
+from kapi.registry.write import STATUS_RULES
 from kapi.storage.base import StorageError
 from kapi.storage.entries import CacheEntry
 from kcore import tasks
@@ -46,7 +46,7 @@ DELETES_AT_ONCE = 16
 class DefinitionLoop:
     """The control loop over all definitions."""
 
-    def __init__(self, own: OwnWrites, registrar: Registrar) -> None:
+    def __init__(self, own: OwnWrites, registrar: CrdRegistrar) -> None:
         self._own = own
         self._registrar = registrar
         self._done: dict[str, int] = {}
@@ -63,9 +63,9 @@ class DefinitionLoop:
 
         Those of add-ons, which exist by now, are established without a pause.
         """
-        self._due = {uid_of(entry.obj) for entry in self._own.cache.resource(PREFIX).entries.values()}
+        self._due = {uid_of(entry.obj) for entry in self._own.cache.resource(CRD_PREFIX).entries.values()}
         async with asyncio.TaskGroup() as group:
-            with Changes(self._own.cache, PREFIX) as changes:
+            with Changes(self._own.cache, CRD_PREFIX) as changes:
                 while True:
                     await self._registrar.sync()
                     again = await self._pass(group)
@@ -74,7 +74,7 @@ class DefinitionLoop:
 
     async def _pass(self, group: asyncio.TaskGroup) -> bool:
         """Look at every definition that changed. Returns whether something is to be tried again."""
-        entries = self._own.cache.resource(PREFIX).entries
+        entries = self._own.cache.resource(CRD_PREFIX).entries
         if max(map(len, (self._done, self._installing, self._due))) > len(entries):  # a definition is gone
             self._done = {k: rv for k, rv in self._done.items() if k in entries}
             uids = {uid_of(entry.obj) for entry in entries.values()}
@@ -93,7 +93,7 @@ class DefinitionLoop:
                     await self._settle(entry)
                     self._install(group, entry)
             except (ApiError, StorageError) as e:
-                log.warning('a definition was not settled yet', crd=key.removeprefix(PREFIX), err=str(e))
+                log.warning('a definition was not settled yet', crd=key.removeprefix(CRD_PREFIX), err=str(e))
                 again = True
                 continue
             if condition_is(entry.obj, 'NamesAccepted'):
@@ -102,12 +102,12 @@ class DefinitionLoop:
 
     async def _settle(self, entry: CacheEntry) -> None:
         def settle(crd: Obj) -> bool:
-            entries = self._own.cache.resource(PREFIX).entries
+            entries = self._own.cache.resource(CRD_PREFIX).entries
             suffix = f'.{crd["spec"]["group"]}'  # a definition's name ends with its group
             others = (entries[key].obj for key in entries if key.endswith(suffix) and key != entry.key)
-            return accept(crd, others, self._own.clock.wall(), establish=uid_of(crd) in self._due)
+            return accept_names(crd, others, self._own.clock.wall(), establish=uid_of(crd) in self._due)
 
-        if settle(STATUS.draft(entry.obj)):
+        if settle(STATUS_RULES.draft(entry.obj)):
             await self._own.change_status(KIND, entry.obj, settle)
 
     def _install(self, group: asyncio.TaskGroup, entry: CacheEntry) -> None:
@@ -166,7 +166,7 @@ class DefinitionLoop:
                 await self._own.delete(kind, entry.glance(), any_version=True)
 
         await asyncio.gather(*(delete_some() for _ in range(DELETES_AT_ONCE)))
-        with Changes(cache, prefix, PREFIX) as changes:
+        with Changes(cache, prefix, CRD_PREFIX) as changes:
             while cache.resource(prefix).keys and self._awaits_cleanup(crd):
                 await changes.wait()
 

@@ -12,11 +12,11 @@ from typing import NoReturn
 
 import structlog
 
-from kapi.crd.registrar import Registrar
+from kapi.crd.registrar import CrdRegistrar
 from kapi.errors import ApiError
-from kapi.faults.engine import Faults
-from kapi.faults.resource import FAULTRULES, PREFIX, rule_of
-from kapi.faults.rule import Rule
+from kapi.faults.engine import FaultInjector
+from kapi.faults.resource import FAULT_RULE_PREFIX, FAULTRULES, rule_of
+from kapi.faults.rule import FaultRule
 from kapi.loops.triggers import Changes
 from kapi.registry.own import OwnWrites
 from kapi.storage.base import StorageError
@@ -39,7 +39,7 @@ Edition = tuple[str, int]
 
 @dataclass(slots=True)
 class Loaded:
-    rule: Rule | None
+    rule: FaultRule | None
     problem: str = ''
     announced: str = ''
     """The `reason` that this server last wrote to the FaultRule's status."""
@@ -67,7 +67,7 @@ class Loaded:
 
 
 class FaultRules:
-    def __init__(self, own: OwnWrites, custom: Registrar, engine: Faults) -> None:
+    def __init__(self, own: OwnWrites, custom: CrdRegistrar, engine: FaultInjector) -> None:
         self._own = own
         self._custom = custom
         self._engine = engine
@@ -78,7 +78,7 @@ class FaultRules:
             tasks.start(group, 'status', self._keep_status())
             if self._loaded:
                 tasks.start(group, 'earlier rules', self._resume())
-            with Changes(self._own.cache, PREFIX) as changes:
+            with Changes(self._own.cache, FAULT_RULE_PREFIX) as changes:
                 while True:
                     self._load()
                     await changes.wait()
@@ -93,7 +93,7 @@ class FaultRules:
 
         A deleted rule ends at once, even if it keeps the owner of its finalizer from working.
         """
-        entries = self._own.cache.resource(PREFIX).select(PREFIX)
+        entries = self._own.cache.resource(FAULT_RULE_PREFIX).select(FAULT_RULE_PREFIX)
         return {_edition(entry.obj): entry.obj for entry in entries if not deleting(entry.obj)}
 
     def _load(self) -> None:

@@ -8,8 +8,8 @@ import structlog
 
 from kapi.errors import ApiError
 from kapi.flow.demand import ADJUSTMENT_S
-from kapi.flow.fairness import LEVEL_PREFIX, SCHEMA_PREFIX, Fairness
-from kapi.flow.objects import dangling, dangling_is_current
+from kapi.flow.fairness import LEVEL_PREFIX, SCHEMA_PREFIX, PriorityAndFairness
+from kapi.flow.objects import dangling_is_current, dangling_status
 from kapi.kinds.flowcontrol.flowschema import KIND
 from kapi.loops.triggers import Changes
 from kapi.registry.own import OwnWrites
@@ -23,7 +23,7 @@ RETRY_S = 60.0
 MANAGER = 'api-priority-and-fairness-config-consumer-v1'
 
 
-async def lend_seats(fairness: Fairness) -> NoReturn:
+async def lend_seats(fairness: PriorityAndFairness) -> NoReturn:
     while True:
         await routine.sleep(ADJUSTMENT_S)
         fairness.adjust()
@@ -43,6 +43,8 @@ async def _report(own: OwnWrites) -> None:
         if dangling_is_current(entry.obj, levels):
             continue
         try:
-            await own.apply_status(KIND, entry.obj, dangling(entry.obj, levels, own.clock.wall()), manager=MANAGER)
+            await own.apply_status(
+                KIND, entry.obj, dangling_status(entry.obj, levels, own.clock.wall()), manager=MANAGER
+            )
         except (ApiError, StorageError) as e:
             log.warning('the condition of a flow schema was not written', schema=name_of(entry.obj), err=str(e))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kapi.admission.configuration import AdmissionSettings
-from kapi.admission.manifests import Manifests
+from kapi.admission.manifests import AdmissionManifests
 from kapi.admission.matching import CONFIGURATION_GROUP
 from kapi.errors import BadRequest, InvalidObject
 from kapi.kinds.admissionregistration.base import ConfigurationStrategy
@@ -13,7 +13,7 @@ from kcore.env import Env
 from kcore.meta.objects import Obj, name_of
 
 
-def load(settings: AdmissionSettings, env: Env, catalog: Catalog, schemas: Schemas) -> Manifests | None:
+def load(settings: AdmissionSettings, env: Env, catalog: Catalog, schemas: Schemas) -> AdmissionManifests | None:
     """The manifests of `--admission-control-config-file`, if it names any. Raises BadSetting."""
 
     def prepare(manifest: Obj) -> Obj:
@@ -29,4 +29,4 @@ def load(settings: AdmissionSettings, env: Env, catalog: Catalog, schemas: Schem
             raise InvalidObject(manifest['kind'], CONFIGURATION_GROUP, name_of(obj), errors)
         return obj
 
-    return Manifests(settings.directories, env, catalog.gates, prepare) if settings.directories else None
+    return AdmissionManifests(settings.directories, env, catalog.gates, prepare) if settings.directories else None

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from kapi.loops.triggers import Changes
 from kapi.release import record
-from kapi.storage.cache import RELEASE, Cache
-from kcore.features.choice import Choice
+from kapi.storage.cache import RELEASE_PREFIX, Cache
+from kcore.features.choice import ReleaseChoice
 
 
-async def next_choice(cache: Cache, served: Choice) -> Choice:
+async def next_choice(cache: Cache, served: ReleaseChoice) -> ReleaseChoice:
     """Wait until the stored Kubernetes release or API settings differ from `served`, and return them.
 
     Raises BadSetting.
     """
-    with Changes(cache, RELEASE) as changes:
+    with Changes(cache, RELEASE_PREFIX) as changes:
         while (entry := cache.peek(record.KEY)) is None or (choice := record.decode(entry.value)) == served:
             await changes.wait()
     return choice

@@ -19,11 +19,20 @@ import structlog
 from kapi.errors import ApiError
 from kapi.kinds.core.event import KIND as EVENTS
 from kapi.loops.triggers import every
-from kapi.registry.addresses import ALLOCATOR, CIDRS, IPS, MANAGED_BY, RANGES, SHOWN_IPS, ServiceAddresses, shown_key
+from kapi.registry.addresses import (
+    ALLOCATOR_NAME,
+    MANAGED_BY,
+    RANGES_PREFIX,
+    SERVICE_CIDR_PREFIX,
+    SERVICE_IP_PREFIX,
+    SHOWN_IPS,
+    ServiceAddresses,
+    shown_key,
+)
 from kapi.registry.own import OwnWrites
 from kapi.storage.base import KeyMissing, Versioned
 from kapi.storage.entries import CacheEntry
-from kapi.storage.follower import Follower
+from kapi.storage.follower import ChangeFollower
 from kcore.meta.objects import Obj, key_of
 from kcore.meta.times import format_time
 from kcore.pacing import Pacer
@@ -46,7 +55,7 @@ def by_right(services: Iterable[Obj], claim: Obj) -> list[Obj]:
 
 def _claim_key(key: str) -> str:
     """The key of a claim, given its own key or that of the IPAddress that shows it."""
-    return key if key.startswith(RANGES) else IPS + key.removeprefix(SHOWN_IPS)
+    return key if key.startswith(RANGES_PREFIX) else SERVICE_IP_PREFIX + key.removeprefix(SHOWN_IPS)
 
 
 class AddressRepair:
@@ -64,12 +73,12 @@ class AddressRepair:
         self._suspects: dict[str, None] = {}
         """The keys of the claims to compare: those that a change has touched, and those that did not match."""
         self._followers = [
-            Follower(own.cache.resource(prefix), apply)
+            ChangeFollower(own.cache.resource(prefix), apply)
             for prefix, apply in (
                 (SERVICES, self._service_changed),
-                (RANGES, self._claim_changed),
+                (RANGES_PREFIX, self._claim_changed),
                 (SHOWN_IPS, self._claim_changed),
-                (CIDRS, self._range_changed),
+                (SERVICE_CIDR_PREFIX, self._range_changed),
             )
         ]
 
@@ -118,11 +127,11 @@ class AddressRepair:
         cache = self._own.cache
         addresses = self._addresses
         claim = cache.peek(key)
-        is_ip = key.startswith(IPS)
+        is_ip = key.startswith(SERVICE_IP_PREFIX)
         shown = cache.peek(shown_key(key)) if is_ip else None
         services = [entry.glance() for entry in map(cache.peek, self._users.get(key, ())) if entry]
         if not services:
-            is_ours = shown is not None and shown.labels.get(MANAGED_BY) == ALLOCATOR
+            is_ours = shown is not None and shown.labels.get(MANAGED_BY) == ALLOCATOR_NAME
             orphans = [entry for entry in (claim, shown if is_ours else None) if entry]
             if not orphans:
                 del self._suspects[key]
@@ -169,7 +178,7 @@ class AddressRepair:
         """Emit an event. Its name is fixed per finding, so all servers together emit it once until it expires."""
         meta = service['metadata']
         address = key.rpartition('/')[2]
-        is_ip = key.startswith(IPS)
+        is_ip = key.startswith(SERVICE_IP_PREFIX)
         subject, noun = ('ClusterIP', 'Cluster IP') if is_ip else ('Port', 'Node port')
         stamp = format_time(self._own.clock.wall())
         name = f'{meta["name"]}.{meta["uid"][:8]}.{address}.{reason}'.lower().replace(':', '-').replace('-.', '-0.')

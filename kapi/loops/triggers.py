@@ -11,7 +11,7 @@ import structlog
 from kapi.errors import ApiError
 from kapi.storage.base import StorageError
 from kapi.storage.cache import Cache
-from kapi.storage.watchers import Ended, Watcher
+from kapi.storage.watchers import WatchEnded, Watcher
 from kcore import routine
 
 log = structlog.get_logger('kapi.loops')
@@ -50,7 +50,7 @@ class Changes:
                 await self._watcher.take()
         except TimeoutError:
             return False
-        except Ended:  # events were lost, which is harmless: the caller reads the current state
+        except WatchEnded:  # events were lost, which is harmless: the caller reads the current state
             self.__exit__()
             self.__enter__()
         return True

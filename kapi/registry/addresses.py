@@ -34,14 +34,14 @@ from kcore.meta.gvk import SERVICECIDRS, Resource
 from kcore.meta.objects import Obj, condition_is, deleting, key_of, labels_of, name_of, namespace_of, spec_of
 from kcore.meta.times import format_time
 
-RANGES = '/registry/ranges/'
-IPS = f'{RANGES}serviceips/'
-PORTS = f'{RANGES}servicenodeports/'
+RANGES_PREFIX = '/registry/ranges/'
+SERVICE_IP_PREFIX = f'{RANGES_PREFIX}serviceips/'
+PORTS = f'{RANGES_PREFIX}servicenodeports/'
 IP_ADDRESSES = Resource('networking.k8s.io', 'v1', 'ipaddresses', 'IPAddress', namespaced=False)
 SHOWN_IPS = key_prefix(IP_ADDRESSES)
-CIDRS = key_prefix(SERVICECIDRS)
+SERVICE_CIDR_PREFIX = key_prefix(SERVICECIDRS)
 MANAGED_BY = 'ipaddress.kubernetes.io/managed-by'
-ALLOCATOR = 'ipallocator.k8s.io'
+ALLOCATOR_NAME = 'ipallocator.k8s.io'
 PICKS_MAX = 64
 """How many random addresses or ports are tried before the range is searched from its start."""
 
@@ -62,7 +62,7 @@ class ServiceAddresses:
 
     def held(self, obj: Obj) -> list[str]:
         spec = spec_of(obj)
-        found = [IPS + ip for ip in cluster_ips(obj) if spec.get('type') != 'ExternalName']
+        found = [SERVICE_IP_PREFIX + ip for ip in cluster_ips(obj) if spec.get('type') != 'ExternalName']
         numbers = {p['nodePort'] for p in spec.get('ports') or () if p.get('nodePort')}
         numbers |= {n for n in (spec.get('healthCheckNodePort'),) if n}
         return found + [f'{PORTS}{n}' for n in sorted(numbers)]
@@ -106,8 +106,8 @@ class ServiceAddresses:
         addresses = [*(new['spec'].get('clusterIPs') or ())]
         for family in service_families(new)[len(addresses) :]:
             if family in map(family_of, self.networks):  # an earlier release stored families that it did not give
-                key = await self._pick(IPS, self._some_ips(family), new, claimed, dry_run=dry_run)
-                addresses.append(key.removeprefix(IPS))
+                key = await self._pick(SERVICE_IP_PREFIX, self._some_ips(family), new, claimed, dry_run=dry_run)
+                addresses.append(key.removeprefix(SERVICE_IP_PREFIX))
         new['spec'] |= {'clusterIP': addresses[0], 'clusterIPs': addresses}
 
     async def _node_ports(self, new: Obj, claimed: list[str], *, dry_run: bool) -> None:
@@ -146,7 +146,7 @@ class ServiceAddresses:
         With `ready`, only those that give out addresses.
         As upstream, a range without the condition Ready counts as ready, since the controller may not be running.
         """
-        stored = {name_of(entry.obj): entry.obj for entry in self._cache.resource(CIDRS).entries.values()}
+        stored = {name_of(entry.obj): entry.obj for entry in self._cache.resource(SERVICE_CIDR_PREFIX).entries.values()}
         closed = {name for name, one in stored.items() if ready and _is_closed(one)}
         added = (stored[name] for name in sorted(stored.keys() - closed - {OWN_RANGE}))
         others = (network for one in added if not why_unusable(one) for network in networks_of(one))
@@ -172,7 +172,7 @@ class ServiceAddresses:
     async def _take(self, key: str, new: Obj, claimed: list[str], warnings: list[str], *, dry_run: bool) -> None:
         """Claim an address that the client has chosen."""
         await self._cache.fresh()  # the ranges and users' IPAddresses are read from it
-        is_restored = key.startswith(IPS) and self._cache.peek(shown_key(key)) is not None
+        is_restored = key.startswith(SERVICE_IP_PREFIX) and self._cache.peek(shown_key(key)) is not None
         unchecked = dry_run and key.startswith(PORTS)  # as in upstream's dry run
         in_range = unchecked or self.gives(key, ready=True)
         if in_range and await self._create(key, new, claimed, dry_run=dry_run):
@@ -180,7 +180,7 @@ class ServiceAddresses:
                 warnings.append(Leniency(LenientCase.RESTORED_ADDRESS))
             return
         address = key.rpartition('/')[2]
-        if key.startswith(IPS):
+        if key.startswith(SERVICE_IP_PREFIX):
             valid = ', '.join(map(str, self._networks(family_of(address), ready=True))) or 'empty'
             outside = f'the provided IP ({address}) is not in the valid range. The range of valid IPs is {valid}'
             why = 'provided IP is already allocated' if in_range else outside
@@ -194,23 +194,23 @@ class ServiceAddresses:
         raise _refusal(new, f'spec.{field}', number, f'provided port is {"already allocated" if in_range else outside}')
 
     async def _create(self, key: str, new: Obj, claimed: list[str], *, dry_run: bool) -> bool:
-        shown = self._cache.peek(shown_key(key)) if key.startswith(IPS) else None
-        if shown is not None and labels_of(shown.obj).get(MANAGED_BY) != ALLOCATOR:
+        shown = self._cache.peek(shown_key(key)) if key.startswith(SERVICE_IP_PREFIX) else None
+        if shown is not None and labels_of(shown.obj).get(MANAGED_BY) != ALLOCATOR_NAME:
             return False
         if dry_run:
             return self._cache.peek(key) is None
         if not await self.reserve(key, new):
             return False
         claimed.append(key)
-        if key.startswith(IPS):
+        if key.startswith(SERVICE_IP_PREFIX):
             await self.show(key, new)
         return True
 
     async def show(self, key: str, service: Obj) -> None:
         """Create the IPAddress object of a claim, unless it exists."""
-        labels = {'ipaddress.kubernetes.io/ip-family': family_of(key).name, MANAGED_BY: ALLOCATOR}
+        labels = {'ipaddress.kubernetes.io/ip-family': family_of(key).name, MANAGED_BY: ALLOCATOR_NAME}
         metadata = {
-            'name': key.removeprefix(IPS),
+            'name': key.removeprefix(SERVICE_IP_PREFIX),
             'uid': self._env.new_uid(),
             'labels': labels,
             'creationTimestamp': format_time(self._env.clock.wall()),
@@ -250,7 +250,7 @@ class ServiceAddresses:
                 raise KeyMissing(current.key)
 
         for key in keys:
-            for doomed in (shown_key(key), key) if key.startswith(IPS) else (key,):
+            for doomed in (shown_key(key), key) if key.startswith(SERVICE_IP_PREFIX) else (key,):
                 with suppress(KeyMissing):
                     await self._cache.delete(doomed, check=check_owner)
 
@@ -265,7 +265,7 @@ def _is_closed(service_cidr: Obj) -> bool:
 
 def shown_key(claim: str) -> str:
     """The key of the IPAddress that shows the claim of a cluster IP."""
-    return SHOWN_IPS + claim.removeprefix(IPS)
+    return SHOWN_IPS + claim.removeprefix(SERVICE_IP_PREFIX)
 
 
 def _check_dry_health_port(service: Obj) -> None:

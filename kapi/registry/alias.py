@@ -6,7 +6,7 @@ on its way in and out. The converted bytes of an entry are made once and shared 
 
 from __future__ import annotations
 
-from kapi.registry.encoding import unstored
+from kapi.registry.encoding import dry_run_value
 from kapi.registry.kind import Kind
 from kapi.storage.entries import CacheEntry
 from kcore.meta.objects import Obj
@@ -37,7 +37,7 @@ def served_entry(kind: Kind, entry: CacheEntry) -> CacheEntry:
     if served is None:
         served = CacheEntry(
             entry.key,
-            unstored(
+            dry_run_value(
                 alias.to_served(entry.obj if entry.rv else entry.decoded), 'selfLink' if entry.rv else 'resourceVersion'
             ),
             entry.rv,

@@ -13,7 +13,7 @@ import orjson
 from kapi.registry.strategy import Invalid
 
 
-def shown(value: Any) -> str:
+def format_value(value: Any) -> str:
     """A value as error texts print it: strings quoted, structures as JSON."""
     return orjson.dumps(value, default=str).decode()
 
@@ -23,17 +23,19 @@ def required(field: str, detail: str = '') -> Invalid:
 
 
 def invalid(field: str, value: Any, detail: str) -> Invalid:
-    return Invalid(field, f'Invalid value: {shown(value)}: {detail}', 'FieldValueInvalid')
+    return Invalid(field, f'Invalid value: {format_value(value)}: {detail}', 'FieldValueInvalid')
 
 
-def complaints(field: str, value: Any, found: Iterable[str]) -> list[Invalid]:
+def errors_from_complaints(field: str, value: Any, found: Iterable[str]) -> list[Invalid]:
     """One error for each complaint of a check in `kcore.meta.names`."""
     return [invalid(field, value, text) for text in found]
 
 
 def not_supported(field: str, value: Any, supported: Iterable[str]) -> Invalid:
     known = ', '.join(f'"{s}"' for s in supported)
-    return Invalid(field, f'Unsupported value: {shown(value)}: supported values: {known}', 'FieldValueNotSupported')
+    return Invalid(
+        field, f'Unsupported value: {format_value(value)}: supported values: {known}', 'FieldValueNotSupported'
+    )
 
 
 def forbidden(field: str, detail: str) -> Invalid:
@@ -41,11 +43,11 @@ def forbidden(field: str, detail: str) -> Invalid:
 
 
 def duplicate(field: str, value: Any) -> Invalid:
-    return Invalid(field, f'Duplicate value: {shown(value)}', 'FieldValueDuplicate')
+    return Invalid(field, f'Duplicate value: {format_value(value)}', 'FieldValueDuplicate')
 
 
 def not_found(field: str, value: Any) -> Invalid:
-    return Invalid(field, f'Not found: {shown(value)}', 'FieldValueNotFound')
+    return Invalid(field, f'Not found: {format_value(value)}', 'FieldValueNotFound')
 
 
 def too_long(field: str, limit: int) -> Invalid:

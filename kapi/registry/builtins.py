@@ -18,10 +18,14 @@ from kapi.registry import metadata
 from kapi.registry.kind import Kind
 from kapi.registry.normal import normalise
 from kapi.registry.strategy import Invalid
-from kapi.registry.write import WHOLE, Rules, Write
+from kapi.registry.write import MAIN_RESOURCE_RULES, UpdateRules, WriteContext
 from kcore.meta.objects import Obj, annotations_of, spec_of
 
-OF_MANIFESTS = ('kubectl.kubernetes.io/last-applied-configuration', 'meta.helm.sh/release-name', addons.REPLACES)
+OF_MANIFESTS = (
+    'kubectl.kubernetes.io/last-applied-configuration',
+    'meta.helm.sh/release-name',
+    addons.REPLACES_ANNOTATION,
+)
 """Annotations which show that a write brings a whole manifest, and is no edit."""
 CLASSES = frozenset(
     {
@@ -35,12 +39,12 @@ CLASSES = frozenset(
 
 
 @dataclass(frozen=True, slots=True)
-class ReplacementRules(Rules):
+class ReplacementRules(UpdateRules):
     identity: tuple[str, datetime] | None = None
     """The new uid and creation time of the replacing object. They show a client that the old object is gone."""
 
     def shape(self, kind: Kind, new: Obj, old: Obj) -> Obj:
-        return WHOLE.shape(kind, new, old)
+        return MAIN_RESOURCE_RULES.shape(kind, new, old)
 
     def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
         if self.identity:
@@ -55,20 +59,20 @@ class ReplacementRules(Rules):
             names = [v.get('name') for v in spec_of(new).get('versions') or ()]
             status = new['status']
             new['status'] = status | {'storedVersions': [v for v in status['storedVersions'] if v in names]}
-        return WHOLE.check(kind, new, old)
+        return MAIN_RESOURCE_RULES.check(kind, new, old)
 
 
-def rules_for(new: Obj, old: Obj, write: Write) -> Rules:
+def rules_for(new: Obj, old: Obj, write: WriteContext) -> UpdateRules:
     """Choose the rules of an update. An object that replaces a built-in one gets an annotation, and later keeps it."""
-    if write.rules is not WHOLE:
+    if write.rules is not MAIN_RESOURCE_RULES:
         return write.rules
     notes = annotations_of(new)
     before = annotations_of(old)
-    mark = before.get(addons.REPLACES)
+    mark = before.get(addons.REPLACES_ANNOTATION)
     if mark:
-        new['metadata']['annotations'] = {**notes, addons.REPLACES: mark}
+        new['metadata']['annotations'] = {**notes, addons.REPLACES_ANNOTATION: mark}
     elif addons.is_built_in(old) and (write.operation == 'Apply' or any(key in notes for key in OF_MANIFESTS)):
         was_default = any(key.endswith(addons.DEFAULT_MARK) and value == 'true' for key, value in before.items())
-        new['metadata']['annotations'] = {**notes, addons.REPLACES: 'default' if was_default else 'true'}
+        new['metadata']['annotations'] = {**notes, addons.REPLACES_ANNOTATION: 'default' if was_default else 'true'}
         return ReplacementRules()
-    return WHOLE
+    return MAIN_RESOURCE_RULES

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from kapi.schemas.structural import Structural
+from kapi.schemas.structural import StructuralSchema
 from kapi.storage.entries import CacheEntry
 from kcore.meta.objects import Obj
 
@@ -38,7 +38,7 @@ class Conversion(Protocol):
 class Definition:
     """All versions of a CustomResourceDefinition. A field manager can also have one that is no longer served."""
 
-    schemas: Mapping[str, Structural]
+    schemas: Mapping[str, StructuralSchema]
     """The schema of each version, by apiVersion."""
     replicas: Mapping[str, str]
     """The path of the replicas in each version that has the scale subresource, by apiVersion."""

@@ -26,14 +26,14 @@ import orjson
 import structlog
 
 from kapi.registry.kind import Kind
-from kapi.registry.misfiled import Misfiled
-from kapi.schemas.builtin import find
+from kapi.registry.misfiled import KeyMismatchRepair
+from kapi.schemas.builtin import find_builtin_schema
 from kapi.schemas.normal import INT_RANGES
 from kapi.schemas.schema import Schema
-from kapi.schemas.structural import PRESERVE, children
+from kapi.schemas.structural import PRESERVE_UNKNOWN, child_schemas
 from kapi.storage.base import Batch, Change, Check, Event, Page, Storage, Versioned
 from kapi.storage.codec import encode
-from kapi.storage.scans import rewritten
+from kapi.storage.scans import map_page_items
 from kcore.features import ungated
 from kcore.meta.objects import Obj, get_path
 from kcore.meta.schema import Node
@@ -61,7 +61,7 @@ class EarlierObjects:
         self._has_max_unavailable = any(k.strategy.gates.is_enabled(_MAX_UNAVAILABLE) for k in self._kinds.values())
         self._workloads: set[str] = set()
         """The keys of workloads whose stored pod template may still have the form of Kubeling 0.2.0."""
-        self._misfiled = Misfiled(self._kinds.values())
+        self._misfiled = KeyMismatchRepair(self._kinds.values())
         self._repaired: set[str] = set()
         """The keys at which a get or a list has found a misfiled object. Writes and events check only those."""
 
@@ -82,7 +82,7 @@ class EarlierObjects:
 
     async def list(self, prefix: str, *, rv: int = 0, limit: int = 0, after: str = '') -> Page:
         page = await self._inner.list(prefix, rv=rv, limit=limit, after=after)
-        return replace(page, items=await rewritten(self._read, page.items))
+        return replace(page, items=await map_page_items(self._read, page.items))
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> Versioned:
         return await self._inner.create(key, value, ttl_s=ttl_s)
@@ -193,7 +193,7 @@ class EarlierObjects:
 
 
 def _schema_of(kind: Kind) -> Schema | None:
-    return find(kind.resource.group, kind.resource.version, kind.resource.kind, kind.strategy.gates)
+    return find_builtin_schema(kind.resource.group, kind.resource.version, kind.resource.kind, kind.strategy.gates)
 
 
 def _normalise(kind: Kind, obj: Obj) -> None:
@@ -215,8 +215,8 @@ def _keep_open(props: Obj) -> None:
     """
     if props.get('additionalProperties') is True:
         del props['additionalProperties']
-        props[PRESERVE] = True
-    for below in children(props):
+        props[PRESERVE_UNKNOWN] = True
+    for below in child_schemas(props):
         _keep_open(below)
 
 

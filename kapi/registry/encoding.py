@@ -6,14 +6,14 @@ import orjson
 
 from kapi.errors import TooLarge
 from kapi.registry.kind import Kind
-from kapi.registry.write import Write
+from kapi.registry.write import WriteContext
 from kapi.storage.base import VALUE_BYTES_MAX
 from kapi.storage.codec import encode
 from kcore.meta.equality import equal
 from kcore.meta.objects import Obj, annotations_of, labels_of
 
 
-async def encoded(kind: Kind, obj: Obj, write: Write) -> bytes:
+async def encoded(kind: Kind, obj: Obj, write: WriteContext) -> bytes:
     """The value to store. An object that fits only without its managed fields loses them, unless it is applied.
 
     Source: apiserver pkg/endpoints/handlers/patch.go (isTooLargeError).
@@ -34,11 +34,11 @@ async def encoded(kind: Kind, obj: Obj, write: Write) -> bytes:
 
 
 async def rehearsed(kind: Kind, obj: Obj, kept: str) -> bytes:
-    """The `unstored` value of a dry run. It has the storage version, so a failing conversion fails the dry run too."""
-    return unstored(obj if kind.conversion is None else await kind.conversion.stored(obj), kept)
+    """The `dry_run_value` in the storage version, so a failing conversion fails the dry run too."""
+    return dry_run_value(obj if kind.conversion is None else await kind.conversion.stored(obj), kept)
 
 
-def unstored(obj: Obj, kept: str) -> bytes:
+def dry_run_value(obj: Obj, kept: str) -> bytes:
     """The value that a dry run returns. It still has the metadata field `kept`, which only storing removes."""
     value = encode(obj)
     if not obj['metadata'].get(kept):

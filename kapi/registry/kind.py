@@ -32,7 +32,7 @@ TextOf = Callable[[Obj], str]
 
 
 @dataclass(frozen=True, slots=True)
-class Col:
+class PrinterColumn:
     """One column of the server-side Table (`kubectl get`)."""
 
     name: str
@@ -55,7 +55,7 @@ class Col:
 
 
 @dataclass(frozen=True, slots=True)
-class Status:
+class StatusSubresource:
     """`/status`: writes touch `status` only; main-endpoint writes never touch it."""
 
     name: str = 'status'
@@ -63,7 +63,7 @@ class Status:
 
 
 @dataclass(frozen=True, slots=True)
-class Scale:
+class ScaleSubresource:
     """`/scale`: an autoscaling/v1 Scale computed from three paths of the object."""
 
     replicas: str
@@ -75,7 +75,7 @@ class Scale:
 
 
 @dataclass(frozen=True, slots=True)
-class Alias:
+class AliasView:
     """A built-in view of objects that are stored as `stored`. The functions do not change their argument."""
 
     stored: Kind
@@ -96,9 +96,9 @@ class Kind:
     short: tuple[str, ...] = ()
     categories: tuple[str, ...] = ()
     verbs: tuple[str, ...] = STANDARD_VERBS
-    subresources: tuple[Status | Scale, ...] = ()
+    subresources: tuple[StatusSubresource | ScaleSubresource, ...] = ()
     """The generic subresources. Those with handlers or rules of their own are in `kapi/server/routes.py`."""
-    columns: tuple[Col, ...] = ()
+    columns: tuple[PrinterColumn, ...] = ()
     """The Table's columns after Name, with which every Table begins (but see `name_first`).
 
     Age appears only if listed.
@@ -113,7 +113,7 @@ class Kind:
     """
     row_order: Callable[[Obj], Any] | None = None
     """Sort key of the rows of a list; None: in the order of names."""
-    list_columns: Callable[[Kind, Sequence[Obj]], tuple[Col, ...]] | None = None
+    list_columns: Callable[[Kind, Sequence[Obj]], tuple[PrinterColumn, ...]] | None = None
     """Makes the columns for the objects of one list, where a cell depends on the other rows."""
     selectable: Mapping[str, str | TextOf] = field(default_factory=dict)
     """Field selector label → dotted path or function, beyond metadata.name and metadata.namespace."""
@@ -125,7 +125,7 @@ class Kind:
     """All versions of a custom kind; None for a built-in one."""
     storage: Resource | None = None
     """The resource under which the objects are stored, if that is another one (v1 events for events.k8s.io/v1)."""
-    alias: Alias | None = None
+    alias: AliasView | None = None
     """Set when this is another group's or version's view of a built-in kind; see `kapi.registry.alias`."""
 
     deprecation: str = ''
@@ -172,4 +172,4 @@ class Kind:
 
     @cached_property
     def has_status(self) -> bool:
-        return any(isinstance(s, Status) for s in self.subresources)
+        return any(isinstance(s, StatusSubresource) for s in self.subresources)

@@ -18,13 +18,13 @@ from kapi.errors import BadRequest, Expired, TooLargeVersion
 from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
 from kapi.registry.options import ListOptions
-from kapi.registry.selection import Selection, select
+from kapi.registry.selection import Selection, compile_selection
 from kapi.storage.base import Compacted, FutureRevision
 from kapi.storage.cache import Cache
 from kapi.storage.entries import CacheEntry
 from kapi.storage.resource import ResourceCache
-from kapi.storage.scans import ENTRY_ROWS, cost_of, selected
-from kapi.storage.watchers import Matches
+from kapi.storage.scans import ENTRY_ROWS, cost_of, first_matches
+from kapi.storage.watchers import EntryPredicate
 from kcore.features import ungated
 from kcore.pacing import Pacer
 
@@ -42,7 +42,7 @@ EXPIRED_CONTINUE = (
 
 
 @dataclass(frozen=True, slots=True)
-class Listed:
+class ListResult:
     entries: Sequence[CacheEntry]
     rv: int
     continue_: str = ''
@@ -69,9 +69,9 @@ def scope_of(kind: Kind, namespace: str, name: str | None = None) -> tuple[str, 
     return prefix, scope
 
 
-async def list_objects(cache: Cache, kind: Kind, namespace: str, options: ListOptions) -> Listed:
+async def list_objects(cache: Cache, kind: Kind, namespace: str, options: ListOptions) -> ListResult:
     """One page of a list. Raises BadRequest (selector, token), Expired, TooLargeVersion."""
-    selection = select(kind, options)
+    selection = compile_selection(kind, options)
     prefix, scope = scope_of(kind, namespace)
     await cache.resource(prefix).prepare(selection.filter)
     narrowed = scope_of(kind, namespace, selection.name)[1]
@@ -100,7 +100,7 @@ def _is_exact(options: ListOptions) -> bool:
     return options.match == 'Exact' or bool(options.limit and options.version and not options.match)
 
 
-async def _listed(cache: Cache, asked: _Range, options: ListOptions) -> Listed:
+async def _listed(cache: Cache, asked: _Range, options: ListOptions) -> ListResult:
     if options.continue_:
         rv, after = _read_token(options.continue_, asked.scope)
         if options.version:
@@ -108,13 +108,13 @@ async def _listed(cache: Cache, asked: _Range, options: ListOptions) -> Listed:
         return await _exact(cache, asked, rv or await cache.fresh(), after=after, limit=options.limit)
     if _is_exact(options):
         return await _exact(cache, asked, options.version, after='', limit=options.limit)
-    await settle(cache, options)
+    await await_fresh_cache(cache, options)
     await asked.resource.lists.turn()
     # resourceVersion=0 asks for whatever is at hand, and gets all of it (client-go's first list relies on it).
     return await _cached(asked, cache.revision, after='', limit=options.limit if options.resource_version != '0' else 0)
 
 
-async def settle(cache: Cache, options: ListOptions) -> None:
+async def await_fresh_cache(cache: Cache, options: ListOptions) -> None:
     """Make the cache as new as the request demands. Raises TooLargeVersion, StorageUnavailable."""
     if not options.resource_version:
         await cache.fresh()
@@ -125,7 +125,7 @@ async def settle(cache: Cache, options: ListOptions) -> None:
             raise TooLargeVersion(options.version, e.current) from e
 
 
-async def _exact(cache: Cache, asked: _Range, rv: int, *, after: str, limit: int) -> Listed:
+async def _exact(cache: Cache, asked: _Range, rv: int, *, after: str, limit: int) -> ListResult:
     try:
         # An empty range: the store alone decides when a version expires, so that all API servers agree.
         await cache.storage.list(f'{asked.scope}/', rv=rv, limit=1)
@@ -141,7 +141,7 @@ async def _exact(cache: Cache, asked: _Range, rv: int, *, after: str, limit: int
         raise Expired('The resourceVersion for the provided list is too old.') from e
 
 
-async def _cached(asked: _Range, rv: int, *, after: str, limit: int) -> Listed:
+async def _cached(asked: _Range, rv: int, *, after: str, limit: int) -> ListResult:
     """A page at `rv` from the cache: the present objects, with the later changes undone."""
     resource = asked.resource
     scope = asked.scope
@@ -158,30 +158,30 @@ async def _cached(asked: _Range, rv: int, *, after: str, limit: int) -> Listed:
     resource.lists.spend(len(taken) * (1 if matches is None else ENTRY_ROWS))
     if matches is None:
         more = len(keys) - len(taken)
-        return Listed(taken, rv, _token(rv, taken[-1].key, scope), more) if more else Listed(taken, rv)
+        return ListResult(taken, rv, _token(rv, taken[-1].key, scope), more) if more else ListResult(taken, rv)
     picked = await _picked(asked, matches, taken, limit)
     if limit and len(picked) == limit and picked[-1].key != taken[-1].key:  # the next page may be empty
-        return Listed(picked, rv, _token(rv, picked[-1].key, scope))
-    return Listed(picked, rv)
+        return ListResult(picked, rv, _token(rv, picked[-1].key, scope))
+    return ListResult(picked, rv)
 
 
-async def _picked(asked: _Range, matches: Matches, candidates: list[CacheEntry], limit: int) -> list[CacheEntry]:
+async def _picked(asked: _Range, matches: EntryPredicate, candidates: list[CacheEntry], limit: int) -> list[CacheEntry]:
     """The first `limit` candidates that match. A page converts few more of them than it needs."""
     if asked.convert_first is None:
-        return await selected(matches, candidates, limit)
+        return await first_matches(matches, candidates, limit)
     if not limit:
-        return await selected(matches, await asked.convert_first(candidates))
+        return await first_matches(matches, await asked.convert_first(candidates))
     picked: list[CacheEntry] = []
     step = limit * PAGE_READ_FACTOR
     for start in range(0, len(candidates), step):
         converted = await asked.convert_first(candidates[start : start + step])
-        picked += await selected(matches, converted, limit - len(picked))
+        picked += await first_matches(matches, converted, limit - len(picked))
         if len(picked) == limit:
             break
     return picked
 
 
-async def _stored(cache: Cache, asked: _Range, rv: int, *, after: str, limit: int) -> Listed:
+async def _stored(cache: Cache, asked: _Range, rv: int, *, after: str, limit: int) -> ListResult:
     """A page at exactly `rv`, read from the store's history."""
     scope = asked.scope
     selection = asked.selection
@@ -202,11 +202,11 @@ async def _stored(cache: Cache, asked: _Range, rv: int, *, after: str, limit: in
             if limit and len(picked) == limit:
                 left = len(page.items) - i - 1 + page.remaining
                 if not left:
-                    return Listed(picked, rv)
+                    return ListResult(picked, rv)
                 remaining = left if selection.matches is None else None
-                return Listed(picked, rv, _token(rv, after, scope), remaining)
+                return ListResult(picked, rv, _token(rv, after, scope), remaining)
         if not page.remaining:
-            return Listed(picked, rv)
+            return ListResult(picked, rv)
 
 
 def _token(rv: int, after: str, scope: str) -> str:

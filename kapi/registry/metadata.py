@@ -11,8 +11,8 @@ from datetime import datetime
 
 import orjson
 
-from kapi.errors import MODIFIED, BadRequest, Conflict, InvalidObject, PlainError
-from kapi.registry.broken import complaints, forbidden, invalid, required, too_long
+from kapi.errors import MODIFIED_MESSAGE, BadRequest, Conflict, InvalidObject, PlainError
+from kapi.registry.broken import errors_from_complaints, forbidden, invalid, required, too_long
 from kapi.registry.kind import Kind
 from kapi.registry.options import FIELD_MANAGER_CHARS_MAX
 from kapi.registry.strategy import Invalid
@@ -51,7 +51,7 @@ def generated_name(base: str, rng: random.Random) -> str:
     return base[:GENERATED_BASE_CHARS_MAX] + ''.join(rng.choices(SUFFIX_LETTERS, k=SUFFIX_LENGTH))
 
 
-def place(kind: Kind, obj: Obj, namespace: str) -> Obj:
+def set_namespace(kind: Kind, obj: Obj, namespace: str) -> Obj:
     """Put the object into the namespace of the URL; returns its metadata. Raises BadRequest on a contradiction."""
     metadata: Obj = obj['metadata']
     if not kind.resource.namespaced:
@@ -80,7 +80,7 @@ def check_no_version(metadata: Obj) -> None:
         raise PlainError('resourceVersion should not be set on objects to be created')
 
 
-def wipe(metadata: Obj) -> None:
+def drop_system_fields(metadata: Obj) -> None:
     """Remove the system fields from the body of a create."""
     for field in ('uid', 'creationTimestamp', 'deletionTimestamp', 'deletionGracePeriodSeconds', 'selfLink'):
         metadata.pop(field, None)
@@ -148,7 +148,7 @@ def check_version(kind: Kind, new: Obj, old: Obj) -> None:
     r = kind.resource
     if given and given != '0':
         if given != stored['resourceVersion']:
-            raise Conflict.of(r, stored['name'], MODIFIED)
+            raise Conflict.of(r, stored['name'], MODIFIED_MESSAGE)
     elif not kind.strategy.unconditional_update:
         missing = Invalid('metadata.resourceVersion', 'Invalid value: 0x0: must be specified for an update')
         raise InvalidObject(r.plural, r.group, stored['name'], [worded(missing, kind.strategy.gates)])
@@ -201,8 +201,12 @@ def unsafe_names(metadata: Obj) -> list[Invalid]:
     """Errors for names that cannot be a segment of a URL path. Most kinds have stricter rules, which come first."""
     name = metadata.get('name') or ''
     prefix = metadata.get('generateName')
-    found = complaints('metadata.name', name, names.path_segment(name))
-    return complaints('metadata.generateName', prefix, names.path_segment(f'{prefix}a')) + found if prefix else found
+    found = errors_from_complaints('metadata.name', name, names.path_segment(name))
+    return (
+        errors_from_complaints('metadata.generateName', prefix, names.path_segment(f'{prefix}a')) + found
+        if prefix
+        else found
+    )
 
 
 def validate_change(kind: Kind, new: Obj, old: Obj) -> Iterator[Invalid]:
@@ -234,12 +238,12 @@ def validate_embedded(metadata: Obj, gates: Gates) -> Iterator[Invalid]:
         ('namespace', names.dns_label),
     ):
         if metadata.get(key):
-            yield from complaints(f'metadata.{key}', metadata[key], check(metadata[key]))
+            yield from errors_from_complaints(f'metadata.{key}', metadata[key], check(metadata[key]))
     if (metadata.get('generation') or 0) < 0:
         yield invalid('metadata.generation', metadata['generation'], 'must be greater than or equal to 0')
     yield from validate_common(metadata, {}, indexed=gates.is_enabled(ungated.MORE_DECLARATIVE_ERRORS))
     for finalizer in metadata.get('finalizers') or ():
-        yield from complaints('metadata.finalizers', finalizer, names.label_key(finalizer))
+        yield from errors_from_complaints('metadata.finalizers', finalizer, names.label_key(finalizer))
 
 
 def validate_common(given: Obj, stored: Obj, *, indexed: bool = False) -> Iterator[Invalid]:

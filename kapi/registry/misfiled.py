@@ -17,7 +17,7 @@ from kapi.storage.codec import encode
 from kcore.meta.objects import Obj
 
 
-class Misfiled:
+class KeyMismatchRepair:
     """Compares stored values with their keys, for the built-in `kinds` and for all custom resources."""
 
     def __init__(self, kinds: Iterable[Kind]) -> None:

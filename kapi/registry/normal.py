@@ -7,16 +7,16 @@ from functools import reduce
 from typing import Any
 
 from kapi.registry.kind import Kind
-from kapi.registry.options import Validation
-from kapi.registry.strategy import Path
-from kapi.schemas.builtin import find
+from kapi.registry.options import FieldValidation
+from kapi.registry.strategy import FieldPath
+from kapi.schemas.builtin import find_builtin_schema
 from kapi.schemas.normal import normalise as normalise_value
 from kcore.meta import quantity
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kcore.meta.schema import Node
 
-Conform = Callable[[Resource, Obj, Validation], tuple[Obj, list[str]]]
+SchemaConformer = Callable[[Resource, Obj, FieldValidation], tuple[Obj, list[str]]]
 """A function that normalises and prunes an object by its schema, and also returns warnings. It raises BadRequest."""
 
 _STRUCTS = frozenset({'metadata', 'spec', 'status'})
@@ -28,7 +28,7 @@ def normalise(kind: Kind, obj: Obj, old: Obj | None = None) -> None:
     Parts that equal the stored object's are normal already.
     """
     r = kind.resource
-    schema = find(r.group, r.version, r.kind, kind.strategy.gates)
+    schema = find_builtin_schema(r.group, r.version, r.kind, kind.strategy.gates)
     if schema is None:
         return
     root = schema.root
@@ -64,7 +64,7 @@ def keep_amounts(kind: Kind, new: Obj, old: Obj) -> None:
     spec = new.get('spec')
     r = kind.resource
     if spec != old.get('spec'):
-        schema = find(r.group, r.version, r.kind, kind.strategy.gates)
+        schema = find_builtin_schema(r.group, r.version, r.kind, kind.strategy.gates)
         if schema:
             _kept(schema.root.child('spec'), spec, old.get('spec'))
 
@@ -86,19 +86,19 @@ def _kept(node: Node | None, new: Any, old: Any) -> Any:
     return new
 
 
-def empties(node: Node, value: Any, path: Path = ()) -> Iterator[Path]:
+def empty_value_paths(node: Node, value: Any, path: FieldPath = ()) -> Iterator[FieldPath]:
     """The paths of empty lists, maps and bytes, before the normal form drops them."""
     if node.type in {'array', 'map', 'bytes'} and value in ([], {}, ''):
         yield path
     elif node.type == 'object' and isinstance(value, dict):
         for key in value.keys() & node.fields.keys():
-            yield from empties(node.fields[key], value[key], (*path, key))
+            yield from empty_value_paths(node.fields[key], value[key], (*path, key))
     elif node.type == 'array' and node.items and isinstance(value, list):
         for index, item in enumerate(value):
-            yield from empties(node.items, item, (*path, index))
+            yield from empty_value_paths(node.items, item, (*path, index))
 
 
-def dropped(obj: Obj, paths: Iterable[Path]) -> list[str]:
+def dropped(obj: Obj, paths: Iterable[FieldPath]) -> list[str]:
     """The top-level fields in which normalisation has dropped an empty list or map of `paths`.
 
     A default may have filled the other paths.
@@ -106,7 +106,7 @@ def dropped(obj: Obj, paths: Iterable[Path]) -> list[str]:
     return sorted({str(path[0]) for path in paths if reduce(_step, path, obj) is None})
 
 
-def put_back(obj: Obj, paths: Iterable[Path]) -> None:
+def put_back(obj: Obj, paths: Iterable[FieldPath]) -> None:
     """Undo the dropping of empty values, each as an empty list, where the object still has the field's holder."""
     for *above, key in paths:
         holder = reduce(_step, above, obj)

@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from kapi.errors import BadRequest, InvalidObject
-from kapi.registry.broken import forbidden, invalid, required, shown, too_long
+from kapi.registry.broken import forbidden, format_value, invalid, required, too_long
 from kapi.registry.strategy import Invalid
 
 Query = Mapping[str, Sequence[str]]
-Validation = Literal['Ignore', 'Warn', 'Strict']
+FieldValidation = Literal['Ignore', 'Warn', 'Strict']
 
 FIELD_MANAGER_CHARS_MAX = 128
 _INTEGER = re.compile(r'[+-]?[0-9]{1,64}')
@@ -27,13 +27,13 @@ def text(query: Query, name: str) -> str:
     return values[0] if values else ''
 
 
-def flag(query: Query, name: str) -> bool:
+def query_flag(query: Query, name: str) -> bool:
     """A boolean query parameter. Only absence, `0` and `false` are false."""
     values = query.get(name)
     return bool(values) and values[0].lower() not in {'0', 'false'}  # type: ignore[index]
 
 
-def number(query: Query, name: str) -> int | None:
+def query_number(query: Query, name: str) -> int | None:
     """A query parameter that is a 64-bit integer. Raises BadRequest."""
     value = text(query, name)
     if not value:
@@ -52,7 +52,7 @@ class WriteOptions:
 
     dry_run: bool = False
     field_manager: str = ''
-    field_validation: Validation = 'Warn'
+    field_validation: FieldValidation = 'Warn'
     force: bool | None = None
     patches: bool = False
     """Whether the request's verb is `patch`."""
@@ -81,7 +81,7 @@ def write_options(query: Query, kind: str, user_agent: str, *, applies: bool = F
         dry_run=bool(query.get('dryRun')),
         field_manager=manager or agent,
         field_validation=validation,  # type: ignore[arg-type]
-        force=flag(query, 'force') if 'force' in query else None,
+        force=query_flag(query, 'force') if 'force' in query else None,
         patches=kind == 'PatchOptions',
         query=query,
     )
@@ -119,14 +119,14 @@ def admission_options(operation: str, options: WriteOptions | DeleteOptions) -> 
 
 def _dry_run(values: Sequence[str]) -> Iterator[Invalid]:
     if any(value != 'All' for value in values):
-        yield _unsupported('dryRun', f'[]string{{{", ".join(map(shown, values))}}}', ('All',), quote=False)
+        yield _unsupported('dryRun', f'[]string{{{", ".join(map(format_value, values))}}}', ('All',), quote=False)
 
 
 def _unsupported(field: str, value: str, allowed: Sequence[str], *, quote: bool = True) -> Invalid:
     listed = ', '.join(f'"{a}"' for a in allowed)
     return Invalid(
         field,
-        f'Unsupported value: {shown(value) if quote else value}: supported values: {listed}',
+        f'Unsupported value: {format_value(value) if quote else value}: supported values: {listed}',
         'FieldValueNotSupported',
     )
 
@@ -145,14 +145,14 @@ class DeleteOptions:
     """Whether the object is to be removed only if it cannot be read from the store."""
 
 
-UNSAFE = 'ignoreStoreReadErrorWithClusterBreakingPotential'
+UNSAFE_DELETE_OPTION = 'ignoreStoreReadErrorWithClusterBreakingPotential'
 _DELETE_TYPES = {
     'gracePeriodSeconds': (int, 'int64'),
     'preconditions': (dict, 'v1.Preconditions'),
     'dryRun': (list, '[]string'),
     'orphanDependents': (bool, 'bool'),
     'propagationPolicy': (str, 'v1.DeletionPropagation'),
-    UNSAFE: (bool, 'bool'),
+    UNSAFE_DELETE_OPTION: (bool, 'bool'),
 }
 _PRECONDITION_TYPES = {'uid': (str, 'types.UID'), 'resourceVersion': (str, 'string')}
 
@@ -171,11 +171,11 @@ def delete_options(query: Query, body: Mapping[str, Any] | None, *, knows_unsafe
         )
     if policy not in {None, 'Background', 'Foreground', 'Orphan'}:
         broken.append(_unsupported('propagationPolicy', str(policy), ('Foreground', 'Background', 'Orphan', 'nil')))
-    unsafe = knows_unsafe and bool(given.get(UNSAFE))
+    unsafe = knows_unsafe and bool(given.get(UNSAFE_DELETE_OPTION))
     if unsafe:
         others = {'propagationPolicy': policy, 'orphanDependents': orphan, 'gracePeriodSeconds': grace}
         clashing = [key for key, value in (others | {'preconditions': conditions or None}).items() if value is not None]
-        broken += [invalid(UNSAFE, unsafe, f'cannot be set together with .{key}') for key in clashing]
+        broken += [invalid(UNSAFE_DELETE_OPTION, unsafe, f'cannot be set together with .{key}') for key in clashing]
     broken = [*broken, *_dry_run(given.get('dryRun') or ())]
     if broken:
         raise InvalidObject('DeleteOptions', 'meta.k8s.io', '', broken)
@@ -195,9 +195,9 @@ def delete_options(query: Query, body: Mapping[str, Any] | None, *, knows_unsafe
 def _delete_query(query: Query) -> Mapping[str, Any]:
     return {
         'propagationPolicy': text(query, 'propagationPolicy') if 'propagationPolicy' in query else None,
-        'gracePeriodSeconds': number(query, 'gracePeriodSeconds'),
-        'orphanDependents': flag(query, 'orphanDependents') if 'orphanDependents' in query else None,
-        UNSAFE: flag(query, UNSAFE),
+        'gracePeriodSeconds': query_number(query, 'gracePeriodSeconds'),
+        'orphanDependents': query_flag(query, 'orphanDependents') if 'orphanDependents' in query else None,
+        UNSAFE_DELETE_OPTION: query_flag(query, UNSAFE_DELETE_OPTION),
         'dryRun': list(query.get('dryRun', ())),
         'preconditions': {key: text(query, key) for key in _PRECONDITION_TYPES if key in query},
     }
@@ -246,12 +246,12 @@ def list_options(query: Query, *, hides_built_ins: bool = False) -> ListOptions:
         field_selector=text(query, 'fieldSelector'),
         resource_version=text(query, 'resourceVersion'),
         match=text(query, 'resourceVersionMatch'),
-        limit=max(number(query, 'limit') or 0, 0),
+        limit=max(query_number(query, 'limit') or 0, 0),
         continue_=text(query, 'continue'),
-        watch=flag(query, 'watch'),
-        bookmarks=flag(query, 'allowWatchBookmarks'),
-        initial_events=flag(query, 'sendInitialEvents') if 'sendInitialEvents' in query else None,
-        timeout_s=number(query, 'timeoutSeconds'),
+        watch=query_flag(query, 'watch'),
+        bookmarks=query_flag(query, 'allowWatchBookmarks'),
+        initial_events=query_flag(query, 'sendInitialEvents') if 'sendInitialEvents' in query else None,
+        timeout_s=query_number(query, 'timeoutSeconds'),
     )
     broken = list(_list_rules(options))
     if broken:

@@ -13,23 +13,23 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from kapi import addons
-from kapi.authn.user import SYSTEM
+from kapi.authn.user import API_SERVER_USER
 from kapi.errors import AlreadyExists, Conflict, NotFound
 from kapi.registry.kind import Kind
 from kapi.registry.options import DeleteOptions, WriteOptions
 from kapi.registry.store import Registry
-from kapi.registry.write import STATUS, Write
+from kapi.registry.write import STATUS_RULES, WriteContext
 from kapi.storage.codec import clone
 from kcore.env import Clock
 from kcore.meta.objects import Obj, name_of, namespace_of, uid_of
 
 Edit = Callable[[Obj], object]
 """A function that changes a private copy of the stored object in place. It may run several times."""
-MANAGER = 'kube-apiserver'
+OWN_FIELD_MANAGER = 'kube-apiserver'
 
 
 class OwnWrites:
-    def __init__(self, registry: Registry, clock: Clock, manager: str = MANAGER) -> None:
+    def __init__(self, registry: Registry, clock: Clock, manager: str = OWN_FIELD_MANAGER) -> None:
         self._options = WriteOptions(field_manager=manager)
         self._registry = registry
         self.cache = registry.cache
@@ -38,19 +38,19 @@ class OwnWrites:
 
     def of_additions(self) -> OwnWrites:
         """A writer for the built-in objects that upstream lacks. A user's object of the same name may replace them."""
-        return OwnWrites(self._registry, self.clock, addons.MANAGER)
+        return OwnWrites(self._registry, self.clock, addons.ADDON_MANAGER)
 
     async def adopt(self, kind: Kind, wanted: Obj) -> None:
         """Become the manager of an object that only an API server of 0.2.0 or 0.1.0 has written."""
 
         def rename(obj: Obj) -> None:
-            if addons.managers(obj) == {MANAGER}:
+            if addons.managers(obj) == {OWN_FIELD_MANAGER}:
                 entries = obj['metadata']['managedFields']
                 name = {'manager': self._options.field_manager}
                 obj['metadata']['managedFields'] = [e if e.get('subresource') else e | name for e in entries]
 
         stored = self.cached(kind, wanted)
-        if stored is not None and addons.managers(stored) == {MANAGER}:
+        if stored is not None and addons.managers(stored) == {OWN_FIELD_MANAGER}:
             await self.change(kind, stored, rename)
 
     def cached(self, kind: Kind, obj: Obj) -> Obj | None:
@@ -63,7 +63,7 @@ class OwnWrites:
             return False
         obj = {'apiVersion': kind.resource.api_version, 'kind': kind.resource.kind, **clone(wanted)}
         try:
-            await self._registry.create(kind, namespace_of(obj), obj, Write(SYSTEM, self._options))
+            await self._registry.create(kind, namespace_of(obj), obj, WriteContext(API_SERVER_USER, self._options))
         except AlreadyExists:
             return False
         return True
@@ -81,13 +81,19 @@ class OwnWrites:
 
     async def change(self, kind: Kind, obj: Obj, edit: Edit) -> None:
         """Edit the current version of `obj`. If `obj` has a uid, a successor of the same name is left alone."""
-        await self._update(kind, obj, edit, Write(SYSTEM, self._options))
+        await self._update(kind, obj, edit, WriteContext(API_SERVER_USER, self._options))
 
     async def apply_status(self, kind: Kind, obj: Obj, status: Obj, *, manager: str) -> None:
         """Write a status by a forced server-side apply."""
         options = WriteOptions(field_manager=manager, force=True)
-        write = Write(
-            SYSTEM, options, subresource='status', rules=STATUS, operation='Apply', recorded=True, replaces=True
+        write = WriteContext(
+            API_SERVER_USER,
+            options,
+            subresource='status',
+            rules=STATUS_RULES,
+            operation='Apply',
+            recorded=True,
+            replaces=True,
         )
         config = {'apiVersion': kind.resource.api_version, 'kind': kind.resource.kind, 'status': status}
 
@@ -98,11 +104,13 @@ class OwnWrites:
         with suppress(NotFound):
             await self._registry.update(kind, namespace_of(obj), name_of(obj), transform, write)
 
-    async def change_status(self, kind: Kind, obj: Obj, edit: Edit, *, manager: str = MANAGER) -> None:
-        write = Write(SYSTEM, WriteOptions(field_manager=manager), subresource='status', rules=STATUS)
+    async def change_status(self, kind: Kind, obj: Obj, edit: Edit, *, manager: str = OWN_FIELD_MANAGER) -> None:
+        write = WriteContext(
+            API_SERVER_USER, WriteOptions(field_manager=manager), subresource='status', rules=STATUS_RULES
+        )
         await self._update(kind, obj, edit, write)
 
-    async def _update(self, kind: Kind, obj: Obj, edit: Edit, write: Write) -> None:
+    async def _update(self, kind: Kind, obj: Obj, edit: Edit, write: WriteContext) -> None:
         async def transform(current: Obj) -> Obj:
             _check_same(kind, obj, current)
             edit(current)
@@ -119,7 +127,7 @@ class OwnWrites:
         version = None if any_version else obj['metadata']['resourceVersion']
         options = DeleteOptions(uid=uid_of(obj), resource_version=version)
         with suppress(NotFound, Conflict):
-            await self._registry.delete(kind, namespace_of(obj), name_of(obj), options, Write(SYSTEM))
+            await self._registry.delete(kind, namespace_of(obj), name_of(obj), options, WriteContext(API_SERVER_USER))
 
 
 def _check_same(kind: Kind, seen: Obj, current: Obj) -> None:

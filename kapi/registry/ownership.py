@@ -10,13 +10,13 @@ import orjson
 
 from kapi import addons
 from kapi.errors import BadRequest, Conflict, ConversionFailed, PlainError
-from kapi.memo import Memo
+from kapi.memo import BoundedCache
 from kapi.registry.alias import to_served
 from kapi.registry.catalog import Catalog
 from kapi.registry.kind import Kind
 from kapi.registry.versions import Versions, check_types, convert_built_in, convert_custom
-from kapi.registry.write import Part, Write
-from kapi.schemas.normal import zero
+from kapi.registry.write import Part, WriteContext
+from kapi.schemas.normal import zero_value
 from kapi.storage.codec import clone
 from kcore.env import Env
 from kcore.features import ungated
@@ -38,15 +38,15 @@ class Ownership:
         self._node_of = node_of
         self._catalog = catalog
         self._gates = catalog.gates
-        self._endpoints: dict[tuple[str, str, str], tuple[Node, fields.Endpoint]] = {}
+        self._endpoints: dict[tuple[str, str, str], tuple[Node, fields.OwnershipRules]] = {}
         """The cached schema and ownable fields of built-in kinds, by apiVersion, kind and subresource."""
-        self._replicas: Memo[str, str] = Memo()
+        self._replicas: BoundedCache[str, str] = BoundedCache()
         """A cache of the managed fields of new pods without a name, by the pod's JSON.
 
         For its gain, see `podspec.replicas`.
         """
 
-    async def record(self, kind: Kind, new: Obj, old: Obj | None, write: Write, sent: Obj | None = None) -> None:
+    async def record(self, kind: Kind, new: Obj, old: Obj | None, write: WriteContext, sent: Obj | None = None) -> None:
         """Make the writer the manager of the fields that it changes.
 
         Call this before admission and the strategy change more. `sent` is the request's object. A write to the
@@ -100,7 +100,7 @@ class Ownership:
             metadata.pop('managedFields', None)
 
     async def _changes_elsewhere(
-        self, kind: Kind, old: Obj | None, new: Obj, write: Write
+        self, kind: Kind, old: Obj | None, new: Obj, write: WriteContext
     ) -> dict[str, fields.Changes]:
         """What an update changes in the versions of the other managers. Raises ConversionFailed."""
         node, endpoint = self._endpoint(kind, write)
@@ -119,7 +119,7 @@ class Ownership:
         live = old or {'apiVersion': who.api_version, 'kind': kind.resource.kind}
         return await self._versions(kind, write).of_update(live, new, names)
 
-    async def apply(self, kind: Kind, old: Obj | None, config: Obj, write: Write) -> Obj:
+    async def apply(self, kind: Kind, old: Obj | None, config: Obj, write: WriteContext) -> Obj:
         """Merge the applied `config` into `old`, which is None for a new object.
 
         Raises Conflict, BadRequest, and PlainError if an object cannot be read in some manager's version.
@@ -141,7 +141,7 @@ class Ownership:
         result = merge.settle(pruned, force=bool(write.options.force), elsewhere=elsewhere)
         if not result.conflicts:
             return result.merged
-        if all(c.owner.name == addons.MANAGER for c in result.conflicts):  # an add-on yields to its replacement
+        if all(c.owner.name == addons.ADDON_MANAGER for c in result.conflicts):  # an add-on yields to its replacement
             return merge.settle(pruned, force=True, elsewhere=elsewhere).merged
         causes = [c.cause() for c in result.conflicts]
         raise Conflict(fields.conflict_message(result.conflicts), details={'causes': causes})
@@ -157,7 +157,7 @@ class Ownership:
             why = f'failed to convert new object {which} to smd typed: {e}'
             raise PlainError(f'failed to create manager for existing fields: {why}') from None
 
-    def _endpoint(self, kind: Kind, write: Write) -> tuple[Node, fields.Endpoint]:
+    def _endpoint(self, kind: Kind, write: WriteContext) -> tuple[Node, fields.OwnershipRules]:
         own = kind.resource.api_version
         key = own, kind.resource.kind, write.subresource
         known = self._endpoints.get(key)
@@ -178,7 +178,7 @@ class Ownership:
         others = [k.resource for k in self._catalog.equivalents(kind) if k.resource != kind.resource]
         endpoint = replace(
             endpoint,
-            zero=zero(node) or {},
+            zero=zero_value(node) or {},
             ignored=kind.strategy.unowned.get(write.subresource, endpoint.ignored),
             versions={other.api_version: self._node_of(other) for other in others if other.group == group},
             # Upstream's field manager knows the schemas of one group, and Events are in two.
@@ -188,19 +188,19 @@ class Ownership:
         self._endpoints[key] = node, endpoint
         return node, endpoint
 
-    def _versions(self, kind: Kind, write: Write) -> Versions:
+    def _versions(self, kind: Kind, write: WriteContext) -> Versions:
         node, endpoint = self._endpoint(kind, write)
         own = kind.resource.api_version
         schemas = {own: node, **endpoint.versions}
         if kind.definition is not None:
             # Upstream ignores a custom resource's spec or status only in the version of the request.
-            compare = partial(fields.Endpoint().changes, reset='')
+            compare = partial(fields.OwnershipRules().changes, reset='')
             return Versions(own, schemas, partial(convert_custom, kind.definition, self._gates, own), compare)
         kinds = {k.resource.api_version: k for k in self._catalog.equivalents(kind)}
         compare = partial(endpoint.changes, reset=endpoint.reset_field(write.subresource, has_status=kind.has_status))
         return Versions(own, schemas, partial(convert_built_in, kinds, schemas), compare)
 
 
-def _manager(kind: Kind, write: Write) -> fields.Manager:
+def _manager(kind: Kind, write: WriteContext) -> fields.Manager:
     name = write.options.field_manager or UNKNOWN
     return fields.manager(name, write.operation, kind.resource.api_version, write.subresource)

@@ -7,7 +7,7 @@ from typing import Any
 
 from kapi.errors import BadRequest, InternalError, InvalidObject, PlainError
 from kapi.registry.broken import invalid
-from kapi.registry.kind import Col, Kind, Scale
+from kapi.registry.kind import Kind, PrinterColumn, ScaleSubresource
 from kapi.registry.metadata import validate_common
 from kcore.meta import fields, fieldsets
 from kcore.meta.gvk import Resource
@@ -15,23 +15,23 @@ from kcore.meta.objects import Obj, get_path, spec_of
 from kcore.meta.selectors import SelectorError, from_label_selector, from_labels
 from kcore.meta.times import age
 
-SCALES = Kind(
+SCALE_KIND = Kind(
     Resource('autoscaling', 'v1', 'scales', 'Scale'),
     name_first=False,
     columns=(
-        Col('Name', 'metadata.name'),
-        Col('Desired', lambda scale, _now: spec_of(scale).get('replicas', 0), 'integer'),
-        Col('Available', 'status.replicas', 'integer'),
-        Col('Age', lambda scale, now: age(scale['metadata'].get('creationTimestamp'), now)),
+        PrinterColumn('Name', 'metadata.name'),
+        PrinterColumn('Desired', lambda scale, _now: spec_of(scale).get('replicas', 0), 'integer'),
+        PrinterColumn('Available', 'status.replicas', 'integer'),
+        PrinterColumn('Age', lambda scale, now: age(scale['metadata'].get('creationTimestamp'), now)),
     ),
 )
 """The kind by which a Scale is read and printed. It is never stored."""
 CUSTOM_SCALES = Kind(
-    SCALES.resource,
+    SCALE_KIND.resource,
     columns=(
-        Col('Desired', 'spec.replicas', 'integer'),
-        Col('Available', 'status.replicas', 'integer'),
-        Col('Age', 'metadata.creationTimestamp', 'date'),
+        PrinterColumn('Desired', 'spec.replicas', 'integer'),
+        PrinterColumn('Available', 'status.replicas', 'integer'),
+        PrinterColumn('Age', 'metadata.creationTimestamp', 'date'),
     ),
 )
 """The kind by which the Scale of a custom resource is printed."""
@@ -40,7 +40,7 @@ _UNSET = -(2**31)
 """The replicas in the Scale of a custom resource that has none, as a patch and admission see them."""
 
 
-def scale_of(kind: Kind, scale: Scale, obj: Obj) -> Obj:
+def scale_of(kind: Kind, scale: ScaleSubresource, obj: Obj) -> Obj:
     """The Scale of an object; its metadata is the parent's, so that versions can be compared."""
     meta = obj['metadata']
     kept = ('name', 'namespace', 'uid', 'resourceVersion', 'creationTimestamp')
@@ -60,7 +60,7 @@ def scale_of(kind: Kind, scale: Scale, obj: Obj) -> Obj:
     }
 
 
-def check_readable(scale: Scale, shown: Obj) -> None:
+def check_readable(scale: ScaleSubresource, shown: Obj) -> None:
     """Raise InternalError for the Scale of a custom resource without replicas."""
     if shown['spec'].get('replicas') == _UNSET:
         raise InternalError(f'the spec replicas field ".{scale.replicas}" does not exist')
@@ -78,7 +78,7 @@ def _selector_text(selector: Any) -> str:
         return ''
 
 
-def apply_scale(kind: Kind, scale: Scale, wanted: Obj, obj: Obj) -> Obj:
+def apply_scale(kind: Kind, scale: ScaleSubresource, wanted: Obj, obj: Obj) -> Obj:
     """`obj` with the replicas and the version of the Scale. Raises BadRequest, InvalidObject, PlainError.
 
     A custom resource validates the number itself.
@@ -106,10 +106,10 @@ def apply_scale(kind: Kind, scale: Scale, wanted: Obj, obj: Obj) -> Obj:
     return obj
 
 
-def with_managers(kind: Kind, scale: Scale, shown: Obj, obj: Obj) -> Obj:
+def with_managers(kind: Kind, scale: ScaleSubresource, shown: Obj, obj: Obj) -> Obj:
     """The Scale `shown` with the managers that own the replicas of `obj`. Source: managedfields/scalehandler.go."""
     owners = [
-        fields.Owned(replace(o.manager, api_version=SCALES.resource.api_version), {_REPLICAS}, o.time)
+        fields.Owned(replace(o.manager, api_version=SCALE_KIND.resource.api_version), {_REPLICAS}, o.time)
         for o in fields.read_managed(obj['metadata'].get('managedFields'))
         if (path := _path(kind, scale, o.manager.api_version)) and o.holds(path)
     ]
@@ -118,7 +118,7 @@ def with_managers(kind: Kind, scale: Scale, shown: Obj, obj: Obj) -> Obj:
     return shown | {'metadata': shown['metadata'] | {'managedFields': fields.write_managed(owners)}}
 
 
-def take_managers(kind: Kind, scale: Scale, written: Obj, obj: Obj) -> None:
+def take_managers(kind: Kind, scale: ScaleSubresource, written: Obj, obj: Obj) -> None:
     """Record the managers of the written Scale's replicas in the managed fields of `obj`. A new entry has no time.
 
     An updater's replicas move to the version of the request. Entries of a removed version are dropped.
@@ -143,7 +143,7 @@ def take_managers(kind: Kind, scale: Scale, written: Obj, obj: Obj) -> None:
         obj['metadata']['managedFields'] = entries
 
 
-def _path(kind: Kind, scale: Scale, api_version: str) -> fieldsets.Path:
+def _path(kind: Kind, scale: ScaleSubresource, api_version: str) -> fieldsets.Path:
     """The path of the replicas in a manager's version; empty if that version has no scale."""
     replicas = scale.replicas if kind.definition is None else kind.definition.replicas.get(api_version)
     return tuple(f'f:{part}' for part in replicas.split('.')) if replicas else ()

@@ -12,7 +12,7 @@ from kapi.registry.kind import Kind, TextOf
 from kapi.registry.options import ListOptions
 from kapi.storage.entries import CacheEntry
 from kapi.storage.resource import NODE_NAME
-from kapi.storage.watchers import Filter, Matches
+from kapi.storage.watchers import EntryPredicate, WatchFilter
 from kcore.meta.selectors import FieldSelector, LabelSelector, SelectorError, parse_field_selector, parse_label_selector
 
 SELECTOR_CHARS_MAX = 32_768
@@ -25,17 +25,17 @@ class Selection:
     fields: FieldSelector
     name: str | None
     """The one name that can match, when the field selector says so."""
-    filter: Filter | None
+    filter: WatchFilter | None
     """The test for a cache entry; None matches everything."""
     asks: bool = False
     """Whether entries must be converted before `matches` can test them."""
 
     @property
-    def matches(self) -> Matches | None:
+    def matches(self) -> EntryPredicate | None:
         return None if self.filter is None else self.filter.matches
 
 
-def select(kind: Kind, options: ListOptions) -> Selection:
+def compile_selection(kind: Kind, options: ListOptions) -> Selection:
     """Compile the selectors of a request. Raises BadRequest for bad syntax or a field that cannot be selected."""
     size = len(options.label_selector) + len(options.field_selector)
     if size > SELECTOR_CHARS_MAX:
@@ -58,7 +58,7 @@ def select(kind: Kind, options: ListOptions) -> Selection:
     if matches:
         narrowing = options.hides_built_ins, options.only_terminating
         identity = id(kind), options.label_selector, options.field_selector, narrowing
-        only = Filter(identity, matches, *_required(kind, fields, paths))
+        only = WatchFilter(identity, matches, *_required(kind, fields, paths))
     # A webhook may change labels as well as fields.
     custom = not labels.empty or any(r.field in kind.selectable for r in fields.requirements)
     asks = kind.conversion is not None and not kind.conversion.simple and custom
@@ -101,7 +101,7 @@ def _unsupported(kind: Kind, field: str) -> str:
     return f'"{field}" is not a known field selector: only "metadata.name", "metadata.namespace"'
 
 
-def _seen(conversion: Conversion | None, matches: Matches | None) -> Matches | None:
+def _seen(conversion: Conversion | None, matches: EntryPredicate | None) -> EntryPredicate | None:
     """Wrap `matches` so that it tests an entry after its conversion to the requested version."""
     if conversion is None or matches is None:
         return matches
@@ -109,15 +109,15 @@ def _seen(conversion: Conversion | None, matches: Matches | None) -> Matches | N
     return lambda entry: matches(seen(entry) or entry)
 
 
-def _without_built_ins(matches: Matches | None) -> Matches:
+def _without_built_ins(matches: EntryPredicate | None) -> EntryPredicate:
     return lambda entry: (matches is None or matches(entry)) and not addons.is_untouched(entry.glance())
 
 
-def _only_terminating(matches: Matches | None) -> Matches:
+def _only_terminating(matches: EntryPredicate | None) -> EntryPredicate:
     return lambda entry: (matches is None or matches(entry)) and 'deletionTimestamp' in entry.glance()['metadata']
 
 
-def _matches(labels: LabelSelector, fields: FieldSelector, paths: Mapping[str, str | TextOf]) -> Matches | None:
+def _matches(labels: LabelSelector, fields: FieldSelector, paths: Mapping[str, str | TextOf]) -> EntryPredicate | None:
     if labels.empty and fields.empty:
         return None
     any_labels = labels.empty

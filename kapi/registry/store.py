@@ -23,7 +23,7 @@ from kapi.registry.verbs.create import create
 from kapi.registry.verbs.delete import delete
 from kapi.registry.verbs.steps import Writer, converted
 from kapi.registry.verbs.update import Transform, update
-from kapi.registry.write import Write
+from kapi.registry.write import WriteContext
 from kapi.storage.entries import CacheEntry
 from kcore.meta.objects import Obj
 
@@ -31,7 +31,7 @@ from kcore.meta.objects import Obj
 class Registry(Writer):
     """Reads and writes the objects of all kinds, over one watch cache.
 
-    A `Kind` describes a resource and has its strategy, a `Write` holds a request's user and options, and a
+    A `Kind` describes a resource and has its strategy, a `WriteContext` holds a request's user and options, and a
     `CacheEntry` is one version of an object in the cache.
     """
 
@@ -50,14 +50,16 @@ class Registry(Writer):
             raise NotFound.of(kind.resource, name)
         return await converted(kind, entry, bypass_cache=not any_version)
 
-    async def create(self, kind: Kind, namespace: str, obj: Obj, write: Write) -> CacheEntry:
+    async def create(self, kind: Kind, namespace: str, obj: Obj, write: WriteContext) -> CacheEntry:
         """Store a new object, changing `obj` in place.
 
         Raises AlreadyExists, InvalidObject, and what admission raises.
         """
         return await create(self, kind, namespace, obj, write)
 
-    async def update(self, kind: Kind, namespace: str, name: str, transform: Transform, write: Write) -> CacheEntry:
+    async def update(
+        self, kind: Kind, namespace: str, name: str, transform: Transform, write: WriteContext
+    ) -> CacheEntry:
         """Replace the stored object with what `transform` makes of it. PUT, PATCH and apply all go through this.
 
         Raises NotFound, Conflict, InvalidObject, and the errors of `transform` and admission.
@@ -65,7 +67,7 @@ class Registry(Writer):
         return await update(self, kind, (namespace, name), transform, write)
 
     async def delete(
-        self, kind: Kind, namespace: str, name: str, options: DeleteOptions, write: Write
+        self, kind: Kind, namespace: str, name: str, options: DeleteOptions, write: WriteContext
     ) -> tuple[CacheEntry, bool]:
         """Remove an object, or set its deletionTimestamp if it has finalizers or a grace period.
 

@@ -16,7 +16,7 @@ from typing import Literal, Self
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj
 
-Path = tuple[str | int, ...]
+FieldPath = tuple[str | int, ...]
 Cause = Literal[
     'FieldValueRequired',
     'FieldValueInvalid',
@@ -149,7 +149,7 @@ class Strategy:
         """Those errors of `validate` with which the registry's hooks cannot read the object."""
         return []
 
-    def refusable_empties(self, sent: Obj) -> list[Path]:
+    def refusable_empties(self, sent: Obj) -> list[FieldPath]:
         """The paths of the empty lists and maps of a request that may be refused, unlike absent ones."""
         return []
 

@@ -10,23 +10,25 @@ from datetime import datetime
 from typing import Any
 
 from kapi.errors import BadRequest
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.meta.objects import Obj, get_path
 from kcore.meta.times import age
 
-NAME = Col(
+NAME_COLUMN = PrinterColumn(
     'Name',
     lambda obj, _now: obj['metadata'].get('name', ''),
     format='name',
     description='Name, unique within its namespace.',
 )
-CREATED_AT = Col('Created At', 'metadata.creationTimestamp', type='date', description='When the object was created.')
+CREATED_AT = PrinterColumn(
+    'Created At', 'metadata.creationTimestamp', type='date', description='When the object was created.'
+)
 
 
-def columns_of(kind: Kind) -> tuple[Col, ...]:
+def columns_of(kind: Kind) -> tuple[PrinterColumn, ...]:
     if not kind.columns:
-        return (NAME, CREATED_AT)
-    return (NAME, *kind.columns) if kind.name_first else kind.columns
+        return (NAME_COLUMN, CREATED_AT)
+    return (NAME_COLUMN, *kind.columns) if kind.name_first else kind.columns
 
 
 def definitions(kind: Kind) -> list[Obj]:
@@ -41,7 +43,7 @@ def cells(kind: Kind, obj: Obj, now: datetime) -> list[Any]:
     return [_cell(c, obj, now, plain_date=c is CREATED_AT) for c in columns_of(kind)]
 
 
-def _cell(column: Col, obj: Obj, now: datetime, *, plain_date: bool) -> Any:
+def _cell(column: PrinterColumn, obj: Obj, now: datetime, *, plain_date: bool) -> Any:
     value = get_path(obj, column.value) if isinstance(column.value, str) else column.value(obj, now)
     if column.type == 'date' and isinstance(column.value, str) and not plain_date:
         return age(value, now) if value else '<unknown>'
@@ -86,7 +88,7 @@ def row(kind: Kind, obj: Obj, now: datetime, include: str, version: str = 'v1') 
     return found
 
 
-def table(kind: Kind, objects: Iterable[Obj], now: datetime, *, include: str, meta: Obj, version: str) -> Obj:
+def build_table(kind: Kind, objects: Iterable[Obj], now: datetime, *, include: str, meta: Obj, version: str) -> Obj:
     """Build the Table of some objects in a version of meta.k8s.io."""
     return {
         'kind': 'Table',

@@ -21,10 +21,10 @@ from kcore.features.gates import Gates
 from kcore.meta import fields
 from kcore.meta.fieldsets import describe
 from kcore.meta.managers import Owned
-from kcore.meta.merging import abandon
+from kcore.meta.merging import remove_abandoned
 from kcore.meta.objects import Obj
 from kcore.meta.schema import Node
-from kcore.meta.typed import joined, stored_misfits
+from kcore.meta.typed import joined, stored_mismatches
 
 Compare = Callable[[Obj, Obj, Node], fields.Changes]
 """Finds what a write changes, from the old object, the new one, and their schema."""
@@ -78,10 +78,10 @@ class Versions:
         name = self._version_of(last)
         schema = self.schemas[name]
         whole = await self._in(name, merged, 'failed to convert merged object to last applied version: ')
-        kept = await self._with_owned(whole, abandon(whole, schema, last.fields, []), merge)
+        kept = await self._with_owned(whole, remove_abandoned(whole, schema, last.fields, []), merge)
         failure = 'failed add back dangling items: failed to convert pruned object to last applied version: '
         kept = await self._in(name, kept, failure)
-        return await self._in(self.own, abandon(whole, schema, last.fields, [describe(kept, schema)]), '')
+        return await self._in(self.own, remove_abandoned(whole, schema, last.fields, [describe(kept, schema)]), '')
 
     async def _with_owned(self, whole: Obj, part: Obj, merge: fields.Merge) -> Obj:
         """Add to a `part` of the `whole` object what its managers own, one version after the other.
@@ -99,7 +99,7 @@ class Versions:
                 failure = 'failed add back owned items: failed to convert'
                 whole = await self._in(name, whole, f'{failure} merged object at version {name}: ')
                 part = await self._in(name, part, f'{failure} pruned object at version {name}: ')
-                part = abandon(whole, schema, describe(whole, schema), [describe(part, schema), *sets])
+                part = remove_abandoned(whole, schema, describe(whole, schema), [describe(part, schema), *sets])
         return part
 
     async def _in(self, name: str, obj: Obj, failure: str) -> Obj:
@@ -144,6 +144,6 @@ async def convert_custom(definition: Definition, gates: Gates, hub: str, obj: Ob
 
 def check_types(obj: Obj, schema: Node, gates: Gates) -> None:
     """Raise ConversionFailed if a custom resource has a value that its schema has no place for."""
-    errors = stored_misfits(obj, schema, some_keys=gates.is_enabled(ungated.PARTIAL_KEYS_IN_APPLY))
+    errors = stored_mismatches(obj, schema, some_keys=gates.is_enabled(ungated.PARTIAL_KEYS_IN_APPLY))
     if errors:
         raise ConversionFailed(joined(errors))

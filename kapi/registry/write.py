@@ -1,4 +1,4 @@
-"""One write, and the rules that say which part of an object it may change: `WHOLE`, `STATUS` or a `Part`.
+"""One write, and the rules that say which part of an object it may change.
 
 Source: apiserver pkg/registry/rest/update.go, where a resource has one update strategy per subresource.
 """
@@ -17,17 +17,17 @@ from kapi.registry import metadata
 from kapi.registry.kind import Kind
 from kapi.registry.normal import keep_amounts, normalise
 from kapi.registry.options import WriteOptions
-from kapi.registry.strategy import Invalid, Path
+from kapi.registry.strategy import FieldPath, Invalid
 from kapi.storage.codec import clone
 from kapi.storage.entries import CacheEntry
 from kcore.features.gates import Gates
-from kcore.meta.fields import Endpoint
+from kcore.meta.fields import OwnershipRules
 from kcore.meta.objects import Obj
 
-_EVERYTHING = Endpoint()
+_EVERYTHING = OwnershipRules()
 
 
-class Rules:
+class UpdateRules:
     """What an update may change. This base class restricts nothing: it is for handlers that build the object."""
 
     def draft(self, old: Obj) -> Obj:
@@ -46,12 +46,12 @@ class Rules:
         normalise(kind, new, old)
         return ()
 
-    def endpoint(self, kind: Kind) -> Endpoint:
+    def endpoint(self, kind: Kind) -> OwnershipRules:
         """The fields that a manager can own through this write."""
         return _EVERYTHING
 
 
-class _Whole(Rules):
+class _Whole(UpdateRules):
     def shape(self, kind: Kind, new: Obj, old: Obj) -> Obj:
         if kind.has_status and kind.strategy.separates_status:
             _copy_status(new, old)
@@ -66,7 +66,7 @@ class _Whole(Rules):
         return kind.strategy.validate(new, old)
 
 
-class _Status(Rules):
+class _Status(UpdateRules):
     def draft(self, old: Obj) -> Obj:
         return draft_of(old, ('status',))
 
@@ -81,15 +81,15 @@ class _Status(Rules):
         normalise(kind, new, old)
         return kind.strategy.validate_status(new, old)
 
-    def endpoint(self, kind: Kind) -> Endpoint:
+    def endpoint(self, kind: Kind) -> OwnershipRules:
         keeps = kind.strategy.status_keeps
         if not keeps or kind.edition:
             return _EVERYTHING
-        return Endpoint(ignored={'f:metadata': {} if '*' in keeps else {f'f:{name}': {} for name in keeps}})
+        return OwnershipRules(ignored={'f:metadata': {} if '*' in keeps else {f'f:{name}': {} for name in keeps}})
 
 
 @dataclass(frozen=True, slots=True)
-class Part(Rules):
+class Part(UpdateRules):
     """A write that changes some fields and ignores the rest of the request."""
 
     copy: Callable[..., None]
@@ -108,8 +108,8 @@ class Part(Rules):
     def _more(self, kind: Kind) -> tuple[Gates, ...]:
         return (kind.strategy.gates,) if self.takes_gates else ()
 
-    def endpoint(self, kind: Kind) -> Endpoint:
-        return Endpoint(only=self.fields)
+    def endpoint(self, kind: Kind) -> OwnershipRules:
+        return OwnershipRules(only=self.fields)
 
     def shape(self, kind: Kind, new: Obj, old: Obj) -> Obj:
         shaped = clone(old)
@@ -126,14 +126,14 @@ class Part(Rules):
         return self.validate(new, old, *self._more(kind)) if self.validate is not None else ()
 
 
-WHOLE: Rules = _Whole()
+MAIN_RESOURCE_RULES: UpdateRules = _Whole()
 """The rules of a write to the main resource: all may change except the status, if that is a subresource."""
-STATUS: Rules = _Status()
+STATUS_RULES: UpdateRules = _Status()
 """The rules of a write through /status: the status may change, and the metadata that the kind allows."""
 
 
 @dataclass(slots=True)
-class Write:
+class WriteContext:
     """The context of one write: its user, its options, and where its warnings go."""
 
     user: User
@@ -142,7 +142,7 @@ class Write:
     annotations: dict[str, str] = field(default_factory=dict)
     """Annotations that admission sets for the audit log."""
     subresource: str = ''
-    rules: Rules = WHOLE
+    rules: UpdateRules = MAIN_RESOURCE_RULES
     operation: Literal['Update', 'Apply'] = 'Update'
     """The operation, as the managed fields record it."""
     recorded: bool = False
@@ -153,7 +153,7 @@ class Write:
     """Whether the handler builds a new object and at most reads the stored one, so that it needs no draft."""
     asked: Kind | None = None
     """The kind that the request's URL names, which may be an alias of the stored kind."""
-    empties: Sequence[Path] = ()
+    empties: Sequence[FieldPath] = ()
     """Where the request has an empty list or map in `Strategy.tells_empty` or `Strategy.refusable_empties`."""
     review: Callable[[Obj, Obj], Awaitable[None]] | None = None
     """The validating admission of an `admitted` update, if it needs the valid new object and the old one."""

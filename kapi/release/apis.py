@@ -9,11 +9,11 @@ from dataclasses import replace
 
 from kapi import kinds
 from kapi.kinds.admissionregistration import mutatingadmissionpolicy, mutatingadmissionpolicybinding
-from kapi.kinds.authentication.selfsubjectreview import BETA
+from kapi.kinds.authentication.selfsubjectreview import BETA_SELF_SUBJECT_REVIEW
 from kapi.leniency import Leniency, LenientCase
 from kapi.registry.kind import Kind
 from kcore.features import ungated
-from kcore.features.choice import Choice
+from kcore.features.choice import ReleaseChoice
 from kcore.features.gates import Gates, truth_of
 from kcore.meta.gvk import Resource
 from kcore.tasks import BadSetting
@@ -31,12 +31,12 @@ OPTIONAL_GROUPS = (
 _EARLY = frozenset({mutatingadmissionpolicy.KIND.resource, mutatingadmissionpolicybinding.KIND.resource})
 """Kinds that can be served before the Kubernetes release that introduced them.
 
-Kubeling 0.2.0 served them, and `BETA`, at 1.33.
+Kubeling 0.2.0 served them, and `BETA_SELF_SUBJECT_REVIEW`, at 1.33.
 """
 _LEVELS = ('api/all', 'api/ga', 'api/beta', 'api/alpha')
 
 
-def served(choice: Choice) -> list[Kind]:
+def served_kinds(choice: ReleaseChoice) -> list[Kind]:
     """The built-in kinds that a cluster with this release, gates and runtime config serves. Raises BadSetting."""
     gates = choice.gates
     settings = _settings(choice.runtime_config)
@@ -45,7 +45,7 @@ def served(choice: Choice) -> list[Kind]:
     for kind in BUILT_IN:
         r = kind.resource
         is_open = not kind.gate or gates.is_enabled(kind.gate)
-        is_extra = not is_open and (r in _EARLY or kind is BETA)
+        is_extra = not is_open and (r in _EARLY or kind is BETA_SELF_SUBJECT_REVIEW)
         if not (is_open or is_extra):
             continue
         names = _names(r, is_early=is_extra and r in _EARLY)
@@ -54,7 +54,7 @@ def served(choice: Choice) -> list[Kind]:
         if settings.get(deciding, is_open or (choice.is_inherited and _is_kept(r, gates))):
             is_ahead = r in _EARLY and (is_extra or kind.gate in gates.changed)
             found.append(_with_warning(kind, gates) if is_ahead else kind)
-        elif kind is BETA:
+        elif kind is BETA_SELF_SUBJECT_REVIEW:
             found += [] if deciding else [replace(kind, is_listed=False)]
         elif is_open and r.group not in OPTIONAL_GROUPS:
             raise BadSetting(

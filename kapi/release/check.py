@@ -8,8 +8,8 @@ from typing import Literal, NamedTuple
 
 from kapi.admission.plugins.pod_security import enforced_violations
 from kapi.admission.podsecurity.settings import PodSecuritySettings
-from kapi.admission.podsecurity.templates import TEMPLATES, template_of
-from kapi.kinds.podspec.annotated import MIRROR
+from kapi.admission.podsecurity.templates import RESOURCES_WITH_TEMPLATES, template_of
+from kapi.kinds.podspec.annotated import MIRROR_ANNOTATION
 from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
 from kapi.release.clients import DeprecatedUses
@@ -104,14 +104,14 @@ def _of_pods(
     """What admission and the nodes would newly refuse of a pod or a template."""
     r = kind.resource
     now = kind.strategy.gates
-    if r != PODS and (r.group, r.plural) not in TEMPLATES:
+    if r != PODS and (r.group, r.plural) not in RESOURCES_WITH_TEMPLATES:
         return
     pod = obj if r == PODS else template_of(obj)
     namespace = cache.peek(f'/registry/namespaces/{namespace_of(obj)}')
     if namespace:
         before, after = (enforced_violations(security, namespace.obj, pod, gates) for gates in (now, target))
         yield from (('refused', f'violates {text}') for text in after if text not in before)
-    is_static = r == PODS and MIRROR in annotations_of(obj)
+    is_static = r == PODS and MIRROR_ANNOTATION in annotations_of(obj)
     if is_static and _opens('PreventStaticPodAPIReferences', now, target):
         what = api_reference(pod['spec'])
         if what:

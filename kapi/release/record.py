@@ -1,4 +1,4 @@
-"""The stored record of the cluster's Kubernetes release and gates (`Choice`). All API servers follow it.
+"""The stored record of the cluster's Kubernetes release and gates (`ReleaseChoice`). All API servers follow it.
 
 The record is the first thing that a new cluster writes. So a store with objects and without it is older than the
 record, and stays without it until its owner changes something.
@@ -13,16 +13,16 @@ import orjson
 
 from kapi.config import ApiConfig
 from kapi.registry.catalog import key_prefix
-from kapi.release.apis import served
+from kapi.release.apis import served_kinds
 from kapi.storage.base import KeyExists, KeyMissing, Storage, Versioned
-from kapi.storage.cache import MASTER_LEASES, RELEASE
+from kapi.storage.cache import MASTER_LEASES, RELEASE_PREFIX
 from kcore.env import Disk
-from kcore.features.choice import INHERITED, Choice, RequestedChoice, load, parse, request_file
+from kcore.features.choice import INHERITED_RELEASE, ReleaseChoice, RequestedChoice, load, parse, request_file
 from kcore.features.gates import minor_of
 from kcore.statefile import write_state
 from kcore.tasks import BadSetting
 
-KEY = f'{RELEASE}choice'
+KEY = f'{RELEASE_PREFIX}choice'
 
 
 def requested_by(config: ApiConfig) -> RequestedChoice:
@@ -31,9 +31,9 @@ def requested_by(config: ApiConfig) -> RequestedChoice:
     return RequestedChoice(config.kubernetes_version or None, **given)
 
 
-def decode(value: bytes) -> Choice:
+def decode(value: bytes) -> ReleaseChoice:
     """Parse the stored record. Raises BadSetting if its Kubernetes release needs a newer Kubeling."""
-    choice = parse(Choice, orjson.loads(value))
+    choice = parse(ReleaseChoice, orjson.loads(value))
     try:
         minor_of(choice.release)
     except BadSetting:
@@ -41,16 +41,16 @@ def decode(value: bytes) -> Choice:
     return choice
 
 
-async def read(storage: Storage) -> Choice | None:
+async def read(storage: Storage) -> ReleaseChoice | None:
     """Read the cluster's Kubernetes release and gates; None for an empty store. Raises StorageError, BadSetting."""
     is_used = bool((await storage.list('/registry/namespaces/', limit=1)).items)  # first: the record precedes them
     try:
         return decode((await storage.get(KEY)).value)
     except KeyMissing:
-        return INHERITED if is_used else None
+        return INHERITED_RELEASE if is_used else None
 
 
-async def settle(storage: Storage, config: ApiConfig, disk: Disk) -> Choice:
+async def settle(storage: Storage, config: ApiConfig, disk: Disk) -> ReleaseChoice:
     """Store the release settings that are requested at a server's start, and return the cluster's resulting ones.
 
     Raises StorageError, BadSetting.
@@ -60,9 +60,9 @@ async def settle(storage: Storage, config: ApiConfig, disk: Disk) -> Choice:
     address = config.advertise or config.listen
     left = load(disk, request_file(file), RequestedChoice) if file else None
     while (choice := await read(storage)) is None:
-        first = load(disk, file, Choice) if file else None
-        choice = first.after(flags) if first else Choice.of(flags)
-        served(choice)
+        first = load(disk, file, ReleaseChoice) if file else None
+        choice = first.after(flags) if first else ReleaseChoice.of(flags)
+        served_kinds(choice)
         with contextlib.suppress(KeyExists):
             await storage.create(KEY, _encode(choice))
             break
@@ -73,14 +73,14 @@ async def settle(storage: Storage, config: ApiConfig, disk: Disk) -> Choice:
     return choice
 
 
-def note(choice: Choice, config: ApiConfig, disk: Disk) -> None:
+def note(choice: ReleaseChoice, config: ApiConfig, disk: Disk) -> None:
     """Copy the release settings to `--release-file`, so that `kctl` knows them while the cluster is stopped."""
-    if config.release_file and load(disk, config.release_file, Choice) != choice:
+    if config.release_file and load(disk, config.release_file, ReleaseChoice) != choice:
         with contextlib.suppress(OSError):  # the store decides, so a full disk must not stop the server
             write_state(disk, config.release_file, asdict(choice), sync=False)
 
 
-async def change(storage: Storage, requested: RequestedChoice, address: str) -> Choice:
+async def change(storage: Storage, requested: RequestedChoice, address: str) -> ReleaseChoice:
     """Store a requested change of the release settings.
 
     `address` is this API server's. Raises StorageError, BadSetting.
@@ -92,21 +92,21 @@ async def change(storage: Storage, requested: RequestedChoice, address: str) -> 
     while True:
         with contextlib.suppress(KeyMissing):
             return decode((await storage.update(KEY, changed)).value)
-        choice = await allowed(storage, INHERITED, requested, address)
-        if choice == INHERITED:
+        choice = await allowed(storage, INHERITED_RELEASE, requested, address)
+        if choice == INHERITED_RELEASE:
             return choice
         with contextlib.suppress(KeyExists):
             await storage.create(KEY, _encode(choice))
             return choice
 
 
-async def allowed(storage: Storage, before: Choice, requested: RequestedChoice, address: str) -> Choice:
+async def allowed(storage: Storage, before: ReleaseChoice, requested: RequestedChoice, address: str) -> ReleaseChoice:
     """Check a requested change of the release settings, and return its result. Raises StorageError, BadSetting."""
     after = before.after(requested)
     if after == before:
         return before
-    kept = {key_prefix(kind.storage or kind.resource) for kind in served(after)}
-    for r in (kind.storage or kind.resource for kind in served(before)):
+    kept = {key_prefix(kind.storage or kind.resource) for kind in served_kinds(after)}
+    for r in (kind.storage or kind.resource for kind in served_kinds(before)):
         if key_prefix(r) not in kept and (await storage.list(key_prefix(r), limit=1)).items:
             flag = '--runtime-config' if after.gates == before.gates else '--feature-gates'
             raise BadSetting(f'{flag}: {r.qualified} would no longer be served; delete all of them first')
@@ -120,5 +120,5 @@ async def allowed(storage: Storage, before: Choice, requested: RequestedChoice, 
     return after
 
 
-def _encode(choice: Choice) -> bytes:
+def _encode(choice: ReleaseChoice) -> bytes:
     return orjson.dumps({'metadata': {'name': 'choice'}, **asdict(choice)})

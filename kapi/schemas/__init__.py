@@ -14,7 +14,7 @@ its default roles were read from upstream's `bootstrappolicy`, without a recorde
 """
 
 from kapi.schemas.builtin import component_names, schema_for
-from kapi.schemas.decode import DecodeError, StrictError, conform, parse_json
+from kapi.schemas.decode import DecodeError, StrictError, conform_to_schema, parse_json
 from kapi.schemas.openapi import components
 from kapi.schemas.schema import Schema
 
@@ -24,7 +24,7 @@ __all__ = [
     'StrictError',
     'component_names',
     'components',
-    'conform',
+    'conform_to_schema',
     'parse_json',
     'schema_for',
 ]

@@ -25,7 +25,7 @@ from kapi.schemas.schema import Schema
 from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.gvk import Resource
-from kcore.meta.schema import TEXT, Node, NodeType
+from kcore.meta.schema import STRING_SCHEMA, Node, NodeType
 
 JSON_SCHEMA = 'io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps'
 OBJECT_META = 'io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta'
@@ -100,7 +100,7 @@ class Definitions:
                 found.fields[key] = self._field(properties[key], shape, flags, go_type)
             type_meta = properties.keys() - found.fields.keys()
             if type_meta:
-                found.fields.update(dict.fromkeys(sorted(type_meta), TEXT))
+                found.fields.update(dict.fromkeys(sorted(type_meta), STRING_SCHEMA))
                 found.omitted |= type_meta
         return found
 
@@ -137,7 +137,7 @@ class Definitions:
         if shape[0] == '@':
             return self.node(shape[1:])
         if shape == 'L':
-            return Node('array', items=TEXT, go_type=go_type)
+            return Node('array', items=STRING_SCHEMA, go_type=go_type)
         if shape in 'RABS':
             either = None if shape == 'R' else self.node(JSON_SCHEMA)
             return Node('any', preserve_unknown=True, atomic=shape == 'R', either=either, go_type=go_type)
@@ -150,7 +150,7 @@ def _is_omitted(shape: str, flags: str) -> bool:
     return 'z' in flags or ('o' in flags and (flags != 'o' or shape in 'vbsydL'))
 
 
-def definitions(gates: Gates = DEFAULT) -> Definitions:
+def builtin_definitions(gates: Gates = DEFAULT) -> Definitions:
     """The definitions of a cluster's release. A process reads only the releases that it is asked for."""
     return _read(gates.minor)
 
@@ -161,14 +161,14 @@ def _read(minor: int) -> Definitions:
     return Definitions(orjson.loads(gzip.decompress(data)))
 
 
-def find(group: str, version: str, kind: str, gates: Gates = DEFAULT) -> Schema | None:
+def find_builtin_schema(group: str, version: str, kind: str, gates: Gates = DEFAULT) -> Schema | None:
     """The schema of a built-in kind, or None."""
     return _read(gates.minor).find(group, version, kind)
 
 
 def schema_for(resource: Resource, gates: Gates = DEFAULT) -> Schema:
     """The schema of a built-in resource; cheap after the first call. Raises KeyError."""
-    found = find(resource.group, resource.version, resource.kind, gates)
+    found = find_builtin_schema(resource.group, resource.version, resource.kind, gates)
     if found is None:
         raise KeyError(f'no schema for {resource.api_version} {resource.kind}')
     return found
@@ -182,5 +182,5 @@ def empty_metadata(gates: Gates) -> Json:
 def component_names(group: str, version: str, gates: Gates = DEFAULT) -> dict[str, str]:
     """The name of each kind's definition, for one group and version."""
     prefix = f'{group}/{version}/'
-    kinds = definitions(gates).kinds
+    kinds = builtin_definitions(gates).kinds
     return {key.removeprefix(prefix): name for key, name in kinds.items() if key.startswith(prefix)}

@@ -13,7 +13,7 @@ from typing import Any, Literal
 import orjson
 
 from kapi.schemas import goerrors, gojson
-from kapi.schemas.schema import Pairs, Schema
+from kapi.schemas.schema import ObjectWithPairs, Schema
 from kcore.meta.objects import Obj
 
 Validation = Literal['Strict', 'Warn', 'Ignore']
@@ -47,7 +47,7 @@ class StrictError(KindMismatch):
 
 
 def parse_json(body: bytes, loaded: Any = None) -> Obj:
-    """Parse a JSON object; one that repeats a key comes back as `Pairs`. Raises DecodeError.
+    """Parse a JSON object; one that repeats a key comes back as `ObjectWithPairs`. Raises DecodeError.
 
     `loaded` is the result of `orjson.loads(body)`, if the caller has it already.
     """
@@ -90,12 +90,12 @@ def whole_numbers(value: Any) -> Any:
 
 
 def _with_duplicates(body: bytes) -> Obj | None:
-    """The body as `Pairs` if any key in it is repeated; otherwise None."""
+    """The body as `ObjectWithPairs` if any key in it is repeated; otherwise None."""
     repeated = False
 
     def remember(pairs: list[tuple[str, Any]]) -> Obj:
         nonlocal repeated
-        made = Pairs(pairs)
+        made = ObjectWithPairs(pairs)
         repeated = repeated or len(made) != len(pairs)
         return made
 
@@ -106,7 +106,9 @@ def _with_duplicates(body: bytes) -> Obj | None:
     return obj if repeated else None
 
 
-def conform(obj: Obj, schema: Schema, validation: Validation = 'Warn', strict_error: str = '') -> tuple[Obj, list[str]]:
+def conform_to_schema(
+    obj: Obj, schema: Schema, validation: Validation = 'Warn', strict_error: str = ''
+) -> tuple[Obj, list[str]]:
     """The object in its normal form, and warnings for its sender.
 
     `strict_error` is what a strict parser found wrong before. `obj` may be changed in place.

@@ -12,11 +12,11 @@ from typing import Any
 import orjson
 
 from kcore.meta.quantity import QuantityError, parse
-from kcore.meta.schema import TEXT, Node
+from kcore.meta.schema import STRING_SCHEMA, Node
 
 _GO_SCALARS = {'number': 'float64', 'boolean': 'bool', 'bytes': '[]uint8'}
 _WORDS = {bool: 'bool', str: 'string', int: 'number', float: 'number', list: 'array'}
-_INT32 = replace(TEXT, type='int32')
+_INT32 = replace(STRING_SCHEMA, type='int32')
 _BASE64 = re.compile(r'(?:(?:[\r\n]*[A-Za-z0-9+/]){4})*+')
 _TIME_PARTS = (
     ('2006', r'\d{4}', ''), ('-', '-', ''), ('01', r'\d\d', 'month'), ('-', '-', ''), ('02', r'\d\d', ''),
@@ -61,7 +61,7 @@ def of_scalar(node: Node, value: Any, plain: str, owner: Node) -> str:
         case 'time' | 'micro-time' if isinstance(value, str):
             return _of_time(value, micro=node.type == 'micro-time')
         case 'time' | 'micro-time':
-            node = TEXT
+            node = STRING_SCHEMA
         case 'bytes' if isinstance(value, list):
             node = replace(_INT32, go_type='uint8')
             value = next(item for item in value if item is not None and (type(item) is not int or not 0 <= item < 256))

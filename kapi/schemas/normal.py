@@ -18,7 +18,7 @@ from typing import Any
 
 from kcore.caches import sized_cache
 from kcore.meta import quantity
-from kcore.meta.schema import ANY, TEXT, Node
+from kcore.meta.schema import ANY, STRING_SCHEMA, Node
 from kcore.meta.times import format_micro, format_time, parse_time
 
 Normaliser = Callable[[Any], Any]
@@ -49,7 +49,7 @@ def normalise(node: Node, obj: Any) -> bool:
     return True
 
 
-def zero(node: Node) -> Any:
+def zero_value(node: Node) -> Any:
     """The JSON that Go writes for the zero value of this type."""
     return normaliser_of(node)({}) if node.type == 'object' else _ZEROS.get(node.type)
 
@@ -107,7 +107,7 @@ def _struct(node: Node) -> Normaliser:
             del value[key]
         for key in written:
             if key not in value:
-                value[key] = None if key in nulls else zero(fields[key])
+                value[key] = None if key in nulls else zero_value(fields[key])
         return value
 
     return normalised
@@ -127,7 +127,7 @@ def _collection(container: type[Any], items: Node) -> Normaliser:
                 elif items.type == 'bytes':
                     value[at] = ''
                 else:
-                    value[at] = zero(items)
+                    value[at] = zero_value(items)
         return value
 
     return normalised
@@ -143,7 +143,7 @@ def _schema_or_other(schema: Node, go_type: str) -> Normaliser:
             return _SCALARS['boolean'](value)
         if type(value) is not list:
             return None
-        return _collection(list, schema if go_type.endswith('OrArray') else TEXT)(value) or None
+        return _collection(list, schema if go_type.endswith('OrArray') else STRING_SCHEMA)(value) or None
 
     return normalised
 
@@ -180,7 +180,7 @@ def _number(value: Any) -> float:
 def _quantity(value: Any) -> str:
     if type(value) not in (str, int, float):
         raise ValueError
-    return quantity.served(str(value).strip())
+    return quantity.canonical_text(str(value).strip())
 
 
 def _time(value: Any) -> str | None:

@@ -15,12 +15,12 @@ from typing import Any
 
 import orjson
 
-from kapi.schemas.builtin import Definitions, component_names, definitions
+from kapi.schemas.builtin import Definitions, builtin_definitions, component_names
 from kcore.features.gates import DEFAULT, Gates
 
 Json = dict[str, Any]
-META = 'io.k8s.apimachinery.pkg.apis.meta.v1'
-KINDS = 'x-kubernetes-group-version-kind'
+META_V1_PACKAGE = 'io.k8s.apimachinery.pkg.apis.meta.v1'
+GVK_EXTENSION = 'x-kubernetes-group-version-kind'
 _PREFIX = '#/components/schemas/'
 _REFERENCE = re.compile(rf'"\$ref":"{_PREFIX}([^"]+)"')
 
@@ -40,7 +40,7 @@ def _described(definition: str, field: str = '') -> str:
     return known.get(own, {}).get(field) or (known['*'].get(field, '') if field else '')
 
 
-def reference(name: str) -> Json:
+def schema_reference(name: str) -> Json:
     return {'$ref': _PREFIX + name}
 
 
@@ -51,16 +51,16 @@ def components(group: str, version: str, kinds: Iterable[str] | None = None, gat
     for kind in names if kinds is None else [kind for kind in kinds if kind in names]:
         name = names[kind]
         gvk = {'group': group, 'version': version, 'kind': kind}
-        found |= referred([reference(name), reference(f'{name}List')], gates)
-        if gvk not in found[name][KINDS]:  # another version has the same type
-            found[name] = found[name] | {KINDS: [gvk]}
+        found |= referenced_schemas([schema_reference(name), schema_reference(f'{name}List')], gates)
+        if gvk not in found[name][GVK_EXTENSION]:  # another version has the same type
+            found[name] = found[name] | {GVK_EXTENSION: [gvk]}
     return found
 
 
-def referred(value: Any, gates: Gates = DEFAULT) -> dict[str, Json]:
+def referenced_schemas(value: Any, gates: Gates = DEFAULT) -> dict[str, Json]:
     """The built-in schemas that a part of a document refers to, directly or not."""
     found: dict[str, Json] = {}
-    known = definitions(gates)
+    known = builtin_definitions(gates)
     todo = _references(known, value)
     while todo:
         name = todo.pop()

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from kapi.schemas.builtin import JSON_SCHEMA, Definitions, Message, definitions
+from kapi.schemas.builtin import JSON_SCHEMA, Definitions, Message, builtin_definitions
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.times import format_micro, format_time
 from kcore.protobuf import BYTES, FIXED64, VARINT, ProtobufError, by_number, fields, read_field, read_varint
@@ -46,7 +46,7 @@ def decode(body: bytes, api_version: str = '', kind: str = '', gates: Gates = DE
     type_meta = by_number(_as_bytes(envelope.get(1, b'')))
     api_version = _text(type_meta.get(1, b'')) or api_version
     kind = _text(type_meta.get(2, b'')) or kind
-    known = definitions(gates)
+    known = builtin_definitions(gates)
     name = _message_name(known, api_version, kind)
     try:
         obj = _message(known, name, _as_bytes(envelope.get(2, b''))) if name else {}

@@ -16,7 +16,7 @@ from typing import Any
 
 import orjson
 
-from kapi.schemas.builtin import JSON_SCHEMA, Definitions, definitions
+from kapi.schemas.builtin import JSON_SCHEMA, Definitions, builtin_definitions
 from kapi.schemas.protobuf import MAGIC, wire_of
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj
@@ -37,7 +37,7 @@ _ZEROS: dict[str, Any] = {'s': '', 'v': 0, 'b': False, 'd': 0.0, 'Q': '0', 'I': 
 
 
 def can_encode(api_version: str, kind: str, gates: Gates) -> bool:
-    return bool(_name(definitions(gates), api_version, kind))
+    return bool(_name(builtin_definitions(gates), api_version, kind))
 
 
 def encode(obj: Obj, gates: Gates = DEFAULT) -> bytes:
@@ -47,7 +47,7 @@ def encode(obj: Obj, gates: Gates = DEFAULT) -> bytes:
 
 def message(obj: Obj, gates: Gates = DEFAULT) -> bytes:
     """Encode an object without the envelope."""
-    known = definitions(gates)
+    known = builtin_definitions(gates)
     return _struct(known, _name(known, obj['apiVersion'], obj['kind'])).write(obj)
 
 
@@ -60,7 +60,7 @@ def envelope_start(api_version: str, kind: str, size: int) -> bytes:
 
 
 def list_meta(meta: Obj, gates: Gates) -> bytes:
-    return _struct(definitions(gates), META + 'ListMeta').write(meta)
+    return _struct(builtin_definitions(gates), META + 'ListMeta').write(meta)
 
 
 @lru_cache(2048)

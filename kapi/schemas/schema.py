@@ -12,7 +12,7 @@ from typing import Any
 
 from kapi.schemas import goerrors
 from kapi.schemas.normal import normalise, normaliser_of
-from kcore.meta.schema import ANY, TEXT, Node
+from kcore.meta.schema import ANY, STRING_SCHEMA, Node
 
 STRICT_ERRORS_MAX = 100
 """The most unknown and duplicate fields that are reported, as in upstream's decoder."""
@@ -29,7 +29,7 @@ class SchemaErrors:
     """Unknown and duplicate fields in document order."""
 
 
-class Pairs(dict[str, Any]):
+class ObjectWithPairs(dict[str, Any]):
     """A decoded JSON object that remembers every pair it was made of, so that duplicates can be named."""
 
     __slots__ = ('pairs',)
@@ -77,7 +77,7 @@ class Schema:
 
     def merged(self, obj: Any) -> Any:
         """Merge the repeated fields of a well-typed object as Go does, which decodes each into the value before it."""
-        if not isinstance(obj, Pairs):
+        if not isinstance(obj, ObjectWithPairs):
             return obj
         return _merged(self.root, None, obj) | {key: obj[key] for key in ('apiVersion', 'kind') if key in obj}
 
@@ -134,7 +134,7 @@ def _walk_either(node: Node, value: Any, plain: str, owner: Node) -> Iterator[st
             yield 'boolean or JSON schema expected'
     elif isinstance(value, list):
         for item in value:
-            yield from _walk(node.either if node.go_type.endswith('OrArray') else TEXT, item, '', plain, owner)
+            yield from _walk(node.either if node.go_type.endswith('OrArray') else STRING_SCHEMA, item, '', plain, owner)
 
 
 def _walk_object(node: Node, value: dict[str, Any], at: str, plain: str) -> Iterator[str]:
@@ -155,7 +155,7 @@ def _merged(node: Node, before: Any, value: Any) -> Any:
         return [_merged(node.items or ANY, held, item) for held, item in zip(earlier, value, strict=False)]
     if isinstance(value, list):
         return [_merged(ANY, None, item) for item in value]
-    if not isinstance(value, Pairs):
+    if not isinstance(value, ObjectWithPairs):
         return value
     made = before if node.type != 'any' and before else {}
     for key, item in value.pairs:
@@ -169,7 +169,7 @@ def _merged(node: Node, before: Any, value: Any) -> Any:
 
 def _pairs(value: dict[str, Any]) -> Iterator[tuple[str, Any, bool]]:
     """Yield each key and value of an object in document order, and whether the key is a repetition."""
-    if not isinstance(value, Pairs):
+    if not isinstance(value, ObjectWithPairs):
         for key, item in value.items():
             yield key, item, False
         return

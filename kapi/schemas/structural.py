@@ -17,24 +17,24 @@ from typing import Any
 
 import orjson
 
-from kapi.schemas.builtin import definitions
+from kapi.schemas.builtin import builtin_definitions
 from kapi.schemas.decode import KindMismatch, StrictError, Validation
-from kapi.schemas.schema import STRICT_ERRORS_MAX, Pairs, Schema
+from kapi.schemas.schema import STRICT_ERRORS_MAX, ObjectWithPairs, Schema
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj
 from kcore.meta.schema import Node, NodeType
 
-Props = dict[str, Any]
+SchemaProps = dict[str, Any]
 """A JSONSchemaProps as the definition spells it."""
 
-PRESERVE = 'x-kubernetes-preserve-unknown-fields'
-EMBEDDED = 'x-kubernetes-embedded-resource'
+PRESERVE_UNKNOWN = 'x-kubernetes-preserve-unknown-fields'
+EMBEDDED_RESOURCE = 'x-kubernetes-embedded-resource'
 INT_OR_STRING = 'x-kubernetes-int-or-string'
 LIST_TYPE = 'x-kubernetes-list-type'
 LIST_KEYS = 'x-kubernetes-list-map-keys'
 MAP_TYPE = 'x-kubernetes-map-type'
 TYPE_META = ('apiVersion', 'kind', 'metadata')
-_NESTED = frozenset({dict, list, Pairs})
+_NESTED = frozenset({dict, list, ObjectWithPairs})
 _SCALARS: dict[str, NodeType] = {'string': 'string', 'boolean': 'boolean', 'integer': 'int64', 'number': 'number'}
 
 
@@ -45,14 +45,14 @@ class WholeFloat(int):
     """Its type in the expressions of admission, which have no schema."""
 
 
-class Structural:
+class StructuralSchema:
     """One version of a definition's schema."""
 
-    def __init__(self, props: Props, version: str, kind: str, gates: Gates = DEFAULT) -> None:
+    def __init__(self, props: SchemaProps, version: str, kind: str, gates: Gates = DEFAULT) -> None:
         self.props = props
         self.version = version
         self.kind = kind
-        self.meta = definitions(gates).object_meta
+        self.meta = builtin_definitions(gates).object_meta
 
     @cached_property
     def node(self) -> Node:
@@ -62,7 +62,7 @@ class Structural:
     @cached_property
     def embeds(self) -> bool:
         """Whether the schema has an embedded resource."""
-        return mentions(self.props, EMBEDDED)
+        return mentions(self.props, EMBEDDED_RESOURCE)
 
     @cached_property
     def _shape(self) -> Shape:
@@ -97,10 +97,12 @@ class Structural:
                 if found.type_error:
                     raise self._mismatch(found.type_error.replace('field ', f'field {self.kind}.metadata.', 1))
                 strict += [_below('metadata', text) for text in found.strict]
-            strict += islice(unknown(self.meta, self._written.props, obj, '', root=True), STRICT_ERRORS_MAX)
+            strict += islice(
+                unknown_field_errors(self.meta, self._written.props, obj, '', root=True), STRICT_ERRORS_MAX
+            )
             if strict and validation == 'Strict':
                 raise StrictError(self.kind, self.version, strict)
-            plain: Obj = orjson.loads(orjson.dumps(obj)) if isinstance(obj, Pairs) else obj
+            plain: Obj = orjson.loads(orjson.dumps(obj)) if isinstance(obj, ObjectWithPairs) else obj
             if isinstance(plain.get('metadata'), dict):
                 self.meta.prune(plain['metadata'])
                 self.meta.normalise(plain['metadata'])
@@ -135,7 +137,7 @@ class Structural:
             return obj
         if (
             not self._shape.has_defaults
-            and next(iter(unknown(self.meta, self.props, obj, '', root=True)), None) is None
+            and next(iter(unknown_field_errors(self.meta, self.props, obj, '', root=True)), None) is None
         ):
             return obj
         copied: Obj = orjson.loads(orjson.dumps(obj))
@@ -151,14 +153,14 @@ class Structural:
 class Shape:
     """One level of a schema, indexed for the walks that every object takes. Deeper levels are made on first use."""
 
-    def __init__(self, props: Props, *, root: bool = False) -> None:
+    def __init__(self, props: SchemaProps, *, root: bool = False) -> None:
         self.props = props
         self._root = root
         fields = {key: p for key, p in (props.get('properties') or {}).items() if isinstance(p, dict)}
         self._properties = fields
-        self._known = {*fields, *(TYPE_META if root or props.get(EMBEDDED) else ())}
-        self._is_embedded = bool(props.get(EMBEDDED)) and not root
-        self._open = 'additionalProperties' in props or bool(props.get(PRESERVE))
+        self._known = {*fields, *(TYPE_META if root or props.get(EMBEDDED_RESOURCE) else ())}
+        self._is_embedded = bool(props.get(EMBEDDED_RESOURCE)) and not root
+        self._open = 'additionalProperties' in props or bool(props.get(PRESERVE_UNKNOWN))
         self._defaults = {k: orjson.dumps(p['default']) for k, p in fields.items() if p.get('default') is not None}
 
     @cached_property
@@ -192,7 +194,7 @@ class Shape:
                         return False
             return True
         if type(value) is not dict:
-            return value is not None and not isinstance(value, Pairs) and not _is_whole_float(value)
+            return value is not None and not isinstance(value, ObjectWithPairs) and not _is_whole_float(value)
         if self._is_embedded or not (self._open or self._known.issuperset(value)):
             return False
         if defaulted and self._defaults and not self._defaults.keys() <= value.keys():
@@ -232,10 +234,10 @@ def _below(prefix: str, text: str) -> str:
 
 def mentions(props: Any, word: str) -> bool:
     """Whether a schema below `props` has the keyword `word`."""
-    return isinstance(props, dict) and (word in props or any(mentions(c, word) for c in children(props)))
+    return isinstance(props, dict) and (word in props or any(mentions(c, word) for c in child_schemas(props)))
 
 
-def children(props: Props) -> Iterator[Props]:
+def child_schemas(props: SchemaProps) -> Iterator[SchemaProps]:
     """The schemas one level below, of fields, values and items."""
     yield from (p for p in (props.get('properties') or {}).values() if isinstance(p, dict))
     for word in ('additionalProperties', 'items'):
@@ -243,7 +245,7 @@ def children(props: Props) -> Iterator[Props]:
             yield props[word]
 
 
-def child(props: Props, key: str) -> Props | None:
+def child_schema(props: SchemaProps, key: str) -> SchemaProps | None:
     """The schema of the field `key`; None if the schema does not describe it."""
     found = (props.get('properties') or {}).get(key)
     if isinstance(found, dict):
@@ -252,36 +254,38 @@ def child(props: Props, key: str) -> Props | None:
     return more if isinstance(more, dict) else None
 
 
-def items_of(props: Props) -> Props | None:
+def items_of(props: SchemaProps) -> SchemaProps | None:
     """The schema by which the elements of a list are pruned; None if they are kept whole."""
     items = props['items'] if isinstance(props.get('items'), dict) else None
-    return (items and items | {PRESERVE: True}) if props.get(PRESERVE) else items or {}
+    return (items and items | {PRESERVE_UNKNOWN: True}) if props.get(PRESERVE_UNKNOWN) else items or {}
 
 
-def _closed(props: Props) -> Props:
+def _closed(props: SchemaProps) -> SchemaProps:
     """Rewrite a boolean `additionalProperties` so that it keeps a field, but no fields inside it. Changes `props`."""
     if isinstance(props.get('additionalProperties'), bool):
         props['additionalProperties'] = {'nullable': True}
-    for below in children(props):
+    for below in child_schemas(props):
         _closed(below)
     return props
 
 
-def allowed(props: Props, key: str, *, root: bool) -> bool:
+def allowed(props: SchemaProps, key: str, *, root: bool) -> bool:
     """Whether pruning leaves `key` alone. Absent `properties` allow nothing, as upstream."""
     return (
         key in (props.get('properties') or {})
         or 'additionalProperties' in props
-        or bool(props.get(PRESERVE))
-        or ((root or bool(props.get(EMBEDDED))) and key in TYPE_META)
+        or bool(props.get(PRESERVE_UNKNOWN))
+        or ((root or bool(props.get(EMBEDDED_RESOURCE))) and key in TYPE_META)
     )
 
 
-def unknown(meta: Schema | None, props: Props | None, value: Any, at: str, *, root: bool = False) -> Iterator[str]:
+def unknown_field_errors(
+    meta: Schema | None, props: SchemaProps | None, value: Any, at: str, *, root: bool = False
+) -> Iterator[str]:
     """Yield an error for each unknown or duplicate field, in document order. Without a schema only duplicates count."""
     if isinstance(value, dict):
         seen: set[str] = set()
-        for key, item in value.pairs if isinstance(value, Pairs) else value.items():
+        for key, item in value.pairs if isinstance(value, ObjectWithPairs) else value.items():
             where = f'{at}.{key}' if at else key
             if key in seen:
                 yield f'duplicate field "{where}"'
@@ -289,34 +293,36 @@ def unknown(meta: Schema | None, props: Props | None, value: Any, at: str, *, ro
             seen.add(key)
             if props is not None and not allowed(props, key, root=root):
                 yield f'unknown field "{where}"'
-            elif key == 'metadata' and props is not None and (root or props.get(EMBEDDED)):
+            elif key == 'metadata' and props is not None and (root or props.get(EMBEDDED_RESOURCE)):
                 if meta and not root and isinstance(item, dict):
                     yield from (_below(where, text) for text in meta.inspect(item).strict)
             elif isinstance(item, dict | list):
-                yield from unknown(meta, child(props, key) if props is not None else None, item, where)
+                yield from unknown_field_errors(
+                    meta, child_schema(props, key) if props is not None else None, item, where
+                )
     elif isinstance(value, list):
         items = None if props is None else items_of(props)
         for i, item in enumerate(value):
             if isinstance(item, dict | list):
-                yield from unknown(meta, items, item, f'{at}[{i}]')
+                yield from unknown_field_errors(meta, items, item, f'{at}[{i}]')
 
 
 def duplicates(value: Any) -> Iterator[str]:
     """`duplicate field "…"` for each repeated key, in document order."""
-    return unknown(None, None, value, '')
+    return unknown_field_errors(None, None, value, '')
 
 
-def prune(meta: Schema, props: Props, value: Any, *, root: bool = False) -> None:
+def prune(meta: Schema, props: SchemaProps, value: Any, *, root: bool = False) -> None:
     """Remove what the schema does not know, in place. The root's metadata is left alone."""
     if isinstance(value, dict):
         for key in [k for k in value if not allowed(props, k, root=root)]:
             del value[key]
         for key, item in value.items():
-            if key == 'metadata' and (root or props.get(EMBEDDED)):
+            if key == 'metadata' and (root or props.get(EMBEDDED_RESOURCE)):
                 if not root and isinstance(item, dict):
                     meta.prune(item)
                 continue
-            below = child(props, key)
+            below = child_schema(props, key)
             if below is not None and isinstance(item, dict | list):
                 prune(meta, below, item)
     elif isinstance(value, list):
@@ -326,14 +332,14 @@ def prune(meta: Schema, props: Props, value: Any, *, root: bool = False) -> None
                 prune(meta, items, item)
 
 
-def _malformed(meta: Schema, props: Props, value: Any, at: str) -> Iterator[str]:
+def _malformed(meta: Schema, props: SchemaProps, value: Any, at: str) -> Iterator[str]:
     """What cannot be decoded in the apiVersion, kind and metadata of embedded objects."""
     if isinstance(value, dict):
         for key, item in value.items():
             where = f'{at}.{key}' if at else key
-            if not (at and props.get(EMBEDDED) and key in TYPE_META):
+            if not (at and props.get(EMBEDDED_RESOURCE) and key in TYPE_META):
                 if isinstance(item, dict | list):
-                    below = child(props, key)
+                    below = child_schema(props, key)
                     if below is not None:
                         yield from _malformed(meta, below, item, where)
             elif item is None and _drops_null(props, key):
@@ -349,8 +355,8 @@ def _malformed(meta: Schema, props: Props, value: Any, at: str) -> Iterator[str]
             yield from _malformed(meta, props['items'], item, f'{at}[{i}]')
 
 
-def _drops_null(props: Props, key: str) -> bool:
-    below = child(props, key)
+def _drops_null(props: SchemaProps, key: str) -> bool:
+    below = child_schema(props, key)
     return below is not None and not below.get('nullable')
 
 
@@ -358,19 +364,19 @@ def _is_whole_float(value: Any) -> bool:
     return type(value) is float and value.is_integer() and abs(value) < 2**53
 
 
-def tidy(meta: Schema, props: Props, value: Any, *, root: bool = True, defaults: bool = True) -> None:
+def tidy(meta: Schema, props: SchemaProps, value: Any, *, root: bool = True, defaults: bool = True) -> None:
     """Replace each disallowed null by its default or drop it, and turn the integer 1.0 into a WholeFloat, in place.
 
     Without `defaults`, a null that has a default stays.
     """
     if isinstance(value, dict):
         has_metadata = 'metadata' in value and not (value['metadata'] is None and _drops_null(props, 'metadata'))
-        if props.get(EMBEDDED) and not root and has_metadata:
+        if props.get(EMBEDDED_RESOURCE) and not root and has_metadata:
             value['metadata'] = value['metadata'] or {}
             if meta.normalise(value['metadata']) and not value['metadata'].get('creationTimestamp'):
                 value['metadata'].pop('creationTimestamp', None)
-        entries: list[tuple[Any, Props | None]] = [
-            (key, child(props, key)) for key in value if not (root and key == 'metadata')
+        entries: list[tuple[Any, SchemaProps | None]] = [
+            (key, child_schema(props, key)) for key in value if not (root and key == 'metadata')
         ]
     elif isinstance(value, list):
         entries = [(i, props.get('items')) for i in range(len(value))]
@@ -390,14 +396,14 @@ def tidy(meta: Schema, props: Props, value: Any, *, root: bool = True, defaults:
                 del value[key]
 
 
-def node_of(meta: Schema, props: Props, *, root: bool = False, in_preserved: bool = False) -> Node:
+def node_of(meta: Schema, props: SchemaProps, *, root: bool = False, in_preserved: bool = False) -> Node:
     """Convert a CRD's schema to the `Node` graph that server-side apply and `managedFields` use.
 
     in_preserved: whether a schema above this one preserves unknown fields. An apply may then have them at any depth.
     Source: kube-openapi pkg/schemaconv/openapi.go.
     """
     kind = props.get('type')
-    in_preserved = in_preserved or bool(props.get(PRESERVE))
+    in_preserved = in_preserved or bool(props.get(PRESERVE_UNKNOWN))
     if props.get(INT_OR_STRING):
         return Node('int-or-string', nullable=bool(props.get('nullable')))
     if kind == 'array':
@@ -416,12 +422,12 @@ def node_of(meta: Schema, props: Props, *, root: bool = False, in_preserved: boo
     return node
 
 
-def _object_node(meta: Schema, props: Props, *, root: bool, in_preserved: bool) -> Node:
+def _object_node(meta: Schema, props: SchemaProps, *, root: bool, in_preserved: bool) -> Node:
     more = props.get('additionalProperties')
     properties = props.get('properties') or {}
     if isinstance(more, dict) and not properties:
         return Node('map', items=node_of(meta, more, in_preserved=in_preserved))
-    embedded = root or bool(props.get(EMBEDDED))
+    embedded = root or bool(props.get(EMBEDDED_RESOURCE))
     fields = {key: node_of(meta, value, in_preserved=in_preserved) for key, value in properties.items()}
     if embedded:
         fields |= {'apiVersion': Node('string'), 'kind': Node('string'), 'metadata': meta.root}
@@ -429,7 +435,7 @@ def _object_node(meta: Schema, props: Props, *, root: bool, in_preserved: bool) 
         'object',
         fields=fields,
         required=tuple(props.get('required') or ()),
-        preserve_unknown=bool(props.get(PRESERVE) or more),
+        preserve_unknown=bool(props.get(PRESERVE_UNKNOWN) or more),
         prunes_unknown=more is None and (in_preserved or not fields),
         embedded=embedded,
     )

@@ -14,7 +14,7 @@ from typing import Any, Literal
 import orjson
 from aiohttp import web
 
-from kapi.audit.audit import PATCH_ANNOTATION, secret
+from kapi.audit.audit import PATCH_ANNOTATION, may_hold_secrets
 from kapi.authn.user import User
 from kapi.errors import ApiError
 from kapi.registry.alias import stored_kind, to_served, to_stored
@@ -153,7 +153,7 @@ def _status(ctx: Context, reply: Reply | web.StreamResponse) -> Obj:
         return status
     # Once a write is authorized, a parser, a validation or a webhook may quote the Secret in its refusal.
     may_quote_secret = (
-        secret(info)
+        may_hold_secrets(info)
         and ctx.raw.method != 'GET'
         and reply.status >= HTTPStatus.BAD_REQUEST
         and ctx.annotations.get('authorization.k8s.io/decision') == 'allow'

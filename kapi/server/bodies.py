@@ -10,7 +10,7 @@ from aiohttp import web
 from kapi.errors import BadRequest, TooLarge
 from kapi.flow.turns import PLACE_BYTES
 from kapi.schemas import decode
-from kapi.schemas.schema import Pairs
+from kapi.schemas.schema import ObjectWithPairs
 from kapi.server import yamlbody
 from kapi.server.context import Context
 from kapi.server.negotiation import JSON, YAML
@@ -120,7 +120,7 @@ def _plain_json(data: bytes) -> Obj | None:
         found = decode.parse_json(data)
     except decode.DecodeError:
         return None
-    return None if isinstance(found, Pairs) else decode.whole_numbers(found)
+    return None if isinstance(found, ObjectWithPairs) else decode.whole_numbers(found)
 
 
 async def parsed(ctx: Context, data: bytes, media: str) -> tuple[Obj, str]:

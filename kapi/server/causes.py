@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import orjson
 
-from kapi.audit.audit import secret
+from kapi.audit.audit import may_hold_secrets
 from kapi.errors import AlreadyExists, ApiError, Conflict, NotFound, to_status
-from kapi.history.notes import OWN_WRITE, REQUEST
-from kapi.history.records import UNRECORDED, Note, Type
+from kapi.history.notes import CURRENT_REQUEST_NOTE, OWN_WRITE
+from kapi.history.records import UNRECORDED, RecordType, RequestNote
 from kapi.server.context import Context
-from kcore.contracts.causes import CHARS_MAX, HEADER, Cause
+from kcore.contracts.causes import CAUSE_HEADER, CHARS_MAX, Cause
 
 ANNOTATION = 'kubeling.dev/cause'
 NAME_CHARS_MAX = 256
@@ -28,9 +28,11 @@ def attribute_write(ctx: Context) -> None:
     if info.verb not in _WRITES:
         return
     headers = ctx.raw.headers
-    cause = headers.get(HEADER, '')
+    cause = headers.get(CAUSE_HEADER, '')
     if len(cause) > CHARS_MAX:
-        ctx.warnings.append(f'the {HEADER} header is ignored: it has {len(cause)} characters, the limit is {CHARS_MAX}')
+        ctx.warnings.append(
+            f'the {CAUSE_HEADER} header is ignored: it has {len(cause)} characters, the limit is {CHARS_MAX}'
+        )
         cause = ''
     elif cause:
         ctx.annotations[ANNOTATION] = cause
@@ -47,14 +49,14 @@ def attribute_write(ctx: Context) -> None:
     # Thousands of notes may wait for the history, and a client chooses these texts with its headers.
     user = ctx.user.name[:USER_CHARS_MAX]
     audit_id = ctx.audit_id[:NAME_CHARS_MAX]
-    REQUEST.set(Note(user, ctx.impersonator, agent, info.verb, info.subresource, audit_id, cause))
+    CURRENT_REQUEST_NOTE.set(RequestNote(user, ctx.impersonator, agent, info.verb, info.subresource, audit_id, cause))
     ctx.verdicts = verdicts
 
 
 def clear_attribution(ctx: Context) -> None:
     """Clear the write's attribution, because the connection's next request runs in the same task."""
     if ctx.info.verb in _WRITES:
-        REQUEST.set(OWN_WRITE)
+        CURRENT_REQUEST_NOTE.set(OWN_WRITE)
 
 
 def record_scheduler_verdicts(ctx: Context) -> None:
@@ -76,13 +78,13 @@ def record_refusal(ctx: Context, error: ApiError) -> None:
         if isinstance(cause, dict)
     ]
     message = status['message'][:MESSAGE_CHARS_MAX]
-    if secret(ctx.info):
+    if may_hold_secrets(ctx.info):
         message = f'status {status["code"]} (the text is not kept, because it may quote the Secret)'
         kept = []
     _remark(ctx, 'refused', orjson.dumps({'code': status['code'], 'message': message, 'causes': kept}))
 
 
-def _remark(ctx: Context, kind: Type, value: bytes) -> None:
+def _remark(ctx: Context, kind: RecordType, value: bytes) -> None:
     name = ctx.info.name or ctx.new_name
     if ctx.kind is None or not name or '/' in name or 'dryRun' in ctx.info.query:
         return

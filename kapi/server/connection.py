@@ -9,7 +9,7 @@ from typing import Any, cast
 import structlog
 from aiohttp import web
 
-from kapi.flow.turns import Reads
+from kapi.flow.turns import FlowReadLimiter
 from kcore.network.request_heads import BoundedConnection
 from kcore.network.served_request import HttpRequest
 
@@ -41,7 +41,7 @@ class Connection(BoundedConnection):
         serve: Serve,
         *,
         multiplex: Callable[[asyncio.Transport], None],
-        reads: Reads | None = None,
+        reads: FlowReadLimiter | None = None,
         **options: Any,
     ) -> None:
         """Set up an HTTP/1.1 connection. `multiplex` takes the transport of a client that has chosen HTTP/2."""

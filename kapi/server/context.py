@@ -8,15 +8,15 @@ from datetime import datetime
 
 from aiohttp import web
 
-from kapi.aggregation.aggregator import Remote
+from kapi.aggregation.aggregator import AggregatedApi
 from kapi.audit.audit import NOT_AUDITED, AuditDecision
 from kapi.authn.user import ANONYMOUS, User
-from kapi.faults.rule import Request
+from kapi.faults.rule import MatchedRequest
 from kapi.flow.fairness import Seat
 from kapi.registry.kind import Kind
 from kapi.registry.options import WriteOptions
-from kapi.registry.strategy import Path
-from kapi.registry.write import WHOLE, Rules, Write
+from kapi.registry.strategy import FieldPath
+from kapi.registry.write import MAIN_RESOURCE_RULES, UpdateRules, WriteContext
 from kapi.requestinfo import RequestInfo
 from kapi.server.negotiation import PLAIN, Form
 from kapi.server.services import Services
@@ -61,19 +61,19 @@ class Context:
     """The scheduler's verdicts on nodes, from the cause header."""
     as_of: datetime | None = None
     """The past time whose objects the response shows, for a request with `asOf`."""
-    remote: Remote | None = None
+    remote: AggregatedApi | None = None
     """The aggregated API server that serves the path."""
     hides_built_ins: bool = False
     """Whether the client is to see no untouched built-in object (`kapi.server.helm`)."""
     form: Form = PLAIN
     kind: Kind | None = None
-    rules: Rules = WHOLE
+    rules: UpdateRules = MAIN_RESOURCE_RULES
     """What an update through this URL may change."""
     warnings: list[str] = field(default_factory=list)
-    empties: list[Path] = field(default_factory=list)
+    empties: list[FieldPath] = field(default_factory=list)
     """The paths of the request's empty lists and maps.
 
-    `Write.empties` shares it, because a patch is decoded during the write.
+    `WriteContext.empties` shares it, because a patch is decoded during the write.
     """
     reply: Reply | web.StreamResponse | None = None
     response_headers: dict[str, str] = field(default_factory=dict)
@@ -102,12 +102,12 @@ class Context:
         return self.raw.headers.get('User-Agent', '')
 
     @property
-    def request(self) -> Request:
-        return Request(self.info, self.user.name, self.user_agent)
+    def request(self) -> MatchedRequest:
+        return MatchedRequest(self.info, self.user.name, self.user_agent)
 
-    def write(self, options: WriteOptions) -> Write:
+    def write(self, options: WriteOptions) -> WriteContext:
         """The write that this request asks for."""
-        return Write(
+        return WriteContext(
             self.user,
             options,
             self.warnings,

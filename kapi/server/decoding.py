@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from kapi.errors import BadRequest, UndecodableObject, UnsupportedMediaType
 from kapi.registry.kind import Kind
-from kapi.registry.normal import empties
-from kapi.registry.options import Validation, WriteOptions
+from kapi.registry.normal import empty_value_paths
+from kapi.registry.options import FieldValidation, WriteOptions
 from kapi.schemas import protobuf
-from kapi.schemas.builtin import definitions
+from kapi.schemas.builtin import builtin_definitions
 from kapi.schemas.decode import DecodeError, as_object, parse_json
 from kapi.server import audit
 from kapi.server.bodies import read_body, yaml_value
@@ -94,7 +94,7 @@ def _converts(r: Resource, obj: Obj, gates: Gates) -> None:
     if (api_version, name) == (r.api_version, r.kind):
         return
     group, _, version = api_version.rpartition('/')
-    if f'{group}/{version}/{name}' not in definitions(gates).kinds:
+    if f'{group}/{version}/{name}' not in builtin_definitions(gates).kinds:
         why = f'no kind "{name}" is registered for version "{api_version}" in scheme "{_SCHEME}"'
     elif name != r.kind:
         why = f'converting ({version}.{name}) to ({r.group.partition(".")[0] or "core"}.{r.kind}): unknown conversion'
@@ -128,7 +128,7 @@ def check_type(kind: Kind, obj: Obj) -> None:
     obj['kind'] = r.kind
 
 
-def conform(ctx: Context, kind: Kind, obj: Obj, validation: Validation, *, strict_error: str = '') -> Obj:
+def conform(ctx: Context, kind: Kind, obj: Obj, validation: FieldValidation, *, strict_error: str = '') -> Obj:
     """Check the types of an object, and its unknown and duplicate fields as `validation` says.
 
     The result has a `metadata` map.
@@ -143,11 +143,13 @@ def conform(ctx: Context, kind: Kind, obj: Obj, validation: Validation, *, stric
         meta['managedFields'] = [{}]
     if kind.strategy.tells_empty and ctx.info.verb != 'create':
         nodes = ctx.server.schemas.node(kind.resource).fields
-        ctx.empties[:] = [at for key in kind.strategy.tells_empty for at in empties(nodes[key], obj.get(key), (key,))]
+        ctx.empties[:] = [
+            at for key in kind.strategy.tells_empty for at in empty_value_paths(nodes[key], obj.get(key), (key,))
+        ]
     elif ctx.info.subresource != 'status':
         ctx.empties[:] = kind.strategy.refusable_empties(obj)
         if ctx.empties:  # some of the fields may be unknown in this release
-            known = set(empties(ctx.server.schemas.node(kind.resource), obj))
+            known = set(empty_value_paths(ctx.server.schemas.node(kind.resource), obj))
             ctx.empties[:] = filter(known.__contains__, ctx.empties)
     fine, warnings = ctx.server.schemas.conform(kind.resource, obj, validation, strict_error=strict_error)
     ctx.warnings.extend(warnings)

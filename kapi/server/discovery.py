@@ -18,7 +18,7 @@ from kapi.aggregation.aggregator import Aggregator
 from kapi.errors import ApiError, NotFound, UnknownPath
 from kapi.registry.catalog import Catalog, version_rank
 from kapi.registry.kind import Kind
-from kapi.schemas.builtin import definitions, empty_metadata
+from kapi.schemas.builtin import builtin_definitions, empty_metadata
 from kapi.server.negotiation import clauses
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -234,7 +234,7 @@ def _storage_hash(kind: Kind) -> str:
     version = (
         kind.conversion.storage_version.partition('/')[2]
         if kind.conversion
-        else definitions(kind.strategy.gates).stored.get(f'{r.group}/{r.version}/{r.kind}', r.version)
+        else builtin_definitions(kind.strategy.gates).stored.get(f'{r.group}/{r.version}/{r.kind}', r.version)
     )
     return base64.b64encode(hashlib.sha256(f'{r.group}/{version}/{r.kind}'.encode()).digest()[:8]).decode()
 

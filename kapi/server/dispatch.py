@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kapi import addons
-from kapi.crd.strategy import TERMINATING
+from kapi.crd.strategy import CRD_TERMINATING_MESSAGE
 from kapi.errors import BadRequest, MethodNotAllowed, NotFound
 from kapi.registry.kind import Kind
 from kapi.server import helm
@@ -15,9 +15,9 @@ from kapi.server.negotiation import PROTOBUF
 from kapi.server.nonresource import nonresource
 from kapi.server.respond import narrow_form
 from kapi.server.routes import COMPUTED, VERBS, subresource_of
-from kcore.contracts.catchup import PATH as CATCH_UP_PATH
+from kcore.contracts.catchup import CAUGHT_UP_PATH
 from kcore.features import ungated
-from kcore.features.choice import PATH as RELEASE_PATH
+from kcore.features.choice import RELEASE_PATH
 from kcore.logql.model import API as LOKI_API
 from kcore.meta.names import path_segment
 
@@ -48,7 +48,7 @@ async def dispatch(ctx: Context) -> None:
         ctx.reply = await loki(ctx)
         return
     if not info.is_resource:
-        if info.path.startswith(CATCH_UP_PATH):
+        if info.path.startswith(CAUGHT_UP_PATH):
             ctx.reply = await catchup.route(ctx)
             return
         ctx.reply = await (release.route if info.path.startswith(RELEASE_PATH) else nonresource)(ctx)
@@ -104,7 +104,7 @@ def _resource_handler(ctx: Context, kind: Kind) -> Handler:
         if not ctx.server.gates.is_enabled(
             ungated.TERMINATING_CRD_FORBIDS_CREATES
         ):  # or else the strategy refuses it, by its name
-            raise MethodNotAllowed(TERMINATING)
+            raise MethodNotAllowed(CRD_TERMINATING_MESSAGE)
     return COMPUTED.get((info.group, info.plural), VERBS)[info.verb]
 
 

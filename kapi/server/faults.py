@@ -8,8 +8,8 @@ from dataclasses import replace
 from functools import partial
 
 from kapi.errors import ApiError
-from kapi.faults.rule import Request
-from kapi.history.notes import OWN_WRITE, REQUEST
+from kapi.faults.rule import MatchedRequest
+from kapi.history.notes import CURRENT_REQUEST_NOTE, OWN_WRITE
 from kapi.registry.kind import Kind
 from kapi.registry.listing import scope_of
 from kapi.registry.options import ListOptions
@@ -56,7 +56,7 @@ class _WriteGate:
 
     def __init__(self, ctx: Context) -> None:
         self._ctx = ctx
-        self.writes: dict[str, Request] = {}
+        self.writes: dict[str, MatchedRequest] = {}
         """For the key of each such object, the request with the object's name."""
         self._refusal: ApiError | None = None
 
@@ -76,12 +76,12 @@ class _WriteGate:
 
     async def _rewrite(self, key: str) -> None:
         """Give an object a new resourceVersion and the same content, as a storage migration does."""
-        author = REQUEST.set(OWN_WRITE)
+        author = CURRENT_REQUEST_NOTE.set(OWN_WRITE)
         try:
             with suppress(KeyMissing):
                 await self._ctx.server.cache.update(key, _reordered)
         finally:
-            REQUEST.reset(author)
+            CURRENT_REQUEST_NOTE.reset(author)
 
 
 async def _reordered(stored: Versioned) -> bytes:

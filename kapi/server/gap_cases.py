@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from kapi import addons
-from kapi.admission.policies import DEFINITIONS
+from kapi.admission.policies import CRD_PREFIX
 from kapi.audit.audit import EVERYTHING
 from kapi.authz.union import AccessRequest
 from kapi.registry.kind import Kind
@@ -68,7 +68,7 @@ def record_add_on(ctx: Context, kind: Kind, created: CacheEntry) -> None:
     resource = kind.resource
     case = BUILT_IN_DEFINITIONS.get(resource.group)
     if case:
-        definition = ctx.server.cache.peek(DEFINITIONS + resource.qualified)
+        definition = ctx.server.cache.peek(CRD_PREFIX + resource.qualified)
         if definition is not None and addons.is_built_in(definition.obj):
             ctx.server.gaps.record_case(Gap.BUILT_IN_FEATURES, case, f'{resource.kind} {key_of(created.obj)}')
     elif resource.kind == 'Ingress' and get_path(created.obj, 'spec.ingressClassName') == INGRESS_CLASS:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from kapi.errors import UnknownPath
-from kapi.registry.options import Query, flag
+from kapi.registry.options import Query, query_flag
 from kapi.server.context import Reply
 from kapi.server.metrics import HealthMetrics
 from kapi.server.services import Check
@@ -38,6 +38,6 @@ async def health(path: str, query: Query, checks: Mapping[str, Check], results: 
         lines.append(f'warn: some health checks cannot be excluded: no matches for {listed}')
     if failed:
         return Reply('\n'.join([*lines, f'{endpoint} check failed', '']).encode(), 500, TEXT)
-    if 'verbose' in query and (flag(query, 'verbose') or query['verbose'][0] == ''):
+    if 'verbose' in query and (query_flag(query, 'verbose') or query['verbose'][0] == ''):
         return Reply('\n'.join([*lines, f'{endpoint} check passed', '']).encode(), 200, TEXT)
     return Reply(b'ok', 200, TEXT)

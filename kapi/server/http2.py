@@ -13,7 +13,7 @@ from functools import partial
 import structlog
 from aiohttp import web
 
-from kapi.flow.turns import Reads
+from kapi.flow.turns import FlowReadLimiter
 from kapi.server.connection import Connection, Serve
 from kapi.server.streamed import Streamed
 from kcore import tasks
@@ -41,7 +41,7 @@ class Shared:
     """What the HTTP/2 connections of a listener have in common."""
 
     serve: Serve
-    reads: Reads | None
+    reads: FlowReadLimiter | None
     idle_s: float
     """The timeout for a connection without requests, and for a client to read the end of a response."""
     handlers_max: int

@@ -51,7 +51,7 @@ class KubeletCredentials(Protocol):
     def client_ca(self) -> Path: ...
 
 
-class Kubelets:
+class KubeletClient:
     """One connection pool to all nodes; opened at the first use."""
 
     def __init__(self, config: KubeletCredentials, env: Env) -> None:

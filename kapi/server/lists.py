@@ -11,18 +11,18 @@ from typing import Any, TypeVar
 import orjson
 
 from kapi.errors import NotAcceptable
-from kapi.kinds.compare import without
+from kapi.kinds.compare import without_fields
 from kapi.registry import table
 from kapi.registry.alias import served_entry
 from kapi.registry.kind import Kind
-from kapi.registry.listing import Listed
+from kapi.registry.listing import ListResult
 from kapi.registry.options import text
 from kapi.schemas import protoencode
 from kapi.server.context import Context, Parts, Reply
 from kapi.server.negotiation import JSON, PARTIAL, PARTIAL_LIST, PROTOBUF, YAML
 from kapi.server.respond import PRETTY_BYTES_MAX, dump, protobuf_message, protobuf_view, shown, wants_indentation
 from kapi.storage.entries import CacheEntry
-from kapi.storage.scans import ENTRY_ROWS, cost_of, mapped
+from kapi.storage.scans import ENTRY_ROWS, cost_of, map_entries
 from kcore.meta.objects import Obj
 from kcore.pacing import Pacer
 
@@ -54,13 +54,13 @@ class Slices:
             self._cost = 0
 
 
-async def list_reply(ctx: Context, kind: Kind, listed: Listed) -> Reply:
+async def list_reply(ctx: Context, kind: Kind, listed: ListResult) -> Reply:
     meta: Obj = {'resourceVersion': str(listed.rv)}
     if listed.continue_ or (kind.edition and not ctx.form.transform):
         meta['continue'] = listed.continue_
     if listed.remaining:
         meta['remainingItemCount'] = listed.remaining
-    entries = listed.entries if kind.alias is None else await mapped(partial(served_entry, kind), listed.entries)
+    entries = listed.entries if kind.alias is None else await map_entries(partial(served_entry, kind), listed.entries)
     if ctx.form.media == PROTOBUF:
         if ctx.audit.response_body:
             ctx.audit_reply = await list_reply(replace(ctx, form=replace(ctx.form, media=JSON)), kind, listed)
@@ -72,7 +72,7 @@ async def list_reply(ctx: Context, kind: Kind, listed: Listed) -> Reply:
         return await _reply(ctx, kind, entries, CacheEntry.glance, meta)
     items = [entry.known_raw for entry in entries]  # shared with the cache
     if not all(items):
-        items = await mapped(lambda entry: entry.raw, entries)
+        items = await map_entries(lambda entry: entry.raw, entries)
     head = orjson.dumps(_empty_list(kind, meta))[:-2]
     tail = b']}'
     if not items:
@@ -205,14 +205,14 @@ def _layout(ctx: Context, kind: Kind, meta: Obj) -> tuple[Obj, Callable[[Obj], O
         case 'Table':
             include = table.check_include(text(ctx.info.query, 'includeObject'))
             now = ctx.as_of or ctx.server.env.clock.wall()
-            empty = table.table(kind, (), now, include=include, meta=meta, version=ctx.form.version)
+            empty = table.build_table(kind, (), now, include=include, meta=meta, version=ctx.form.version)
             return empty, lambda obj: table.row(kind, obj, now, include, ctx.form.version)
         case transform if transform == PARTIAL_LIST:
             named = {'kind': PARTIAL_LIST, 'apiVersion': ctx.form.meta_version}
             return _empty_list(kind, meta) | named, lambda obj: shown(kind, obj, ctx.form)
         case '':
             omitted = () if kind.edition else ('kind', 'apiVersion')
-            return _empty_list(kind, meta), lambda obj: without(obj, *omitted)
+            return _empty_list(kind, meta), lambda obj: without_fields(obj, *omitted)
     raise NotAcceptable(f'you requested {PARTIAL}, but the requested object is a list ({kind.list_kind})')
 
 

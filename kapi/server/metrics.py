@@ -15,7 +15,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
 
-from kapi.aggregation.aggregator import PREFIX, Aggregator
+from kapi.aggregation.aggregator import APISERVICE_PREFIX, Aggregator
 from kapi.flow.inflight import InFlight
 from kapi.registry.catalog import Catalog, key_prefix
 from kapi.storage.cache import Cache
@@ -175,7 +175,7 @@ class StateCollector(Collector):
         for name, prefix in {r.qualified: key_prefix(r) for r in stored}.items():
             objects.add_metric([name], len(self._cache.resource(prefix).keys))
         down = GaugeMetricFamily('aggregator_unavailable_apiservice', '1 while it is unavailable.', labels=['name'])
-        for entry in self._cache.resource(PREFIX).entries.values():
+        for entry in self._cache.resource(APISERVICE_PREFIX).entries.values():
             down.add_metric([name_of(entry.obj)], not condition_is(entry.obj, 'Available'))
         outages = CounterMetricFamily(
             'aggregator_unavailable_apiservice', 'Times it became unavailable.', labels=['name', 'reason']

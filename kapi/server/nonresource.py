@@ -19,7 +19,7 @@ from kapi.server.lists import CHUNK_BYTES, in_chunks
 from kapi.server.negotiation import JSON
 from kapi.server.zpages import zpage
 from kcore.features import zpages
-from kcore.features.gates import HEADER, Gates
+from kcore.features.gates import RELEASE_HEADER, Gates
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_micro
 from kcore.metrics import CONTENT_TYPE, scrape
@@ -41,7 +41,7 @@ async def nonresource(ctx: Context) -> Reply | web.StreamResponse:
         raise MethodNotAllowed if _known(ctx, path) else unknown_path(path)
     if path == '/version':
         gates = ctx.server.gates
-        return Reply(orjson.dumps(_version(gates), option=orjson.OPT_INDENT_2), headers={HEADER: gates.text})
+        return Reply(orjson.dumps(_version(gates), option=orjson.OPT_INDENT_2), headers={RELEASE_HEADER: gates.text})
     if path.startswith(HEALTH):
         checks = ctx.server.ready_checks if path.startswith('/readyz') else ctx.server.live_checks
         return await health(path, ctx.info.query, checks, ctx.server.metrics.health)

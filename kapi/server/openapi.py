@@ -12,7 +12,7 @@ import orjson
 from kapi.aggregation.aggregator import Aggregator
 from kapi.registry.catalog import Catalog
 from kapi.registry.kind import Kind
-from kapi.schemas.openapi import KINDS, META, referred
+from kapi.schemas.openapi import GVK_EXTENSION, META_V1_PACKAGE, referenced_schemas
 from kapi.server import openapiv2
 from kapi.server.discovery import Advertised, groups_of
 from kapi.server.openapipaths import Paths, discovery_path
@@ -176,16 +176,16 @@ class OpenApi:
         schemas = document['components']['schemas']
         named = {('', 'v1'), (r.group, r.version)}
         if not kinds[0].edition and self._schemas.gates.is_enabled(ungated.OPENAPI_OWN_GROUP_ONLY):
-            for name in schemas.keys() & {f'{META}.DeleteOptions', f'{META}.WatchEvent'}:
-                kept = [gvk for gvk in schemas[name][KINDS] if (gvk['group'], gvk['version']) in named]
-                schemas[name] = schemas[name] | {KINDS: kept}
+            for name in schemas.keys() & {f'{META_V1_PACKAGE}.DeleteOptions', f'{META_V1_PACKAGE}.WatchEvent'}:
+                kept = [gvk for gvk in schemas[name][GVK_EXTENSION] if (gvk['group'], gvk['version']) in named]
+                schemas[name] = schemas[name] | {GVK_EXTENSION: kept}
         return document
 
     def _build(self, kinds: list[Kind]) -> Steps[Obj]:
         builtin = not kinds[0].edition
         paths = discovery_path(kinds[0].resource) if builtin else {}
         schemas: Obj = {}
-        shared = referred(paths, self._schemas.gates)
+        shared = referenced_schemas(paths, self._schemas.gates)
         for kind in kinds:
             if kind.edition and self._schemas.custom(kind.resource) is None:  # it was deleted in a pause
                 continue
@@ -193,7 +193,7 @@ class OpenApi:
             own_schemas = yield from self._schemas.components(kind)
             paths |= own_paths
             schemas |= own_schemas
-            shared |= referred([own_paths, own_schemas], self._schemas.gates)
+            shared |= referenced_schemas([own_paths, own_schemas], self._schemas.gates)
             yield PAUSE
         return {
             'openapi': '3.0.0',

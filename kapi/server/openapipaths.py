@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 from kapi.registry.kind import Kind
-from kapi.schemas.openapi import META, reference
+from kapi.schemas.openapi import META_V1_PACKAGE, schema_reference
 from kapi.server.discovery import Advertised
 from kapi.server.schemas import Schemas
 from kcore.features import ungated
@@ -85,7 +85,7 @@ _TEXT = {'type': 'string'}
 def discovery_path(r: Resource) -> Obj:
     """The OpenAPI path that describes the discovery of a built-in group and version."""
     group, tag = _names(r)
-    answer = _responses('get', reference(f'{META}.APIResourceList'), (_JSON, _YAML, _PROTOBUF))
+    answer = _responses('get', schema_reference(f'{META_V1_PACKAGE}.APIResourceList'), (_JSON, _YAML, _PROTOBUF))
     root = f'/apis/{r.api_version}/' if r.group else f'/api/{r.version}/'
     return {root: {'get': {'operationId': f'get{group}APIResources', 'tags': [tag], 'responses': answer}}}
 
@@ -133,7 +133,7 @@ class Paths:
     def _operation(self, action: str, suffix: str, body: Resource) -> Obj:
         custom = self._custom
         name = self._schemas.name(body)
-        schema = answer = reference(name) if self._schemas.known(body) else {'type': 'object'}
+        schema = answer = schema_reference(name) if self._schemas.known(body) else {'type': 'object'}
         media: tuple[str, ...] = (_JSON, _YAML) if custom else (_JSON, _YAML, _PROTOBUF)
         query = (_CUSTOM_QUERY if custom else _QUERY).get(action, ())
         if 'sendInitialEvents' in query and self._schemas.gates.is_enabled(ungated.OPENAPI_SHARD_SELECTOR):
@@ -141,16 +141,16 @@ class Paths:
         request: Obj = {}
         if action in {'list', 'watch', 'watchlist'}:
             listed = name.removesuffix(body.kind) + self._kind.list_kind
-            answer = reference(listed if action == 'list' else f'{META}.WatchEvent')
+            answer = schema_reference(listed if action == 'list' else f'{META_V1_PACKAGE}.WatchEvent')
             media += () if custom else _STREAMS
         elif action in {'delete', 'deletecollection'}:
             if action != 'delete' or not self._kind.strategy.returns_deleted_object or body == NAMESPACES:
-                answer = reference(f'{META}.Status')
+                answer = schema_reference(f'{META_V1_PACKAGE}.Status')
             if action == 'delete' or not custom:
-                request = _content(reference(f'{META}.DeleteOptions'), media if custom else ['*/*'])
+                request = _content(schema_reference(f'{META_V1_PACKAGE}.DeleteOptions'), media if custom else ['*/*'])
         elif action == 'patch':
             patches = [f'application/{patch}' for patch in _PATCHES if not (custom and 'strategic' in patch)]
-            request = _content(reference(f'{META}.Patch'), patches) | {'required': True}
+            request = _content(schema_reference(f'{META_V1_PACKAGE}.Patch'), patches) | {'required': True}
         elif action != 'get':
             request = _content(schema, media if custom else ['*/*']) | {'required': True}
         elif suffix == 'Log':

@@ -14,7 +14,7 @@ from typing import Any
 
 import orjson
 
-from kapi.schemas.structural import child
+from kapi.schemas.structural import child_schema
 from kapi.server.negotiation import JSON, clauses
 from kcore.meta.objects import Obj
 from kcore.protobuf import varint
@@ -197,7 +197,7 @@ def _converting(schema: Mapping[str, Any]) -> Steps[Obj]:
         found = {k: v for k, v in found.items() if k not in _SHAPE - kept}
     elif 'oneOf' in schema and 'type' not in schema and not schema.get('x-kubernetes-int-or-string'):
         found = {**found, 'type': 'string'}
-    required = [key for key in found.pop('required', ()) if not (child(found, key) or {}).get('nullable')]
+    required = [key for key in found.pop('required', ()) if not (child_schema(found, key) or {}).get('nullable')]
     if required:
         found['required'] = required  # kubectl takes null for missing
     if 'properties' in found:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import orjson
 
-from kapi.authn.tokens import Tokens
+from kapi.authn.tokens import TokenIssuer
 from kapi.server.context import Reply
 
 DISCOVERY = '/.well-known/openid-configuration'
@@ -12,7 +12,7 @@ KEYS = '/openid/v1/jwks'
 PATHS = frozenset({DISCOVERY, KEYS})
 
 
-def document(path: str, tokens: Tokens) -> Reply:
+def document(path: str, tokens: TokenIssuer) -> Reply:
     verifiers = tokens.keys.verifiers.values()
     headers = {'Cache-Control': 'public, max-age=3600'}
     if path == KEYS:

@@ -16,7 +16,7 @@ from functools import partial
 import structlog
 
 from kapi import requestinfo
-from kapi.authn.user import MASTERS
+from kapi.authn.user import MASTERS_GROUP
 from kapi.errors import ApiError, BadRequest, DeadlineExceeded, Unauthorized, UnknownPath, has_own_status
 from kapi.flow import inflight, work
 from kapi.flow.levels import FlowControlRefusal
@@ -101,7 +101,7 @@ async def fairness(ctx: Context) -> None:
             # The flow limits how fast the connection's next requests are parsed. Only system:masters is exempt.
             # Any client's health probes skip the queues below, so without this limit a flood of them would
             # occupy the event loop.
-            connection.flow = '' if MASTERS in ctx.user.groups else ticket.flow
+            connection.flow = '' if MASTERS_GROUP in ctx.user.groups else ticket.flow
         if not inflight.exempt(info, ctx.user):
             seats = _seats(ctx, ticket.level.width_max) if info.verb in _MULTI_SEAT_VERBS else 1
             ctx.seat = await flow_control.enter(ticket, seats)

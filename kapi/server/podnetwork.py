@@ -21,7 +21,7 @@ from aiohttp.client_proto import ResponseHandler
 from yarl import URL
 
 from kapi.errors import ApiError
-from kapi.server.kubelet import Kubelets, has_real_kubelet, url_of
+from kapi.server.kubelet import KubeletClient, has_real_kubelet, url_of
 from kapi.storage.cache import Cache
 from kcore.contracts.private import MACHINE_ANNOTATION, PrivateRanges
 from kcore.env.connector import address_of, new_protocol
@@ -47,7 +47,7 @@ def node_for(address: IPAddress, nodes: Collection[Obj]) -> Obj:
     raise OSError('no node is ready')
 
 
-def agent_of(node: Obj, kubelets: Kubelets) -> upgrade.Address:
+def agent_of(node: Obj, kubelets: KubeletClient) -> upgrade.Address:
     """Where a node's agent listens on the machine's network. Raises OSError."""
     try:
         url = URL(url_of(node))
@@ -80,12 +80,12 @@ class PodNetwork(RealNetwork):
         protocol = factory()
         return (await self.dial(port)).hand_over(protocol), protocol
 
-    async def dial(self, port: int) -> upgrade.Duplex:
+    async def dial(self, port: int) -> upgrade.DuplexStream:
         """Open a connection to a port of the pod, through its agent. Raises OSError."""
         headers = [('Host', self._agent.host), ('Connection', 'Upgrade'), ('Upgrade', 'tcp')]
         try:
             async with asyncio.timeout(2 * CONNECT_TIMEOUT_S):
-                answer = await upgrade.dial(self._net, self._agent, ('POST', f'{self._path}/{port}'), headers)
+                answer = await upgrade.dial_upgrade(self._net, self._agent, ('POST', f'{self._path}/{port}'), headers)
                 if answer.status != 101:
                     try:
                         raise OSError((await answer.body(REFUSAL_BYTES_MAX)).decode(errors='replace'))
@@ -137,9 +137,9 @@ class DirectNetwork(MachineNetwork):
             raise OSError(f'address not allowed: "{self._address}"')
         return await super().connect(factory, self._address, port, tls=tls)
 
-    async def dial(self, port: int) -> upgrade.Duplex:
+    async def dial(self, port: int) -> upgrade.DuplexStream:
         """Open a connection to a port of the pod. Raises OSError."""
-        connection = upgrade.Duplex()
+        connection = upgrade.DuplexStream()
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
             await self.connect(lambda: connection, self._address, port)
         return connection
@@ -151,13 +151,13 @@ class NamedPods(RealNetwork):
     The agent passes the bytes on, so TLS ends in this process.
     """
 
-    def __init__(self, net: Network, cache: Cache, kubelets: Kubelets, private: PrivateRanges) -> None:
+    def __init__(self, net: Network, cache: Cache, kubelets: KubeletClient, private: PrivateRanges) -> None:
         self._net = net
         self._cache = cache
         self._kubelets = kubelets
         self.private = private
 
-    async def dial(self, host: str, port: int) -> upgrade.Duplex:
+    async def dial(self, host: str, port: int) -> upgrade.DuplexStream:
         """Open a connection to a port of the host. Raises OSError."""
         return await self.network_of(host, 'http').dial(port)
 

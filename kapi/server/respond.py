@@ -18,7 +18,7 @@ from kapi.errors import NotAcceptable, headers_of, to_status
 from kapi.registry import table
 from kapi.registry.alias import served_entry
 from kapi.registry.kind import Kind
-from kapi.registry.options import flag, text
+from kapi.registry.options import query_flag, text
 from kapi.schemas import protoencode
 from kapi.server import websockets
 from kapi.server.connection import Connection, WireResponse
@@ -124,7 +124,7 @@ def in_form(ctx: Context, kind: Kind, obj: Obj) -> Obj:
     rv = obj['metadata'].get('resourceVersion')
     meta = {'resourceVersion': rv} if rv else {}
     now = ctx.as_of or ctx.server.env.clock.wall()
-    return table.table(kind, [obj], now, include=include, meta=meta, version=ctx.form.version)
+    return table.build_table(kind, [obj], now, include=include, meta=meta, version=ctx.form.version)
 
 
 def obj_reply(ctx: Context, kind: Kind, obj: Obj, status: int = 200) -> Reply:
@@ -321,7 +321,7 @@ def _head(ctx: Context, reply: Reply, response: web.StreamResponse, *, zipped: b
 def wants_indentation(ctx: Context) -> bool:
     """Whether to indent JSON: as the `pretty` parameter says, and without it for browsers, curl and wget."""
     if 'pretty' in ctx.info.query:
-        return flag(ctx.info.query, 'pretty')
+        return query_flag(ctx.info.query, 'pretty')
     return ctx.raw.headers.get('User-Agent', '').startswith(INTERACTIVE_AGENTS)
 
 

@@ -8,9 +8,9 @@ from functools import partial
 
 from aiohttp import web
 
-from kapi.registry.kind import READ_WRITE, Kind, Scale, Status
-from kapi.registry.scale import SCALES
-from kapi.registry.write import STATUS, WHOLE, Rules
+from kapi.registry.kind import READ_WRITE, Kind, ScaleSubresource, StatusSubresource
+from kapi.registry.scale import SCALE_KIND
+from kapi.registry.write import MAIN_RESOURCE_RULES, STATUS_RULES, UpdateRules
 from kapi.server import parts
 from kapi.server.context import Context, Handler, Reply
 from kapi.server.handlers import (
@@ -69,8 +69,8 @@ class Subresource:
     verbs: tuple[str, ...]
     handler: Handler
     """`standard` serves get, update and patch of the object. Another handler refuses by an error of `kapi.errors`."""
-    rules: Rules = WHOLE
-    """What a write may change: `WHOLE`, `STATUS`, or a `Part`."""
+    rules: UpdateRules = MAIN_RESOURCE_RULES
+    """What a write may change: `MAIN_RESOURCE_RULES`, `STATUS_RULES`, or a `Part`."""
     body: Resource | None = None
     """The type of the subresource's request body, if that is not the object itself."""
     is_proxy: bool = False
@@ -103,11 +103,13 @@ SUBRESOURCES: Mapping[tuple[str, str], tuple[Subresource, ...]] = {
     ('', 'nodes'): (_proxy('NodeProxyOptions'),),
     ('', 'serviceaccounts'): (Subresource('token', ('create',), token.token, body=token.TOKEN_REQUESTS.resource),),
     ('', 'services'): (_proxy('ServiceProxyOptions'),),
-    ('certificates.k8s.io', 'certificatesigningrequests'): (Subresource('approval', READ_WRITE, standard, STATUS),),
+    ('certificates.k8s.io', 'certificatesigningrequests'): (
+        Subresource('approval', READ_WRITE, standard, STATUS_RULES),
+    ),
 }
 """The special subresources, by group and plural. A kind declares `status` and `scale` itself, as a CRD does."""
 
-_STATUS = Subresource('status', READ_WRITE, standard, STATUS)
+_STATUS = Subresource('status', READ_WRITE, standard, STATUS_RULES)
 
 
 def subresources_of(kind: Kind) -> tuple[Subresource, ...]:
@@ -121,7 +123,7 @@ def subresource_of(kind: Kind, name: str) -> Subresource | None:
     return None
 
 
-def _generic(declared: Status | Scale) -> Subresource:
-    if isinstance(declared, Status):
+def _generic(declared: StatusSubresource | ScaleSubresource) -> Subresource:
+    if isinstance(declared, StatusSubresource):
         return _STATUS
-    return Subresource(declared.name, declared.verbs, partial(scale.serve, declared), body=SCALES.resource)
+    return Subresource(declared.name, declared.verbs, partial(scale.serve, declared), body=SCALE_KIND.resource)

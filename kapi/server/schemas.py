@@ -6,14 +6,14 @@ One object per server, so that schemas of custom resources can come and go witho
 from __future__ import annotations
 
 from kapi import schemas as builtin
-from kapi.crd.openapi import component_name, components
+from kapi.crd.openapi import component_name, component_schemas
 from kapi.errors import BadRequest, UndecodableObject
 from kapi.registry.kind import Kind
-from kapi.registry.options import Validation
-from kapi.schemas.builtin import definitions
+from kapi.registry.options import FieldValidation
+from kapi.schemas.builtin import builtin_definitions
 from kapi.schemas.decode import KindMismatch
 from kapi.schemas.protobuf import decode
-from kapi.schemas.structural import Structural
+from kapi.schemas.structural import StructuralSchema
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -25,20 +25,20 @@ from kcore.steps import Steps
 class Schemas:
     def __init__(self, gates: Gates = DEFAULT) -> None:
         self.gates = gates
-        self._custom: dict[tuple[str, str, str], Structural] = {}
+        self._custom: dict[tuple[str, str, str], StructuralSchema] = {}
 
-    def add_custom(self, resource: Resource, schema: Structural) -> None:
+    def add_custom(self, resource: Resource, schema: StructuralSchema) -> None:
         self._custom[resource.group, resource.version, resource.kind] = schema
 
     def remove_custom(self, resource: Resource) -> None:
         self._custom.pop((resource.group, resource.version, resource.kind), None)
 
-    def custom(self, resource: Resource) -> Structural | None:
+    def custom(self, resource: Resource) -> StructuralSchema | None:
         """The schema of a custom resource."""
         return self._custom.get((resource.group, resource.version, resource.kind))
 
     def find(self, resource: Resource) -> builtin.Schema | None:
-        return definitions(self.gates).find(resource.group, resource.version, resource.kind)
+        return builtin_definitions(self.gates).find(resource.group, resource.version, resource.kind)
 
     def node(self, resource: Resource) -> Node:
         """The structural schema, `ANY` where none is known."""
@@ -49,7 +49,7 @@ class Schemas:
         return schema.root if schema is not None else ANY
 
     def conform(
-        self, resource: Resource, obj: Obj, validation: Validation, *, strict_error: str = ''
+        self, resource: Resource, obj: Obj, validation: FieldValidation, *, strict_error: str = ''
     ) -> tuple[Obj, list[str]]:
         """The object in its normal form, without unknown fields, and warnings.
 
@@ -63,7 +63,7 @@ class Schemas:
             if custom is not None:
                 return custom.conform(obj, validation, strict_error)
             assert schema is not None
-            return builtin.conform(obj, schema, validation, strict_error)
+            return builtin.conform_to_schema(obj, schema, validation, strict_error)
         except KindMismatch as e:
             raise UndecodableObject(e.kind, e.version, e.why) from e
 
@@ -94,4 +94,4 @@ class Schemas:
         own = self.custom(r)
         if own is None:
             return builtin.components(r.group, r.version, [r.kind], self.gates)
-        return (yield from components(kind, own.props))
+        return (yield from component_schemas(kind, own.props))

@@ -10,32 +10,32 @@ from aiohttp import web
 
 from kapi import kinds, requestinfo
 from kapi.admission import plugins
-from kapi.admission.chain import Chain
+from kapi.admission.chain import AdmissionChain
 from kapi.admission.configuration import load_settings
-from kapi.admission.policies import DEFINITIONS, POLICY_RESOURCES
-from kapi.admission.switches import Switches
+from kapi.admission.policies import CRD_PREFIX, POLICY_RESOURCES
+from kapi.admission.switches import PluginSwitches
 from kapi.admission.webhooks.client import WebhookClient
 from kapi.aggregation.aggregator import Aggregator
-from kapi.audit.audit import Rotation, audit_log
+from kapi.audit.audit import LogRotation, audit_log
 from kapi.authn.build import Authentication
 from kapi.authz.build import Authorization
-from kapi.backends import ROUTES, Transport
-from kapi.catchup.relay import Relay
+from kapi.backends import SERVICE_LOOKUP_PREFIXES, BackendTransport
+from kapi.catchup.relay import CatchUpRelay
 from kapi.cluster_hosts import in_cluster
 from kapi.config import ApiConfig
-from kapi.crd.registrar import Registrar
+from kapi.crd.registrar import CrdRegistrar
 from kapi.errors import BadRequest
-from kapi.faults.engine import Faults
+from kapi.faults.engine import FaultInjector
 from kapi.flow import inflight
-from kapi.flow.fairness import Fairness
+from kapi.flow.fairness import PriorityAndFairness
 from kapi.flow.stats import FlowCollector
 from kapi.history.service import History
 from kapi.loops import bootstrap, flows, manifests, trust
-from kapi.loops.addons import Addons
+from kapi.loops.addons import AddonInstaller
 from kapi.loops.apiservices import ApiServices
 from kapi.loops.definitions import DefinitionLoop
 from kapi.loops.faults import FaultRules
-from kapi.loops.legacytokens import note_use
+from kapi.loops.legacytokens import record_token_use
 from kapi.loops.removed import forget_removed
 from kapi.loops.repair import AddressRepair
 from kapi.loops.staleness import end_stale_watches
@@ -51,7 +51,7 @@ from kapi.server.context import Context, Reply
 from kapi.server.discovery import Discovery
 from kapi.server.gap_cases import record_settings
 from kapi.server.helm import HelmClients
-from kapi.server.kubelet import Kubelets
+from kapi.server.kubelet import KubeletClient
 from kapi.server.metrics import Metrics, StateCollector
 from kapi.server.openapi import OpenApi
 from kapi.server.pipeline import serve
@@ -64,14 +64,14 @@ from kapi.storage.base import Storage, StorageError
 from kapi.storage.cache import Cache
 from kapi.storage.delayed import DelayedCopy
 from kapi.ui import files as ui
-from kapi.usage.figures import Figures
-from kapi.usage.trends import Trends
+from kapi.usage.figures import NodeUsageCache
+from kapi.usage.trends import UsageTrends
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import outer_collection
-from kcore.contracts.pace import KUBERNETES, MUTATED_KIND, PARAM_KIND, POLICY, WEBHOOK, Delay
+from kcore.contracts.pace import KUBERNETES_PACE, MUTATED_KIND, PARAM_KIND, POLICY, WEBHOOK, Delay
 from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
-from kcore.features.choice import Choice
+from kcore.features.choice import ReleaseChoice
 from kcore.network.deadlines import Deadlines
 from kcore.network.proxy_choice import ProxyChoice
 from kcore.network.served_request import HttpRequest
@@ -80,7 +80,7 @@ from kcore.network.served_request import HttpRequest
 class ApiServer(Services):
     """Builds the services and owns their lifetime. `cache.start` and `bootstrap` make it ready."""
 
-    def __init__(self, config: ApiConfig, env: Env, storage: Storage, choice: Choice | None = None) -> None:
+    def __init__(self, config: ApiConfig, env: Env, storage: Storage, choice: ReleaseChoice | None = None) -> None:
         """Build the server's parts.
 
         `choice` is the stored release settings; by default those of `config` apply. Raises BadSetting.
@@ -89,7 +89,7 @@ class ApiServer(Services):
         self.gaps = GapRecorder(env, config.gap_dir, collection=outer_collection())
         self.env = env
         self.started = env.clock.wall()
-        self.choice = choice or Choice.of(record.requested_by(config))
+        self.choice = choice or ReleaseChoice.of(record.requested_by(config))
         self.follows_record = choice is not None
         self.gates = gates = self.choice.gates
         self.deprecated_uses = DeprecatedUses()
@@ -99,7 +99,7 @@ class ApiServer(Services):
         self.storage = storage
         self.cache = Cache(current, env, config.watch_history_mib << 20)
         self.history = History(config, env, self.cache, storage)
-        self.catalog = Catalog(apis.served(self.choice), gates)
+        self.catalog = Catalog(apis.served_kinds(self.choice), gates)
         self.schemas = Schemas(gates)
         proxies = ProxyChoice(env.clock, partial(in_cluster, self.cache))
         self._authorization = Authorization(config, env, self.cache, gates, proxies)
@@ -111,16 +111,16 @@ class ApiServer(Services):
             self.cache,
             gates,
             proxies=proxies,
-            note_use=lambda secret: note_use(self.own, secret),
+            note_use=lambda secret: record_token_use(self.own, secret),
             note_expiry=self.metrics.certificate_expiry.add,
         )
         self.authn = self.authentication.union
         self.tokens = self.authentication.tokens
-        self.kubelets = Kubelets(config, env)
+        self.kubelets = KubeletClient(config, env)
         self.pods = pods = NamedPods(env.net, self.cache, self.kubelets, PrivateRanges(config.private_ranges))
         self._copies: list[DelayedCopy] = []
-        routes = self._paced(ROUTES, WEBHOOK, ticks=False)
-        transport = partial(Transport, routes, env, pods, pods.private, proxies=proxies)
+        routes = self._paced(SERVICE_LOOKUP_PREFIXES, WEBHOOK, ticks=False)
+        transport = partial(BackendTransport, routes, env, pods, pods.private, proxies=proxies)
         self.transport = transport(config.proxy_client_pair)
         self.webhooks = WebhookClient(transport(detours=self.transport.detours))
         self.admission = self._admission_chain()
@@ -137,16 +137,18 @@ class ApiServer(Services):
         reads_max = config.max_requests_inflight
         writes_max = config.max_mutating_requests_inflight
         self.in_flight = inflight.InFlight(reads_max, writes_max)
-        self.fairness = Fairness(self.cache, reads_max + writes_max or inflight.UNLIMITED_SEATS, env.clock.monotonic)
-        rotation = Rotation((config.audit_log_maxsize or 100) * 2**20, config.audit_log_maxbackup)
+        self.fairness = PriorityAndFairness(
+            self.cache, reads_max + writes_max or inflight.UNLIMITED_SEATS, env.clock.monotonic
+        )
+        rotation = LogRotation((config.audit_log_maxsize or 100) * 2**20, config.audit_log_maxbackup)
         self.audit_log = audit_log(config.audit_policy_file, config.audit_log_path, env, rotation, gates)
-        self.faults = Faults(env.rng)
-        self.relay = Relay(self.cache, env, config.advertise or config.listen)
-        self.figures = Figures(self.kubelets.summary, env.clock)
-        self.trends = Trends(self.figures, self.cache, env.clock)
-        self.custom = Registrar(self.cache, self.catalog, self.schemas, self.transport, env.new_uid, gaps=self.gaps)
+        self.faults = FaultInjector(env.rng)
+        self.relay = CatchUpRelay(self.cache, env, config.advertise or config.listen)
+        self.figures = NodeUsageCache(self.kubelets.summary, env.clock)
+        self.trends = UsageTrends(self.figures, self.cache, env.clock)
+        self.custom = CrdRegistrar(self.cache, self.catalog, self.schemas, self.transport, env.new_uid, gaps=self.gaps)
         self.helm = HelmClients()
-        self._addons = Addons(self.own.of_additions(), self.catalog, self.custom, config.chosen_addons)
+        self._addons = AddonInstaller(self.own.of_additions(), self.catalog, self.custom, config.chosen_addons)
         self.aggregator = Aggregator(self.cache, self.transport)
         self.discovery = Discovery(self.catalog, self.aggregator, subresources_of)
         self.openapi = OpenApi(self.catalog, self.schemas, self.aggregator, subresources_of)
@@ -158,12 +160,12 @@ class ApiServer(Services):
 
     def _paced(self, prefixes: tuple[str, ...], delay: Delay, *, ticks: bool) -> Cache | DelayedCopy:
         """The cache, or at Kubernetes' pace a delayed copy of these resources."""
-        if self.config.pace != KUBERNETES:
+        if self.config.pace != KUBERNETES_PACE:
             return self.cache
         self._copies.append(DelayedCopy(self.cache, self.env.clock, prefixes, delay, ticks=ticks))
         return self._copies[-1]
 
-    def _admission_chain(self) -> Chain:
+    def _admission_chain(self) -> AdmissionChain:
         """Load the admission settings and manifests, and build the chain. Raises BadSetting."""
         config = self.config
         admission = load_settings(config.admission_control_config_file, self.env.disk, config.mounted)
@@ -185,12 +187,12 @@ class ApiServer(Services):
             gates=self.gates,
             static=self.manifests.objects if self.manifests else {},
             policies=self._paced(POLICY_RESOURCES, POLICY, ticks=True),
-            definitions=self._paced((DEFINITIONS,), PARAM_KIND, ticks=True),
-            mutable_definitions=self._paced((DEFINITIONS,), MUTATED_KIND, ticks=True),
+            definitions=self._paced((CRD_PREFIX,), PARAM_KIND, ticks=True),
+            mutable_definitions=self._paced((CRD_PREFIX,), MUTATED_KIND, ticks=True),
             pod_security=self.pod_security,
             pace=config.pace,
         )
-        switches = Switches(
+        switches = PluginSwitches(
             config.enable_admission_plugins,
             config.disable_admission_plugins,
             config.admission_modules,

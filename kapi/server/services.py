@@ -5,22 +5,22 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime
 
-from kapi.admission.chain import Chain
+from kapi.admission.chain import AdmissionChain
 from kapi.admission.podsecurity.settings import PodSecuritySettings
 from kapi.aggregation.aggregator import Aggregator
 from kapi.audit.audit import AuditLog
 from kapi.authn.build import Authentication
-from kapi.authn.tokens import Tokens
+from kapi.authn.tokens import TokenIssuer
 from kapi.authn.union import Authenticators
 from kapi.authz.rbac import Rbac
 from kapi.authz.union import Authorizers
-from kapi.backends import Transport
-from kapi.catchup.relay import Relay
+from kapi.backends import BackendTransport
+from kapi.catchup.relay import CatchUpRelay
 from kapi.config import ApiConfig
-from kapi.crd.registrar import Registrar
-from kapi.faults.engine import Faults
-from kapi.faults.rule import Request
-from kapi.flow.fairness import Fairness
+from kapi.crd.registrar import CrdRegistrar
+from kapi.faults.engine import FaultInjector
+from kapi.faults.rule import MatchedRequest
+from kapi.flow.fairness import PriorityAndFairness
 from kapi.flow.inflight import InFlight
 from kapi.history.service import History
 from kapi.registry.catalog import Catalog
@@ -28,18 +28,18 @@ from kapi.registry.store import Registry
 from kapi.release.clients import DeprecatedUses
 from kapi.server.discovery import Discovery
 from kapi.server.helm import HelmClients
-from kapi.server.kubelet import Kubelets
+from kapi.server.kubelet import KubeletClient
 from kapi.server.metrics import Metrics
 from kapi.server.openapi import OpenApi
 from kapi.server.podnetwork import NamedPods
 from kapi.server.schemas import Schemas
 from kapi.storage.base import Storage
 from kapi.storage.cache import Cache
-from kapi.usage.figures import Figures
-from kapi.usage.trends import Trends
+from kapi.usage.figures import NodeUsageCache
+from kapi.usage.trends import UsageTrends
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.env import Env
-from kcore.features.choice import Choice
+from kcore.features.choice import ReleaseChoice
 from kcore.features.gates import Gates
 from kcore.network.deadlines import Deadlines
 
@@ -58,7 +58,7 @@ class Services:
     gaps: GapRecorder
 
     # the release
-    choice: Choice
+    choice: ReleaseChoice
     gates: Gates
     follows_record: bool
     """Whether the server starts again when the store's record of the release changes."""
@@ -72,42 +72,42 @@ class Services:
     catalog: Catalog
     schemas: Schemas
     registry: Registry
-    custom: Registrar
+    custom: CrdRegistrar
     history: History
     helm: HelmClients
 
     # access
     authentication: Authentication
     authn: Authenticators
-    tokens: Tokens
+    tokens: TokenIssuer
     authz: Authorizers
     rbac: Rbac
-    admission: Chain
+    admission: AdmissionChain
     pod_security: PodSecuritySettings
     audit_log: AuditLog | None
 
     # load
     deadlines: Deadlines
-    fairness: Fairness
+    fairness: PriorityAndFairness
     in_flight: InFlight
     streams: int = 0
     """The number of upgraded connections that are being relayed."""
 
     # tests of clients
-    faults: Faults
-    relay: Relay
-    on_request: Callable[[Request], None] | None = None
+    faults: FaultInjector
+    relay: CatchUpRelay
+    on_request: Callable[[MatchedRequest], None] | None = None
     """Called for each authenticated request, before authorization."""
     on_response: Callable[[int, object, list[str]], None] | None = None
     """Called in the task of each request, with the status, the body and the warnings of its answer."""
 
     # other servers
-    kubelets: Kubelets
+    kubelets: KubeletClient
     pods: NamedPods
-    figures: Figures
-    trends: Trends
+    figures: NodeUsageCache
+    trends: UsageTrends
     aggregator: Aggregator
-    transport: Transport
+    transport: BackendTransport
 
     # documents
     discovery: Discovery

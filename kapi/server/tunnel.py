@@ -69,7 +69,7 @@ async def _pass_on(
         sent.append(('Content-Length', '0'))
     try:
         async with asyncio.timeout(ANSWER_TIMEOUT_S):
-            answer = await upgrade.dial(net, address, (ctx.raw.method, target), sent)
+            answer = await upgrade.dial_upgrade(net, address, (ctx.raw.method, target), sent)
     except (OSError, TimeoutError, upgrade.UpgradeError) as e:
         why = str(e) or 'no answer in time'
         raise Unreached(f'dial tcp {host}: {why}') from e
@@ -82,7 +82,7 @@ async def _pass_on(
         await upgrade.join(client, answer.connection, split=Frames().split if framed else None)
     finally:
         answer.connection.close()
-    return upgrade.Upgraded()
+    return upgrade.UpgradedResponse()
 
 
 async def _refusal(answer: upgrade.Answer) -> web.Response:

@@ -17,7 +17,7 @@ from kapi.server.context import Context
 from kapi.server.lists import CHUNK_BYTES
 from kapi.server.negotiation import PARTIAL, PROTOBUF, Form
 from kapi.server.respond import dump, protobuf_body, shown
-from kapi.storage.entries import CacheEntry, Render, frame
+from kapi.storage.entries import CacheEntry, EntryRenderer, encode_watch_event
 from kapi.storage.watchers import Deliveries, Delivery
 from kcore.meta.objects import Obj
 
@@ -30,10 +30,10 @@ WITHOUT_COLUMNS = {'columnDefinitions': None}
 class View:
     """How this watch renders the objects of events. If `render` is None, it sends them as they are."""
 
-    render: Render | None
+    render: EntryRenderer | None
     name: str = ''
     """The view's cache key. Views of one resource that have the same name give the same bytes."""
-    frame: Callable[[str, bytes], bytes] = frame
+    frame: Callable[[str, bytes], bytes] = encode_watch_event
     columns: list[Obj] | None = None
     """The column definitions of a view of Tables. Only the first event of a watch has them."""
 
@@ -70,14 +70,14 @@ def _texts(deliveries: Deliveries) -> dict[str, bytes]:
     return {}
 
 
-def _once(name: str, render: Render) -> View:
+def _once(name: str, render: EntryRenderer) -> View:
     """A view that renders each entry once, under `name`, for all watchers."""
     return View(lambda entry: entry.view(name, render), name)
 
 
 def notice(ctx: Context, kind: str, obj: Obj) -> bytes:
     """The frame of a bookmark or an error."""
-    return (protoencode.watch_frame if ctx.form.media == PROTOBUF else frame)(
+    return (protoencode.watch_frame if ctx.form.media == PROTOBUF else encode_watch_event)(
         kind, dump(obj, ctx.form, ctx.server.gates)
     )
 
@@ -94,7 +94,7 @@ def view_of(ctx: Context, kind: Kind) -> View:
         def rows(entry: CacheEntry) -> bytes:
             meta = {'resourceVersion': str(entry.rv)}
             obj = served_entry(kind, entry).glance()
-            whole = table.table(kind, [obj], now(), include=include, meta=meta, version=form.version)
+            whole = table.build_table(kind, [obj], now(), include=include, meta=meta, version=form.version)
             return orjson.dumps(whole | WITHOUT_COLUMNS)
 
         name = f'table/{kind.resource.api_version}/{kind.edition}/{form.version}/{include}'

@@ -45,14 +45,14 @@ from kapi.storage.history import HISTORY_BYTES_MAX, Total, WatchHistory, trim
 from kapi.storage.replaced import Replaced
 from kapi.storage.resource import ResourceCache
 from kapi.storage.runs import Runs
-from kapi.storage.watchers import Filter, Watcher, wake
+from kapi.storage.watchers import Watcher, WatchFilter, wake
 from kcore.env import Env
 
 log = structlog.get_logger('kapi.cache')
 
 REGISTRY = '/registry/'
 MASTER_LEASES = '/registry/masterleases/'
-RELEASE = '/registry/release/'
+RELEASE_PREFIX = '/registry/release/'
 DOTLESS_GROUPS = frozenset({'apps', 'autoscaling', 'batch', 'policy'})
 FUTURE_WAIT_S = 3.0
 """How long a read waits for a revision that the cache has not seen (upstream's blockTimeout)."""
@@ -80,7 +80,7 @@ def resource_prefix(key: str) -> str:
     return f'/registry/{parts[2]}/'
 
 
-class Observer:
+class CacheObserver:
     """A listener to the changes of all resources in the cache. Its methods neither block nor raise."""
 
     def changed(self, events: Iterable[Event]) -> None:
@@ -98,7 +98,7 @@ class Cache:
 
     def __init__(self, storage: Storage, env: Env, history_bytes: int = HISTORY_BYTES_MAX) -> None:
         self.storage = storage
-        self.observers: list[Observer] = []
+        self.observers: list[CacheObserver] = []
         self.on_forget: list[Callable[[str], None]] = []
         """Functions that get the prefix of each resource whose cache is dropped."""
         self._env = env
@@ -430,7 +430,7 @@ class Cache:
 
     # — watching —
 
-    def subscribe(self, prefix: str, scope: str, from_rv: int, only: Filter | None) -> Watcher:
+    def subscribe(self, prefix: str, scope: str, from_rv: int, only: WatchFilter | None) -> Watcher:
         """A watcher of `scope` that will get every change after `from_rv`. Raises Compacted; no await, so no gap."""
         cache = self.resource(prefix)
         if from_rv < cache.history.floor:

@@ -27,10 +27,10 @@ def encode(obj: Obj) -> bytes:
     ordered = {'kind': obj['kind'], 'apiVersion': obj['apiVersion'], 'metadata': None, **obj}
     ordered['metadata'] = metadata
     value = orjson.dumps(ordered)
-    return escaped(value) if obj['kind'] == 'ControllerRevision' else value
+    return with_go_escapes(value) if obj['kind'] == 'ControllerRevision' else value
 
 
-def escaped(value: bytes) -> bytes:
+def with_go_escapes(value: bytes) -> bytes:
     """JSON with the escapes that Go adds. kubectl compares the bytes of a ControllerRevision's data with its own."""
     for character in '<>&\u2028\u2029':
         value = value.replace(character.encode(), b'\\u%04x' % ord(character))
@@ -54,7 +54,7 @@ def clone(obj: Obj) -> Obj:
     return copied
 
 
-def copies(obj: Obj) -> Iterator[Obj]:
+def copies_for_attempts(obj: Obj) -> Iterator[Obj]:
     """Yield `obj` itself, then copies of its original state, for attempts that change their input."""
     pristine = orjson.dumps(obj)
     yield obj

@@ -7,14 +7,14 @@ import math
 from collections.abc import Iterable
 
 from kapi.storage.base import Event
-from kapi.storage.cache import Cache, Observer, resource_prefix
+from kapi.storage.cache import Cache, CacheObserver, resource_prefix
 from kapi.storage.entries import CacheEntry
 from kapi.storage.resource import ResourceCache
 from kcore.contracts.pace import Delay
 from kcore.env import Clock
 
 
-class DelayedCopy(Observer):
+class DelayedCopy(CacheObserver):
     """A copy of some resources of the cache, which is renewed at most once in each period of a delay."""
 
     def __init__(self, cache: Cache, clock: Clock, prefixes: tuple[str, ...], delay: Delay, *, ticks: bool) -> None:

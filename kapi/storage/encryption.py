@@ -25,13 +25,13 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from kapi.storage.base import Batch, Change, Check, Event, KeyMissing, Page, Storage, StorageError, Versioned
-from kapi.storage.scans import rewritten
+from kapi.storage.scans import map_page_items
 from kcore.env import Env
 from kcore.env.disk import read_text
 from kcore.tasks import BadSetting
 
 log = structlog.get_logger('kapi.encryption')
-PREFIXES = ('/registry/secrets/',)
+ENCRYPTED_PREFIXES = ('/registry/secrets/',)
 FLAG = '--encryption-key-file'
 WRONG_KEY = 'The file (pki/encryption.keys) may be damaged: copy it from another server, or restore a backup'
 MAGIC = b'kubeling:aesgcm:v1:'
@@ -51,11 +51,11 @@ class BadKeyFile(BadSetting):
     """A key file that cannot be used; the text names the line, never the key."""
 
 
-class Sealed(StorageError):
+class UndecryptableValue(StorageError):
     """A stored value cannot be decrypted with any of this server's keys."""
 
 
-class UnknownKey(Sealed):
+class UnknownKey(UndecryptableValue):
     """A value is encrypted with a key that this server does not have."""
 
 
@@ -131,7 +131,7 @@ class Sealer:
         try:
             return self._unwrap(key, name.decode(), wrapped).decrypt(nonce, sealed, key.encode())
         except (InvalidTag, UnicodeDecodeError, ValueError):
-            raise Sealed(f'{key}: the stored value is damaged or was sealed for another name') from None
+            raise UndecryptableValue(f'{key}: the stored value is damaged or was sealed for another name') from None
 
     def _unwrap(self, of: str, name: str, wrapped: bytes) -> AESGCM:
         found = self._opened.get((name, wrapped))
@@ -141,7 +141,7 @@ class Sealer:
             try:
                 key = self._keys[name].decrypt(wrapped[:NONCE_BYTES], wrapped[NONCE_BYTES:], MAGIC + name.encode())
             except InvalidTag:
-                raise Sealed(f'{FLAG}: the key "{name}" does not open {of}. {WRONG_KEY}') from None
+                raise UndecryptableValue(f'{FLAG}: the key "{name}" does not open {of}. {WRONG_KEY}') from None
             if len(self._opened) >= OPENED_KEYS_MAX:
                 self._opened.pop(next(iter(self._opened)))
             found = self._opened[name, wrapped] = AESGCM(key)
@@ -187,7 +187,7 @@ class KeyFile:
 
 
 class EncryptedStorage:
-    """A `Storage` that encrypts the values under PREFIXES on writes, and decrypts them on reads.
+    """A `Storage` that encrypts the values under ENCRYPTED_PREFIXES on writes, and decrypts them on reads.
 
     `renewed` gives a new sealer when there are other keys. With `skips`, lists leave out the values that do not open.
     """
@@ -237,7 +237,7 @@ class EncryptedStorage:
             return False
         try:
             self.open(key, value)
-        except Sealed as e:
+        except UndecryptableValue as e:
             log.error('unreadable value skipped', key=key, err=str(e))
             return True
         return False
@@ -272,7 +272,7 @@ class EncryptedStorage:
         page = await self._inner.list(prefix, rv=rv, limit=limit, after=after)
         while not (items := [i for i in page.items if not self._is_skipped(i.key, i.value)]) and page.remaining:
             page = await self._inner.list(prefix, rv=page.rv, limit=limit, after=page.items[-1].key)
-        return Page(await rewritten(self._clear, items), page.rv, page.remaining)
+        return Page(await map_page_items(self._clear, items), page.rv, page.remaining)
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> Versioned:
         if not _covered(key):
@@ -325,7 +325,7 @@ class EncryptedStorage:
         """
         count = 0
         sealer = self._sealer
-        for prefix in PREFIXES:
+        for prefix in ENCRYPTED_PREFIXES:
             after = ''
             while True:
                 page = await self._inner.list(prefix, limit=RESEAL_PAGE_KEYS, after=after)
@@ -357,10 +357,10 @@ class EncryptedStorage:
 
 
 def _covered(key: str) -> bool:
-    return key.startswith(PREFIXES)
+    return key.startswith(ENCRYPTED_PREFIXES)
 
 
-def encrypted(storage: Storage, key_file: Path | None, env: Env, *, skips: bool = False) -> Storage:
+def with_encryption(storage: Storage, key_file: Path | None, env: Env, *, skips: bool = False) -> Storage:
     """Wrap `storage` in encryption if there is a key file. Raises BadKeyFile, OSError."""
     if key_file is None:
         return storage

@@ -16,7 +16,7 @@ from kcore.meta.objects import Obj, get_path
 EventType = Literal['ADDED', 'MODIFIED', 'DELETED']
 VIEWS_MAX = 16
 """The most converted forms that are cached of one custom resource."""
-Render = Callable[['CacheEntry'], bytes]
+EntryRenderer = Callable[['CacheEntry'], bytes]
 """A function that renders an entry in another form, for example as a Table row."""
 FieldPath = str | Callable[[Obj], str]
 """A dotted path, or a function that computes the field."""
@@ -115,7 +115,7 @@ class CacheEntry:
         """The rendered form that `view` has cached under this name, if any."""
         return None if self._views is None else self._views.get(name)
 
-    def view(self, name: str, render: Render) -> bytes:
+    def view(self, name: str, render: EntryRenderer) -> bytes:
         """Render the entry with `render`, and cache the result under `name`."""
         views = self._views
         if views is None:
@@ -183,7 +183,7 @@ class CacheEvent:
         return self._gone
 
 
-def frame(kind: str, body: bytes) -> bytes:
+def encode_watch_event(kind: str, body: bytes) -> bytes:
     """Encode a watch event as one line of JSON."""
     return b'{"type":"%b","object":%b}\n' % (kind.encode(), body)
 

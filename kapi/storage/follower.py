@@ -14,7 +14,7 @@ APPLY_ROWS = 16
 """The cost of updating the derived data for one object, besides decoding it, in the unit of `kcore.steps`."""
 
 
-class Follower:
+class ChangeFollower:
     """Reports each changed object of a resource to a function, when the derived data is needed. Writes pay nothing.
 
     The function gets the key and the current entry, or None for a deleted object. Versions in between are skipped.

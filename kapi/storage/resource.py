@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from kapi.storage.base import Event
 from kapi.storage.entries import CacheEntry, CacheEvent
 from kapi.storage.history import WatchHistory
-from kapi.storage.scans import mapped
-from kapi.storage.watchers import Filter, Hub
+from kapi.storage.scans import map_entries
+from kapi.storage.watchers import Hub, WatchFilter
 from kcore.pacing import SharedPacer
 
 NODE_NAME = 'spec.nodeName'
@@ -49,12 +49,12 @@ class ResourceCache:
         entries = self.entries
         return (entries[k] for k in self.range(prefix))
 
-    async def prepare(self, only: Filter | None) -> None:
+    async def prepare(self, only: WatchFilter | None) -> None:
         """Decode, with pauses, what `candidates` will need to build its index for this filter."""
         if self._by_node is None and only is not None and only.path == NODE_NAME:
-            await mapped(lambda entry: entry.field(NODE_NAME), [*self.entries.values()])
+            await map_entries(lambda entry: entry.field(NODE_NAME), [*self.entries.values()])
 
-    def candidates(self, scope: str, only: Filter | None, after: str = '') -> list[str]:
+    def candidates(self, scope: str, only: WatchFilter | None, after: str = '') -> list[str]:
         """A sorted superset of the keys that the filter selects. `scope` may be the key of one object."""
         if not scope.endswith('/'):
             return [scope] if scope in self.entries and scope > after else []

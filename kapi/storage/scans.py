@@ -26,7 +26,9 @@ def cost_of(entry: CacheEntry) -> int:
     return ENTRY_ROWS + entry.size // ROW_BYTES
 
 
-async def mapped(function: Callable[[CacheEntry], T], entries: Sequence[CacheEntry], *, weight: int = 1) -> list[T]:
+async def map_entries(
+    function: Callable[[CacheEntry], T], entries: Sequence[CacheEntry], *, weight: int = 1
+) -> list[T]:
     """The result of the function for each entry. The function is called in the order of the entries.
 
     weight: what one call costs, as a multiple of `cost_of` its entry.
@@ -42,7 +44,7 @@ async def mapped(function: Callable[[CacheEntry], T], entries: Sequence[CacheEnt
     return await run_in_slices(steps())
 
 
-async def rewritten(function: Callable[[Versioned], Versioned], items: Sequence[Versioned]) -> list[Versioned]:
+async def map_page_items(function: Callable[[Versioned], Versioned], items: Sequence[Versioned]) -> list[Versioned]:
     """The result of a cheap function, such as decryption, for each item of a page from the store."""
 
     def steps() -> Steps[list[Versioned]]:
@@ -55,7 +57,7 @@ async def rewritten(function: Callable[[Versioned], Versioned], items: Sequence[
     return await run_in_slices(steps())
 
 
-async def selected(
+async def first_matches(
     matches: Callable[[CacheEntry], bool], entries: Sequence[CacheEntry], limit: int = 0
 ) -> list[CacheEntry]:
     """The first `limit` entries that match, or all of them if the limit is 0."""

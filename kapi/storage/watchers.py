@@ -8,9 +8,9 @@ served in rounds, some in each event-loop iteration. A member gets all that it l
 once, unless more writes of the resource are on their way to the store. Then it waits for their events, but at most
 about as long as a round takes.
 
-A publisher never waits. A watcher whose buffer is full is cut: it gets `Overflow`, its connection is closed, and its
-client lists again or resumes from the last version it saw. Any other watcher that the server no longer serves is ended:
-it gets its buffer and then `Ended`, and its client sees a complete response.
+A publisher never waits. A watcher whose buffer is full is cut: it gets `WatchOverflow`, its connection is closed, and
+its client lists again or resumes from the last version it saw. Any other watcher that the server no longer serves is
+ended: it gets its buffer and then `WatchEnded`, and its client sees a complete response.
 """
 
 from __future__ import annotations
@@ -40,15 +40,15 @@ GATHER_S_MAX = 0.025
 With 500 watchers and ten writers, the wait saves a fifth of the server's time and shortens the slowest deliveries.
 """
 
-Matches = Callable[[CacheEntry], bool]
+EntryPredicate = Callable[[CacheEntry], bool]
 
 
 @dataclass(frozen=True, slots=True)
-class Filter:
+class WatchFilter:
     """A compiled selector. Filters with the same `identity` select the same objects."""
 
     identity: Hashable
-    matches: Matches = field(compare=False)
+    matches: EntryPredicate = field(compare=False)
     path: FieldPath | None = None
     value: str = ''
     """The value that all selected objects have at `path`, if the filter has a path."""
@@ -69,11 +69,11 @@ class Delivery:
 Deliveries = tuple[Delivery, ...]
 
 
-class Ended(Exception):
+class WatchEnded(Exception):
     """The watcher gets no further changes."""
 
 
-class Overflow(Ended):
+class WatchOverflow(WatchEnded):
     """The watcher was too slow and has been cut."""
 
 
@@ -84,7 +84,7 @@ class Watcher:
         '_buffer', '_closed', '_loop', '_missed', '_size', '_waiter', 'filter', 'groups', 'on_cut', 'progress', 'push',
     )  # fmt: skip
 
-    def __init__(self, only: Filter | None, missed: Sequence[CacheEvent] = ()) -> None:
+    def __init__(self, only: WatchFilter | None, missed: Sequence[CacheEvent] = ()) -> None:
         """`missed` are the events from before the subscription. The first `take` filters them."""
         self.filter = only
         self._missed = missed
@@ -98,7 +98,7 @@ class Watcher:
         self._buffer: list[Delivery] = []
         self._size = 0
         self._waiter: asyncio.Future[None] | None = None
-        self._closed: type[Ended] | None = None
+        self._closed: type[WatchEnded] | None = None
         self.on_cut: Callable[[], None] | None = None
         """Called when the watcher is cut, to break off a write that is stuck."""
         self.progress = 0
@@ -118,12 +118,12 @@ class Watcher:
     def end(self) -> None:
         """Accept no further changes. `take` raises Ended once it has returned the earlier ones."""
         self._catch_up()
-        self._closed = self._closed or Ended
+        self._closed = self._closed or WatchEnded
         self.wake()
 
     def cut(self) -> None:
         """Abort the watch: what is buffered is dropped, the next `take` raises Overflow."""
-        self._closed = Overflow
+        self._closed = WatchOverflow
         self._size = 0
         self._buffer.clear()
         self._missed = ()
@@ -171,7 +171,7 @@ class Watcher:
         pacer = Pacer()
         deliveries: list[Delivery] = []
         for event in self._missed:
-            deliveries += replay(matches, (event,))
+            deliveries += replay_events(matches, (event,))
             await pacer.spend(2 * cost_of(event.entry) if matches else 1)  # a selector reads both versions
         self._missed = ()
         self._buffer[:0] = deliveries
@@ -225,7 +225,7 @@ def wake(waiters: Iterable[asyncio.Future[None]]) -> None:
             waiter.set_result(None)
 
 
-def _transition(matches: Matches, event: CacheEvent) -> EventType | None:
+def _transition(matches: EntryPredicate, event: CacheEvent) -> EventType | None:
     """The event type that a watcher with this selector sees for a change; None if it sees nothing."""
     if event.type == 'ADDED':
         return 'ADDED' if matches(event.entry) else None
@@ -238,7 +238,7 @@ def _transition(matches: Matches, event: CacheEvent) -> EventType | None:
     return 'DELETED' if before else None
 
 
-def replay(matches: Matches | None, events: Iterable[CacheEvent]) -> list[Delivery]:
+def replay_events(matches: EntryPredicate | None, events: Iterable[CacheEvent]) -> list[Delivery]:
     """The deliveries that a watcher with this filter would have received for past events."""
     if matches is None:
         return [Delivery(e.type, e) for e in events]
@@ -249,7 +249,7 @@ Route = tuple[str, FieldPath | None, str]
 """The key under which watchers are indexed: their scope, and the field and value that their selector requires."""
 
 
-def _route(scope: str, only: Filter | None) -> Route:
+def _route(scope: str, only: WatchFilter | None) -> Route:
     return (scope, None, '') if only is None else (scope, only.path, only.value)
 
 
@@ -259,7 +259,7 @@ class Hub:
     def __init__(self) -> None:
         self.expected: set[str] = set()
         """The keys of this server's writes whose events have not arrived yet."""
-        self._groups: dict[Route, dict[Filter | None, Group]] = {}
+        self._groups: dict[Route, dict[WatchFilter | None, Group]] = {}
         self._paths: dict[str, Counter[FieldPath | None]] = {}
         """By scope: the number of watchers that are routed by each field."""
         self._due: dict[Group, None] = {}

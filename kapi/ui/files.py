@@ -18,7 +18,7 @@ from pathlib import Path
 import orjson
 from aiohttp import web
 
-from kcore.logql.fields import RULE
+from kcore.logql.fields import LEVEL_RULES
 from kcore.network.served_request import HttpRequest
 
 ROOT = Path(__file__).with_name('static')
@@ -93,7 +93,7 @@ def _files() -> dict[str, Path]:
 @cache
 def _content(file: Path, *, zipped: bool) -> tuple[bytes, str]:
     """The body of a static file, compressed if `zipped`, and its ETag."""
-    body = b'export default %s;\n' % orjson.dumps(RULE) if file == LEVELS else file.read_bytes()
+    body = b'export default %s;\n' % orjson.dumps(LEVEL_RULES) if file == LEVELS else file.read_bytes()
     if zipped != (file.suffix == '.gz'):
         body = gzip.compress(body, mtime=0) if zipped else gzip.decompress(body)
     return body, f'"{hashlib.sha256(body).hexdigest()[:20]}"'

@@ -38,7 +38,7 @@ class _Asked:
     """The monotonic time until which the answer is cached; infinite while the request runs."""
 
 
-class Figures:
+class NodeUsageCache:
     def __init__(self, fetch: Fetch, clock: Clock) -> None:
         """Set up the cache of usage summaries. `fetch` gives the summary of a Node, or raises Unreachable."""
         self._fetch = fetch

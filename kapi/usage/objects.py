@@ -44,14 +44,14 @@ def _measured(kind: Kind, of: Obj, stats: Obj, now: datetime) -> Obj:
     }
 
 
-def of_node(node: Obj, summary: Obj | None, now: datetime) -> Obj | None:
+def node_metrics(node: Obj, summary: Obj | None, now: datetime) -> Obj | None:
     """A node's NodeMetrics; None if there are no figures."""
     stats = (summary or {}).get('node') or {}
     usage = _usage(stats)
     return None if usage is None else {**_measured(nodemetrics.KIND, node, stats, now), 'usage': usage}
 
 
-def of_pods(pods: Iterable[Obj], summaries: Mapping[str, Obj], now: datetime) -> list[Obj]:
+def pod_metrics(pods: Iterable[Obj], summaries: Mapping[str, Obj], now: datetime) -> list[Obj]:
     """The PodMetrics of the running pods that have figures for all of their running containers."""
     known = {
         (node, p['podRef']['namespace'], p['podRef']['name']): p for node, s in summaries.items() for p in s['pods']

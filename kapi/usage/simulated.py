@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 
-from kcore.contracts.simulation import scripted
+from kcore.contracts.simulation import script_setting
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, annotations_of, spec_of, status_of
 from kcore.meta.times import format_time
@@ -32,7 +32,9 @@ def _running(pod: Obj) -> list[str]:
 
 def _container(pod: Obj, name: str, stamp: str) -> Obj:
     try:
-        cpu, memory = (quantity.parse(scripted(annotations_of(pod), key, name) or '0') for key in ('cpu', 'memory'))
+        cpu, memory = (
+            quantity.parse(script_setting(annotations_of(pod), key, name) or '0') for key in ('cpu', 'memory')
+        )
     except ValueError:  # the next start of the container reports it
         return {'name': name, **_stats(0, 0, stamp)}
     return {'name': name, **_stats(int(cpu * 10**9), int(memory), stamp)}

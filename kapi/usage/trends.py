@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple, NoReturn
 
 from kapi.storage.cache import Cache
-from kapi.usage.figures import Figures
+from kapi.usage.figures import NodeUsageCache
 from kcore import routine
 from kcore.contracts.simulation import SIMULATED
 from kcore.env import Clock
@@ -32,7 +32,7 @@ _NODES = '/registry/nodes/'
 _LEASES = '/registry/coordination.k8s.io/leases/kube-node-lease/'
 
 
-class Subject(NamedTuple):
+class UsageSubject(NamedTuple):
     """The pod whose usage is recorded, or the node if there is no namespace."""
 
     namespace: str
@@ -54,12 +54,12 @@ class _Series:
     """The memory samples in bytes; 0 where there is no sample."""
 
 
-class Trends:
-    def __init__(self, figures: Figures, cache: Cache, clock: Clock) -> None:
+class UsageTrends:
+    def __init__(self, figures: NodeUsageCache, cache: Cache, clock: Clock) -> None:
         self._figures = figures
         self._cache = cache
         self._clock = clock
-        self._series: dict[Subject, _Series] = {}
+        self._series: dict[UsageSubject, _Series] = {}
         self._times = [(0, 0.0)] * SAMPLES
         """The number and the monotonic time of each sampling round. A round has the same index in all ring buffers."""
         self._rounds = 0
@@ -83,13 +83,13 @@ class Trends:
             name = name_of(node)
             summary = summaries.get(name)
             if summary:
-                self._record(Subject('', name), labels_of(node), [summary['node']], slot)
+                self._record(UsageSubject('', name), labels_of(node), [summary['node']], slot)
                 for stats in summary['pods']:
                     namespace = stats['podRef']['namespace']
                     pod = stats['podRef']['name']
                     entry = self._cache.peek(f'/registry/pods/{namespace}/{pod}')
                     if entry and f'"nodeName":"{name}"'.encode() in entry.value:
-                        subject = Subject(namespace, pod, name, self._tenant(namespace))
+                        subject = UsageSubject(namespace, pod, name, self._tenant(namespace))
                         self._record(subject, entry.labels, stats['containers'], slot)
 
     def _live_nodes(self) -> list[Obj]:
@@ -102,7 +102,7 @@ class Trends:
         entry = self._cache.peek(f'/registry/namespaces/{namespace}') if namespace else None
         return uid_of(entry.obj) if entry else ''
 
-    def _record(self, subject: Subject, labels: Mapping[str, str], parts: Sequence[Obj], slot: int) -> None:
+    def _record(self, subject: UsageSubject, labels: Mapping[str, str], parts: Sequence[Obj], slot: int) -> None:
         """Record a sample of a pod or node as the sum of its `parts`, such as containers.
 
         As in the metrics API, there is no sample until each part has a CPU rate.
@@ -116,7 +116,7 @@ class Trends:
         series.cores[slot] = sum(filter(None, rates)) / 1e9
         series.memory[slot] = sum((part.get('memory') or {}).get('workingSetBytes') or 0 for part in parts)
 
-    def total(self, wanted: Callable[[Subject, Mapping[str, str]], bool]) -> list[Obj]:
+    def total(self, wanted: Callable[[UsageSubject, Mapping[str, str]], bool]) -> list[Obj]:
         """The summed usage of the wanted pods or nodes at each sample, oldest first. Deleted ones count too."""
         chosen = [
             series

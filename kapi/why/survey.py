@@ -11,9 +11,17 @@ from typing import NamedTuple
 from kapi.history.changes import Ref
 from kapi.history.reader import Reader
 from kapi.why.findings import NAMES_MAX, Finding, counted, listed
-from kcore.allocator.inventory import ANY_NODE, Device, DeviceId, Inventory, Usage
-from kcore.allocator.requests import Alternatives, ClassMissing, Effort, OutOfSteps, Request, Selector, requests_of
-from kcore.allocator.search import AllocationError, Search
+from kcore.allocator.inventory import ANY_NODE, Device, DeviceId, DeviceInventory, DeviceUsage
+from kcore.allocator.requests import (
+    Alternatives,
+    ClassMissing,
+    DeviceRequest,
+    DeviceSelector,
+    OutOfSteps,
+    StepLimit,
+    requests_of,
+)
+from kcore.allocator.search import AllocationError, DeviceSearch
 from kcore.features import ungated
 from kcore.meta.devices import DEVICECLASSES, DEVICETAINTRULES, RESOURCECLAIMS, RESOURCESLICES, results_of
 from kcore.meta.gvk import NODES
@@ -43,12 +51,12 @@ class Survey:
     def __init__(self, reader: Reader, namespace: str) -> None:
         self.reader = reader
         self._namespace = namespace
-        self._inventory = Inventory()
-        self._usage = Usage()
+        self._inventory = DeviceInventory()
+        self._usage = DeviceUsage()
         self._holders: dict[DeviceId, list[Obj]] = {}
         self._nodes: dict[str, Mapping[str, str]] | None = None
-        self._selecting = Effort()
-        self._looks = Effort()
+        self._selecting = StepLimit()
+        self._looks = StepLimit()
         self._pacer = Pacer()
 
     async def explain(self, ref: Ref, title: str, claim: Obj) -> list[Finding]:
@@ -113,16 +121,18 @@ class Survey:
         if not await reader.allowed(Ref(NODES)):
             self._nodes = {name: {} for name in sorted({ANY_NODE, *self._inventory.nodes})}
         steps = STEPS_MAX + STEPS_PER_DEVICE * self._inventory.size
-        self._selecting = Effort(steps)
-        self._looks = Effort(steps)
+        self._selecting = StepLimit(steps)
+        self._looks = StepLimit(steps)
 
     async def _node_for(self, requests: Sequence[Alternatives]) -> str | None:
         """The first node on which the requests can be served. Raises AllocationError, OutOfSteps."""
         for name, labels in (self._nodes or {}).items():
             await self._pacer.spend(PAUSE)
             self._looks.spend(self._inventory.shared_pools)
-            looks = Effort(min(STEPS_MAX, self._looks.left))
-            search = Search(self._inventory.on(name, labels), self._usage, self.reader.gates, self._selecting, looks)
+            looks = StepLimit(min(STEPS_MAX, self._looks.left))
+            search = DeviceSearch(
+                self._inventory.on(name, labels), self._usage, self.reader.gates, self._selecting, looks
+            )
             try:
                 if search.run(requests) is not None:
                     return name
@@ -154,7 +164,7 @@ class Survey:
             )
         ]
 
-    async def _shortage(self, request: Request) -> Cause | None:
+    async def _shortage(self, request: DeviceRequest) -> Cause | None:
         """Explain why a request finds too few devices.
 
         Its conditions are applied in turn, and the first that leaves too few is reported.
@@ -164,7 +174,7 @@ class Survey:
         if not left:
             advice = "Install a driver, or declare devices in a node's configuration (`kctl help devices`)."
             return Cause('NoDevices', 'no ResourceSlice publishes a device', advice)
-        search = Search(
+        search = DeviceSearch(
             [(pool, pool.devices) for pool in pools.values()],
             self._usage,
             self.reader.gates,
@@ -195,7 +205,9 @@ class Survey:
                 return cause._replace(clause=clause, table=rows)
         return None
 
-    def _steps(self, request: Request, search: Search, is_settled: Callable[[Device], bool]) -> Iterator[Step]:
+    def _steps(
+        self, request: DeviceRequest, search: DeviceSearch, is_settled: Callable[[Device], bool]
+    ) -> Iterator[Step]:
         for selector in request.selectors:
             yield self._selecting_step(selector)
 
@@ -231,7 +243,7 @@ class Survey:
         yield Step('with enough capacity', lambda device: search.consumption(request, device) is not None, small)
         yield Step('with enough shared counters', search.has_counters, divided)
 
-    def _selecting_step(self, selector: Selector) -> Step:
+    def _selecting_step(self, selector: DeviceSelector) -> Step:
         owner = selector.origin if selector.origin.startswith('class') else 'the request'
         title = f'selector #{selector.number} of {owner}'
 

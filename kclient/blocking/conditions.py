@@ -9,7 +9,7 @@ from kclient.blocking.errors import CommandError
 from kcore.meta.objects import Obj, status_of
 
 
-def predicate(text: str, *, single: bool = False) -> Callable[[Obj | None], bool]:
+def parse_condition(text: str, *, single: bool = False) -> Callable[[Obj | None], bool]:
     """Parse a `--for` condition into a predicate, which gets the object or None if it is missing.
 
     single: as for kubectl, a JSONPath must not find several values, nor a list or an object to compare with a value.

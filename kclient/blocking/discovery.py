@@ -11,27 +11,27 @@ from collections.abc import Iterable
 
 from kclient.blocking.errors import CommandError, Refused
 from kclient.blocking.http import Http
-from kcore.meta.discovery import AGGREGATED, Known, resources, versions
+from kcore.meta.discovery import AGGREGATED, ServedResource, parse_resources, parse_versions
 
 
 class Catalog:
     """All resources, preferred versions first."""
 
-    def __init__(self, known: Iterable[Known]) -> None:
+    def __init__(self, known: Iterable[ServedResource]) -> None:
         self.known = list(known)
 
-    def preferred(self) -> list[Known]:
+    def preferred(self) -> list[ServedResource]:
         """Each resource once, in its preferred version."""
-        first: dict[str, Known] = {}
+        first: dict[str, ServedResource] = {}
         for known in self.known:
             first.setdefault(known.resource.qualified, known)
         return list(first.values())
 
-    def category(self, name: str) -> list[Known]:
+    def category(self, name: str) -> list[ServedResource]:
         """Resources of a category such as `all`; empty when it is none."""
         return [k for k in self.preferred() if name in k.categories]
 
-    def find(self, name: str) -> Known:
+    def find(self, name: str) -> ServedResource:
         """The resource that a user's name for it means. Raises CommandError with kubectl's text."""
         wanted, _, rest = name.lower().partition('.')
         called = [k for k in self.known if wanted in (k.resource.plural, k.singular, k.resource.kind.lower(), *k.short)]
@@ -42,15 +42,15 @@ class Catalog:
             raise CommandError(f'the server doesn\'t have a resource type "{wanted}"{group}')
         return (exact or loose)[0]
 
-    def find_kind(self, api_version: str, kind: str) -> Known | None:
+    def find_kind(self, api_version: str, kind: str) -> ServedResource | None:
         """The resource for a manifest's apiVersion and kind, if the server has it."""
         return next((k for k in self.known if (k.resource.api_version, k.resource.kind) == (api_version, kind)), None)
 
 
 def discover(http: Http) -> Catalog:
-    found: list[Known] = []
+    found: list[ServedResource] = []
     for root in ('/api', '/apis'):
-        for version in versions(http.get(root, accept=AGGREGATED)):
+        for version in parse_versions(http.get(root, accept=AGGREGATED)):
             with contextlib.suppress(Refused):  # an aggregated API that is down must not hide the others
-                found += resources(version, http.get(version.path)) if version.known is None else version.known
+                found += parse_resources(version, http.get(version.path)) if version.known is None else version.known
     return Catalog(found)

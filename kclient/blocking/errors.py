@@ -1,4 +1,4 @@
-"""Command-line errors: one line in kubectl's format, and exit code 1 for all but `Lacking`."""
+"""Command-line errors: one line in kubectl's format, and exit code 1 for all but `UnsupportedUsage`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ class CommandError(Exception):
     """A command failed. The message is what the user reads after `error: `."""
 
 
-class Lacking(Exception):
+class UnsupportedUsage(Exception):
     """A command line is kubectl's, and `kctl` lacks a part of it. No script may take that for an answer."""
 
     EXIT_CODE = 69
@@ -68,14 +68,14 @@ class Unreachable(Exception):
     """No server answered."""
 
 
-class Failures(Exception):
+class ObjectFailures(Exception):
     """The errors of single objects, collected while a command went on with the other objects."""
 
     def __init__(self, errors: Sequence[Exception]) -> None:
         super().__init__('\n'.join(e.among_others() if isinstance(e, Refused) else str(e) for e in errors))
 
 
-def refusal(code: int, body: bytes) -> Refused:
+def error_of_response(code: int, body: bytes) -> Refused:
     """The error for a failed response, with the body's Status, or with one made from the code and the text."""
     try:
         status = json.loads(body)

@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 from urllib.parse import quote, urlencode, urlsplit
 
-from kclient.blocking.errors import CommandError, Unreachable, refusal
+from kclient.blocking.errors import CommandError, Unreachable, error_of_response
 from kclient.errors import ConfigError
 from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
@@ -153,7 +153,7 @@ class Http:
                 continue
             self._warn(response)
             if response.status >= 400:
-                raise refusal(response.status, raw)
+                raise error_of_response(response.status, raw)
             return raw
         raise Unreachable(f'{method} {path}: the server closed the connection')
 
@@ -190,7 +190,7 @@ class Http:
                 sock = connection.sock
                 response = self._send(connection, method, self._url(path, params), body, headers)
             if response.status >= 400:
-                raise refusal(response.status, response.read())
+                raise error_of_response(response.status, response.read())
             sock.settimeout(silence_s)
             while True:
                 if self.timeout_s:
@@ -216,7 +216,7 @@ class Http:
             connection.sock.settimeout(within_s)
             response = self._send(connection, 'GET', self._url(path, params), None, None)
             if response.status >= 400:
-                raise refusal(response.status, response.read())
+                raise error_of_response(response.status, response.read())
         except (http.client.HTTPException, ConnectionError, TimeoutError, ssl.SSLError) as e:
             raise Unreachable(f'GET {path}: {self._why(e)}') from None
         finally:
@@ -305,9 +305,9 @@ class Http:
         """The date and the remedy if the client certificate has expired; else empty. Some servers send no alert."""
         if not self.config.client_cert or isinstance(e, ssl.SSLCertVerificationError):
             return ''
-        from kclient.certificates import validity  # noqa: PLC0415 — it loads `cryptography`, which a command can spare
+        from kclient.certificates import validity_period  # noqa: PLC0415 — it loads `cryptography`, which a command can spare
 
-        _, end = validity(self.config.client_cert)
+        _, end = validity_period(self.config.client_cert)
         if end > RealClock().wall():
             return ''
         return (
@@ -345,9 +345,9 @@ class Http:
         return tls.wrap_socket(raw, server_hostname=name) if tls else raw  # a failed handshake closes the socket
 
 
-def for_command(config: ClientConfig, command: str, acting_as: Headers = ()) -> Http:
+def http_for_command(config: ClientConfig, command: str, acting_as: Headers = ()) -> Http:
     """A connection whose writes name the command as their cause."""
-    own = ('User-Agent', f'kctl/{__version__}'), (causes.HEADER, causes.Cause(command).header())
+    own = ('User-Agent', f'kctl/{__version__}'), (causes.CAUSE_HEADER, causes.Cause(command).header())
     return Http(config, [*own, *acting_as])
 
 

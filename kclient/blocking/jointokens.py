@@ -17,23 +17,23 @@ from datetime import timedelta
 from kclient.blocking.errors import CommandError, Refused
 from kclient.blocking.grants import PUBLIC_INFO
 from kclient.blocking.http import Http
-from kcore.contracts.jointoken import SIGNATURE, detached_signature
+from kcore.contracts.jointoken import SIGNATURE_PREFIX, detached_signature
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_time
 
-ALPHABET = string.ascii_lowercase + string.digits
-SECRETS = '/api/v1/namespaces/kube-system/secrets'
-PUBLIC = '/api/v1/namespaces/kube-public/configmaps'
+TOKEN_ALPHABET = string.ascii_lowercase + string.digits
+TOKEN_SECRETS_PATH = '/api/v1/namespaces/kube-system/secrets'  # noqa: S105 — no secret
+CLUSTER_INFO_PATH = '/api/v1/namespaces/kube-public/configmaps'
 TYPE = 'bootstrap.kubernetes.io/token'
 ROSTER_ENTRY = 'kubeling-roster'
 """The entry of cluster-info that only clusters of `kctl server` have; see `kubeling.cluster.machines.roster`."""
-TTLS = {'agent': '24h', 'server': '2h'}
+TOKEN_TTLS = {'agent': '24h', 'server': '2h'}
 
 
 def new_token(lasts_s: float, description: str) -> tuple[str, Obj]:
     """A bootstrap token and its Secret."""
-    number, secret = (''.join(secrets.choice(ALPHABET) for _ in range(length)) for length in (6, 16))
+    number, secret = (''.join(secrets.choice(TOKEN_ALPHABET) for _ in range(length)) for length in (6, 16))
     data = {
         'token-id': number,
         'token-secret': secret,
@@ -53,29 +53,29 @@ def new_token(lasts_s: float, description: str) -> tuple[str, Obj]:
 
 
 def token_secrets(http: Http) -> list[Obj]:
-    return http.get(SECRETS, {'fieldSelector': f'type={TYPE}'}).get('items') or []
+    return http.get(TOKEN_SECRETS_PATH, {'fieldSelector': f'type={TYPE}'}).get('items') or []
 
 
-def publish(http: Http, signers: Iterable[Obj] = ()) -> None:
+def publish_cluster_info(http: Http, signers: Iterable[Obj] = ()) -> None:
     """Write the cluster's current description to cluster-info. Raises CommandError, Refused.
 
     signers: Secrets of tokens that sign in the same write, so that they work without a gap.
     """
-    content = description(http.config.servers, http.config.ca_data)
+    content = public_kubeconfig(http.config.servers, http.config.ca_data)
     data = {'kubeconfig': content}
     for secret in signers:
         if field_of(secret, 'usage-bootstrap-signing') == 'true':
             number = field_of(secret, 'token-id')
-            data[SIGNATURE + number] = detached_signature(content, number, field_of(secret, 'token-secret'))
+            data[SIGNATURE_PREFIX + number] = detached_signature(content, number, field_of(secret, 'token-secret'))
     meta = {'name': 'cluster-info', 'namespace': 'kube-public'}
-    if not create_once(http, PUBLIC, {'kind': 'ConfigMap', 'metadata': meta, 'data': data}):
+    if not create_once(http, CLUSTER_INFO_PATH, {'kind': 'ConfigMap', 'metadata': meta, 'data': data}):
         merge = {'Content-Type': 'application/merge-patch+json'}
-        http.call('PATCH', f'{PUBLIC}/cluster-info', None, {'data': data}, merge)
+        http.call('PATCH', f'{CLUSTER_INFO_PATH}/cluster-info', None, {'data': data}, merge)
     for resource, obj in PUBLIC_INFO:
         create_once(http, resource.path('kube-public'), obj)
 
 
-def description(servers: Sequence[str], authority: bytes | None) -> str:
+def public_kubeconfig(servers: Sequence[str], authority: bytes | None) -> str:
     """A kubeconfig without a user: where the cluster is, and whom to trust. Raises CommandError."""
     import yaml  # noqa: PLC0415 — only here
 

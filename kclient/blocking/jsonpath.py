@@ -13,29 +13,29 @@ from functools import lru_cache
 from typing import Any
 
 from kclient.blocking.errors import CommandError
-from kcore.meta.jsonpath import QUOTED, NoSuchIndex, Path, PathError, unquote
+from kcore.meta.jsonpath import QUOTED_PATTERN, JsonPath, NoSuchIndex, PathError, unquote
 
 NODES_MAX = 1_000
 """Most expressions in one template."""
-_PART = re.compile(rf"""(?P<text>[^{{]++)|\{{(?P<action>(?:{QUOTED}|[^}}'"])*+)\}}""")
+_PART = re.compile(rf"""(?P<text>[^{{]++)|\{{(?P<action>(?:{QUOTED_PATTERN}|[^}}'"])*+)\}}""")
 
 
 @dataclass(slots=True)
 class Loop:
     """A `{range PATH}…{end}` block of a template."""
 
-    path: Path
-    body: list[Loop | Path | str] = field(default_factory=list)
+    path: JsonPath
+    body: list[Loop | JsonPath | str] = field(default_factory=list)
 
 
-def escaped(text: str) -> str:
+def with_html_escapes(text: str) -> str:
     """JSON with the characters escaped that Go escapes for HTML."""
     return re.sub('[<>&\u2028\u2029]', lambda found: f'\\u{ord(found[0]):04x}', text)
 
 
-def compact(value: Any) -> str:
+def compact_json(value: Any) -> str:
     """JSON as Go writes a map."""
-    return escaped(json.dumps(value, sort_keys=True, separators=(',', ':'), ensure_ascii=False))
+    return with_html_escapes(json.dumps(value, sort_keys=True, separators=(',', ':'), ensure_ascii=False))
 
 
 def relaxed(path: str) -> str:
@@ -45,7 +45,7 @@ def relaxed(path: str) -> str:
 
 
 def _words(values: list[Any]) -> str:
-    return ' '.join(value if isinstance(value, str) else compact(value) for value in values)
+    return ' '.join(value if isinstance(value, str) else compact_json(value) for value in values)
 
 
 def render(template: str, obj: Any, show: Callable[[list[Any]], str] = _words) -> str:
@@ -65,16 +65,16 @@ def find(path: str, obj: Any) -> list[Any]:
 
 
 @lru_cache(maxsize=64)
-def _path(text: str) -> Path:
+def _path(text: str) -> JsonPath:
     try:
-        return Path(relaxed(text.strip()))
+        return JsonPath(relaxed(text.strip()))
     except PathError as e:
         raise CommandError(f'error parsing jsonpath {text}, {e}') from None
 
 
-def _template(text: str) -> list[Loop | Path | str]:
+def _template(text: str) -> list[Loop | JsonPath | str]:
     """Parse a template. Its end also ends its open ranges."""
-    bodies: list[list[Loop | Path | str]] = [[]]
+    bodies: list[list[Loop | JsonPath | str]] = [[]]
     at = count = 0
     while at < len(text):
         part = _PART.match(text, at)
@@ -85,7 +85,7 @@ def _template(text: str) -> list[Loop | Path | str]:
         action = (part['action'] or '').strip()
         if count > NODES_MAX:
             raise CommandError(f'error parsing jsonpath: more than {NODES_MAX} expressions')
-        if part['text'] or re.fullmatch(QUOTED, action):
+        if part['text'] or re.fullmatch(QUOTED_PATTERN, action):
             bodies[-1].append(part['text'] or unquote(action))
         elif re.match(r'range\b', action):
             loop = Loop(_path(action.removeprefix('range')))
@@ -100,7 +100,7 @@ def _template(text: str) -> list[Loop | Path | str]:
     return bodies[0]
 
 
-def _run(body: Iterable[Loop | Path | str], here: Any, show: Callable[[list[Any]], str]) -> Iterator[str]:
+def _run(body: Iterable[Loop | JsonPath | str], here: Any, show: Callable[[list[Any]], str]) -> Iterator[str]:
     for node in body:
         if isinstance(node, str):
             yield node

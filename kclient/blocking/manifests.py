@@ -18,7 +18,7 @@ from kcore.meta.objects import Obj
 
 UTF16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 _BOM_AFTER_SEPARATOR = re.compile(rb'(\n---.*\n)\xef\xbb\xbf')
-SUFFIXES = ('.yaml', '.yml', '.json')
+MANIFEST_SUFFIXES = ('.yaml', '.yml', '.json')
 MANIFEST_BYTES_MAX = 64 * 1024 * 1024
 """The size limit of a file or stream of manifests."""
 
@@ -62,7 +62,9 @@ def _sources(files: Iterable[str], recursive: bool) -> Iterator[tuple[str, bytes
             raise CommandError(f'the path "{name}" does not exist')
         found = [file for path in map(Path, paths) for file in (_below(path, recursive) if path.is_dir() else [path])]
         if not found:
-            raise CommandError(f'error reading [{name}]: recognized file extensions are [{" ".join(sorted(SUFFIXES))}]')
+            raise CommandError(
+                f'error reading [{name}]: recognized file extensions are [{" ".join(sorted(MANIFEST_SUFFIXES))}]'
+            )
         for file in found:
             try:
                 if file.stat().st_size > MANIFEST_BYTES_MAX:
@@ -74,7 +76,7 @@ def _sources(files: Iterable[str], recursive: bool) -> Iterator[tuple[str, bytes
 
 def _below(directory: Path, recursive: bool) -> list[Path]:
     entries = directory.rglob('*') if recursive else directory.iterdir()
-    return sorted(p for p in entries if p.suffix in SUFFIXES and p.is_file())
+    return sorted(p for p in entries if p.suffix in MANIFEST_SUFFIXES and p.is_file())
 
 
 def _bounded(source: str, data: bytes) -> bytes:

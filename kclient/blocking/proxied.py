@@ -10,7 +10,7 @@ from typing import cast
 from urllib.parse import SplitResult, unquote, urlsplit
 
 from kcore.ip import join_address
-from kcore.network.proxies import PORTS, SOCKS
+from kcore.network.proxies import PROXY_PORTS, SOCKS_SCHEMES
 from kcore.network.trust import foreign_client
 
 
@@ -21,7 +21,7 @@ def through(
     url = urlsplit(proxy)
     if url.scheme != 'http':
         return _through_other(url, address, tls, server_name, within_s)
-    way = http.client.HTTPConnection(url.hostname or '', url.port or PORTS['http'], timeout=within_s)
+    way = http.client.HTTPConnection(url.hostname or '', url.port or PROXY_PORTS['http'], timeout=within_s)
     headers = {}
     if url.username is not None:
         who = f'{unquote(url.username)}:{unquote(url.password or "")}'
@@ -41,11 +41,11 @@ def _through_other(
     from python_socks import ProxyError, ProxyType  # noqa: PLC0415 — few machines have such a proxy
     from python_socks.sync.v2 import Proxy  # noqa: PLC0415
 
-    is_socks = url.scheme in SOCKS
+    is_socks = url.scheme in SOCKS_SCHEMES
     proxy = Proxy(
         ProxyType.SOCKS5 if is_socks else ProxyType.HTTP,
         url.hostname or '',
-        url.port or PORTS[url.scheme],
+        url.port or PROXY_PORTS[url.scheme],
         unquote(url.username or '') or None,
         unquote(url.password or '') or None,
         rdns=True,
@@ -66,4 +66,4 @@ def _through_other(
 def _failure(url: SplitResult, e: Exception) -> OSError:
     """The error for a proxy's failure. It has none of the subclasses, which would put the blame on the server."""
     why = e.verify_message if isinstance(e, ssl.SSLCertVerificationError) else e
-    return OSError(f'proxy {join_address(url.hostname or "", url.port or PORTS[url.scheme])}: {why}')
+    return OSError(f'proxy {join_address(url.hostname or "", url.port or PROXY_PORTS[url.scheme])}: {why}')

@@ -23,7 +23,7 @@ from kcore.contracts.clusterset import (
     ROSTER_ANNOTATION,
     SERVICE_LABEL,
     SOURCE_LABEL,
-    Roster,
+    AgentRoster,
     prefix_of,
 )
 from kcore.contracts.federation import EXPORTS, GROUP, IMPORTS
@@ -107,7 +107,7 @@ class Imports:
             self.queue.add(ROSTERS)
             await self._import(key, live, lost, rosters)
 
-    async def _import(self, key: str, live: Sequence[Member], lost: set[str], rosters: dict[str, Roster]) -> None:
+    async def _import(self, key: str, live: Sequence[Member], lost: set[str], rosters: dict[str, AgentRoster]) -> None:
         exports = {member: export for member in live if (export := filled(member.watch(EXPORTS)).get(key))}
         valid = {member: _validity(filled(member.watch(SERVICES)).get(key)) for member in exports}
         sources = [_source(m, export, rosters.get(m.name)) for m, export in exports.items() if valid[m][0]]
@@ -174,7 +174,7 @@ def _from(present: Wanted, members: set[str]) -> list[Ref]:
     return [ref for ref, obj in present.items() if labels_of(obj).get(SOURCE_LABEL) in members]
 
 
-def _roster(member: Member, record: Obj) -> Roster | None:
+def _roster(member: Member, record: Obj) -> AgentRoster | None:
     mapped = status_of(record).get('mappedCIDR')
     if not mapped:
         return None
@@ -182,10 +182,10 @@ def _roster(member: Member, record: Obj) -> Roster | None:
     if not agents:
         return None
     authority = ''.join(c.get('data', {}).get('ca.crt', '') for c in filled(member.watch(CONFIGMAPS, AUTHORITY)).list())
-    return Roster(member.name, prefix_of(mapped), authority, agents) if authority else None
+    return AgentRoster(member.name, prefix_of(mapped), authority, agents) if authority else None
 
 
-def _roster_slice(roster: Roster, reader: str) -> tuple[Ref, Obj]:
+def _roster_slice(roster: AgentRoster, reader: str) -> tuple[Ref, Obj]:
     ref = Ref(ENDPOINTSLICES, 'kube-system', f'clusterset-{roster.member}')
     notes = {ROSTER_ANNOTATION: replace(roster, own=roster.member == reader).encode()}
     metadata = {'labels': MANAGED | {SOURCE_LABEL: roster.member}, 'annotations': notes}
@@ -200,7 +200,7 @@ def _validity(service: Obj | None) -> Verdict:
     return True, 'Valid', 'the Service exists'
 
 
-def _source(member: Member, export: Obj, roster: Roster | None) -> Source:
+def _source(member: Member, export: Obj, roster: AgentRoster | None) -> Source:
     key = key_of(export)
     store = filled(member.watch(ENDPOINTSLICES))
     store.add_indexer(OWNER_LABEL, _service_of)

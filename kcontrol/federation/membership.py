@@ -20,7 +20,7 @@ from kcontrol.federation.model import Ref, Verdict, conditions
 from kcontrol.federation.propagation import STAY
 from kcontrol.federation.routes import agents_of
 from kcontrol.federation.workers import Pending, filled, log
-from kcore.contracts.clusterset import MAPPED
+from kcore.contracts.clusterset import MAPPED_PREFIXES
 from kcore.contracts.federation import (
     ACCOUNT,
     FINALIZER,
@@ -173,7 +173,11 @@ class Membership:
                 taken = {*self._ranges.values(), *(status_of(r).get('mappedCIDR') for r in self._c.list(MEMBERS))}
                 # Clusters of one machine have different pod ranges. So they get different ones here, from any hub.
                 start = int(agents[0].pods.split('.')[1]) % 32
-                free = [cidr for p in MAPPED[start:] + MAPPED[:start] if (cidr := f'{p}0.0/16') not in taken]
+                free = [
+                    cidr
+                    for p in MAPPED_PREFIXES[start:] + MAPPED_PREFIXES[:start]
+                    if (cidr := f'{p}0.0/16') not in taken
+                ]
                 if free:
                     facts['mappedCIDR'] = self._ranges[member.name] = free[0]
         return facts

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kcontrol.federation.model import Ref
-from kcore.contracts.programs import ENFORCE, enforced_level
+from kcore.contracts.programs import ENFORCE_LABEL, enforced_level
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, labels_of, name_of
 
@@ -32,5 +32,5 @@ def weakness(live: Obj, wanted: Obj) -> str:
     level = LEVELS[_level(wanted)]
     return (
         f'namespace {name} enforces {LEVELS[_level(live)]} there, but {level} on the hub; '
-        f'run `kubectl label --overwrite namespace {name} {ENFORCE}={level}` in the member'
+        f'run `kubectl label --overwrite namespace {name} {ENFORCE_LABEL}={level}` in the member'
     )

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from kcore.contracts.balancer import entries_of, served_port
-from kcore.contracts.clusterset import CARRIER_ANNOTATION, Agent, Roster, moved, prefix_of
+from kcore.contracts.clusterset import CARRIER_ANNOTATION, Agent, AgentRoster, prefix_of, with_prefix
 from kcore.contracts.private import MACHINE_ANNOTATION
 from kcore.ip import IPV4, split_address
 from kcore.meta.objects import Obj, annotations_of, condition_is, name_of, spec_of, status_of
@@ -27,7 +27,7 @@ class Source:
     service: Obj
     slices: Sequence[Obj]
     nodes: Sequence[Obj]
-    roster: Roster | None
+    roster: AgentRoster | None
 
 
 def agents_of(nodes: Iterable[Obj]) -> tuple[Agent, ...]:
@@ -57,12 +57,12 @@ def _piece(piece: Obj, endpoints: Iterable[Obj]) -> Obj:
     return {'ports': piece.get('ports') or [], 'endpoints': [{k: e[k] for k in fields if k in e} for e in endpoints]}
 
 
-def _mapped(piece: Obj, roster: Roster) -> Iterator[Obj]:
+def _mapped(piece: Obj, roster: AgentRoster) -> Iterator[Obj]:
     for endpoint in piece.get('endpoints') or ():
         address = endpoint['addresses'][0]
         if address.startswith(roster.pods):
             kept = {key: value for key, value in endpoint.items() if key != 'nodeName'}
-            yield kept | {'addresses': [moved(address, roster.mapped)]}
+            yield kept | {'addresses': [with_prefix(address, roster.mapped)]}
 
 
 def _external(source: Source) -> Pieces | None:

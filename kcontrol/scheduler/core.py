@@ -17,7 +17,7 @@ from kcontrol.scheduler.attempt import Attempt, Refusal
 from kcontrol.scheduler.cache import Cache
 from kcontrol.scheduler.devices import Use
 from kcontrol.scheduler.failure import ERROR, Failure, failure_of
-from kcontrol.scheduler.framework import Happening, Hint, Policy, Profile, always
+from kcontrol.scheduler.framework import ClusterEvent, Hint, Policy, Profile, always
 from kcontrol.scheduler.nodeinfo import NodeInfo, parse_node
 from kcontrol.scheduler.nodeset import nth
 from kcontrol.scheduler.plugins import devices, volumes
@@ -56,10 +56,10 @@ def _left_nominated_node(pod: PodInfo, other: PodInfo, cache: Cache) -> bool:
     return other.node == pod.nominated and not (present and present.deleting and not other.deleting)
 
 
-_NOMINEE_HINTS: dict[Happening, Hint] = {
-    Happening.POD_DELETE: _left_nominated_node,
+_NOMINEE_HINTS: dict[ClusterEvent, Hint] = {
+    ClusterEvent.POD_DELETE: _left_nominated_node,
     **dict.fromkeys(
-        (Happening.NODE_DELETE, Happening.NODE_TAINTS, Happening.NODE_LABELS, Happening.NODE_ALLOCATABLE),
+        (ClusterEvent.NODE_DELETE, ClusterEvent.NODE_TAINTS, ClusterEvent.NODE_LABELS, ClusterEvent.NODE_ALLOCATABLE),
         lambda pod, node, _cache: node.name == pod.nominated,
     ),
 }
@@ -148,7 +148,7 @@ class Core:
         if pod.nominated:
             self._pending[pod.uid] = pod.with_room_on('')
             self._reserve(pod.uid, None)
-        self._happened(Happening.POD_ADD, chosen)
+        self._happened(ClusterEvent.POD_ADD, chosen)
         if devices.NAME in attempt.filters:
             self.cache.devices.choose(chosen, self._rng)
         return self._bind_volumes(chosen) if volumes.NAME in attempt.filters else self._bind(chosen)
@@ -181,7 +181,7 @@ class Core:
     def _reserve(self, uid: str, pod: PodInfo | None) -> None:
         old = self.cache.nominate(uid, pod)
         if old and (not pod or (old.nominated, old.labels, old.requests) != (pod.nominated, pod.labels, pod.requests)):
-            self._happened(Happening.POD_DELETE, old.at(old.nominated))
+            self._happened(ClusterEvent.POD_DELETE, old.at(old.nominated))
 
     def new_verdicts(self, pod: PodInfo) -> str:
         """What every filter says about a pending pod on every node. Empty if that was reported lately."""
@@ -225,10 +225,10 @@ class Core:
     def devices_settled(self, uses: Sequence[Use]) -> None:
         """Stop counting a decision's device allocations as pending. The informer now shows those that were written."""
         if self.cache.devices.hold(uses, -1):
-            self._happened(Happening.DEVICES)
+            self._happened(ClusterEvent.DEVICES)
         for use in uses:
             if use.is_new and not use.mappings:
-                self._happened(Happening.DEVICE_CLAIM, use.claim)
+                self._happened(ClusterEvent.DEVICE_CLAIM, use.claim)
 
     def devices_refused(self, pod: PodInfo, why: str) -> None:
         """Give up the pod's placement, because its ResourceClaims cannot be used."""
@@ -241,7 +241,7 @@ class Core:
         """Queue the pod again if it still needs a node, because its binding certainly did not happen."""
         self._forget_volumes(pod.uid)
         if pod.uid in self.cache.assumed:
-            self._happened(Happening.POD_DELETE, self.cache.remove(pod.uid))
+            self._happened(ClusterEvent.POD_DELETE, self.cache.remove(pod.uid))
         self.retry(pod)
 
     def retry(self, pod: PodInfo) -> None:
@@ -290,7 +290,7 @@ class Core:
         self._dequeue(uid)
         placed = self.cache.remove(uid)
         if placed is not None:
-            self._happened(Happening.POD_DELETE, placed)
+            self._happened(ClusterEvent.POD_DELETE, placed)
 
     def _pod_placed(self, obj: Obj) -> None:
         uid = obj['metadata'].get('uid', '')
@@ -304,8 +304,8 @@ class Core:
         pod = parse_pod(obj)
         self.cache.add(pod)
         if before:
-            self._happened(Happening.POD_DELETE, before)
-        self._happened(Happening.POD_ADD, pod)
+            self._happened(ClusterEvent.POD_DELETE, before)
+        self._happened(ClusterEvent.POD_ADD, pod)
 
     def node_changed(self, old: Obj | None, new: Obj | None) -> None:
         before = self.cache.nodes.get(name_of(new or old or {}))
@@ -316,14 +316,14 @@ class Core:
                 self._happened(what, node)
         elif new is None and before is not None:
             self.cache.remove_node(before)
-            self._happened(Happening.NODE_DELETE, before)
+            self._happened(ClusterEvent.NODE_DELETE, before)
 
     def namespace_changed(self, old: Obj | None, new: Obj | None) -> None:
         name = name_of(new or old or {})
         labels = labels_of(new or {})
         if labels != self.cache.namespaces.get(name, {}):
             self.cache.set_namespace(name, labels)
-            self._happened(Happening.NAMESPACE, name)
+            self._happened(ClusterEvent.NAMESPACE, name)
 
     def workload_changed(self, kind: str, old: Obj | None, new: Obj | None) -> None:
         """Take in a change of a Service, ReplicationController, ReplicaSet or StatefulSet."""
@@ -331,11 +331,11 @@ class Core:
         selector = spec_of(new or {}).get('selector')
         if selector != spec_of(old or {}).get('selector'):
             self.cache.workloads.put(kind, namespace_of(obj), name_of(obj), selector)
-            self._happened(Happening.WORKLOAD, namespace_of(obj))
+            self._happened(ClusterEvent.WORKLOAD, namespace_of(obj))
 
     def claim_changed(self, old: Obj | None, new: Obj | None) -> None:
         _store(self.cache.volumes.claims, old, new)
-        self._happened(Happening.CLAIM, key_of(new or old or {}))
+        self._happened(ClusterEvent.CLAIM, key_of(new or old or {}))
         if new is None:
             return
         # A provisioner gives a node back by removing this annotation.
@@ -349,24 +349,24 @@ class Core:
     def storage_changed(self, kind: str, old: Obj | None, new: Obj | None) -> None:
         """Take in a change of a storage object. `kind` names a collection of `Volumes` other than the claims."""
         _store(getattr(self.cache.volumes, kind), old, new)
-        self._happened(Happening.STORAGE)
+        self._happened(ClusterEvent.STORAGE)
 
     def device_claim_changed(self, old: Obj | None, new: Obj | None) -> None:
         if self.cache.devices.claim_changed(old, new):
-            self._happened(Happening.DEVICES)
+            self._happened(ClusterEvent.DEVICES)
         if old is None or new is None or status_of(old) != status_of(new):
-            self._happened(Happening.DEVICE_CLAIM, new or old)
+            self._happened(ClusterEvent.DEVICE_CLAIM, new or old)
 
     def devices_changed(self, kind: Literal['class', 'slice', 'rule'], old: Obj | None, new: Obj | None) -> None:
         """Take in a change of a DeviceClass, a ResourceSlice or a DeviceTaintRule."""
         if old is None or new is None or spec_of(old) != spec_of(new):
             getattr(self.cache.devices, f'{kind}_changed')(old, new)
-            self._happened(Happening.DEVICE_CLASS if kind == 'class' else Happening.DEVICES)
+            self._happened(ClusterEvent.DEVICE_CLASS if kind == 'class' else ClusterEvent.DEVICES)
 
     def devices_loaded(self) -> None:
         """Record that the device informers have synced, and wake the pods that have waited for that."""
         self.cache.devices.load = None
-        self._happened(Happening.DEVICE_CLASS)
+        self._happened(ClusterEvent.DEVICE_CLASS)
 
     def _bind_if_settled(self, uid: str) -> None:
         pod, until = self._unsettled.pods[uid]
@@ -379,7 +379,7 @@ class Core:
         waiting = self._unsettled.pods.pop(uid, None)
         if waiting:
             self.cache.volumes.forget(waiting[0])
-            self._happened(Happening.STORAGE)
+            self._happened(ClusterEvent.STORAGE)
             self.devices_settled(self.cache.devices.chosen.pop(uid, ()))
 
     def budget_changed(self, old: Obj | None, new: Obj | None) -> None:
@@ -388,7 +388,7 @@ class Core:
         elif old is not None:
             self._budgets.pop(key_of(old), None)
 
-    def _happened(self, what: Happening, subject: object = None) -> None:
+    def _happened(self, what: ClusterEvent, subject: object = None) -> None:
         if self.queue.happened(what, subject):
             self._wake()
 
@@ -437,13 +437,13 @@ class _ReportedVerdicts:
         self._last.pop(uid, None)
 
 
-def _hints(profile: Profile, failure: Failure, refusals: Sequence[Refusal]) -> list[Mapping[Happening, Hint]]:
+def _hints(profile: Profile, failure: Failure, refusals: Sequence[Refusal]) -> list[Mapping[ClusterEvent, Hint]]:
     """The queueing hints that decide which changes wake a pod that fits no node."""
     plugins = {refusal.plugin for refusal in refusals}
     hints = [profile.filters[name].hints for name in plugins if name]
     if failure.nominated:
         hints.append(_NOMINEE_HINTS)
-    return hints or [{Happening.NODE_ADD: always}]
+    return hints or [{ClusterEvent.NODE_ADD: always}]
 
 
 def _store(known: Store, old: Obj | None, new: Obj | None) -> None:
@@ -453,15 +453,15 @@ def _store(known: Store, old: Obj | None, new: Obj | None) -> None:
         known.remove(key_of(old))
 
 
-def _node_changes(old: NodeInfo | None, new: NodeInfo) -> Iterator[Happening]:
+def _node_changes(old: NodeInfo | None, new: NodeInfo) -> Iterator[ClusterEvent]:
     if old is None:
-        yield Happening.NODE_ADD
+        yield ClusterEvent.NODE_ADD
         return
     if old.labels != new.labels:
-        yield Happening.NODE_LABELS
+        yield ClusterEvent.NODE_LABELS
     if (old.taints, old.unschedulable) != (new.taints, new.unschedulable):
-        yield Happening.NODE_TAINTS
+        yield ClusterEvent.NODE_TAINTS
     if old.allocatable != new.allocatable:
-        yield Happening.NODE_ALLOCATABLE
+        yield ClusterEvent.NODE_ALLOCATABLE
     if old.features != new.features:
-        yield Happening.NODE_FEATURES
+        yield ClusterEvent.NODE_FEATURES

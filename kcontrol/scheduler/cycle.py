@@ -45,7 +45,7 @@ from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.queue import Place
 from kcontrol.scheduler.reporter import Reporter
 from kcontrol.scheduler.reserver import Refused, Reserver
-from kcontrol.volumes import SELECTED_NODE, reservation
+from kcontrol.volumes import SELECTED_NODE, reservation_patch
 from kcore.backoff import Backoff
 from kcore.contracts import catchup
 from kcore.env import Env
@@ -75,7 +75,7 @@ OPTIONAL = frozenset(
 )
 """Kinds that a server need not have."""
 
-WRITERS = 64
+CONCURRENT_WRITES_MAX = 64
 """The most bindings and failure reports that are written at once. The store commits concurrent writes together."""
 EVENTS_WAITING_MAX = 20_000
 """The most Events that wait to be sent while bindings take precedence. Further ones are dropped."""
@@ -253,7 +253,7 @@ class Scheduler:
             else:
                 self._count(decision, now() - began)
                 self._unwritten += 1
-                if writers < min(self._unwritten, WRITERS):  # a small cluster never needs them all
+                if writers < min(self._unwritten, CONCURRENT_WRITES_MAX):  # a small cluster never needs them all
                     writers += 1
                     start_essential(group, f'scheduler writer {writers}', self._write_all(group))
                 await self._writes.put(decision)
@@ -351,7 +351,7 @@ class Scheduler:
         pod, choice = decision
         try:
             for volume, claim in choice.bind:
-                await self._change(PERSISTENTVOLUMES, volume, reservation(volume, claim))
+                await self._change(PERSISTENTVOLUMES, volume, reservation_patch(volume, claim))
             for claim in choice.provision:
                 if annotations_of(claim).get(SELECTED_NODE) != choice.node:
                     await self._select_node(claim, choice.node)

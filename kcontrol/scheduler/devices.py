@@ -23,10 +23,10 @@ from kcontrol.scheduler.nodeset import NodeSet, without
 from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.table import NodeTable
 from kcore.allocator.extended import claim_for, classes_by_resource
-from kcore.allocator.inventory import ANY_NODE, Inventory, PoolId, Usage
-from kcore.allocator.requests import ClassMissing, Effort, OutOfSteps, requests_of
-from kcore.allocator.results import allocation, allocation_of
-from kcore.allocator.search import AllocationError, Pick, Search
+from kcore.allocator.inventory import ANY_NODE, DeviceInventory, DeviceUsage, PoolId
+from kcore.allocator.requests import ClassMissing, OutOfSteps, StepLimit, requests_of
+from kcore.allocator.results import allocation_of, build_allocation
+from kcore.allocator.search import AllocationError, DeviceSearch, PickedDevice
 from kcore.features.gates import Gates
 from kcore.meta.devices import EXTENDED_CLAIM, claim_name, is_made_for, results_of
 from kcore.meta.objects import Obj, annotations_of, controller_of, deleting, get_path, key_of, name_of, spec_of
@@ -83,8 +83,8 @@ class Devices:
         self.gates = gates
         self.claims = Store({'pod': _pod_of_extended})
         self.classes = Store({})
-        self.inventory = Inventory()
-        self.usage = Usage()
+        self.inventory = DeviceInventory()
+        self.usage = DeviceUsage()
         self.load: Callable[[], object] | None = None
         """A function that starts the device informers; None once they have synced.
 
@@ -230,7 +230,7 @@ class DeviceNeeds:
         """The claims that an earlier attempt has made for the pod's extended resources."""
         size = devices.inventory.size
         self._looks_left = looks + LOOKS_PER_DEVICE * size
-        self._selecting = Effort(looks / LOOKS_MAX * SELECTOR_STEPS_MAX + STEPS_PER_DEVICE * size)
+        self._selecting = StepLimit(looks / LOOKS_MAX * SELECTOR_STEPS_MAX + STEPS_PER_DEVICE * size)
 
     @cached_property
     def outcomes(self) -> dict[Outcome, NodeSet]:
@@ -265,11 +265,11 @@ class DeviceNeeds:
     def on(self, node: NodeInfo, new_id: Callable[[], str]) -> tuple[Use, ...]:
         """Allocate the pod's claims on a node that has passed the filter. Returns each claim with its allocation."""
         extended, mappings = self._extended(node)
-        picks = self._pick(node, extended, Effort(), Effort())
+        picks = self._pick(node, extended, StepLimit(), StepLimit())
         assert picks is not None, f'{self._pod.key} was placed on {node.name}, which lacks its devices'
 
         def made(claim: Obj) -> Obj:
-            return allocation(claim, picks, node.name, self._devices.gates, new_id)
+            return build_allocation(claim, picks, node.name, self._devices.gates, new_id)
 
         uses = []
         for claim in self._claims:
@@ -282,16 +282,18 @@ class DeviceNeeds:
         lacking = {name: found for name, found in self._backed.items() if name not in node.allocatable}
         return claim_for(self._pod.obj, lacking) if lacking else ({}, [])
 
-    def _pick(self, node: NodeInfo, extended: Obj, selecting: Effort, looks: Effort) -> list[Pick] | None:
+    def _pick(self, node: NodeInfo, extended: Obj, selecting: StepLimit, looks: StepLimit) -> list[PickedDevice] | None:
         devices = self._devices
         looks.spend(devices.inventory.shared_pools)
-        search = Search(devices.inventory.on(node.name, node.labels), devices.usage, devices.gates, selecting, looks)
+        search = DeviceSearch(
+            devices.inventory.on(node.name, node.labels), devices.usage, devices.gates, selecting, looks
+        )
         return search.run([*self._requests, *requests_of(extended, devices.classes.get)])
 
     def _search(self, node: NodeInfo) -> Outcome:
         if self._looks_left <= 0 or self._selecting.left <= 0:
             return Outcome(TIMED_OUT, unfinished=True)
-        looks = Effort(self._looks)
+        looks = StepLimit(self._looks)
         try:
             picks = self._pick(node, self._extended(node)[0], self._selecting, looks)
         except AllocationError as e:

@@ -21,7 +21,7 @@ from kcontrol.scheduler.table import Load
 MAX_SCORE = 100
 
 
-class Happening(StrEnum):
+class ClusterEvent(StrEnum):
     """A kind of change that can make an unschedulable pod schedulable. The value names the subject of its events."""
 
     NODE_ADD = 'the new node'
@@ -97,7 +97,7 @@ class Plugin:
     score_loads: Callable[[PodInfo, Sequence[Load]], list[int] | None] | None = None
     """Replaces `score` for a plugin whose score depends only on a node's resources."""
     weight: int = 1
-    hints: Mapping[Happening, Hint] = field(default_factory=dict)
+    hints: Mapping[ClusterEvent, Hint] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

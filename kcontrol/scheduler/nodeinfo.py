@@ -13,7 +13,7 @@ from kcore.meta.podresources import in_integers
 
 ZONE = 'topology.kubernetes.io/zone'
 REGION = 'topology.kubernetes.io/region'
-HOSTNAME = 'kubernetes.io/hostname'
+HOSTNAME_LABEL = 'kubernetes.io/hostname'
 
 
 @dataclass(slots=True)

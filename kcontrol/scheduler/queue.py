@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from kcontrol.scheduler.cache import Cache
-from kcontrol.scheduler.framework import Happening, Hint
+from kcontrol.scheduler.framework import ClusterEvent, Hint
 from kcontrol.scheduler.podinfo import PodInfo
 
 UNSCHEDULABLE_MAX_S = 300.0
@@ -37,7 +37,7 @@ class Entry:
     attempts: int = 0
     first_tried_at: float = 0.0
     tried_at: float = 0.0
-    hints: Sequence[Mapping[Happening, Hint]] = ()
+    hints: Sequence[Mapping[ClusterEvent, Hint]] = ()
     """The queueing hints of the plugins that rejected the pod."""
     turn: int = 0
     """A counter that increases whenever the pod moves to another queue. Heap items with an older one are stale."""
@@ -55,11 +55,11 @@ class SchedulingQueue:
         self._backoff: list[tuple[float, int, str]] = []
         self._turns = 0
         self.last_popped: Entry | None = None
-        self._in_flight: dict[str, tuple[PodInfo, list[tuple[Happening, object]]]] = {}
+        self._in_flight: dict[str, tuple[PodInfo, list[tuple[ClusterEvent, object]]]] = {}
         """For each pod that is being tried, by uid: the version that is tried, and the cluster's changes since."""
         self._parked: OrderedDict[str, Entry] = OrderedDict()
         """The pods that were found unschedulable, oldest first."""
-        self._waiting_for: dict[Happening, dict[str, Entry]] = {what: {} for what in Happening}
+        self._waiting_for: dict[ClusterEvent, dict[str, Entry]] = {what: {} for what in ClusterEvent}
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -121,7 +121,7 @@ class SchedulingQueue:
             return entry.pod
         return None
 
-    def unfit(self, uid: str, hints: Sequence[Mapping[Happening, Hint]]) -> None:
+    def unfit(self, uid: str, hints: Sequence[Mapping[ClusterEvent, Hint]]) -> None:
         """Mark the pod that was just tried as unschedulable, unless a change during the attempt may help it."""
         if uid not in self._in_flight:
             return
@@ -131,7 +131,7 @@ class SchedulingQueue:
         missed = _wants_changed(tried, entry.pod) or any(self._helps(entry, *change) for change in changes)
         self._move(entry, Place.BACKOFF if missed else Place.UNSCHEDULABLE)
 
-    def hold(self, uid: str, hints: Mapping[Happening, Hint]) -> None:
+    def hold(self, uid: str, hints: Mapping[ClusterEvent, Hint]) -> None:
         """Set the popped pod aside without counting an attempt, until it changes or one of the `hints` wakes it."""
         entry = self._entries[uid]
         entry.attempts = entry.attempts - 1
@@ -144,7 +144,7 @@ class SchedulingQueue:
         entry.pod = pod
         self._move(entry, Place.GATED if pod.gated else Place.BACKOFF)
 
-    def happened(self, what: Happening, subject: object = None) -> bool:
+    def happened(self, what: ClusterEvent, subject: object = None) -> bool:
         """Wake the pods that the change may help. Returns whether there were any."""
         for _, changes in self._in_flight.values():
             changes.append((what, subject))
@@ -162,7 +162,7 @@ class SchedulingQueue:
             due.append(next(iter(self._parked.values())).tried_at + UNSCHEDULABLE_MAX_S)
         return min(due, default=None)
 
-    def _helps(self, entry: Entry, what: Happening, subject: object) -> bool:
+    def _helps(self, entry: Entry, what: ClusterEvent, subject: object) -> bool:
         return any(hints[what](entry.pod, subject, self._cache) for hints in entry.hints if what in hints)
 
     def _wake(self, entry: Entry) -> None:

@@ -19,7 +19,7 @@ from kcontrol.scheduler.core import Core
 from kcontrol.scheduler.failure import Failure
 from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.reserver import Refused, Reserver
-from kcore.contracts.causes import Cause, reference
+from kcore.contracts.causes import Cause, object_reference
 from kcore.env import Env
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, deleting, get_condition, key_of, status_of, uid_of
@@ -44,7 +44,7 @@ class Reporter:
         """Evict the victims, clear outranked nominations, and say in the pod's status and an Event why it waits."""
         pod = failure.pod
         verdicts = self._core.new_verdicts(pod)
-        with caused_by(Cause(controller='scheduler', object=reference(PODS, pod.key))):
+        with caused_by(Cause(controller='scheduler', object=object_reference(PODS, pod.key))):
             for victim in failure.victims:
                 await self._evict(victim, pod, failure.nominated)
             if failure.released is not None:

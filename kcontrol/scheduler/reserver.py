@@ -29,7 +29,14 @@ from kcontrol.scheduler.podinfo import PodInfo
 from kcore.allocator.results import allocation_of, binding_failure, unmet_conditions
 from kcore.backoff import Backoff
 from kcore.env import Env
-from kcore.meta.devices import EXTENDED_CLAIM, FINALIZER, RESOURCECLAIMS, claim_name, is_reserved_for, reservation
+from kcore.meta.devices import (
+    CLAIM_FINALIZER,
+    EXTENDED_CLAIM,
+    RESOURCECLAIMS,
+    claim_name,
+    is_reserved_for,
+    reserved_for_entry,
+)
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import (
     Obj,
@@ -78,7 +85,7 @@ class Reserver:
     async def void_earlier_writes(self) -> None:
         """Invalidate the claim allocations that an earlier leader may still have in flight."""
         for claim in self.informer.store.list():
-            if FINALIZER in finalizers_of(claim) and allocation_of(claim) is None:
+            if CLAIM_FINALIZER in finalizers_of(claim) and allocation_of(claim) is None:
                 await self._void(claim)
 
     async def reserve(self, pod: PodInfo, uses: Sequence[Use], before: Callable[[], Awaitable[None]]) -> list[Obj]:
@@ -139,7 +146,7 @@ class Reserver:
             await self._patch(claim, {'status': dict.fromkeys(('allocation', 'reservedFor', 'devices'))})
 
     async def _create(self, claim: Obj) -> Obj:
-        metadata = {**claim['metadata'], 'name': '', 'finalizers': [FINALIZER]}
+        metadata = {**claim['metadata'], 'name': '', 'finalizers': [CLAIM_FINALIZER]}
         return await self._client.create(RESOURCECLAIMS, {**claim, 'metadata': metadata})
 
     async def _announce(self, pod: PodInfo, claim: Obj, mappings: Sequence[Obj]) -> None:
@@ -170,15 +177,15 @@ class Reserver:
     async def _reserve(self, pod: PodInfo, use: Use, claim: Obj) -> Obj:
         if deleting(claim):
             raise Refused(f'claim {key_of(claim)} got deleted in the meantime')
-        status: Obj = {'reservedFor': [*(status_of(claim).get('reservedFor') or ()), reservation(pod.obj)]}
+        status: Obj = {'reservedFor': [*(status_of(claim).get('reservedFor') or ()), reserved_for_entry(pod.obj)]}
         if not use.is_new:
             if allocation_of(claim) != use.allocation:
                 raise Refused(f'claim {key_of(claim)} got deallocated elsewhere in the meantime')
             return claim if is_reserved_for(claim, pod.obj) else await self._patch(claim, {'status': status})
         if allocation_of(claim) is not None:
             raise Refused(f'claim {key_of(claim)} got allocated elsewhere in the meantime')
-        if FINALIZER not in finalizers_of(claim):
-            claim = await self._patch(claim, {'metadata': {'finalizers': [*finalizers_of(claim), FINALIZER]}})
+        if CLAIM_FINALIZER not in finalizers_of(claim):
+            claim = await self._patch(claim, {'metadata': {'finalizers': [*finalizers_of(claim), CLAIM_FINALIZER]}})
         status['allocation'] = dict(use.allocation)
         if self._core.cache.gates.is_enabled('DRADeviceBindingConditions'):
             status['allocation']['allocationTimestamp'] = format_time(self._env.clock.wall())
@@ -194,7 +201,7 @@ class Reserver:
         return await self._patch(claim, change) if is_reserved_for(claim, pod.obj) else claim
 
     async def _unprotect(self, claim: Obj) -> Obj:
-        others = [name for name in finalizers_of(claim) if name != FINALIZER]
+        others = [name for name in finalizers_of(claim) if name != CLAIM_FINALIZER]
         return await self._patch(claim, {'metadata': {'finalizers': others or None}})
 
     async def _void(self, claim: Obj) -> None:

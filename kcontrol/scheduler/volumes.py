@@ -12,22 +12,22 @@ from collections.abc import Container, Iterable, Sequence
 from dataclasses import dataclass
 
 from kclient.store import Store
-from kcontrol.freevolumes import FreeVolumes, Search
+from kcontrol.freevolumes import FreeVolumes, VolumeSearch
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.terms import Labels
 from kcontrol.volumes import (
-    COMPLETED,
-    DELAYED,
+    BIND_COMPLETED,
     SELECTED_NODE,
-    admits,
-    allows,
-    asked_of,
+    WAIT_FOR_FIRST_CONSUMER,
     by_reservation,
+    class_allows_node,
     class_of,
+    is_reachable_from,
+    requested_size,
     reserved_for,
 )
-from kcore.contracts.localvolumes import STORE, store_of
+from kcore.contracts.localvolumes import STORE_KEY, store_of
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, annotations_of, controller_of, deleting, get_path, key_of, name_of, uid_of
 from kcore.meta.selectors import from_label_selector
@@ -65,7 +65,7 @@ class Delayed:
     """The node for which the claim's volume is already being provisioned; empty if there is none."""
     reserved: Obj | None
     """The volume that is reserved or chosen for the claim. No other will do then."""
-    free: Search
+    free: VolumeSearch
     storage: Obj
     rooms: Sequence[Obj] | None
     """The CSIStorageCapacities that have enough space for the claim; None if capacity is not tracked."""
@@ -75,7 +75,7 @@ class Delayed:
         volume = self.reserved
         if volume is None:
             return self.free.best(node.name, node.labels, taken)
-        return volume if name_of(volume) not in taken and admits(volume, node.name, node.labels) else None
+        return volume if name_of(volume) not in taken and is_reachable_from(volume, node.name, node.labels) else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +91,7 @@ class VolumeNeeds:
         """The volume choices that the pod needs to run on `node`, or why it cannot run there."""
         if None in self.bound:
             return NO_VOLUME
-        if not all(admits(v, node.name, node.labels) for v in self.bound if v is not None):
+        if not all(is_reachable_from(v, node.name, node.labels) for v in self.bound if v is not None):
             return NODE_CONFLICT
         bind: list[tuple[Obj, Obj]] = []
         provision: list[Obj] = []
@@ -120,22 +120,22 @@ class VolumeNeeds:
         asked = Counter[str]()
         found = Counter[str]()
         for volume, claim in choice.bind:
-            asked[class_of(claim)] += int(asked_of(claim))
+            asked[class_of(claim)] += int(requested_size(claim))
             found[class_of(claim)] += quantity.value(get_path(volume, 'spec.capacity.storage') or 0)
         for one in () if choice.bind else self.delayed:
             room = next((room for room in one.rooms or () if _reaches(room, node.labels)), None)
             if room:
-                asked[class_of(one.claim)] += int(asked_of(one.claim))
+                asked[class_of(one.claim)] += int(requested_size(one.claim))
                 found[class_of(one.claim)] = quantity.value(room.get('capacity') or 0)
         return [(amount, found[name]) for name, amount in asked.items()]
 
 
 def _can_be_made(one: Delayed, labels: Labels) -> bool:
-    beside_source = store_of(one.claim) in ('', labels.get(STORE))
+    beside_source = store_of(one.claim) in ('', labels.get(STORE_KEY))
     return (
         beside_source
         and one.storage.get('provisioner') not in (None, '', NO_PROVISIONER)
-        and allows(one.storage, labels)
+        and class_allows_node(one.storage, labels)
     )
 
 
@@ -207,7 +207,7 @@ class Volumes:
         """What the pod's claims require of its node. Call this only when `obstacle` finds none."""
         claims = list(self.claims_of(pod))
         bound = tuple(self.volumes.get(claim['spec']['volumeName']) for claim in claims if is_bound(claim))
-        waiting = sorted((claim for claim in claims if not is_bound(claim)), key=asked_of)
+        waiting = sorted((claim for claim in claims if not is_bound(claim)), key=requested_size)
         return VolumeNeeds(bound, tuple(map(self._delayed, waiting)))
 
     def choose(self, pod: PodInfo, choice: Choice) -> None:
@@ -243,7 +243,7 @@ class Volumes:
     def _is_delayed(self, claim: Obj) -> bool:
         """Whether the claim waits for its first consumer. One that names its volume does not, whatever its class."""
         storage = self.classes.get(class_of(claim)) or {}
-        return storage.get('volumeBindingMode') == DELAYED and not get_path(claim, 'spec.volumeName')
+        return storage.get('volumeBindingMode') == WAIT_FOR_FIRST_CONSUMER and not get_path(claim, 'spec.volumeName')
 
     def _delayed(self, claim: Obj) -> Delayed:
         storage = self.classes.get(class_of(claim)) or {}
@@ -259,7 +259,7 @@ class Volumes:
 
     def _rooms(self, claim: Obj, storage: Obj) -> list[Obj] | None:
         driver = self.drivers.get(str(storage.get('provisioner')))
-        asked = asked_of(claim)
+        asked = requested_size(claim)
         if driver is None or not get_path(driver, 'spec.storageCapacity') or not asked:
             return None
         rooms = (c for c in self.capacities.list() if c.get('storageClassName') == name_of(storage))
@@ -272,4 +272,4 @@ def _claim_keys(pod: PodInfo) -> set[str]:
 
 def is_bound(claim: Obj) -> bool:
     """Whether the binder has completed the claim's binding."""
-    return bool(get_path(claim, 'spec.volumeName')) and COMPLETED in annotations_of(claim)
+    return bool(get_path(claim, 'spec.volumeName')) and BIND_COMPLETED in annotations_of(claim)

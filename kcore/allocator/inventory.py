@@ -143,7 +143,7 @@ Offer = tuple[Pool, list[Device]]
 """A pool, and those of its devices that one node can use."""
 
 
-class Inventory:
+class DeviceInventory:
     """All slices and DeviceTaintRules. A pool is built when it is first needed after a change."""
 
     def __init__(self) -> None:
@@ -221,7 +221,7 @@ def _count(counts: dict[K, Counter[V]], key: K, value: V, sign: int) -> None:
         del counts[key]
 
 
-class Usage:
+class DeviceUsage:
     """The devices and shares of devices that allocations hold. One that is added twice counts once."""
 
     def __init__(self) -> None:

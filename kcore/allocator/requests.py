@@ -25,10 +25,10 @@ class ClassMissing(Exception):
 
 
 class OutOfSteps(Exception):
-    """A limit of `Effort` is reached."""
+    """A limit of `StepLimit` is reached."""
 
 
-class Effort:
+class StepLimit:
     """A limit on steps of work, which unlike a timeout gives the same result on any machine."""
 
     def __init__(self, steps: float = math.inf) -> None:
@@ -46,13 +46,13 @@ class Effort:
         self.spent += steps
 
 
-class Selector(NamedTuple):
+class DeviceSelector(NamedTuple):
     origin: str
     """`class NAME` or `claim NAMESPACE/NAME`."""
     number: int
     expression: str
 
-    def verdict(self, device: Device, effort: Effort) -> bool | str:
+    def verdict(self, device: Device, effort: StepLimit) -> bool | str:
         """Whether the selector matches, or the text of its error. Raises OutOfSteps."""
         known = device.verdicts.get(self.expression)
         if known is None:
@@ -75,7 +75,7 @@ class Constraint(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Request:
+class DeviceRequest:
     """A device request of a claim: either an `exactly` request, or one alternative of a `firstAvailable`."""
 
     claim: Obj
@@ -85,7 +85,7 @@ class Request:
     """The position among the alternatives."""
     obj: Obj
     device_class: Obj
-    selectors: tuple[Selector, ...]
+    selectors: tuple[DeviceSelector, ...]
     constraints: tuple[Constraint, ...]
     count: int
     """The number of devices; 0 for all that match."""
@@ -105,14 +105,14 @@ class Request:
         return (taint for taint in device.taints if not any(tolerates(one, taint) for one in tolerations))
 
 
-Alternatives = tuple[Request, ...]
+Alternatives = tuple[DeviceRequest, ...]
 
 
 def requests_of(claim: Obj, classes: Callable[[str], Obj | None]) -> list[Alternatives]:
     """The requests of a claim, each with its alternatives. `classes` looks up a DeviceClass. Raises ClassMissing."""
     devices = spec_of(claim).get('devices') or {}
 
-    def parse(name: str, rank: int | None, obj: Obj) -> Request:
+    def parse(name: str, rank: int | None, obj: Obj) -> DeviceRequest:
         found = classes(obj['deviceClassName'])
         if found is None:
             raise ClassMissing(name, obj['deviceClassName'])
@@ -123,7 +123,7 @@ def requests_of(claim: Obj, classes: Callable[[str], Obj | None]) -> list[Altern
             if not one.get('requests') or not _names(name).isdisjoint(one['requests'])
         )
         count = 0 if obj.get('allocationMode') == 'All' else obj.get('count') or 1
-        return Request(claim, name, rank, obj, found, selectors, constraints, count, bool(obj.get('adminAccess')))
+        return DeviceRequest(claim, name, rank, obj, found, selectors, constraints, count, bool(obj.get('adminAccess')))
 
     def alternatives_of(request: Obj) -> Alternatives:
         alternatives = request.get('firstAvailable')
@@ -138,5 +138,5 @@ def _names(name: str) -> set[str]:
     return {name, name.partition('/')[0]}
 
 
-def _selectors(origin: str, owner: Obj) -> Iterator[Selector]:
-    return (Selector(origin, i, one['cel']['expression']) for i, one in enumerate(owner.get('selectors') or ()))
+def _selectors(origin: str, owner: Obj) -> Iterator[DeviceSelector]:
+    return (DeviceSelector(origin, i, one['cel']['expression']) for i, one in enumerate(owner.get('selectors') or ()))

@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 
 from kcore.allocator.inventory import Device, DeviceId
-from kcore.allocator.requests import Request
-from kcore.allocator.search import Pick
+from kcore.allocator.requests import DeviceRequest
+from kcore.allocator.search import PickedDevice
 from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.devices import results_of
 from kcore.meta.objects import Obj, get_path, name_of, spec_of, status_of
 
 
-def allocation(claim: Obj, picks: Sequence[Pick], node: str, gates: Gates, new_id: Callable[[], str]) -> Obj:
+def build_allocation(
+    claim: Obj, picks: Sequence[PickedDevice], node: str, gates: Gates, new_id: Callable[[], str]
+) -> Obj:
     """The allocation of one claim on a node. `picks` may include those of other claims. `new_id` names a share."""
     own = [pick for pick in picks if pick.request.claim is claim]
     requests = list(dict.fromkeys(pick.request for pick in own))
@@ -57,7 +59,7 @@ def _given(**fields: object) -> Obj:
     return {name: value for name, value in fields.items() if value}
 
 
-def _result(pick: Pick, new_id: Callable[[], str]) -> Obj:
+def _result(pick: PickedDevice, new_id: Callable[[], str]) -> Obj:
     request, device, consumed = pick
     return _given(
         request=request.name,
@@ -73,14 +75,14 @@ def _result(pick: Pick, new_id: Callable[[], str]) -> Obj:
     )
 
 
-def _of_classes(requests: Sequence[Request]) -> Iterator[Obj]:
+def _of_classes(requests: Sequence[DeviceRequest]) -> Iterator[Obj]:
     for name, found in {name_of(one.device_class): one.device_class for one in requests}.items():
         names = [one.name for one in requests if name_of(one.device_class) == name]
         for config in spec_of(found).get('config') or ():
             yield {'source': 'FromClass', 'requests': names, **config}
 
 
-def _of_claim(claim: Obj, requests: Sequence[Request], gates: Gates) -> Iterator[Obj]:
+def _of_claim(claim: Obj, requests: Sequence[DeviceRequest], gates: Gates) -> Iterator[Obj]:
     for config in get_path(claim, 'spec.devices.config') or ():
         named = config.get('requests')
         times = sum(not one.names.isdisjoint(named) for one in requests) if named else 1
@@ -89,7 +91,7 @@ def _of_claim(claim: Obj, requests: Sequence[Request], gates: Gates) -> Iterator
         yield from [{'source': 'FromClaim', **config}] * times
 
 
-def _without_names_of_all(config: Obj, requests: Sequence[Request]) -> Obj:
+def _without_names_of_all(config: Obj, requests: Sequence[DeviceRequest]) -> Obj:
     """Drop a configuration's `requests` if it names every request, which means the same as naming none."""
     if any(one.names.isdisjoint(config.get('requests') or ()) for one in requests):
         return config

@@ -14,8 +14,8 @@ from itertools import islice
 from typing import NamedTuple
 
 from kcore.allocator.capacity import consumption
-from kcore.allocator.inventory import Counters, Device, Offer, Pool, PoolId, Usage
-from kcore.allocator.requests import Alternatives, Effort, Request
+from kcore.allocator.inventory import Counters, Device, DeviceUsage, Offer, Pool, PoolId
+from kcore.allocator.requests import Alternatives, DeviceRequest, StepLimit
 from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta import quantity
@@ -32,19 +32,21 @@ class AllocationError(Exception):
     """A claim, a class or a pool is at fault, so that the search has no answer. The text is upstream's."""
 
 
-class Pick(NamedTuple):
+class PickedDevice(NamedTuple):
     """A device that the search has chosen for a request."""
 
-    request: Request
+    request: DeviceRequest
     device: Device
     consumed: Mapping[str, str]
     """What the request takes of the capacities of a shareable device."""
 
 
-class Search:
+class DeviceSearch:
     """A search for devices on one node. Selectors are charged to `selecting`, and each device tried to `looks`."""
 
-    def __init__(self, offers: Sequence[Offer], usage: Usage, gates: Gates, selecting: Effort, looks: Effort) -> None:
+    def __init__(
+        self, offers: Sequence[Offer], usage: DeviceUsage, gates: Gates, selecting: StepLimit, looks: StepLimit
+    ) -> None:
         self._offers = offers
         self._usage = usage
         self._gates = gates
@@ -52,14 +54,14 @@ class Search:
         self._looks = looks
         self._pools = {pool.id: pool for pool, _ in offers}
         self._strict = gates.is_open(ungated.UNFINISHED_POOLS_SKIPPED)
-        self._picks: list[Pick] = []
+        self._picks: list[PickedDevice] = []
         self._by_claim = Counter[int]()
         """The number of picks, by the identity of their claim."""
-        self._taken: dict[Device, list[Pick]] = {}
+        self._taken: dict[Device, list[PickedDevice]] = {}
         self._values: dict[tuple[int, int], list[object]] = {}
         """The attribute values of the picks, by the identity of their claim and the number of its constraint."""
         self._left: dict[PoolId, Counters] = {}
-        self._all: dict[Request, list[Device]] = {}
+        self._all: dict[DeviceRequest, list[Device]] = {}
         self._has_errors = False
         """Whether the advance count of devices met an error.
 
@@ -73,7 +75,7 @@ class Search:
         self._looks.spend(len(devices) // 10)
         return devices
 
-    def run(self, requests: Sequence[Alternatives]) -> list[Pick] | None:
+    def run(self, requests: Sequence[Alternatives]) -> list[PickedDevice] | None:
         """The devices for the requests, or None. Raises AllocationError, OutOfSteps."""
         self._measure(requests)
         if not self._has_enough(requests):
@@ -87,7 +89,7 @@ class Search:
                     return None
         return self._picks
 
-    def consumption(self, request: Request, device: Device) -> Mapping[str, str] | None:
+    def consumption(self, request: DeviceRequest, device: Device) -> Mapping[str, str] | None:
         """What a request would take of a device's capacities; None if too little is left."""
         if not device.shareable and not request.capacity:
             return {}
@@ -118,10 +120,10 @@ class Search:
                     f'claim {key}: number of requested devices {total} exceeds the claim limit of {RESULTS_MAX}'
                 )
 
-    def _size(self, request: Request) -> int:
+    def _size(self, request: DeviceRequest) -> int:
         return request.count or len(self._all[request])
 
-    def _every_match(self, request: Request) -> list[Device]:
+    def _every_match(self, request: DeviceRequest) -> list[Device]:
         for pool, _ in self._offers:
             if pool.flaw or not pool.complete:
                 state = 'invalid' if pool.complete else 'being updated'
@@ -151,7 +153,7 @@ class Search:
             elif self._all[request]:
                 yield from self._each(request, self._all[request])
 
-    def _some(self, request: Request, needed: int, start: int) -> Iterator[bool]:
+    def _some(self, request: DeviceRequest, needed: int, start: int) -> Iterator[bool]:
         if not needed:
             yield True
             return
@@ -166,7 +168,7 @@ class Search:
                 yield from self._some(request, needed - 1, i + 1)
                 self._give_back()
 
-    def _each(self, request: Request, devices: Sequence[Device]) -> Iterator[bool]:
+    def _each(self, request: DeviceRequest, devices: Sequence[Device]) -> Iterator[bool]:
         if not devices:
             yield True
             return
@@ -179,7 +181,7 @@ class Search:
             yield from self._each(request, devices[1:])
             self._give_back()
 
-    def _may_fit(self, request: Request, device: Device) -> bool:
+    def _may_fit(self, request: DeviceRequest, device: Device) -> bool:
         """Whether a device can be picked next. An error is left for the search itself, which may never meet it."""
         try:
             pick = self._try(request, device)
@@ -188,7 +190,7 @@ class Search:
             self._has_errors = True
             return True
 
-    def _try(self, request: Request, device: Device) -> Pick | None:
+    def _try(self, request: DeviceRequest, device: Device) -> PickedDevice | None:
         """A pick of the device for the request; None if the device does not fit. Constraints are not checked."""
         self._looks.spend(1 + (len(request.selectors) + len(request.constraints)) // 4)
         if not self._strict:
@@ -208,9 +210,9 @@ class Search:
             return None
         if not self.has_counters(device) or (device.taints and any(request.untolerated(device))):
             return None
-        return Pick(request, device, consumed)
+        return PickedDevice(request, device, consumed)
 
-    def _selects(self, request: Request, device: Device) -> bool:
+    def _selects(self, request: DeviceRequest, device: Device) -> bool:
         for selector in request.selectors:
             verdict = selector.verdict(device, self._selecting)
             if isinstance(verdict, str):
@@ -223,7 +225,7 @@ class Search:
                 return False
         return True
 
-    def _agrees(self, pick: Pick) -> bool:
+    def _agrees(self, pick: PickedDevice) -> bool:
         for constraint in pick.request.constraints:
             value = pick.device.attribute(constraint.attribute)
             others = self._values.get((id(pick.request.claim), constraint.number))
@@ -249,7 +251,7 @@ class Search:
         for name, amount in device.counters.items():
             left[name] = left.get(name, 0) - sign * amount
 
-    def _take(self, pick: Pick) -> None:
+    def _take(self, pick: PickedDevice) -> None:
         request, device, _ = pick
         if self._needs_counters(device):
             self._draw(device, 1)
@@ -272,5 +274,5 @@ class Search:
             self._draw(device, -1)
 
 
-def _fault(request: Request, text: str) -> AllocationError:
+def _fault(request: DeviceRequest, text: str) -> AllocationError:
     return AllocationError(f'claim {key_of(request.claim)}, request {request.name.rpartition("/")[2]}: {text}')

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from kcore.cel.library import FUNCTIONS, Overload
-from kcore.cel.macros import RESULT, expand
+from kcore.cel.macros import ACCUMULATOR_NAME, expand
 from kcore.cel.parser import Expr
 from kcore.cel.types import BOOL, DYN, ERROR, INT, OPTIONAL, Inference, Type, more_general, optional_of
 from kcore.cel.values import TYPE_NAMES
@@ -21,12 +21,12 @@ Mistake = tuple[int, str]
 
 
 @dataclass(slots=True)
-class Typed:
+class TypedNode:
     """A node of an expression, with its inferred type."""
 
     e: Expr
     type: Type
-    parts: Sequence[Typed] = ()
+    parts: Sequence[TypedNode] = ()
     """The typed operands, parallel to those of `e`. A macro has its range and the results of `expand`."""
     overloads: Sequence[Overload] = ()
     """The overloads that this call may resolve to."""
@@ -39,7 +39,7 @@ class Checker:
         self._names = ChainMap(dict(names))
         self._libraries = libraries
         self._types = Inference()
-        self._nodes: list[Typed] = []
+        self._nodes: list[TypedNode] = []
         self.mistakes: list[Mistake] = []
         self.tree = self._of(e)
         for node in self._nodes:
@@ -56,8 +56,8 @@ class Checker:
         wanted, found = (self._types.resolved(t, DYN) for t in (wanted, found))
         return self._wrong(e, f"expected type '{wanted}' but found '{found}'")
 
-    def _of(self, e: Expr) -> Typed:
-        node = Typed(e, ERROR)
+    def _of(self, e: Expr) -> TypedNode:
+        node = TypedNode(e, ERROR)
         self._nodes.append(node)
         if e.kind == 'loop':
             node.type = self._optional_map(node) if e.word.startswith('opt') else self._loop(node)
@@ -110,26 +110,26 @@ class Checker:
             self._wrong(e, f"type '{self._types.resolved(on, DYN)}' does not support field selection")
         return optional_of(found) if optional or e.optional else found
 
-    def _content(self, item: Typed) -> Type:
+    def _content(self, item: TypedNode) -> Type:
         if item.type.name == OPTIONAL:
             return item.type.of[0]
         if item.type != DYN:
             self._mismatch(item.e, optional_of(item.type), item.type)
         return item.type
 
-    def _joined(self, elements: Sequence[Typed]) -> Type:
+    def _joined(self, elements: Sequence[TypedNode]) -> Type:
         found = elements[0].type if elements else self._types.fresh()
         for element in elements[1:]:
             found = more_general(found, element.type) if self._types.fit([(found, element.type)]) else DYN
         return found
 
-    def _within(self, names: Mapping[str, Type], *parts: Expr) -> list[Typed]:
+    def _within(self, names: Mapping[str, Type], *parts: Expr) -> list[TypedNode]:
         self._names = self._names.new_child(dict(names))
         found = list(map(self._of, parts))
         self._names = self._names.parents
         return found
 
-    def _loop(self, node: Typed) -> Type:
+    def _loop(self, node: TypedNode) -> Type:
         e = node.e
         if e.word == 'sortBy':
             library = 'list extensions'
@@ -151,14 +151,16 @@ class Checker:
         else:
             why = f"expression of type '{over}' cannot be range of a comprehension (must be list, map, or dynamic)"
             types = (self._wrong(e.parts[0], why),) * 2
-        turn = self._within({RESULT: start.type, **dict(zip(e.bound, types, strict=False))}, condition, following)
+        turn = self._within(
+            {ACCUMULATOR_NAME: start.type, **dict(zip(e.bound, types, strict=False))}, condition, following
+        )
         if not self._types.fit([(start.type, turn[1].type)]):
             self._mismatch(following, start.type, turn[1].type)
-        node.parts = [source, start, *turn, *self._within({RESULT: start.type}, last)]
+        node.parts = [source, start, *turn, *self._within({ACCUMULATOR_NAME: start.type}, last)]
         found = self._types.resolved(node.parts[-1].type)
         return self._call(node, '@sortByAssociatedKeys', [over, found], method=True) if e.word == 'sortBy' else found
 
-    def _optional_map(self, node: Typed) -> Type:
+    def _optional_map(self, node: TypedNode) -> Type:
         e = node.e
         source = self._of(e.parts[0])
         present = self._call(node, 'hasValue', [source.type], method=True)
@@ -167,7 +169,7 @@ class Checker:
         found = self._call(node, 'optional.of', [body.type]) if e.word == 'optMap' else body.type
         return self._call(node, '_?_:_', [present, found, optional_of(self._types.fresh())])
 
-    def _call(self, node: Typed, name: str, given: list[Type], *, method: bool = False) -> Type:
+    def _call(self, node: TypedNode, name: str, given: list[Type], *, method: bool = False) -> Type:
         e = node.e
         if name in {'_&&_', '_||_'}:
             wrong = [self._mismatch(p.e, BOOL, p.type) for p in node.parts if not self._types.fit([(p.type, BOOL)])]

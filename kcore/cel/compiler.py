@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from kcore.cel import literals
-from kcore.cel.checker import Checker, Typed
+from kcore.cel.checker import Checker, TypedNode
 from kcore.cel.lexer import CompileError, located
 from kcore.cel.parser import TooDeep, parse
 from kcore.cel.types import Type
@@ -15,7 +15,7 @@ MISTAKES_MAX = 100
 """The most errors that are reported for one expression; cel-go's figure."""
 
 
-def check(source: str, names: Mapping[str, Type], libraries: frozenset[str]) -> Typed:
+def check(source: str, names: Mapping[str, Type], libraries: frozenset[str]) -> TypedNode:
     """Parse and type-check an expression. `libraries` are those of `kcore.cel.releases`. Raises CompileError."""
     lenient = 'extras' in libraries
     try:
@@ -33,7 +33,7 @@ def check(source: str, names: Mapping[str, Type], libraries: frozenset[str]) -> 
     return checker.tree
 
 
-def instantiation_error(tree: Typed) -> str:
+def instantiation_error(tree: TypedNode) -> str:
     """Why a checked expression can never run; empty if it can."""
     try:
         literals.fold(tree)

@@ -16,8 +16,17 @@ from kcore.cel.library.operators import has_key
 from kcore.cel.names import unescape
 from kcore.cel.parser import EXPRESSIONS_KEPT, Expr, TooDeep, parse
 from kcore.cel.prices import PRICES, TURNS
-from kcore.cel.releases import NOT_EVERYWHERE, of_release
-from kcore.cel.values import NONE, TYPE_NAMES, Domains, EvalError, Maybe, NoOverload, UInt, Unreadable
+from kcore.cel.releases import NOT_EVERYWHERE, libraries_of_release
+from kcore.cel.values import (
+    OPTIONAL_NONE,
+    TYPE_NAMES,
+    Domains,
+    EvalError,
+    NoOverload,
+    OptionalValue,
+    UInt,
+    UnreadableValue,
+)
 from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 
@@ -46,7 +55,7 @@ class Budget:
 
         The checker cannot see these calls where their arguments are `dyn`, and lets stored expressions keep them.
         """
-        lacking = sorted(name for library, name in self.extras if library not in of_release(self.gates))
+        lacking = sorted(name for library, name in self.extras if library not in libraries_of_release(self.gates))
         return [f'Kubernetes {self.gates.release} fails on this use of {name}()' for name in dict.fromkeys(lacking)]
 
     def evaluate(self, source: str, names: Mapping[str, Any]) -> Any:
@@ -137,8 +146,8 @@ def _list(value: Any) -> list[Any]:
     return value
 
 
-def _maybe(value: Any) -> Maybe:
-    if not isinstance(value, Maybe):
+def _maybe(value: Any) -> OptionalValue:
+    if not isinstance(value, OptionalValue):
         raise NoOverload
     return value
 
@@ -163,7 +172,7 @@ def _select(field: str, target: Step, *, optional: bool) -> Step:
         f.left -= 1
         on = target(f)
         if type(on) is dict and field in on:
-            return Maybe(on[field]) if optional else on[field]
+            return OptionalValue(on[field]) if optional else on[field]
         return _look_up(on, unescaped, optional=optional)
 
     return run
@@ -172,7 +181,7 @@ def _select(field: str, target: Step, *, optional: bool) -> Step:
 def _has(select: Step) -> Step:
     def run(f: _Frame) -> Any:
         found = select(f)
-        if isinstance(found.value, Unreadable):
+        if isinstance(found.value, UnreadableValue):
             raise EvalError(found.value.error)
         return found.present
 
@@ -188,8 +197,8 @@ def _index(target: Step, key: Step, *, optional: bool) -> Step:
 
 
 def _look_up(on: Any, key: Any, *, optional: bool) -> Any:
-    if isinstance(on, Maybe):
-        return _look_up(on.value, key, optional=True) if on.present else NONE
+    if isinstance(on, OptionalValue):
+        return _look_up(on.value, key, optional=True) if on.present else OPTIONAL_NONE
     if isinstance(on, list):
         if type(key) not in {int, UInt} and not (type(key) is float and key.is_integer()):
             raise NoOverload
@@ -203,7 +212,7 @@ def _look_up(on: Any, key: Any, *, optional: bool) -> Any:
         present = isinstance(on, Mapping) and has_key(key, on)
         complaint = 'no such key'
     if optional:
-        return Maybe(on[key]) if present else NONE
+        return OptionalValue(on[key]) if present else OPTIONAL_NONE
     if not present:
         raise EvalError(f'{complaint}: {key}')
     return on[key]
@@ -327,8 +336,8 @@ def _loop(e: Expr, parts: list[Step]) -> Step:
             if e.word in {'optMap', 'optFlatMap'}:
                 f.names[e.bound[0]] = _maybe(over).value
                 if not over.present:
-                    return NONE
-                return Maybe(body(f)) if e.word == 'optMap' else _maybe(body(f))
+                    return OPTIONAL_NONE
+                return OptionalValue(body(f)) if e.word == 'optMap' else _maybe(body(f))
             rounds = _iterate(f, over, e.bound, max(TURNS[e.word][0], 1))
             if filters:
                 rounds = (key for key in rounds if _bool(filters[0](f)))

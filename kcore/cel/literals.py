@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from kcore.cel.checker import Mistake, Typed
+from kcore.cel.checker import Mistake, TypedNode
 from kcore.cel.library import implementation
 from kcore.cel.library.conversions import check_clause, clauses
 from kcore.cel.library.strings import regex
@@ -21,7 +21,7 @@ _SEARCHES = frozenset({'matches', 'find', 'findAll'})
 _VARIABLE = object()
 
 
-def mixed(node: Typed) -> Iterator[Mistake]:
+def mixed(node: TypedNode) -> Iterator[Mistake]:
     """Lists and maps whose elements differ in type, except among the arguments of `format`."""
     if node.e.kind == 'method' and node.e.word == 'format':
         return
@@ -37,11 +37,11 @@ def mixed(node: Typed) -> Iterator[Mistake]:
         yield from mixed(part)
 
 
-def _columns(item: Typed) -> list[Any]:
+def _columns(item: TypedNode) -> list[Any]:
     return [*(key.type for key in item.parts[:-1]), item.type]
 
 
-def malformed(node: Typed) -> Iterator[Mistake]:
+def malformed(node: TypedNode) -> Iterator[Mistake]:
     """Errors for invalid literal durations, timestamps, patterns and format strings."""
     e = node.e
     receivers = 1 if e.kind == 'method' else 0
@@ -58,7 +58,7 @@ def malformed(node: Typed) -> Iterator[Mistake]:
         yield from malformed(part)
 
 
-def _format(offset: int, template: str, items: Sequence[Typed]) -> Iterator[Mistake]:
+def _format(offset: int, template: str, items: Sequence[TypedNode]) -> Iterator[Mistake]:
     at = offset
     used = 0
     try:
@@ -75,19 +75,19 @@ def _format(offset: int, template: str, items: Sequence[Typed]) -> Iterator[Mist
         yield offset, f'too many arguments supplied to string.format (expected {used}, got {len(items)})'
 
 
-def _printed(node: Typed, *, deep: bool) -> Iterator[Typed]:
+def _printed(node: TypedNode, *, deep: bool) -> Iterator[TypedNode]:
     yield node
     for item in node.parts if deep and node.e.kind in {'list', 'map'} else ():
         for part in item.parts:
             yield from _printed(part, deep=True)
 
 
-def fold(tree: Typed) -> None:
+def fold(tree: TypedNode) -> None:
     """Converts constants and compiles constant patterns, as cel-go does before it runs anything. Raises EvalError."""
     _constant(tree)
 
 
-def _constant(node: Typed) -> Any:
+def _constant(node: TypedNode) -> Any:
     e = node.e
     given = list(map(_constant, node.parts))
     if e.kind == 'literal':

@@ -8,11 +8,11 @@ from __future__ import annotations
 from kcore.cel.parser import Expr
 from kcore.cel.values import type_name
 
-RESULT = '@result'
+ACCUMULATOR_NAME = '@result'
 
 
 def expand(e: Expr) -> tuple[Expr, Expr, Expr, Expr]:
-    """Expand a macro into the first value of `RESULT`, the loop's condition, its step, and the macro's value."""
+    """Expand a macro into the accumulator's first value, the loop's condition, its step, and the macro's value."""
 
     def call(name: str, *parts: Expr) -> Expr:
         return Expr('call', e.offset, name, parts)
@@ -21,7 +21,7 @@ def expand(e: Expr) -> tuple[Expr, Expr, Expr, Expr]:
         return Expr('literal', e.offset, type_name(type(value)), value=value)
 
     *filters, body = e.parts[1:]
-    result = Expr('name', e.offset, RESULT)
+    result = Expr('name', e.offset, ACCUMULATOR_NAME)
     first = Expr('name', e.offset, e.bound[0])
     always = constant(True)
     match e.word:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-RESERVED = frozenset(
+RESERVED_WORDS = frozenset(
     (
         'true', 'false', 'null', 'in', 'as', 'break', 'const', 'continue', 'else', 'for', 'function', 'if', 'import',
         'let', 'loop', 'package', 'namespace', 'return', 'var', 'void', 'while',
@@ -16,7 +16,7 @@ _ESCAPED = re.compile('|'.join(_ESCAPES))
 
 def escape(name: str) -> str:
     """The identifier of a field."""
-    if name in RESERVED:
+    if name in RESERVED_WORDS:
         return f'__{name}__'
     for escaped, plain in _ESCAPES.items():
         name = name.replace(plain, escaped)
@@ -25,6 +25,6 @@ def escape(name: str) -> str:
 
 def unescape(name: str) -> str:
     """The field that an identifier names: `a__dash__b` is `a-b`, `__if__` is `if`."""
-    if name[:2] == name[-2:] == '__' and name[2:-2] in RESERVED:
+    if name[:2] == name[-2:] == '__' and name[2:-2] in RESERVED_WORDS:
         return name[2:-2]
     return _ESCAPED.sub(lambda found: _ESCAPES[found[0]], name)

@@ -12,7 +12,7 @@ from typing import Any, Literal
 from kcore.caches import sized_cache
 from kcore.cel.lexer import CompileError, Token, Tokens
 from kcore.cel.library import FUNCTIONS
-from kcore.cel.names import RESERVED, unescape
+from kcore.cel.names import RESERVED_WORDS, unescape
 from kcore.cel.values import TYPE_NAMES, type_name
 
 Kind = Literal[
@@ -257,7 +257,7 @@ def _primary(t: Tokens) -> Expr:
     name = t.name()
     if name in _CONSTANTS:
         return _literal(offset, _CONSTANTS[name])
-    if name in RESERVED:
+    if name in RESERVED_WORDS:
         t.tolerate(offset, f'reserved identifier: {name}')
     paren = t.take('(')
     if not paren:

@@ -32,7 +32,7 @@ def for_new_expressions(gates: Gates) -> frozenset[str]:
     return _ALWAYS | _open(_ACCEPTED, gates)
 
 
-def of_release(gates: Gates) -> frozenset[str]:
+def libraries_of_release(gates: Gates) -> frozenset[str]:
     """The libraries that Kubernetes evaluates in this release."""
     return _ALWAYS | (_ACCEPTED.keys() - _EVALUATED.keys()) | _open(_EVALUATED, gates)
 

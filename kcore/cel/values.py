@@ -32,7 +32,7 @@ class NoOverload(EvalError):
         super().__init__('no such overload')
 
 
-class Unreadable:
+class UnreadableValue:
     """A value that does not fit its schema. An expression that uses it fails with `error`."""
 
     cel_type = 'error'
@@ -58,7 +58,7 @@ class TypeValue:
 
 
 @dataclass(frozen=True, slots=True)
-class Maybe:
+class OptionalValue:
     """An optional value."""
 
     cel_type = 'optional_type'
@@ -66,7 +66,7 @@ class Maybe:
     present: bool = True
 
 
-NONE = Maybe(None, present=False)
+OPTIONAL_NONE = OptionalValue(None, present=False)
 PROTOBUF_NAMES = {'timestamp': 'google.protobuf.Timestamp', 'duration': 'google.protobuf.Duration'}
 """The protobuf names of the types timestamp and duration."""
 TYPE_NAMES: Mapping[str, TypeValue] = {
@@ -76,7 +76,7 @@ TYPE_NAMES: Mapping[str, TypeValue] = {
 """Identifiers that stand for types."""
 
 
-class Unordered(list[Any]):  # noqa: PLW1641 — lists have no hash
+class UnorderedList(list[Any]):  # noqa: PLW1641 — lists have no hash
     """A list whose `x-kubernetes-list-type` is set or map. Source: apiserver pkg/cel/common/values.go."""
 
     cel_type = 'list'
@@ -86,17 +86,17 @@ class Unordered(list[Any]):  # noqa: PLW1641 — lists have no hash
         self._keys = tuple(keys)
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, list) and Counter(map(identity, self)) == Counter(map(identity, other))
+        return isinstance(other, list) and Counter(map(equality_key, self)) == Counter(map(equality_key, other))
 
-    def __add__(self, other: list[Any]) -> Unordered:
+    def __add__(self, other: list[Any]) -> UnorderedList:
         """The union: an element of `other` replaces the one with its key."""
-        return Unordered({self._key(item): item for item in (*self, *other)}.values(), self._keys)
+        return UnorderedList({self._key(item): item for item in (*self, *other)}.values(), self._keys)
 
     def _key(self, item: Any) -> Hashable:
-        return identity([item.get(k) for k in self._keys] if self._keys and isinstance(item, dict) else item)
+        return equality_key([item.get(k) for k in self._keys] if self._keys and isinstance(item, dict) else item)
 
 
-class Unequal(Unordered):  # noqa: PLW1641 — lists have no hash
+class IncomparableList(UnorderedList):  # noqa: PLW1641 — lists have no hash
     """A set or keyed list in which upstream cannot look up the elements, so that it equals no list.
 
     With a `failure`, the look-up is an error.
@@ -126,7 +126,7 @@ class WithNulls(dict[str, Any]):  # noqa: PLW1641 — maps have no hash
         self.is_comparable = is_comparable
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, WithNulls) and identity(self) == identity(other)
+        return isinstance(other, WithNulls) and equality_key(self) == equality_key(other)
 
 
 class Domains(dict[str, dict[str, Any]]):
@@ -153,23 +153,23 @@ def equal(a: Any, b: Any) -> bool:
     return (type(a) is bool) == (type(b) is bool)
 
 
-def identity(value: Any) -> Hashable:
+def equality_key(value: Any) -> Hashable:
     """A key that is the same for equal values."""
     match value:
         case bool():
             return bool, value
         case WithNulls():
-            return (value.nulls, identity({**value})) if value.is_comparable else object()
-        case Unequal():
+            return (value.nulls, equality_key({**value})) if value.is_comparable else object()
+        case IncomparableList():
             return object()
-        case Unordered():
-            return Unordered, frozenset(map(identity, value))
+        case UnorderedList():
+            return UnorderedList, frozenset(map(equality_key, value))
         case list():
-            return tuple(map(identity, value))
+            return tuple(map(equality_key, value))
         case Mapping():
-            return frozenset((key, identity(item)) for key, item in value.items())
-        case Maybe():
-            return Maybe(identity(value.value), value.present)
+            return frozenset((key, equality_key(item)) for key, item in value.items())
+        case OptionalValue():
+            return OptionalValue(equality_key(value.value), value.present)
     hashable: Hashable = value
     return hashable
 

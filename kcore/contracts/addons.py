@@ -2,5 +2,5 @@
 
 from __future__ import annotations
 
-MANAGER = 'kubeling-addons'
+ADDON_MANAGER = 'kubeling-addons'
 """The field manager of Kubeling's add-on objects. One with no other manager yields to a user's of the same name."""

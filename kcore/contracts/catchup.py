@@ -9,18 +9,18 @@
 
 from __future__ import annotations
 
-PATH = '/kubeling/caught-up'
-ANSWER_PATH = f'{PATH}/answer'
+CAUGHT_UP_PATH = '/kubeling/caught-up'
+ANSWER_PATH = f'{CAUGHT_UP_PATH}/answer'
 HEADER = 'Kubeling-Component'
 """The name of the component that opens a watch or answers: one of the roles below, then its instance if it has one."""
-QUESTION = 'kubeling.dev/catch-up'
+CATCH_UP_ANNOTATION = 'kubeling.dev/catch-up'
 """The annotation by which a watch bookmark asks a component to catch up. Its value is `SERIAL/REVISION`."""
 
 CONTROLLERS = 'controllers'
 SCHEDULER = 'scheduler'
 MANAGER = 'manager'
 INGRESS = 'ingress'
-NODE = 'node'
+NODE_COMPONENT = 'node'
 SIMULATOR = 'simulator'
 
 TIMEOUT_S = 60.0

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from kcore.meta.gvk import Resource
 
-HEADER = 'Kubeling-Cause'
+CAUSE_HEADER = 'Kubeling-Cause'
 CHARS_MAX = 8_000
 """A longer header is ignored. Common proxies refuse a header line over 8 KiB."""
 _COMPACT = json.JSONEncoder(separators=(',', ':'))
@@ -23,9 +23,9 @@ class Cause(NamedTuple):
     reconcile: str = ''
     """An id that all writes of one reconcile share."""
     object: str = ''
-    """A `reference` to the reconciled object."""
+    """An `object_reference` to the reconciled object."""
     trigger: str = ''
-    """A `reference` to the version that started the reconcile."""
+    """An `object_reference` to the version that started the reconcile."""
     verdicts: str = ''
     """The scheduler's filter results; see `FilterVerdict`."""
 
@@ -43,7 +43,7 @@ class Cause(NamedTuple):
         return cls(**{k: v for k, v in fields if k in cls._fields and isinstance(v, str) and v.isprintable()})
 
 
-def reference(resource: Resource, key: str, version: str = '') -> str:
+def object_reference(resource: Resource, key: str, version: str = '') -> str:
     """A reference such as `apps/deployments/default/web@42`: [group/]plural/[namespace/]name@[resourceVersion]."""
     return f'{resource.group}/{resource.plural}/{key}@{version}'.removeprefix('/')
 

@@ -7,14 +7,14 @@ from collections.abc import Iterator
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, status_of
 
-GROUP = 'certificates.k8s.io'
-BUNDLES = Resource(GROUP, 'v1', 'clustertrustbundles', 'ClusterTrustBundle', namespaced=False)
-REQUESTS = Resource(GROUP, 'v1', 'podcertificaterequests', 'PodCertificateRequest')
+CERTIFICATES_GROUP = 'certificates.k8s.io'
+TRUST_BUNDLES = Resource(CERTIFICATES_GROUP, 'v1', 'clustertrustbundles', 'ClusterTrustBundle', namespaced=False)
+POD_CERTIFICATE_REQUESTS = Resource(CERTIFICATES_GROUP, 'v1', 'podcertificaterequests', 'PodCertificateRequest')
 KEY_TYPES = ('RSA3072', 'RSA4096', 'ECDSAP256', 'ECDSAP384', 'ECDSAP521', 'ED25519')
-ANSWERS = ('Issued', 'Denied', 'Failed')
+OUTCOME_CONDITIONS = ('Issued', 'Denied', 'Failed')
 """The types of a request's conditions. A request has at most one."""
 
-Place = tuple[str, int]
+ProjectionPlace = tuple[str, int]
 """The name of a projected volume, and the index of one of its sources."""
 
 
@@ -25,10 +25,10 @@ def bundle_prefix(signer: str) -> str:
 
 def answer_of(request: Obj) -> Obj:
     """The condition with which the signer has answered; empty while the request is pending."""
-    return next((c for c in status_of(request).get('conditions') or () if c.get('type') in ANSWERS), {})
+    return next((c for c in status_of(request).get('conditions') or () if c.get('type') in OUTCOME_CONDITIONS), {})
 
 
-def projections(spec: Obj) -> Iterator[tuple[Place, Obj]]:
+def certificate_projections(spec: Obj) -> Iterator[tuple[ProjectionPlace, Obj]]:
     """The `podCertificate` sources of a pod spec."""
     for volume in spec.get('volumes') or ():
         for index, source in enumerate((volume.get('projected') or {}).get('sources') or ()):

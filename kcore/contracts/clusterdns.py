@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-DOMAIN = 'cluster.local'
+CLUSTER_DOMAIN = 'cluster.local'
 NAMESPACE = 'kube-system'
 SERVICE = 'kube-dns'
 PORT = 53
-CONFIGMAPS = ('coredns', 'coredns-custom')
+DNS_CONFIGMAPS = ('coredns', 'coredns-custom')
 """The ConfigMaps in NAMESPACE with the name servers' settings. Every node may read them."""
 ADDRESS_ANNOTATION = 'dns.kubeling.dev/address'
 """The Node annotation with the HOST:PORT at which its agent answers DNS queries."""

@@ -1,7 +1,7 @@
 """What a hub and the agents of its members share about Services across clusters.
 
-Members may have equal pod ranges. So each has a /16 of `MAPPED`, and the others know its pods by those addresses.
-Source of the labels and the domain: KEP-1645, the Multi-Cluster Services API.
+Members may have equal pod ranges. So each has a /16 of `MAPPED_PREFIXES`, and the others know its pods by those
+addresses. Source of the labels and the domain: KEP-1645, the Multi-Cluster Services API.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import orjson
 from kcore.contracts.federation import GROUP
 from kcore.ip import IPV4
 
-DOMAIN = 'clusterset.local'
+CLUSTERSET_DOMAIN = 'clusterset.local'
 SERVICE_LABEL = 'multicluster.kubernetes.io/service-name'
 SOURCE_LABEL = 'multicluster.kubernetes.io/source-cluster'
 CARRIER_ANNOTATION = 'kubeling.dev/clusterset-carrier'
@@ -21,8 +21,8 @@ CARRIER_ANNOTATION = 'kubeling.dev/clusterset-carrier'
 EXPORTED_ANNOTATION = f'{GROUP}/exported'
 """Marks the imported EndpointSlices that hold a member's own endpoints."""
 ROSTER_ANNOTATION = f'{GROUP}/roster'
-"""The annotation with a `Roster`, on an empty EndpointSlice of kube-system. Agents watch slices anyway."""
-MAPPED = tuple(f'127.{octet}.' for octet in range(224, 255))
+"""The annotation with an `AgentRoster`, on an empty EndpointSlice of kube-system. Agents watch slices anyway."""
+MAPPED_PREFIXES = tuple(f'127.{octet}.' for octet in range(224, 255))
 
 
 def prefix_of(address: str) -> str:
@@ -30,7 +30,7 @@ def prefix_of(address: str) -> str:
     return '{}.{}.'.format(*address.split('.'))
 
 
-def moved(address: str, prefix: str) -> str:
+def with_prefix(address: str, prefix: str) -> str:
     """The same host or subnet in another /16."""
     return prefix + address.split('.', 2)[2]
 
@@ -51,12 +51,12 @@ class Agent:
 
 
 @dataclass(frozen=True, slots=True)
-class Roster:
+class AgentRoster:
     """The agents of one member."""
 
     member: str
     mapped: str
-    """The range of MAPPED by which other members address this member's pods."""
+    """The range of MAPPED_PREFIXES by which other members address this member's pods."""
     authority: str
     """The member's certificate authority, as PEM."""
     agents: tuple[Agent, ...]
@@ -72,14 +72,14 @@ class Roster:
         return orjson.dumps(self).decode()
 
     @staticmethod
-    def decode(text: str) -> Roster:
+    def decode(text: str) -> AgentRoster:
         """Parse the annotation's text. Raises ValueError."""
         try:
             given = orjson.loads(text)
             agents = tuple(Agent(a['node'], a['pods'], a['address'], a['port']) for a in given['agents'])
-            roster = Roster(str(given['member']), given['mapped'], str(given['authority']), agents, given['own'])
+            roster = AgentRoster(str(given['member']), given['mapped'], str(given['authority']), agents, given['own'])
         except (KeyError, TypeError) as e:
             raise ValueError(f'the roster is malformed: {e}') from e
-        if roster.mapped not in MAPPED or not agents:
+        if roster.mapped not in MAPPED_PREFIXES or not agents:
             raise ValueError('the roster has no addresses or no agents')
         return roster

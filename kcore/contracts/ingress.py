@@ -34,7 +34,7 @@ RESOLVED = 'Resolved'
 """The reason of the event that takes a warning back. Its message ends with a colon and that of the warning."""
 MESSAGE_CHARS_MAX = 32_768
 """The longest message of a condition that the definitions of Gateway API accept."""
-LABELS = {'app.kubernetes.io/managed-by': 'kubeling-ingress'}
+PROXY_SERVICE_LABELS = {'app.kubernetes.io/managed-by': 'kubeling-ingress'}
 """The labels of the Services that hold the proxy's addresses."""
 
 
@@ -43,10 +43,10 @@ def class_of(ingress: Obj) -> str:
 
 
 def is_managed(service: Obj) -> bool:
-    return LABELS.items() <= labels_of(service).items()
+    return PROXY_SERVICE_LABELS.items() <= labels_of(service).items()
 
 
-class Verdict(NamedTuple):
+class ConditionVerdict(NamedTuple):
     """The outcome of a check, which becomes a status condition."""
 
     holds: bool = True
@@ -55,7 +55,9 @@ class Verdict(NamedTuple):
     message: str = ''
 
 
-def conditions(obj: Obj, old: Iterable[Obj] | None, verdicts: Mapping[str, Verdict], now: datetime) -> list[Obj]:
+def build_conditions(
+    obj: Obj, old: Iterable[Obj] | None, verdicts: Mapping[str, ConditionVerdict], now: datetime
+) -> list[Obj]:
     """Conditions by type for the object's generation. Other controllers' types, which have a prefix, are kept."""
     known = {c['type']: c for c in old or ()}
     new = []

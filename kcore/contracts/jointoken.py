@@ -11,11 +11,11 @@ import hmac
 import re
 from dataclasses import dataclass, field
 
-TOKEN = re.compile(r'([a-z0-9]{6})\.([a-z0-9]{16})')
-SIGNATURE = 'jws-kubeconfig-'
+TOKEN_PATTERN = re.compile(r'([a-z0-9]{6})\.([a-z0-9]{16})')
+SIGNATURE_PREFIX = 'jws-kubeconfig-'
 """Prefix of the ConfigMap's entries; the token's first half follows."""
 _LONG = re.compile(
-    rf'(?P<bearer>{TOKEN.pattern})(:(?P<ca>[0-9a-f]{{16}}):(?P<end>\d{{1,11}})(:(?P<key>[0-9a-f]{{32}}))?)?'
+    rf'(?P<bearer>{TOKEN_PATTERN.pattern})(:(?P<ca>[0-9a-f]{{16}}):(?P<end>\d{{1,11}})(:(?P<key>[0-9a-f]{{32}}))?)?'
 )
 
 
@@ -55,9 +55,9 @@ def detached_signature(content: str, token_id: str, secret: str) -> str:
     return f'{header}..{_url(signed)}'
 
 
-def vouched(content: str, signature: str, token: str) -> bool:
+def is_signed_by(content: str, signature: str, token: str) -> bool:
     """Whether the holder of `token` has signed `content`."""
-    match = TOKEN.fullmatch(token)
+    match = TOKEN_PATTERN.fullmatch(token)
     return match is not None and hmac.compare_digest(detached_signature(content, *match.groups()), signature)
 
 

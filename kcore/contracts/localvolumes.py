@@ -16,22 +16,22 @@ SNAPSHOTCONTENTS = Resource(
 DRIVER = 'local.kubeling.dev'
 LOCAL_PATH = 'rancher.io/local-path'
 """The name of kind's provisioner. The built-in one answers to it while a pod of the cluster stands for that."""
-STORE = 'storage.kubeling.dev/store'
+STORE_KEY = 'storage.kubeling.dev/store'
 """The key for a volume store's id: a label on its nodes, an annotation on its volumes and on claims tied to it."""
-CAPACITY = 'storage.kubeling.dev/capacity'
+CAPACITY_ANNOTATION = 'storage.kubeling.dev/capacity'
 """Annotation of a node: the bytes that the volumes of its store may add up to."""
 OWN_ROOT = 'storage.kubeling.dev/own-root'
 """Annotation of a node whose host paths lie in a root directory of its own, rather than on its machine."""
-SIMULATED = 'simulated'
+SIMULATED_STORE = 'simulated'
 """The id of the volume store of simulated nodes. Its volumes exist only as objects."""
 
 
 def store_of_node(node: Obj) -> str:
-    return labels_of(node).get(STORE, '')
+    return labels_of(node).get(STORE_KEY, '')
 
 
 def store_of(volume_or_claim: Obj) -> str:
-    return annotations_of(volume_or_claim).get(STORE, '')
+    return annotations_of(volume_or_claim).get(STORE_KEY, '')
 
 
 def directory_of(volume: Obj) -> str:
@@ -50,7 +50,7 @@ def recycling_prefix(volume: Obj) -> str:
     return f'recycle-{uid_of(volume)}-{get_path(volume, "spec.claimRef.uid")}-'
 
 
-def shown(size: int) -> str:
+def format_size(size: int) -> str:
     """Format a size in bytes for display, rounded: `20Gi`, `1.5Mi`."""
     power = min(max(size.bit_length() - 1, 0) // 10, 6)
     return f'{round(size / 1024**power, 1):g}{("", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei")[power]}'

@@ -22,6 +22,6 @@ def is_translated(address: str) -> bool:
     return address.startswith(PREFIX) and within(address, (RANGE,))
 
 
-def untranslated(address: str) -> str:
+def to_ipv4_if_nat64(address: str) -> str:
     """The IPv4 address that an address stands for. Any other text is returned as it is."""
     return IPV4.unpack(IPV6.pack(address)[-IPV4.size :]) if is_translated(address) else address

@@ -10,7 +10,7 @@ from random import Random
 from typing import Final, Literal, NamedTuple
 
 PaceName = Literal['kubeling', 'kubernetes']
-KUBERNETES: Final = 'kubernetes'
+KUBERNETES_PACE: Final = 'kubernetes'
 PACE_HELP = 'With kubernetes, keep the delays that Kubernetes has.'
 SYNC_JITTER = 0.5
 """A kubelet prolongs each pause between two syncs of a pod by a random share up to this."""

@@ -20,7 +20,7 @@ from kcore.meta.objects import Obj, labels_of, namespace_of, spec_of
 from kcore.meta.selectors import EVERYTHING, LabelSelector, from_label_selector, from_labels
 
 NAMESPACE = 'kube-system'
-LABEL = 'kubeling.dev/policy-peers'
+PEER_GROUP_LABEL = 'kubeling.dev/policy-peers'
 """The EndpointSlice label that names its peer group. It is also the name of the index `group_of`."""
 OWN_NETWORK = 'kubeling.dev/OwnNetwork'
 """Pod condition. The agent sets it to False when a policy selects a pod on the machine's network."""
@@ -111,7 +111,7 @@ def groups_of(policy: Obj) -> Iterator[Group]:
 
 def group_of(piece: Obj) -> Iterable[str]:
     """Index function of EndpointSlices: the name of their peer group."""
-    name = labels_of(piece).get(LABEL)
+    name = labels_of(piece).get(PEER_GROUP_LABEL)
     return (name,) if name and namespace_of(piece) == NAMESPACE else ()
 
 

@@ -32,7 +32,7 @@ _PUBLISHED = re.compile(r'(?:([\d.]+):)?(\d{1,5}):(\d{1,5})(?:/(tcp|udp))?', re.
 
 def machine_address(node: Obj) -> str:
     """The address at which programs of a machine reach the node's kubelet and node ports; empty if it has none."""
-    return annotations_of(node).get(MACHINE_ANNOTATION) or nat64.untranslated(next(iter(internal_ips(node)), ''))
+    return annotations_of(node).get(MACHINE_ANNOTATION) or nat64.to_ipv4_if_nat64(next(iter(internal_ips(node)), ''))
 
 
 def default_ranges(defaults: dict[Family, str], families: Iterable[Family]) -> str:
@@ -93,7 +93,7 @@ def check_ranges(pods: str, services: str) -> None:
             raise ValueError(f'the ranges of pods ({of_pods}) and Services ({of_services}) overlap')
 
 
-class Published(NamedTuple):
+class PublishedPort(NamedTuple):
     """A port of the machine that leads to a port of the nodes or of a load balancer."""
 
     ip: str
@@ -102,13 +102,13 @@ class Published(NamedTuple):
     protocol: str
 
     @staticmethod
-    def parse(text: str) -> Published:
+    def parse(text: str) -> PublishedPort:
         """Parse `[IP:]PORT:TARGET[/udp]`. Raises ValueError."""
         found = _PUBLISHED.fullmatch(text)
         if not found or not all(0 < int(port) < 65536 for port in found.group(2, 3)):
             raise ValueError(f'{text!r} is not [IP:]PORT:PORT[/udp], such as 8080:80')
         ip = str(IPV4.address(found[1] or '127.0.0.1'))
-        return Published(ip, int(found[2]), int(found[3]), (found[4] or 'tcp').upper())
+        return PublishedPort(ip, int(found[2]), int(found[3]), (found[4] or 'tcp').upper())
 
 
 class PrivateRanges:

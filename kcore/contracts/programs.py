@@ -13,14 +13,14 @@ MachinePrograms = Literal['allow', 'refuse']
 SCHEMES = ('host:', 'py://', 'venv:')
 HELLO = 'py://knode.images.hello:main'
 """The example's image. It is part of Kubeling, so a node can run it without the machine's files, as a stand-in."""
-NETWORK = 'kubeling.dev/network'
+POD_NETWORK_ANNOTATION = 'kubeling.dev/network'
 """Annotation by which a pod overrides the node's `--pod-network`."""
-ENFORCE = 'pod-security.kubernetes.io/enforce'
+ENFORCE_LABEL = 'pod-security.kubernetes.io/enforce'
 
 
 def enforced_level(namespace: Obj) -> str:
     """The Pod Security level that a namespace enforces."""
-    return labels_of(namespace).get(ENFORCE) or 'privileged'
+    return labels_of(namespace).get(ENFORCE_LABEL) or 'privileged'
 
 
 def is_machine_program(image: str) -> bool:

@@ -1,9 +1,9 @@
 """Where the cluster's image registry is announced (source: KEP-1755), and where it keeps its images."""
 
-NAMESPACE = 'kube-public'
-NAME = 'local-registry-hosting'
+HOSTING_NAMESPACE = 'kube-public'
+HOSTING_CONFIGMAP = 'local-registry-hosting'
 """The name of the ConfigMap that announces the image registry."""
-KEY = 'localRegistryHosting.v1'
+HOSTING_KEY = 'localRegistryHosting.v1'
 """The ConfigMap's entry, which holds YAML with the image registry's `host`."""
 FOLDER = 'registry'
 """The image registry's directory within the nodes' image directory."""

@@ -8,15 +8,15 @@ from collections.abc import Mapping
 from kcore.ip import IPV4, IPV6, Family
 from kcore.meta.objects import Obj, name_of, spec_of
 
-PREFIX = 'simulated.kubeling.dev/'
+SCRIPT_PREFIX = 'simulated.kubeling.dev/'
 """The prefix of the annotations that script a simulated container."""
 SIMULATED = 'kubeling.dev/simulated'
 """Key of the label of all simulated nodes, and of their taint beside real nodes. The value is `true`."""
 REAL_NODES = f'!{SIMULATED}'
 """The label selector for nodes that are not simulated."""
-SIMULATOR = 'kubeling.dev/simulator'
+SIMULATOR_LABEL = 'kubeling.dev/simulator'
 """The number of a simulator process: a label of its Nodes and Leases, and a selectable field of their pods."""
-USER = 'kubeling:node-simulator'
+SIMULATOR_USER = 'kubeling:node-simulator'
 NODES_PER_SIMULATOR = 1_000
 NODES_MAX = 20_000
 
@@ -53,11 +53,11 @@ def nodes_of(simulator: int, total: int) -> range:
 
 
 def simulator_of_pod(pod: Obj) -> str:
-    """The value of the field SIMULATOR; 0 for a pod that is on no simulated node."""
+    """The value of the field SIMULATOR_LABEL; 0 for a pod that is on no simulated node."""
     return str(simulator_of(node_number(spec_of(pod).get('nodeName') or '')))
 
 
-def address(number: int, host: int, family: Family = IPV4) -> str:
+def simulated_address(number: int, host: int, family: Family = IPV4) -> str:
     """An address in the podCIDR of a simulated node. Host 1 is the node itself."""
     if family is IPV6:
         return str(IPV6.address(f'{_NETWORK_IPV6}0:0:{number:x}::{host:x}'))
@@ -69,6 +69,6 @@ def is_simulated_address(ip: str) -> bool:
     return ip.startswith((_NETWORK, _NETWORK_IPV6))
 
 
-def scripted(annotations: Mapping[str, str], key: str, container: str) -> str:
+def script_setting(annotations: Mapping[str, str], key: str, container: str) -> str:
     """The text of one setting of a container's script; empty if it is not set."""
-    return annotations.get(f'{PREFIX}{key}.{container}', annotations.get(PREFIX + key, ''))
+    return annotations.get(f'{SCRIPT_PREFIX}{key}.{container}', annotations.get(SCRIPT_PREFIX + key, ''))

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from datetime import datetime
 
-TYPE = 'kubernetes.io/service-account-token'
-ACCOUNT = 'kubernetes.io/service-account.name'
+TOKEN_SECRET_TYPE = 'kubernetes.io/service-account-token'  # noqa: S105 — no secret
+ACCOUNT_ANNOTATION = 'kubernetes.io/service-account.name'
 """The annotation that names a token Secret's service account."""
 ACCOUNT_UID = 'kubernetes.io/service-account.uid'
 """The annotation with the uid of a token Secret's service account."""
@@ -16,13 +16,13 @@ LAST_USED = 'kubernetes.io/legacy-token-last-used'
 """The label with the day on which a token was last used."""
 INVALID_SINCE = 'kubernetes.io/legacy-token-invalid-since'
 """The label with the day since which a token is invalid."""
-TRACKING = 'kube-apiserver-legacy-service-account-token-tracking'
+TRACKING_CONFIGMAP = 'kube-apiserver-legacy-service-account-token-tracking'
 """The ConfigMap in kube-system that says since when the use of tokens is tracked."""
-SINCE = 'since'
-"""The entry of the ConfigMap TRACKING with the first day of tracking."""
+TRACKING_SINCE_KEY = 'since'
+"""The entry of TRACKING_CONFIGMAP with the first day of tracking."""
 
 
-def day(when: datetime) -> str:
+def format_day(when: datetime) -> str:
     """The day of a UTC time, as a text that sorts by date."""
     return f'{when:%Y-%m-%d}'
 

@@ -16,7 +16,7 @@ OPT_OUT_VARIABLE = 'KUBELING_PUBLIC_AIOHTTP'
 ALLOWED = aiohttp.__version__ in TESTED_RELEASES and os.environ.get(OPT_OUT_VARIABLE) != '1'
 
 
-def notice() -> str:
+def fallback_notice() -> str:
     """The sentence by which reports say that the internals are not used; empty if they are."""
     if ALLOWED:
         return ''

@@ -16,7 +16,7 @@ from collections.abc import Callable
 import structlog
 
 from kcore.env.net import BACKLOG, Incoming, RealAcceptor
-from kcore.env.readiness import Watcher, readable, watch_readable
+from kcore.env.readiness import ReadinessWatcher, wait_readable, watch_readable
 
 log = structlog.get_logger('kcore.common_port')
 
@@ -51,7 +51,7 @@ class CommonPort(RealAcceptor):
     def __init__(self, listener: socket.socket, is_fit: Callable[[], bool]) -> None:
         super().__init__(listener)
         self._is_fit = is_fit
-        self._watcher: Watcher | None = None
+        self._watcher: ReadinessWatcher | None = None
         self._offer = _unix_socket()
         if any(_claim(self._offer, _name(self.address[1], number)) for number in range(OFFERS_MAX)):
             self._offer.listen()
@@ -59,7 +59,7 @@ class CommonPort(RealAcceptor):
 
     async def accept(self) -> Incoming:
         while True:
-            await readable(self._socket)
+            await wait_readable(self._socket)
             if not self._is_fit():
                 await asyncio.sleep(HESITATION_S)
             with contextlib.suppress(BlockingIOError):  # another process was quicker
@@ -90,7 +90,7 @@ async def _borrow(port: int) -> socket.socket | None:
                 continue
             try:
                 async with asyncio.timeout(PATIENCE_S):
-                    await readable(peer)
+                    await wait_readable(peer)
                 _, descriptors, _, _ = socket.recv_fds(peer, 1, 1)
             except OSError as e:
                 log.warning('a process did not pass on the common port', err=repr(e))

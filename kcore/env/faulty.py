@@ -23,7 +23,7 @@ TICK_S = 0.002
 """The interval at which a slow wire delivers. A large message arrives in many pieces, as on a real link."""
 
 
-class Quality(NamedTuple):
+class WireQuality(NamedTuple):
     """How well a wire carries bytes."""
 
     is_cut: bool = False
@@ -31,7 +31,7 @@ class Quality(NamedTuple):
     bits_per_s: float = math.inf
 
 
-SOUND = Quality()
+SOUND = WireQuality()
 
 
 class _Flow:
@@ -73,7 +73,7 @@ class Wire:
         self._flows: list[_Flow] = []
         self._is_ticking = False
 
-    def set(self, quality: Quality) -> None:
+    def set(self, quality: WireQuality) -> None:
         """Change the quality, also for the bytes that are on their way."""
         self.quality = quality
         if quality.is_cut:
@@ -118,7 +118,7 @@ class Wire:
             self._schedule()
 
 
-class Link(NamedTuple):
+class FaultyLink(NamedTuple):
     """The two wires between this process and another."""
 
     outgoing: Wire
@@ -130,7 +130,7 @@ class _Connection(asyncio.Protocol):
 
     _transport: asyncio.Transport
 
-    def __init__(self, protocol: asyncio.Protocol, link: Link) -> None:
+    def __init__(self, protocol: asyncio.Protocol, link: FaultyLink) -> None:
         self.protocol = protocol
         self._outgoing, self._incoming = link
         self._sent = _Flow(self._write_now)
@@ -214,7 +214,7 @@ class _Connection(asyncio.Protocol):
 class FaultyNetwork(RealNetwork):
     """A network on which the connections to some addresses go over links."""
 
-    def __init__(self, links: Mapping[tuple[str, int], Link]) -> None:
+    def __init__(self, links: Mapping[tuple[str, int], FaultyLink]) -> None:
         self._links = links
 
     async def connect(

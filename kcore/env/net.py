@@ -28,7 +28,7 @@ SILENCE_S = 10
 """A connection fails when the other machine has acknowledged nothing for this long."""
 
 
-async def connected(sock: socket.socket, host: str, port: int) -> socket.socket:
+async def connect_or_close(sock: socket.socket, host: str, port: int) -> socket.socket:
     """Connect a non-blocking socket and return it. It is closed if that fails or is cancelled. Raises OSError."""
     try:
         await asyncio.get_running_loop().sock_connect(sock, (host, port))

@@ -1,9 +1,9 @@
 """Callbacks and waits for descriptors that become readable or writable. Use these, not the loop's `add_reader`.
 
 After an error on a socket, uvloop runs the callback of `add_reader` or `add_writer` once more and then never again,
-although data or the error itself may still be unread. asyncio's loop goes on. So a `Watcher` has its descriptor in an
-epoll instance of ours, on which no error can occur, and the loop watches only that. It behaves alike on both loops.
-Source: uvloop's handles/poll.pyx, `UVPoll._fatal_error`; libuv's unix/poll.c, `uv__poll_io`.
+although data or the error itself may still be unread. asyncio's loop goes on. So a `ReadinessWatcher` has its
+descriptor in an epoll instance of ours, on which no error can occur, and the loop watches only that. It behaves alike
+on both loops. Source: uvloop's handles/poll.pyx, `UVPoll._fatal_error`; libuv's unix/poll.c, `uv__poll_io`.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def _number_of(descriptor: Descriptor) -> int:
     return descriptor if isinstance(descriptor, int) else descriptor.fileno()
 
 
-class Watcher:
+class ReadinessWatcher:
     """Calls back in each turn of the loop in which a descriptor is ready. Close it before the descriptor."""
 
     __slots__ = ('_poller', 'context', 'fd', 'on_events', 'wanted')
@@ -59,22 +59,22 @@ class Watcher:
             self._poller.remove(self)
 
 
-def watch_readable(descriptor: Descriptor, read: Callable[[], object]) -> Watcher:
+def watch_readable(descriptor: Descriptor, read: Callable[[], object]) -> ReadinessWatcher:
     """Call `read` whenever a read would not block: there are data, an end or an error."""
 
     def on_events(_events: int) -> None:
         read()
 
-    return Watcher(descriptor, on_events, READABLE)
+    return ReadinessWatcher(descriptor, on_events, READABLE)
 
 
-async def readable(descriptor: Descriptor) -> None:
+async def wait_readable(descriptor: Descriptor) -> None:
     """Wait until a read would not block."""
     loop = asyncio.get_running_loop()
     await _first_call(_number_of(descriptor), loop.add_reader, loop.remove_reader)
 
 
-async def writable(descriptor: Descriptor) -> None:
+async def wait_writable(descriptor: Descriptor) -> None:
     """Wait until a write would not block."""
     loop = asyncio.get_running_loop()
     await _first_call(_number_of(descriptor), loop.add_writer, loop.remove_writer)
@@ -91,11 +91,11 @@ async def _first_call(fd: int, add: Callable[[int, Callable[[], None]], None], r
 
 
 class _Poller(Protocol):
-    def add(self, watcher: Watcher) -> None: ...
+    def add(self, watcher: ReadinessWatcher) -> None: ...
 
-    def change(self, watcher: Watcher) -> None: ...
+    def change(self, watcher: ReadinessWatcher) -> None: ...
 
-    def remove(self, watcher: Watcher) -> None: ...
+    def remove(self, watcher: ReadinessWatcher) -> None: ...
 
 
 class _Epoll:
@@ -103,18 +103,18 @@ class _Epoll:
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
-        self._watchers: dict[int, Watcher] = {}
+        self._watchers: dict[int, ReadinessWatcher] = {}
         self._epoll = select.epoll()
         loop.add_reader(self._epoll.fileno(), self._dispatch)
 
-    def add(self, watcher: Watcher) -> None:
+    def add(self, watcher: ReadinessWatcher) -> None:
         self._epoll.register(watcher.fd, _epoll_mask(watcher))
         self._watchers[watcher.fd] = watcher
 
-    def change(self, watcher: Watcher) -> None:
+    def change(self, watcher: ReadinessWatcher) -> None:
         self._epoll.modify(watcher.fd, _epoll_mask(watcher))
 
-    def remove(self, watcher: Watcher) -> None:
+    def remove(self, watcher: ReadinessWatcher) -> None:
         del self._watchers[watcher.fd]
         self._epoll.unregister(watcher.fd)
         if not self._watchers:
@@ -135,7 +135,7 @@ class _Epoll:
                 self._loop.call_exception_handler({'message': 'the callback of a descriptor failed', 'exception': e})
 
 
-def _epoll_mask(watcher: Watcher) -> int:
+def _epoll_mask(watcher: ReadinessWatcher) -> int:
     """Edge-triggered if nothing is wanted: a hang-up cannot be masked, and would be reported without end."""
     return watcher.wanted or select.EPOLLET
 
@@ -146,18 +146,18 @@ class _LoopCallbacks:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
 
-    def add(self, watcher: Watcher) -> None:
+    def add(self, watcher: ReadinessWatcher) -> None:
         assert watcher.on_events is not None
         if watcher.wanted & READABLE:
             self._loop.add_reader(watcher.fd, watcher.on_events, READABLE)
         if watcher.wanted & WRITABLE:
             self._loop.add_writer(watcher.fd, watcher.on_events, WRITABLE)
 
-    def change(self, watcher: Watcher) -> None:
+    def change(self, watcher: ReadinessWatcher) -> None:
         self.remove(watcher)
         self.add(watcher)
 
-    def remove(self, watcher: Watcher) -> None:
+    def remove(self, watcher: ReadinessWatcher) -> None:
         self._loop.remove_reader(watcher.fd)
         self._loop.remove_writer(watcher.fd)
 

@@ -47,7 +47,7 @@ def to_json(message: Any) -> dict[str, Any]:
     return {field.name: _value(field, value) for field, value in message.ListFields()}
 
 
-def pieces(message: Any) -> Iterator[bytes]:
+def json_pieces(message: Any) -> Iterator[bytes]:
     """The text of `to_json`, for a caller that pauses between its pieces."""
     if message.ByteSize() <= PIECE_BYTES:
         yield orjson.dumps(to_json(message))
@@ -57,11 +57,11 @@ def pieces(message: Any) -> Iterator[bytes]:
         if field.type != _MESSAGE:
             yield orjson.dumps(_value(field, value))
         elif not _is_repeated(field):
-            yield from pieces(value)
+            yield from json_pieces(value)
         else:
             for at, item in enumerate(value):
                 yield b',' if at else b'['
-                yield from pieces(item)
+                yield from json_pieces(item)
             yield b']'
     yield b'}'
 

@@ -18,7 +18,7 @@ To add a release:
    - Diff the `+k8s:` tags in k8s.io/api. A new tag often changes an error's field or type, and from `+k8s:beta` on its
      words. New words go into kapi/registry/wording.py.
    - Read each new `Allow…` option: it says what an update of an older object may keep.
-5. Implement what is new behind its name. A new kind gets `Kind.gate`, and a new column `Col.gate`. Rules of default
-   roles go into kapi/authz/roles with their gate, and CEL libraries into kcore/cel/releases.py.
+5. Implement what is new behind its name. A new kind gets `Kind.gate`, and a new column `PrinterColumn.gate`.
+   Rules of default roles go into kapi/authz/roles with their gate, and CEL libraries into kcore/cel/releases.py.
 6. Compare the admission plugins of pkg/kubeapiserver/options/plugins.go with tests/house/test_admission_plugins.py.
 """

@@ -9,13 +9,13 @@ from typing import Any, TypeVar
 
 from kcore.env import Disk
 from kcore.features.gates import DEFAULT, Gates, gates_of, minor_of
-from kcore.features.table import OLDEST
+from kcore.features.table import OLDEST_RELEASE
 from kcore.statefile import read_state
 from kcore.tasks import BadSetting
 
-PATH = '/kubeling/release'
-"""The URL path at which GET returns an API server's `Choice`, and PUT takes a `RequestedChoice`."""
-CHECK_PATH = f'{PATH}/check'
+RELEASE_PATH = '/kubeling/release'
+"""The URL path at which GET returns an API server's `ReleaseChoice`, and PUT takes a `RequestedChoice`."""
+CHECK_PATH = f'{RELEASE_PATH}/check'
 """The URL path at which POST takes a `RequestedChoice`, and reports what it would deprecate or refuse."""
 
 
@@ -32,7 +32,7 @@ class RequestedChoice:
 
 
 @dataclass(frozen=True, slots=True)
-class Choice:
+class ReleaseChoice:
     """The Kubernetes release, feature gates and APIs that a cluster serves."""
 
     release: str = DEFAULT.release
@@ -47,11 +47,13 @@ class Choice:
         return gates_of(self.release, self.feature_gates)
 
     @staticmethod
-    def of(requested: RequestedChoice) -> Choice:
+    def of(requested: RequestedChoice) -> ReleaseChoice:
         """The release, gates and APIs of a new cluster with the requested settings. Raises BadSetting."""
-        return Choice(f'1.{OLDEST}').after(replace(requested, release=requested.release or DEFAULT.release))
+        return ReleaseChoice(f'1.{OLDEST_RELEASE}').after(
+            replace(requested, release=requested.release or DEFAULT.release)
+        )
 
-    def after(self, requested: RequestedChoice) -> Choice:
+    def after(self, requested: RequestedChoice) -> ReleaseChoice:
         """A copy with the requested release, gates and APIs applied. Raises BadSetting."""
         minor = minor_of(requested.release or self.release)
         if minor < minor_of(self.release):
@@ -62,7 +64,7 @@ class Choice:
         settings = self.feature_gates if requested.feature_gates is None else requested.feature_gates
         apis = self.runtime_config if requested.runtime_config is None else requested.runtime_config
         try:
-            return Choice(gates_of(f'1.{minor}', settings).release, settings, apis, self.is_inherited)
+            return ReleaseChoice(gates_of(f'1.{minor}', settings).release, settings, apis, self.is_inherited)
         except BadSetting as e:
             if requested.feature_gates is None:
                 raise BadSetting(f"{e}. The cluster has {','.join(settings)}; give another list, or ''") from None
@@ -74,9 +76,9 @@ class Choice:
         return f'Kubernetes {self.release}' + (f' with {flags}' if flags else '')
 
 
-INHERITED = Choice(f'1.{OLDEST}', is_inherited=True)
-"""The release that is assumed for a cluster whose store has objects but no recorded `Choice`."""
-Record = TypeVar('Record', Choice, RequestedChoice)
+INHERITED_RELEASE = ReleaseChoice(f'1.{OLDEST_RELEASE}', is_inherited=True)
+"""The release that is assumed for a cluster whose store has objects but no recorded `ReleaseChoice`."""
+Record = TypeVar('Record', ReleaseChoice, RequestedChoice)
 
 
 def parse(form: type[Record], given: Mapping[str, Any]) -> Record:
@@ -85,7 +87,7 @@ def parse(form: type[Record], given: Mapping[str, Any]) -> Record:
     for name, value in values.items():
         if isinstance(value, list | tuple) and all(isinstance(item, str) for item in value):
             values[name] = tuple(value)
-        if not isinstance(values[name], type(getattr(INHERITED, name))):
+        if not isinstance(values[name], type(getattr(INHERITED_RELEASE, name))):
             raise ValueError(f'{name} has the wrong type')
     return form(**values)
 

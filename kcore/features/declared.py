@@ -9,19 +9,21 @@ from kcore.features.gates import Gates
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.restarts import can_restart_all
 
-WEBSOCKETS = 'ExtendWebSocketsToKubelet'
+WEBSOCKET_FEATURE = 'ExtendWebSocketsToKubelet'
 POD_RESIZE = 'InPlacePodLevelResourcesVerticalScaling'
 INIT_RESIZE = 'InPlacePodVerticalScalingInitContainers'
 RESTART_ALL = 'RestartAllContainersOnContainerExits'
 
 
-def declared(gates: Gates) -> list[str]:
+def declared_features(gates: Gates) -> list[str]:
     """The features of a node, sorted."""
-    features = (WEBSOCKETS, POD_RESIZE, INIT_RESIZE, RESTART_ALL) if gates.is_enabled('NodeDeclaredFeatures') else ()
+    features = (
+        (WEBSOCKET_FEATURE, POD_RESIZE, INIT_RESIZE, RESTART_ALL) if gates.is_enabled('NodeDeclaredFeatures') else ()
+    )
     return [name for name in features if gates.is_enabled(name)]
 
 
-def needed(pod: Obj, gates: Gates) -> frozenset[str]:
+def needed_features(pod: Obj, gates: Gates) -> frozenset[str]:
     """The features that a node needs to get this pod."""
     return frozenset(
         {RESTART_ALL} if gates.is_enabled('NodeDeclaredFeatures') and can_restart_all(spec_of(pod)) else ()

@@ -8,10 +8,10 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import cache, lru_cache
 
-from kcore.features.table import GATES, NEWEST, OLDEST, RELEASES, REMOVED, RULES, Gate
+from kcore.features.table import GATES, NEWEST, OLDEST_RELEASE, RELEASES, REMOVED, UNGATED_CHANGES, Gate
 from kcore.tasks import BadSetting
 
-HEADER = 'Kubeling-Release'
+RELEASE_HEADER = 'Kubeling-Release'
 """The header in which an API server sends `Gates.text`."""
 _VERSION = re.compile(r'v?1\.([0-9]{1,3})(\.[0-9]+)?')
 _TRUTH = {'true': True, 't': True, '1': True, 'false': False, 'f': False, '0': False}
@@ -32,7 +32,7 @@ class Gates:
     _states: dict[str, bool] = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
-        rows = (GATES | RULES).items()
+        rows = (GATES | UNGATED_CHANGES).items()
         states = {name: _default(gate, self.minor) != (name in self.changed) for name, gate in rows}
         object.__setattr__(self, '_states', states)
 
@@ -61,7 +61,7 @@ class Gates:
 
     @property
     def text(self) -> str:
-        """The form that `announced` reads, such as `1.35,EnvFiles=false`."""
+        """The form that `parse_announced_gates` reads, such as `1.35,EnvFiles=false`."""
         return ','.join((self.release, *self.settings))
 
 
@@ -73,11 +73,11 @@ def gates_of(release: str = '', settings: Iterable[str] = ()) -> Gates:
 
 
 @lru_cache(maxsize=16)
-def announced(text: str) -> Gates:
+def parse_announced_gates(text: str) -> Gates:
     """The gates that an API server has sent, as far as this Kubeling knows them. No text means the oldest release."""
     release, *settings = text.split(',')
     found = _VERSION.fullmatch(release)
-    gates = gates_of(f'1.{min(max(int(found[1]) if found else 0, OLDEST), NEWEST)}')
+    gates = gates_of(f'1.{min(max(int(found[1]) if found else 0, OLDEST_RELEASE), NEWEST)}')
     for setting in settings:
         with contextlib.suppress(BadSetting):  # a gate of a later Kubeling
             gates = gates_of(gates.release, (*gates.settings, setting))
@@ -106,7 +106,9 @@ def minor_of(release: str) -> int:
     """The minor release of `1.35` or `v1.35.2`. Raises BadSetting."""
     found = _VERSION.fullmatch(release.strip())
     if found is None or int(found[1]) not in RELEASES:
-        raise BadSetting(f'--kubernetes-version: Kubeling serves Kubernetes 1.{OLDEST} to 1.{NEWEST}, not "{release}"')
+        raise BadSetting(
+            f'--kubernetes-version: Kubeling serves Kubernetes 1.{OLDEST_RELEASE} to 1.{NEWEST}, not "{release}"'
+        )
     return int(found[1])
 
 

@@ -11,7 +11,7 @@ from kcore.features import ungated
 
 RELEASES = {33: '1.33.1', 34: '1.34.3', 35: '1.35.6', 36: '1.36.3', 37: '1.37.1'}
 """The version that a cluster of each release reports."""
-OLDEST = min(RELEASES)
+OLDEST_RELEASE = min(RELEASES)
 NEWEST = max(RELEASES)
 
 
@@ -186,5 +186,5 @@ REMOVED = {
 }
 """The gates that each release has removed. Their features stay enabled."""
 
-RULES = {name: Gate(opens, closes=closes) for name, (opens, closes) in ungated.RELEASES_OF.items()}
+UNGATED_CHANGES = {name: Gate(opens, closes=closes) for name, (opens, closes) in ungated.RELEASES_OF.items()}
 """Changes that upstream made without a gate. No flag sets them."""

@@ -1,6 +1,6 @@
 """Extracts from a log line its text without colours, its level, and the keys of JSON or logfmt.
 
-The dashboard imports `RULE` for the lines that it streams, so its patterns must also be valid in JavaScript.
+The dashboard imports `LEVEL_RULES` for the lines that it streams, so its patterns must also be valid in JavaScript.
 
 The level comes from a klog header. Otherwise it comes from a field `level`, `levelname`, `lvl` or `severity`, which may
 hold one of pino's numbers, and last from a word near the start of the line.
@@ -52,7 +52,7 @@ def _inverted(names: dict[str, str]) -> dict[str, str]:
     return {word: level for level, words in names.items() for word in words.split()}
 
 
-RULE = {
+LEVEL_RULES = {
     'escapes': _ESCAPES,
     'patterns': _PATTERNS,
     'delimiters': _DELIMITERS,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcore.ip import IPV4, IPV6, Family, canonical, family_of, of_family
+from kcore.ip import IPV4, IPV6, Family, canonical_address, family_of, of_family
 from kcore.meta.objects import Obj, spec_of, status_of
 
 
@@ -10,7 +10,7 @@ def cluster_ips(service: Obj) -> list[str]:
     """The cluster IPs of a Service; none if it is headless or an ExternalName."""
     spec = spec_of(service)
     listed = spec.get('clusterIPs') or [spec.get('clusterIP')]
-    return [canonical(address) for address in listed if address and address != 'None']
+    return [canonical_address(address) for address in listed if address and address != 'None']
 
 
 def service_families(service: Obj) -> list[Family]:

@@ -8,14 +8,14 @@ from __future__ import annotations
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, controller_of, get_path, name_of, spec_of, status_of, uid_of
 
-GROUP = 'resource.k8s.io'
-DEVICECLASSES = Resource(GROUP, 'v1', 'deviceclasses', 'DeviceClass', namespaced=False)
-DEVICETAINTRULES = Resource(GROUP, 'v1', 'devicetaintrules', 'DeviceTaintRule', namespaced=False)
-RESOURCECLAIMS = Resource(GROUP, 'v1', 'resourceclaims', 'ResourceClaim')
-RESOURCECLAIMTEMPLATES = Resource(GROUP, 'v1', 'resourceclaimtemplates', 'ResourceClaimTemplate')
-RESOURCESLICES = Resource(GROUP, 'v1', 'resourceslices', 'ResourceSlice', namespaced=False)
+RESOURCE_GROUP = 'resource.k8s.io'
+DEVICECLASSES = Resource(RESOURCE_GROUP, 'v1', 'deviceclasses', 'DeviceClass', namespaced=False)
+DEVICETAINTRULES = Resource(RESOURCE_GROUP, 'v1', 'devicetaintrules', 'DeviceTaintRule', namespaced=False)
+RESOURCECLAIMS = Resource(RESOURCE_GROUP, 'v1', 'resourceclaims', 'ResourceClaim')
+RESOURCECLAIMTEMPLATES = Resource(RESOURCE_GROUP, 'v1', 'resourceclaimtemplates', 'ResourceClaimTemplate')
+RESOURCESLICES = Resource(RESOURCE_GROUP, 'v1', 'resourceslices', 'ResourceSlice', namespaced=False)
 
-FINALIZER = 'resource.kubernetes.io/delete-protection'
+CLAIM_FINALIZER = 'resource.kubernetes.io/delete-protection'
 """The finalizer of a claim that the scheduler has allocated. Only such a claim is deallocated after its last pod."""
 POD_CLAIM_NAME = 'resource.kubernetes.io/pod-claim-name'
 """The annotation that names the entry of `spec.resourceClaims` for which a claim was generated."""
@@ -62,7 +62,7 @@ def is_reserved_for(claim: Obj, pod: Obj) -> bool:
     return any(one['uid'] == uid_of(pod) for one in status_of(claim).get('reservedFor') or ())
 
 
-def reservation(pod: Obj) -> Obj:
+def reserved_for_entry(pod: Obj) -> Obj:
     """A pod's entry in a claim's `status.reservedFor`."""
     return {'resource': 'pods', 'name': name_of(pod), 'uid': uid_of(pod)}
 

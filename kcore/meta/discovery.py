@@ -19,7 +19,7 @@ AGGREGATED = ','.join(
 
 
 @dataclass(frozen=True, slots=True)
-class Known:
+class ServedResource:
     """One resource that the server serves."""
 
     resource: Resource
@@ -37,14 +37,14 @@ class Known:
 
 
 @dataclass(frozen=True, slots=True)
-class Version:
+class GroupVersion:
     """One version of a group."""
 
     group: str
     name: str
     preferred: bool
-    known: tuple[Known, ...] | None = None
-    """The version's resources. If None, fetch the document at `path` and parse it with `resources`."""
+    known: tuple[ServedResource, ...] | None = None
+    """The version's resources. If None, fetch the document at `path` and parse it with `parse_resources`."""
     stale: bool = False
     """Whether the server behind this version has not answered."""
 
@@ -57,23 +57,23 @@ class Version:
         return f'/apis/{self.api_version}' if self.group else f'/api/{self.name}'
 
 
-def versions(body: Obj) -> Iterator[Version]:
+def parse_versions(body: Obj) -> Iterator[GroupVersion]:
     """The versions in the answer at `/api` or `/apis`, aggregated or not."""
     for n, name in enumerate(body.get('versions') or ()):
-        yield Version('', name, n == 0)
+        yield GroupVersion('', name, n == 0)
     for group in body.get('groups') or ():
         listed = filter(None, (group.get('preferredVersion'), *(group.get('versions') or ())))
         for n, api_version in enumerate(dict.fromkeys(version['groupVersion'] for version in listed)):
             group_name, _, name = api_version.rpartition('/')
-            yield Version(group_name, name, n == 0)
+            yield GroupVersion(group_name, name, n == 0)
     for item in body.get('items') or ():
         group = (item.get('metadata') or {}).get('name') or ''
         for n, version in enumerate(item.get('versions') or ()):
             known = tuple(_aggregated(group, version))
-            yield Version(group, version['version'], n == 0, known, version.get('freshness') == 'Stale')
+            yield GroupVersion(group, version['version'], n == 0, known, version.get('freshness') == 'Stale')
 
 
-def _aggregated(group: str, version: Obj) -> Iterator[Known]:
+def _aggregated(group: str, version: Obj) -> Iterator[ServedResource]:
     for r in version.get('resources') or ():
         kind = (r.get('responseKind') or {}).get('kind')
         if kind:
@@ -82,7 +82,7 @@ def _aggregated(group: str, version: Obj) -> Iterator[Known]:
             yield _known(resource, r.get('singularResource'), r, below)
 
 
-def resources(version: Version, body: Obj) -> Iterator[Known]:
+def parse_resources(version: GroupVersion, body: Obj) -> Iterator[ServedResource]:
     """The resources in the answer at a version's path."""
     listed = body.get('resources') or ()
     for r in listed:
@@ -92,6 +92,6 @@ def resources(version: Version, body: Obj) -> Iterator[Known]:
             yield _known(resource, r.get('singularName'), r, below)
 
 
-def _known(resource: Resource, singular: str | None, entry: Obj, subresources: tuple[str, ...]) -> Known:
+def _known(resource: Resource, singular: str | None, entry: Obj, subresources: tuple[str, ...]) -> ServedResource:
     short, categories, verbs = (tuple(entry.get(key) or ()) for key in ('shortNames', 'categories', 'verbs'))
-    return Known(resource, singular or resource.kind.lower(), short, categories, verbs, subresources)
+    return ServedResource(resource, singular or resource.kind.lower(), short, categories, verbs, subresources)

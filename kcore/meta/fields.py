@@ -41,8 +41,8 @@ from kcore.meta.managers import manager as manager  # noqa: PLC0414 — a releas
 from kcore.meta.managers import read_managed as read_managed  # noqa: PLC0414 — a released name
 from kcore.meta.managers import write_managed as write_managed  # noqa: PLC0414 — a released name
 from kcore.meta.merging import FieldsError as FieldsError  # noqa: PLC0414 — a released name
-from kcore.meta.merging import abandon
 from kcore.meta.merging import merge as merge  # noqa: PLC0414 — a released name
+from kcore.meta.merging import remove_abandoned
 from kcore.meta.objects import Obj
 from kcore.meta.schema import Node
 from kcore.meta.times import format_time
@@ -73,7 +73,7 @@ Changes = tuple[Tree, Tree]
 
 
 @dataclass(frozen=True, slots=True)
-class Endpoint:
+class OwnershipRules:
     """The properties of an API endpoint, besides its schema, that affect field ownership."""
 
     zero: Obj = field(default_factory=dict)
@@ -108,7 +108,7 @@ class Endpoint:
         return (self.counted(changed), self.counted(removed)) if self.ignored or self.only else found
 
 
-_PLAIN = Endpoint()
+_PLAIN = OwnershipRules()
 _VERSION = re.compile(r'v\d+((alpha|beta)\d+)?')
 _UNKEYED = b'\\":null'
 """In the JSON of a set, the mark of a list item that lacks a key."""
@@ -158,7 +158,7 @@ def _shown(conflict: FieldConflict) -> str:
     return text
 
 
-def entries_before(live: Obj | None, new: Obj, who: Manager, endpoint: Endpoint) -> list[Obj]:
+def entries_before(live: Obj | None, new: Obj, who: Manager, endpoint: OwnershipRules) -> list[Obj]:
     """The managedFields that an update starts from: the client's if it sends any, else the live object's.
 
     `[]` and `[{}]` empty them. Source: fieldmanager.go, decodeLiveOrNew.
@@ -176,7 +176,7 @@ def entries_before(live: Obj | None, new: Obj, who: Manager, endpoint: Endpoint)
     return write_managed([o for o in read_managed(given) if _has_version(o.manager.api_version, who, endpoint)])
 
 
-def _has_version(api_version: str, who: Manager, endpoint: Endpoint) -> bool:
+def _has_version(api_version: str, who: Manager, endpoint: OwnershipRules) -> bool:
     """Whether a built-in kind can have had this apiVersion. Upstream drops the managers of others."""
     group, _, version = api_version.rpartition('/')
     if not endpoint.zero or api_version in endpoint.versions:
@@ -196,7 +196,7 @@ def _own(owned: list[Owned], who: Manager) -> Owned:
     return found
 
 
-def _reconcile(owned: list[Owned], schema: Node, endpoint: Endpoint) -> None:
+def _reconcile(owned: list[Owned], schema: Node, endpoint: OwnershipRules) -> None:
     """Adapt each manager's fields to the current schema of its version."""
     for owner in owned:
         owner.fields = reconciled(owner.fields, endpoint.versions.get(owner.manager.api_version, schema))
@@ -223,7 +223,7 @@ def record_update(
     now: datetime,
     *,
     has_status: bool = True,
-    endpoint: Endpoint = _PLAIN,
+    endpoint: OwnershipRules = _PLAIN,
     elsewhere: Mapping[str, Changes] | None = None,
 ) -> list[Obj]:
     """managedFields after `who` turned `live` (None: nothing) into `new`; neither is changed.
@@ -298,7 +298,7 @@ def apply(
     *,
     force: bool = False,
     has_status: bool = True,
-    endpoint: Endpoint = _PLAIN,
+    endpoint: OwnershipRules = _PLAIN,
 ) -> Applied:
     """Server-side apply of `config` by `who`. Changes neither argument. Raises FieldsError: duplicate list items.
 
@@ -325,7 +325,7 @@ class Merge:
         now: datetime,
         *,
         has_status: bool,
-        endpoint: Endpoint,
+        endpoint: OwnershipRules,
     ) -> None:
         self._schema = schema
         self._now = now
@@ -364,7 +364,7 @@ class Merge:
         for last in self.earlier:
             if subtract(last.fields or None, wanted or None):
                 kept = [_METADATA, wanted, *(o.fields for o in self.others)]
-                pruned = abandon(pruned, self._schema, last.fields, kept)
+                pruned = remove_abandoned(pruned, self._schema, last.fields, kept)
         return pruned
 
     def settle(self, pruned: Obj, *, force: bool, elsewhere: Mapping[str, Changes] | None = None) -> Applied:

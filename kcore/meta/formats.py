@@ -15,7 +15,7 @@ from kcore.ip import ip_address
 from kcore.meta import patterns
 from kcore.meta.times import duration_ns
 
-Check = Callable[[str], bool]
+FormatCheck = Callable[[str], bool]
 _UUID = r'(?i)[0-9a-f]{8}-?[0-9a-f]{4}-?%s[0-9a-f]{3}-?%s[0-9a-f]{3}-?[0-9a-f]{12}'
 _AMOUNT = re.compile(r'(?<![0-9])([0-9]{1,18})[ \t\n\f\r]*+([A-Za-zµ]++)')
 _UNITS = {
@@ -44,7 +44,7 @@ _CARDS = r'4\d{12}(?:\d{3})?|(?:5[1-5]\d\d|6011|65\d\d|3[47]\d|35\d\d)\d{12}|(?:
 _URI = re.compile(r'(?:[A-Za-z][A-Za-z0-9+.-]*:(?://(?P<host>[^/?]*)|[^/].*|$)?|(?=/)|\*$)(?P<path>[^?]*)', re.DOTALL)
 
 
-def _pattern(text: str) -> Check:
+def _pattern(text: str) -> FormatCheck:
     return partial(patterns.matches, f'^(?:{text})$')
 
 
@@ -126,7 +126,7 @@ def mac_of_go_1_26(value: str) -> bool:
 
 _isbn10 = partial(_isbn, syntax=r'\d{9}[\dX]', weights=range(1, 11), modulus=11)
 _isbn13 = partial(_isbn, syntax=r'\d{13}', weights=(*(1, 3) * 6, 1), modulus=10)
-FORMATS: Mapping[str, Check] = {
+FORMATS: Mapping[str, FormatCheck] = {
     'bsonobjectid': _pattern(r'(?i)[0-9a-f]{24}'),
     'uri': _uri,
     'email': _pattern(
@@ -157,7 +157,7 @@ FORMATS: Mapping[str, Check] = {
     'datetime': _date_time,
 }
 _SHORT_NAME = '[a-z0-9](?:[-a-z0-9]*[a-z0-9])?'
-NAME_FORMATS: Mapping[str, Check] = {
+NAME_FORMATS: Mapping[str, FormatCheck] = {
     'k8sshortname': lambda value: len(value) <= 63 and _pattern(_SHORT_NAME)(value),
     'k8slongname': lambda value: len(value) <= 253 and _pattern(rf'{_SHORT_NAME}(?:\.{_SHORT_NAME})*')(value),
 }

@@ -11,7 +11,7 @@ class BadNameError(ValueError):
     """A name that would make a URL path address something else than the named object."""
 
 
-def checked(name: str, what: str = 'resource name') -> str:
+def checked_segment(name: str, what: str = 'resource name') -> str:
     """Returns `name` if it is one segment of a path. Raises BadNameError, with the text of client-go."""
     if not name:
         raise BadNameError(f'{what} may not be empty')
@@ -50,17 +50,17 @@ class Resource:
         """
         parts = ['/apis', self.group, self.version] if self.group else ['/api', self.version]
         if self.namespaced and namespace:
-            parts += ['namespaces', checked(namespace, 'namespace')]
+            parts += ['namespaces', checked_segment(namespace, 'namespace')]
         parts.append(self.plural)
         if name is not None:
-            parts.append(checked(name))
+            parts.append(checked_segment(name))
         if subresource:
             parts.append(subresource)
         return '/'.join(parts)
 
     def object_path(self, namespace: str | None, name: str, subresource: str | None = None) -> str:
         """The path of one object. Unlike `path`, it never is that of the collection. Raises BadNameError."""
-        return self.path(namespace, checked(name), subresource)
+        return self.path(namespace, checked_segment(name), subresource)
 
     def __str__(self) -> str:
         return self.qualified

@@ -15,16 +15,16 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-QUOTED = r"""(?:"(?:\\.|[^"\\])*+"|'(?:\\.|[^'\\])*+')"""
+QUOTED_PATTERN = r"""(?:"(?:\\.|[^"\\])*+"|'(?:\\.|[^'\\])*+')"""
 _STEP = re.compile(
-    rf"""[\s@$]++ | \[\?\((?P<filter>(?:{QUOTED}|[^)'"])*+)\)\] | \[(?P<union>(?:{QUOTED}|[^\]'"])*+)\]
+    rf"""[\s@$]++ | \[\?\((?P<filter>(?:{QUOTED_PATTERN}|[^)'"])*+)\)\] | \[(?P<union>(?:{QUOTED_PATTERN}|[^\]'"])*+)\]
     | \.(?P<deep>\.)?(?P<name>(?:\\.|[^\s.,\[\]{{}}\\])*+)""",
     re.VERBOSE,
 )
-_MEMBER = re.compile(rf'(?:{QUOTED}|[^,])++')
+_MEMBER = re.compile(rf'(?:{QUOTED_PATTERN}|[^,])++')
 _INDEX = r'(-?[0-9]{1,18})?'
 _SLICE = re.compile(rf'{_INDEX}(?P<colon>:{_INDEX}(?::([0-9]{{1,18}})?)?)?')
-_COMPARISON = re.compile(rf'((?:{QUOTED}|[^!<>=])++)([!<>=]++)(.+)')
+_COMPARISON = re.compile(rf'((?:{QUOTED_PATTERN}|[^!<>=])++)([!<>=]++)(.+)')
 _NUMBER = re.compile(r'[-+]?[0-9]{1,30}(\.[0-9]*)?')
 _ESCAPE = re.compile(r'\\(x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|.)')
 _ESCAPED = {'a': '\a', 'b': '\b', 'f': '\f', 'n': '\n', 'r': '\r', 't': '\t', 'v': '\v', '\\': '\\', '"': '"', "'": "'"}
@@ -78,7 +78,7 @@ _Select = Callable[[Any, _Search], list[Any]]
 _Step = tuple[_Select, ...]
 
 
-class Path:
+class JsonPath:
     def __init__(self, text: str) -> None:
         """Parse a path. Raises PathError."""
         self._steps = _steps(text)
@@ -126,7 +126,7 @@ def _member(text: str) -> _Select:
     """Parse one of the comma-separated parts between brackets."""
     if text == '*':
         return _all_items
-    if re.fullmatch(QUOTED, text):
+    if re.fullmatch(QUOTED_PATTERN, text):
         return partial(_quoted, text[1:-1], [name.replace('\\', '') for name in re.split(r'(?<!\\)\.', text[1:-1])])
     found = _SLICE.fullmatch(text)
     if found is None:
@@ -234,7 +234,7 @@ def _operand(text: str) -> list[_Step]:
     if text.startswith(('@', '$', '.', '[')):
         return _steps(text)
     number = _NUMBER.fullmatch(text)
-    if re.fullmatch(QUOTED, text):
+    if re.fullmatch(QUOTED_PATTERN, text):
         constant = unquote(text)
     elif number:
         constant = float(text) if number[1] else int(text)

@@ -62,11 +62,11 @@ def _merge_list(live: list[Any], config: list[Any], node: Node) -> Iterator[Any]
 
 
 def prune(obj: Obj, schema: Node, dropped: set[Path], owned: set[Path]) -> Obj:
-    """Remove from an object the `dropped` field paths that are not `owned`. See `abandon`."""
-    return abandon(obj, schema, encode(dropped), [encode(owned)]) or {}
+    """Remove from an object the `dropped` field paths that are not `owned`. See `remove_abandoned`."""
+    return remove_abandoned(obj, schema, encode(dropped), [encode(owned)]) or {}
 
 
-def abandon(value: Any, node: Node, last: Obj, owned: list[Obj]) -> Any:
+def remove_abandoned(value: Any, node: Node, last: Obj, owned: list[Obj]) -> Any:
     """Remove what was applied `last` and is in none of the `owned` sets. An object or list left empty becomes null.
 
     A declared field counts as owned with any path below it. A list item or a map key must be owned itself.
@@ -91,4 +91,4 @@ def _left(value: Any, node: Node, element: str, last: Obj, owned: list[Obj], *, 
     owners = [tree[element] for tree in owned if element in tree]
     if (not owners) if declared else (is_member(below) and not any(map(is_member, owners))):
         return _GONE
-    return abandon(value, node, below, owners) if below else value
+    return remove_abandoned(value, node, below, owners) if below else value

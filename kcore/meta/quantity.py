@@ -146,7 +146,7 @@ def canonical(q: Quantity) -> str:
 
 
 @lru_cache(maxsize=CACHED_QUANTITIES)
-def served(text: str) -> str:
+def canonical_text(text: str) -> str:
     """Format a quantity as Go does after parsing it: canonical, unless Go's fast path keeps the text, as for `+1`.
 
     Raises QuantityError.

@@ -26,7 +26,7 @@ from kcore.meta.objects import (
 from kcore.meta.podresources import exactly, pod_total
 
 Amounts = dict[str, Decimal]
-PENDING = 'quota.kubeling.dev/pending'
+PENDING_ANNOTATION = 'quota.kubeling.dev/pending'
 """The annotation in which admission keeps its reservations."""
 ONE = Decimal(1)
 STORAGE_CLASS = '.storageclass.storage.k8s.io/'
@@ -161,7 +161,7 @@ def _pod(obj: Obj) -> Amounts:
 
 def pending_of(quota: Obj) -> list[list[Any]]:
     """[key, revision, deadline, amounts] of each reservation under way."""
-    text = (quota['metadata'].get('annotations') or {}).get(PENDING)
+    text = (quota['metadata'].get('annotations') or {}).get(PENDING_ANNOTATION)
     if not text:
         return []
     try:

@@ -80,4 +80,4 @@ class Node:
 
 ANY = Node('any', preserve_unknown=True)
 """Arbitrary JSON; also what a patch uses where no schema is known."""
-TEXT = Node('string')
+STRING_SCHEMA = Node('string')

@@ -28,17 +28,17 @@ def misfits(obj: Any, schema: Node, *, some_keys: bool = False, may_repeat: bool
     return list(_walk(obj, schema, some_keys, may_repeat))
 
 
-def stored_misfits(obj: Obj, schema: Node, *, some_keys: bool) -> list[str]:
+def stored_mismatches(obj: Obj, schema: Node, *, some_keys: bool) -> list[str]:
     """The `misfits` of a stored or converted object. Its list items may share a key, and its metadata is sound."""
     return misfits(obj | {'metadata': None}, schema, some_keys=some_keys, may_repeat=True)
 
 
-def wrapped(value: Any, node: Node) -> Any:
+def with_wrapped_numbers(value: Any, node: Node) -> Any:
     """A copy with its numbers as Go converts an unstructured object: a large one wraps around in an int32 field."""
     if isinstance(value, dict):
-        return {key: wrapped(item, node.child(key) or ANY) for key, item in value.items()}
+        return {key: with_wrapped_numbers(item, node.child(key) or ANY) for key, item in value.items()}
     if isinstance(value, list):
-        return [wrapped(item, node.items or ANY) for item in value]
+        return [with_wrapped_numbers(item, node.items or ANY) for item in value]
     if type(value) is float and value.is_integer() and node.type in {'int32', 'int64'} and abs(value) < 2**63:
         value = int(value)
     return (value + 2**31) % 2**32 - 2**31 if type(value) is int and node.type == 'int32' else value

@@ -1,7 +1,7 @@
 """The client for calls to other people's servers, such as webhooks, identity providers and log stores.
 
-`Client.send` makes one attempt, through a proxy where one applies. `call` adds the deadline and follows `Retry-After`.
-Source: client-go rest/request.go and rest/with_retry.go.
+`CallClient.send` makes one attempt, through a proxy where one applies. `call_with_retries` adds the deadline and
+follows `Retry-After`. Source: client-go rest/request.go and rest/with_retry.go.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from kcore.network.proxy_choice import ProxyChoice
 
 RETRIES_MAX = 10
 """How often a call is repeated because of `Retry-After`."""
-SUCCESS = range(200, 207)
+SUCCESS_CODES = range(200, 207)
 """The status codes that client-go takes for a success."""
 _SECONDS = re.compile(r'[+-]?[0-9]{1,18}')
 _NO_TIMEOUT = aiohttp.ClientTimeout()
@@ -51,7 +51,7 @@ class NoReply(Exception):
         return getattr(self.__cause__, 'errno', None) == errno.ECONNRESET
 
 
-class Client(http.Pool):
+class CallClient(http.Pool):
     """A pool of connections. Without `proxies`, it reaches every server directly."""
 
     def __init__(self, env: Env, connections: int, proxies: ProxyChoice | None = None) -> None:
@@ -72,7 +72,9 @@ class Client(http.Pool):
             raise NoReply(http.failure_text(e)) from e
 
 
-async def call(send: Callable[[], Awaitable[Reply]], timeout_s: float, *, retries: int = RETRIES_MAX) -> Reply:
+async def call_with_retries(
+    send: Callable[[], Awaitable[Reply]], timeout_s: float, *, retries: int = RETRIES_MAX
+) -> Reply:
     """Send a request, and again while the server asks for that. One deadline covers it all. Raises NoReply."""
     waited_for = ''
     try:

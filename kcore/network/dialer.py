@@ -14,7 +14,7 @@ from yarl import URL
 
 from kcore.env import Clock
 from kcore.network.http import CONNECT_TIMEOUT_S, verified_as_go
-from kcore.network.route import Route, parse_url
+from kcore.network.route import ServerRoute, parse_url
 
 
 class Dialled(asyncio.Protocol):
@@ -75,7 +75,7 @@ class Dialer:
         """Prepare connections to a server's `https` URL. The dialer changes `tls`. Raises InvalidURL."""
         url = parse_url(server)
         host = url.raw_host or ''
-        self._tcp = Route(session, clock, str(URL.build(scheme='http', host=host, port=url.port)), {})
+        self._tcp = ServerRoute(session, clock, str(URL.build(scheme='http', host=host, port=url.port)), {})
         self._clock = clock
         self._tls = tls
         self._server_name = (server_name or host).rstrip('.')

@@ -33,7 +33,7 @@ _TCP_CLOSE = 7
 _RESET_ON_CLOSE = struct.pack('ii', 1, 0)
 
 
-class Ending:
+class InputEnding:
     """How a transport's input has ended. Its protocol calls `on_eof` and `on_lost`."""
 
     def __init__(self, transport: asyncio.BaseTransport) -> None:
@@ -152,7 +152,7 @@ class _BelowTls(asyncio.BufferedProtocol):
     def __init__(self, tcp: asyncio.Transport) -> None:
         self._tls = cast(asyncio.BufferedProtocol, tcp.get_protocol())
         self._tcp = tcp
-        self._ending = Ending(tcp)
+        self._ending = InputEnding(tcp)
 
     def get_buffer(self, sizehint: int) -> Any:
         return self._tls.get_buffer(sizehint)
@@ -224,7 +224,7 @@ async def _start_tls(
 async def connect_socket(
     sock: socket.socket, protocol: asyncio.Protocol, tls: ssl.SSLContext | None = None, server_name: str = ''
 ) -> asyncio.Transport:
-    """Connect a protocol to a client's socket. `Ending` then also sees what happens below TLS. Raises OSError."""
+    """Connect a protocol to a client's socket. `InputEnding` then also sees what happens below TLS. Raises OSError."""
     first = asyncio.Protocol() if tls else protocol
     tcp, _ = await asyncio.get_running_loop().create_connection(lambda: first, sock=sock)
     return await _start_tls(tcp, protocol, tls, server_name) if tls else tcp
@@ -233,7 +233,7 @@ async def connect_socket(
 async def connect(
     net: Network, protocol: asyncio.Protocol, host: str, port: int, tls: ssl.SSLContext | None
 ) -> asyncio.Transport:
-    """Connect a protocol to a server. `Ending` then also sees what happens below TLS. Raises OSError."""
+    """Connect a protocol to a server. `InputEnding` then also sees what happens below TLS. Raises OSError."""
     if tls is None or type(net) is not RealNetwork:  # the others simulate TLS, or leave it to another process
         return (await net.connect(lambda: protocol, host, port, tls=tls))[0]
     tcp, _ = await net.connect(asyncio.Protocol, host, port)

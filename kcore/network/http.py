@@ -24,7 +24,7 @@ from kcore.env.connector import NetworkConnector as NetworkConnector  # noqa: PL
 from kcore.env.connector import connect as connect  # noqa: PLC0414 — a released name
 from kcore.ip import join_address
 from kcore.network import trust
-from kcore.network.endings import Ending, unread
+from kcore.network.endings import InputEnding, unread
 from kcore.network.socks import add_socks
 from kcore.network.tls import trouble
 from kcore.turns import Turns
@@ -47,7 +47,7 @@ PUBLIC_HEAD_LIMITS: Mapping[str, Any] = {'max_line_size': 64 * 1024, 'max_field_
 CONNECT_TIMEOUT_S = 5.0
 OPENING_PATIENCE_S = 0.5
 """How long a connection that is being opened may delay the opening of the next one."""
-VERBATIM: Mapping[str, Any] = {
+VERBATIM_OPTIONS: Mapping[str, Any] = {
     'auto_decompress': False,
     'skip_auto_headers': ('Accept', 'Accept-Encoding', 'Content-Type', 'User-Agent'),
 }
@@ -202,7 +202,7 @@ class _Handler(ResponseHandler):
     - A reset does not complete a body that has no length.
     """
 
-    _ending: Ending | None = None
+    _ending: InputEnding | None = None
     _may_decompress = True
     """Whether the present body is decompressed. Only pauses limit its size."""
     _parses_all = False
@@ -235,7 +235,7 @@ class _Handler(ResponseHandler):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
-        self._ending = Ending(transport)
+        self._ending = InputEnding(transport)
 
     def set_exception(self, exc: Any, *cause: Any, **options: Any) -> None:
         # The task that uploads may report its failed write before the transport does.

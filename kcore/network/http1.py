@@ -18,7 +18,7 @@ import httptools
 from kcore.network.http2.compression import FIELD_BYTES
 from kcore.network.http2.connection import HEAD_BYTES_MAX
 from kcore.network.http2.fields import Field, Head
-from kcore.network.http2.streams import IGNORED, Block
+from kcore.network.http2.streams import IGNORING_RECEIVER, Block
 
 PATIENCE_S = 30.0
 """The time for a request's headers, and for the rest of a body whose response is complete."""
@@ -231,7 +231,7 @@ class Http1Exchange:
         self._connection = connection
         self._is_chunked = may_chunk
         self.keeps_alive = keeps_alive
-        self.receiver = IGNORED
+        self.receiver = IGNORING_RECEIVER
         self.is_received = self.is_closed = self.is_answered = self.is_throttled = self.has_begun = False
         self.unsent = 0
         self.on_drained: Callable[[], None] | None = None
@@ -297,7 +297,7 @@ class Http1Exchange:
     def _close(self) -> None:
         self.is_closed = True
         self.unsent = 0
-        self.receiver = IGNORED
+        self.receiver = IGNORING_RECEIVER
         self.on_drained = None
 
     def _write(self, data: bytes) -> None:

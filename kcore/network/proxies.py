@@ -11,9 +11,9 @@ from urllib.parse import urlsplit
 
 from kcore.ip import ip_range, is_loopback, parse_ip, unmapped
 
-SOCKS = frozenset(('socks5', 'socks5h'))
+SOCKS_SCHEMES = frozenset(('socks5', 'socks5h'))
 """The URL schemes of SOCKS proxies. With either, the proxy resolves the names."""
-PORTS = {'http': 80, 'https': 443, **dict.fromkeys(SOCKS, 1080)}
+PROXY_PORTS = {'http': 80, 'https': 443, **dict.fromkeys(SOCKS_SCHEMES, 1080)}
 """The default port of each scheme that a proxy can have."""
 
 
@@ -33,7 +33,7 @@ class Proxies:
     def proxy_for(self, scheme: str, host: str, port: int | None) -> str:
         """The URL of the proxy for a server; empty if there is none. Loopback addresses never use one."""
         proxy = self.https if scheme == 'https' else self.http
-        port = port or PORTS.get(scheme)
+        port = port or PROXY_PORTS.get(scheme)
         if not proxy or is_loopback(host) or any(_exempts(entry, host, port) for entry in self.exempt):
             return ''
         return proxy

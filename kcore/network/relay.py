@@ -9,20 +9,20 @@ import asyncio
 import contextlib
 from typing import cast
 
-from kcore.env.readiness import Watcher
-from kcore.network.endings import Ending, close_in_order, reset, unsent_bytes, until_sent
+from kcore.env.readiness import ReadinessWatcher
+from kcore.network.endings import InputEnding, close_in_order, reset, unsent_bytes, until_sent
 from kcore.tasks import start_detached
 
 
-class End(asyncio.Protocol):
+class RelayEnd(asyncio.Protocol):
     """One side of a relayed connection. It holds what arrives before `attach`.
 
     When its input ends in any way, both connections are closed in order, as by nginx.
     """
 
     transport: asyncio.Transport
-    peer: End | None = None
-    _ending: Ending
+    peer: RelayEnd | None = None
+    _ending: InputEnding
     _has_ended = False
     _delivery: asyncio.Task[None] | None = None
     """Waits until the last data of the peer are sent."""
@@ -32,9 +32,9 @@ class End(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
-        self._ending = Ending(transport)
+        self._ending = InputEnding(transport)
 
-    def attach(self, peer: End) -> None:
+    def attach(self, peer: RelayEnd) -> None:
         self.peer = peer
         if self._early:
             self._read(True)
@@ -80,7 +80,7 @@ class End(asyncio.Protocol):
         if self.peer is not None:
             self._pass_end(self.peer)
 
-    def _pass_end(self, peer: End) -> None:
+    def _pass_end(self, peer: RelayEnd) -> None:
         peer._finish(by_reset=False)
 
     def _finish(self, *, by_reset: bool) -> None:
@@ -99,13 +99,13 @@ class End(asyncio.Protocol):
             (reset if by_reset else close_in_order)(self.transport)
 
 
-class TransparentEnd(End):
-    """One side of a relay that also passes on half-closes and resets. See `carry`."""
+class TransparentEnd(RelayEnd):
+    """One side of a relay that also passes on half-closes and resets. See `relay_until_closed`."""
 
     def __init__(self) -> None:
         super().__init__()
         self.lost = asyncio.Event()
-        self._errors: Watcher | None = None
+        self._errors: ReadinessWatcher | None = None
         """Notices a reset after the end of the input, when the transport no longer reads."""
 
     def eof_received(self) -> bool:
@@ -114,7 +114,7 @@ class TransparentEnd(End):
         if self._ending.error is not None:
             self.transport.abort()
         elif stays_open and self._errors is None:
-            self._errors = Watcher(self.transport.get_extra_info('socket').fileno(), self._on_hang_up, 0)
+            self._errors = ReadinessWatcher(self.transport.get_extra_info('socket').fileno(), self._on_hang_up, 0)
         self._end()
         return stays_open
 
@@ -129,7 +129,7 @@ class TransparentEnd(End):
         self.lost.set()
         super().connection_lost(exc)
 
-    def _pass_end(self, peer: End) -> None:
+    def _pass_end(self, peer: RelayEnd) -> None:
         if self._ending.is_cut:
             peer._finish(by_reset=True)
         elif not peer.transport.can_write_eof():
@@ -148,7 +148,7 @@ class TransparentEnd(End):
             reset(self.transport)
 
 
-async def carry(client: TransparentEnd, server: TransparentEnd) -> None:
+async def relay_until_closed(client: TransparentEnd, server: TransparentEnd) -> None:
     """Relay between two connections until both are closed."""
     client.attach(server)
     server.attach(client)

@@ -41,10 +41,10 @@ def open_route(
     tls: ssl.SSLContext | None = None,
     server_name: str = '',
     proxy: str = '',
-) -> Route:
+) -> ServerRoute:
     """Prepare requests to one server. Needs a running loop. Raises InvalidURL."""
     options = {'ssl': tls or True, 'server_hostname': server_name or None, 'proxy': parse_url(proxy) if proxy else None}
-    kind = QuickRoute if aiohttp_internals.ALLOWED else Route
+    kind = QuickRoute if aiohttp_internals.ALLOWED else ServerRoute
     return kind(session, clock, server, options)
 
 
@@ -56,7 +56,7 @@ async def _withhold(request: aiohttp.ClientRequest, send: object) -> NoReturn:
     raise _Unsent(request)
 
 
-class Route:
+class ServerRoute:
     """Sends requests to one server through the session. `options` are arguments of `ClientSession.request`."""
 
     def __init__(self, session: aiohttp.ClientSession, clock: Clock, server: str, options: Mapping[str, Any]) -> None:
@@ -129,7 +129,7 @@ class Route:
         return headers
 
 
-class QuickRoute(Route):
+class QuickRoute(ServerRoute):
     """Sends the same requests, with the parts that they have in common prepared once."""
 
     async def request(

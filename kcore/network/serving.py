@@ -17,20 +17,20 @@ from kcore.network.request_heads import HEAD_BYTES_MAX, BoundedConnection
 
 
 @asynccontextmanager
-async def serving(
+async def serving_app(
     net: Network, app: web.Application, address: str, tls: ssl.SSLContext | None = None, **options: Any
 ) -> AsyncIterator[tuple[str, int]]:
     """Serve `app` within the block, and yield the bound host and port. Raises OSError when the address is taken.
 
-    `options` go to `running`.
+    `options` go to `running_app`.
     """
-    async with running(app, **options) as new_connection:
+    async with running_app(app, **options) as new_connection:
         with closing(await net.listen(new_connection, *split_address(address), tls=tls)) as server:
             yield server.address
 
 
 @asynccontextmanager
-async def running(
+async def running_app(
     app: web.Application, *, shutdown_timeout: float = 60.0, handler_cancellation: bool = False, **options: Any
 ) -> AsyncIterator[Callable[[], BoundedConnection]]:
     """Run `app` within the block, and yield the protocol factory for its listeners.

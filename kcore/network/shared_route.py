@@ -19,7 +19,7 @@ from kcore.network.http2.client import ClientConnection
 from kcore.network.http2.fields import OF_CONNECTION, Field, Fields
 from kcore.network.http2.frames import PING, Code, StreamViolation, frame
 from kcore.network.http2.streams import Limits, Stream
-from kcore.network.route import Route
+from kcore.network.route import ServerRoute
 
 LIMITS = Limits(window=1 << 20, credits=1_000)
 """The HTTP/2 limits of a client. The budget of frames is large, since a server may send many small messages."""
@@ -213,7 +213,7 @@ class _SharedConnection(ClientConnection):
 class SharedRoute:
     """Sends GET requests on shared connections. If the server has no HTTP/2, each gets a connection of its own."""
 
-    def __init__(self, dialer: Dialer | None, plain: Route) -> None:
+    def __init__(self, dialer: Dialer | None, plain: ServerRoute) -> None:
         """Both lead to the same server."""
         self._dialer = dialer
         """None if HTTP/2 cannot be used with this server."""

@@ -13,7 +13,7 @@ from yarl import URL
 
 from kcore.env.connector import address_of, new_protocol
 from kcore.ip import join_address
-from kcore.network.proxies import PORTS, SOCKS
+from kcore.network.proxies import PROXY_PORTS, SOCKS_SCHEMES
 
 if TYPE_CHECKING:
     from aiohttp.client_proto import ResponseHandler
@@ -24,13 +24,13 @@ def add_socks(connector: aiohttp.BaseConnector) -> None:
     as_before = connector._create_connection
 
     async def create(req: aiohttp.ClientRequest, traces: Any, timeout: Any) -> ResponseHandler:
-        if req.proxy is None or req.proxy.scheme not in SOCKS:
+        if req.proxy is None or req.proxy.scheme not in SOCKS_SCHEMES:
             return await as_before(req, traces, timeout)
         host, port = address_of(req)
         tls: dict[str, Any] = {'ssl': req.ssl, 'server_hostname': req.server_hostname or host} if req.is_ssl() else {}
         factory = partial(new_protocol, connector)
         try:
-            opened = await through(req.proxy, host, port)
+            opened = await connect_through_socks(req.proxy, host, port)
             _, protocol = await asyncio.get_running_loop().create_connection(factory, sock=opened, **tls)
         except ssl.CertificateError as e:
             raise aiohttp.ClientConnectorCertificateError(req.connection_key, e) from e
@@ -41,13 +41,13 @@ def add_socks(connector: aiohttp.BaseConnector) -> None:
     connector._create_connection = create  # type: ignore[method-assign]
 
 
-async def through(proxy: URL, host: str, port: int) -> socket:
+async def connect_through_socks(proxy: URL, host: str, port: int) -> socket:
     """A connection through a SOCKS proxy, which resolves the name. Raises OSError."""
     from python_socks import ProxyError, ProxyType  # noqa: PLC0415 — few machines have such a proxy
     from python_socks.async_.asyncio import Proxy  # noqa: PLC0415
 
     proxy_host = proxy.host or ''
-    proxy_port = proxy.port or PORTS[proxy.scheme]
+    proxy_port = proxy.port or PROXY_PORTS[proxy.scheme]
     socks = Proxy(ProxyType.SOCKS5, proxy_host, proxy_port, proxy.user, proxy.password, rdns=True)
     try:
         return await socks.connect(host, port)

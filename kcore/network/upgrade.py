@@ -1,8 +1,8 @@
 """Upgraded connections: two-way byte streams after `101 Switching Protocols`.
 
-`take_over` takes such a connection from the HTTP server that accepted it, `dial` asks another server for one. Both
-give a `Duplex`: reading stops while received data are unread, writing waits while the other side does not read.
-Source: RFC 9110 §7.8; apimachinery pkg/util/proxy/upgradeaware.go.
+`take_over` takes such a connection from the HTTP server that accepted it, `dial_upgrade` asks another server for one.
+Both give a `DuplexStream`: reading stops while received data are unread, writing waits while the other side does not
+read. Source: RFC 9110 §7.8; apimachinery pkg/util/proxy/upgradeaware.go.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from multidict import CIMultiDict
 
 from kcore import tasks
 from kcore.env.net import Network, keep_alive
-from kcore.network.endings import Ending, close_in_order, connect, reset, until_sent
+from kcore.network.endings import InputEnding, close_in_order, connect, reset, until_sent
 
 READ_BUFFER_BYTES = 256 * 1024
 """Most received bytes that are buffered. More is left in the kernel, which slows the sender."""
@@ -33,10 +33,10 @@ class UpgradeError(Exception):
     """The other side closed the connection or answered nonsense."""
 
 
-class Duplex(asyncio.Protocol):
+class DuplexStream(asyncio.Protocol):
     """A two-way byte stream on an upgraded connection."""
 
-    ending: Ending
+    ending: InputEnding
 
     def __init__(self, *, half_open: bool = False) -> None:
         """half_open: sending may go on after the other side has ended its own. TLS does not allow that."""
@@ -57,7 +57,7 @@ class Duplex(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
-        self.ending = Ending(transport)
+        self.ending = InputEnding(transport)
 
     def data_received(self, data: bytes) -> None:
         if self._discards:
@@ -163,7 +163,7 @@ class Duplex(asyncio.Protocol):
             self._transport.abort()
 
 
-class Upgraded(web.StreamResponse):
+class UpgradedResponse(web.StreamResponse):
     """The response that a handler returns after its connection was taken over. It writes nothing."""
 
     def __init__(self) -> None:
@@ -182,15 +182,15 @@ def head(first_line: str, headers: Headers) -> bytes:
     return ('\r\n'.join(lines) + '\r\n\r\n').encode('latin-1')
 
 
-async def take_over(request: web.BaseRequest, headers: Headers) -> Duplex:
+async def take_over(request: web.BaseRequest, headers: Headers) -> DuplexStream:
     """Answer 101 with these headers. Raises ConnectionResetError when the client has left.
 
-    The handler then returns `Upgraded()`, after it has closed the connection.
+    The handler then returns `UpgradedResponse()`, after it has closed the connection.
     """
     transport = request.transport
     if transport is None:
         raise ConnectionResetError('the client has left')
-    duplex = Duplex()
+    duplex = DuplexStream()
     duplex.adopt(transport, request.protocol)
     await duplex.send(head('HTTP/1.1 101 Switching Protocols', headers))
     return duplex
@@ -219,7 +219,7 @@ class Answer:
 
     status: int
     headers: CIMultiDict[str]
-    connection: Duplex
+    connection: DuplexStream
 
     async def body(self, bytes_max: int) -> bytes:
         """Read the body of a refusal, up to its end or the limit."""
@@ -251,13 +251,13 @@ class Address:
     tls: ssl.SSLContext | None = None
 
 
-async def dial(network: Network, address: Address, request: tuple[str, str], headers: Headers) -> Answer:
+async def dial_upgrade(network: Network, address: Address, request: tuple[str, str], headers: Headers) -> Answer:
     """Ask for an upgrade.
 
     request:  method and target.
     Raises:   OSError (also for TLS), UpgradeError.
     """
-    duplex = Duplex()
+    duplex = DuplexStream()
     transport = await connect(network, duplex, address.host, address.port, address.tls)
     try:
         sock = transport.get_extra_info('socket')
@@ -270,7 +270,7 @@ async def dial(network: Network, address: Address, request: tuple[str, str], hea
         raise
 
 
-async def _answer(duplex: Duplex) -> Answer:
+async def _answer(duplex: DuplexStream) -> Answer:
     found = b''
     while not (end := re.search(rb'\r?\n\r?\n', found)):  # Go takes LF alone for the end of a line
         data = await duplex.receive()
@@ -289,7 +289,11 @@ async def _answer(duplex: Duplex) -> Answer:
 
 
 async def join(
-    a: Duplex, b: Duplex, *, split: Callable[[bytes], Iterable[bytes]] | None = None, passes_resets: bool = False
+    a: DuplexStream,
+    b: DuplexStream,
+    *,
+    split: Callable[[bytes], Iterable[bytes]] | None = None,
+    passes_resets: bool = False,
 ) -> None:
     """Pass bytes between two connections until either ends. Then deliver what was received, and close both.
 
@@ -297,11 +301,11 @@ async def join(
     passes_resets:  if one connection breaks off, the other is reset. Upstream's API server closes it in order.
     """
 
-    def write(sink: Duplex, data: bytes) -> None:
+    def write(sink: DuplexStream, data: bytes) -> None:
         for piece in split(data) if split and sink is a else (data,):
             sink.send_nowait(piece)
 
-    async def pump(source: Duplex, sink: Duplex) -> None:
+    async def pump(source: DuplexStream, sink: DuplexStream) -> None:
         try:
             while data := await source.receive():
                 write(sink, data)

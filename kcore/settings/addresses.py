@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Annotated
 
 from kcore.ip import ip_address, ip_range
-from kcore.validation import After
+from kcore.validation import CheckedBy
 
 
 def is_address(value: str) -> bool:
@@ -20,7 +20,7 @@ def check_address(value: str) -> str:
     return value
 
 
-Address = Annotated[str, After(check_address)]
+Address = Annotated[str, CheckedBy(check_address)]
 """`HOST:PORT`; port 0 picks a free one where the process listens."""
 
 
@@ -28,7 +28,7 @@ def check_network(value: str) -> str:
     return str(ip_range(value))
 
 
-Networks = tuple[Annotated[str, After(check_network)], ...]
+Networks = tuple[Annotated[str, CheckedBy(check_network)], ...]
 """IP networks in CIDR notation."""
 
 
@@ -39,5 +39,5 @@ def check_ip(value: str) -> str:
         raise ValueError(f'must be an IP address, not {value!r}') from None
 
 
-IpAddress = Annotated[str, After(check_ip)]
+IpAddress = Annotated[str, CheckedBy(check_ip)]
 """An IP address, or nothing."""

@@ -23,7 +23,7 @@ from kcore import tasks
 from kcore.env import Env
 from kcore.env.simulated.disk import SimDisk
 from kcore.env.simulated.host import host_parts
-from kcore.env.simulated.loop import HOST, Deadlock, SimClock, SimLoop
+from kcore.env.simulated.loop import CURRENT_HOST, Deadlock, SimClock, SimLoop
 from kcore.env.simulated.net import Switch
 
 __all__ = ['Deadlock', 'Host', 'SimClock', 'SimDisk', 'SimLoop', 'Switch', 'World', 'sim_env']
@@ -42,7 +42,7 @@ class Host:
     def start(self, coro: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Run `coro` as this host's process: all it starts stands still while the host is paused."""
         context = copy_context()
-        context.run(HOST.set, self.name)
+        context.run(CURRENT_HOST.set, self.name)
         return context.run(tasks.start_detached, self.name, coro)
 
     def pause(self) -> None:

@@ -22,7 +22,7 @@ from heapq import heapify, heappop, heappush
 from typing import Any, Literal
 from weakref import WeakSet
 
-from kcore.env.simulated.loop import HOST, Deadlock, SimClock, SimLoop, host_of, is_step
+from kcore.env.simulated.loop import CURRENT_HOST, Deadlock, SimClock, SimLoop, host_of, is_step
 from kcore.sim.inlining import Inliner, Subtask
 from kcore.sim.outside import ANSWER_S, REACTION_S, CountedSocket, Outside
 
@@ -118,7 +118,7 @@ class LiveLoop(SimLoop):
         await self._idlers[-1]
 
     def tasks_of(self, host: str) -> list[asyncio.Task[Any]]:
-        """Unfinished tasks that were started with this `HOST`, oldest first."""
+        """Unfinished tasks that were started with this `CURRENT_HOST`, oldest first."""
         left = sorted((task for task in self._tasks[host] if not task.done()), key=hash)
         if not left:
             del self._tasks[host]
@@ -262,7 +262,7 @@ class LiveLoop(SimLoop):
         if self._inliner.parents and asyncio.current_task(self) in self._inliner.parents:
             return Subtask(self, coro, options)
         task: Any = super()._make_task(self, coro, **options)
-        self._tasks[HOST.get()].add(task)
+        self._tasks[CURRENT_HOST.get()].add(task)
         return task
 
     def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:  # type: ignore[override]

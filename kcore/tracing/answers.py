@@ -1,12 +1,12 @@
 """What the handler of a stopped system call can answer.
 
-| answer       | effect                                                                         |
-|--------------|--------------------------------------------------------------------------------|
-| a `Result`   | The kernel skips the call, and the thread gets this result.                    |
-| `PROCEED`    | The kernel makes the call, with the arguments that `Thread.change` has set.    |
-| a `WithPath` | The kernel makes the call with another path.                                   |
-| a `Preceded` | The thread makes other calls first, whose results nobody sees.                 |
-| `Steps`      | The thread makes one call after the other, and the handler sees their results. |
+| answer           | effect                                                                         |
+|------------------|--------------------------------------------------------------------------------|
+| a `Result`       | The kernel skips the call, and the thread gets this result.                    |
+| `PROCEED`        | The kernel makes the call, with the arguments that `Thread.change` has set.    |
+| a `WithPath`     | The kernel makes the call with another path.                                   |
+| a `PrecededCall` | The thread makes other calls first, whose results nobody sees.                 |
+| `Steps`          | The thread makes one call after the other, and the handler sees their results. |
 
 A handler that raises OSError answers with that error. Stops are what makes tracing slow, so prefer the upper rows:
 the first call of `Steps` costs one more stop, and each further call two.
@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Final
 
-from kcore.tracing.syscalls import NUMBERS
+from kcore.tracing.syscalls import SYSCALL_NUMBERS
 
 Result = int
 """What a call returns: a value, or a negated errno."""
@@ -29,8 +29,8 @@ ERESTARTSYS = 512
 ERESTARTNOINTR = 513
 ERESTARTNOHAND = 514
 ERESTART_RESTARTBLOCK = 516
-RESTARTS = range(-ERESTART_RESTARTBLOCK, -ERESTARTSYS + 1)
-AGAIN = -ERESTARTNOINTR
+RESTART_CODES = range(-ERESTART_RESTARTBLOCK, -ERESTARTSYS + 1)
+RESTART_CALL = -ERESTARTNOINTR
 """The result of `Steps` after which the thread makes its own call anew, and so stops at its handler again."""
 
 
@@ -47,17 +47,17 @@ class WithPath:
         self.path = path
 
 
-class Injected:
+class InjectedCall:
     """A call that the thread makes for its tracer. Arguments that are left out are 0."""
 
     __slots__ = ('arguments', 'number')
 
     def __init__(self, name: str, *arguments: int) -> None:
-        self.number = NUMBERS[name]
+        self.number = SYSCALL_NUMBERS[name]
         self.arguments = arguments
 
 
-class Preceded:
+class PrecededCall:
     """The thread's own call, with the arguments that `Thread.change` has set, after calls that prepare it.
 
     Those must not wait, and must be harmless to repeat: after a signal, the thread may stop at its handler again.
@@ -66,7 +66,7 @@ class Preceded:
 
     __slots__ = ('calls',)
 
-    def __init__(self, *calls: Injected) -> None:
+    def __init__(self, *calls: InjectedCall) -> None:
         self.calls = calls
 
     def as_steps(self) -> Steps:
@@ -75,11 +75,11 @@ class Preceded:
         return (yield PROCEED)
 
 
-Step = Injected | None
+Step = InjectedCall | None
 """An injected call, or `PROCEED`."""
 Steps = Generator[Step, Result, Result]
 """A handler that yields calls and is sent their results. It returns the result that the program sees.
 
 The tracer serves other threads while a call runs, so a step may block. No signal handler runs between two steps.
 """
-Answer = Result | WithPath | Preceded | Steps | None
+Answer = Result | WithPath | PrecededCall | Steps | None

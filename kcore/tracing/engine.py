@@ -8,9 +8,9 @@ import signal
 from typing import Generic
 
 from kcore.tracing import tracee
-from kcore.tracing.stops import Stops, T
+from kcore.tracing.stops import CallStops, T
 from kcore.tracing.system import awake_threads, status_field
-from kcore.tracing.thread import Errand
+from kcore.tracing.thread import InjectedSequence
 
 _STOPPED = 0x7F
 _AT_FILTER = tracee.PTRACE_EVENT_SECCOMP << 16 | signal.SIGTRAP << 8 | _STOPPED
@@ -22,10 +22,10 @@ waitpid(-1) always prefers the youngest thread. One that stops again and again w
 """
 
 
-class Engine(Generic[T]):
+class TracingEngine(Generic[T]):
     """Follows some threads and all their descendants. A subclass gives their events a meaning, in the `on_` methods."""
 
-    def __init__(self, stops: Stops[T], threads: dict[int, T]) -> None:
+    def __init__(self, stops: CallStops[T], threads: dict[int, T]) -> None:
         self.stops = stops
         self.threads = threads
         """The traced threads by their ids. The subclass adds those that it seizes."""
@@ -151,7 +151,7 @@ class Engine(Generic[T]):
             raise
         if parent.errand:  # a new process has inherited what the errand is to change, and needs its own
             is_process = status_field(tid, b'Tgid') == tid
-            errand = Errand(parent.errand.steps_of) if is_process else parent.errand
+            errand = InjectedSequence(parent.errand.steps_of) if is_process else parent.errand
             errand.add(self.threads[tid])
         parent.run()
         if status is not None:

@@ -14,14 +14,14 @@ from kcore.tracing.system import failure
 from kcore.tracing.thread import Thread
 
 WORD_BYTES = 8
-HEADER = struct.Struct('<16sHHIQQQIHHHHHH')
+ELF_HEADER = struct.Struct('<16sHHIQQQIHHHHHH')
 _AT_NULL = 0
 _VECTOR_BYTES_MAX = 1024
 _FIRST_READ_BYTES = 1024
 
 
-class Header(NamedTuple):
-    """The fields of HEADER, which is Elf64_Ehdr. `ph` stands for the headers of segments, and `sh` of sections."""
+class ElfHeader(NamedTuple):
+    """The fields of ELF_HEADER, which is Elf64_Ehdr. `ph` means the headers of segments, and `sh` of sections."""
 
     e_ident: bytes
     e_type: int
@@ -31,7 +31,7 @@ class Header(NamedTuple):
     e_phoff: int
     e_shoff: int = 0
     e_flags: int = 0
-    e_ehsize: int = HEADER.size
+    e_ehsize: int = ELF_HEADER.size
     e_phentsize: int = 0
     e_phnum: int = 0
     e_shentsize: int = 0

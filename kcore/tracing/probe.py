@@ -9,7 +9,7 @@ import sys
 from kcore.tracing import seccomp, system, tracee
 
 
-def refusal() -> str:
+def why_not_traceable() -> str:
     """Why no container can be traced here; empty if one can."""
     if sys.platform != 'linux' or os.uname().machine not in {'x86_64', 'aarch64'}:
         return 'tracing needs Linux on x86-64 or aarch64'
@@ -20,7 +20,7 @@ def refusal() -> str:
             os.close(start)
             os.read(waiting, 1)
             system.call('prctl', system.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
-            seccomp.install(seccomp.program(seccomp.answer(['umask'], seccomp.TRACE), foreign=seccomp.ALLOW))
+            seccomp.install(seccomp.build_filter(seccomp.filter_rule(['umask'], seccomp.TRACE), foreign=seccomp.ALLOW))
             os.umask(0)
         finally:
             os._exit(0)

@@ -8,7 +8,7 @@ import struct
 from collections.abc import Iterable, Mapping, Sequence
 
 from kcore.tracing import system
-from kcore.tracing.syscalls import AARCH64, AUDIT_ARCH, NUMBERS, TABLE
+from kcore.tracing.syscalls import AARCH64, AUDIT_ARCH, SYSCALL_NUMBERS, TABLE
 
 ALLOW = 0x7FFF0000
 TRACE = 0x7FF00000
@@ -43,13 +43,13 @@ def _for_call(call: Call, rule: bytes) -> bytes:
     return b'' if number is None else _op(_EQUAL, 0, len(rule) // 8, number) + rule
 
 
-def answer(calls: Iterable[Call], action: int) -> bytes:
-    """A rule for `program` that answers these system calls with `action`."""
+def filter_rule(calls: Iterable[Call], action: int) -> bytes:
+    """A rule for `build_filter` that answers these system calls with `action`."""
     return b''.join(_for_call(call, _op(_RETURN, 0, 0, action)) for call in calls)
 
 
 def when(call: Call, arguments: Mapping[int, Sequence[int]], action: int, otherwise: int | None = None) -> bytes:
-    """Like `answer`, if each argument at these places has one of these values of 32 bits.
+    """Like `filter_rule`, if each argument at these places has one of these values of 32 bits.
 
     otherwise:  the action for other arguments. By default the later rules decide.
     """
@@ -67,7 +67,7 @@ def answer_if(call: Call, arguments: Mapping[int, int], action: int) -> bytes:
 
 
 def answer_if_given(call: Call, place: int, action: int) -> bytes:
-    """Like `answer`, if the argument at this place is not NULL. Otherwise the call is allowed."""
+    """Like `filter_rule`, if the argument at this place is not NULL. Otherwise the call is allowed."""
     rule = _op(_LOAD, 0, 0, _FIRST_ARGUMENT + 8 * place) + _op(_EQUAL, 0, 2, 0)
     rule += _op(_LOAD, 0, 0, _FIRST_ARGUMENT + 8 * place + 4) + _op(_EQUAL, 1, 0, 0)
     rule += _op(_RETURN, 0, 0, action) + _op(_RETURN, 0, 0, ALLOW)
@@ -75,7 +75,7 @@ def answer_if_given(call: Call, place: int, action: int) -> bytes:
 
 
 def answer_if_null(call: Call, place: int, action: int) -> bytes:
-    """Like `answer`, if the argument at this place is NULL. Otherwise the later rules decide."""
+    """Like `filter_rule`, if the argument at this place is NULL. Otherwise the later rules decide."""
     rule = _op(_LOAD, 0, 0, _FIRST_ARGUMENT + 8 * place) + _op(_EQUAL, 0, 3, 0)
     rule += _op(_LOAD, 0, 0, _FIRST_ARGUMENT + 8 * place + 4) + _op(_EQUAL, 0, 1, 0)
     rule += _op(_RETURN, 0, 0, action) + _op(_LOAD, 0, 0, _NUMBER)
@@ -103,13 +103,13 @@ def untraced_at(whole: bytes, *addresses: int) -> bytes:
 
 
 def answer_if_any(call: Call, place: int, flags: int, action: int) -> bytes:
-    """Like `answer`, if the argument at this place has one of these flags. Otherwise the call is allowed."""
+    """Like `filter_rule`, if the argument at this place has one of these flags. Otherwise the call is allowed."""
     rule = _op(_LOAD, 0, 0, _FIRST_ARGUMENT + 8 * place) + _op(_ANY_BIT, 0, 1, flags)
     rule += _op(_RETURN, 0, 0, action) + _op(_RETURN, 0, 0, ALLOW)
     return _for_call(call, rule)
 
 
-def program(*rules: bytes, foreign: int) -> bytes:
+def build_filter(*rules: bytes, foreign: int) -> bytes:
     """Build a filter that allows every call without a rule. foreign: the action for calls of a 32-bit ABI."""
     native = _op(_LOAD, 0, 0, _ARCH) + _op(_EQUAL, 1, 0, AUDIT_ARCH) + _op(_RETURN, 0, 0, foreign)
     return b''.join((native, _op(_LOAD, 0, 0, _NUMBER), *rules, _op(_RETURN, 0, 0, ALLOW)))
@@ -123,9 +123,11 @@ def install(whole: bytes, *, listen: bool = False) -> int:
     """Add a filter to this thread. Returns the descriptor of its notifications; -1 without `listen`. Raises OSError."""
     flags = _SECCOMP_SPEC_ALLOW | (_SECCOMP_NEW_LISTENER if listen else 0)
     described = ctypes.byref(_Filter(len(whole) // 8, whole))
-    result: int = system.syscall(NUMBERS['seccomp'], _SECCOMP_SET_MODE_FILTER, flags, described)
+    result: int = system.syscall(SYSCALL_NUMBERS['seccomp'], _SECCOMP_SET_MODE_FILTER, flags, described)
     if result < 0 and ctypes.get_errno() == errno.EINVAL:  # gVisor lacks the flag for speculation
-        result = system.syscall(NUMBERS['seccomp'], _SECCOMP_SET_MODE_FILTER, flags & ~_SECCOMP_SPEC_ALLOW, described)
+        result = system.syscall(
+            SYSCALL_NUMBERS['seccomp'], _SECCOMP_SET_MODE_FILTER, flags & ~_SECCOMP_SPEC_ALLOW, described
+        )
     if result < 0:
         error = system.failure(ctypes.get_errno())
         raise OSError(error.errno, f'seccomp: {error.strerror}')

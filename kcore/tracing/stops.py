@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 from types import GeneratorType
 from typing import Generic, TypeVar
 
-from kcore.tracing.answers import PROCEED, RESTARTS, Answer, Preceded, Result, Step, Steps, WithPath
+from kcore.tracing.answers import PROCEED, RESTART_CODES, Answer, PrecededCall, Result, Step, Steps, WithPath
 from kcore.tracing.executables import machine_code
 from kcore.tracing.registers import (
     ARGUMENTS,
@@ -30,12 +30,12 @@ from kcore.tracing.registers import (
     arguments_of,
     ptrace,
 )
-from kcore.tracing.syscalls import NUMBERS
-from kcore.tracing.thread import Errand, Thread
+from kcore.tracing.syscalls import SYSCALL_NUMBERS
+from kcore.tracing.thread import InjectedSequence, Thread
 from kcore.tracing.tracee import PTRACE_CONT
 
 T = TypeVar('T', bound=Thread)
-Table = Mapping[int, tuple[str, Callable[[T], Answer]]]
+HandlerTable = Mapping[int, tuple[str, Callable[[T], Answer]]]
 """The name and the handler of each call, by its number."""
 
 X86_RESTORE = """
@@ -69,7 +69,7 @@ X86_SERIES = """
 498d4908          lea rcx, [r9 + 8]
 eb02              jmp . + 4
 """
-"""Makes the calls of a `Preceded` without a stop. r9 points to the next row of their table.
+"""Makes the calls of a `PrecededCall` without a stop. r9 points to the next row of their table.
 
 It stands just before X86_RESTORE, and ends in the second instruction of that. The filter must let its calls pass.
 """
@@ -84,10 +84,10 @@ _UNKNOWN = ('', lambda _: -errno.ENOSYS)
 """For a call that a filter of the program itself has stopped. The kernel answers so if there is no tracer."""
 
 
-class Stops(Generic[T]):
+class CallStops(Generic[T]):
     """Handles the stops of threads at calls. All methods raise ProcessLookupError if the thread has been killed."""
 
-    def __init__(self, table: Table[T], *, free_call: int = 0, restoring: range = range(0)) -> None:
+    def __init__(self, table: HandlerTable[T], *, free_call: int = 0, restoring: range = range(0)) -> None:
         """A tracer that has its own code in every process names it here, which saves stops.
 
         free_call:  the address of an instruction whose calls the filter does not stop.
@@ -120,7 +120,7 @@ class Stops(Generic[T]):
             answer = handler(t)
             if type(answer) is WithPath or (answer is PROCEED and t.changed):
                 answer = self._proceed_changed(t, answer)
-            elif type(answer) is Preceded:
+            elif type(answer) is PrecededCall:
                 answer = self._begin_series(t, answer)
             if type(answer) is GeneratorType:
                 self._begin(t, answer, next(answer))
@@ -157,7 +157,7 @@ class Stops(Generic[T]):
         t.store()
         return PROCEED
 
-    def _begin_series(self, t: T, answer: Preceded) -> Steps | None:
+    def _begin_series(self, t: T, answer: PrecededCall) -> Steps | None:
         """Send a thread to X86_SERIES. Returns steps where there is no such code."""
         if not self._restore_at:
             return answer.as_steps()
@@ -179,7 +179,7 @@ class Stops(Generic[T]):
         if is_at_last_row and registers[COUNTER] > self._series.stop + SERIES_CALL:
             registers[COUNTER] = t.returns_to
         else:
-            registers[NUMBER] = NUMBERS[t.call]
+            registers[NUMBER] = SYSCALL_NUMBERS[t.call]
             registers[COUNTER] = t.returns_to - CALL_BYTES
         t.set_arguments(t.arguments)
         t.store()
@@ -208,7 +208,7 @@ class Stops(Generic[T]):
         else:
             t.run(signal)
 
-    def at_errand(self, t: T, errand: Errand) -> None:
+    def at_errand(self, t: T, errand: InjectedSequence) -> None:
         """Let an interrupted thread run the errand of its process, or wait for its end. It needs `free_call`."""
         self._leave_restoring(t)
         if errand.runner:
@@ -224,7 +224,7 @@ class Stops(Generic[T]):
             _end_errand(t, errand)
 
     def before_first_call(self, t: T, steps: Steps) -> None:
-        """Give steps to a thread that has stopped at an exec. They inject calls and return AGAIN, or kill it.
+        """Give steps to a thread that has stopped at an exec. They inject calls and return RESTART_CALL, or kill it.
 
         They wait for the new program's first call, because only that shows where it has an instruction for calls.
         """
@@ -301,7 +301,7 @@ def _own_call() -> Steps:
     return (yield PROCEED)
 
 
-def _end_errand(t: Thread, errand: Errand) -> None:
+def _end_errand(t: Thread, errand: InjectedSequence) -> None:
     """Send a thread back to where it was interrupted."""
     t.steps = None
     errand.end()
@@ -317,7 +317,7 @@ def _finish(t: Thread, result: Result, last: Result) -> None:
         return
     t.steps = None
     t.set_arguments(t.arguments)
-    if result in RESTARTS and last not in RESTARTS:
+    if result in RESTART_CODES and last not in RESTART_CODES:
         # The kernel repeats a call only on its way to a signal. None may be pending, so the thread is set back here.
         t.registers[NUMBER] = t.registers[CALL]
         t.registers[COUNTER] -= CALL_BYTES

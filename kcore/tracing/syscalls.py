@@ -197,6 +197,6 @@ _AUDIT_ARCH_AARCH64 = 0xC00000B7
 
 AARCH64 = os.uname().machine == 'aarch64'
 AUDIT_ARCH = _AUDIT_ARCH_AARCH64 if AARCH64 else _AUDIT_ARCH_X86_64
-NUMBERS = {name: number for name, row in TABLE.items() if (number := row[AARCH64]) is not None}
+SYSCALL_NUMBERS = {name: number for name, row in TABLE.items() if (number := row[AARCH64]) is not None}
 """The system call numbers of this machine's architecture, by name."""
-NAMES = {number: name for name, number in NUMBERS.items()}
+SYSCALL_NAMES = {number: name for name, number in SYSCALL_NUMBERS.items()}

@@ -8,7 +8,7 @@ import functools
 import os
 import struct
 
-from kcore.tracing.syscalls import NUMBERS
+from kcore.tracing.syscalls import SYSCALL_NUMBERS
 
 PATH_MAX = 4096
 UTS_FIELD_BYTES = 65
@@ -20,7 +20,7 @@ AT_EMPTY_PATH = 0x1000
 MAP_FIXED = 0x10
 SO_PEERCRED = 17
 PR_SET_NO_NEW_PRIVS = 38
-KIND = 0o170000
+FILE_TYPE_MASK = 0o170000
 """The bits of a mode that give the type of a file."""
 
 syscall = ctypes.PyDLL(None, use_errno=True).syscall
@@ -36,7 +36,7 @@ def failure(number: int) -> OSError:
 
 def call(name: str, *arguments: object) -> int:
     """Make a system call in this process. Raises OSError."""
-    result: int = syscall(NUMBERS[name], *[ctypes.c_long(a) if isinstance(a, int) else a for a in arguments])
+    result: int = syscall(SYSCALL_NUMBERS[name], *[ctypes.c_long(a) if isinstance(a, int) else a for a in arguments])
     if result == -1:
         raise failure(ctypes.get_errno())
     return result

@@ -45,7 +45,7 @@ class Memory:
             os.close(self.fd)
 
 
-class Errand:
+class InjectedSequence:
     """Calls that a process makes for its tracer in the middle of its program, while all its other threads wait.
 
     Each thread is interrupted, and the first one that stops outside a call makes the steps.
@@ -95,7 +95,7 @@ class Thread(Tracee):
         self.used = 0
         """The bytes of the slot that this call has filled."""
         self._slot_bytes = slot_bytes
-        self.errand: Errand | None = None
+        self.errand: InjectedSequence | None = None
 
         # Only `stops` uses the rest.
         self.steps: Steps | None = None

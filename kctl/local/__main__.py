@@ -18,12 +18,12 @@ from kubeling.cluster.directory.processes import call_oneself
 from kubeling.cluster.settings.components import SHARED_PROCESS, Component
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.supervisor import child, single_process
-from kubeling.cluster.supervisor.warm import Warm
+from kubeling.cluster.supervisor.warm import PreloadedComponents
 
 
 def become(data: Path, component: Component, ready: int) -> int:
     _take_name(data, component.name)
-    return child.serve(component, Warm(), ready)
+    return child.serve(component, PreloadedComponents(), ready)
 
 
 def host(data: Path, components: list[Component], line: int) -> int:

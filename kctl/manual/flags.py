@@ -8,7 +8,7 @@ from typing import Literal, get_args, get_origin
 
 from kcore.settings import Setting
 from kstore.standalone import sources, unsupported
-from kubeling.cluster.settings.components import ENTRIES, Entry
+from kubeling.cluster.settings.components import ENTRY_POINTS, EntryPoint
 from kubeling.cluster.settings.layout import Role
 
 TITLES: dict[Role, str] = {
@@ -46,7 +46,7 @@ def meaning(field: Setting) -> str:
     return text
 
 
-def section(title: str, entry: Entry) -> Iterator[str]:
+def section(title: str, entry: EntryPoint) -> Iterator[str]:
     _, settings = entry.load()
     yield f'## {title}\n'
     yield f'Command: `python -m {entry.package}`. Variables: `{settings.env_prefix}*`.\n'
@@ -71,5 +71,5 @@ def etcd_section() -> Iterator[str]:
 
 def reference() -> str:
     """The Markdown of one table for each component."""
-    sections = (line for role, title in TITLES.items() for line in section(title, ENTRIES[role]))
+    sections = (line for role, title in TITLES.items() for line in section(title, ENTRY_POINTS[role]))
     return '\n'.join([*sections, *etcd_section()])

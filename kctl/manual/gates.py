@@ -6,7 +6,7 @@ import textwrap
 from collections.abc import Iterable, Iterator
 
 from kcore.features.gates import gates_of
-from kcore.features.table import GATES, RELEASES, RULES, Gate
+from kcore.features.table import GATES, RELEASES, UNGATED_CHANGES, Gate
 from kcore.tasks import BadSetting
 
 
@@ -44,7 +44,9 @@ def tables() -> Iterator[str]:
     yield '## Changes without a gate\n'
     yield '| from | change |\n|---|---|'
     for minor in RELEASES:
-        yield from (f'| 1.{minor} | {rule(text, gate)} |' for text, gate in RULES.items() if gate.opens == minor)
+        yield from (
+            f'| 1.{minor} | {rule(text, gate)} |' for text, gate in UNGATED_CHANGES.items() if gate.opens == minor
+        )
 
 
 def reference() -> str:

@@ -16,7 +16,7 @@ from kcore.env import Env
 from kctl.verbs.lib.clusters import AGENT_DATA, DIRECTORY, one_line_errors
 from kctl.verbs.lib.machines import install, options_follow_subcommand, secret_from
 from kctl.verbs.lib.settings import configurable, settings_options
-from kctl.verbs.lib.suggestions import Commands
+from kctl.verbs.lib.suggestions import AdvisingGroup
 from kubeling.cluster.settings.declaration import Command
 from kubeling.cluster.settings.layout import KUBELET_PORT, Layout
 from kubeling.cluster.settings.overrides import Overrides, override
@@ -41,7 +41,7 @@ MOVED = click.option(
 )
 
 
-@click.group('agent', cls=Commands, invoke_without_command=True, subcommand_metavar='[install]')
+@click.group('agent', cls=AdvisingGroup, invoke_without_command=True, subcommand_metavar='[install]')
 @click.option('--server', 'servers', default='', help='URL of an API server; several with commas.')
 @TOKEN
 @TOKEN_FILE
@@ -80,7 +80,7 @@ def command(
     if ctx.invoked_subcommand:
         return options_follow_subcommand(ctx)
     with imports.quickly():
-        from knode.agent.discovery import Invitation, discover  # noqa: PLC0415
+        from knode.agent.discovery import Invitation, discover_cluster  # noqa: PLC0415
         from knode.agent.join import Credentials  # noqa: PLC0415
 
     env = Env.real()
@@ -90,7 +90,7 @@ def command(
         if not urls:
             raise click.UsageError("Missing option '--server'.")
         joined = Credentials(env, data_dir, '', '').good() and not env.disk.exists(data_dir / 'roster.json')
-        found = None if joined else asyncio.run(discover(Invitation(urls, secret()), env))
+        found = None if joined else asyncio.run(discover_cluster(Invitation(urls, secret()), env))
         if found is None or ROSTER_ENTRY not in found.data:
             with imports.quickly():
                 from kubeling.cluster.machines.lone_node import LoneNode  # noqa: PLC0415

@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from kclient.blocking.errors import CommandError, Lacking
+from kclient.blocking.errors import CommandError, UnsupportedUsage
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.session import Session, Verb, say, with_session
 from kubeling.text.columns import aligned
@@ -32,7 +32,7 @@ def command(session: Session, **options: Any) -> None:
     namespaced = options['namespaced']
     api_group = options['api_group']
     if output in ('json', 'yaml', 'kyaml'):
-        raise Lacking(f'`api-resources -o {output}` is for kubectl')
+        raise UnsupportedUsage(f'`api-resources -o {output}` is for kubectl')
     if output not in ('', 'wide', 'name'):
         raise CommandError(f'--output {output} is not available')
     needed = {v for v in options['verbs'].split(',') if v}

@@ -102,7 +102,7 @@ def restore(
     with imports.quickly():
         from kubeling.cluster.archives.backup import restore as restoring  # noqa: PLC0415
         from kubeling.cluster.directory import intact  # noqa: PLC0415
-        from kubeling.cluster.directory.lock import exclusive  # noqa: PLC0415
+        from kubeling.cluster.directory.lock import exclusive_lock  # noqa: PLC0415
         from kubeling.cluster.machines import launch  # noqa: PLC0415
         from kubeling.cluster.settings import configfile  # noqa: PLC0415
 
@@ -113,7 +113,7 @@ def restore(
     if not forwarding.data_inside():
         _forward_restore(data, completed(given, data), env)
     options = restoring.RestoreOptions(name=name, address=address, nodes=nodes, volumes=volumes, leave=frozenset(leave))
-    with exclusive(Layout(data), env):
+    with exclusive_lock(Layout(data), env):
         launch.require_stopped(data, env)
         if not force and (env.disk.exists(data / 'cluster.json') or intact.remains(data)):
             raise ClusterError(f'{data} holds a cluster; add --force to replace it, or name another --data-dir.')

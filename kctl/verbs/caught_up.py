@@ -8,7 +8,7 @@ from kclient.blocking.errors import CommandError, Refused
 from kclient.blocking.http import ANSWER_S
 from kcore.contracts import catchup
 from kctl.verbs.lib.session import Session, Verb, say, with_session
-from kubeling.text.durations import seconds
+from kubeling.text.durations import parse_seconds
 
 
 @click.command('caught-up', cls=Verb)
@@ -20,11 +20,11 @@ def command(session: Session, timeout: str) -> None:
     That covers the controllers, the scheduler, Service proxies, DNS, NetworkPolicies and the ingress. It does not wait
     for pods: use `rollout status` or `wait` first.
     """
-    timeout_s = seconds(timeout)
+    timeout_s = parse_seconds(timeout)
     if timeout_s <= 0:
         raise CommandError(f'--timeout must be positive, not {timeout}')
     try:
-        session.http.wait_for(catchup.PATH, {'timeout': f'{timeout_s:f}s'}, within_s=timeout_s + ANSWER_S)
+        session.http.wait_for(catchup.CAUGHT_UP_PATH, {'timeout': f'{timeout_s:f}s'}, within_s=timeout_s + ANSWER_S)
     except Refused as e:
         if e.code == 404:
             raise CommandError('this server cannot tell: it is not Kubeling, or an older release') from None

@@ -13,16 +13,16 @@ import click
 from kcore import imports, log
 from kcore.env import Env
 from kcore.meta.times import format_duration
-from kcore.terminal import SIGNALLED
+from kcore.terminal import SIGNAL_EXIT_BASE
 from kctl.verbs.lib import flags, forwarding
 from kctl.verbs.lib.clusters import DATA_DIR, NEW_FILE, NOT_EMPTY, OUTER_DATA_DIR, loaded, one_line_errors
-from kctl.verbs.lib.suggestions import Commands
+from kctl.verbs.lib.suggestions import AdvisingGroup
 from kubeling.cluster.directory.faults import Direction, Fault, parse_rate
 from kubeling.cluster.errors import ClusterError
 from kubeling.text import durations
 
 if TYPE_CHECKING:
-    from kubeling.chaos.injector import Injector
+    from kubeling.chaos.injector import FaultInjector
 
 SLOWNESS_MAX_S = 10.0
 """The longest --sync and --delay. A sync that has begun cannot be healed."""
@@ -32,7 +32,7 @@ RUN_S = 60.0
 
 @flags.refusing_bad_values()
 def _duration(text: str) -> float:
-    seconds = durations.seconds(text)
+    seconds = durations.parse_seconds(text)
     if seconds < 0.001:
         raise ValueError('it must be at least 1ms')
     return seconds
@@ -70,7 +70,7 @@ LINK_OPTIONS: Callable[[Any], Any] = flags.together(
 )
 
 
-@click.group('chaos', cls=Commands)
+@click.group('chaos', cls=AdvisingGroup)
 def command() -> None:
     """Inject partitions, slow disks, hangs and crashes.
 
@@ -79,12 +79,12 @@ def command() -> None:
     """
 
 
-def _injector(data_dir: Path) -> Injector:
+def _injector(data_dir: Path) -> FaultInjector:
     with imports.quickly():
-        from kubeling.chaos.injector import Injector  # noqa: PLC0415
+        from kubeling.chaos.injector import FaultInjector  # noqa: PLC0415
 
     env = Env.real()
-    return Injector(loaded(data_dir, env), env)
+    return FaultInjector(loaded(data_dir, env), env)
 
 
 def _inject(fault: Fault, seconds: float | None, data_dir: Path) -> None:
@@ -198,7 +198,7 @@ def run(
     COMMAND gets the cluster's KUBECONFIG, and keeps its exit code if it fails.
     """
     from kubeling.chaos import report as reports  # noqa: PLC0415 — it needs rich, which `imports.quickly` hides
-    from kubeling.chaos.run import Run, RunOptions  # noqa: PLC0415
+    from kubeling.chaos.run import ChaosRun, RunOptions  # noqa: PLC0415
 
     picture = plot_file or (Path('chaos.svg') if plot else None)
     if picture and (mistake := reports.mistake_of_picture(picture)):
@@ -213,12 +213,12 @@ def run(
         seed = injector.env.rng.randrange(1_000_000)
     if not words:
         seconds = seconds or RUN_S
-    trial = Run(injector, RunOptions(seed=seed, seconds=seconds, max_pause_s=max_pause, only=only, command=words))
+    trial = ChaosRun(injector, RunOptions(seed=seed, seconds=seconds, max_pause_s=max_pause, only=only, command=words))
     report = asyncio.run(trial.judged())
     report.show()
     if picture and report.struck:
         reports.draw({'Kubeling': report}, picture, seed)
     print(report.verdict(seed, is_partial=bool(trial.signal)))
     if trial.signal:
-        raise SystemExit(SIGNALLED + trial.signal)
+        raise SystemExit(SIGNAL_EXIT_BASE + trial.signal)
     raise SystemExit(trial.command_code or int(not report.is_clean))

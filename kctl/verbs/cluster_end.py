@@ -120,10 +120,10 @@ def delete(data_dir: Path, *, yes: bool) -> None:
 def _announce_machine(layout: MachineLayout, env: Env) -> str:
     """Say what is left to do after a machine's directory is deleted, and return what it holds."""
     with imports.quickly():
-        from kubeling.cluster.machines.identity import Identity  # noqa: PLC0415
+        from kubeling.cluster.machines.identity import MachineIdentity  # noqa: PLC0415
 
     name = layout.machine
-    if Identity.load(layout, env).objection:  # `machines remove` would remove the original
+    if MachineIdentity.load(layout, env).objection:  # `machines remove` would remove the original
         return f'this copy of the machine {name}'
     _say(f'Other machines keep counting {name} until `kctl machines remove {name}`.')
     return f'the machine {name} of {layout.context}'

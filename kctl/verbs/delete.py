@@ -16,7 +16,7 @@ from kctl.verbs.lib import flags
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Target, objects
 from kctl.verbs.lib.writing import DRY_RUN, SUFFIXES
-from kubeling.text.durations import seconds
+from kubeling.text.durations import parse_seconds
 
 POLL_S = 0.1
 """The first pause between checks whether an object is gone. It doubles up to a second."""
@@ -57,7 +57,7 @@ def command(session: Session, **options: Any) -> None:
     """Delete objects: `delete pod x`, `delete -f file`, `delete pods -l app=x`."""
     if options['output'] not in ('', 'name'):
         raise CommandError(f"unexpected -o output mode: {options['output']}. We only support '-o name'")
-    deadline = seconds(options['timeout'])
+    deadline = parse_seconds(options['timeout'])
     body = _options(options)
     targets = [target for target, _ in objects(session, options, read=False)]
     if session.flags.namespace and not options['all_namespaces'] and any(not t.namespace for t in targets):

@@ -14,7 +14,7 @@ from kctl.verbs.lib import flags, writing
 from kctl.verbs.lib.history import OUTPUT, STATUS, ask, field_lines, moment, show
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import Target, choose
-from kubeling.text.explanations import author, label, local
+from kubeling.text.explanations import author, label, local_time
 
 
 @click.command('diff', cls=Verb)
@@ -61,7 +61,7 @@ def _with_past(session: Session, args: tuple[str, ...], options: dict[str, Any])
     answer = ask(session, 'diff', params)
     show(answer, options['output'], _item_lines(answer['items'], namespaces=options['all_namespaces']))
     if not answer['items']:
-        warn(f'No changes between {local(answer["from"])} and {local(answer["to"])}.')
+        warn(f'No changes between {local_time(answer["from"])} and {local_time(answer["to"])}.')
     if answer['more']:
         warn(f'Only the first {len(answer["items"])} objects are shown. Name a type, or choose a shorter period.')
     if answer['forbidden']:

@@ -12,9 +12,9 @@ from kclient.blocking.errors import CommandError
 from kcore import imports
 from kctl.verbs.image_local import AS_DOCKER, FORMAT
 from kctl.verbs.lib.session import Verb, say, warn
-from kctl.verbs.lib.suggestions import Commands
+from kctl.verbs.lib.suggestions import AdvisingGroup
 from kctl.verbs.lib.summaries import HELP_WITHOUT_ARGUMENTS
-from kubeling.build.errors import at
+from kubeling.build.errors import errors_at_line
 from kubeling.cluster.compat.docker import engine, refusals
 from kubeling.cluster.errors import ClusterError
 from kubeling.text import formats
@@ -28,7 +28,7 @@ def _places(module: str, names: str) -> dict[str, str]:
     return {word.partition('=')[0]: f'{module}:{word.rpartition("=")[2]}' for word in names.split()}
 
 
-class _Group(Commands):
+class _Group(AdvisingGroup):
     """A group that imports a command when it is asked for, and refuses Docker's other commands by name."""
 
     is_suggested = False  # a mistyped `start` or `stop` is meant for a cluster
@@ -58,7 +58,7 @@ class _Group(Commands):
     def invoke(self, ctx: click.Context) -> Any:
         ctx.meta[AS_DOCKER] = True
         try:
-            with at(0):
+            with errors_at_line(0):
                 return super().invoke(ctx)
         except HELP_WITHOUT_ARGUMENTS:
             raise

@@ -15,7 +15,7 @@ from kcore.meta.objects import Obj
 from kctl.verbs import image_nodes
 from kctl.verbs.docker_images import FILTER, FORCE, ONLY_IDS, TABLE, say_lines
 from kctl.verbs.image_local import FORMAT, NAMES, QUIET, describe_image, for_each, print_inspected
-from kctl.verbs.lib.session import Flags, Session, Verb, say, warn
+from kctl.verbs.lib.session import GlobalFlags, Session, Verb, say, warn
 from kubeling.build.local import NoSuchObject
 from kubeling.cluster.compat.docker import containers, node_commands, registries
 from kubeling.cluster.compat.docker.refusals import Unsupported
@@ -26,7 +26,7 @@ _WORDS = click.argument('words', metavar='NAME [ARGUMENTS]...', nargs=-1, requir
 _DESCRIBERS: dict[str, Callable[[str], Obj]] = {
     'container': lambda name: containers.find(name, Env.real()).inspection(),
     'image': describe_image,
-    'network': lambda name: containers.network(name, Flags().files(), Env.real()),
+    'network': lambda name: containers.network(name, GlobalFlags().files(), Env.real()),
 }
 
 
@@ -149,7 +149,7 @@ def execute(words: Sequence[str], *, interactive: bool) -> int:
     if isinstance(asked, node_commands.FileCommand):
         click.echo(node_commands.apply(asked, node, sys.stdin.read, warn, Env.real()), nl=False)
         return 0
-    with closing(Session(Flags(kubeconfig=str(node.layout.kubeconfig)))) as session:
+    with closing(Session(GlobalFlags(kubeconfig=str(node.layout.kubeconfig)))) as session:
         [target] = image_nodes.nodes_of(session, [container.name])
         match asked.verb:
             case 'import':

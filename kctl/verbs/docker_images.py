@@ -13,10 +13,10 @@ import click
 from kclient.blocking.errors import CommandError
 from kctl.verbs.image_local import NAMES, PLATFORM_VARIABLE, QUIET, for_each, local_images
 from kctl.verbs.lib.session import Verb, say
-from knode.images.registry.manifests import decode
+from knode.images.registry.manifests import decode_document
 from kubeling.build import descriptions
-from kubeling.build.images import entries
-from kubeling.build.local import familiar, reference
+from kubeling.build.images import list_images
+from kubeling.build.local import parse_image_name, short_image_name
 from kubeling.text import formats
 
 FILTER = click.option('-f', '--filter', 'filters', multiple=True, metavar='KEY=VALUE', help='Show only what matches.')
@@ -40,7 +40,9 @@ def say_lines(lines: Iterable[str]) -> None:
 def ls(pattern: str, filters: Sequence[str], template: str, *, no_trunc: bool, quiet: bool) -> None:
     """List the local images."""
     with local_images() as images:
-        found = descriptions.selected(entries(images.cache), [*filters, f'reference={pattern}'] if pattern else filters)
+        found = descriptions.selected(
+            list_images(images.cache), [*filters, f'reference={pattern}'] if pattern else filters
+        )
         rows = descriptions.rows(found, images.cache.env.clock.wall(), full_ids=no_trunc)
     say_lines(formats.listed(rows, descriptions.HEADINGS, ONLY_IDS if quiet else template))
 
@@ -51,12 +53,12 @@ def ls(pattern: str, filters: Sequence[str], template: str, *, no_trunc: bool, q
 @QUIET
 def pull(name: str, platform: str, *, quiet: bool) -> None:
     """Pull an image from its registry or a mirror."""
-    source = reference(name)
+    source = parse_image_name(name)
     with local_images(quiet=quiet) as images:
         image, is_new = images.pull(source, platform)
     if not quiet:
         status = 'Downloaded newer image' if is_new else 'Image is up to date'
-        say(f'Digest: {image.pulled_as}\nStatus: {status} for {familiar(source.key)}')
+        say(f'Digest: {image.pulled_as}\nStatus: {status} for {short_image_name(source.key)}')
     say(str(source))
 
 
@@ -69,7 +71,7 @@ def load(file: str | None) -> None:
         raise CommandError('name an archive with -i, or pipe one in')
     with local_images() as images:
         for name, image in images.load(Path(file) if file else sys.stdin.buffer):
-            say(f'Loaded image: {familiar(str(name))}' if name else f'Loaded image ID: {image.id}')
+            say(f'Loaded image: {short_image_name(str(name))}' if name else f'Loaded image ID: {image.id}')
 
 
 @click.command(cls=Verb)
@@ -87,7 +89,7 @@ def rm(names: Sequence[str], *, force: bool) -> int:
 def prune(*, all_: bool) -> None:
     """Remove the local images that have no name. `kctl image prune` frees their space."""
     with local_images() as images:
-        for image_id in sorted({image.id for name, image in entries(images.cache) if all_ or not name}):
+        for image_id in sorted({image.id for name, image in list_images(images.cache) if all_ or not name}):
             say_lines(images.remove(image_id, force=True))
 
 
@@ -96,4 +98,8 @@ def prune(*, all_: bool) -> None:
 def inspect_manifest(name: str) -> None:
     """Print the manifest or the index that a registry has."""
     with local_images() as images:
-        say(json.dumps(decode(asyncio.run(images.remote.manifest(reference(name))), 'manifest'), indent='\t'))
+        say(
+            json.dumps(
+                decode_document(asyncio.run(images.remote.manifest(parse_image_name(name))), 'manifest'), indent='\t'
+            )
+        )

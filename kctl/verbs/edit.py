@@ -22,7 +22,7 @@ from kctl.verbs.lib import flags, threeway, writing
 from kctl.verbs.lib.making import SAVE_CONFIG, annotated
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Target, fetch, objects
-from kubeling.files import read
+from kubeling.files import read_argument_file
 
 HEADER = (
     'Edit the object below. Lines that begin with # are ignored, and an empty file cancels the edit.',
@@ -84,7 +84,7 @@ class Editing:
             comments = ''.join(f'# {line}'.rstrip() + '\n' for line in lines)
             Env.real().disk.replace(self._file, comments.encode() + text, sync=False)
             exit_code = _open_editor(self._file)
-            before, text = text, _LEADING_COMMENTS.sub(b'', read(self._file))
+            before, text = text, _LEADING_COMMENTS.sub(b'', read_argument_file(self._file))
             self.has_unsaved_changes = bool(text.strip()) and (bool(errors) or text != before)
             if exit_code:
                 raise CommandError(f'the editor ended with exit code {exit_code}, so nothing was changed')
@@ -102,7 +102,7 @@ class Editing:
     def _save(self) -> list[str]:
         """Patch each changed object. Returns the errors that another round can correct."""
         try:
-            edited = [manifest.obj for manifest in manifests.parse(read(self._file), str(self._file))]
+            edited = [manifest.obj for manifest in manifests.parse(read_argument_file(self._file), str(self._file))]
         except CommandError as e:
             return [f'error: {e}']
         pairs = [(*self._original(obj), obj) for obj in edited]

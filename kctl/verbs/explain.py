@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 
 import click
 
-from kclient.blocking.errors import CommandError, Lacking, Refused
+from kclient.blocking.errors import CommandError, Refused, UnsupportedUsage
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kctl import printers
@@ -33,7 +33,7 @@ GVK = 'x-kubernetes-group-version-kind'
 def command(session: Session, args: tuple[str, ...], api_version: str, output: str, recursive: bool) -> None:
     """Describe the fields of a type: `explain pod.spec.containers`, `explain deploy --recursive`."""
     if output == 'plaintext-openapiv2':
-        raise Lacking(f'the output format {output} is for kubectl')
+        raise UnsupportedUsage(f'the output format {output} is for kubectl')
     if len(args) != 1:
         raise CommandError('name one type, as in `kctl explain pod.spec`; `kctl api-resources` lists the types')
     resource, fields = _subject(session, args[0], api_version)

@@ -17,13 +17,13 @@ from kcore.contracts.federation import BINDINGS, CLUSTER_OVERRIDES, CLUSTER_POLI
 from kcore.env import Env
 from kcore.meta import names
 from kcore.meta.objects import Obj, condition_is, deleting, get_condition, key_of, name_of, status_of
-from kctl.verbs.lib.session import Flags, Session, Verb, say, with_session
-from kctl.verbs.lib.suggestions import Commands
+from kctl.verbs.lib.session import GlobalFlags, Session, Verb, say, with_session
+from kctl.verbs.lib.suggestions import AdvisingGroup
 from kubeling.text.columns import aligned
-from kubeling.text.durations import seconds
+from kubeling.text.durations import parse_seconds
 
 
-@click.group('federation', cls=Commands)
+@click.group('federation', cls=AdvisingGroup)
 def command() -> None:
     """Run workloads and Services across several clusters."""
 
@@ -56,11 +56,15 @@ def join(
     if not all(server.startswith('https://') for server in servers):
         raise CommandError('--server takes a URL, such as https://km1:6443')
     name = name or re.sub(r'[^a-z0-9]+', '-', member.lower()).strip('-').removeprefix('kubeling-')
-    other = Session(Flags(member_kubeconfig or session.flags.kubeconfig, member))
+    other = Session(GlobalFlags(member_kubeconfig or session.flags.kubeconfig, member))
     # The kubeconfig of `kctl server` starts with the machine's own balancer. Elsewhere that is another cluster's.
     routed = tuple(url for url in other.config.servers if '://127.' not in url)
     other.config = replace(other.config, servers=routed or other.config.servers)
-    _run(partial(joining.join, name=name, servers=servers, labels=labels, timeout_s=seconds(timeout)), session, other)
+    _run(
+        partial(joining.join, name=name, servers=servers, labels=labels, timeout_s=parse_seconds(timeout)),
+        session,
+        other,
+    )
     say(f'member {name} joined')
 
 
@@ -75,7 +79,7 @@ def leave(session: Session, name: str, *, keep: bool, force: bool, timeout: str)
     with imports.quickly():
         from kubeling.cluster.federation import joining  # noqa: PLC0415
 
-    _run(partial(joining.leave, name=name, keep=keep, force=force, timeout_s=seconds(timeout)), session)
+    _run(partial(joining.leave, name=name, keep=keep, force=force, timeout_s=parse_seconds(timeout)), session)
     say(f'member {name} left' + (f"; run {joining.REVOKE} in it to revoke the hub's access" if force else ''))
 
 

@@ -10,7 +10,7 @@ from kcore.meta.objects import Obj
 from kctl.verbs.lib import completing
 from kctl.verbs.lib.history import OUTPUT, STATUS, ask, field_lines, moment, one_target, show
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
-from kubeling.text.explanations import author, local
+from kubeling.text.explanations import author, local_time
 
 PAGE = 1_000
 
@@ -44,5 +44,5 @@ def _change_lines(changes: list[Obj]) -> Iterator[str]:
     for change in reversed(changes):
         what = 'changed during a gap' if change['type'] == 'observed' else 'updated'
         what = what if change['fields'] else change['summary']
-        yield f'{local(change["time"])}  {what}, by {author(change["author"])}'
+        yield f'{local_time(change["time"])}  {what}, by {author(change["author"])}'
         yield from field_lines(change['fields'])

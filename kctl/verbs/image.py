@@ -16,15 +16,15 @@ from kcore.meta.objects import Obj
 from kctl.printers import to_json
 from kctl.verbs.image_nodes import MB, NODES, Node, load_archive, nodes_of, on_each, pull_image, remove_image
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
-from kctl.verbs.lib.suggestions import Commands
-from knode.images.reference import parse
+from kctl.verbs.lib.suggestions import AdvisingGroup
+from knode.images.reference import parse_reference
 from knode.node.errors import ImageError
 from kubeling.text.columns import aligned
 
 ARCHIVES = ('.tar', '.tgz', '.gz', '.zst', '.xz', '.bz2')
 
 
-class ImageCommands(Commands):
+class ImageCommands(AdvisingGroup):
     """Imports the builder only for its own commands."""
 
     BUILDER = ('build', 'prune')
@@ -123,7 +123,7 @@ def _row(item: Obj) -> tuple[str, ...]:
 
 def _is_image_name(text: str) -> bool:
     try:
-        parse(text)
+        parse_reference(text)
     except ImageError:
         return False
     return True

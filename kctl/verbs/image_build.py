@@ -23,9 +23,9 @@ from kubeling.build import contexts, dockerfile, outputs
 from kubeling.build import flags as build_flags
 from kubeling.build.cache import MB
 from kubeling.build.contexts import STANDARD_INPUT
-from kubeling.build.errors import BuildError, DamagedCache, at
-from kubeling.build.flags import Flags
-from kubeling.build.plan import Request, plan
+from kubeling.build.errors import BuildError, DamagedCache, errors_at_line
+from kubeling.build.flags import BuildFlags
+from kubeling.build.plan import PlanRequest, plan_stages
 from kubeling.build.progress import JsonProgress, Progress
 
 ATTEMPTS_MAX = 5
@@ -58,9 +58,9 @@ DOCKER_ONLY: Callable[[Any], Any] = together(
 )
 
 
-def _with_flags(verb: Callable[[Session, str, Flags], int]) -> Callable[..., int]:
+def _with_flags(verb: Callable[[Session, str, BuildFlags], int]) -> Callable[..., int]:
     """Pass a verb its options as one object. click passes each as a keyword argument, and has checked its type."""
-    gather: Callable[..., Flags] = Flags
+    gather: Callable[..., BuildFlags] = BuildFlags
 
     @wraps(verb)
     def run(session: Session, directory: str, **options: object) -> int:
@@ -114,7 +114,7 @@ def _with_flags(verb: Callable[[Session, str, Flags], int]) -> Callable[..., int
 @click.option('--progress', type=click.Choice(['auto', 'plain', 'tty', 'quiet', 'none', 'rawjson']), hidden=True)
 @DOCKER_ONLY
 @_with_flags
-def build(session: Session, directory: str, flags: Flags) -> int:
+def build(session: Session, directory: str, flags: BuildFlags) -> int:
     """Build an image from a Dockerfile and the files in DIRECTORY. `kctl image build` also loads it into the nodes.
 
     With - as DIRECTORY, standard input is a tar archive of the files, or a Dockerfile that needs none.
@@ -123,7 +123,7 @@ def build(session: Session, directory: str, flags: Flags) -> int:
         flags = replace(flags, load=False, platform=flags.platform or os.environ.get(PLATFORM_VARIABLE, ''))
     command = _Command(session, flags, Env.real())
     try:
-        with at(0):
+        with errors_at_line(0):
             forward_unless_linux(session, directory, flags)
             return command.run(directory)
     except BuildError as e:
@@ -144,7 +144,7 @@ class _Command:
     """One run of `kctl image build`. Methods raise BuildError, ImageError and OSError."""
 
     session: Session
-    flags: Flags
+    flags: BuildFlags
     env: Env
     file: str = ''
     """The name of the Dockerfile in error messages."""
@@ -184,14 +184,14 @@ class _Command:
         quiet = self.flags.quiet or self.flags.progress in {'quiet', 'none'}
         return Progress(self.env.clock, quiet=quiet, secrets=secrets)
 
-    def _read(self, directory: str, given: str | None, arguments: dict[str, str], called: str = '') -> Request:
+    def _read(self, directory: str, given: str | None, arguments: dict[str, str], called: str = '') -> PlanRequest:
         """Parse the Dockerfile of a context. called: its name in errors, if that is not its path."""
         file = contexts.find_dockerfile(directory, given)
         self.file = called or ('standard input' if file == STANDARD_INPUT else file)
         self.instructions = dockerfile.parse(contexts.text_of(file, directory))
         return build_flags.request(self.flags, contexts.context(directory, file), arguments)
 
-    def _receive(self, builder: builds.Builder, arguments: dict[str, str]) -> Request:
+    def _receive(self, builder: builds.Builder, arguments: dict[str, str]) -> PlanRequest:
         """Read the context from standard input."""
         given = self.flags.file
         if given == STANDARD_INPUT:
@@ -205,8 +205,8 @@ class _Command:
             raise BuildError('standard input is no tar archive, so it is the Dockerfile, and -f cannot name another')
         return self._read(str(directory), str(plain), arguments, 'standard input')
 
-    def _attempt(self, builder: builds.Builder, request: Request, delivery: Delivery, progress: Progress) -> int:
-        stages = plan(self.instructions, request, builder.inputs.image)
+    def _attempt(self, builder: builds.Builder, request: PlanRequest, delivery: Delivery, progress: Progress) -> int:
+        stages = plan_stages(self.instructions, request, builder.inputs.image)
         planned = {step.line for stage in stages for step in stage.steps}
         for instruction in self.instructions:
             if instruction.line in planned and instruction.has_stray_comment:

@@ -16,29 +16,29 @@ from kcore.contracts import registry
 from kcore.env import Env
 from kctl.verbs.image_nodes import Node, load_images, nodes_of
 from kctl.verbs.lib.session import Session
-from knode.images.reference import Reference, parse
+from knode.images.reference import Reference, parse_reference
 from knode.images.registry.manifests import digest_of
 from knode.node.errors import os_text
 from kubeling.build import images, outputs
 from kubeling.build.build import Builder
-from kubeling.build.cache import Cache
+from kubeling.build.cache import BuildCache
 from kubeling.build.errors import BuildError
-from kubeling.build.flags import Flags
+from kubeling.build.flags import BuildFlags
 from kubeling.build.images import Image
 from kubeling.build.outputs import Output
 from kubeling.build.progress import Progress
-from kubeling.cluster.archives.destinations import destination
+from kubeling.cluster.archives.destinations import open_destination
 
 
 class Delivery:
     """The destinations of an image. All of them are checked before the build. Methods raise CommandError, OSError."""
 
-    def __init__(self, session: Session, flags: Flags, wanted: Sequence[Output], progress: Progress) -> None:
+    def __init__(self, session: Session, flags: BuildFlags, wanted: Sequence[Output], progress: Progress) -> None:
         self._flags = flags
         self._outputs = wanted
         self._progress = progress
         texts = (*flags.tags, *(name for output in wanted for name in output.names))
-        self.names = list(dict.fromkeys(map(parse, texts)))
+        self.names = list(dict.fromkeys(map(parse_reference, texts)))
         kinds = {output.kind for output in wanted}
         push = flags.push or outputs.PUSH in kinds
         load = flags.load
@@ -117,24 +117,24 @@ class Delivery:
         elif output.kind == outputs.LAYOUT:
             self._write_layout(cache, image, output.path)
         else:
-            with destination(output.path, cache.env) as out:
+            with open_destination(output.path, cache.env) as out:
                 if output.kind == outputs.ARCHIVE:
                     images.write_archive(cache, {image: self.names}, out)
                 else:
                     builder.export_archive(image, out)
 
-    def _write_layout(self, cache: Cache, image: Image, directory: str) -> None:
+    def _write_layout(self, cache: BuildCache, image: Image, directory: str) -> None:
         """Write an OCI layout. The index comes last, so that an earlier image there stays whole until then."""
         os.makedirs(os.path.join(directory, os.path.dirname(images.blob_path(image.id))), exist_ok=True)
         for layer in image.layers:
             path = os.path.join(directory, images.blob_path(layer.digest))
-            with cache.blob(layer.digest).open('rb') as blob, destination(path, cache.env) as out:
+            with cache.blob(layer.digest).open('rb') as blob, open_destination(path, cache.env) as out:
                 shutil.copyfileobj(blob, out)
         for name, data in images.documents(cache, {image: self.names}).items():
-            with destination(os.path.join(directory, name), cache.env) as out:
+            with open_destination(os.path.join(directory, name), cache.env) as out:
                 out.write(data)
 
-    def _report(self, cache: Cache, image: Image, pushed_as: str) -> None:
+    def _report(self, cache: BuildCache, image: Image, pushed_as: str) -> None:
         """Write the files of --iidfile and --metadata-file."""
         texts = {}
         if self._flags.iidfile:
@@ -147,7 +147,7 @@ class Delivery:
             }
             texts[self._flags.metadata_file] = json.dumps(metadata, indent=2)
         for path, text in texts.items():
-            with _naming(path), destination(path, cache.env) as out:
+            with _naming(path), open_destination(path, cache.env) as out:
                 out.write(text.encode())
 
 
@@ -183,12 +183,14 @@ def _names_a_cluster(session: Session) -> bool:
 
 def _own_registry(session: Session) -> str:
     try:
-        found = session.http.get(f'/api/v1/namespaces/{registry.NAMESPACE}/configmaps/{registry.NAME}')
+        found = session.http.get(
+            f'/api/v1/namespaces/{registry.HOSTING_NAMESPACE}/configmaps/{registry.HOSTING_CONFIGMAP}'
+        )
     except Refused as e:
         if e.code not in {403, 404}:
             raise
         return ''
     import yaml  # noqa: PLC0415 — few builds need it
 
-    announced = yaml.safe_load(found.get('data', {}).get(registry.KEY, ''))
+    announced = yaml.safe_load(found.get('data', {}).get(registry.HOSTING_KEY, ''))
     return str(announced.get('host', '')) if isinstance(announced, dict) else ''

@@ -12,14 +12,14 @@ from kctl.verbs.lib import forwarding
 from kctl.verbs.lib.clusters import one_line_errors
 from kctl.verbs.lib.session import Session
 from kubeling.build import outputs
-from kubeling.build.actions import fields
+from kubeling.build.actions import parse_key_values
 from kubeling.build.contexts import STANDARD_INPUT
-from kubeling.build.flags import Flags
-from kubeling.build.plan import ARCHIVE
+from kubeling.build.flags import BuildFlags
+from kubeling.build.plan import OCI_LAYOUT_PREFIX
 from kubeling.cluster.settings.systems import IS_LINUX
 
 
-def forward_unless_linux(session: Session, directory: str = '', flags: Flags | None = None) -> None:
+def forward_unless_linux(session: Session, directory: str = '', flags: BuildFlags | None = None) -> None:
     """Return only where the builder can run. Raises BuildError, CommandError and SystemExit."""
     inside = forwarding.data_inside()
     if inside:
@@ -35,17 +35,17 @@ def forward_unless_linux(session: Session, directory: str = '', flags: Flags | N
     one_line_errors(forwarding.forward)(data, files, list(_variables(flags)) if flags else [])
 
 
-def _files(directory: str, flags: Flags) -> Iterator[str | None]:
+def _files(directory: str, flags: BuildFlags) -> Iterator[str | None]:
     """The files that a build may read or write."""
     yield from (directory, flags.file, flags.iidfile, flags.metadata_file)
     yield from (outputs.parse(text).path for text in flags.output)
-    sources = [text.partition('=')[2].removeprefix(ARCHIVE) for text in flags.build_context]
-    sources += [secret.get('source') or secret.get('id', '') for secret in map(fields, flags.secret)]
+    sources = [text.partition('=')[2].removeprefix(OCI_LAYOUT_PREFIX) for text in flags.build_context]
+    sources += [secret.get('source') or secret.get('id', '') for secret in map(parse_key_values, flags.secret)]
     yield from filter(os.path.exists, sources)
 
 
-def _variables(flags: Flags) -> Iterator[str]:
+def _variables(flags: BuildFlags) -> Iterator[str]:
     """The names of the environment variables that a build may read."""
     yield from flags.build_arg
-    for secret in map(fields, flags.secret):
+    for secret in map(parse_key_values, flags.secret):
         yield secret.get('env') or secret.get('source') or secret.get('id', '')

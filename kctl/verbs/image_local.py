@@ -15,13 +15,13 @@ from kclient.blocking.errors import CommandError
 from kcore.env import Env
 from kcore.ip import join_address
 from kcore.meta.objects import Obj
-from kctl.verbs.lib.session import Flags, Session, Verb, say, warn
+from kctl.verbs.lib.session import GlobalFlags, Session, Verb, say, warn
 from knode.images.door.registry_settings import Login
 from knode.images.registry.manifests import digest_of
 from kubeling.build import descriptions, local, logins
-from kubeling.build.errors import at
+from kubeling.build.errors import errors_at_line
 from kubeling.build.registries import Registries
-from kubeling.cluster.archives.destinations import destination
+from kubeling.cluster.archives.destinations import open_destination
 from kubeling.cluster.errors import ClusterError
 from kubeling.text import formats
 
@@ -55,7 +55,7 @@ def configured_registries(session: Session) -> list[Registries]:
 
 
 def local_images(*, quiet: bool = False) -> AbstractContextManager[local.LocalImages]:
-    session = Session(click.get_current_context().find_object(Flags) or Flags())
+    session = Session(click.get_current_context().find_object(GlobalFlags) or GlobalFlags())
     return local.opened(Env.real(), Registries(configured=partial(configured_registries, session)), quiet=quiet)
 
 
@@ -109,7 +109,7 @@ def save(names: Sequence[str], output: str, platform: str) -> None:
     """Write local images to an archive, which `docker load` and `kctl image load` read."""
     if output == '-' and sys.stdout.isatty():
         raise CommandError('an archive is not written to a terminal; name a file with -o')
-    with local_images() as images, destination(output, Env.real()) as out:
+    with local_images() as images, open_destination(output, Env.real()) as out:
         images.save(names, out, platform)
 
 
@@ -119,7 +119,7 @@ def save(names: Sequence[str], output: str, platform: str) -> None:
 @PLATFORM
 def push(name: str, platform: str, *, quiet: bool) -> None:
     """Push a local image to the registry in its name."""
-    target = local.reference(name)
+    target = local.parse_image_name(name)
     with local_images(quiet=quiet) as images:
         manifest = images.push(target, platform)
     say(str(target) if quiet else f'{target.tag}: digest: {digest_of(manifest)} size: {len(manifest)}')
@@ -153,5 +153,5 @@ def login(server: str, username: str, password: str, *, password_stdin: bool) ->
 def logout(server: str) -> None:
     """Remove the stored credentials of a registry."""
     say(f'Removing login credentials for {logins.host_of(server)}')
-    with at(0):
+    with errors_at_line(0):
         logins.erase(Env.real(), logins.host_of(server))

@@ -14,12 +14,12 @@ import click
 from kclient.blocking.errors import CommandError, Refused, Unreachable
 from kclient.blocking.http import Http
 from kcore.env import RealClock
-from kcore.meta.gvk import checked
+from kcore.meta.gvk import checked_segment
 from kcore.meta.objects import Obj
 from kctl.verbs.lib.session import Session, say, warn
 from knode.images.archive import ArchivedImage, open_archive
-from knode.images.reference import parse
-from knode.images.registry.manifests import best
+from knode.images.reference import parse_reference
+from knode.images.registry.manifests import best_for_platform
 from knode.node.errors import ImageError, os_text
 
 MB = 1_000_000
@@ -54,7 +54,7 @@ def load_archive(archive: str, name: str | None, targets: Sequence[Node]) -> int
 
 def nodes_of(session: Session, names: Sequence[str]) -> list[Node]:
     http = session.http
-    named = [http.get(f'/api/v1/nodes/{checked(name, "node name")}') for name in names]
+    named = [http.get(f'/api/v1/nodes/{checked_segment(name, "node name")}') for name in names]
     found = named or http.get('/api/v1/nodes')['items']
     if not found:
         raise CommandError('the cluster has no nodes')
@@ -82,7 +82,7 @@ def _by_name(images: Sequence[ArchivedImage], name: str | None) -> list[list[Arc
         images = [replace(image, names=(name,)) for image in images]
     groups: dict[tuple[str, ...], list[ArchivedImage]] = {}
     for image in images:
-        names = tuple(str(parse(text)) for text in image.names)
+        names = tuple(str(parse_reference(text)) for text in image.names)
         groups.setdefault(names, []).append(replace(image, names=names))
     if groups.pop((), None):
         if not groups:
@@ -100,7 +100,7 @@ def load_images(images: Sequence[ArchivedImage], targets: Sequence[Node], report
 
 def _load(platforms: Sequence[ArchivedImage], node: Node, report: Callable[[str], None] = say) -> None:
     try:
-        image = best(((image.platform, image) for image in platforms), node.architecture)
+        image = best_for_platform(((image.platform, image) for image in platforms), node.architecture)
     except ImageError:
         if len(platforms) > 1:
             raise

@@ -23,9 +23,9 @@ from kcore.features.choice import RequestedChoice
 from kctl.verbs import image_nodes
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import DIRECTORY, one_line_errors, require_outside
-from kctl.verbs.lib.session import Flags, Session, Verb, say
+from kctl.verbs.lib.session import GlobalFlags, Session, Verb, say
 from kctl.verbs.lib.settings import settings_options, user_defaults
-from kctl.verbs.lib.suggestions import Commands
+from kctl.verbs.lib.suggestions import AdvisingGroup
 from knode.node.errors import ImageError
 from kubeling import files, gaps
 from kubeling.cluster.compat import launchers, nearest, shell
@@ -102,7 +102,7 @@ def _verb_at(args: Sequence[str]) -> int | None:
     return None
 
 
-class _Group(Commands):
+class _Group(AdvisingGroup):
     """kind takes its global flags at every level."""
 
     command_class = _Command
@@ -218,11 +218,11 @@ def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, 
 
     env = Env.real()
     require_outside()
-    durations.seconds(wait)
+    durations.parse_seconds(wait)
     if source == '-':
         read = config.parse(sys.stdin.buffer.read(config.BYTES_MAX + 1), 'standard input', _warn)
     else:
-        read = config.parse(files.read(Path(source)) if source else config.DEFAULT, source, _warn)
+        read = config.parse(files.read_argument_file(Path(source)) if source else config.DEFAULT, source, _warn)
     name = name or os.environ.get(NAME_VARIABLE) or read.name or DEFAULT_NAME
     data = clusters.data_of(name)
     target = kubeconfig.target(file)
@@ -367,7 +367,7 @@ def _targets(name: str, nodes: Sequence[str]) -> Iterator[list[image_nodes.Node]
     stopped = clusters.why_stopped(layout, env)
     if stopped:
         raise ClusterError(f'{stopped}.')
-    with contextlib.closing(Session(Flags(kubeconfig=str(layout.kubeconfig)))) as session:
+    with contextlib.closing(Session(GlobalFlags(kubeconfig=str(layout.kubeconfig)))) as session:
         try:
             yield image_nodes.nodes_of(session, nodes)
         except ImageError as e:
@@ -396,9 +396,9 @@ def load_images(names: Sequence[str], name: str, nodes: Sequence[str]) -> None:
 
 def _load_image(image: str, nodes: Sequence[image_nodes.Node]) -> int:
     with imports.quickly():
-        from kubeling.build.images import built  # noqa: PLC0415 — only this command reads the builder's cache
+        from kubeling.build.images import find_built_image  # noqa: PLC0415 — only this command reads the builder's cache
 
-    with built(image) as ours:
+    with find_built_image(image) as ours:
         engine = images.engine_with(image)
         if engine:
             if ours:

@@ -24,7 +24,7 @@ from kctl.verbs.lib.logsearch import Line, LogSearch, matchers_of, matching, que
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Target, named
 from kctl.verbs.lib.workloads import JOB_NAME, LOGS_WAIT_S, for_logs, jobs_of, pods_of, selector_of
-from kubeling.text.durations import seconds
+from kubeling.text.durations import parse_seconds
 
 STREAMS_MAX = 5
 """The default of --max-log-requests: the most logs to follow at once. More are an error."""
@@ -200,7 +200,7 @@ def _period(options: dict[str, Any]) -> dict[str, str]:
     times = {'start': 0}
     if options['since']:
         _refuse(options, ('since_time',), 'cannot be used with --since')
-        times['start'] = nanoseconds(RealClock().wall()) - int(seconds(options['since']) * SECOND)
+        times['start'] = nanoseconds(RealClock().wall()) - int(parse_seconds(options['since']) * SECOND)
     for param, flag in (('start', 'since_time'), ('end', 'until_time')):
         try:
             if options[flag]:
@@ -252,7 +252,7 @@ def _read(session: Session, pod: Obj, container: str, options: dict[str, Any], *
         'previous': options['previous'],
         'timestamps': options['timestamps'],
         'tailLines': str(options['tail']) if options['tail'] >= 0 else None,
-        'sinceSeconds': str(max(1, int(since_s))) if (since_s := seconds(options['since'] or '0s')) else None,
+        'sinceSeconds': str(max(1, int(since_s))) if (since_s := parse_seconds(options['since'] or '0s')) else None,
         'sinceTime': options['since_time'],
         'limitBytes': options['limit_bytes'],
     }

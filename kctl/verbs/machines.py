@@ -12,13 +12,13 @@ from kcore.env import Env
 from kctl.verbs.lib.clusters import DATA_DIR, PLAIN_DATA_DIR, meant_data, one_line_errors
 from kctl.verbs.lib.machines import machine_in, operations_in, options_follow_subcommand
 from kctl.verbs.lib.settings import settings_options
-from kctl.verbs.lib.suggestions import Commands
+from kctl.verbs.lib.suggestions import AdvisingGroup
 from kubeling.cluster.settings.declaration import Command
 from kubeling.cluster.settings.overrides import Overrides
-from kubeling.text.durations import seconds
+from kubeling.text.durations import parse_seconds
 
 
-@click.group('machines', cls=Commands, invoke_without_command=True, subcommand_metavar='[remove NAME]')
+@click.group('machines', cls=AdvisingGroup, invoke_without_command=True, subcommand_metavar='[remove NAME]')
 @PLAIN_DATA_DIR
 @click.option('-o', '--output', type=click.Choice(['json']), help='Also gives certificate expiry and clock offsets.')
 @click.pass_context
@@ -50,7 +50,7 @@ def remove(name: str, data_dir: Path, timeout: str, *, force: bool) -> None:
 
     env = Env.real()
     layout = machine_in(data_dir, env, server=True)
-    asyncio.run(removal.remove(layout, name, env, force=force, timeout_s=seconds(timeout)))
+    asyncio.run(removal.remove(layout, name, env, force=force, timeout_s=parse_seconds(timeout)))
 
 
 @click.command()

@@ -8,8 +8,8 @@ import click
 
 from kctl.verbs.lib import flags, values
 from kctl.verbs.lib.session import Verb
-from kubeling.finder.options import CHANGES, DIRECTORY, FaultKind, Options
-from kubeling.text.durations import seconds
+from kubeling.finder.options import DEFAULT_CHANGES, FINDINGS_DIRECTORY, FaultKind, SearchOptions
+from kubeling.text.durations import parse_seconds
 
 PATH = click.Path(path_type=Path)
 FILE = click.Path(dir_okay=False, path_type=Path)
@@ -34,8 +34,8 @@ WITH_REPLAY = frozenset({'program', 'replay', 'directory', 'accepted', 'junit', 
     '--changes',
     metavar='N',
     type=click.IntRange(min=0),
-    default=CHANGES,
-    help=f'Maximum field changes to try. Default: {CHANGES}.',
+    default=DEFAULT_CHANGES,
+    help=f'Maximum field changes to try. Default: {DEFAULT_CHANGES}.',
 )
 @click.option(
     '--undisturbed', metavar='N', type=COUNT, help='Inject no fault, and judge N runs to see false positives.'
@@ -49,7 +49,13 @@ WITH_REPLAY = frozenset({'program', 'replay', 'directory', 'accepted', 'junit', 
 @click.option('--accepted', type=FILE, help='Findings that do not fail the search: lines of `FINDING # reason`.')
 @click.option('--junit', type=FILE, help='Also write the report as JUnit XML.')
 @click.option('--html', type=FILE, help='Where to write the web page. Default: report.html in --dir.')
-@click.option('--dir', 'directory', type=FOLDER, default=DIRECTORY, help=f'For the findings. Default: {DIRECTORY}.')
+@click.option(
+    '--dir',
+    'directory',
+    type=FOLDER,
+    default=FINDINGS_DIRECTORY,
+    help=f'For the findings. Default: {FINDINGS_DIRECTORY}.',
+)
 def command(
     *,
     program: tuple[str, ...],
@@ -85,10 +91,10 @@ def command(
         raise click.UsageError(
             'manifests and a command are needed, as in: kctl test-operator -f config/ -- bin/manager'
         )
-    budget_s = None if budget is None else seconds(budget)
+    budget_s = None if budget is None else parse_seconds(budget)
     if budget_s is not None and budget_s <= 0:
         raise click.UsageError('--budget must be positive')
-    options = Options(
+    options = SearchOptions(
         command=program,
         manifests=manifests,
         scenario=scenario,

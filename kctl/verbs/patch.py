@@ -13,7 +13,7 @@ from kctl.printers import without_managed_fields
 from kctl.verbs.lib import flags, writing
 from kctl.verbs.lib.session import Session, Verb, with_session
 from kctl.verbs.lib.targets import fetch, objects
-from kubeling.files import read
+from kubeling.files import read_argument_file
 
 
 @click.command('patch', cls=Verb)
@@ -36,7 +36,7 @@ def command(session: Session, text: str | None, patch_file: str | None, kind: st
         raise CommandError('must specify --patch or --patch-file containing the contents of the patch')
     if kind not in ('json', 'merge', 'strategic'):
         raise CommandError(f'--type must be one of [json merge strategic], not "{kind}"')
-    patch = _parse(text or read(Path(patch_file or '')), patch_file or '--patch')
+    patch = _parse(text or read_argument_file(Path(patch_file or '')), patch_file or '--patch')
     below = options['subresource']
     writer = writing.Writer(session, options, 'kctl-patch')
     for target, manifest in objects(session, options, read=False):

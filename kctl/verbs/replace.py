@@ -23,8 +23,8 @@ from kctl.verbs.lib import flags, writing
 from kctl.verbs.lib.making import LAST_APPLIED, SAVE_CONFIG, annotated
 from kctl.verbs.lib.session import Session, Verb, say, with_session
 from kctl.verbs.lib.targets import Target, objects
-from kubeling.files import read
-from kubeling.text.durations import seconds
+from kubeling.files import read_argument_file
+from kubeling.text.durations import parse_seconds
 
 NAME_FREE_S = 300.0
 """Without --timeout: how long --force waits for a name that another object has taken after the deletion."""
@@ -71,7 +71,7 @@ def _check_flags(options: dict[str, Any]) -> None:
         raise CommandError('must specify one of -f and -k')
     if options['grace_period'] >= 0 and not options['force']:
         raise CommandError('--grace-period must have --force specified')
-    if seconds(options['timeout']) and not options['force']:
+    if parse_seconds(options['timeout']) and not options['force']:
         raise CommandError('--timeout must have --force specified')
     if options['force'] and options['dry_run'] != 'none':
         raise CommandError('--dry-run can not be used when --force is set')
@@ -91,7 +91,7 @@ def _put_raw(session: Session, options: dict[str, Any]) -> None:
     path, _, query = options['raw'].partition('?')
     if not path.startswith('/'):
         raise CommandError('--raw must be a valid URL path')
-    body = sys.stdin.buffer.read() if name == '-' else read(Path(name))
+    body = sys.stdin.buffer.read() if name == '-' else read_argument_file(Path(name))
     click.echo(session.http.raw('PUT', unquote(path), parse_qs(query), body), nl=False)
 
 
@@ -130,7 +130,7 @@ def _recreate(
                 if e.code != 404:
                     raise
             deleted.append((target, obj, uid))
-    timeout_s = seconds(options['timeout'])
+    timeout_s = parse_seconds(options['timeout'])
     for target, obj, uid in deleted:
         with session.going_on():
             if uid:

@@ -16,7 +16,7 @@ from kctl.verbs.lib.describers.page import tabulate
 from kctl.verbs.lib.session import Family, Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Target, objects
 from kctl.verbs.lib.watching import states
-from kubeling.text.durations import seconds
+from kubeling.text.durations import parse_seconds
 
 _chosen: Callable[[Any], Any] = flags.together(flags.ARGS, flags.FILES, flags.SELECTOR)
 
@@ -41,7 +41,7 @@ def _workloads(session: Session, options: dict[str, Any]) -> list[tuple[Target, 
 @click.option('--revision', type=int, default=0, help='Fail if a Deployment has another revision than this.')
 def status(session: Session, watch: bool, timeout: str, revision: int, **options: Any) -> None:
     """Follow a rollout until it is complete."""
-    limit = seconds(timeout) or None
+    limit = parse_seconds(timeout) or None
     for target, _ in _workloads(session, options):
         said = ''
         for obj in states(session, target, limit):

@@ -12,7 +12,7 @@ from kcore.meta.gvk import PODS, SERVICES, Resource
 from kcore.meta.objects import Obj
 from kctl.verbs.lib import flags, making, values, writing
 from kctl.verbs.lib.session import Session, Verb, say, with_session
-from kubeling.text.durations import seconds
+from kubeling.text.durations import parse_seconds
 
 
 @click.command('run', cls=Verb)
@@ -50,7 +50,7 @@ from kubeling.text.durations import seconds
 def command(session: Session, name: str, args: tuple[str, ...], **options: Any) -> int:
     """Run an image in a pod: `run web --image=nginx`, `run -it --rm shell --image=busybox --restart=Never`."""
     is_attached = options['stdin'] if options['attach'] is None else options['attach']
-    timeout_s = seconds(options['pod_running_timeout'])
+    timeout_s = parse_seconds(options['pod_running_timeout'])
     _check(options, is_attached=is_attached, timeout_s=timeout_s)
     writer = writing.Writer(session, options, 'kctl-run')
     wanted = {PODS: making.overridden(making.typed(session, PODS, name, _pod(name, args, options)), options)}

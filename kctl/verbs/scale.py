@@ -12,7 +12,7 @@ from kctl.verbs.lib import flags, writing
 from kctl.verbs.lib.session import Session, Verb, with_session
 from kctl.verbs.lib.targets import Target, objects
 from kctl.verbs.lib.watching import states
-from kubeling.text.durations import seconds
+from kubeling.text.durations import parse_seconds
 
 
 @click.command('scale', cls=Verb)
@@ -31,7 +31,7 @@ def command(session: Session, replicas: int, current_replicas: int, **options: A
     if replicas < 0:
         raise CommandError('The --replicas=COUNT flag is required, and COUNT must be greater than or equal to 0')
     writer = writing.Writer(session, options)
-    timeout_s = seconds(options['timeout'])
+    timeout_s = parse_seconds(options['timeout'])
     change = {'spec': {'replicas': replicas}}
     found = objects(session, options, read=not options['files'])
     if not found and not session.failures:

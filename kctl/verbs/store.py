@@ -11,14 +11,14 @@ import click
 from kcore import imports
 from kcore.env import Env
 from kctl.verbs.lib.clusters import DATA_DIR, SHOWN_DATA_DIR, loaded, one_line_errors
-from kctl.verbs.lib.suggestions import Commands
+from kctl.verbs.lib.suggestions import AdvisingGroup
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.settings.layout import join
+from kubeling.cluster.settings.layout import host_and_port
 
 BUILTIN = 'builtin'
 
 
-@click.group('store', cls=Commands)
+@click.group('store', cls=AdvisingGroup)
 def command() -> None:
     """Show the cluster's store, point etcdctl at it, or move its objects to etcd and back."""
 
@@ -58,7 +58,7 @@ def variables(data_dir: Path, member: int) -> None:
     if member > layout.settings.stores:
         raise ClusterError(f'This machine has no store-{member}.')
     ca, cert, key = plan_of(layout, env).store_credentials()
-    endpoint = f'https://{join(layout.address("store", member))}'
+    endpoint = f'https://{host_and_port(layout.address("store", member))}'
     for name, value in {'ENDPOINTS': endpoint, 'CACERT': ca, 'CERT': cert, 'KEY': key}.items():
         print(f'export ETCDCTL_{name}={shlex.quote(str(value))}')
 
@@ -71,23 +71,23 @@ def move(data_dir: Path, to: str) -> None:
     """Copy all objects to another store, compare them, and switch. The API pauses; pods keep running."""
     with imports.quickly():
         from kubeling.cluster import external_store  # noqa: PLC0415
-        from kubeling.cluster.archives.store.move import Move, destination  # noqa: PLC0415
-        from kubeling.cluster.directory.lock import exclusive  # noqa: PLC0415
+        from kubeling.cluster.archives.store.move import StoreMove, layout_after_move  # noqa: PLC0415
+        from kubeling.cluster.directory.lock import exclusive_lock  # noqa: PLC0415
         from kubeling.cluster.machines.plan import require_server  # noqa: PLC0415
 
     if to != BUILTIN and not to.startswith(external_store.SCHEME):
         raise ClusterError(f'--to must be "{BUILTIN}" or begin with {external_store.SCHEME}.')
     env = Env.real()
     url = '' if to == BUILTIN else external_store.normalized(to, '--to')
-    with exclusive(loaded(data_dir, env), env, click.echo):
+    with exclusive_lock(loaded(data_dir, env), env, click.echo):
         old = loaded(data_dir, env)
         require_server(old)
         if old.settings.storage == url:
             click.echo(f'The cluster already uses {external_store.shown(url)}.')
             return
-        new = destination(old, url, env)
+        new = layout_after_move(old, url, env)
         try:
-            asyncio.run(Move(old, new, env, click.echo).run())
+            asyncio.run(StoreMove(old, new, env, click.echo).run())
         finally:
             if loaded(data_dir, env) == old:
                 click.echo(f'The cluster still uses {external_store.shown(old.settings.storage)}.')

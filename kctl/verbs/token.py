@@ -9,29 +9,29 @@ import click
 
 from kclient.blocking.errors import CommandError
 from kclient.blocking.jointokens import (
-    ALPHABET,
-    PUBLIC,
+    CLUSTER_INFO_PATH,
     ROSTER_ENTRY,
-    SECRETS,
-    TTLS,
+    TOKEN_ALPHABET,
+    TOKEN_SECRETS_PATH,
+    TOKEN_TTLS,
     create_once,
     field_of,
     new_token,
-    publish,
+    publish_cluster_info,
     token_secrets,
 )
 from kcore import imports
 from kcore.contracts.clusterdns import NAMESPACE, SERVICE
-from kcore.contracts.jointoken import SIGNATURE, JoinToken
+from kcore.contracts.jointoken import SIGNATURE_PREFIX, JoinToken
 from kcore.env import Env
 from kctl.verbs.lib.clusters import one_line_errors
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
-from kctl.verbs.lib.suggestions import Commands
+from kctl.verbs.lib.suggestions import AdvisingGroup
 from kctl.verbs.lib.targets import Target
 from kctl.verbs.lib.watching import states
 from kubeling.cluster.settings.layout import Layout
 from kubeling.text.columns import aligned
-from kubeling.text.durations import seconds
+from kubeling.text.durations import parse_seconds
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 SIGNED_WITHIN_S = 30.0
 
 
-@click.group('token', cls=Commands)
+@click.group('token', cls=AdvisingGroup)
 def command() -> None:
     """Manage the tokens with which new nodes join."""
 
@@ -47,7 +47,7 @@ def command() -> None:
 @command.command('create', cls=Verb)
 @with_session
 @click.option(
-    '--role', type=click.Choice(list(TTLS)), default='agent', show_default=True, help='What may join with it.'
+    '--role', type=click.Choice(list(TOKEN_TTLS)), default='agent', show_default=True, help='What may join with it.'
 )
 @click.option('--ttl', help='How long the token is valid; 0 for ever. Default: 24h, or 2h for a server.')
 @click.option('--description', default='', help='What it is for.')
@@ -55,8 +55,8 @@ def command() -> None:
 @one_line_errors
 def create(session: Session, role: str, ttl: str | None, description: str, *, join: bool) -> None:
     """Make a token and print it."""
-    lasts_s = seconds(ttl or TTLS[role])
-    infos = session.http.get(PUBLIC, {'fieldSelector': 'metadata.name=cluster-info'}).get('items') or [{}]
+    lasts_s = parse_seconds(ttl or TOKEN_TTLS[role])
+    infos = session.http.get(CLUSTER_INFO_PATH, {'fieldSelector': 'metadata.name=cluster-info'}).get('items') or [{}]
     data = infos[0].get('data') or {}
     if ROSTER_ENTRY in data:
         with imports.quickly():
@@ -70,8 +70,8 @@ def create(session: Session, role: str, ttl: str | None, description: str, *, jo
     if role == 'server':
         raise CommandError('servers can join only a cluster that was started by `kctl server`')
     token, secret = new_token(lasts_s, description)
-    publish(session.http)
-    create_once(session.http, SECRETS, secret)
+    publish_cluster_info(session.http)
+    create_once(session.http, TOKEN_SECRETS_PATH, secret)
     if not _gets_signed(session, JoinToken(token)):
         warn('Warning: no controller manager has activated the token yet; nodes cannot join until one does.')
     say(join_command(session, token) if join else token)
@@ -81,7 +81,7 @@ def _gets_signed(session: Session, token: JoinToken) -> bool:
     """Wait for the bootstrap signer. A node rejects the cluster until cluster-info has the token's signature."""
     target = Target(session.catalog.find('configmaps'), 'cluster-info', 'kube-public')
     infos = filter(None, states(session, target, SIGNED_WITHIN_S))
-    return any(SIGNATURE + token.id in info.get('data', ()) for info in infos)
+    return any(SIGNATURE_PREFIX + token.id in info.get('data', ()) for info in infos)
 
 
 def join_command(session: Session, token: str) -> str:
@@ -115,8 +115,8 @@ def delete(session: Session, tokens: Sequence[str]) -> None:
     """Delete join tokens, given whole or by their ids."""
     numbers = [token.partition('.')[0] for token in tokens]
     for number in numbers:
-        if not number or not set(number) <= set(ALPHABET):
+        if not number or not set(number) <= set(TOKEN_ALPHABET):
             raise CommandError(f'{number!r} is not the id of a token; `kctl token list` shows them')
     for number in numbers:
-        session.http.call('DELETE', f'{SECRETS}/bootstrap-token-{number}')
+        session.http.call('DELETE', f'{TOKEN_SECRETS_PATH}/bootstrap-token-{number}')
         say(f'token {number} deleted')

@@ -9,21 +9,21 @@ import click
 
 from kclient.blocking.errors import CommandError, Refused, Unreachable
 from kcore import imports
-from kcore.contracts.localvolumes import DRIVER, LOCALVOLUMES, SNAPSHOTCONTENTS, claim_key, directory_of, shown
+from kcore.contracts.localvolumes import DRIVER, LOCALVOLUMES, SNAPSHOTCONTENTS, claim_key, directory_of, format_size
 from kcore.env import Env
 from kcore.meta.gvk import PERSISTENTVOLUMES
 from kcore.meta.objects import Obj, annotations_of, get_path, name_of, status_of
 from kctl.verbs.lib.clusters import NOT_EMPTY, one_line_errors
 from kctl.verbs.lib.passphrases import PASSPHRASE_FILE, passphrase
-from kctl.verbs.lib.session import Flags, Session, Verb, say, warn, with_session
-from kctl.verbs.lib.suggestions import Commands
+from kctl.verbs.lib.session import GlobalFlags, Session, Verb, say, warn, with_session
+from kctl.verbs.lib.suggestions import AdvisingGroup
 from kubeling.text.columns import aligned
 
 MARK = 'storageclass.kubernetes.io/is-default-class'
 HEADER = ['NAME', 'FOR', 'STATUS', 'SIZE', 'USED', 'ENFORCED', 'NODE', 'PATH']
 
 
-@click.group('volume', cls=Commands)
+@click.group('volume', cls=AdvisingGroup)
 def command() -> None:
     """Manage the data of claims and snapshots: `volume ls`, `save`, `restore` and `rm`."""
 
@@ -117,7 +117,7 @@ def hint_at_start(kubeconfig: Path) -> str:
 
     Empty if its API does not answer, which is no reason for a start to fail.
     """
-    with closing(Session(Flags(str(kubeconfig)))) as session, suppress(Refused, Unreachable):
+    with closing(Session(GlobalFlags(str(kubeconfig)))) as session, suppress(Refused, Unreachable):
         return default_class_hint(session)
     return ''
 
@@ -164,8 +164,8 @@ def _row(local: Obj, volume: Obj | None, has_content: bool) -> list[str]:
         name_of(local),
         (claim_key(volume) if volume else spec.get('owner')) or '-',
         _status(local, volume, has_content),
-        shown(spec['size']),
-        shown(status['used']) if 'used' in status else '-',
+        format_size(spec['size']),
+        format_size(status['used']) if 'used' in status else '-',
         'yes' if status.get('enforced') else 'no',
         _nodes(volume or {}) or spec['nodeName'] or '-',
         status.get('path', '-'),

@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from kclient.blocking.conditions import predicate
+from kclient.blocking.conditions import parse_condition
 from kclient.blocking.errors import CommandError, Refused
 from kcore.env import Env
 from kcore.meta.objects import Obj
@@ -16,7 +16,7 @@ from kctl.verbs.lib import flags, writing
 from kctl.verbs.lib.session import Session, Verb, with_session
 from kctl.verbs.lib.targets import Target, objects
 from kctl.verbs.lib.watching import RETRY_S, states
-from kubeling.text.durations import seconds
+from kubeling.text.durations import parse_seconds
 
 WEEK_S = 7 * 24 * 3600.0
 
@@ -40,11 +40,11 @@ WEEK_S = 7 * 24 * 3600.0
 @writing.OUTPUT
 def command(session: Session, what: tuple[str, ...], **options: Any) -> None:
     """Wait for a condition of objects: `wait --for=condition=Available deploy/hello --timeout=60s`."""
-    conditions = [predicate(text, single=True) for text in what]
+    conditions = [parse_condition(text, single=True) for text in what]
     forms = {text.lower() for text in what}
     writer = writing.Writer(session, options)
     clock = Env.real().clock
-    timeout = seconds(options['timeout'])
+    timeout = parse_seconds(options['timeout'])
     end = clock.monotonic() + (WEEK_S if timeout < 0 else timeout)
 
     def left() -> float:

@@ -15,7 +15,7 @@ from kctl.verbs.lib import completing, flags
 from kctl.verbs.lib.history import OUTPUT, ask, one_target, show
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import Target, objects
-from kubeling.text.explanations import label, lines
+from kubeling.text.explanations import explanation_lines, label
 
 ASKED_MAX = 100
 """The most objects that `kctl why TYPE` explains. Ready and completed pods do not count."""
@@ -35,7 +35,7 @@ def command(session: Session, **options: Any) -> None:
     """
     answer = None if options['selector'] or options['all_namespaces'] else _one(session, options['args'])
     if answer is not None:
-        show(answer, options['output'], lines(answer))
+        show(answer, options['output'], explanation_lines(answer))
         return
     answers = _troubled(session, options)
     show({'items': answers}, options['output'], _sections(answers))
@@ -83,5 +83,5 @@ def _sections(answers: list[Obj]) -> Iterator[str]:
     for answer in answers:
         namespace = answer['object'].get('namespace')
         yield f'== {label(answer["object"])}{f" in namespace {namespace}" if namespace else ""}'
-        yield from lines(answer | {'chains': [], 'notes': []})
+        yield from explanation_lines(answer | {'chains': [], 'notes': []})
     yield from dict.fromkeys(note for answer in answers for note in answer['notes'])

@@ -11,14 +11,14 @@ from collections.abc import Callable, Iterable
 from functools import partial
 
 from kcore.contracts.balancer import ADDRESS_ANNOTATIONS, CONDITION, entries_of, served_port
-from kcore.contracts.ingress import LABELS, is_managed
+from kcore.contracts.ingress import PROXY_SERVICE_LABELS, is_managed
 from kcore.contracts.nat64 import is_translated
 from kcore.ip import ip_address, ip_range, join_address
 from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import Obj, annotations_of, controller_of, get_condition, key_of, spec_of
 from kcore.meta.patch import merge_patch
-from kingress.plan.model import Plan, Port, Write
-from kingress.routing.table import Site
+from kingress.plan.model import PlannedWrite, Port, RoutingPlan
+from kingress.routing.table import PortSite
 
 RANGES = 'service.beta.kubernetes.io/load-balancer-source-ranges'
 
@@ -31,12 +31,12 @@ def _service_port(port: Port) -> Obj:
 class Frontend:
     """The LoadBalancer Service of the ingress or of a Gateway. Fields that are not set here are left to the user."""
 
-    def __init__(self, plan: Plan, cause: Obj, metadata: Obj, ports: Iterable[Port], **spec: str | None) -> None:
+    def __init__(self, plan: RoutingPlan, cause: Obj, metadata: Obj, ports: Iterable[Port], **spec: str | None) -> None:
         numbered = [_service_port(port) for port in sorted(ports)]
         wanted = {
             'apiVersion': 'v1',
             'kind': 'Service',
-            'metadata': merge_patch(metadata, {'labels': LABELS}),
+            'metadata': merge_patch(metadata, {'labels': PROXY_SERVICE_LABELS}),
             'spec': {
                 'type': 'LoadBalancer',
                 'allocateLoadBalancerNodePorts': False,
@@ -57,7 +57,7 @@ class Frontend:
             merged = merge_patch(found, wanted)
             assigned = get_condition(found, CONDITION)
             if merged != found:
-                plan.write(Write('update' if found else 'create', SERVICES, merged, cause))
+                plan.write(PlannedWrite('update' if found else 'create', SERVICES, merged, cause))
             elif assigned and assigned['status'] == 'False':
                 self.refusal = assigned['message']
         plan.services.add(key)
@@ -72,7 +72,7 @@ class Frontend:
         suffix = '/udp' if port.protocol == 'UDP' else ''
         return [join_address(entry['ip'], self.port(port.number)) + suffix for entry in self.entries]
 
-    def serve(self, at: Port, site: Site) -> str:
+    def serve(self, at: Port, site: PortSite) -> str:
         """Serve a site at this port. Returns why that is impossible, or an empty string."""
         spec = spec_of(self._service)
         port = self.port(at.number)
@@ -91,10 +91,10 @@ class Frontend:
         return ''
 
 
-def release_unused(plan: Plan) -> None:
+def release_unused(plan: RoutingPlan) -> None:
     """Delete unused Services. The ingress's Service stays if the user has restricted it, to keep that restriction."""
     for service in filter(is_managed, plan.stores[SERVICES].list()):
         customised = not spec_of(service).keys().isdisjoint({'loadBalancerSourceRanges', 'loadBalancerIP'})
         customised |= not annotations_of(service).keys().isdisjoint({RANGES, *ADDRESS_ANNOTATIONS})
         if (controller_of(service) or not customised) and key_of(service) not in plan.services:
-            plan.write(Write('delete', SERVICES, service, service))
+            plan.write(PlannedWrite('delete', SERVICES, service, service))

@@ -14,14 +14,14 @@ from typing import TypeVar
 from kcore.meta.objects import Obj, annotations_of, key_of, namespace_of
 from kingress.plan import guards, values
 from kingress.plan.auth import COMPANIONS, Authentication
-from kingress.plan.model import Plan
+from kingress.plan.model import RoutingPlan
 from kingress.plan.nginx import IGNORED_ANNOTATION, effective_names, may_be_for_nginx
 from kingress.plan.served import Served
 from kingress.plan.specs import PREFIX
 from kingress.routing import filters
 from kingress.routing.messages import Filter
 from kingress.routing.nginx import RESPONSE_FRAME_BYTES, RESPONSE_HEAD_BYTES, NginxCheck
-from kingress.routing.table import Limits
+from kingress.routing.table import RuleLimits
 
 T = TypeVar('T')
 SOURCE_RANGES = {'denylist-source-range': False, 'whitelist-source-range': True, 'allowlist-source-range': True}
@@ -35,7 +35,7 @@ CORS_HEADERS = (
 class Annotations:
     """The annotations of one Ingress. Reading one consumes it, and those that are left get a warning."""
 
-    def __init__(self, plan: Plan, ingress: Obj, *, served: Served, redirects_to_tls: bool) -> None:
+    def __init__(self, plan: RoutingPlan, ingress: Obj, *, served: Served, redirects_to_tls: bool) -> None:
         self._plan = plan
         self._ingress = ingress
         self._left = {k.removeprefix(PREFIX): v for k, v in annotations_of(ingress).items() if k.startswith(PREFIX)}
@@ -61,7 +61,7 @@ class Annotations:
             response_headers_bytes=read('proxy-buffer-size', values.size, RESPONSE_HEAD_BYTES) - RESPONSE_FRAME_BYTES,
             buffers_uploads=self._left.get('proxy-request-buffering') != 'off',
         )
-        self.limits = Limits(
+        self.limits = RuleLimits(
             body_bytes or 0,
             read('proxy-connect-timeout', values.seconds, 5),
             read('proxy-send-timeout', values.seconds, 60),

@@ -15,13 +15,13 @@ from urllib.parse import SplitResult, urlsplit
 from kcore.meta.gvk import SECRETS
 from kcore.meta.objects import Obj, namespace_of
 from kingress.plan import values
-from kingress.plan.model import Plan, service_key
+from kingress.plan.model import RoutingPlan, service_key
 from kingress.plan.served import Served
 from kingress.plan.specs import hosts_of
 from kingress.routing import certificates, filters, forwardauth, paths, variables
 from kingress.routing.clients import NGINX_MODES, ClientCheck
 from kingress.routing.messages import METHODS, Verifier
-from kingress.routing.table import Backend, Limits, Rule, Wire, patterns
+from kingress.routing.table import Backend, BackendProtocol, RoutingRule, RuleLimits, host_patterns
 
 T = TypeVar('T')
 HEADERS_MAX = 64
@@ -47,7 +47,7 @@ _HOST = re.compile(r'[a-z0-9_-]{1,63}(\.[a-z0-9_-]{1,63})*\.?|[0-9a-f:]+').fullm
 class Authentication:
     """Builds the filters of one Ingress."""
 
-    def __init__(self, plan: Plan, ingress: Obj, unread: dict[str, str]) -> None:
+    def __init__(self, plan: RoutingPlan, ingress: Obj, unread: dict[str, str]) -> None:
         """unread: the annotations without their prefix. Those that are used are removed."""
         self._plan = plan
         self._ingress = ingress
@@ -87,7 +87,7 @@ class Authentication:
             raise ValueError('must begin with CN=')
         return self._plan.shares.regex(self._ingress, expression.encode()).search
 
-    def by_service(self, text: str, *, served: Served, limits: Limits) -> forwardauth.ForwardAuth:
+    def by_service(self, text: str, *, served: Served, limits: RuleLimits) -> forwardauth.ForwardAuth:
         """The filter for `auth-url`."""
         url = urlsplit(re.sub(r'\$(namespace\b|\{namespace\})', self._namespace, text))
         if url.scheme not in filters.USUAL_PORTS or not url.hostname or '@' in url.netloc:
@@ -113,7 +113,7 @@ class Authentication:
     def _listed_headers(self, reference: str) -> dict[str, str]:
         return {name.lower(): value.strip() for name, value in self._plan.config(self._own_key(reference)).items()}
 
-    def _locate(self, url: SplitResult, served: Served, limits: Limits) -> forwardauth.Locate:
+    def _locate(self, url: SplitResult, served: Served, limits: RuleLimits) -> forwardauth.Locate:
         """Decide where an `auth-url` leads: to a rule of the ingress, to a Service, or to an address.
 
         Like an ExternalName, the URL could lead to any pod that admits the proxy, so it needs the same permission. With
@@ -121,7 +121,7 @@ class Authentication:
         """
         host = url.hostname or ''
         port = url.port or filters.USUAL_PORTS[url.scheme]
-        wire = Wire(tls=url.scheme == 'https')
+        wire = BackendProtocol(tls=url.scheme == 'https')
         own = frozenset(hosts_of(self._ingress) or [b''])
         if _OWN_HOST(host) and port in served.ports:
             return partial(served.find, trusted=own, own=own)
@@ -132,7 +132,7 @@ class Authentication:
             if not key.startswith(f'{self._namespace}/'):
                 self._plan.check_external(self._namespace, f'Service {key} is in another namespace')
             return _always(replace(self._plan.backend(key, port), wire=wire), limits)
-        names = filter(None, patterns(host.encode(), deep=False)) if port in served.ports else ()
+        names = filter(None, host_patterns(host.encode(), deep=False)) if port in served.ports else ()
         known = next((name for name in names if name in served.claims), None)
         if known and (self._namespace in served.claims[known] or not self._plan.allows_external(self._namespace)):
             return partial(served.find, trusted={known}, own=own)
@@ -140,8 +140,8 @@ class Authentication:
         return _always(Backend(host, external=(host, port), wire=wire), limits)
 
 
-def _always(backend: Backend, limits: Limits) -> forwardauth.Locate:
-    rule = Rule((backend,), limits)
+def _always(backend: Backend, limits: RuleLimits) -> forwardauth.Locate:
+    rule = RoutingRule((backend,), limits)
     return lambda request: rule
 
 

@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from kcore.contracts.ingress import Verdict
+from kcore.contracts.ingress import ConditionVerdict
 from kcore.meta.objects import Obj, spec_of
-from kingress.plan.model import Plan, Unusable
+from kingress.plan.model import RoutingPlan, Unusable
 from kingress.plan.policies import Policies, Policy
-from kingress.routing.table import Backend, Stream, Wire
+from kingress.routing.table import Backend, BackendProtocol, StreamRoute
 
 
 class BackendRefs:
     """Resolves the backends of one route, and collects what its status needs."""
 
-    def __init__(self, plan: Plan, route: Obj, policies: Policies) -> None:
+    def __init__(self, plan: RoutingPlan, route: Obj, policies: Policies) -> None:
         self._plan = plan
         self._route = route
         self._policies = policies
-        self.resolved = Verdict()
+        self.resolved = ConditionVerdict()
         self.policies: set[Policy] = set()
         """The BackendTLSPolicies of the route's Services."""
 
@@ -29,16 +29,16 @@ class BackendRefs:
             found = replace(found, wire=found.wire._replace(http2=True))
         return self._secured(found) if found else None
 
-    def stream(self, *, terminates: bool) -> Stream:
+    def stream(self, *, terminates: bool) -> StreamRoute:
         """The backends of a TCPRoute, TLSRoute or UDPRoute. Policies apply only after TLS has been terminated."""
         backends = []
         for rule in spec_of(self._route).get('rules') or ():
             for ref in rule.get('backendRefs') or ():
-                backend = replace(self._resolve(ref) or Backend(), wire=Wire(http=False))
+                backend = replace(self._resolve(ref) or Backend(), wire=BackendProtocol(http=False))
                 if terminates:
                     backend = self._secured(backend) or Backend()
                 backends.append(replace(backend, weight=ref.get('weight', 1)))
-        return Stream(tuple(backend for backend in backends if backend.weight), terminates)
+        return StreamRoute(tuple(backend for backend in backends if backend.weight), terminates)
 
     def _resolve(self, ref: Obj) -> Backend | None:
         protocol = 'UDP' if self._route['kind'] == 'UDPRoute' else 'TCP'

@@ -11,15 +11,15 @@ from collections import defaultdict
 from dataclasses import replace
 from typing import NamedTuple
 
-from kcore.contracts.ingress import GATEWAYS, GROUP, LISTENERSETS, Verdict, conditions
+from kcore.contracts.ingress import GATEWAYS, GROUP, LISTENERSETS, ConditionVerdict, build_conditions
 from kcore.meta.objects import Obj, get_path, key_of, name_of, namespace_of, owner_ref, spec_of, status_of
 from kingress.plan import trust
 from kingress.plan.addresses import Frontend
 from kingress.plan.listeners import Listener, admits
-from kingress.plan.model import Plan, Port, Unusable
+from kingress.plan.model import Port, RoutingPlan, Unusable
 from kingress.plan.sites import site_of
 from kingress.routing.certificates import Pair
-from kingress.routing.messages import Origin
+from kingress.routing.messages import GatewayOrigin
 
 LISTENERS_MAX = 1024
 """The most listeners of a Gateway with all its ListenerSets."""
@@ -37,7 +37,7 @@ class Parent(NamedTuple):
 class Gateway:
     """One Gateway during a planning pass."""
 
-    def __init__(self, plan: Plan, obj: Obj) -> None:
+    def __init__(self, plan: RoutingPlan, obj: Obj) -> None:
         self._plan = plan
         self.obj = obj
         self._by_port: dict[Port, list[Listener]] = defaultdict(list)
@@ -52,11 +52,15 @@ class Gateway:
         """Add the listeners of a ListenerSet if the Gateway allows it. Earlier ones win conflicts."""
         namespaces = {'from': 'None'} | (get_path(self.obj, 'spec.allowedListeners.namespaces') or {})
         if not admits(self._plan, namespaces, self.obj, obj):
-            refusal = Verdict(False, 'NotAllowed', "the Gateway's allowedListeners do not admit this namespace")
+            refusal = ConditionVerdict(
+                False, 'NotAllowed', "the Gateway's allowedListeners do not admit this namespace"
+            )
         elif not self._accepted().holds:
-            refusal = Verdict(False, 'ParentNotAccepted', 'the Gateway is not accepted')
+            refusal = ConditionVerdict(False, 'ParentNotAccepted', 'the Gateway is not accepted')
         elif sum(map(len, self._by_port.values())) + len(obj['spec']['listeners']) > LISTENERS_MAX:
-            refusal = Verdict(False, 'TooManyListeners', f'a Gateway may have {LISTENERS_MAX} listeners in all')
+            refusal = ConditionVerdict(
+                False, 'TooManyListeners', f'a Gateway may have {LISTENERS_MAX} listeners in all'
+            )
         else:
             self._sets.append(self._add_listeners(obj))
             return self._sets[-1]
@@ -82,18 +86,18 @@ class Gateway:
             self._ports |= ports
         except ValueError as e:
             for listener in listeners:
-                listener.accepted = Verdict(False, 'PortUnavailable', str(e))
+                listener.accepted = ConditionVerdict(False, 'PortUnavailable', str(e))
         return Parent(owner, key_of(self.obj), listeners)
 
-    def _accepted(self) -> Verdict:
+    def _accepted(self) -> ConditionVerdict:
         addresses = spec_of(self.obj).get('addresses') or ()
         if get_path(self.obj, 'spec.infrastructure.parametersRef'):
-            return Verdict(False, 'InvalidParameters', 'this controller takes no parametersRef')
+            return ConditionVerdict(False, 'InvalidParameters', 'this controller takes no parametersRef')
         if any(address.get('type', 'IPAddress') != 'IPAddress' for address in addresses):
-            return Verdict(False, 'UnsupportedAddress', 'spec.addresses must have the type IPAddress')
+            return ConditionVerdict(False, 'UnsupportedAddress', 'spec.addresses must have the type IPAddress')
         return _summary(self.own, [one for one in self.own.listeners if not one.accepted.holds])
 
-    def _identity(self) -> tuple[Pair | None, Verdict]:
+    def _identity(self) -> tuple[Pair | None, ConditionVerdict]:
         """The certificate that the Gateway presents to backends, and its condition ResolvedRefs."""
         ref = get_path(self.obj, 'spec.tls.backend.clientCertificateRef')
         try:
@@ -101,7 +105,9 @@ class Gateway:
         except Unusable as e:
             return None, e.verdict
         bad = ', '.join(one.spec['name'] for one in self.own.listeners if not one.resolved.holds)
-        return pair, Verdict(False, 'ListenersNotResolved', f'see the listeners {bad}') if bad else Verdict()
+        return pair, ConditionVerdict(
+            False, 'ListenersNotResolved', f'see the listeners {bad}'
+        ) if bad else ConditionVerdict()
 
     def _frontends(self) -> list[Frontend]:
         """A Service for each address, unless the Gateway is not accepted."""
@@ -110,10 +116,10 @@ class Gateway:
             for number, address in enumerate(self._addresses if self._accepted().holds else (), 1)
         ]
 
-    async def _serve(self, frontends: list[Frontend], identity: Pair | None) -> Verdict:
+    async def _serve(self, frontends: list[Frontend], identity: Pair | None) -> ConditionVerdict:
         """Serve all usable listeners. Returns the condition Programmed."""
         if not frontends:
-            return Verdict(False, 'Invalid', 'the Gateway is not accepted')
+            return ConditionVerdict(False, 'Invalid', 'the Gateway is not accepted')
         served = []
         for port, listeners in self._by_port.items():
             usable = [one for one in listeners if one.usable]
@@ -121,20 +127,20 @@ class Gateway:
                 continue
             site = await site_of(self._plan, listeners, identity)
             for frontend in frontends:
-                origin = Origin('https' if site.certificates else 'http', port.number, frontend.port)
+                origin = GatewayOrigin('https' if site.certificates else 'http', port.number, frontend.port)
                 problem = frontend.serve(port, replace(site, origin=origin))
                 if problem:
                     for listener in usable:
-                        listener.accepted = Verdict(False, 'PortUnavailable', problem)
+                        listener.accepted = ConditionVerdict(False, 'PortUnavailable', problem)
                 else:
                     served += frontend.printed(port)
         for address, frontend in zip(self._addresses, frontends, strict=True):
             if not frontend.entries:
                 reason = 'AddressNotUsable' if frontend.refusal and address else 'AddressNotAssigned'
-                return Verdict(False, reason, frontend.refusal or 'waiting for a load balancer address')
+                return ConditionVerdict(False, reason, frontend.refusal or 'waiting for a load balancer address')
         if not served:
-            return Verdict(False, 'Invalid', 'no listener can be served; see their conditions')
-        return Verdict(message=f'listening at {", ".join(served)}')
+            return ConditionVerdict(False, 'Invalid', 'no listener can be served; see their conditions')
+        return ConditionVerdict(message=f'listening at {", ".join(served)}')
 
     async def finish(self) -> None:
         """Serve the Gateway and compute all statuses. Call it after all routes are attached."""
@@ -144,7 +150,7 @@ class Gateway:
         verdicts = {'Accepted': self._accepted(), 'Programmed': programmed, 'ResolvedRefs': resolved}
         if any(one.get('mode') == trust.INSECURE for one in trust.client_validations(self.obj).values()):
             text = 'clients without a valid certificate are admitted'
-            verdicts['InsecureFrontendValidationMode'] = Verdict(True, 'ConfigurationChanged', text)
+            verdicts['InsecureFrontendValidationMode'] = ConditionVerdict(True, 'ConfigurationChanged', text)
         status = self._status(self.own, verdicts)
         attached = [one for one in self._sets if self._finish_set(one, programmed)]
         if 'allowedListeners' in self.obj['spec']:  # the CRDs of older releases have neither field
@@ -154,25 +160,33 @@ class Gateway:
             status['addresses'] = [{'type': 'IPAddress', 'value': entry['ip']} for entry in entries[:16]]
         self._plan.set_status(GATEWAYS, self.obj, status)
 
-    def _finish_set(self, parent: Parent, gateway: Verdict) -> bool:
+    def _finish_set(self, parent: Parent, gateway: ConditionVerdict) -> bool:
         """Set the status of a ListenerSet, and return whether it is accepted."""
         accepted = _summary(parent, [one for one in parent.listeners if not one.usable])
-        programmed = Verdict() if gateway.holds else Verdict(False, 'Pending', 'the Gateway is not programmed')
+        programmed = (
+            ConditionVerdict() if gateway.holds else ConditionVerdict(False, 'Pending', 'the Gateway is not programmed')
+        )
         verdicts = {'Accepted': accepted, 'Programmed': programmed if accepted.holds else accepted}
         self._plan.set_status(LISTENERSETS, parent.obj, self._status(parent, verdicts))
         return accepted.holds
 
-    def _status(self, parent: Parent, verdicts: dict[str, Verdict]) -> Obj:
+    def _status(self, parent: Parent, verdicts: dict[str, ConditionVerdict]) -> Obj:
         return {
-            'conditions': conditions(parent.obj, status_of(parent.obj).get('conditions'), verdicts, self._plan.now),
+            'conditions': build_conditions(
+                parent.obj, status_of(parent.obj).get('conditions'), verdicts, self._plan.now
+            ),
             'listeners': [listener.status(verdicts['Programmed']) for listener in parent.listeners],
         }
 
 
-def _summary(parent: Parent, invalid: list[Listener]) -> Verdict:
+def _summary(parent: Parent, invalid: list[Listener]) -> ConditionVerdict:
     """The condition Accepted, which holds while one listener is valid."""
     text = '; '.join(f'{one.spec["name"]}: {one.problem}' for one in invalid)
-    return Verdict(len(invalid) < len(parent.listeners), 'ListenersNotValid', text) if invalid else Verdict()
+    return (
+        ConditionVerdict(len(invalid) < len(parent.listeners), 'ListenersNotValid', text)
+        if invalid
+        else ConditionVerdict()
+    )
 
 
 def _service_metadata(gateway: Obj, number: int) -> Obj:

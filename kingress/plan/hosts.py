@@ -10,11 +10,11 @@ from dataclasses import replace
 
 from kcore.meta.objects import Obj, key_of, namespace_of, spec_of, uid_of
 from kingress.plan.annotations import Annotations
-from kingress.plan.model import Plan
+from kingress.plan.model import RoutingPlan
 from kingress.plan.specs import PREFIX, hosts_of, paths_of
 from kingress.routing.clients import ClientCheck
 from kingress.routing.messages import Verifier
-from kingress.routing.table import Stream, Wire
+from kingress.routing.table import BackendProtocol, StreamRoute
 
 Annotated = tuple[Obj, Annotations]
 
@@ -22,13 +22,13 @@ Annotated = tuple[Obj, Annotations]
 class HostSettings:
     """What the TLS handshake does for each host, and which hosts are closed."""
 
-    def __init__(self, plan: Plan) -> None:
+    def __init__(self, plan: RoutingPlan) -> None:
         self._plan = plan
         self.checks: dict[tuple[str, bytes], ClientCheck] = {}
         self.closed_by: dict[tuple[str, bytes], Obj] = {}
         """The Ingress that closes a host, by namespace and host."""
         self.verifiers: dict[bytes, Verifier | None] = {}
-        self.streams: dict[bytes, Stream | None] = {}
+        self.streams: dict[bytes, StreamRoute | None] = {}
 
     async def collect(self, ingresses: Iterable[Annotated]) -> None:
         by_host: dict[bytes, list[Annotated]] = {}
@@ -70,7 +70,7 @@ class HostSettings:
         if notes.closes_hosts or (notes.passthrough and uid_of(ingress) in self._plan.closed):
             self.closed_by[key] = ingress
 
-    def _passthrough(self, host: bytes, ingress: Obj, notes: Annotations, sharing: Sequence[Annotated]) -> Stream:
+    def _passthrough(self, host: bytes, ingress: Obj, notes: Annotations, sharing: Sequence[Annotated]) -> StreamRoute:
         """The backend of the host's path `/`, as in ingress-nginx. Raises ValueError."""
         name = f'{PREFIX}ssl-passthrough'
         namespace = namespace_of(ingress)
@@ -86,4 +86,4 @@ class HostSettings:
                 raise ValueError(f'{name}: it would bypass a protection of Ingress {key_of(other)}')
         port = service['port'].get('number') or service['port']['name']
         backend = self._plan.backend(f'{namespace}/{service["name"]}', port)
-        return Stream((replace(backend, wire=Wire(http=False)),), guards=notes.sources)
+        return StreamRoute((replace(backend, wire=BackendProtocol(http=False)),), guards=notes.sources)

@@ -14,41 +14,43 @@ from kcore.meta.objects import Obj, annotations_of, key_of, name_of, namespace_o
 from kingress.plan.addresses import Frontend
 from kingress.plan.annotations import Annotations
 from kingress.plan.hosts import HostSettings
-from kingress.plan.model import Plan, Port, Unusable
+from kingress.plan.model import Port, RoutingPlan, Unusable
 from kingress.plan.nginx import IGNORED_CANARY, NGINX, REFUSED_PATH, refusals
 from kingress.plan.served import Served
 from kingress.plan.specs import SPECIAL, hosts_of, paths_of
 from kingress.plan.tls import Certificates, Contexts
 from kingress.routing import certificates, filters, variables
 from kingress.routing.messages import Filter, Request
-from kingress.routing.paths import decoded
-from kingress.routing.patterns import any_case, metered, outline
-from kingress.routing.table import Backend, PathKind, Paths, Rule, Site, patterns
+from kingress.routing.paths import percent_decoded
+from kingress.routing.patterns import any_case, covering_pattern, metered_matcher
+from kingress.routing.table import Backend, HostRules, PathKind, PortSite, RoutingRule, host_patterns
 
 SERVICE = {'namespace': 'kube-system', 'name': 'kubeling-ingress', 'annotations': {INGRESS_ANNOTATION: 'true'}}
 KINDS: dict[str, PathKind] = {'Exact': 'exact', 'Prefix': 'prefix', 'ImplementationSpecific': 'start'}
 ACME = '/.well-known/acme-challenge/'
-CLOSED = Rule((Backend(filters=(filters.refuse(503, 'the Ingress cannot be served as written; see its events'),)),))
+CLOSED = RoutingRule(
+    (Backend(filters=(filters.refuse(503, 'the Ingress cannot be served as written; see its events'),)),)
+)
 
 
-async def plan_ingresses(plan: Plan) -> None:
+async def plan_ingresses(plan: RoutingPlan) -> None:
     ours = _select(plan)
     if ours:
         with plan.alone(ours[0]):
             await _serve(plan, ours)
 
 
-async def _serve(plan: Plan, ours: list[Obj]) -> None:
+async def _serve(plan: RoutingPlan, ours: list[Obj]) -> None:
     frontend = Frontend(plan, ours[0], SERVICE, (Port(80), Port(443)))
     table = _Table(plan, frontend)
     contexts = await table.fill(ours)
     listeners = {b'': dict(table.hosts)}
-    secure = Site(listeners, {b'': certificates.fallback()} | contexts, deep=False)
+    secure = PortSite(listeners, {b'': certificates.fallback()} | contexts, deep=False)
     secure.streams = table.settings.streams
     secure.verifiers = table.settings.verifiers
     problems = (
         frontend.refusal,
-        frontend.serve(Port(80), Site(listeners, deep=False)),
+        frontend.serve(Port(80), PortSite(listeners, deep=False)),
         frontend.serve(Port(443), secure),
     )
     entries = [] if all(problems[1:]) else _status_entries(frontend.entries)
@@ -58,7 +60,7 @@ async def _serve(plan: Plan, ours: list[Obj]) -> None:
         _publish(plan, ingress, entries)
 
 
-def _select(plan: Plan) -> list[Obj]:
+def _select(plan: RoutingPlan) -> list[Obj]:
     """The Ingresses to serve. One that has moved to another class loses our address."""
     classes = plan.oldest_first(INGRESSCLASSES)
     served = {name_of(c): spec_of(c).get('controller') == CONTROLLER for c in classes}
@@ -84,13 +86,13 @@ def _status_entries(entries: list[Obj]) -> list[Obj]:
     return [{key: entry[key] for key in ('ip', 'ports') if key in entry} for entry in entries]
 
 
-def _publish(plan: Plan, ingress: Obj, entries: list[Obj]) -> None:
+def _publish(plan: RoutingPlan, ingress: Obj, entries: list[Obj]) -> None:
     if entries != entries_of(ingress):
         plan.set_status(INGRESSES, ingress, {'loadBalancer': {'ingress': entries}})
 
 
-def _answering(*respond: Filter) -> Rule:
-    return Rule((Backend(filters=respond),))
+def _answering(*respond: Filter) -> RoutingRule:
+    return RoutingRule((Backend(filters=respond),))
 
 
 class _Table:
@@ -99,11 +101,11 @@ class _Table:
     Host-wide settings of ingress-nginx apply here within one namespace.
     """
 
-    def __init__(self, plan: Plan, frontend: Frontend) -> None:
+    def __init__(self, plan: RoutingPlan, frontend: Frontend) -> None:
         self._plan = plan
         self._frontend = frontend
         self._tls = Certificates(plan)
-        self.hosts: dict[bytes, Paths] = defaultdict(Paths)
+        self.hosts: dict[bytes, HostRules] = defaultdict(HostRules)
         self._owners: dict[tuple[bytes, str, bytes], Obj] = {}
         self._with_regex: set[tuple[str, bytes]] = set()
         self._canaries: dict[tuple[bytes, str | None], Annotations] = {}
@@ -177,7 +179,7 @@ class _Table:
         plan = self._plan
         text = entry.get('path') or '/'
         kind = KINDS[entry['pathType']]
-        path = decoded(text)
+        path = percent_decoded(text)
         regex = notes.is_regex(text)
         expression = b'(?i)' + text.encode()
         special = regex and not SPECIAL.isdisjoint(text)
@@ -189,11 +191,13 @@ class _Table:
         if canary:
             notes.nginx.ignored[IGNORED_CANARY] = canary.nginx.subject
         rule = CLOSED
-        pattern = outline(text.encode()) if special else None
+        pattern = covering_pattern(text.encode()) if special else None
         with plan.alone(ingress):
             try:
                 if pattern:
-                    pattern = pattern._replace(matches=metered(plan.shares.regex(ingress, expression), whole=False))
+                    pattern = pattern._replace(
+                        matches=metered_matcher(plan.shares.regex(ingress, expression), whole=False)
+                    )
                 groups = plan.shares.regex(ingress, expression, capture=True) if special and notes.has_groups else None
                 rule = self._rule(ingress, notes, host, entry, groups)
             except ValueError as e:
@@ -237,7 +241,7 @@ class _Table:
             return [*(check.only_with_tls() for check in checks), *others]
         return [*checks, *notes.filters]
 
-    def _rule(self, ingress: Obj, notes: Annotations, host: bytes, entry: Obj, groups: Any = None) -> Rule:
+    def _rule(self, ingress: Obj, notes: Annotations, host: bytes, entry: Obj, groups: Any = None) -> RoutingRule:
         """Build the rule for `entry`, which is a path with its backend, or only a backend."""
         if self._is_closed(ingress, host):
             return CLOSED
@@ -245,7 +249,7 @@ class _Table:
         chain = self._filters(ingress, notes, host, entry.get('path') or '/')
         if notes.rewriting and 'pathType' in entry and notes.rewrites(entry.get('path') or '/'):
             chain.append(notes.rewriting)
-        if notes.always_to_tls or (notes.to_tls and not self._tls.secure.isdisjoint(patterns(host, deep=False))):
+        if notes.always_to_tls or (notes.to_tls and not self._tls.secure.isdisjoint(host_patterns(host, deep=False))):
             chain.insert(0, filters.only(_wants_tls, self._redirect('https')))
         try:
             if 'service' not in ref:
@@ -262,7 +266,7 @@ class _Table:
             self._plan.warn(ingress, e.reason, str(e))
             backend = Backend()
             chain.append(filters.refuse(503, 'the backend cannot be used; see the events of the Ingress'))
-        return Rule((replace(backend, wire=notes.wire or backend.wire, filters=tuple(chain)),), notes.limits)
+        return RoutingRule((replace(backend, wire=notes.wire or backend.wire, filters=tuple(chain)),), notes.limits)
 
 
 def _wants_tls(request: Request) -> bool:

@@ -7,17 +7,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kcore.contracts.ingress import GROUP, Verdict, conditions
+from kcore.contracts.ingress import GROUP, ConditionVerdict, build_conditions
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, get_path, labels_of, namespace_of, spec_of, status_of
 from kcore.meta.selectors import SelectorError, from_label_selector
 from kingress.plan import trust
-from kingress.plan.model import Plan, Port, Unusable
+from kingress.plan.model import Port, RoutingPlan, Unusable
 from kingress.plan.rules import Entry
 from kingress.routing import certificates
-from kingress.routing.clients import ANY, ClientCheck
+from kingress.routing.clients import ANY_CLIENT_MODE, ClientCheck
 from kingress.routing.messages import Verifier
-from kingress.routing.table import Stream, patterns
+from kingress.routing.table import StreamRoute, host_patterns
 
 ROUTE_KINDS = {
     'HTTP': ('HTTPRoute', 'GRPCRoute'),
@@ -29,7 +29,7 @@ ROUTE_KINDS = {
 """The kinds of routes by a listener's protocol."""
 
 
-def admits(plan: Plan, namespaces: Obj, owner: Obj, obj: Obj) -> bool:
+def admits(plan: RoutingPlan, namespaces: Obj, owner: Obj, obj: Obj) -> bool:
     """Whether the `namespaces` of an owner's allowedRoutes or allowedListeners include that of an object."""
     namespace = namespace_of(obj)
     match namespaces.get('from', 'Same'):
@@ -47,7 +47,7 @@ def admits(plan: Plan, namespaces: Obj, owner: Obj, obj: Obj) -> bool:
 class Listener:
     """One listener, with the routes that are attached to it."""
 
-    def __init__(self, plan: Plan, spec: Obj, *, owner: Obj, gateway: Obj) -> None:
+    def __init__(self, plan: RoutingPlan, spec: Obj, *, owner: Obj, gateway: Obj) -> None:
         """owner: the Gateway or ListenerSet that lists it."""
         self._plan = plan
         self._owner = owner
@@ -63,10 +63,10 @@ class Listener:
         self.client_check: ClientCheck | None = None
         self.routes: set[str] = set()
         self.entries: list[tuple[bytes, Entry]] = []
-        self.streams: list[tuple[bytes, int, Stream]] = []
+        self.streams: list[tuple[bytes, int, StreamRoute]] = []
         """Each host name of a route, with the length of the name as the route has it, and the route's backends."""
         self.overlaps = False
-        self.accepted = self.resolved = Verdict()
+        self.accepted = self.resolved = ConditionVerdict()
         try:
             self._check()
             self._check_clients(gateway)
@@ -76,7 +76,9 @@ class Listener:
             if self.terminates:
                 self.certificates = self._certificates()
         except ValueError as e:
-            self.resolved = e.verdict if isinstance(e, Unusable) else Verdict(False, 'InvalidCertificateRef', str(e))
+            self.resolved = (
+                e.verdict if isinstance(e, Unusable) else ConditionVerdict(False, 'InvalidCertificateRef', str(e))
+            )
 
     @property
     def usable(self) -> bool:
@@ -95,13 +97,15 @@ class Listener:
         asked = get_path(spec, 'allowedRoutes.kinds') or [{'kind': kind} for kind in supported]
         self.kinds = [k['kind'] for k in asked if k.get('group', GROUP) == GROUP and k['kind'] in supported]
         if len(self.kinds) < len(asked):
-            self.resolved = Verdict(False, 'InvalidRouteKinds', f'{self.protocol} takes {" and ".join(supported)}')
+            self.resolved = ConditionVerdict(
+                False, 'InvalidRouteKinds', f'{self.protocol} takes {" and ".join(supported)}'
+            )
         try:
             from_label_selector(get_path(spec, 'allowedRoutes.namespaces.selector'))
         except SelectorError as e:
             raise Unusable('UnsupportedValue', f'allowedRoutes.namespaces.selector: {e}') from None
         if get_path(spec, 'tls.options'):
-            self.accepted = Verdict(message='tls.options are not supported, and are ignored')
+            self.accepted = ConditionVerdict(message='tls.options are not supported, and are ignored')
         if 'tls' in spec and self.family != 'TLS':
             raise Unusable('UnsupportedValue', 'tls needs the protocol HTTPS or TLS')
         if self.protocol == 'HTTPS' and not self.terminates:
@@ -117,7 +121,9 @@ class Listener:
         if not validation or not self.terminates:
             return
         if self.protocol != 'HTTPS':
-            self.accepted = Verdict(message='spec.tls.frontend applies only to HTTPS, so clients need no certificate')
+            self.accepted = ConditionVerdict(
+                message='spec.tls.frontend applies only to HTTPS, so clients need no certificate'
+            )
             return
         refs = validation['caCertificateRefs']
         authorities, resolved = trust.authorities(self._plan, gateway, refs, 'InvalidCACertificateKind')
@@ -127,7 +133,7 @@ class Listener:
             raise Unusable('NoValidCACertificate', resolved.message)
         strict = validation.get('mode') != trust.INSECURE
         verifier = Verifier(authorities, strict=strict)
-        self.client_check = ClientCheck(verifier, 'on' if strict else ANY, passes_certificate=True)
+        self.client_check = ClientCheck(verifier, 'on' if strict else ANY_CLIENT_MODE, passes_certificate=True)
 
     def _certificates(self) -> dict[bytes, certificates.ServerContext]:
         """The listener's certificates. The first is its default, and further ones serve the names that they contain."""
@@ -136,21 +142,21 @@ class Listener:
         for ref in get_path(self.spec, 'tls.certificateRefs') or ():
             context = trust.certificate(self._plan, self._owner, ref, 'InvalidCertificateRef', http=http)
             names = map(str.encode, certificates.names(context.pair[0])) if found else [self.host]
-            found = {name: context for name in names if self.host in patterns(name)} | found
+            found = {name: context for name in names if self.host in host_patterns(name)} | found
         if not found:
             raise ValueError('a listener that terminates TLS needs tls.certificateRefs')
         return found
 
-    def conflict(self, rivals: Iterable[Listener]) -> Verdict | None:
+    def conflict(self, rivals: Iterable[Listener]) -> ConditionVerdict | None:
         """Why this listener cannot be told apart from one of these; None if it can."""
         for other in rivals:
             if other is self or other.port != self.port or not {self.protocol, other.protocol} <= ROUTE_KINDS.keys():
                 continue
             name = f'listener {other.spec["name"]}' if other._owner is self._owner else 'a listener with precedence'
             if other.family != self.family:
-                return Verdict(False, 'ProtocolConflict', f'{name} has another protocol on this port')
+                return ConditionVerdict(False, 'ProtocolConflict', f'{name} has another protocol on this port')
             if other.host == self.host:
-                return Verdict(False, 'HostnameConflict', f'{name} has the same port and host name')
+                return ConditionVerdict(False, 'HostnameConflict', f'{name} has the same port and host name')
         return None
 
     def allows(self, route: Obj) -> bool:
@@ -163,31 +169,31 @@ class Listener:
         Of an overlapping pair, the more specific name is shared.
         """
         hosts = [name.encode() for name in spec_of(route).get('hostnames') or ['']]
-        shared = {host: host for host in hosts if self.host in patterns(host)}
-        for name in patterns(self.host):
+        shared = {host: host for host in hosts if self.host in host_patterns(host)}
+        for name in host_patterns(self.host):
             if name in hosts:
                 shared.setdefault(self.host, name)
         return shared
 
-    def status(self, gateway: Verdict) -> Obj:
+    def status(self, gateway: ConditionVerdict) -> Obj:
         """The listener's status. gateway: whether the Gateway is programmed."""
-        programmed = Verdict() if gateway.holds else Verdict(False, 'Pending', gateway.message)
+        programmed = ConditionVerdict() if gateway.holds else ConditionVerdict(False, 'Pending', gateway.message)
         conflicted = self.accepted.reason.endswith('Conflict')
         if not self.usable:
-            programmed = self.accepted if conflicted else Verdict(False, 'Invalid', self.problem)
+            programmed = self.accepted if conflicted else ConditionVerdict(False, 'Invalid', self.problem)
         verdicts = {
             'Accepted': self.accepted,
             'ResolvedRefs': self.resolved,
             'Programmed': programmed,
-            'Conflicted': self.accepted._replace(holds=True) if conflicted else Verdict(False, 'NoConflicts'),
+            'Conflicted': self.accepted._replace(holds=True) if conflicted else ConditionVerdict(False, 'NoConflicts'),
         }
         if self.overlaps:
             text = 'another listener of this port has an overlapping host name; misdirected requests get 421'
-            verdicts['OverlappingTLSConfig'] = Verdict(True, 'OverlappingHostnames', text)
+            verdicts['OverlappingTLSConfig'] = ConditionVerdict(True, 'OverlappingHostnames', text)
         old = {one['name']: one.get('conditions') for one in status_of(self._owner).get('listeners') or ()}
         return {
             'name': self.spec['name'],
             'supportedKinds': [{'group': GROUP, 'kind': kind} for kind in self.kinds],
             'attachedRoutes': len(self.routes),
-            'conditions': conditions(self._owner, old.get(self.spec['name']), verdicts, self._plan.now),
+            'conditions': build_conditions(self._owner, old.get(self.spec['name']), verdicts, self._plan.now),
         }

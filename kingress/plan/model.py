@@ -16,17 +16,17 @@ from typing import Literal, NamedTuple
 
 from kclient.informer import Store
 from kcore.contracts.balancer import entries_of
-from kcore.contracts.clusterdns import DOMAIN
-from kcore.contracts.ingress import EXTERNAL_NAMES_ANNOTATION, GROUP, REFERENCEGRANTS, Verdict
+from kcore.contracts.clusterdns import CLUSTER_DOMAIN
+from kcore.contracts.ingress import EXTERNAL_NAMES_ANNOTATION, GROUP, REFERENCEGRANTS, ConditionVerdict
 from kcore.contracts.machines import ROLE_LABEL
-from kcore.contracts.nat64 import untranslated
+from kcore.contracts.nat64 import to_ipv4_if_nat64
 from kcore.meta.gvk import CONFIGMAPS, NAMESPACES, NODES, SECRETS, SERVICES, Resource
 from kcore.meta.objects import Obj, annotations_of, key_of, labels_of, namespace_of, spec_of, status_of, uid_of
-from kingress.plan.shares import Shares
+from kingress.plan.shares import LimitShares
 from kingress.routing import certificates
-from kingress.routing.forwardauth import Ask
+from kingress.routing.forwardauth import SubrequestSender
 from kingress.routing.nginx import RecordCase
-from kingress.routing.table import Address, Backend, Site, Wire
+from kingress.routing.table import Address, Backend, BackendProtocol, PortSite
 
 SECRET_KEYS = 'tls.crt', 'tls.key', 'ca.crt', 'ca.crl', 'auth'
 """The only keys of Secrets that the cache keeps."""
@@ -38,12 +38,12 @@ SLICE_S = 0.005
 WARNINGS_MAX = 10
 """Most warnings about one object with one reason."""
 WIRES = {
-    'http': Wire(),
-    'https': Wire(tls=True),
-    'grpc': Wire(http2=True),
-    'grpcs': Wire(http2=True, tls=True),
-    'kubernetes.io/h2c': Wire(http2=True),
-    'kubernetes.io/wss': Wire(tls=True),
+    'http': BackendProtocol(),
+    'https': BackendProtocol(tls=True),
+    'grpc': BackendProtocol(http2=True),
+    'grpcs': BackendProtocol(http2=True, tls=True),
+    'kubernetes.io/h2c': BackendProtocol(http2=True),
+    'kubernetes.io/wss': BackendProtocol(tls=True),
 }
 """The backend protocols, by a port's appProtocol or by the annotation backend-protocol."""
 _SERVICE_NAME = re.compile(r'([^.]+)\.([^.]+)\.svc(?:\.(.+?)\.?)?')
@@ -55,10 +55,10 @@ class Unusable(ValueError):
     def __init__(self, reason: str, message: str) -> None:
         super().__init__(message)
         self.reason = reason
-        self.verdict = Verdict(False, reason, message)
+        self.verdict = ConditionVerdict(False, reason, message)
 
 
-class Write(NamedTuple):
+class PlannedWrite(NamedTuple):
     """A change to an API object that the plan asks for."""
 
     verb: Literal['create', 'update', 'status', 'delete']
@@ -85,7 +85,7 @@ def machine_of(node: Obj) -> tuple[bool, list[str]]:
 
 
 @dataclass
-class Plan:
+class RoutingPlan:
     """One planning pass: the cached objects that it reads, and the sites, writes and warnings that it produces."""
 
     stores: Mapping[Resource, Store]
@@ -93,14 +93,14 @@ class Plan:
     new_id: Callable[[], str]
     unbound: Mapping[tuple[str, Address], OSError]
     """The protocols and addresses at which this process failed to listen, each with its error."""
-    shares: Shares
+    shares: LimitShares
     clock: Callable[[], float]
-    ask: Ask
+    ask: SubrequestSender
     record_case: RecordCase
-    domain: str = DOMAIN
+    domain: str = CLUSTER_DOMAIN
 
-    sites: dict[str, dict[Address, Site]] = field(default_factory=lambda: {'TCP': {}, 'UDP': {}})
-    writes: dict[str, Write] = field(default_factory=dict)
+    sites: dict[str, dict[Address, PortSite]] = field(default_factory=lambda: {'TCP': {}, 'UDP': {}})
+    writes: dict[str, PlannedWrite] = field(default_factory=dict)
     warnings: dict[tuple[str, str, str], Obj] = field(default_factory=dict)
     """The object to warn about, by (uid, reason, message)."""
     read: set[tuple[Resource, str]] = field(default_factory=set)
@@ -130,7 +130,9 @@ class Plan:
     def entries(self, service: Obj) -> list[Obj]:
         """The load balancer addresses at which a proxy can listen."""
         return [
-            entry for entry in entries_of(service) if entry.get('ip') and untranslated(entry['ip']) not in self.agents
+            entry
+            for entry in entries_of(service)
+            if entry.get('ip') and to_ipv4_if_nat64(entry['ip']) not in self.agents
         ]
 
     def get(self, resource: Resource, key: str) -> Obj | None:
@@ -141,12 +143,12 @@ class Plan:
         """The objects of a resource, oldest first, which is their order of precedence in conflicts."""
         return sorted(self.stores[resource].list(), key=lambda o: (o['metadata']['creationTimestamp'], key_of(o)))
 
-    def write(self, write: Write) -> None:
+    def write(self, write: PlannedWrite) -> None:
         self.writes[f'{write.resource.kind} {key_of(write.obj)}'] = write
 
     def set_status(self, resource: Resource, obj: Obj, status: Obj) -> None:
         if status != status_of(obj):
-            self.write(Write('status', resource, {**obj, 'status': status}, obj))
+            self.write(PlannedWrite('status', resource, {**obj, 'status': status}, obj))
 
     def warn(self, obj: Obj, reason: str, message: str) -> None:
         key = uid_of(obj), reason, message
@@ -178,7 +180,7 @@ class Plan:
             ports = [p for p in spec_of(service).get('ports') or () if p.get('protocol', 'TCP') == protocol]
             self._ports[key, protocol] = {p['port']: p for p in ports} | {p['name']: p for p in ports if 'name' in p}
         found = self._ports[key, protocol].get(port, {})
-        wire = WIRES.get(found.get('appProtocol', '').lower(), Wire())
+        wire = WIRES.get(found.get('appProtocol', '').lower(), BackendProtocol())
         number = found.get('port', port)
         if spec_of(service).get('type') == 'ExternalName' and isinstance(number, int):
             name = service['spec']['externalName']

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from kcore.contracts.ingress import BACKENDTLSPOLICIES, CONTROLLER, GROUP, Verdict, conditions
+from kcore.contracts.ingress import BACKENDTLSPOLICIES, CONTROLLER, GROUP, ConditionVerdict, build_conditions
 from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import Obj, key_of, namespace_of, spec_of, split_key, status_of
 from kingress.plan import trust
-from kingress.plan.model import Plan, Unusable
-from kingress.routing.table import AltName, Trust
+from kingress.plan.model import RoutingPlan, Unusable
+from kingress.routing.table import AltName, BackendTrust
 
 ANCESTORS_MAX = 16
 _NAME_TYPES = {'Hostname': ('DNS', 'hostname'), 'URI': ('URI', 'uri')}
@@ -28,13 +28,13 @@ def _alt_name(spec: Obj) -> AltName:
 class Policy:
     """One BackendTLSPolicy during a planning pass."""
 
-    def __init__(self, plan: Plan, obj: Obj) -> None:
+    def __init__(self, plan: RoutingPlan, obj: Obj) -> None:
         self._plan = plan
         self.obj = obj
-        self.accepted = self._resolved = Verdict()
+        self.accepted = self._resolved = ConditionVerdict()
         self.gateways: set[str] = set()
         """The keys of the Gateways whose routes lead to the policy's Services."""
-        self.trust: Trust | None = None
+        self.trust: BackendTrust | None = None
         """None if the policy is invalid."""
         with plan.alone(obj):
             try:
@@ -42,7 +42,7 @@ class Policy:
             except Unusable as e:
                 self.accepted = e.verdict
 
-    def _read(self, validation: Obj) -> Trust | None:
+    def _read(self, validation: Obj) -> BackendTrust | None:
         refs = validation.get('caCertificateRefs') or ()
         if validation.get('wellKnownCACertificates', '') != ('' if refs else 'System'):
             raise Unusable('Invalid', 'validation needs either caCertificateRefs or wellKnownCACertificates: System')
@@ -54,8 +54,8 @@ class Policy:
         if refs and not authorities:
             raise Unusable('NoValidCACertificate', self._resolved.message)
         if self.obj['spec'].get('options'):
-            self.accepted = Verdict(message='options are not supported, and are ignored')
-        return Trust(hostname, authorities, names) if self._resolved.holds else None
+            self.accepted = ConditionVerdict(message='options are not supported, and are ignored')
+        return BackendTrust(hostname, authorities, names) if self._resolved.holds else None
 
     def report(self) -> None:
         """Set the status. Call it after all routes are attached."""
@@ -67,7 +67,7 @@ class Policy:
         for namespace, name in map(split_key, sorted(self.gateways)[: ANCESTORS_MAX - len(others)]):
             ref = {'group': GROUP, 'kind': 'Gateway', 'name': name, 'namespace': namespace}
             known = next((entry['conditions'] for entry in before if entry['ancestorRef'] == ref), None)
-            found = conditions(self.obj, known, verdicts, self._plan.now)
+            found = build_conditions(self.obj, known, verdicts, self._plan.now)
             ours.append({'ancestorRef': ref, 'controllerName': CONTROLLER, 'conditions': found})
         if ours != before:
             self._plan.set_status(BACKENDTLSPOLICIES, self.obj, {'ancestors': others + ours})
@@ -76,7 +76,7 @@ class Policy:
 class Policies:
     """All BackendTLSPolicies by their targets. Of two with the same target, the older one applies."""
 
-    def __init__(self, plan: Plan) -> None:
+    def __init__(self, plan: RoutingPlan) -> None:
         self._plan = plan
         self.all: list[Policy] = []
         self.of_service: dict[str, set[Policy]] = defaultdict(set)
@@ -97,12 +97,16 @@ class Policies:
             older = self._applying.setdefault((key, section), policy)
             ports = spec_of(self._plan.get(SERVICES, key) or {}).get('ports') or ()
             if older is not policy:
-                policy.accepted = Verdict(False, 'Conflicted', f'{key_of(older.obj)} has the same target, and is older')
+                policy.accepted = ConditionVerdict(
+                    False, 'Conflicted', f'{key_of(older.obj)} has the same target, and is older'
+                )
             elif section and all(port.get('name') != section for port in ports):
-                policy.accepted = Verdict(False, 'TargetNotFound', f'Service {key} has no port named {section}')
+                policy.accepted = ConditionVerdict(
+                    False, 'TargetNotFound', f'Service {key} has no port named {section}'
+                )
                 self._misdirected[key] = policy
 
-    def trust(self, service: str, port: str) -> Trust | None:
+    def trust(self, service: str, port: str) -> BackendTrust | None:
         """How a port's certificate is verified; None without a policy. Raises ValueError for an invalid one."""
         policy = self._applying.get((service, port)) or self._applying.get((service, None))
         if policy and policy.trust:

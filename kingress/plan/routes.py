@@ -11,18 +11,18 @@ from kcore.contracts.ingress import (
     LISTENERSETS,
     ROUTES,
     STREAMROUTES,
-    Verdict,
-    conditions,
+    ConditionVerdict,
+    build_conditions,
 )
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, deleting, key_of, namespace_of, spec_of, status_of, uid_of
 from kingress.plan.backends import BackendRefs
 from kingress.plan.gateway import Gateway, Parent
 from kingress.plan.listeners import Listener
-from kingress.plan.model import Plan
+from kingress.plan.model import RoutingPlan
 from kingress.plan.policies import Policies
 from kingress.plan.rules import Rules
-from kingress.routing.table import Stream
+from kingress.routing.table import StreamRoute
 
 PARENT_KINDS = {'Gateway': GATEWAYS, 'ListenerSet': LISTENERSETS}
 EXPERIMENTAL = ('retry', 'sessionPersistence')
@@ -31,7 +31,7 @@ Parents = dict[tuple[str, str], Parent]
 """Our Gateways and their ListenerSets, by kind and key."""
 
 
-async def plan_gateways(plan: Plan) -> None:
+async def plan_gateways(plan: RoutingPlan) -> None:
     gateways = await _gateways(plan)
     parents = {('Gateway', key): gateway.own for key, gateway in gateways.items()}
     for obj in plan.oldest_first(LISTENERSETS):
@@ -57,7 +57,7 @@ async def plan_gateways(plan: Plan) -> None:
             await gateway.finish()
 
 
-async def _gateways(plan: Plan) -> dict[str, Gateway]:
+async def _gateways(plan: RoutingPlan) -> dict[str, Gateway]:
     gateways = {}
     for obj in plan.oldest_first(GATEWAYS):
         await plan.pause()
@@ -71,7 +71,7 @@ async def _gateways(plan: Plan) -> dict[str, Gateway]:
     return gateways
 
 
-def _parent(plan: Plan, obj: Obj, ref: Obj) -> tuple[str, str]:
+def _parent(plan: RoutingPlan, obj: Obj, ref: Obj) -> tuple[str, str]:
     """The kind and the key of a parentRef, with a warning if it is missing. The kind of another API is empty."""
     kind = ref.get('kind', 'Gateway') if ref.get('group', GROUP) == GROUP else ''
     key = f'{ref.get("namespace") or namespace_of(obj)}/{ref["name"]}'
@@ -89,13 +89,13 @@ def ignored_fields(route: Obj) -> str:
 class _Route:
     """One route of any kind during a planning pass."""
 
-    def __init__(self, plan: Plan, resource: Resource, obj: Obj, policies: Policies) -> None:
+    def __init__(self, plan: RoutingPlan, resource: Resource, obj: Obj, policies: Policies) -> None:
         self._plan = plan
         self._resource = resource
         self._obj = obj
         self._refs = BackendRefs(plan, obj, policies)
         self._rules = Rules(plan, obj, self._refs)
-        self._stream: Stream | None = None
+        self._stream: StreamRoute | None = None
         self._attached: dict[Listener, bool] = {}
         """The listeners that allow the route, and whether each shares a host name with it."""
 
@@ -115,36 +115,38 @@ class _Route:
         for ref, parent in found:
             verdicts = self._verdicts(await self._attach_to(ref, parent))
             known = next((entry['conditions'] for entry in before if entry['parentRef'] == ref), None)
-            new = conditions(route, known, verdicts, plan.now)
+            new = build_conditions(route, known, verdicts, plan.now)
             ours.append({'parentRef': ref, 'controllerName': CONTROLLER, 'conditions': new})
         if ours != before:
             plan.set_status(self._resource, route, {'parents': [entry for entry in old if entry not in before] + ours})
 
-    async def _attach_to(self, ref: Obj, parent: Parent) -> Verdict:
+    async def _attach_to(self, ref: Obj, parent: Parent) -> ConditionVerdict:
         """Attach the route by one parentRef. Returns whether a listener takes it."""
         kind = parent.obj['kind']
         if not parent.listeners:
-            return Verdict(False, 'NoMatchingParent', f'the {kind} is not accepted')
+            return ConditionVerdict(False, 'NoMatchingParent', f'the {kind} is not accepted')
         named = [
             one
             for one in parent.listeners
             if ref.get('sectionName') in {None, one.spec['name']} and ref.get('port') in {None, one.port.number}
         ]
         if not named:
-            return Verdict(False, 'NoMatchingParent', f'the {kind} has no listener with this sectionName and port')
+            return ConditionVerdict(
+                False, 'NoMatchingParent', f'the {kind} has no listener with this sectionName and port'
+            )
         allowing = [one for one in named if one.allows(self._obj)]
         if not allowing:
             text = "no listener's protocol and allowedRoutes admit this kind and namespace"
-            return Verdict(False, 'NotAllowedByListeners', text)
+            return ConditionVerdict(False, 'NotAllowedByListeners', text)
         for listener in allowing:
             await self._plan.pause()
             if listener not in self._attached:
                 self._enter(listener)
         if not any(self._attached[one] for one in allowing):
-            return Verdict(False, 'NoMatchingListenerHostname', 'no listener matches a host name of the route')
+            return ConditionVerdict(False, 'NoMatchingListenerHostname', 'no listener matches a host name of the route')
         for policy in self._refs.policies:
             policy.gateways.add(parent.gateway)
-        return Verdict(message=ignored_fields(self._obj))
+        return ConditionVerdict(message=ignored_fields(self._obj))
 
     def _enter(self, listener: Listener) -> None:
         hosts = listener.common_hosts(self._obj)
@@ -156,7 +158,7 @@ class _Route:
         if hosts and not self._rules.all_invalid:
             listener.routes.add(uid_of(self._obj))
 
-    def _enter_stream(self, listener: Listener, hosts: dict[bytes, bytes], stream: Stream) -> None:
+    def _enter_stream(self, listener: Listener, hosts: dict[bytes, bytes], stream: StreamRoute) -> None:
         try:
             self._plan.shares.take(self._obj, 'paths', len(hosts))
         except ValueError as e:
@@ -168,11 +170,11 @@ class _Route:
             self._plan.warn(self._obj, 'Conflict', f'an older route gets all traffic of {listener.spec["name"]}')
         listener.streams += [(host, len(own.lstrip(b'*')), stream) for host, own in hosts.items()]
 
-    def _verdicts(self, accepted: Verdict) -> dict[str, Verdict]:
+    def _verdicts(self, accepted: ConditionVerdict) -> dict[str, ConditionVerdict]:
         verdicts = {'Accepted': accepted, 'ResolvedRefs': self._refs.resolved}
         mistakes = '; '.join(self._rules.invalid.values())
         if accepted.holds and self._rules.all_invalid:
-            verdicts['Accepted'] = Verdict(False, 'UnsupportedValue', mistakes)
+            verdicts['Accepted'] = ConditionVerdict(False, 'UnsupportedValue', mistakes)
         elif accepted.holds and mistakes:
-            verdicts['PartiallyInvalid'] = Verdict(True, 'UnsupportedValue', f'Dropped Rule: {mistakes}')
+            verdicts['PartiallyInvalid'] = ConditionVerdict(True, 'UnsupportedValue', f'Dropped Rule: {mistakes}')
         return verdicts

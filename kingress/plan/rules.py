@@ -15,12 +15,12 @@ from urllib.parse import unquote_to_bytes
 from kcore.meta.objects import Obj, get_path, spec_of
 from kcore.meta.times import parse_duration
 from kingress.plan.backends import BackendRefs
-from kingress.plan.model import Plan
+from kingress.plan.model import RoutingPlan
 from kingress.routing import filters
 from kingress.routing.messages import Filter, Message, Request
-from kingress.routing.paths import decoded
-from kingress.routing.patterns import Matcher, Pattern, metered, outline
-from kingress.routing.table import Backend, Condition, Limits, PathKind, Rule
+from kingress.routing.paths import percent_decoded
+from kingress.routing.patterns import Matcher, PathPattern, covering_pattern, metered_matcher
+from kingress.routing.table import Backend, Condition, PathKind, RoutingRule, RuleLimits
 
 MATCHES_MAX = 128
 """Most matches in all rules of a route. Source: kubernetes-sigs/gateway-api, apis/v1/httproute_types.go."""
@@ -30,10 +30,10 @@ class Entry(NamedTuple):
     """One match of a route's rule, ready to be added to a routing table."""
 
     kind: PathKind
-    path: bytes | Pattern
+    path: bytes | PathPattern
     rank: tuple[int, ...]
     """The entry's precedence: among entries with the same path, the highest is tried first."""
-    rule: Rule
+    rule: RoutingRule
 
 
 class Rules:
@@ -42,7 +42,7 @@ class Rules:
     An invalid rule, match or backend answers with an error, so no other rule gets its requests.
     """
 
-    def __init__(self, plan: Plan, route: Obj, refs: BackendRefs) -> None:
+    def __init__(self, plan: RoutingPlan, route: Obj, refs: BackendRefs) -> None:
         self._refs = refs
         self._plan = plan
         self._route = route
@@ -51,7 +51,7 @@ class Rules:
         self.invalid: dict[int, str] = {}
         """Why rules are invalid, by their index."""
         self.all_invalid = False
-        self._invalid_rule = Rule((self._failing('the rule is invalid'),))
+        self._invalid_rule = RoutingRule((self._failing('the rule is invalid'),))
         self._mistakes: list[object] = []
         """The errors found in the rule that is being built."""
 
@@ -82,9 +82,9 @@ class Rules:
             self._plan.shares.take(self._route, 'paths', count * len(self.entries))
         except ValueError as e:
             self.refuse(f'{e}, counting each match for each listener and host')
-            outlines = [Pattern(p.lower(), len(p)) if isinstance(p, bytes) else p for _, p, _, _ in self.entries]
+            outlines = [PathPattern(p.lower(), len(p)) if isinstance(p, bytes) else p for _, p, _, _ in self.entries]
             start = commonprefix([one.start for one in outlines]) or b''  # noqa: RUF071 — a start is no whole segment
-            whole = Pattern(start, max(one.length for one in outlines))
+            whole = PathPattern(start, max(one.length for one in outlines))
             self.entries = [Entry('pattern', whole, (), self._invalid_rule)]
         return self.entries
 
@@ -103,7 +103,7 @@ class Rules:
         if self._mistakes:
             self.invalid[number] = f'rules[{number}]: {self._mistakes[0]}'
 
-    def _add(self, match: Obj, built: Rule, *, needs_prefix: bool) -> None:
+    def _add(self, match: Obj, built: RoutingRule, *, needs_prefix: bool) -> None:
         kind, path = self._grpc_path(match.get('method') or {}) if self._grpc else self._path(match.get('path') or {})
         groups = self._conditions(match)
         if needs_prefix and kind != 'prefix':
@@ -118,24 +118,24 @@ class Rules:
     def _matcher(self, expression: str) -> Matcher | None:
         """Compile a regular expression; None if it is refused, in which case it could have meant any text."""
         try:
-            return metered(self._plan.shares.regex(self._route, expression.encode()), whole=True)
+            return metered_matcher(self._plan.shares.regex(self._route, expression.encode()), whole=True)
         except ValueError as e:
             self._mistakes.append(e)
             return None
 
-    def _whole(self, expression: str) -> tuple[PathKind, Pattern]:
-        return 'pattern', outline(expression.encode())._replace(matches=self._matcher(expression))
+    def _whole(self, expression: str) -> tuple[PathKind, PathPattern]:
+        return 'pattern', covering_pattern(expression.encode())._replace(matches=self._matcher(expression))
 
-    def _path(self, match: Obj) -> tuple[PathKind, bytes | Pattern]:
+    def _path(self, match: Obj) -> tuple[PathKind, bytes | PathPattern]:
         kind = match.get('type')
         value = match.get('value', '/')
         if kind == 'RegularExpression':
             return self._whole(value)
         if not value.startswith('/'):
             self._mistakes.append(f'the path {value!r} must start with a slash')
-        return 'exact' if kind == 'Exact' else 'prefix', decoded(f'/{value}')
+        return 'exact' if kind == 'Exact' else 'prefix', percent_decoded(f'/{value}')
 
-    def _grpc_path(self, match: Obj) -> tuple[PathKind, bytes | Pattern]:
+    def _grpc_path(self, match: Obj) -> tuple[PathKind, bytes | PathPattern]:
         service = match.get('service', '')
         method = match.get('method', '')
         if match.get('type') == 'RegularExpression':
@@ -178,7 +178,7 @@ class Rules:
         refusal = filters.refuse(503 if self._grpc else 500, f'{why}; see the {self._route["kind"]}')
         return Backend(filters=(*chain, refusal))
 
-    def _rule(self, spec: Obj) -> Rule:
+    def _rule(self, spec: Obj) -> RoutingRule:
         specs = spec.get('filters') or ()
         if {'RequestRedirect', 'URLRewrite'} <= {one['type'] for one in specs}:
             raise ValueError('RequestRedirect and URLRewrite exclude each other')
@@ -193,9 +193,9 @@ class Rules:
                 backends.append(replace(backend, weight=weight))
         mirrors = [_settings(one) for one in specs if one['type'] == 'RequestMirror']
         timeouts = (parse_duration(text).total_seconds() for text in (spec.get('timeouts') or {}).values())
-        return Rule(
+        return RoutingRule(
             tuple(backends) or (self._failing('the rule has no backend', common),),
-            Limits(total_s=min(filter(None, timeouts), default=0)),
+            RuleLimits(total_s=min(filter(None, timeouts), default=0)),
             mirrors=tuple((to, _share(one)) for one in mirrors if (to := self._refs.http(one['backendRef']))),
         )
 

@@ -9,9 +9,9 @@ from functools import cached_property
 from kcore.meta.objects import Obj, annotations_of, namespace_of, spec_of
 from kingress.plan.specs import PREFIX, SPECIAL, hosts_of, paths_of
 from kingress.routing.messages import Malformed, Request
-from kingress.routing.paths import decoded, normalise
-from kingress.routing.patterns import outline
-from kingress.routing.table import Paths, Rule, patterns
+from kingress.routing.paths import normalise_path, percent_decoded
+from kingress.routing.patterns import covering_pattern
+from kingress.routing.table import HostRules, RoutingRule, host_patterns
 
 ROOT = b''
 """The start of the path `/` and of a default backend."""
@@ -20,7 +20,7 @@ ROOT = b''
 class Served:
     """Finds the rule for a request to an authentication service. Neither a client nor a tenant may choose it."""
 
-    def __init__(self, ingresses: Sequence[Obj], ports: Collection[int], hosts: Mapping[bytes, Paths]) -> None:
+    def __init__(self, ingresses: Sequence[Obj], ports: Collection[int], hosts: Mapping[bytes, HostRules]) -> None:
         """hosts: the routing table. It is complete before the first request."""
         self._ingresses = ingresses
         self.ports = ports
@@ -41,13 +41,13 @@ class Served:
                 found[host][namespace] |= _starts(entry.get('path') or '/')
         return dict(found)
 
-    def find(self, request: Request, *, trusted: Collection[bytes], own: Collection[bytes]) -> Rule | None:
+    def find(self, request: Request, *, trusted: Collection[bytes], own: Collection[bytes]) -> RoutingRule | None:
         """The rule of the request's most specific host. Raises Malformed if several namespaces compete for it.
 
         trusted: the hosts that may answer. own: those of the protected Ingress, where `/` is the application's.
         """
-        normalise(request)
-        host = next((name for name in patterns(request.host, deep=False) if name in self._hosts), None)
+        normalise_path(request)
+        host = next((name for name in host_patterns(request.host, deep=False) if name in self._hosts), None)
         if host is None or host not in trusted:
             return None
         ignored = {ROOT} if host in own else set()
@@ -62,5 +62,5 @@ def _starts(path: str) -> set[bytes]:
     """What all requests for a path begin with, in lower case, whether it is read as text or as an expression."""
     if path == '/':
         return {ROOT}
-    found = {decoded(path).lower().rstrip(b'/') or b'/'}
-    return found if SPECIAL.isdisjoint(path) else found | {outline(path.encode()).start or b'/'}
+    found = {percent_decoded(path).lower().rstrip(b'/') or b'/'}
+    return found if SPECIAL.isdisjoint(path) else found | {covering_pattern(path.encode()).start or b'/'}

@@ -11,23 +11,23 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from kingress.plan.listeners import Listener
-from kingress.plan.model import Plan
+from kingress.plan.model import RoutingPlan
 from kingress.routing.certificates import Pair
 from kingress.routing.messages import Filter
-from kingress.routing.table import Backend, Paths, Site, Stream, most_specific, patterns
+from kingress.routing.table import Backend, HostRules, PortSite, StreamRoute, host_patterns, most_specific
 
 
-async def site_of(plan: Plan, listeners: Sequence[Listener], identity: Pair | None) -> Site:
+async def site_of(plan: RoutingPlan, listeners: Sequence[Listener], identity: Pair | None) -> PortSite:
     """The site of listeners of which at least one is usable. identity: the Gateway's client certificate."""
     usable = [one for one in listeners if one.usable]
     if usable[0].family in {'TCP', 'UDP'}:
-        return Site(stream=_streams(usable[0], identity)[b''])
+        return PortSite(stream=_streams(usable[0], identity)[b''])
     owners = {one.host: one for one in (*listeners, *usable)}
-    site = Site({host: await _table(plan, one, identity) if one.usable else {} for host, one in owners.items()})
+    site = PortSite({host: await _table(plan, one, identity) if one.usable else {} for host, one in owners.items()})
     if usable[0].family != 'TLS':
         return site
     site.certificates = {}
-    streams: dict[bytes, Stream | None] = dict.fromkeys(owners)
+    streams: dict[bytes, StreamRoute | None] = dict.fromkeys(owners)
     for listener in owners.values():
         await plan.pause()
         if listener.usable:
@@ -40,12 +40,12 @@ async def site_of(plan: Plan, listeners: Sequence[Listener], identity: Pair | No
         if listener.client_check:
             site.verifiers = {b'': listener.client_check.verifier}
     if any(streams.values()):
-        site.streams = {b'': Stream(), **streams}
+        site.streams = {b'': StreamRoute(), **streams}
     return site
 
 
 def _mark_overlaps(listener: Listener, owners: dict[bytes, Listener]) -> None:
-    for name in patterns(listener.host):
+    for name in host_patterns(listener.host):
         wider = owners.get(name, listener)
         if wider is not listener and wider.protocol == listener.protocol == 'HTTPS':
             wider.overlaps = listener.overlaps = True
@@ -57,8 +57,8 @@ def _adapted(backend: Backend, identity: Pair | None, check: Filter | None = Non
     return replace(backend, wire=wire, filters=(check, *backend.filters) if check else backend.filters)
 
 
-async def _table(plan: Plan, listener: Listener, identity: Pair | None) -> dict[bytes, Paths]:
-    hosts: dict[bytes, Paths] = defaultdict(Paths)
+async def _table(plan: RoutingPlan, listener: Listener, identity: Pair | None) -> dict[bytes, HostRules]:
+    hosts: dict[bytes, HostRules] = defaultdict(HostRules)
     for host, entry in sorted(listener.entries, key=lambda one: one[1].rank, reverse=True):
         await plan.pause()
         rule = entry.rule
@@ -70,12 +70,12 @@ async def _table(plan: Plan, listener: Listener, identity: Pair | None) -> dict[
     return dict(hosts)
 
 
-def _streams(listener: Listener, identity: Pair | None) -> dict[bytes, Stream]:
+def _streams(listener: Listener, identity: Pair | None) -> dict[bytes, StreamRoute]:
     """A listener's destinations by name. The route with the more specific name wins, then the older one."""
-    found: dict[bytes, Stream] = {}
+    found: dict[bytes, StreamRoute] = {}
     for host, _, stream in sorted(listener.streams, key=lambda one: one[1], reverse=True) if listener.usable else ():
         found.setdefault(host, stream)
     if identity and listener.terminates:
         for host, stream in found.items():
             found[host] = replace(stream, backends=tuple(_adapted(one, identity) for one in stream.backends))
-    return {listener.host: Stream()} | found
+    return {listener.host: StreamRoute()} | found

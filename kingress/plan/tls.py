@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kcore.meta.objects import Obj, namespace_of, spec_of
-from kingress.plan.model import Plan
+from kingress.plan.model import RoutingPlan
 from kingress.plan.specs import hosts_of
 from kingress.routing import certificates
-from kingress.routing.table import patterns
+from kingress.routing.table import host_patterns
 
 Contexts = dict[bytes, certificates.ServerContext]
 ROUTED, COVERED, LISTED = range(3)
@@ -21,7 +21,7 @@ ROUTED, COVERED, LISTED = range(3)
 class Certificates:
     """Collects the TLS contexts of all Ingresses by host name."""
 
-    def __init__(self, plan: Plan) -> None:
+    def __init__(self, plan: RoutingPlan) -> None:
         self._plan = plan
         self.secure: set[bytes] = set()
         """The host names for which an Ingress asks for TLS."""
@@ -70,7 +70,9 @@ class Certificates:
         for name, context in listed.items():
             self._offers.append((ROUTED if (namespace, name) in routed else LISTED, name, namespace, context))
         for host in hosts or [b'']:
-            fitting = (known[n] for known in (listed, covered, rest) for n in patterns(host, deep=False) if n in known)
+            fitting = (
+                known[n] for known in (listed, covered, rest) for n in host_patterns(host, deep=False) if n in known
+            )
             found = next(fitting, None)
             if found:
                 self._offers.append((COVERED, host, namespace, found))

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kcore.contracts.ingress import Verdict
+from kcore.contracts.ingress import ConditionVerdict
 from kcore.meta.objects import Obj, get_path
-from kingress.plan.model import Plan, Unusable
+from kingress.plan.model import RoutingPlan, Unusable
 from kingress.routing import certificates
 
 INSECURE = 'AllowInsecureFallback'
 
 
-def certificate(plan: Plan, owner: Obj, ref: Obj, reason: str, *, http: bool = True) -> certificates.ServerContext:
+def certificate(
+    plan: RoutingPlan, owner: Obj, ref: Obj, reason: str, *, http: bool = True
+) -> certificates.ServerContext:
     """The certificate in a Secret. Raises Unusable, with `reason` unless a ReferenceGrant is missing."""
     if ref.get('group') or ref.get('kind', 'Secret') != 'Secret':
         raise Unusable(reason, f'the certificate {ref["name"]} must be a Secret')
@@ -23,13 +25,13 @@ def certificate(plan: Plan, owner: Obj, ref: Obj, reason: str, *, http: bool = T
         raise Unusable(reason, str(e)) from None
 
 
-def authorities(plan: Plan, owner: Obj, refs: Iterable[Obj], wrong_kind: str) -> tuple[bytes, Verdict]:
+def authorities(plan: RoutingPlan, owner: Obj, refs: Iterable[Obj], wrong_kind: str) -> tuple[bytes, ConditionVerdict]:
     """The valid ones of these caCertificateRefs as PEM, and the condition ResolvedRefs.
 
     wrong_kind: the reason for a reference to another kind than ConfigMap and Secret.
     """
     found = b''
-    resolved = Verdict()
+    resolved = ConditionVerdict()
     for ref in refs:
         try:
             if ref['group'] or ref['kind'] not in {'ConfigMap', 'Secret'}:
@@ -38,7 +40,7 @@ def authorities(plan: Plan, owner: Obj, refs: Iterable[Obj], wrong_kind: str) ->
         except Unusable as e:
             resolved = e.verdict
         except ValueError as e:
-            resolved = Verdict(False, 'InvalidCACertificateRef', str(e))
+            resolved = ConditionVerdict(False, 'InvalidCACertificateRef', str(e))
     return found, resolved
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from kcore.ip import ip_range, within
 from kingress.plan.model import WIRES
-from kingress.routing.table import Wire
+from kingress.routing.table import BackendProtocol
 
 
 def matching(pattern: str, text: str, what: str) -> re.Match[str]:
@@ -39,7 +39,7 @@ def redirect_code(text: str) -> int:
     return int(matching('30[12378]', text, 'the status of a redirect')[0])
 
 
-def wire(text: str) -> Wire:
+def wire(text: str) -> BackendProtocol:
     return WIRES[matching('https?|grpcs?', text, 'HTTP, HTTPS, GRPC or GRPCS')[0]]
 
 

@@ -9,11 +9,11 @@ from collections.abc import Iterable
 from kcore.caches import FILE_BYTES_MAX, sized_cache
 from kcore.network.pem_files import as_file
 from kcore.network.system_authorities import trust_system
-from kingress.routing.table import AltName, Wire, patterns
+from kingress.routing.table import AltName, BackendProtocol, host_patterns
 
 
 @sized_cache(256, FILE_BYTES_MAX)
-def client_context(wire: Wire) -> ssl.SSLContext:
+def client_context(wire: BackendProtocol) -> ssl.SSLContext:
     """The TLS context for backends with this protocol. Raises SSLError."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     trust = wire.trust
@@ -44,5 +44,5 @@ def check_names(transport: asyncio.Transport, wanted: Iterable[AltName]) -> None
 
 def _covers(wide: AltName, narrow: AltName) -> bool:
     if wide[0] == narrow[0] == 'DNS':
-        return wide[1].lower().encode() in filter(None, patterns(narrow[1].lower().encode(), deep=False))
+        return wide[1].lower().encode() in filter(None, host_patterns(narrow[1].lower().encode(), deep=False))
     return wide == narrow

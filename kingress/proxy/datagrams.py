@@ -11,12 +11,12 @@ from random import Random
 
 import structlog
 
-from kcore.env.readiness import Watcher, watch_readable
+from kcore.env.readiness import ReadinessWatcher, watch_readable
 from kcore.ip import family_of
 from kcore.tasks import start_detached
-from kingress.proxy.pool import Pool
+from kingress.proxy.pool import BackendPool
 from kingress.proxy.streams import choose_backend
-from kingress.routing.table import Address, Backend, Site
+from kingress.routing.table import Address, Backend, PortSite
 
 log = structlog.get_logger('kingress.proxy')
 
@@ -30,7 +30,7 @@ READ_AT_ONCE = 64
 @dataclass(slots=True, eq=False)
 class _Port:
     sock: socket.socket
-    site: Site
+    site: PortSite
 
     def reply(self, peer: Address, data: bytes) -> None:
         with contextlib.suppress(OSError):  # the buffer is full, and datagrams may be lost
@@ -40,13 +40,13 @@ class _Port:
 class _Flow:
     """The datagrams between one client and one endpoint."""
 
-    def __init__(self, pool: Pool, backend: Backend, address: Address, reply: Callable[[bytes], None]) -> None:
+    def __init__(self, pool: BackendPool, backend: Backend, address: Address, reply: Callable[[bytes], None]) -> None:
         self._pool = pool
         self.backend = backend
         self.address = address
         self._reply = reply
         self._sock: socket.socket | None = None
-        self._watcher: Watcher | None = None
+        self._watcher: ReadinessWatcher | None = None
         self._waiting: list[bytes] = []
         self.idle_s = 0
         self.is_closed = False
@@ -105,22 +105,22 @@ class _Flow:
 class Datagrams:
     """The proxy's UDP sockets. Processes share a port, and the kernel keeps a client with one of them."""
 
-    def __init__(self, pool: Pool, rng: Random, flows_max: int, true_client: Callable[[str], str]) -> None:
+    def __init__(self, pool: BackendPool, rng: Random, flows_max: int, true_client: Callable[[str], str]) -> None:
         """flows_max: beyond it, a new flow replaces the one whose client has been silent longest."""
         self._pool = pool
         self._rng = rng
         self.flows_max = flows_max
         self._true_client = true_client
         self._ports: dict[Address, _Port] = {}
-        self._watchers: dict[Address, Watcher] = {}
+        self._watchers: dict[Address, ReadinessWatcher] = {}
         self.flows: dict[tuple[_Port, Address], _Flow] = {}
         """The flows, ordered by their client's last datagram."""
 
-    def serve(self, sites: Mapping[Address, Site]) -> dict[Address, OSError]:
+    def serve(self, sites: Mapping[Address, PortSite]) -> dict[Address, OSError]:
         """Switch to these sites. Returns the addresses that cannot be bound."""
         for address in self._ports.keys() - sites.keys():
             port = self._ports.pop(address)
-            port.site = Site()
+            port.site = PortSite()
             self._watchers.pop(address).close()
             port.sock.close()
         failed = {}
@@ -138,7 +138,7 @@ class Datagrams:
                 self.flows.pop((port, peer)).close()
         return failed
 
-    def _listen(self, address: Address, site: Site) -> None:
+    def _listen(self, address: Address, site: PortSite) -> None:
         with contextlib.ExitStack() as on_error:
             sock = on_error.enter_context(socket.socket(family_of(address[0]).domain, socket.SOCK_DGRAM))
             sock.setblocking(False)

@@ -16,11 +16,20 @@ from weakref import WeakKeyDictionary
 from kcore.tasks import start_detached
 from kingress.proxy.http1 import tunnel
 from kingress.proxy.peers import Downstream, Upstream
-from kingress.proxy.pool import Pool
-from kingress.routing.messages import METHODS, UNKNOWN, ClientCertificate, Filter, Malformed, Request, Response, answer
+from kingress.proxy.pool import BackendPool
+from kingress.routing.messages import (
+    METHODS,
+    UNKNOWN_LENGTH,
+    ClientCertificate,
+    Filter,
+    Malformed,
+    Request,
+    Response,
+    answer,
+)
 from kingress.routing.nginx import IDLE_WEBSOCKET, LARGE_RESPONSE_HEAD
-from kingress.routing.paths import normalise
-from kingress.routing.table import Address, Backend, Limits, Rule, Site
+from kingress.routing.paths import normalise_path
+from kingress.routing.table import Address, Backend, PortSite, RoutingRule, RuleLimits
 
 IDLE_S = 75
 """A client that sends no complete head, or reads nothing, for this long is disconnected."""
@@ -30,8 +39,8 @@ MIRRORS_MAX = 256
 """The most mirrored requests in flight. Further copies are dropped, so they slow no client."""
 MIRROR_BYTES_MAX = 1 << 20
 """The most bytes by which a mirrored request may lag before it is dropped."""
-MIRROR_LIMITS = Limits(total_s=30)
-_UNROUTED = Rule(())
+MIRROR_LIMITS = RuleLimits(total_s=30)
+_UNROUTED = RoutingRule(())
 _FORWARDED = METHODS - {b'CONNECT'}
 _IDEMPOTENT = frozenset({b'GET', b'HEAD', b'OPTIONS', b'PUT', b'DELETE', b'TRACE'})
 
@@ -52,8 +61,8 @@ class Connection(Protocol):
 class ListenerState:
     """The state of one listening socket."""
 
-    site: Site
-    pool: Pool
+    site: PortSite
+    pool: BackendPool
     rng: Random
     connections: set[Connection] = field(default_factory=set)
     mirrors: int = 0
@@ -105,7 +114,7 @@ class Exchange:
         try:
             if request.method not in _FORWARDED:
                 _check_method(request.method)
-            normalise(request)
+            normalise_path(request)
             request.headers = b'%bX-Request-ID: %b\r\n%bX-Forwarded-Host: %b\r\n' % (
                 own_headers,
                 request.id or hexlify(session.listener.rng.getrandbits(128).to_bytes(16)),
@@ -124,7 +133,7 @@ class Exchange:
             nginx.on_request(request, own_headers)
         self.follow(rule)
 
-    def follow(self, rule: Rule) -> None:
+    def follow(self, rule: RoutingRule) -> None:
         self._rule = rule
         backends = rule.backends
         limits = rule.limits
@@ -272,7 +281,7 @@ class Exchange:
             for change in self._request.after:
                 change(response)
             if response.status == 204:  # RFC 9110, section 8.6
-                response.length = UNKNOWN
+                response.length = UNKNOWN_LENGTH
             down.begin(response)
             if response.upgrade:
                 tunnel(up, down, self._after_silence)
@@ -371,7 +380,7 @@ class _Mirror:
         self._open = True
         self._listener.mirrors += 1
         self._exchange = Exchange(session, self, self._request)
-        self._exchange.follow(Rule((backend,), MIRROR_LIMITS))
+        self._exchange.follow(RoutingRule((backend,), MIRROR_LIMITS))
 
     def follow(self, original: Request, offset: int) -> None:
         """Copy the new part of the original's body. offset: where `original.body` begins in the whole body."""

@@ -9,7 +9,7 @@ import ssl
 from functools import cache
 from weakref import WeakKeyDictionary
 
-from kcore.env.readiness import readable
+from kcore.env.readiness import wait_readable
 
 HELLO_BYTES_MAX = 32 * 1024
 POLL_MIN_S = 0.001
@@ -48,7 +48,7 @@ def _server_name(hello: bytes) -> bytes | None:
 
 async def peek_server_name(sock: socket.socket) -> bytes:
     """Wait for the ClientHello, and return its server name, which may be empty. Raises OSError."""
-    await readable(sock)
+    await wait_readable(sock)
     pause_s = POLL_MIN_S
     while True:
         hello = sock.recv(HELLO_BYTES_MAX, socket.MSG_PEEK | socket.MSG_DONTWAIT)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from kcore.network.relay import End
+from kcore.network.relay import RelayEnd
 from kingress.routing.messages import Message
 
 CHUNKED = b'Transfer-Encoding: chunked\r\n'
@@ -98,7 +98,7 @@ def tunnel(backend: object, client: object, after_silence: Callable[[int], None]
     down.attach(up)
 
 
-class _Tunnel(End):
+class _Tunnel(RelayEnd):
     """One end of an upgraded connection, such as a WebSocket. It takes over the transport of `own`."""
 
     def __init__(self, own: Http1, client: Http1, after_silence: Callable[[int], None]) -> None:

@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 from typing import cast
 
-from kcore.network.endings import Ending
+from kcore.network.endings import InputEnding
 from kingress.proxy.http1 import CHUNKED, Http1, Outbox, chunk
 from kingress.proxy.parser import ResponseParser
 from kingress.proxy.peers import Caller
-from kingress.routing.messages import UNKNOWN, Malformed, Request, Response
+from kingress.routing.messages import UNKNOWN_LENGTH, Malformed, Request, Response
 
 _WITH_BODY = frozenset({b'POST', b'PUT', b'PATCH'})
 
@@ -28,7 +28,7 @@ class Http1Backend(Http1):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast('asyncio.Transport', transport)
-        self._ending = Ending(transport)
+        self._ending = InputEnding(transport)
 
     def begin(self, request: Request) -> None:
         self._request = request
@@ -37,7 +37,7 @@ class Http1Backend(Http1):
         self._chunked = False
         body = request.body
         framing = b''
-        if request.length != UNKNOWN:
+        if request.length != UNKNOWN_LENGTH:
             framing = b'Content-Length: %d\r\n' % request.length
         elif not request.ended or request.trailers:
             framing = CHUNKED

@@ -8,7 +8,7 @@ from http import HTTPStatus
 from kingress.proxy.exchange import IDLE_S, Exchange, Session
 from kingress.proxy.http1 import CHUNKED, Http1, chunk
 from kingress.proxy.parser import RequestParser
-from kingress.routing.messages import UNKNOWN, Malformed, Request, Response, answer
+from kingress.routing.messages import UNKNOWN_LENGTH, Malformed, Request, Response, answer
 
 LINGER_S = 5
 """A refused request is read and discarded for this long, since a reset could destroy the response."""
@@ -92,7 +92,7 @@ class Http1Client(Http1):
         self._silent = status in _BODILESS or request.method == b'HEAD'
         if self._silent:
             body = b''
-        if response.length != UNKNOWN:
+        if response.length != UNKNOWN_LENGTH:
             framing = b'Content-Length: %d\r\n' % response.length
         elif request.is_http10:
             self._last = True

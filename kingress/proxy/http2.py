@@ -6,9 +6,9 @@ from abc import ABC, abstractmethod
 from collections.abc import Container, Iterable, Sequence
 
 from kcore.network.http2.frames import Code, StreamViolation
-from kcore.network.http2.streams import IGNORED, Stream
+from kcore.network.http2.streams import IGNORING_RECEIVER, Stream
 from kingress.proxy.peers import NOT_FROM_CLIENTS
-from kingress.routing.messages import UNKNOWN, Header, Message, fields_of, lines_of
+from kingress.routing.messages import UNKNOWN_LENGTH, Header, Message, fields_of, lines_of
 
 CREDITS = 1_000
 """The limits on small frames and pings. They are ample, because the applications decide how many are sent."""
@@ -82,7 +82,7 @@ class Passage(ABC):
 
     def _begin(self, fields: list[Header], message: Message) -> None:
         fields += fields_of(message.headers)
-        if message.length != UNKNOWN:
+        if message.length != UNKNOWN_LENGTH:
             fields.append((b'content-length', b'%d' % message.length))
         empty = message.ended and not message.body and not message.trailers
         self._stream.begin(fields, end=empty)
@@ -123,5 +123,5 @@ class Passage(ABC):
 
     def abort(self, code: Code = Code.CANCEL) -> None:
         self.is_over = True
-        self._stream.receiver = IGNORED
+        self._stream.receiver = IGNORING_RECEIVER
         self._stream.reset(code)

@@ -14,7 +14,7 @@ from kcore.network.http2.frames import Code, StreamViolation, Violation
 from kcore.network.http2.streams import Limits, Stream
 from kingress.proxy.http2 import CREDITS, Grown, Passage, deliver, split
 from kingress.proxy.peers import HEAD_BYTES_MAX, Caller
-from kingress.routing.messages import HOP_BY_HOP, UNKNOWN, Header, Request, Response
+from kingress.routing.messages import HOP_BY_HOP, UNKNOWN_LENGTH, Header, Request, Response
 
 STREAMS_MAX = 100
 STREAM_ID_MAX = 1 << 30
@@ -35,7 +35,7 @@ class BackendStream(Passage):
         self._scheme = scheme
         self._method = b''
         self._has_head = self.unprocessed = False
-        self._due = UNKNOWN
+        self._due = UNKNOWN_LENGTH
         """The missing bytes of the response's body."""
 
     def begin(self, request: Request) -> None:
@@ -66,7 +66,7 @@ class BackendStream(Passage):
             if len(response.headers) > HEAD_BYTES_MAX or not _LENGTH(special.get(b'content-length', b'0')):
                 raise StreamViolation('the headers are too large, or the Content-Length is invalid')
             response.status = status
-            response.length = int(special.get(b'content-length', UNKNOWN))
+            response.length = int(special.get(b'content-length', UNKNOWN_LENGTH))
             self._has_head = True
             self._grown[self] = None
             self._due = 0 if self._method == b'HEAD' or status in {204, 304} else response.length
@@ -77,7 +77,7 @@ class BackendStream(Passage):
         if not self._has_head or 0 <= self._due < len(data):
             self._stream.reset(Code.PROTOCOL_ERROR)
             return
-        if self._due != UNKNOWN:
+        if self._due != UNKNOWN_LENGTH:
             self._due -= len(data)
         super().on_data(data)
 

@@ -12,7 +12,7 @@ from kcore.network.http2.streams import Limits, Stream
 from kingress.proxy.exchange import IDLE_S, Exchange, Session
 from kingress.proxy.http2 import CREDITS, Grown, Passage, deliver, split
 from kingress.proxy.peers import HEAD_BYTES_MAX, NOT_FROM_CLIENTS, too_large
-from kingress.routing.messages import UNKNOWN, Request, Response, lines_of
+from kingress.routing.messages import UNKNOWN_LENGTH, Request, Response, lines_of
 
 RESETS_PER_S_MAX = 500
 """A client that resets streams faster is cut off (rapid reset, CVE-2023-44487). Refused streams count too."""
@@ -25,7 +25,7 @@ def _request(head: Head) -> Request:
     request = Request()
     request.method, request.authority, request.target, fields, length = head
     request.headers, special = split(fields, _APART)
-    request.length = UNKNOWN if length is None else length
+    request.length = UNKNOWN_LENGTH if length is None else length
     if special:
         if b'host' in special:
             request.authority = request.authority or special[b'host']

@@ -22,8 +22,8 @@ from kingress.proxy.peers import HEAD_BYTES_MAX, NOT_FROM_CLIENTS, too_large
 from kingress.routing.messages import (
     HOP_BY_HOP,
     METHODS,
-    TOKEN,
-    UNKNOWN,
+    TOKEN_PATTERN,
+    UNKNOWN_LENGTH,
     Header,
     Malformed,
     Message,
@@ -36,7 +36,7 @@ TARGET_BYTES_MAX = 16 * 1024
 """A request with a longer target gets 414."""
 LINE_BYTES_MAX = TARGET_BYTES_MAX + 1024
 """The size limit of a request line and of a status line."""
-_REQUEST_LINE = re.compile(rb'(%b+) ++([!-~\x80-\xff]++) ++HTTP/1\.([01])\r\n' % TOKEN).match
+_REQUEST_LINE = re.compile(rb'(%b+) ++([!-~\x80-\xff]++) ++HTTP/1\.([01])\r\n' % TOKEN_PATTERN).match
 _STATUS_LINE = re.compile(rb'HTTP/\d\.\d \d{3}[^\r\n]*+\r?\n').match
 _LINE_END = re.compile(rb'\n')
 _LAST_CHUNK = re.compile(rb'\n0++[;\r]').search
@@ -387,7 +387,7 @@ class ResponseParser(Parser):
             response.ended = True
             self.rest = data
         else:
-            if response.length == UNKNOWN and self._chunks is None:
+            if response.length == UNKNOWN_LENGTH and self._chunks is None:
                 self._due = sys.maxsize
                 self.until_close = True
             self.body(response, data)

@@ -15,7 +15,7 @@ from kingress.proxy.http1 import Outbox
 from kingress.proxy.http1_backend import Http1Backend
 from kingress.proxy.http2_backend import Http2Backend
 from kingress.proxy.peers import Caller, Upstream
-from kingress.routing.table import Address, Backend, Wire
+from kingress.routing.table import Address, Backend, BackendProtocol
 
 P = TypeVar('P', bound=asyncio.Protocol)
 IDLE_S = 4
@@ -37,13 +37,13 @@ class _Connections:
         self.all: list[Http1Backend | Http2Backend] = []
 
 
-class Pool:
+class BackendPool:
     """Chooses endpoints, and keeps the open connections to them."""
 
     def __init__(self, lookup: Lookup, dial: Dial) -> None:
         self._lookup = lookup
         self.dial = dial
-        self._connections: dict[tuple[Address, Wire], _Connections] = {}
+        self._connections: dict[tuple[Address, BackendProtocol], _Connections] = {}
         self.outbox = Outbox()
         self._turns: dict[tuple[str, str], int] = {}
         self._shunned: dict[Address, int] = {}
@@ -71,7 +71,7 @@ class Pool:
     def forget(self, service: str) -> None:
         self._turns = {key: turn for key, turn in self._turns.items() if key[0] != service}
 
-    def take(self, address: Address, wire: Wire, caller: Caller) -> Upstream | None:
+    def take(self, address: Address, wire: BackendProtocol, caller: Caller) -> Upstream | None:
         """An upstream on an open connection to the endpoint; None if no connection is free."""
         known = self._connections.get((address, wire))
         if known is None:
@@ -86,7 +86,7 @@ class Pool:
                 return shared.open(caller)
         return None
 
-    async def connect(self, address: Address, wire: Wire, factory: Callable[[], P], timeout_s: float) -> P:
+    async def connect(self, address: Address, wire: BackendProtocol, factory: Callable[[], P], timeout_s: float) -> P:
         """Connect a new protocol to an endpoint, with TLS if the wire has it. Raises OSError."""
         trust = wire.trust
         tls = client_context(wire) if wire.tls else None
@@ -103,7 +103,7 @@ class Pool:
             raise
         return protocol
 
-    async def open(self, address: Address, wire: Wire, caller: Caller, timeout_s: float) -> Upstream:
+    async def open(self, address: Address, wire: BackendProtocol, caller: Caller, timeout_s: float) -> Upstream:
         """An upstream on a new connection to the endpoint. Raises OSError."""
         connection = await self.connect(address, wire, partial(_connection, wire, self.outbox), timeout_s)
         if connection.transport.is_closing() or (isinstance(connection, Http2Backend) and not connection.has_capacity):
@@ -142,5 +142,5 @@ class Pool:
                 connection.transport.abort()
 
 
-def _connection(wire: Wire, outbox: Outbox) -> Http1Backend | Http2Backend:
+def _connection(wire: BackendProtocol, outbox: Outbox) -> Http1Backend | Http2Backend:
     return Http2Backend(tls=wire.tls) if wire.http2 else Http1Backend(outbox)

@@ -14,7 +14,7 @@ from weakref import WeakKeyDictionary
 
 import structlog
 
-from kcore.env.readiness import READABLE, Watcher, watch_readable
+from kcore.env.readiness import READABLE, ReadinessWatcher, watch_readable
 from kcore.ip import family_of
 from kcore.tasks import start_detached
 from kingress.proxy import subrequests
@@ -23,11 +23,11 @@ from kingress.proxy.exchange import IDLE_S, ListenerState, Session
 from kingress.proxy.hello import peek_server_name
 from kingress.proxy.http1_client import Http1Client
 from kingress.proxy.http2_client import Http2Client
-from kingress.proxy.pool import Pool
+from kingress.proxy.pool import BackendPool
 from kingress.proxy.streams import HANDSHAKE_S, Relay
 from kingress.routing.certificates import server_context
 from kingress.routing.messages import Verifier, lines_of
-from kingress.routing.table import Address, Site, most_specific
+from kingress.routing.table import Address, PortSite, most_specific
 
 log = structlog.get_logger('kingress.proxy')
 
@@ -161,12 +161,12 @@ def _choose_certificate(
     return None
 
 
-def _transport_of(site: Site) -> tuple[bool, bool]:
+def _transport_of(site: PortSite) -> tuple[bool, bool]:
     """What a site expects of new connections. Those of another kind of site cannot go on."""
     return site.certificates is None, site.stream is None
 
 
-def _switch(listener: ListenerState, site: Site) -> None:
+def _switch(listener: ListenerState, site: PortSite) -> None:
     """Give a listener its new site. Clients whose certificates are now verified in another way must connect again."""
     old, listener.site = listener.site, site
     if old.verifiers != site.verifiers:
@@ -175,22 +175,22 @@ def _switch(listener: ListenerState, site: Site) -> None:
                 connection.drain()
 
 
-class Server:
+class ProxyServer:
     """The proxy's listening sockets. Several processes share a port through SO_REUSEPORT."""
 
-    def __init__(self, pool: Pool, rng: Random, connections_max: int = CONNECTIONS_MAX) -> None:
+    def __init__(self, pool: BackendPool, rng: Random, connections_max: int = CONNECTIONS_MAX) -> None:
         self._pool = pool
         self._rng = rng
         self._connections_max = connections_max
         self._open: dict[Address, tuple[socket.socket, ListenerState]] = {}
         self._listeners: list[ListenerState] = []
         """The open listeners, and closed ones that still have connections."""
-        self._watchers: dict[Address, Watcher] = {}
+        self._watchers: dict[Address, ReadinessWatcher] = {}
         self._paused: set[Address] = set()
         self.true_client: Callable[[str], str] = lambda peer: peer
         """Returns the address in the cluster of a peer that a listener has accepted."""
         self.datagrams = Datagrams(pool, rng, max(connections_max // FLOWS_SHARE, 1), self._client_of)
-        self.ask = partial(subrequests.ask, ListenerState(Site(), pool, rng))
+        self.ask = partial(subrequests.ask, ListenerState(PortSite(), pool, rng))
 
     def _client_of(self, peer: str) -> str:
         return self.true_client(peer)
@@ -199,7 +199,7 @@ class Server:
     def connections(self) -> int:
         return sum(len(listener.connections) for listener in self._listeners)
 
-    def serve(self, sites: Mapping[Address, Site]) -> dict[Address, OSError]:
+    def serve(self, sites: Mapping[Address, PortSite]) -> dict[Address, OSError]:
         """Switch to these sites without dropping a request. Returns the addresses that cannot be bound."""
         for address, (_, listener) in [*self._open.items()]:
             if address not in sites or _transport_of(sites[address]) != _transport_of(listener.site):
@@ -215,7 +215,7 @@ class Server:
                 failed[address] = e
         return failed
 
-    def _listen(self, address: Address, site: Site) -> None:
+    def _listen(self, address: Address, site: PortSite) -> None:
         sock = socket.create_server(address, family=family_of(address[0]).domain, backlog=BACKLOG, reuse_port=True)
         sock.setblocking(False)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

@@ -10,10 +10,10 @@ from random import Random
 import structlog
 
 from kcore.contracts.balancer import INGRESS_CLIENT
-from kcore.network.relay import TransparentEnd, carry
+from kcore.network.relay import TransparentEnd, relay_until_closed
 from kcore.tasks import start_detached
 from kingress.proxy.exchange import ENDPOINTS_TRIED_MAX, IDLE_S, ListenerState
-from kingress.routing.table import Address, Backend, Limits, Stream
+from kingress.routing.table import Address, Backend, RuleLimits, StreamRoute
 
 log = structlog.get_logger('kingress.proxy')
 
@@ -21,7 +21,7 @@ HANDSHAKE_S = 20.0
 """A connection whose TLS handshake takes longer is closed."""
 
 
-def choose_backend(stream: Stream, client: str, rng: Random) -> Backend | None:
+def choose_backend(stream: StreamRoute, client: str, rng: Random) -> Backend | None:
     """Pick a backend by weight; None if the client is to be refused.
 
     The proxy itself is refused: an endpoint that leads back to it would use up all connections.
@@ -35,14 +35,14 @@ def choose_backend(stream: Stream, client: str, rng: Random) -> Backend | None:
 class Relay:
     """A client's connection with that to its backend. It has no idle timeout while its listener is open."""
 
-    def __init__(self, listener: ListenerState, sock: socket.socket, client: str, stream: Stream) -> None:
+    def __init__(self, listener: ListenerState, sock: socket.socket, client: str, stream: StreamRoute) -> None:
         self._listener = listener
         self._left_s: int | None = None
         listener.connections.add(self)
         self._task = start_detached('relay', self._run(sock, client, stream))
         self._task.add_done_callback(lambda _: listener.connections.discard(self))
 
-    async def _run(self, sock: socket.socket, client: str, stream: Stream) -> None:
+    async def _run(self, sock: socket.socket, client: str, stream: StreamRoute) -> None:
         backend = choose_backend(stream, client, self._listener.rng)
         if backend is None:
             sock.close()
@@ -60,7 +60,7 @@ class Relay:
             except OSError as e:
                 log.debug('connection not relayed', client=client, service=backend.service, err=str(e))
                 return
-            await carry(down, up)
+            await relay_until_closed(down, up)
 
     async def _connect(self, backend: Backend) -> TransparentEnd:
         pool = self._listener.pool
@@ -72,7 +72,7 @@ class Relay:
                 break
             tried.append(address)
             try:
-                return await pool.connect(address, backend.wire, TransparentEnd, Limits().connect_s)
+                return await pool.connect(address, backend.wire, TransparentEnd, RuleLimits().connect_s)
             except OSError as e:
                 error = e
         raise error

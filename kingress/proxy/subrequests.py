@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from kingress.proxy.exchange import IDLE_S, Exchange, ListenerState, Session
 from kingress.routing.messages import Request, Response
-from kingress.routing.table import Rule
+from kingress.routing.table import RoutingRule
 
 
 class _Asker:
@@ -32,7 +32,7 @@ class _Asker:
         """Do nothing: an exchange aborts only after the head."""
 
 
-async def ask(listener: ListenerState, request: Request, rule: Rule) -> Response:
+async def ask(listener: ListenerState, request: Request, rule: RoutingRule) -> Response:
     """Send a request by a rule, and return the head of the response. A failure is a response of the proxy."""
     asker = _Asker()
     exchange = Exchange(Session(listener, request.client, request.tls, b'', b'', request.certificate), asker, request)

@@ -17,7 +17,7 @@ from kingress.routing.filters import replace_trusted
 from kingress.routing.messages import ClientCertificate, Filter, Request, Response, Verifier, answer
 
 NGINX_MODES = 'on', 'off', 'optional', 'optional_no_ca'
-ANY = 'any'
+ANY_CLIENT_MODE = 'any'
 """The mode that admits every client, whatever is wrong with its certificate."""
 UNKNOWN_AUTHORITY = frozenset(
     {
@@ -82,7 +82,7 @@ class ClientCheck:
         if not found.pem:
             return 'a client certificate is required' if self.mode == 'on' else ''
         errors = [one for one in found.errors if self.mode != 'optional_no_ca' or one not in UNKNOWN_AUTHORITY]
-        return f'the client certificate is invalid ({errors[0]})' if errors and self.mode != ANY else ''
+        return f'the client certificate is invalid ({errors[0]})' if errors and self.mode != ANY_CLIENT_MODE else ''
 
 
 def _outcome(found: ClientCertificate) -> bytes:

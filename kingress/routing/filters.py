@@ -9,7 +9,7 @@ from typing import Any
 from kingress.routing import paths, variables
 from kingress.routing.messages import (
     HOP_BY_HOP,
-    TOKEN,
+    TOKEN_PATTERN,
     VALUE,
     Filter,
     Header,
@@ -30,7 +30,7 @@ ORIGIN_BYTES_MAX = 300
 
 def header(name: str, value: str) -> Header:
     """A header from a manifest, checked so that it cannot add lines to a message or change its framing."""
-    if not re.fullmatch(TOKEN, name.encode()) or not re.fullmatch(VALUE, value.encode()):
+    if not re.fullmatch(TOKEN_PATTERN, name.encode()) or not re.fullmatch(VALUE, value.encode()):
         raise ValueError(f'header {name!r} has an invalid character')
     if name.lower().encode() in HOP_BY_HOP:
         raise ValueError(f'header {name!r} belongs to the connection and cannot be set')

@@ -13,12 +13,12 @@ from urllib.parse import parse_qs, urlsplit
 
 from kingress.routing import paths, variables
 from kingress.routing.filters import replace_trusted
-from kingress.routing.messages import UNKNOWN, Malformed, Request, Response, answer, lines_of
-from kingress.routing.table import Rule
+from kingress.routing.messages import UNKNOWN_LENGTH, Malformed, Request, Response, answer, lines_of
+from kingress.routing.table import RoutingRule
 
-Ask = Callable[[Request, Rule], Awaitable[Response]]
+SubrequestSender = Callable[[Request, RoutingRule], Awaitable[Response]]
 """A function that sends a request of the proxy's own by a rule, and returns the head of the response."""
-Locate = Callable[[Request], Rule | None]
+Locate = Callable[[Request], RoutingRule | None]
 """A function that finds the rule for a request to the authentication service. It raises Malformed."""
 HEADERS = {
     'x-original-url': '$scheme://$http_host$request_uri',
@@ -45,7 +45,7 @@ def signin_location(url: str, parameter: str) -> variables.Text:
 class ForwardAuth:
     """A filter that admits a request only if the service answers with a status of 2xx."""
 
-    ask: Ask
+    ask: SubrequestSender
     locate: Locate
     tls: bool
     authority: variables.Text
@@ -74,7 +74,7 @@ class ForwardAuth:
         question = copy.copy(request)
         question.is_subrequest = question.ended = True
         question.body = question.trailers = question.upgrade = b''
-        question.length = UNKNOWN
+        question.length = UNKNOWN_LENGTH
         question.after = ()
         question.tls = self.tls
         question.method = self.method
@@ -83,7 +83,7 @@ class ForwardAuth:
         replace_trusted(question, [(name, value(request)) for name, value in self.headers])
         return question
 
-    async def _decide(self, request: Request, question: Request, rule: Rule) -> Response | None:
+    async def _decide(self, request: Request, question: Request, rule: RoutingRule) -> Response | None:
         reply = await self.ask(question, rule)
         request.after += (partial(self._add_cookies, reply.values(b'set-cookie')),)
         if 200 <= reply.status < 300:

@@ -9,13 +9,13 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 Header = tuple[bytes, bytes]
-UNKNOWN = -1
+UNKNOWN_LENGTH = -1
 """The length of a message without Content-Length."""
 HOP_BY_HOP = frozenset(
     b'connection keep-alive proxy-connection te transfer-encoding upgrade http2-settings content-length'.split()
 )
 """Headers about one connection or its framing (RFC 9110, 7.6.1). They are never in `Message.headers`."""
-TOKEN = rb"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
+TOKEN_PATTERN = rb"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
 VALUE = rb'[^\x00-\x08\x0a-\x1f\x7f]*'
 METHODS = frozenset(b'GET HEAD POST PUT DELETE CONNECT OPTIONS TRACE PATCH'.split())
 STEPS_MAX = 5_000_000
@@ -25,7 +25,7 @@ _COLON = b': '.join
 _CRLF = b'\r\n'.join
 
 
-class Origin(NamedTuple):
+class GatewayOrigin(NamedTuple):
     """The port of a Gateway, which supplies the defaults of redirects."""
 
     scheme: str = 'http'
@@ -34,7 +34,7 @@ class Origin(NamedTuple):
     """Maps a port of the Gateway to the number at which it is served."""
 
 
-NO_ORIGIN = Origin()
+NO_ORIGIN = GatewayOrigin()
 
 
 class Verifier(NamedTuple):
@@ -68,7 +68,7 @@ class Message:
     """Valid header lines as in HTTP/1.1, each with its CRLF."""
     body: bytes = b''
     """The part of the body that has been received and not yet passed on."""
-    length: int = UNKNOWN
+    length: int = UNKNOWN_LENGTH
     ended: bool = False
     """Whether the whole body has been received."""
     trailers: bytes = b''
@@ -123,7 +123,7 @@ class Request(Message):
     """Changes that filters want in the response."""
     affinity: bytes = b''
     """Requests with the same value go to the same endpoint."""
-    origin: Origin = NO_ORIGIN
+    origin: GatewayOrigin = NO_ORIGIN
     prefix: bytes = b''
     """The path prefix of the route that matched."""
     variables: Mapping[bytes, bytes] = MappingProxyType({})

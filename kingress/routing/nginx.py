@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from kcore.contracts.gaps import Gap
-from kingress.routing.messages import UNKNOWN, Request
+from kingress.routing.messages import UNKNOWN_LENGTH, Request
 
 RecordCase = Callable[[Gap, str, str], None]
 """Records a gap with its case and its subject."""
@@ -80,7 +80,7 @@ class NginxCheck:
         """Judge a body of which `size` bytes have arrived. is_answered: an HTTP/1.1 backend has begun its response."""
         if size > BODY_BYTES and self.limits_body:
             self.report(LARGE_BODY)
-        if is_answered and self.buffers_uploads and request.length == UNKNOWN and request.body:
+        if is_answered and self.buffers_uploads and request.length == UNKNOWN_LENGTH and request.body:
             self.report(STREAMED_UPLOAD)
 
 

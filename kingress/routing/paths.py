@@ -20,7 +20,7 @@ _SEGMENT = re.compile(rb'(?i)(?:/|%2f)+(?:(?!%2f)[^/?])+')
 _DOTS = {b'.', b'..'}
 
 
-def normalise(request: Request) -> None:
+def normalise_path(request: Request) -> None:
     """Set `request.path`. Raises Malformed."""
     plain = _PLAIN(request.target)
     if plain:
@@ -41,13 +41,13 @@ def normalise(request: Request) -> None:
         elif text != b'.':
             kept.append(segment)
     raw = b'/'.join([b'', *kept]) + (b'/' if text in _DOTS else b'')
-    request.path = decoded(raw)
+    request.path = percent_decoded(raw)
     request.target = raw + request.query
     if b'\0' in request.path or _DOTS.intersection(request.path.split(b'/')):
         raise Malformed('the path has a NUL, or a dot segment beside an encoded slash')
 
 
-def decoded(path: bytes | str) -> bytes:
+def percent_decoded(path: bytes | str) -> bytes:
     return _SLASHES.sub(b'/', unquote_to_bytes(path))
 
 

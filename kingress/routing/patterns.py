@@ -44,7 +44,7 @@ def regex(pattern: bytes, *, capture: bool = False) -> Any:
 Matcher = Callable[[bytes, Request], Any]
 
 
-def metered(compiled: Any, *, whole: bool) -> Matcher:
+def metered_matcher(compiled: Any, *, whole: bool) -> Matcher:
     """A matcher that charges the request for the worst case of each match."""
     match = compiled.fullmatch if whole else compiled.match
     size = compiled.programsize
@@ -56,7 +56,7 @@ def metered(compiled: Any, *, whole: bool) -> Matcher:
     return matches
 
 
-class Pattern(NamedTuple):
+class PathPattern(NamedTuple):
     """A set of URL paths that a rule matches, given by a common start and an optional test."""
 
     start: bytes
@@ -67,12 +67,12 @@ class Pattern(NamedTuple):
     """The test for a path; None matches every path with this start."""
 
 
-def any_case(start: bytes) -> Pattern:
+def any_case(start: bytes) -> PathPattern:
     """A pattern for paths with this start in any case. It ranks below a case-sensitive prefix of the same length."""
-    return Pattern(start.lower(), len(start) - 0.5)
+    return PathPattern(start.lower(), len(start) - 0.5)
 
 
-def outline(expression: bytes) -> Pattern:
+def covering_pattern(expression: bytes) -> PathPattern:
     """A pattern that covers at least the paths that an expression matches, even if that cannot be compiled."""
     depth = 0
     start = _START(expression)
@@ -80,4 +80,4 @@ def outline(expression: bytes) -> Pattern:
         depth += (token == b'(') - (token == b')')
         if token == b'|' and depth <= 0:
             start = None
-    return Pattern(start[1].lower() if start and not depth else b'', len(expression))
+    return PathPattern(start[1].lower() if start and not depth else b'', len(expression))

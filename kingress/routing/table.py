@@ -13,9 +13,9 @@ from typing import Literal, NamedTuple, TypeVar
 
 from kcore.ip import IPRange, within
 from kingress.routing.certificates import Pair, ServerContext
-from kingress.routing.messages import NO_ORIGIN, Filter, Malformed, Origin, Request, Verifier, host_of
+from kingress.routing.messages import NO_ORIGIN, Filter, GatewayOrigin, Malformed, Request, Verifier, host_of
 from kingress.routing.nginx import NginxCheck
-from kingress.routing.patterns import Matcher, Pattern
+from kingress.routing.patterns import Matcher, PathPattern
 
 T = TypeVar('T')
 AltName = tuple[str, str]
@@ -32,7 +32,7 @@ _SLASH = ord('/')
 AUTHORITY = re.compile(rb'(?:[\w.~-]{0,254}|\[[0-9A-Fa-f:.]{2,45}\])(?::\d{0,5})?')
 
 
-class Trust(NamedTuple):
+class BackendTrust(NamedTuple):
     """How the certificate of a backend is verified."""
 
     server_name: str
@@ -42,13 +42,13 @@ class Trust(NamedTuple):
     """The certificate needs one of these; if there are none, it needs `server_name`."""
 
 
-class Wire(NamedTuple):
+class BackendProtocol(NamedTuple):
     """The protocol with which the proxy talks to a backend."""
 
     http2: bool = False
     tls: bool = False
     http: bool = True
-    trust: Trust | None = None
+    trust: BackendTrust | None = None
     identity: Pair | None = None
     """The client certificate that the proxy presents."""
 
@@ -63,14 +63,14 @@ class Backend:
     """The name of the Service's port."""
     external: Address | None = None
     """The host and port of an ExternalName Service."""
-    wire: Wire = field(default_factory=Wire)
+    wire: BackendProtocol = field(default_factory=BackendProtocol)
     weight: int = 1
     filters: tuple[Filter, ...] = ()
     """The rule's filters, then the backend's own. Without a Service, the last filter answers the request."""
 
 
 @dataclass(frozen=True, slots=True)
-class Limits:
+class RuleLimits:
     """A rule's size limit and timeouts. Zero means no limit."""
 
     body_bytes: int = 0
@@ -85,11 +85,11 @@ class Limits:
 
 
 @dataclass(slots=True)
-class Rule:
+class RoutingRule:
     """How the proxy handles the requests that match: their backends, limits and mirrors."""
 
     backends: tuple[Backend, ...]
-    limits: Limits = field(default_factory=Limits)
+    limits: RuleLimits = field(default_factory=RuleLimits)
     conditions: tuple[Condition, ...] = ()
     mirrors: tuple[tuple[Backend, float], ...] = ()
     """The mirror backends, each with the share of requests that it gets."""
@@ -97,7 +97,7 @@ class Rule:
 
 
 @dataclass(frozen=True, slots=True)
-class Stream:
+class StreamRoute:
     """Where connections or datagrams go that are not read as HTTP. A backend without a Service refuses its share."""
 
     backends: tuple[Backend, ...] = ()
@@ -111,15 +111,15 @@ class _Candidate(NamedTuple):
     order: tuple[float, int]
     """The sort key: longer patterns come first, then those that were added earlier."""
     matches: Matcher | None
-    rule: Rule
+    rule: RoutingRule
 
 
-class Paths:
+class HostRules:
     """The rules of one host. An exact path wins, then the longest other, then the rule that was added first."""
 
     def __init__(self) -> None:
-        self._exact: dict[bytes, list[Rule]] = {}
-        self._prefixes: dict[bytes, list[tuple[bool, Rule]]] = {}
+        self._exact: dict[bytes, list[RoutingRule]] = {}
+        self._prefixes: dict[bytes, list[tuple[bool, RoutingRule]]] = {}
         self._patterns: dict[bytes, list[_Candidate]] = {}
         """The patterns, by the text with which their paths begin."""
         self._lengths: list[int] = []
@@ -128,9 +128,9 @@ class Paths:
         self._starts = False
         self._ordered = False
 
-    def add(self, kind: PathKind, path: bytes | Pattern, rule: Rule) -> None:
+    def add(self, kind: PathKind, path: bytes | PathPattern, rule: RoutingRule) -> None:
         self._count += 1
-        if isinstance(path, Pattern):
+        if isinstance(path, PathPattern):
             candidate = _Candidate((-path.length, self._count), path.matches, rule)
             self._patterns.setdefault(path.start, []).append(candidate)
         elif kind == 'exact':
@@ -148,7 +148,7 @@ class Paths:
         for candidates in self._patterns.values():
             candidates.sort()
 
-    def find(self, path: bytes, request: Request | None) -> Rule | None:
+    def find(self, path: bytes, request: Request | None) -> RoutingRule | None:
         """Find a path's rule, after the last `add`.
 
         Without a request, all conditions count as met. Raises Malformed.
@@ -170,7 +170,7 @@ class Paths:
                             return (self._match(path, request, length) or rule) if self._patterns else rule
         return self._match(path, request, 0)
 
-    def _match(self, path: bytes, request: Request | None, shortest: int) -> Rule | None:
+    def _match(self, path: bytes, request: Request | None, shortest: int) -> RoutingRule | None:
         """Find the best rule among the patterns. Only those with the path's start are tried."""
         lower = path.lower()
         payer = request or Request()
@@ -183,11 +183,11 @@ class Paths:
         return None
 
 
-def _holds(rule: Rule, request: Request | None) -> bool:
+def _holds(rule: RoutingRule, request: Request | None) -> bool:
     return request is None or all(condition(request) for condition in rule.conditions)
 
 
-def patterns(host: bytes, *, deep: bool = True) -> Iterator[bytes]:
+def host_patterns(host: bytes, *, deep: bool = True) -> Iterator[bytes]:
     """The names that match a host, most specific first. deep: a wildcard stands for any number of labels."""
     yield host
     while host := host.partition(b'.')[2]:
@@ -199,14 +199,14 @@ def patterns(host: bytes, *, deep: bool = True) -> Iterator[bytes]:
 
 def most_specific(known: Mapping[bytes, T], host: bytes, *, deep: bool = True) -> T | None:
     """The value for the most specific name that matches a host."""
-    return next((known[name] for name in patterns(host, deep=deep) if name in known), None)
+    return next((known[name] for name in host_patterns(host, deep=deep) if name in known), None)
 
 
 @dataclass
-class Site:
+class PortSite:
     """The routing table and the certificates of one port. The empty host name matches every host."""
 
-    listeners: dict[bytes, dict[bytes, Paths]] = field(default_factory=dict)
+    listeners: dict[bytes, dict[bytes, HostRules]] = field(default_factory=dict)
     """The paths by listener and host. Only the most specific listener serves a request; its hosts are tried in turn."""
     certificates: dict[bytes, ServerContext] | None = None
     """The TLS contexts by server name; None for a site without TLS."""
@@ -214,14 +214,14 @@ class Site:
     """Whether a wildcard in a host name stands for any number of labels."""
     sources: Networks = ()
     """Clients that may connect; empty: all."""
-    origin: Origin = NO_ORIGIN
-    stream: Stream | None = None
+    origin: GatewayOrigin = NO_ORIGIN
+    stream: StreamRoute | None = None
     """The destination of everything that arrives at a TCP or UDP listener."""
-    streams: Mapping[bytes, Stream | None] = field(default_factory=dict)
+    streams: Mapping[bytes, StreamRoute | None] = field(default_factory=dict)
     """The destinations of TLS connections by server name. None stands for HTTPS."""
     verifiers: Mapping[bytes, Verifier | None] = field(default_factory=dict)
     """The server names at which HTTPS asks for a client certificate."""
-    _cache: dict[tuple[bytes, bytes], list[Paths]] = field(default_factory=dict)
+    _cache: dict[tuple[bytes, bytes], list[HostRules]] = field(default_factory=dict)
 
     def certificate(self, server_name: bytes) -> ServerContext | None:
         return most_specific(self.certificates or {}, server_name, deep=self.deep)
@@ -232,7 +232,9 @@ class Site:
     def admits(self, client: str) -> bool:
         return not self.sources or within(client, self.sources)
 
-    def find(self, authority: bytes, server_name: bytes, path: bytes, request: Request | None = None) -> Rule | None:
+    def find(
+        self, authority: bytes, server_name: bytes, path: bytes, request: Request | None = None
+    ) -> RoutingRule | None:
         """Find the request's rule, and set its origin and prefix.
 
         server_name: from the TLS handshake. Raises Malformed.
@@ -254,7 +256,7 @@ class Site:
                 return rule
         return None
 
-    def _hosts(self, authority: bytes, server_name: bytes) -> list[Paths]:
+    def _hosts(self, authority: bytes, server_name: bytes) -> list[HostRules]:
         if not AUTHORITY.fullmatch(authority):
             raise Malformed('the Host header is invalid')
         host = host_of(authority)
@@ -263,4 +265,4 @@ class Site:
             return []
         if server_name and listener is not most_specific(self.listeners, server_name):
             raise Malformed('the TLS connection was opened for another host', 421)
-        return [listener[name] for name in patterns(host, deep=self.deep) if name in listener]
+        return [listener[name] for name in host_patterns(host, deep=self.deep) if name in listener]

@@ -21,10 +21,10 @@ from kclient.catchup import answer_questions
 from kclient.events import EventRecorder, EventType, Pace
 from kclient.informer import Informer
 from kcore.contracts import catchup
-from kcore.contracts.capabilities import ANNOTATION as CAPABILITIES
+from kcore.contracts.capabilities import CAPABILITIES_ANNOTATION
 from kcore.contracts.gap_recorder import GapRecorder
-from kcore.contracts.localvolumes import SIMULATED, STORE
-from kcore.contracts.pace import KUBERNETES
+from kcore.contracts.localvolumes import SIMULATED_STORE, STORE_KEY
+from kcore.contracts.pace import KUBERNETES_PACE
 from kcore.env import Env
 from kcore.meta.gvk import PODS
 from kcore.tasks import BadSetting, first, start, start_detached, start_essential, start_restarting, stop
@@ -39,20 +39,20 @@ from knode.pods.devices.claims import Claims
 from knode.pods.eviction.manager import EvictionManager
 from knode.pods.host import NodeServices
 from knode.pods.manager import PodManager
-from knode.pods.memory_volumes import Memory
+from knode.pods.memory_volumes import MemoryVolumes
 from knode.pods.metrics import KubeletMetrics
 from knode.pods.objects import ApiObjects
 from knode.pods.static.mirrors import Mirrors
 from knode.pods.static.source import StaticSource
-from knode.pods.stats.collector import Collector
-from knode.pods.statuses import Statuses
+from knode.pods.stats.collector import StatsCollector
+from knode.pods.statuses import StatusQueue
 from knode.pods.volumes.view import VolumeView
-from knode.pods.watchdog import Watchdog
+from knode.pods.watchdog import MemoryWatchdog
 from knode.pods.workers import Workers
-from knode.runtime.capabilities import encoded, notices, table
-from knode.runtime.driver import DEFAULT, features
+from knode.runtime.capabilities import capability_rows, encode_rows, node_warnings
+from knode.runtime.driver import DEFAULT_DRIVER, runtime_features
 from knode.runtime.shim.refusal import ImageRefusal
-from knode.server.access import Access
+from knode.server.access import AccessControl
 from knode.server.api import NodeServer
 from knode.server.stats import StatsHandlers
 
@@ -88,7 +88,7 @@ class AgentParts:
         why_traced: ImageRefusal | None = None,
     ) -> None:
         self._why_traced = why_traced
-        self._client = client = client.of_component(catchup.component(catchup.NODE, config.name))
+        self._client = client = client.of_component(catchup.component(catchup.NODE_COMPONENT, config.name))
         self._config = config
         self._env = env
         self._handover = handover
@@ -107,14 +107,14 @@ class AgentParts:
             env,
             pool,
             emit=self._emit,
-            details=lambda: {'images': self._images.listed(), **features(self._drivers)},
+            details=lambda: {'images': self._images.listed(), **runtime_features(self._drivers)},
             machine=platform.machine,
             release=client.release,
         )
         self._gaps = GapRecorder(env, config.data_dir, traced=config.is_traced, collection=config.gap_collection)
         self._volumes = VolumeKeeper(config, client, keeper.add_metadata, self._gaps, platform.node_root)
         self._objects = ApiObjects(client)
-        self._statuses = Statuses(client, env, metrics, events)
+        self._statuses = StatusQueue(client, env, metrics, events)
         self._pods = Informer(client, PODS, field_selector=f'spec.nodeName={config.name}')
         self._pods.on_change(self._statuses.observe)
         self._pods.on_relist(lambda: self._statuses.compare_list(self._pods.store.list()))
@@ -146,7 +146,7 @@ class AgentParts:
         """Build the parts that measure the node, free its resources and keep its logs."""
         config = self._config
         env = self._env
-        self._collector = Collector(config, env, self._workers.states, platform.read_host)
+        self._collector = StatsCollector(config, env, self._workers.states, platform.read_host)
         self._garbage = ImageCollector(
             env, self._images, GcPolicy.of(config), in_use=self._images_in_use, metrics=self._metrics, warn=self._warn
         )
@@ -190,9 +190,9 @@ class AgentParts:
             self._keeper.known_node,
             metrics=self._metrics,
             sync_frequency_s=config.sync_frequency_s,
-            is_paced=config.pace == KUBERNETES,
+            is_paced=config.pace == KUBERNETES_PACE,
             pod_pids=config.pod_pids_limit,
-            memory=Memory.open(config.memory_dir, config.data_dir),
+            memory=MemoryVolumes.open(config.memory_dir, config.data_dir),
             cluster_dns=cluster_dns,
             name_server=name_server,
             pod_dns=config.cluster_dns,
@@ -232,7 +232,7 @@ class AgentParts:
             env,
             self._workers,
             stats,
-            Access(config, env, client),
+            AccessControl(config, env, client),
             node=host.node_network,
             address_map=platform.address_map,
             release=client.release,
@@ -301,14 +301,16 @@ class Agent(AgentParts):
         try:
             for driver in self._drivers.values():
                 await driver.prepare()
-            why = self._drivers[DEFAULT].capabilities.refusals.get('network')
+            why = self._drivers[DEFAULT_DRIVER].capabilities.refusals.get('network')
             if config.pod_network == 'private' and why:
                 raise BadSetting(f'--pod-network private needs network namespaces and packet rules, but {why}')
-            await self._images.prepare(self._drivers[DEFAULT].capabilities.refusals.get('images', ''))
-            can = self._drivers[DEFAULT].capabilities
+            await self._images.prepare(self._drivers[DEFAULT_DRIVER].capabilities.refusals.get('images', ''))
+            can = self._drivers[DEFAULT_DRIVER].capabilities
             private = config.pod_network == 'private'
-            rows = table(can, self._images.refusal, self._env.disk, private=private, why_traced=self._why_traced)
-            keeper.annotations[CAPABILITIES] = encoded(rows)
+            rows = capability_rows(
+                can, self._images.refusal, self._env.disk, private=private, why_traced=self._why_traced
+            )
+            keeper.annotations[CAPABILITIES_ANNOTATION] = encode_rows(rows)
             images = self._image_routes(self._images_in_use)
             await server.start(*images, *self._logs.routes, *self._volumes.routes)
             keeper.port = server.port
@@ -359,12 +361,12 @@ class Agent(AgentParts):
             'stats': self._collector.run,
             'eviction': self._eviction.run,
             'image garbage': self._garbage.run,
-            'memory limits': Watchdog(self._env, self._workers.states).run,
+            'memory limits': MemoryWatchdog(self._env, self._workers.states).run,
             'mirror pods': self._mirrors.run,
             **self._logs.tasks,
             **self._device_tasks,
         }
-        if self._config.labels.get(STORE) != SIMULATED:
+        if self._config.labels.get(STORE_KEY) != SIMULATED_STORE:
             with suppress(OSError):  # the task tries again and reports the error
                 self._volumes.open()  # now, so that the node registers with the label of its store
             tasks['volumes'] = self._volumes.run
@@ -413,7 +415,7 @@ class Agent(AgentParts):
 
     async def _known(self, ready: Callable[[], None]) -> None:
         await self._keeper.registered.wait()
-        for reason, text in notices(self._drivers[DEFAULT].capabilities):
+        for reason, text in node_warnings(self._drivers[DEFAULT_DRIVER].capabilities):
             self._emit('Normal', reason, text)
         await self._keeper.leased.wait()
         await self._manager.adopted()

@@ -13,8 +13,8 @@ from kclient.informer import Informer
 from kcore import routine
 from kcore.meta.objects import annotations_of
 from knode.node.config import NodeConfig
-from knode.node.devices.declared import Device, devices_of, load
-from knode.node.devices.publisher import Publisher
+from knode.node.devices.declared import Device, devices_of, load_device_groups
+from knode.node.devices.publisher import SlicePublisher
 from knode.pods.devices.claims import Claims
 from knode.pods.devices.naming import DECLARED_LABEL, id_of
 from knode.pods.workers import Workers
@@ -39,14 +39,14 @@ class DeclaredDevices:
         has_files: bool,
     ) -> None:
         """Load the devices. has_files: false for a simulated machine, where every path exists. Raises BadSetting."""
-        groups = load(config.devices, client.env)
+        groups = load_device_groups(config.devices, client.env)
         claims.declared = {id_of(one.driver, one.pool, one.name): one for one in devices_of(groups, config.name)}
         self._name = config.name
         self._node = node
         self._claims = claims
         self._workers = workers
         self._has_files = has_files and any(device.files for device in claims.declared.values())
-        self._publisher = Publisher(
+        self._publisher = SlicePublisher(
             client,
             groups,
             node,

@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from kclient.api import Client
 from kclient.errors import ClientError
 from kclient.kubeconfig import ClientConfig
-from kcore.contracts.jointoken import SIGNATURE, JoinToken, vouched
+from kcore.contracts.jointoken import SIGNATURE_PREFIX, JoinToken, is_signed_by
 from kcore.contracts.revocation import BACKDATE
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS
@@ -55,7 +55,7 @@ class Invitation:
 
 
 @dataclass(frozen=True, slots=True)
-class Discovery:
+class DiscoveredCluster:
     """What a joining machine has learned about an authenticated cluster."""
 
     token: JoinToken
@@ -66,7 +66,7 @@ class Discovery:
     """The data of the ConfigMap cluster-info. The token's signature covers only its entry `kubeconfig`."""
 
 
-async def discover(invitation: Invitation, env: Env) -> Discovery:
+async def discover_cluster(invitation: Invitation, env: Env) -> DiscoveredCluster:
     """Find and authenticate the cluster of an invitation. Raises JoinError."""
     token = JoinToken.parse(invitation.token)
     if token is None:
@@ -76,13 +76,13 @@ async def discover(invitation: Invitation, env: Env) -> Discovery:
     content = data.get('kubeconfig', '')
     ahead = env.clock.wall() - their_time
     authority = authority_of(content)
-    if not vouched(content, data.get(f'{SIGNATURE}{token.id}', ''), token.bearer):
+    if not is_signed_by(content, data.get(f'{SIGNATURE_PREFIX}{token.id}', ''), token.bearer):
         raise JoinError(_rejection(token, where, authority, their_time))
     if abs(ahead) >= BACKDATE:
         how = f'{abs(ahead).total_seconds() / 60:.0f} minutes {"ahead of" if ahead.days >= 0 else "behind"}'
         raise JoinError(f'the clock of this machine is {how} that of {where}; synchronize them, with NTP for example')
     servers = servers_of(content) or invitation.servers
-    return Discovery(token, authority, ClientConfig(servers, authority, token=token.bearer), data)
+    return DiscoveredCluster(token, authority, ClientConfig(servers, authority, token=token.bearer), data)
 
 
 def _rejection(token: JoinToken, where: str, authority: bytes, now: datetime) -> str:
@@ -121,12 +121,12 @@ async def read_cluster_info(client: Client) -> tuple[dict[str, str], datetime]:
         data = {key: str(value) for key, value in body['data'].items()}
         return data, parsedate_to_datetime(date).astimezone(UTC) if date else client.env.clock.wall()
     except (ClientError, aiohttp.ClientError, TimeoutError) as e:
-        raise JoinError(unreachable(where, e.__cause__ or e)) from e
+        raise JoinError(explain_unreachable(where, e.__cause__ or e)) from e
     except (ValueError, KeyError, TypeError, AttributeError) as e:
         raise JoinError(f'{where} is not a Kubernetes API server') from e
 
 
-def unreachable(where: str, error: BaseException) -> str:
+def explain_unreachable(where: str, error: BaseException) -> str:
     """Why a connection failed, with a remedy."""
     cause = error.os_error if isinstance(error, aiohttp.ClientConnectorError) else error
     if isinstance(cause, socket.gaierror):

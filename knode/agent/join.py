@@ -32,7 +32,7 @@ from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_time
-from knode.agent.discovery import Discovery, Invitation, JoinError, authority_of, discover
+from knode.agent.discovery import DiscoveredCluster, Invitation, JoinError, authority_of, discover_cluster
 
 log = structlog.get_logger('knode.join')
 
@@ -83,9 +83,9 @@ class Credentials:
 
     async def join(self, invitation: Invitation) -> None:
         """Discover the cluster and obtain the node's credentials. Raises JoinError."""
-        await self.request(await discover(invitation, self._env))
+        await self.request(await discover_cluster(invitation, self._env))
 
-    async def request(self, found: Discovery) -> None:
+    async def request(self, found: DiscoveredCluster) -> None:
         """Obtain the first certificates. Raises JoinError."""
         self._env.disk.mkdir(self._pki)
         self._env.disk.replace(self.authority, found.authority, mode=0o644)
@@ -208,7 +208,7 @@ class Credentials:
 
     def _require_valid(self, what: str, pem: bytes) -> None:
         """Raise JoinError for a certificate that a wrong clock has dated. It would lock this node out."""
-        begins, ends = certificates.validity(pem)
+        begins, ends = certificates.validity_period(pem)
         now = self._env.clock.wall()
         if not begins <= now < ends:
             dates = f'from {format_time(begins)} to {format_time(ends)}, and it is {format_time(now)} here'

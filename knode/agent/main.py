@@ -28,21 +28,21 @@ from knode.images.settings import open_images
 from knode.localvolumes import ownership
 from knode.logs.directory import LogDirectory
 from knode.network.netns.networks import PodNetworks
-from knode.network.netns.node import Private
+from knode.network.netns.node import PrivateNetworkSettings
 from knode.network.traced import AnyNetworks, TracedNetwork
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
 from knode.node.linux import inheritance, userns
 from knode.node.linux.loopback import AddressMap
-from knode.node.machine import describe, short_hash
-from knode.node.release import remember
+from knode.node.machine import describe_machine, short_hash
+from knode.node.release import persist_gates
 from knode.pods.checkpoint import Checkpoints
 from knode.pods.metrics import KubeletMetrics
 from knode.pods.stats.network import addresses_with_sockets
 from knode.runtime import delegation
 from knode.runtime.cgroups import Cgroups
-from knode.runtime.choice import Choice, choose_for_node
-from knode.runtime.driver import DEFAULT
+from knode.runtime.choice import SandboxChoice, choose_for_node
+from knode.runtime.driver import DEFAULT_DRIVER
 from knode.runtime.process import ProcessDriver
 from knode.runtime.registry import make_drivers
 from knode.runtime.shim.refusal import ImageRefusal
@@ -88,7 +88,7 @@ def _pass_nothing_on(data_dir: Path) -> None:
             inheritance.pass_nothing_on(directory)
 
 
-async def _choose_sandbox(config: NodeConfig, env: Env) -> Choice:
+async def _choose_sandbox(config: NodeConfig, env: Env) -> SandboxChoice:
     """The sandbox of an agent with these settings. Raises BadSetting."""
     store = config.layer_store  # a node without registries needs it too, for loaded and built images
     trial = start_detached('trial', env.disk.offload(choose_for_node, config.sandbox, store, config.machine_programs))
@@ -131,7 +131,7 @@ async def serve(
     env.disk.mkdir(data_dir, 0o700)
     env.disk.mkdir(data_dir / 'pods', 0o700)
     client.release.assumed_gates = config.feature_gates
-    remember(client.release, env.disk, data_dir)
+    persist_gates(client.release, env.disk, data_dir)
     config = config.model_copy(update={'data_dir': data_dir})
     platform = _this_machine(config, env, client)
     agent = Agent(config, env, client, metrics or KubeletMetrics(), handover, platform=platform, why_traced=why_traced)
@@ -147,7 +147,7 @@ def _pod_networks(config: NodeConfig, env: Env, client: Client, pool: AddressPoo
     private = None
     if pool.private:
         services = ip_ranges(config.service_cidr)
-        private = Private(config.name, lambda: pool.node, pool.private, services, pool.addresses_of)
+        private = PrivateNetworkSettings(config.name, lambda: pool.node, pool.private, services, pool.addresses_of)
     return PodNetworks(env, short_hash(min(client.config.servers)), userns.in_use(), private)
 
 
@@ -177,10 +177,10 @@ def _this_machine(config: NodeConfig, env: Env, client: Client) -> Platform:
     address_map = networks.map if isinstance(networks, TracedNetwork) else AddressMap()
     _postpone_used_addresses(pool, address_map)
     drivers = make_drivers(env, _control_groups(config, env), networks, traced=config.is_traced)
-    machine = describe(config, env)
+    machine = describe_machine(config, env)
     logs = LogDirectory(config.data_dir / 'log')
     root = None
-    driver = drivers[DEFAULT]
+    driver = drivers[DEFAULT_DRIVER]
     if config.pod_network == 'private' and isinstance(driver, ProcessDriver):
         from knode.runtime.node_root import NodeRoot  # noqa: PLC0415 — only this mode needs it
         from knode.runtime.traced_root import TracedNodeRoot  # noqa: PLC0415

@@ -16,7 +16,7 @@ from kclient.informer import Informer, strip_managed_fields
 from kcore.contracts.clusterdns import NAMESPACE, PORT, SERVICE
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.nat64 import in_family
-from kcore.env.net import connected
+from kcore.env.net import connect_or_close
 from kcore.ip import IPV4, IPV6, families_of, family_of, ip_ranges, split_address
 from kcore.meta.addresses import cluster_ips
 from kcore.meta.gvk import NAMESPACES
@@ -24,11 +24,11 @@ from kcore.meta.objects import Obj, key_of, spec_of
 from kcore.tasks import first
 from knode.network.dns.clusterset import ClusterSetZone
 from knode.network.dns.extras import ExtraNames, Outsiders
-from knode.network.dns.forward import Forwarder, dial
+from knode.network.dns.forward import DnsForwarder, dial
 from knode.network.dns.server import DnsServer
-from knode.network.dns.settings import Settings
-from knode.network.dns.zone import Sources, Zone, backends
-from knode.network.known import Known
+from knode.network.dns.settings import DnsSettings
+from knode.network.dns.zone import Zone, ZoneSources, ready_backends
+from knode.network.known import PersistedInformers
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.listeners import Listeners
 from knode.network.proxy.proxier import SERVICE_INDEX
@@ -60,7 +60,7 @@ class NameService:
         self,
         config: NodeConfig,
         client: Client,
-        known: Known,
+        known: PersistedInformers,
         *,
         services: Informer,
         slices: Informer,
@@ -79,7 +79,7 @@ class NameService:
         self._informers = services, slices, namespaces
         services.store.add_indexer(ADDRESS_INDEX, cluster_ips)
         ranges = (config.cluster_cidr, config.service_cidr) if config.pod_network == 'private' else ()
-        self._sources = sources = Sources(
+        self._sources = sources = ZoneSources(
             service=services.store.get,
             service_at=lambda ip: services.store.by_index(ADDRESS_INDEX, ip),
             slices=lambda key: slices.store.by_index(SERVICE_INDEX, key),
@@ -92,14 +92,14 @@ class NameService:
         zone = Zone(
             sources, config.cluster_domain, address, ClusterSetZone(services.store, slices.store, sources, address)
         )
-        forwarder = Forwarder(self._servers_of_machine, self._connect)
+        forwarder = DnsForwarder(self._servers_of_machine, self._connect)
         family = IPV4 if IPV4 in families_of(config.cluster_cidr) else IPV6
         machine = in_family(family, config.host_address or split_address(config.listen)[0])
         self._server = DnsServer(self._env, zone, forwarder, registry, machine)
         self._server.names.registry_address = partial(address_of, self._env.disk, config.registry_names)
         self._changed = asyncio.Event()
         services.on_change(self._on_service)
-        settings = Settings(config, client, self._server.names, nodes)
+        settings = DnsSettings(config, client, self._server.names, nodes)
         self.tasks: Tasks = {'watch namespaces': watch.run, 'extra names': settings.run}
         """The tasks that talk to the API."""
         self.servers: Tasks = {'name server': self._serve}
@@ -168,8 +168,8 @@ class NameService:
             return await (networks.connect(host, port, kind=kind) if IPV4.is_address(host) else dial(host, port, kind))
         try:
             if networks is not None and networks.node is not None and networks.node.covers(host):
-                return await connected(await networks.node.socket(family_of(host), kind), host, port)
-            found = [*backends(self._sources, host, port, 'TCP' if kind == socket.SOCK_STREAM else 'UDP')]
+                return await connect_or_close(await networks.node.socket(family_of(host), kind), host, port)
+            found = [*ready_backends(self._sources, host, port, 'TCP' if kind == socket.SOCK_STREAM else 'UDP')]
             if found:
                 host, port = self._env.rng.choice(found)
             if networks is not None and networks.has(host):

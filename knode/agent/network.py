@@ -18,8 +18,8 @@ from kcore.contracts.balancer import LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION
 from kcore.contracts.clusterdns import ADDRESS_ANNOTATION, PORT
 from kcore.contracts.clusterset import CARRIER_ANNOTATION
 from kcore.contracts.gap_recorder import GapRecorder
-from kcore.contracts.pace import KUBERNETES, SERVICE
-from kcore.contracts.private import Published, api_address
+from kcore.contracts.pace import KUBERNETES_PACE, SERVICE
+from kcore.contracts.private import PublishedPort, api_address
 from kcore.contracts.simulation import REAL_NODES
 from kcore.env import Env
 from kcore.ip import IPV4, join_address, split_address
@@ -28,19 +28,19 @@ from kcore.meta.objects import labels_of
 from kcore.tasks import start_detached, start_restarting, stop
 from knode.agent.names import NAMED_INDEX, NameService, Tasks
 from knode.network.dns.zone import named_addresses
-from knode.network.known import Known
+from knode.network.known import PersistedInformers
 from knode.network.mesh.clusterset import PORT_OFFSET, ClusterSet
 from knode.network.mesh.peers import CARRIER_OFFSET
 from knode.network.netns.networks import PodNetworks
 from knode.network.netns.uplink import VXLAN_PORT
-from knode.network.policy.enforcer import Enforcer
+from knode.network.policy.enforcer import PolicyEnforcer
 from knode.network.policy.saved import SavedEgress
-from knode.network.policy.unenforced import Unenforced
+from knode.network.policy.unenforced import UnenforcedPolicyWarner
 from knode.network.proxy.listeners import Listeners
-from knode.network.proxy.model import POD, Address
-from knode.network.proxy.plan import EVERYWHERE, ZONE_LABEL, Facts
+from knode.network.proxy.model import POD_KEY_PREFIX, Address
+from knode.network.proxy.plan import ANY_ADDRESS, ZONE_LABEL, NodeFacts
 from knode.network.proxy.podside import PodSide
-from knode.network.proxy.ports import reason
+from knode.network.proxy.ports import explain_listen_error
 from knode.network.proxy.proxier import SERVICE_INDEX, Proxier, service_of
 from knode.network.proxy.sockets import lowest_port, may_listen
 from knode.network.traced import AnyNetworks, TracedNetwork
@@ -81,7 +81,7 @@ def reserved_addresses(config: NodeConfig, servers: Sequence[str]) -> frozenset[
     if _faces_other_machines(config):
         found.add((node, VXLAN_PORT))
     return frozenset(
-        (ip, port) for host, port in found for ip in ((node, LOCALHOST) if host == EVERYWHERE else (host,))
+        (ip, port) for host, port in found for ip in ((node, LOCALHOST) if host == ANY_ADDRESS else (host,))
     )
 
 
@@ -115,8 +115,8 @@ class ServiceNetwork:
         self._env = env
         self._keeper = keeper
         self._pool = pool
-        self._published = tuple(map(Published.parse, config.publish))
-        self._known = known = Known(client, config.data_dir, restores=not listeners.shared)
+        self._published = tuple(map(PublishedPort.parse, config.publish))
+        self._known = known = PersistedInformers(client, config.data_dir, restores=not listeners.shared)
         indexers = {SERVICE_INDEX: service_of, NAMED_INDEX: named_addresses}
         slices = Informer(client, ENDPOINTSLICES, transform=strip_managed_fields)
         self._slices = known.mirror(slices, indexers)
@@ -143,7 +143,7 @@ class ServiceNetwork:
             machines=self._links,
             listeners=listeners,
             traced=self._traced,
-            min_sync_s=SERVICE.seconds if config.pace == KUBERNETES else 0.0,
+            min_sync_s=SERVICE.seconds if config.pace == KUBERNETES_PACE else 0.0,
         )
         client.progress.track('Service proxy', self._proxier.has_work)
         keeper.informer.on_change(lambda old, new: self._proxier.look())
@@ -232,10 +232,10 @@ class ServiceNetwork:
             return None
 
         def named(uid: str) -> str:
-            return f'{POD}{workers[uid].state.key if uid in workers else uid}'
+            return f'{POD_KEY_PREFIX}{workers[uid].state.key if uid in workers else uid}'
 
         policies = Informer(client, NETWORKPOLICIES, transform=strip_managed_fields)
-        enforcer = Enforcer(
+        enforcer = PolicyEnforcer(
             self._env,
             self._traced or self._networks,
             pool,
@@ -250,7 +250,7 @@ class ServiceNetwork:
         self._tasks |= {
             'watch network policies': policies.run,
             'network policies': enforcer.run,
-            'unenforced policies': Unenforced(
+            'unenforced policies': UnenforcedPolicyWarner(
                 client,
                 self._events,
                 workers,
@@ -311,19 +311,22 @@ class ServiceNetwork:
         try:
             may_listen((address, PORT))
         except OSError as e:
-            log.warning('pods ask the name servers of the machine', err=f'{join_address(address, PORT)}: {reason(e)}')
+            log.warning(
+                'pods ask the name servers of the machine',
+                err=f'{join_address(address, PORT)}: {explain_listen_error(e)}',
+            )
             return '', self._config.dns_listen or ''
         return address, join_address(address, PORT)
 
     def _on_facts(self) -> None:
         self._proxier.look()
 
-    def _facts(self) -> Facts:
+    def _facts(self) -> NodeFacts:
         zone = labels_of(self._keeper.known_node() or {}).get(ZONE_LABEL, '')
         balancer = split_address(self._config.api_balancer) if self._config.api_balancer else None
         servers = self._mesh.servers if self._mesh else ()
         read_only = [split_address(text)[1] for text in (self._config.read_only_listen,) if text]
-        return Facts(
+        return NodeFacts(
             self._config.name,
             self._keeper.address,
             zone,

@@ -16,7 +16,7 @@ from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
 from knode.node.linux.loopback import AddressMap
 from knode.node.status import Machine
-from knode.node.thresholds import Level
+from knode.node.thresholds import SignalLevel
 from knode.pods.checkpoint import Checkpoints
 from knode.pods.stats.collector import ReadHost, read_host
 from knode.runtime.driver import RuntimeDriver
@@ -36,7 +36,7 @@ class Platform:
     checkpoints: Checkpoints
     pool: AddressPool
     read_host: ReadHost = read_host
-    disk_level: Callable[[], Level] | None = None
+    disk_level: Callable[[], SignalLevel] | None = None
     """A function that measures a simulated disk; None to measure the real file system and process table."""
     root: Path | None = None
     """The directory that stands for `/` in host paths."""

@@ -11,22 +11,22 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from kcore.contracts.localvolumes import SIMULATED, STORE
+from kcore.contracts.localvolumes import SIMULATED_STORE, STORE_KEY
 from kcore.contracts.programs import is_machine_program
 from kcore.env import Clock, Env
 from kcore.meta.objects import Obj
 from knode.agent.platform import Platform, address_pool
 from knode.images.catalogue import Image
-from knode.images.reference import parse
+from knode.images.reference import parse_reference
 from knode.images.store import ImageStore
 from knode.node.config import NodeConfig
 from knode.node.errors import ImageError
 from knode.node.status import SIMULATED_DISK_BYTES, simulated_machine
-from knode.node.thresholds import Level
+from knode.node.thresholds import SignalLevel
 from knode.pods.checkpoint import Checkpoint, Checkpoints
-from knode.pods.stats.model import Reading
-from knode.runtime.driver import DEFAULT
-from knode.runtime.scripts import Program, program_of
+from knode.pods.stats.model import UsageReading
+from knode.runtime.driver import DEFAULT_DRIVER
+from knode.runtime.scripts import SimulatedProgram, program_of
 from knode.runtime.simulated import SavedPod, SimulatedDriver
 
 SETTINGS: Mapping[str, Any] = {
@@ -37,7 +37,7 @@ SETTINGS: Mapping[str, Any] = {
     'log_store_size': '0',
     'image_gc_high_threshold': 100,
     'image_sources': ('catalogue',),
-    'labels': {STORE: SIMULATED},
+    'labels': {STORE_KEY: SIMULATED_STORE},
 }
 """The `NodeConfig` settings of a simulated machine."""
 
@@ -54,7 +54,7 @@ class Saved:
 class SimulatedMachine:
     """A simulated machine. It keeps its pods' records when its agent ends, as a disk would."""
 
-    def __init__(self, config: NodeConfig, env: Env, programs: Mapping[str, Program], saved: Saved) -> None:
+    def __init__(self, config: NodeConfig, env: Env, programs: Mapping[str, SimulatedProgram], saved: Saved) -> None:
         self._config = config
         self._env = env
         self._programs = programs
@@ -80,18 +80,18 @@ class SimulatedMachine:
         machine = simulated_machine(config.name, config.cpu, config.memory, config.pods, self._boots)
         return Platform(
             machine,
-            dict.fromkeys((DEFAULT, self.driver.name), self.driver),
+            dict.fromkeys((DEFAULT_DRIVER, self.driver.name), self.driver),
             _Images(self._env, config.data_dir / 'images', self._programs),
             self._checkpoints,
             address_pool(config),
             _idle_host,
-            lambda: Level(0 if self.disk_full else SIMULATED_DISK_BYTES, SIMULATED_DISK_BYTES),
+            lambda: SignalLevel(0 if self.disk_full else SIMULATED_DISK_BYTES, SIMULATED_DISK_BYTES),
             config.data_dir / 'root',
         )
 
 
-def _idle_host(clock: Clock) -> tuple[Reading, Reading]:
-    nothing = Reading(clock.wall(), clock.monotonic(), 0, 0)
+def _idle_host(clock: Clock) -> tuple[UsageReading, UsageReading]:
+    nothing = UsageReading(clock.wall(), clock.monotonic(), 0, 0)
     return nothing, nothing
 
 
@@ -116,13 +116,13 @@ class _Checkpoints(Checkpoints):
 
 
 class _Images(ImageStore):
-    def __init__(self, env: Env, root: Path, programs: Mapping[str, Program]) -> None:
+    def __init__(self, env: Env, root: Path, programs: Mapping[str, SimulatedProgram]) -> None:
         super().__init__(env, root)
         self._programs = programs
 
     def find(self, reference: str, *, stand_in: bool = True) -> Image:
         if not is_machine_program(reference):
-            parse(reference)
+            parse_reference(reference)
         problem = program_of(self._programs, reference).pull_error
         if problem:
             raise ImageError(problem)

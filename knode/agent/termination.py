@@ -14,7 +14,7 @@ from pathlib import Path
 import structlog
 
 from kcore.env import Env
-from kcore.features.gates import announced
+from kcore.features.gates import parse_announced_gates
 from kcore.meta.objects import Obj
 from kcore.tasks import start
 from knode.node.errors import ShimError
@@ -22,7 +22,7 @@ from knode.node.release import saved_gates
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.hooks import HookFailed, run_hook
 from knode.pods.model import SIGNAL_GRACE_S, containers_of
-from knode.pods.paths import Paths
+from knode.pods.paths import PodPaths
 from knode.pods.state import PodState
 from knode.runtime.driver import ContainerRecord
 from knode.runtime.process import ProcessDriver
@@ -35,15 +35,17 @@ def needs_order(pod: Obj) -> bool:
     return any(kind == 'sidecar' or (c.get('lifecycle') or {}).get('preStop') for c, kind in containers_of(pod['spec']))
 
 
-class Termination:
+class PodTermination:
     def __init__(self, env: Env, directory: Path, checkpoint: Checkpoint, grace_s: float) -> None:
         assert checkpoint.handle is not None, 'the pod has a shim'
         # The data directory may have moved. The pod's own network was served by the agent, and is left alone.
         self._handle = replace(checkpoint.handle, directory=str(directory), own_network=False)
         self._env = env
         self._driver = ProcessDriver(env)
-        self._state = PodState(replace(checkpoint, handle=self._handle), Paths(directory), self._driver, checkpoint.pod)
-        self._gates = saved_gates(env.disk, directory.parent.parent) or announced('')
+        self._state = PodState(
+            replace(checkpoint, handle=self._handle), PodPaths(directory), self._driver, checkpoint.pod
+        )
+        self._gates = saved_gates(env.disk, directory.parent.parent) or parse_announced_gates('')
         self._deadline = env.clock.monotonic() + grace_s
         self._changed = asyncio.Event()
 

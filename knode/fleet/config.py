@@ -8,7 +8,7 @@ from typing import Annotated, Any, Literal
 from kcore.contracts.simulation import NODES_MAX, node_name, nodes_of, simulator_of
 from kcore.meta import quantity
 from kcore.settings import Config, Field, relation
-from kcore.validation import After
+from kcore.validation import CheckedBy
 
 
 def _amount(text: str) -> str:
@@ -26,8 +26,8 @@ class FleetConfig(Config):
     nodes: int = Field(ge=1, le=NODES_MAX, description='Simulated nodes of the whole cluster.')
     number: int = Field(1, ge=1, description='Which thousand of them this process runs.')
     taint: bool = Field(False, description='Give the nodes the taint kubeling.dev/simulated:NoSchedule.')
-    cpu: Annotated[str, After(_amount)] = Field('32', description='CPU capacity of each node.')
-    memory: Annotated[str, After(_amount)] = Field('256Gi', description='Memory capacity of each node.')
+    cpu: Annotated[str, CheckedBy(_amount)] = Field('32', description='CPU capacity of each node.')
+    memory: Annotated[str, CheckedBy(_amount)] = Field('256Gi', description='Memory capacity of each node.')
     pods: int = Field(110, ge=1, le=250, description='Pod capacity of each node.')
     devices: tuple[str | dict[str, Any], ...] = Field(
         (),

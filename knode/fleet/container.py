@@ -16,14 +16,14 @@ from kcore.env import Env
 from kcore.meta.objects import Obj, annotations_of, get_path, status_of
 from kcore.meta.times import parse_time
 from knode.pods import impossible
-from knode.pods.model import BACKOFF_CAP_S, SIGNAL_GRACE_S, WHERE, ContainerKind, ProbeResults, Start, Stop
+from knode.pods.model import BACKOFF_CAP_S, SIGNAL_GRACE_S, SPEC_FIELD_OF_KIND, ContainerKind, ProbeResults, Start, Stop
 from knode.pods.plan import BACKOFF_BASE_S
 from knode.pods.restarts import RESTARTING_ALL
 from knode.pods.sizes import size_facts
 from knode.runtime import scripts
-from knode.runtime.driver import NS, ContainerRecord, ContainerSpec
-from knode.runtime.facts import Facts
-from knode.runtime.simulated_container import Attempt, State, launched
+from knode.runtime.driver import NS_PER_SECOND, ContainerRecord, ContainerSpec
+from knode.runtime.facts import AttemptFacts
+from knode.runtime.simulated_container import AttemptState, SimulatedAttempt, record_after_start
 
 SANDBOX = 'simulated'
 _NO_PROCESS = ContainerSpec(id='', name='', attempt=0, argv=(), env={}, cwd='', log='')
@@ -37,14 +37,14 @@ class Container:
         self._env = env
         self._changed = changed
         self._script = scripts.for_start(annotations_of(pod), spec['name'], kind)
-        self._attempt: Attempt | None = None
+        self._attempt: SimulatedAttempt | None = None
         self._previous: tuple[ContainerRecord, ...] = ()
         self._passed_startup = False
         self._start_at: float | None = None
         self._signal_at: float | None = None
         self._failing_since: float | None = None
         """When the container began to fail its liveness check, in wall seconds like the two times above."""
-        for known in status_of(pod).get(f'{WHERE[kind][:-1]}Statuses') or ():
+        for known in status_of(pod).get(f'{SPEC_FIELD_OF_KIND[kind][:-1]}Statuses') or ():
             if known['name'] == spec['name']:
                 self._resume(pod['spec'], known)
 
@@ -81,7 +81,7 @@ class Container:
         facts = replace(facts, post_start_error=impossible.hook_error(self._spec, 'postStart'))
         record = ContainerRecord(self._env.new_uid().replace('-', ''), self._spec['name'], action.attempt, facts=facts)
         why = impossible.start_error(pod_spec, self._spec, env={}, files={})
-        self._begin(launched(record, {'start-error': why} if why else self._script, int(now * NS)))
+        self._begin(record_after_start(record, {'start-error': why} if why else self._script, int(now * NS_PER_SECOND)))
         return True
 
     def stop(self, action: Stop, since: float, now: float) -> None:
@@ -110,18 +110,22 @@ class Container:
         self._previous = self.records()[-1:]
         self._start_at = self._signal_at = self._failing_since = None
         self._passed_startup = 'startupProbe' not in self._spec
-        self._attempt = Attempt(State(_NO_PROCESS, record, self._script), self._env.clock, self._changed)
+        self._attempt = SimulatedAttempt(
+            AttemptState(_NO_PROCESS, record, self._script), self._env.clock, self._changed
+        )
         self._attempt.arm()
 
     def _note(self, **facts: Any) -> None:
         assert self._attempt is not None
         self._attempt.annotate(facts)
 
-    def _facts(self, pod_spec: Obj, source: Obj, backoff_s: float, number: int) -> Facts:
+    def _facts(self, pod_spec: Obj, source: Obj, backoff_s: float, number: int) -> AttemptFacts:
         """The facts of an attempt, built from the container's spec or status. number: its round."""
         image = source.get('image', '')
         image_id = f'sha256:{hashlib.sha256(image.encode()).hexdigest()}'
-        return Facts(image, image_id, self._kind, SANDBOX, backoff_s, round=number, **size_facts(pod_spec, source))
+        return AttemptFacts(
+            image, image_id, self._kind, SANDBOX, backoff_s, round=number, **size_facts(pod_spec, source)
+        )
 
     def _resume(self, pod_spec: Obj, known: Obj) -> None:
         """Restore the last two attempts from the status. The back-off is estimated from the number of restarts."""
@@ -187,11 +191,11 @@ class Container:
 
     def _after_start(self, delay_s: float) -> float:
         """The wall time `delay_s` after the attempt's start; 0 without a delay."""
-        return self.records()[-1].started_ns / NS + delay_s if delay_s else 0.0
+        return self.records()[-1].started_ns / NS_PER_SECOND + delay_s if delay_s else 0.0
 
     def _sleep_s(self, hook: str) -> float:
         return float(get_path(self._spec, f'lifecycle.{hook}.sleep.seconds') or 0)
 
 
 def _ns(stamp: str | None) -> int:
-    return int(parse_time(stamp).timestamp()) * NS if stamp else 0
+    return int(parse_time(stamp).timestamp()) * NS_PER_SECOND if stamp else 0

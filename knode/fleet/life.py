@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from kcore.contracts.clusterdns import DOMAIN
+from kcore.contracts.clusterdns import CLUSTER_DOMAIN
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import Gap
 from kcore.env import Env
@@ -20,23 +20,23 @@ from knode.node.addresses import AddressPool
 from knode.pods import impossible, sizes
 from knode.pods.deadline import DEADLINE_EXCEEDED
 from knode.pods.model import (
-    CREATING,
+    CONTAINER_CREATING,
     Action,
     CloseSandbox,
     OpenSandbox,
     PodFailure,
+    PodView,
     Resize,
     Start,
     Stop,
-    View,
-    Wait,
+    WaitingReason,
     containers_of,
     deletion_grace_s,
 )
-from knode.pods.plan import decide
-from knode.pods.restarts import with_round
-from knode.pods.status import TERMINAL_PHASES, Place, status
-from knode.pods.statuses import Statuses
+from knode.pods.plan import decide_actions
+from knode.pods.restarts import with_restart_round
+from knode.pods.status import TERMINAL_PHASES, PodPlacement, pod_status
+from knode.pods.statuses import StatusQueue
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class Site:
     """The state and services that all pods of one simulated node share."""
 
     env: Env
-    statuses: Statuses
+    statuses: StatusQueue
     host_ips: tuple[str, ...]
     addresses: AddressPool
     gaps: GapRecorder
@@ -69,7 +69,7 @@ class Life:
         self._done = False
         self._timer: asyncio.Handle | None = None
         self._containers: dict[str, Container] = {}
-        self._waits: dict[str, Wait] = {}
+        self._waits: dict[str, WaitingReason] = {}
         """Why containers can never be started, by name."""
         site.addresses.adopt(uid_of(pod), self._address)
         self._follow_spec()
@@ -125,8 +125,8 @@ class Life:
             self._failure = DEADLINE_EXCEEDED
         while True:
             view = self._view(now)
-            decision = decide(view)
-            if decision.restarts_a_container and self._reported != status(view, self._place()):
+            decision = decide_actions(view)
+            if decision.restarts_a_container and self._reported != pod_status(view, self._place()):
                 self._report(view, done=False)
                 self._wake(0.001)  # the sender takes this status before the next one replaces it
                 return
@@ -138,7 +138,7 @@ class Life:
         if self._timer is None and (due := [at for at in times if at is not None and now < at < math.inf]):
             self._wake(min(due) - now + 0.001)
 
-    def _enforce_memory_limits(self, view: View) -> None:
+    def _enforce_memory_limits(self, view: PodView) -> None:
         running = {r.name: r for r in view.running()}
         used = {r.id: self._containers[name].memory_bytes for name, r in running.items()}
         for record, _ in sizes.suspects(view.spec, running, used) if any(used.values()) else ():
@@ -150,10 +150,10 @@ class Life:
             return None
         return parse_time(self._start_time).timestamp() + float(limit)
 
-    def _view(self, now: float) -> View:
+    def _view(self, now: float) -> PodView:
         records = {name: container.records() for name, container in self._containers.items()}
         running = {rs[-1].id: self._containers[name] for name, rs in records.items() if rs and rs[-1].running}
-        view = View(
+        view = PodView(
             self.pod,
             records,
             now,
@@ -167,9 +167,9 @@ class Life:
         if sizes.is_resizing(view):
             used = {r.name: self._containers[r.name].memory_bytes for r in view.running()}
             view = replace(view, resize_error=sizes.below_usage(sizes.lowered_limits(view.spec, view.running()), used))
-        return with_round(view)
+        return with_restart_round(view)
 
-    def _perform(self, action: Action, view: View) -> bool:
+    def _perform(self, action: Action, view: PodView) -> bool:
         """Carry out an action. Returns whether the view is now outdated."""
         site = self._site
         match action:
@@ -194,29 +194,29 @@ class Life:
     def _open_sandbox(self) -> None:
         site = self._site
         spec = self.pod['spec']
-        why = impossible.volume_error(spec) or impossible.sandbox_error(self.pod, DOMAIN)
+        why = impossible.volume_error(spec) or impossible.sandbox_error(self.pod, CLUSTER_DOMAIN)
         if why:  # these nodes emit no events, so the status tells the cause
-            self._waits = dict.fromkeys(self._containers, Wait(CREATING, why, retry_at=math.inf))
+            self._waits = dict.fromkeys(self._containers, WaitingReason(CONTAINER_CREATING, why, retry_at=math.inf))
             return
         self._address = site.host_ips[0] if spec.get('hostNetwork') else site.addresses.take(uid_of(self.pod))
         self._sandbox = SANDBOX
 
-    def _start(self, action: Start, view: View) -> bool:
+    def _start(self, action: Start, view: PodView) -> bool:
         """Start a container, or note why it waits. Returns whether the view is now outdated."""
         name = action.container['name']
         why = impossible.config_error(self.pod, action.container)
         if why:
-            self._waits[name] = Wait('CreateContainerConfigError', why, retry_at=math.inf)
+            self._waits[name] = WaitingReason('CreateContainerConfigError', why, retry_at=math.inf)
             return True
         self._site.gaps.record(Gap.SIMULATED_PODS, self.pod)
         return self._containers[name].start(action, view.spec, view.now)
 
-    def _place(self) -> Place:
+    def _place(self) -> PodPlacement:
         addresses = self._site.addresses.addresses_of(self._address)
-        return Place(addresses, self._site.host_ips, self._start_time, {}, self._reported, self._site.gates)
+        return PodPlacement(addresses, self._site.host_ips, self._start_time, {}, self._reported, self._site.gates)
 
-    def _report(self, view: View, *, done: bool) -> None:
-        now = status(view, self._place())
+    def _report(self, view: PodView, *, done: bool) -> None:
+        now = pod_status(view, self._place())
         if self._reported is None and not done:
             self._site.statuses.resume(self.pod, now)
         elif now != self._reported or done:

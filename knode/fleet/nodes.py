@@ -17,7 +17,7 @@ from kclient.api import Client
 from kclient.errors import AlreadyExists, ClientError, NotFound
 from kclient.informer import Informer
 from kclient.queue import WorkQueue
-from kcore.contracts.simulation import SIMULATOR, is_simulated
+from kcore.contracts.simulation import SIMULATOR_LABEL, is_simulated
 from kcore.meta.gvk import LEASES, NODES
 from kcore.meta.objects import Obj, name_of, spec_of, uid_of
 from kcore.meta.times import format_micro, parse_time
@@ -53,7 +53,7 @@ class Nodes:
         self._leases: dict[str, _Lease] = {}
 
     async def run(self, registered: Callable[[], None]) -> None:
-        own = f'{SIMULATOR}={self._config.number}'
+        own = f'{SIMULATOR_LABEL}={self._config.number}'
         with self._client.progress.working('start'):
             leases = await self._client.list(LEASES, LEASE_NAMESPACE, label_selector=own)
         for lease in leases.items:
@@ -128,7 +128,7 @@ class Nodes:
             'metadata': {
                 'name': name,
                 'namespace': LEASE_NAMESPACE,
-                'labels': {SIMULATOR: str(self._config.number)},
+                'labels': {SIMULATOR_LABEL: str(self._config.number)},
                 'ownerReferences': [{'apiVersion': 'v1', 'kind': 'Node', 'name': name, 'uid': uid_of(node)}],
             },
             'spec': {'holderIdentity': name, 'leaseDurationSeconds': duration_s, 'renewTime': now},

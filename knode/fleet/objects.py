@@ -6,18 +6,26 @@ from datetime import datetime
 
 from kcore.contracts import localvolumes
 from kcore.contracts.private import NODE_PREFIX
-from kcore.contracts.simulation import PREFIX, SIMULATED, SIMULATOR, address, node_number
-from kcore.features.declared import WEBSOCKETS
+from kcore.contracts.simulation import SCRIPT_PREFIX, SIMULATED, SIMULATOR_LABEL, node_number, simulated_address
+from kcore.features.declared import WEBSOCKET_FEATURE
 from kcore.features.gates import Gates
 from kcore.ip import IPV4, IPV6, family_of
 from kcore.meta.addresses import pod_cidrs
 from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of, status_of
 from knode.fleet.config import FleetConfig
-from knode.node.status import PRESSURES, Machine, conditions, extended, labels, node_status, simulated_machine
+from knode.node.status import (
+    PRESSURE_CONDITIONS,
+    Machine,
+    extended_resources,
+    node_conditions,
+    node_labels,
+    node_status,
+    simulated_machine,
+)
 
-STATE = f'{PREFIX}state'
+STATE = f'{SCRIPT_PREFIX}state'
 UNREACHABLE = 'Unreachable'
-STATES = ('Ready', 'NotReady', UNREACHABLE, *PRESSURES)
+STATES = ('Ready', 'NotReady', UNREACHABLE, *PRESSURE_CONDITIONS)
 TAINT = {'key': SIMULATED, 'value': 'true', 'effect': 'NoSchedule'}
 
 
@@ -28,14 +36,14 @@ def state_of(node: Obj) -> str:
 def new_node(name: str, config: FleetConfig, gates: Gates, now: datetime) -> Obj:
     """Build a complete Node, so that one write registers it and no controller has anything to add."""
     families = (IPV6 if family == IPV6.name else IPV4 for family in config.ip_families)
-    cidrs = [f'{address(node_number(name), 0, family)}/{NODE_PREFIX[family]}' for family in families]
+    cidrs = [f'{simulated_address(node_number(name), 0, family)}/{NODE_PREFIX[family]}' for family in families]
     spec = {'podCIDR': cidrs[0], 'podCIDRs': cidrs, 'taints': [TAINT] if config.taint else []}
     node: Obj = {'metadata': {'name': name, 'labels': _labels(name, config)}, 'spec': spec}
     return node | {'status': _status(node, config, gates, now)}
 
 
 def host_ips(node: Obj) -> tuple[str, ...]:
-    return tuple(address(node_number(name_of(node)), 1, family_of(cidr)) for cidr in pod_cidrs(node))
+    return tuple(simulated_address(node_number(name_of(node)), 1, family_of(cidr)) for cidr in pod_cidrs(node))
 
 
 def settings_patch(node: Obj, config: FleetConfig) -> Obj | None:
@@ -71,12 +79,12 @@ def _machine(name: str, config: FleetConfig) -> Machine:
 def _labels(name: str, config: FleetConfig) -> dict[str, str]:
     own = {
         SIMULATED: 'true',
-        SIMULATOR: str(config.number),
+        SIMULATOR_LABEL: str(config.number),
         'topology.kubernetes.io/region': 'simulated',
         'topology.kubernetes.io/zone': f'zone-{(node_number(name) - 1) % config.zones + 1}',
-        localvolumes.STORE: localvolumes.SIMULATED,
+        localvolumes.STORE_KEY: localvolumes.SIMULATED_STORE,
     }
-    return labels(name, _machine(name, config), own)
+    return node_labels(name, _machine(name, config), own)
 
 
 def _status(node: Obj, config: FleetConfig, gates: Gates, now: datetime) -> Obj:
@@ -88,11 +96,11 @@ def _status(node: Obj, config: FleetConfig, gates: Gates, now: datetime) -> Obj:
     status = node_status(_machine(name, config), host_ips(node), 0, gates)
     features = status.get('declaredFeatures')
     if features:
-        features[:] = (name for name in features if name != WEBSOCKETS)  # it serves no streams
+        features[:] = (name for name in features if name != WEBSOCKET_FEATURE)  # it serves no streams
     elif 'declaredFeatures' in status_of(node):
         status['declaredFeatures'] = None
     return status | {
-        'allocatable': status['allocatable'] | extended(status_of(node).get('capacity')),
-        'conditions': conditions({state}, problem, status_of(node).get('conditions') or [], now),
+        'allocatable': status['allocatable'] | extended_resources(status_of(node).get('capacity')),
+        'conditions': node_conditions({state}, problem, status_of(node).get('conditions') or [], now),
         'features': {'supplementalGroupsPolicy': True},
     }

@@ -26,9 +26,9 @@ from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, name_of, 
 from knode.fleet.life import Life, Site
 from knode.fleet.objects import UNREACHABLE, host_ips, state_of
 from knode.node.addresses import AddressPool
-from knode.pods.admission import judge
+from knode.pods.admission import judge_admission
 from knode.pods.model import PodFailure
-from knode.pods.statuses import Statuses
+from knode.pods.statuses import StatusQueue
 
 log = structlog.get_logger('knode.fleet')
 
@@ -37,7 +37,7 @@ BY_NODE = 'node'
 
 class _Node:
     def __init__(
-        self, obj: Obj, env: Env, statuses: Statuses, gates: Gates, *, gaps: GapRecorder, unfit: WorkQueue[str]
+        self, obj: Obj, env: Env, statuses: StatusQueue, gates: Gates, *, gaps: GapRecorder, unfit: WorkQueue[str]
     ) -> None:
         self.obj = obj
         self._unfit = unfit
@@ -65,7 +65,7 @@ class _Node:
     def _refusal(self, pod: Obj, node: Obj) -> PodFailure | None:
         """Why a pod is refused. A critical pod that does not fit is refused too: only the scheduler preempts."""
         others = (other.pod for other in self._lives.values() if other.holds_resources)
-        found = judge(pod, others, status_of(node).get('allocatable') or {}, node, self._site.gates)
+        found = judge_admission(pod, others, status_of(node).get('allocatable') or {}, node, self._site.gates)
         return found.refusal or next((shortage.refusal for shortage in found.shortages), None)
 
     def remove(self, pod: Obj) -> None:
@@ -86,7 +86,7 @@ class Pods:
     """Runs the pods that are bound to a simulator's nodes."""
 
     def __init__(
-        self, env: Env, nodes: Informer, pods: Informer, statuses: Statuses, gates: Gates, *, gaps: GapRecorder
+        self, env: Env, nodes: Informer, pods: Informer, statuses: StatusQueue, gates: Gates, *, gaps: GapRecorder
     ) -> None:
         self._env = env
         self._statuses = statuses

@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING
 
 from kclient.api import Client
 from kclient.catchup import answer_questions
-from kclient.following import following
+from kclient.following import run_with_release
 from kclient.informer import Informer, InformerSet, strip_managed_fields
 from kclient.kubeconfig import load
 from kcore.contracts import catchup
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import outer_collection
-from kcore.contracts.simulation import SIMULATOR
+from kcore.contracts.simulation import SIMULATOR_LABEL
 from kcore.env import Env
 from kcore.meta.devices import RESOURCESLICES
 from kcore.meta.gvk import NODES, PODS
@@ -29,25 +29,25 @@ from kcore.tasks import start_essential
 from knode.fleet.config import FleetConfig
 from knode.fleet.nodes import Nodes
 from knode.fleet.pods import Pods
-from knode.pods.statuses import Statuses
+from knode.pods.statuses import StatusQueue
 
 if TYPE_CHECKING:
-    from knode.node.devices.publisher import Publisher
+    from knode.node.devices.publisher import SlicePublisher
 
 
 async def run(config: FleetConfig, env: Env, ready: Ready) -> None:
     async with Client(load(config.kubeconfig, env), env, user_agent=f'kubeling-simulator/{config.number}') as client:
-        await following(client, lambda: simulate(config, client, ready))
+        await run_with_release(client, lambda: simulate(config, client, ready))
 
 
 async def simulate(config: FleetConfig, client: Client, ready: Ready) -> None:
     """Run until cancelled. `ready` means that every node is registered, with its status and lease."""
     client = client.of_component(catchup.component(catchup.SIMULATOR, config.number))
     informers = InformerSet(client, transform=strip_managed_fields)
-    own = f'{SIMULATOR}={config.number}'
+    own = f'{SIMULATOR_LABEL}={config.number}'
     nodes = informers.get(NODES, label_selector=own)
     pods = informers.get(PODS, field_selector=own)
-    statuses = Statuses(client, client.env)
+    statuses = StatusQueue(client, client.env)
     gaps = GapRecorder(client.env, config.gap_dir, collection=outer_collection())
     async with asyncio.TaskGroup() as group:
         informers.start(group)
@@ -62,15 +62,15 @@ async def simulate(config: FleetConfig, client: Client, ready: Ready) -> None:
             await Nodes(config, client, nodes).run(ready)
 
 
-async def _publisher(config: FleetConfig, client: Client, nodes: Informer) -> Publisher | None:
+async def _publisher(config: FleetConfig, client: Client, nodes: Informer) -> SlicePublisher | None:
     """The publisher of the nodes' devices; None if they have none, and no earlier start has left slices."""
-    label = SIMULATOR, str(config.number)
+    label = SIMULATOR_LABEL, str(config.number)
     if not config.devices:
         if not client.release.gates.is_enabled('DynamicResourceAllocation'):
             return None
         if not (await client.list(RESOURCESLICES, label_selector='='.join(label), limit=1)).items:
             return None
-    from knode.node.devices.declared import load as load_devices  # noqa: PLC0415 — few simulators have devices
-    from knode.node.devices.publisher import Publisher  # noqa: PLC0415
+    from knode.node.devices.declared import load_device_groups  # noqa: PLC0415 — few simulators have devices
+    from knode.node.devices.publisher import SlicePublisher  # noqa: PLC0415
 
-    return Publisher(client, load_devices(config.devices, client.env), nodes, label=label)
+    return SlicePublisher(client, load_device_groups(config.devices, client.env), nodes, label=label)

@@ -35,7 +35,7 @@ DOCUMENTS_BYTES_MAX = 32 << 20
 
 
 @dataclass(frozen=True, slots=True)
-class Member:
+class ArchiveMember:
     """A file of the archive, as a byte range of an open file."""
 
     file: IO[bytes]
@@ -60,12 +60,12 @@ class ArchivedImage:
     """Digest of the manifest or index. Docker's older format has none."""
     config_text: bytes
     config: ImageConfig
-    layers: tuple[Member, ...]
+    layers: tuple[ArchiveMember, ...]
     platform: str
     """The platform that the image's index entry names, or else its configuration."""
 
 
-Lookup = Callable[[str], Member | None]
+Lookup = Callable[[str], ArchiveMember | None]
 
 
 @contextmanager
@@ -84,14 +84,14 @@ def open_archive(source: Path | IO[bytes]) -> Iterator[list[ArchivedImage]]:
         yield _Contents(lookup).images()
 
 
-def _file_in(directory: Path, stack: ExitStack, name: str) -> Member | None:
+def _file_in(directory: Path, stack: ExitStack, name: str) -> ArchiveMember | None:
     path = directory / name
     if not os.path.isfile(path) or not path.resolve().is_relative_to(directory):
         return None
-    return Member(stack.enter_context(path.open('rb')), 0, path.stat().st_size)
+    return ArchiveMember(stack.enter_context(path.open('rb')), 0, path.stat().st_size)
 
 
-def _members(file: IO[bytes], stack: ExitStack) -> dict[str, Member]:
+def _members(file: IO[bytes], stack: ExitStack) -> dict[str, ArchiveMember]:
     """Index a tar archive. A pipe or a compressed archive is copied to a temporary file."""
     if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
         pipe = file
@@ -101,14 +101,14 @@ def _members(file: IO[bytes], stack: ExitStack) -> dict[str, Member]:
     stream = LayerStream(file, limits.bytes_max(os.fstat(file.fileno()).st_size))
     plain = stack.enter_context(TemporaryFile()) if stream.compressed else file  # noqa: SIM115
     reader = tar.TarReader(stream)
-    members = dict[str, Member]()
+    members = dict[str, ArchiveMember]()
     links = dict[str, str]()
     for count, entry in enumerate(reader):
         if count == ENTRIES_MAX:
             raise ImageError(f'the archive has more than {ENTRIES_MAX} entries')
         name = posixpath.normpath(os.fsdecode(entry.name))
         if entry.kind == tar.FILE:
-            members[name] = Member(plain, plain.tell() if stream.compressed else reader.offset, entry.size)
+            members[name] = ArchiveMember(plain, plain.tell() if stream.compressed else reader.offset, entry.size)
             if stream.compressed:
                 plain.writelines(reader.content())
                 plain.flush()
@@ -130,7 +130,7 @@ class _Contents:
         """The archive's images. Docker 25 and later write both formats; only OCI has digests and several platforms."""
         images: list[ArchivedImage] = []
         if self.lookup('index.json'):
-            for entry in manifests.entries(manifests.decode(self._read('index.json'), 'index')):
+            for entry in manifests.entries(manifests.decode_document(self._read('index.json'), 'index')):
                 images += self._oci(entry, _names(entry), Descriptor.of(entry).digest, 0)
         if not images and self.lookup('manifest.json'):
             images = self._docker()
@@ -154,7 +154,7 @@ class _Contents:
             raise ImageError(f'indexes are nested more than {manifests.INDEX_DEPTH_MAX} deep')
         if depth and not self.lookup(_path(Descriptor.of(entry))):
             return
-        document = manifests.decode(self._verified(Descriptor.of(entry)), 'manifest')
+        document = manifests.decode_document(self._verified(Descriptor.of(entry)), 'manifest')
         if manifests.is_index(document):
             for child in manifests.entries(document):
                 yield from self._oci(child, names, digest, depth + 1)
@@ -188,7 +188,7 @@ class _Contents:
             raise ImageError(f'the archive has more than {DOCUMENTS_MAX} or {DOCUMENTS_BYTES_MAX} bytes of manifests')
         return b''.join(member.chunks())
 
-    def _member(self, name: str) -> Member:
+    def _member(self, name: str) -> ArchiveMember:
         member = self.lookup(posixpath.normpath(name))
         if member is None:
             raise ImageError(f'the archive has no file {name!r}')
@@ -201,6 +201,6 @@ def _path(blob: Descriptor) -> str:
 
 def _names(entry: Obj) -> tuple[str, ...]:
     """The names of an index entry. The standard annotation often holds only a tag, which is not a usable name."""
-    annotations = manifests.section(entry, 'annotations')
+    annotations = manifests.object_at(entry, 'annotations')
     name = str(annotations.get('io.containerd.image.name') or annotations.get('org.opencontainers.image.ref.name'))
     return (name,) if ':' in name or '/' in name else ()

@@ -16,7 +16,7 @@ PERIOD_S = 0.25
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Waiter:
+class ImageWaiter:
     """A pod that waits for an image."""
 
     reference: str
@@ -34,16 +34,16 @@ class Arrivals:
         offer: returns a text that changes whenever an image of that name arrives.
         """
         self.offer = offer
-        self._waiters: dict[Waiter, None] = {}
+        self._waiters: dict[ImageWaiter, None] = {}
         self._task: asyncio.Task[None] | None = None
 
-    def add(self, waiter: Waiter) -> None:
+    def add(self, waiter: ImageWaiter) -> None:
         """Register a waiter, which is woken once when the node's image of that name changes."""
         self._waiters[waiter] = None
         if self._task is None or self._task.done():
             self._task = start_detached('image arrivals', self._poll())
 
-    def remove(self, waiter: Waiter) -> None:
+    def remove(self, waiter: ImageWaiter) -> None:
         self._waiters.pop(waiter, None)
 
     async def close(self) -> None:

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from kcore.contracts.programs import STAND_IN
-from knode.images.reference import parse
+from knode.images.reference import parse_reference
 from knode.node.errors import ImageError, InvalidImageName
 from knode.standins.pages import PAGES
 
@@ -116,7 +116,7 @@ def program(reference: str) -> Image:
 
 def stand_in(reference: str) -> Image | None:
     """The stand-in for a well-known image, if there is one. Raises InvalidImageName."""
-    repository, _, name = parse(reference).name.rpartition('/')
+    repository, _, name = parse_reference(reference).name.rpartition('/')
     if repository not in _WELL_KNOWN_REPOS or name not in NAMED:
         return None
     entrypoint, cmd = NAMED[name]

@@ -35,7 +35,7 @@ _USERS = {'catalogue://pause': '65535', 'catalogue://nginx-unprivileged': '101'}
 """The users of the stand-ins whose real images do not run as root."""
 
 
-def installed() -> list[str]:
+def visible_machine_paths() -> list[str]:
     """The paths of the machine that a confined stand-in sees."""
     libraries = (
         f'{prefix}/{name}' for prefix in {sys.base_prefix, Path(PYTHON).parents[1]} for name in ('lib', 'lib64')
@@ -43,7 +43,7 @@ def installed() -> list[str]:
     return sorted(filter(os.path.exists, {*_SYSTEM, *libraries, PYTHON, str(Path(__file__).parents[1])}))
 
 
-def confined(image: Image, layer: Path, disk: Disk) -> Image:
+def confine_stand_in(image: Image, layer: Path, disk: Disk) -> Image:
     """Give a stand-in a root of its own. layer: a directory of the pod, filled if incomplete. Raises OSError."""
     has_link = links_var_run(image)
     if has_link:  # a pod may have stand-ins of both kinds
@@ -58,7 +58,7 @@ def confined(image: Image, layer: Path, disk: Disk) -> Image:
         entrypoint=entrypoint,
         cmd=cmd,
         layers=(str(layer),),
-        borrowed=tuple(installed()),
+        borrowed=tuple(visible_machine_paths()),
         cwd=WORK,
         volumes=(WORK,),
         user=_USERS.get(image.id, ''),

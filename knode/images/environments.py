@@ -22,11 +22,11 @@ from knode.images.catalogue import RUN_PY, Image, existing_path, host_environmen
 from knode.images.children import run
 from knode.images.layers.lock import held
 from knode.node.errors import ImageError, InvalidImageName, os_text
-from knode.runtime.disk import usage
+from knode.runtime.disk import disk_usage
 
 log = structlog.get_logger('knode.images')
 
-SCHEME = 'venv:'
+VENV_SCHEME = 'venv:'
 ID_PREFIX = 'venv://'
 BUILD_TIMEOUT_S = 600.0
 READY = 'ready'
@@ -123,7 +123,7 @@ class Environments:
                     done = await run(self._env, [*bounded, *argv], pass_fds=[lock])
                 if done.code:
                     raise ImageError(f'{argv[2]}: {done.failure}')
-            size, _ = await disk.offload(usage, home)
+            size, _ = await disk.offload(disk_usage, home)
             disk.replace(home / READY, str(size).encode())
         except TimeoutError:
             raise ImageError(f'not built within {BUILD_TIMEOUT_S:g} s') from None
@@ -144,7 +144,7 @@ class Environments:
 
 
 def _requirements(reference: str) -> Path:
-    if not os.path.isabs(reference.removeprefix(SCHEME)):
+    if not os.path.isabs(reference.removeprefix(VENV_SCHEME)):
         text = 'venv: needs the absolute path of a requirements file'
         raise InvalidImageName(f'Failed to apply default image tag "{reference}": {text}')
     return Path(existing_path(reference))
@@ -172,7 +172,7 @@ def _remove(home: Path) -> int:
         home.unlink(missing_ok=True)
         return 0
     (home / READY).unlink(missing_ok=True)
-    size, _ = usage(home)
+    size, _ = disk_usage(home)
     shutil.rmtree(home)
     home.with_name(f'{home.name}.log').unlink(missing_ok=True)  # written by release 0.1
     return size

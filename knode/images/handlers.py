@@ -25,9 +25,9 @@ from pydantic import BaseModel, Field, NonNegativeInt, ValidationError
 from kcore.mistakes import describe
 from kcore.tasks import start_detached, stop
 from knode.images.catalogue import Image
-from knode.images.environments import ID_PREFIX, SCHEME
+from knode.images.environments import ID_PREFIX, VENV_SCHEME
 from knode.images.layers.stream import CHUNK_BYTES
-from knode.images.reference import parse
+from knode.images.reference import parse_reference
 from knode.images.registry import manifests
 from knode.images.registry.download import check_free_space
 from knode.images.registry.installer import Incoming
@@ -114,11 +114,11 @@ class ImageHandlers:
             key = next((image.id for image in images if image.id.startswith(f'sha256:{prefix[1]}')), '')
         elif name.startswith(ID_PREFIX):
             key = name
-        elif name.startswith(SCHEME):
+        elif name.startswith(VENV_SCHEME):
             environment = self._store.find(name)
             key = environment.id if environment else ''
         else:
-            key = parse(name).key
+            key = parse_reference(name).key
         for image in images:
             if key in image.ids or key in image.tags:
                 return image, key
@@ -145,7 +145,7 @@ class ImageHandlers:
         except ValidationError as e:
             raise BadRequestError(f'the header of the image is invalid: {describe(e)}') from None
         text = upload.config.encode()
-        references = [parse(name) for name in upload.names]
+        references = [parse_reference(name) for name in upload.names]
         config = manifests.config(text)
         manifests.check_runnable(config, len(upload.sizes))
         chain = manifests.chain_ids(config.diff_ids)

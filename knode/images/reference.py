@@ -54,7 +54,7 @@ class Reference:
         return f'{self.name}{self.tag and ":" + self.tag}{self.digest and "@" + self.digest}'
 
 
-def parse(text: str) -> Reference:
+def parse_reference(text: str) -> Reference:
     """Parse an image reference and complete it. Raises InvalidImageName."""
     if _IDENTIFIER.fullmatch(text):
         raise _invalid(text, f'invalid repository name ({text}), cannot specify 64-byte hexadecimal strings')

@@ -20,8 +20,8 @@ from kcore.tasks import start_detached
 from knode.images import catalogue
 from knode.images.arrivals import Arrivals
 from knode.images.catalogue import NAMED, Image
-from knode.images.environments import ID_PREFIX, SCHEME, Capabilities, Environments
-from knode.images.reference import parse
+from knode.images.environments import ID_PREFIX, VENV_SCHEME, Capabilities, Environments
+from knode.images.reference import parse_reference
 from knode.images.registry.keyring import Keyring
 from knode.images.registry.progress import Progress
 from knode.node.errors import ImageError, InvalidImageName
@@ -44,7 +44,7 @@ async def _no_logins() -> Keyring:
 
 
 @dataclass(frozen=True, slots=True)
-class Secrets:
+class PullSecrets:
     """A pod's image pull secrets. Pods with the same secrets and the same image share a pull."""
 
     namespace: str = ''
@@ -70,7 +70,7 @@ class ImageOnDisk:
 
 
 @dataclass(slots=True, eq=False)
-class Pull:
+class ImagePull:
     """A running pull of an image, or build of a `venv:` image. Times are monotonic seconds."""
 
     reference: str
@@ -91,7 +91,7 @@ class Pull:
             self.task.cancel()
 
     def status(self) -> str:
-        if self.reference.startswith(SCHEME):
+        if self.reference.startswith(VENV_SCHEME):
             return 'installing the requirements'
         if not self.began_s:
             return 'waiting for another pull'
@@ -125,7 +125,7 @@ class ImageStore:
         self.registry = registry
         self.arrivals = Arrivals(self._offer)
         self._turns = asyncio.Semaphore(at_once or 1_000_000)
-        self._pulls: dict[Pull, tuple[str, Secrets, bool, Capabilities]] = {}
+        self._pulls: dict[ImagePull, tuple[str, PullSecrets, bool, Capabilities]] = {}
         self._used: dict[str, float] = {}
         """Monotonic second of the last use, by `Image.id`."""
 
@@ -159,12 +159,12 @@ class ImageStore:
         """The image, if it is here; None if it has to be pulled first. Raises InvalidImageName and ImageError."""
         if catalogue.is_program(reference):
             return catalogue.program(reference)
-        if reference.startswith(SCHEME):
+        if reference.startswith(VENV_SCHEME):
             return self.environments.find(reference)
-        image = self.registry.find(parse(reference)) if self.registry is not None else None
+        image = self.registry.find(parse_reference(reference)) if self.registry is not None else None
         if image:
             return image
-        lost = self.registry is not None and self.registry.is_incomplete(parse(reference))
+        lost = self.registry is not None and self.registry.is_incomplete(parse_reference(reference))
         if stand_in and self._prefers_stand_ins and not lost:
             image = catalogue.stand_in(reference)
         if image:
@@ -180,8 +180,12 @@ class ImageStore:
     def _offer(self, reference: str) -> str:
         """A text that changes when an image of this name is loaded, or pushed to the cluster's image registry."""
         try:
-            hosted = self.registry.hosted(parse(reference)) if self.registry and self.is_hosted(reference) else None
-            pushed = hosted.pushed(parse(reference)) if hosted else ''
+            hosted = (
+                self.registry.hosted(parse_reference(reference))
+                if self.registry and self.is_hosted(reference)
+                else None
+            )
+            pushed = hosted.pushed(parse_reference(reference)) if hosted else ''
             image = self.find(reference, stand_in=False)
         except (ImageError, OSError):  # the pod's own attempt reports it
             return ''
@@ -189,24 +193,24 @@ class ImageStore:
 
     async def verify(self, reference: str) -> str:
         """Check the image's files before `find`; see `RegistryImages.verify`. Raises ImageError, OSError."""
-        if self.registry is None or catalogue.is_program(reference) or reference.startswith(SCHEME):
+        if self.registry is None or catalogue.is_program(reference) or reference.startswith(VENV_SCHEME):
             return ''
         try:
-            return await self.registry.verify(parse(reference))
+            return await self.registry.verify(parse_reference(reference))
         except InvalidImageName:  # `find` reports it
             return ''
 
     def is_hosted(self, reference: str) -> bool:
         """Whether a name is at the cluster's own image registry, which is used whatever the image sources are."""
         try:
-            return self.registry is not None and self.registry.is_own(parse(reference))
+            return self.registry is not None and self.registry.is_own(parse_reference(reference))
         except InvalidImageName:
             return False
 
     def lacks_pushed(self, reference: str) -> bool:
         """Whether an image was pushed under this name to the cluster's own registry, and is not unpacked here."""
         try:
-            return self.registry is not None and self.registry.lacks_pushed(parse(reference))
+            return self.registry is not None and self.registry.lacks_pushed(parse_reference(reference))
         except (InvalidImageName, OSError):  # `find` or the pull reports it
             return False
 
@@ -214,27 +218,34 @@ class ImageStore:
         """Whether `imagePullPolicy: Always` contacts a registry for this name."""
         if self.is_hosted(reference):
             return True
-        if 'registry' not in self._sources or catalogue.is_program(reference) or reference.startswith(SCHEME):
+        if 'registry' not in self._sources or catalogue.is_program(reference) or reference.startswith(VENV_SCHEME):
             return False
         return self._sources[0] == 'registry' or not stand_in or catalogue.stand_in(reference) is None
 
     def pull(
-        self, reference: str, secrets: Secrets = Secrets(), *, stand_in: bool = True, capabilities: Capabilities = None
-    ) -> Pull:
+        self,
+        reference: str,
+        secrets: PullSecrets = PullSecrets(),
+        *,
+        stand_in: bool = True,
+        capabilities: Capabilities = None,
+    ) -> ImagePull:
         """Start a pull, or join an equal one. Its task raises ImageError. Call `release` to stop waiting for it."""
         key = reference, secrets, stand_in, capabilities
         pull = next((pull for pull, other in self._pulls.items() if other == key and pull.waiters), None)
         if pull is None:
-            pull = Pull(reference, self._env.clock.monotonic())
+            pull = ImagePull(reference, self._env.clock.monotonic())
             pull.task = start_detached(f'pull {reference}', self._pull(pull, secrets, stand_in, capabilities))
             pull.task.add_done_callback(partial(self._pulls.pop, pull))
             self._pulls[pull] = key
         pull.waiters += 1
         return pull
 
-    async def _pull(self, pull: Pull, secrets: Secrets, may_stand_in: bool, capabilities: Capabilities) -> Image:
+    async def _pull(
+        self, pull: ImagePull, secrets: PullSecrets, may_stand_in: bool, capabilities: Capabilities
+    ) -> Image:
         try:
-            if pull.reference.startswith(SCHEME):
+            if pull.reference.startswith(VENV_SCHEME):
                 pull.began_s = pull.asked_s
                 image = await self.environments.build(pull.reference, capabilities)
             else:
@@ -244,13 +255,13 @@ class ImageStore:
         self.touch(image.id)
         return image
 
-    async def _fetch(self, pull: Pull, secrets: Secrets, may_stand_in: bool) -> Image:
+    async def _fetch(self, pull: ImagePull, secrets: PullSecrets, may_stand_in: bool) -> Image:
         if self.registry is not None and self.is_hosted(pull.reference):  # it waits for no download
             pull.began_s = pull.asked_s
-            return await self.registry.pull(parse(pull.reference), Keyring(), pull.progress)
+            return await self.registry.pull(parse_reference(pull.reference), Keyring(), pull.progress)
         if self.registry is None or 'registry' not in self._sources:
             raise ImageError('this node asks no registry (--image-sources)')
-        reference = parse(pull.reference)
+        reference = parse_reference(pull.reference)
         stand_in = catalogue.stand_in(pull.reference) if may_stand_in else None
         why = await self.registry.why_not(reference) if stand_in is not None else ''
         if stand_in is not None and why:

@@ -14,5 +14,5 @@ if __name__ == '__main__':
     for call in request['calls']:
         if call[0] == 'export':
             call[2] = None  # release 0.2.1 says here whether it is a snapshot, which would be taken for a fingerprint
-    callee.become_root(userns.Ids(request['ids']), sys.stdout.fileno())
+    callee.become_root(userns.UserIdMode(request['ids']), sys.stdout.fileno())
     json.dump(operations.perform_all(request['calls']), sys.stdout)

@@ -1,4 +1,4 @@
-"""A directory tree as a stream of bytes, for backups and saved clusters. It keeps what `trees.copy` keeps.
+"""A directory tree as a stream of bytes, for backups and saved clusters. It keeps what `copy_tree` keeps.
 
 An entry is a 4-byte length and a JSON object. A file's entry is followed by its extents, each an offset, a length and
 the bytes, and by an empty one. A directory comes after its content, so the root's entry ends the stream.

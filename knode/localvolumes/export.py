@@ -17,7 +17,7 @@ from kcore.meta.objects import Obj
 from knode.localvolumes import trees
 from knode.localvolumes.operations import COPY_ATTEMPTS, SCRATCH
 from knode.localvolumes.pauser import Pauser
-from knode.localvolumes.store import Call, Store, perform
+from knode.localvolumes.store import Call, VolumeStore, run_operations
 
 OUTSIDER = 'something that is not paused has written to it'
 
@@ -35,7 +35,7 @@ class Receiver(Protocol):
 class Export:
     """Sends the volumes of one export request."""
 
-    def __init__(self, store: Store, receiver: Receiver, env: Env, *, pause_max_s: float) -> None:
+    def __init__(self, store: VolumeStore, receiver: Receiver, env: Env, *, pause_max_s: float) -> None:
         self._store = store
         self._receiver = receiver
         self._env = env
@@ -56,10 +56,10 @@ class Export:
         names = pauser.in_use
         homes = [self._store.home(name) for name in names]
         if scratch:  # what fails here is done during the pause
-            await perform(*(('copy_ahead', home, scratch) for home in homes))
+            await run_operations(*(('copy_ahead', home, scratch) for home in homes))
         for attempt in range(1, COPY_ATTEMPTS + 1):
             async with pauser.paused():
-                results = await perform(*(('fingerprint', home) for home in homes))
+                results = await run_operations(*(('fingerprint', home) for home in homes))
                 before = {name: result.get('fingerprint') for name, result in zip(names, results, strict=True)}
                 copies = await self._copy(before, scratch) if scratch else {}
                 if any(copy['torn'] for copy in copies.values()) and attempt < COPY_ATTEMPTS and not pauser.failure:
@@ -75,7 +75,9 @@ class Export:
 
     async def _copy(self, before: dict[str, int | None], scratch: str) -> dict[str, Obj]:
         """Copy the volumes with these fingerprints, and return the results of those that could be copied."""
-        results = await perform(*(('copy_aside', self._store.home(name), scratch, before[name]) for name in before))
+        results = await run_operations(
+            *(('copy_aside', self._store.home(name), scratch, before[name]) for name in before)
+        )
         return {name: result for name, result in zip(before, results, strict=True) if 'error' not in result}
 
     async def _send_in_place(self, name: str, before: int | None) -> Obj:
@@ -93,7 +95,7 @@ class Export:
         with contextlib.ExitStack() as stack:
             try:
                 folder.mkdir(0o700, exist_ok=True)
-                await perform(('sweep', str(self._store.root)))
+                await run_operations(('sweep', str(self._store.root)))
                 await self._env.disk.offload(fcntl.flock, stack.enter_context(trees.opened(str(folder))), fcntl.LOCK_SH)
                 own = tempfile.mkdtemp(dir=folder)
             except OSError as e:
@@ -104,4 +106,4 @@ class Export:
                 yield own
             finally:
                 if own:
-                    await perform(('discard', own))
+                    await run_operations(('discard', own))

@@ -26,30 +26,30 @@ from kcore.env import Env
 from kcore.meta.objects import Obj
 from kcore.tasks import first
 from knode.localvolumes.export import Export
-from knode.localvolumes.store import Call, Store, converse
+from knode.localvolumes.store import Call, VolumeStore, stream_operation
 
 log = structlog.get_logger('knode.storage')
 
-FRAME = struct.Struct('>cI')
+FRAME_HEADER = struct.Struct('>cI')
 """The header of a response frame: its kind and length."""
 DATA = b'D'
-RESULT = b'R'
-VOLUME = b'V'
+RESULT_FRAME = b'R'
+VOLUME_FRAME = b'V'
 BEAT_S = 5.0
-NAME = '[a-z0-9][-a-z0-9.]*'
+VOLUME_NAME_PATTERN = '[a-z0-9][-a-z0-9.]*'
 """The pattern of a volume's name. The store's own directories begin with a dot."""
 
 
 class VolumeHandlers:
     """The HTTP handlers of the `/volumes` routes."""
 
-    def __init__(self, store: Store, env: Env, *, pause_max_s: float) -> None:
+    def __init__(self, store: VolumeStore, env: Env, *, pause_max_s: float) -> None:
         self._store = store
         self._env = env
         self._pause_max_s = pause_max_s
 
     def routes(self) -> list[web.RouteDef]:
-        volume = f'/volumes/{{name:{NAME}}}'
+        volume = f'/volumes/{{name:{VOLUME_NAME_PATTERN}}}'
         return [
             web.post('/volumes/export', self._export_many),
             web.post(f'{volume}/export', self._export_one),
@@ -61,7 +61,9 @@ class VolumeHandlers:
             names = orjson.loads(await request.read())
         except ValueError:
             names = None
-        if not isinstance(names, list) or not all(isinstance(name, str) and re.fullmatch(NAME, name) for name in names):
+        if not isinstance(names, list) or not all(
+            isinstance(name, str) and re.fullmatch(VOLUME_NAME_PATTERN, name) for name in names
+        ):
             raise web.HTTPBadRequest(text='the body must be a JSON list of names of volumes')
         return await self._export(_Answer(request, named=True), list(dict.fromkeys(names)))
 
@@ -84,7 +86,7 @@ class VolumeHandlers:
 
         async def work() -> None:
             # The answer begins only after the body: a client that is still sending reads nothing.
-            await answer.finish(name, await converse(call, request.content.iter_any(), sent=answer.begin))
+            await answer.finish(name, await stream_operation(call, request.content.iter_any(), sent=answer.begin))
 
         return await answer.during(work())
 
@@ -110,15 +112,15 @@ class _Answer:
 
     async def stream(self, name: str, call: Call) -> Obj:
         if self._named:
-            await self._send(name.encode(), VOLUME)
-        return await converse(call, self._request.content.iter_any(), receive=self._send)
+            await self._send(name.encode(), VOLUME_FRAME)
+        return await stream_operation(call, self._request.content.iter_any(), receive=self._send)
 
     async def finish(self, name: str, outcome: Obj) -> None:
         log.info('volume transferred', path=self._request.path, volume=name, err=outcome.get('error', ''))
-        await self._send(orjson.dumps(outcome), RESULT)
+        await self._send(orjson.dumps(outcome), RESULT_FRAME)
 
     async def _send(self, data: bytes, kind: bytes = DATA) -> None:
-        await self._response.write(FRAME.pack(kind, len(data)) + data)
+        await self._response.write(FRAME_HEADER.pack(kind, len(data)) + data)
 
     async def _beat(self) -> NoReturn:
         await self._begun.wait()

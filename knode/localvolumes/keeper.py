@@ -25,7 +25,7 @@ from kclient.queue import WorkQueue
 from kcore import routine
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import Gap
-from kcore.contracts.localvolumes import CAPACITY, LOCALVOLUMES, OWN_ROOT, STORE, shown
+from kcore.contracts.localvolumes import CAPACITY_ANNOTATION, LOCALVOLUMES, OWN_ROOT, STORE_KEY, format_size
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, name_of, status_of
 from kcore.tasks import start_restarting
@@ -34,7 +34,7 @@ from knode.localvolumes.cloning import create_from_one_moment
 from knode.localvolumes.handlers import VolumeHandlers
 from knode.localvolumes.operations import SCRATCH
 from knode.localvolumes.pauser import Pauser
-from knode.localvolumes.store import Call, Store, perform
+from knode.localvolumes.store import Call, VolumeStore, run_operations
 from knode.node.config import NodeConfig
 from knode.node.errors import ShimError
 from knode.runtime.kubelet_paths import KUBELET_PODS
@@ -78,7 +78,7 @@ class VolumeKeeper:
         self._config = config
         self._client = client
         self._env = client.env
-        self.store = Store(config.volume_store)
+        self.store = VolumeStore(config.volume_store)
         self.routes = VolumeHandlers(self.store, self._env, pause_max_s=config.volume_pause_max_s).routes()
         self._id = ''
         self._queue: WorkQueue[str] = WorkQueue(self._env, base_s=RETRY_BASE_S, cap_s=RETRY_CAP_S)
@@ -92,7 +92,7 @@ class VolumeKeeper:
         """Open the store and announce it. Raises OSError."""
         self._id, size = self.store.open(self._env.new_uid()[-12:])
         capacity = str(quantity.value(self._config.volume_capacity or size))
-        self._announce({STORE: self._id}, {CAPACITY: capacity, OWN_ROOT: 'true' if self._root else None})
+        self._announce({STORE_KEY: self._id}, {CAPACITY_ANNOTATION: capacity, OWN_ROOT: 'true' if self._root else None})
 
     async def run(self) -> None:
         """Reconcile the node's volumes until cancelled. Raises OSError if the store cannot be opened."""
@@ -167,7 +167,7 @@ class VolumeKeeper:
         elif call[0] in {'delete', 'recycle'}:
             result = await self._reclaim(call, volume)
         else:
-            result = (await perform(call))[0]
+            result = (await run_operations(call))[0]
         phase = 'Deleted' if volume['spec'].get('deleted') else 'Ready'
         done = {} if 'error' in result else {'phase': phase}
         await self._report(volume, result | done, 'uid')
@@ -177,7 +177,7 @@ class VolumeKeeper:
         """Create a snapshot or a clone. The pods that have its source are paused while that is read."""
         pauser = Pauser(self.store, [source], self._env, limit_s=self._config.volume_pause_max_s)
         if not pauser.in_use:
-            return (await perform(call))[0]
+            return (await run_operations(call))[0]
         result = await create_from_one_moment(call, pauser)
         if result.get('torn') and pauser.failure:
             log.warning('a volume changed while it was copied', volume=source, err=pauser.failure)
@@ -188,14 +188,14 @@ class VolumeKeeper:
         root = self._root
         path = self.store.data(name_of(volume)) if call[0] == 'delete' else str(call[1])
         if call[0] == 'delete' or root is None or path.startswith(f'{self.store.root}/'):
-            return await self._objection(volume, path) or (await perform(call))[0]
+            return await self._objection(volume, path) or (await run_operations(call))[0]
         keep = [*self._kept(), *map(str, root.mount_points())]
         try:
             async with root.open(path) as found:
                 if Path(found.path).is_relative_to(KUBELET_PODS):
                     return {'error': f"{path} lies among the pods' volumes in {KUBELET_PODS}, which are never recycled"}
                 objection = await self._objection(volume, str(root.outside(found.path)))
-                return objection or (await perform(('recycle', found.pinned, keep), fds=[found.fd]))[0]
+                return objection or (await run_operations(('recycle', found.pinned, keep), fds=[found.fd]))[0]
         except FileNotFoundError:  # no pod has used it on this node
             return {}
 
@@ -213,11 +213,11 @@ class VolumeKeeper:
         while True:
             await routine.sleep(max(self._config.volume_stats_period_s, took_s * PAUSE_FACTOR))
             if self._env.disk.listdir(self.store.root / SCRATCH):
-                await perform(('sweep', str(self.store.root)))
+                await run_operations(('sweep', str(self.store.root)))
             volumes = [v for v in self._informer.store.list() if self._is_measured(v)]
             calls = [('measure', self.store.home(name_of(v))) for v in volumes]
             began = self._env.clock.monotonic()
-            results = await perform(*calls) if calls else []
+            results = await run_operations(*calls) if calls else []
             took_s = self._env.clock.monotonic() - began
             for volume, result in zip(volumes, results, strict=True):
                 self._record_if_overfull(volume, result.get('used', 0))
@@ -241,4 +241,4 @@ class VolumeKeeper:
 
 def _summary(status: Obj) -> object:
     """The part of a volume's status whose change is worth a write to the API."""
-    return status.get('error') or (shown(status['used']), status['enforced'])
+    return status.get('error') or (format_size(status['used']), status['enforced'])

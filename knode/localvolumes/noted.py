@@ -12,19 +12,19 @@ import os
 import stat
 
 from knode.localvolumes import trees
-from knode.node.linux.userns import Ids
-from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
+from knode.node.linux.userns import UserIdMode
+from knode.runtime.shim.contract import UNOWNED_FOR_ROOT, UNOWNED_XATTR
 from knode.runtime.tracer.filesystem import stored
-from knode.runtime.tracer.filesystem.layers import ANYONE, Note, disk_mode
+from knode.runtime.tracer.filesystem.layers import UNKNOWN_ID, OwnerNote, disk_mode
 
 
 class Reader:
     """Reads the owners of one volume's entries, in the order of `trees.walk`."""
 
-    def __init__(self, root: str, ids: Ids | None) -> None:
+    def __init__(self, root: str, ids: UserIdMode | None) -> None:
         self._notes = stored.StoredNotes()
-        self._is_traced = ids is Ids.TRACED
-        self._has_real_owners = ids in {Ids.ROOT, Ids.RANGE} and not _awaits_adoption(root)
+        self._is_traced = ids is UserIdMode.TRACED
+        self._has_real_owners = ids in {UserIdMode.ROOT, UserIdMode.RANGE} and not _awaits_adoption(root)
         self.unowned: set[str] = set()
         """The directories of a traced volume that have no known owner, or have such a file anywhere below them."""
 
@@ -32,18 +32,18 @@ class Reader:
         """The attributes of an entry for an archive."""
         found = _without_notes(trees.attributes_of(entry))
         if self._has_real_owners:
-            note = Note(found.uid, found.gid, stat.S_IMODE(found.mode))
+            note = OwnerNote(found.uid, found.gid, stat.S_IMODE(found.mode))
         elif self._is_traced:
             note = self.note_of(entry)
         else:
             return found
-        if note.uid != ANYONE:
+        if note.uid != UNKNOWN_ID:
             found.extended[stored.ATTRIBUTE] = stored.encode(note)
         return found._replace(uid=max(note.uid, 0), gid=max(note.gid, 0), mode=stat.S_IFMT(found.mode) | note.mode)
 
-    def note_of(self, entry: trees.Entry) -> Note:
+    def note_of(self, entry: trees.Entry) -> OwnerNote:
         note = self._notes.read(_path(entry), entry.stat) or stored.without_note(entry.stat)
-        if note.uid == ANYONE or entry.path in self.unowned:
+        if note.uid == UNKNOWN_ID or entry.path in self.unowned:
             self.unowned.add(os.path.dirname(entry.path))
             if entry.is_directory:
                 self.unowned.add(entry.path)
@@ -53,9 +53,9 @@ class Reader:
 class Writer:
     """Gives the entries of one archive their owners, as notes if the node is traced."""
 
-    def __init__(self, ids: Ids | None) -> None:
+    def __init__(self, ids: UserIdMode | None) -> None:
         self._notes = stored.StoredNotes()
-        self._is_traced = ids is Ids.TRACED
+        self._is_traced = ids is UserIdMode.TRACED
 
     def set_attributes(self, new: str, wanted: trees.Attributes) -> bool:
         """Like `trees.set_attributes`."""
@@ -63,7 +63,11 @@ class Writer:
         if not self._is_traced:
             return trees.set_attributes(new, plain)
         mode = stat.S_IMODE(wanted.mode)
-        note = Note(wanted.uid, wanted.gid, mode) if has_owner(wanted) else Note(ANYONE, wanted.gid or ANYONE, mode)
+        note = (
+            OwnerNote(wanted.uid, wanted.gid, mode)
+            if has_owner(wanted)
+            else OwnerNote(UNKNOWN_ID, wanted.gid or UNKNOWN_ID, mode)
+        )
         on_disk = stat.S_IFMT(wanted.mode) | disk_mode(wanted.mode)
         trees.set_attributes(new, plain._replace(uid=-1, gid=-1, mode=on_disk))
         found = os.lstat(new)
@@ -86,9 +90,9 @@ def give_to_group(root: str, gid: int, *, always: bool) -> None:
     """Apply `fsGroup` to the notes of a tree, as `trees.give_to_group` does to real owners."""
     notes = stored.StoredNotes()
 
-    def changed(path: bytes, found: os.stat_result) -> Note | None:
+    def changed(path: bytes, found: os.stat_result) -> OwnerNote | None:
         old = notes.read(path, found) or stored.without_note(found)
-        new = Note(old.uid, gid, stat.S_IMODE(trees.with_group(stat.S_IFMT(found.st_mode) | old.mode)))
+        new = OwnerNote(old.uid, gid, stat.S_IMODE(trees.with_group(stat.S_IFMT(found.st_mode) | old.mode)))
         return None if new == old else new
 
     if not always and not changed(os.fsencode(root), os.stat(root)):
@@ -104,7 +108,7 @@ def give_to_group(root: str, gid: int, *, always: bool) -> None:
 
 def make_real(root: str, mark: str) -> None:
     """Turn the notes of a tree into real owners. Directories with files of unknown owners get the attribute `mark`."""
-    reader = Reader(root, Ids.TRACED)
+    reader = Reader(root, UserIdMode.TRACED)
     for entry in trees.walk(root):
         note = reader.note_of(entry)
         if note != stored.without_note(entry.stat):
@@ -131,4 +135,4 @@ def _awaits_adoption(root: str) -> bool:
     names = []
     with trees.ignoring(errno.ENOTSUP):
         names = os.listxattr(root)
-    return UNOWNED in names or UNOWNED_FOR_ROOT in names
+    return UNOWNED_XATTR in names or UNOWNED_FOR_ROOT in names

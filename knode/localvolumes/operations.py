@@ -19,15 +19,15 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from knode.images.layers.overlay import sync
+from knode.images.layers.overlay import sync_file_system
 from knode.images.layers.tree import remove
 from knode.localvolumes import ahead, archive, noted, quota, trees
 from knode.node.linux import inheritance, kernel
-from knode.node.linux.userns import Ids
-from knode.runtime.shim.contract import UNOWNED
+from knode.node.linux.userns import UserIdMode
+from knode.runtime.shim.contract import UNOWNED_XATTR
 from knode.runtime.tracer.filesystem import stored
 
-DATA = 'data'
+DATA_FOLDER = 'data'
 DRAFT = 'draft'
 AHEAD = 'ahead'
 COPY_ATTEMPTS = 3
@@ -43,7 +43,7 @@ _WITH_OWNERS = frozenset(('create', 'export', 'export_copy', 'unpack', 'replace'
 """The operations that need the node's kind of user ids, because a traced node has notes in place of owners."""
 
 
-def perform_all(calls: Sequence[Sequence[object]], ids: Ids | None = None) -> list[Status]:
+def perform_all(calls: Sequence[Sequence[object]], ids: UserIdMode | None = None) -> list[Status]:
     """Call functions of this module, each given by its name and its arguments. A failure becomes `{'error': text}`."""
     results = []
     for name, *arguments in calls:
@@ -56,7 +56,7 @@ def perform_all(calls: Sequence[Sequence[object]], ids: Ids | None = None) -> li
     return results
 
 
-def create(home: str, size: int, source: str, agent: int | None = None, *, ids: Ids | None = None) -> Status:
+def create(home: str, size: int, source: str, agent: int | None = None, *, ids: UserIdMode | None = None) -> Status:
     """Create a volume: as a copy of the volume at `source`, or empty if there is no source.
 
     agent:  the socket on which `knode.localvolumes.cloning` pauses the source's pods; None if it has no pods.
@@ -64,7 +64,7 @@ def create(home: str, size: int, source: str, agent: int | None = None, *, ids: 
     with contextlib.suppress(FileExistsError):
         os.mkdir(home, 0o700)
     inheritance.pass_nothing_on(home)
-    data = f'{home}/{DATA}'
+    data = f'{home}/{DATA_FOLDER}'
     draft = f'{home}/{DRAFT}'
     torn = False
     with _locked(home, fcntl.LOCK_EX) as fd:
@@ -73,11 +73,11 @@ def create(home: str, size: int, source: str, agent: int | None = None, *, ids: 
             quota.start_project(fd)
             if source:
                 torn = _copy(source, home, agent)
-                sync(fd)
+                sync_file_system(fd)
             else:
                 os.mkdir(draft)
                 os.chmod(draft, 0o777)  # noqa: S103 — for containers of any user; the home keeps other users out
-                if ids is Ids.TRACED:
+                if ids is UserIdMode.TRACED:
                     stored.give_to_root(draft)
             os.rename(draft, data)
         os.fsync(fd)
@@ -88,7 +88,7 @@ def create(home: str, size: int, source: str, agent: int | None = None, *, ids: 
 
 def _copy(source: str, home: str, agent: int | None) -> bool:
     """Copy a volume to the draft in a home. Returns whether the copy is torn, because the source kept changing."""
-    data = f'{source}/{DATA}'
+    data = f'{source}/{DATA_FOLDER}'
     draft = f'{home}/{DRAFT}'
     store = os.path.dirname(source)
     remove(f'{home}/{AHEAD}')  # its files were not synced before a crash
@@ -105,7 +105,7 @@ def _copy(source: str, home: str, agent: int | None) -> bool:
                 remove(draft)
                 with _pods_paused(agent):
                     before = trees.fingerprint(data)
-                    trees.copy(data, draft, early.copy_content)
+                    trees.copy_tree(data, draft, early.copy_content)
                     if trees.fingerprint(data) == before:
                         return False
         except OSError:
@@ -131,7 +131,7 @@ def _pods_paused(agent: int | None) -> Iterator[None]:
 
 
 def fingerprint(home: str) -> Status:
-    return {'fingerprint': trees.fingerprint(f'{home}/{DATA}')}
+    return {'fingerprint': trees.fingerprint(f'{home}/{DATA_FOLDER}')}
 
 
 def copy_ahead(home: str, scratch: str) -> Status:
@@ -139,7 +139,7 @@ def copy_ahead(home: str, scratch: str) -> Status:
     own = f'{scratch}/{os.path.basename(home)}'
     if ahead.is_useful(scratch):
         with _locked(home, fcntl.LOCK_SH), _within_free_space(home, own):
-            ahead.EarlyCopies(f'{own}/{AHEAD}').fill(f'{home}/{DATA}')
+            ahead.EarlyCopies(f'{own}/{AHEAD}').fill(f'{home}/{DATA_FOLDER}')
     return {}
 
 
@@ -149,8 +149,8 @@ def copy_aside(home: str, scratch: str, before: int | None) -> Status:
     draft = f'{own}/{DRAFT}'
     remove(draft)
     with _locked(home, fcntl.LOCK_SH), _within_free_space(home, own):
-        trees.copy(f'{home}/{DATA}', draft, ahead.EarlyCopies(f'{own}/{AHEAD}').copy_content)
-        return {'path': draft, 'torn': trees.fingerprint(f'{home}/{DATA}') != before}
+        trees.copy_tree(f'{home}/{DATA_FOLDER}', draft, ahead.EarlyCopies(f'{own}/{AHEAD}').copy_content)
+        return {'path': draft, 'torn': trees.fingerprint(f'{home}/{DATA_FOLDER}') != before}
 
 
 @contextlib.contextmanager
@@ -161,7 +161,7 @@ def _within_free_space(home: str, own: str) -> Iterator[None]:
     try:
         disk = os.statvfs(own)
         room = (disk.f_bavail - disk.f_blocks * FREE_SHARE_MIN) * disk.f_frsize + trees.used_bytes(own)
-        if not trees.has_reflinks(own) and trees.used_bytes(f'{home}/{DATA}') >= room:
+        if not trees.has_reflinks(own) and trees.used_bytes(f'{home}/{DATA_FOLDER}') >= room:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), own)
         yield
     except OSError:
@@ -169,16 +169,16 @@ def _within_free_space(home: str, own: str) -> Iterator[None]:
         raise
 
 
-def export_copy(path: str, fd: int, *, ids: Ids | None = None) -> Status:
+def export_copy(path: str, fd: int, *, ids: UserIdMode | None = None) -> Status:
     """Write the archive of a copy that `copy_aside` has made."""
     with os.fdopen(fd, 'wb') as out:
         archive.pack(path, out, noted.Reader(path, ids).attributes_of)
     return {}
 
 
-def export(home: str, before: int | None, fd: int, *, ids: Ids | None = None) -> Status:
+def export(home: str, before: int | None, fd: int, *, ids: UserIdMode | None = None) -> Status:
     """Write a volume's archive. It is torn if the volume changes meanwhile, or has lost the fingerprint `before`."""
-    data = f'{home}/{DATA}'
+    data = f'{home}/{DATA_FOLDER}'
     with _locked(home, fcntl.LOCK_SH), os.fdopen(fd, 'wb') as out:
         if before is None:
             before = trees.fingerprint(data)
@@ -186,19 +186,19 @@ def export(home: str, before: int | None, fd: int, *, ids: Ids | None = None) ->
         return {'torn': trees.fingerprint(data) != before}
 
 
-def unpack(home: str, size: int, fd: int, *, ids: Ids | None = None) -> Status:
+def unpack(home: str, size: int, fd: int, *, ids: UserIdMode | None = None) -> Status:
     """Create a volume's home directory from an archive."""
     os.mkdir(home, 0o700)
     inheritance.pass_nothing_on(home)
     with trees.opened(home) as directory, os.fdopen(fd, 'rb') as source:
         quota.start_project(directory)
-        disowned = archive.unpack(source, f'{home}/{DATA}', noted.Writer(ids).set_attributes)
+        disowned = archive.unpack(source, f'{home}/{DATA_FOLDER}', noted.Writer(ids).set_attributes)
         quota.limit(directory, size)
-        sync(directory)
+        sync_file_system(directory)
     return {'disowned': disowned}
 
 
-def replace(home: str, size: int, aside: str, fd: int, *, ids: Ids | None = None) -> Status:
+def replace(home: str, size: int, aside: str, fd: int, *, ids: UserIdMode | None = None) -> Status:
     """Give a volume the data of an archive, once that has arrived whole."""
     with _scratch(os.path.dirname(home)) as scratch:
         new = f'{scratch}/{DRAFT}'
@@ -214,7 +214,7 @@ def put_in_place(new: str, home: str, aside: str) -> Status:
             os.rename(home, aside)
     os.rename(new, home)
     with trees.opened(home) as fd:
-        sync(fd)
+        sync_file_system(fd)
     return {'kept': aside if kept else ''}
 
 
@@ -241,13 +241,16 @@ def _scratch(store: str) -> Iterator[str]:
 def resize(home: str, size: int) -> Status:
     with trees.opened(home) as fd:
         quota.limit(fd, size)
-    return {'path': f'{home}/{DATA}', 'size': size} | measure(home)
+    return {'path': f'{home}/{DATA_FOLDER}', 'size': size} | measure(home)
 
 
 def measure(home: str) -> Status:
     with trees.opened(home) as fd:
         counted = quota.used_bytes(fd)
-    return {'used': trees.used_bytes(f'{home}/{DATA}') if counted is None else counted, 'enforced': counted is not None}
+    return {
+        'used': trees.used_bytes(f'{home}/{DATA_FOLDER}') if counted is None else counted,
+        'enforced': counted is not None,
+    }
 
 
 def delete(home: str) -> Status:
@@ -255,7 +258,7 @@ def delete(home: str) -> Status:
         with _locked(home, fcntl.LOCK_EX) as fd:
             quota.limit(fd, 0)
             with contextlib.suppress(OSError):  # repeated, or the disk is too full even for this
-                os.rename(f'{home}/{DATA}', f'{home}/{DRAFT}')
+                os.rename(f'{home}/{DATA_FOLDER}', f'{home}/{DRAFT}')
             remove(home)
     return {}
 
@@ -276,9 +279,9 @@ def recycle(path: str, keep: list[str]) -> Status:
     return {}
 
 
-def give_to_group(path: str, gid: int, always: bool, *, ids: Ids | None = None) -> Status:
+def give_to_group(path: str, gid: int, always: bool, *, ids: UserIdMode | None = None) -> Status:
     """Apply `fsGroup`. A group outside the user namespace is replaced by the agent's, which such a pod also gets."""
-    if ids is Ids.TRACED:
+    if ids is UserIdMode.TRACED:
         noted.give_to_group(f'{path}/.', gid, always=always)
         return {}
     with trees.opened('/proc/self/gid_map') as fd:
@@ -296,7 +299,7 @@ def give_to_root(path: str) -> Status:
     return {}
 
 
-def mark_unowned(path: str, mark: str = UNOWNED) -> Status:
+def mark_unowned(path: str, mark: str = UNOWNED_XATTR) -> Status:
     """Give a tree the owners of its notes, and mark the rest of it for `knode.runtime.shim.adoption`."""
     if _exists(path):
         noted.make_real(os.path.realpath(path), mark)

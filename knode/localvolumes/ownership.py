@@ -17,17 +17,17 @@ import structlog
 
 from kcore.env import Env
 from knode.localvolumes.reclaiming import live_pods
-from knode.localvolumes.store import Call, Store, perform
+from knode.localvolumes.store import Call, VolumeStore, run_operations
 from knode.node.config import NodeConfig
 from knode.node.linux import userns
-from knode.node.linux.userns import Ids
-from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
+from knode.node.linux.userns import UserIdMode
+from knode.runtime.shim.contract import UNOWNED_FOR_ROOT, UNOWNED_XATTR
 
 log = structlog.get_logger('knode.ownership')
 
 RECORD = '.user-ids'
 """The name of the symbolic link that records the kind of user ids. A link needs no free block, and is atomic."""
-KINDS = (Ids.RANGE, Ids.SINGLE, Ids.TRACED)
+KINDS = (UserIdMode.RANGE, UserIdMode.SINGLE, UserIdMode.TRACED)
 
 
 async def settle(config: NodeConfig, env: Env, *, traced: bool = False) -> None:
@@ -35,8 +35,8 @@ async def settle(config: NodeConfig, env: Env, *, traced: bool = False) -> None:
     if traced:
         await _settle_traced(config, env)
         return
-    best = await env.disk.offload(userns.available)
-    if best is Ids.ROOT:
+    best = await env.disk.offload(userns.best_user_id_mode)
+    if best is UserIdMode.ROOT:
         await _settle_root(config)
     elif best is not None:
         await _settle_user(config, env, best)
@@ -44,32 +44,34 @@ async def settle(config: NodeConfig, env: Env, *, traced: bool = False) -> None:
 
 async def _settle_traced(config: NodeConfig, env: Env) -> None:
     """Record the tracing sandbox. Data of a range keep their record, unless the settings ask for one id."""
-    if recorded(config.volume_store) is Ids.RANGE and config.user_ids == 'single':
-        best = await env.disk.offload(userns.available)
-        await _settle_user(config, env, best or Ids.SINGLE)
+    if recorded(config.volume_store) is UserIdMode.RANGE and config.user_ids == 'single':
+        best = await env.disk.offload(userns.best_user_id_mode)
+        await _settle_user(config, env, best or UserIdMode.SINGLE)
     userns.use_tracing()
-    if recorded(config.volume_store) is Ids.RANGE:
-        userns.keep(Ids.RANGE)
+    if recorded(config.volume_store) is UserIdMode.RANGE:
+        userns.keep(UserIdMode.RANGE)
     for directory in (config.volume_store, config.data_dir.absolute()):
         record_tracing(directory)
 
 
 def record_tracing(directory: Path) -> None:
     """Record that a volume store or a node's directory has notes, unless it was written with a range."""
-    if recorded(directory) in {None, Ids.SINGLE}:
-        _record(directory, Ids.TRACED)
+    if recorded(directory) in {None, UserIdMode.SINGLE}:
+        _record(directory, UserIdMode.TRACED)
 
 
 async def _settle_root(config: NodeConfig) -> None:
     """Give real owners to the data that root has written with the tracing sandbox."""
     node = config.data_dir.absolute()
-    mark = UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED
+    mark = UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED_XATTR
     for directory, trees in ((config.volume_store, [config.volume_store]), (node, [node / 'pods', node / 'root'])):
-        if recorded(directory) is Ids.TRACED and await _change(*(('mark_unowned', str(tree), mark) for tree in trees)):
+        if recorded(directory) is UserIdMode.TRACED and await _change(
+            *(('mark_unowned', str(tree), mark) for tree in trees)
+        ):
             (directory / RECORD).unlink(missing_ok=True)
 
 
-async def _settle_user(config: NodeConfig, env: Env, best: Ids) -> None:
+async def _settle_user(config: NodeConfig, env: Env, best: UserIdMode) -> None:
     """Keep an ordinary user's node at one id or at a range, or change between them on request."""
     store = config.volume_store
     node = config.data_dir.absolute()
@@ -78,36 +80,40 @@ async def _settle_user(config: NodeConfig, env: Env, best: Ids) -> None:
     unrecorded = next((kind for kind in KINDS if (layers / f'layers-{kind}').is_dir()), best)
     wanted = stored = _with_namespaces(recorded(store) or unrecorded)
     if config.user_ids not in {'keep', stored}:
-        if Ids(config.user_ids) is Ids.RANGE and best is Ids.SINGLE:
+        if UserIdMode(config.user_ids) is UserIdMode.RANGE and best is UserIdMode.SINGLE:
             log.warning('user ids not changed: this user has no range')
-        elif live_pods([node, *Store(store).agents()], env):
+        elif live_pods([node, *VolumeStore(store).agents()], env):
             log.warning('user ids not changed: pods are running')
         else:
-            wanted = Ids(config.user_ids)
+            wanted = UserIdMode(config.user_ids)
     if not await _convert(store, [store], stored, wanted):
         wanted = stored
     await _convert(node, [node / 'pods', node / 'root'], _with_namespaces(recorded(node) or unrecorded), wanted)
-    if (stored, wanted, best) == (Ids.RANGE, Ids.SINGLE, Ids.RANGE):  # later, nothing might be able to remove them
-        await perform(('discard', str(layers / f'layers-{Ids.RANGE}')))
+    if (stored, wanted, best) == (
+        UserIdMode.RANGE,
+        UserIdMode.SINGLE,
+        UserIdMode.RANGE,
+    ):  # later, nothing might be able to remove them
+        await run_operations(('discard', str(layers / f'layers-{UserIdMode.RANGE}')))
     userns.keep(wanted)
 
 
-def _with_namespaces(ids: Ids) -> Ids:
+def _with_namespaces(ids: UserIdMode) -> UserIdMode:
     """The kind of user namespace in which data of this kind have the right owners."""
-    return Ids.SINGLE if ids is Ids.TRACED else ids
+    return UserIdMode.SINGLE if ids is UserIdMode.TRACED else ids
 
 
-def recorded(directory: Path) -> Ids | None:
+def recorded(directory: Path) -> UserIdMode | None:
     """The kind of ids with which a volume store or a node's directory was written; None for root's real ids."""
     record = directory / RECORD
     text = os.readlink(record) if record.is_symlink() else ''
-    return Ids(text) if text in KINDS else None
+    return UserIdMode(text) if text in KINDS else None
 
 
-async def _convert(directory: Path, trees: Sequence[Path], old: Ids, new: Ids) -> bool:
+async def _convert(directory: Path, trees: Sequence[Path], old: UserIdMode, new: UserIdMode) -> bool:
     """Convert the trees and record their new kind in `directory`. Returns whether that has succeeded."""
-    if old is not new and userns.available() is Ids.RANGE:
-        operation = 'mark_unowned' if new is Ids.RANGE else 'give_to_root'
+    if old is not new and userns.best_user_id_mode() is UserIdMode.RANGE:
+        operation = 'mark_unowned' if new is UserIdMode.RANGE else 'give_to_root'
         if not await _change(*((operation, str(tree)) for tree in trees)):
             return False
     if recorded(directory) is not new:
@@ -117,13 +123,13 @@ async def _convert(directory: Path, trees: Sequence[Path], old: Ids, new: Ids) -
 
 async def _change(*calls: Call) -> bool:
     """Run operations that change owners, and return whether all have succeeded."""
-    errors = [result['error'] for result in await perform(*calls) if 'error' in result]
+    errors = [result['error'] for result in await run_operations(*calls) if 'error' in result]
     if errors:
         log.warning('user ids not changed', err=errors[0])
     return not errors
 
 
-def _record(directory: Path, ids: Ids) -> None:
+def _record(directory: Path, ids: UserIdMode) -> None:
     try:
         directory.mkdir(0o700, parents=True, exist_ok=True)
         draft = directory / f'{RECORD}-{os.getpid()}'

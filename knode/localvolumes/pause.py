@@ -42,7 +42,7 @@ class PausedPod(NamedTuple):
     """The processes that were stopped before the pause. They are not resumed."""
 
 
-class Pause:
+class PodPause:
     """One pause of the pods that have certain volumes. Call `end` whether or not `begin` has succeeded."""
 
     def __init__(self, nodes: Iterable[Path], volumes: Collection[str], env: Env) -> None:

@@ -7,14 +7,14 @@ import contextlib
 from collections.abc import AsyncIterator, Iterable
 
 from kcore.env import Env
-from knode.localvolumes.pause import POLL_S, Pause, PauseFailed, users_of
-from knode.localvolumes.store import Store
+from knode.localvolumes.pause import POLL_S, PauseFailed, PodPause, users_of
+from knode.localvolumes.store import VolumeStore
 
 
 class Pauser:
     """Pauses the pods of all agents of a store for one copy of some volumes, which may take several attempts."""
 
-    def __init__(self, store: Store, names: Iterable[str], env: Env, *, limit_s: float) -> None:
+    def __init__(self, store: VolumeStore, names: Iterable[str], env: Env, *, limit_s: float) -> None:
         """Find the running pods that have mounted these volumes.
 
         limit_s: the longest pause; 0 never pauses. Raises OSError.
@@ -38,7 +38,7 @@ class Pauser:
             yield
 
     async def _begin(self, stack: contextlib.ExitStack) -> None:
-        pause = Pause(self._store.agents(), [self._store.data(name) for name in self.in_use], self._env)
+        pause = PodPause(self._store.agents(), [self._store.data(name) for name in self.in_use], self._env)
         stack.callback(pause.end)
 
         def give_up(why: str) -> None:

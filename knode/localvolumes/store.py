@@ -18,9 +18,9 @@ from kcore.tasks import start_detached, stop
 from knode.localvolumes import operations
 from knode.node.linux import userns
 from knode.node.linux.asroot import ChildFailed, RootCall
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 
-AGENTS = '.agents'
+AGENTS_FOLDER = '.agents'
 """The directory of a store that has a link to the directory of each agent that uses it."""
 READ_BYTES = 1 << 18
 Call = Sequence[object]
@@ -28,7 +28,7 @@ Call = Sequence[object]
 
 
 @dataclass(frozen=True, slots=True)
-class Store:
+class VolumeStore:
     """The directory that holds the local volumes of one or more nodes."""
 
     root: Path
@@ -42,7 +42,7 @@ class Store:
 
     def add_agent(self, name: str, directory: Path) -> None:
         """Let other agents of the store find this one's pods, which may have the same volumes. Raises OSError."""
-        link = self.root / AGENTS / name
+        link = self.root / AGENTS_FOLDER / name
         if link.resolve() != directory.resolve():
             link.parent.mkdir(0o700, exist_ok=True)
             link.unlink(missing_ok=True)
@@ -50,7 +50,7 @@ class Store:
 
     def agents(self) -> list[Path]:
         """The directories of the agents that use the store."""
-        return [link.resolve() for link in self.root.glob(f'{AGENTS}/*') if os.access(link, os.R_OK | os.W_OK)]
+        return [link.resolve() for link in self.root.glob(f'{AGENTS_FOLDER}/*') if os.access(link, os.R_OK | os.W_OK)]
 
     def id(self) -> str:
         """The store's id; empty if the store was never opened."""
@@ -67,7 +67,7 @@ class Store:
         return str(self.root / '.replaced' / f'{env.clock.wall():%Y%m%d-%H%M%S.%f}-{name}')
 
 
-async def perform(*calls: Call, fds: Sequence[int] = (), ids: Ids | None = None) -> list[Obj]:
+async def run_operations(*calls: Call, fds: Sequence[int] = (), ids: UserIdMode | None = None) -> list[Obj]:
     """Run volume operations in one child process. The result of a failed one has the key `error`. Raises OSError.
 
     ids:  the kind of user ids of the store's nodes, for a caller that is none of them.
@@ -79,20 +79,20 @@ async def perform(*calls: Call, fds: Sequence[int] = (), ids: Ids | None = None)
         return [{'error': str(e)} for _ in calls]
 
 
-async def perform_with(call: Call, connection: socket.socket, ids: Ids | None = None) -> Obj:
+async def perform_with(call: Call, connection: socket.socket, ids: UserIdMode | None = None) -> Obj:
     """Run a volume operation with a socket as its last argument, and then close the socket. Raises OSError."""
     with connection:
-        [result] = await perform((*call, connection.fileno()), fds=[connection.fileno()], ids=ids)
+        [result] = await run_operations((*call, connection.fileno()), fds=[connection.fileno()], ids=ids)
     return result
 
 
-async def converse(
+async def stream_operation(
     call: Call,
     given: AsyncIterable[bytes],
     *,
     sent: Callable[[], Awaitable[None]] | None = None,
     receive: Callable[[bytes], Awaitable[None]] | None = None,
-    ids: Ids | None = None,
+    ids: UserIdMode | None = None,
 ) -> Obj:
     """Run a volume operation that streams: it first reads all of `given`, and then `receive` gets its output.
 

@@ -99,7 +99,7 @@ def copy_content(entry: Entry, new: str) -> None:
         os.ftruncate(target, size)
 
 
-def copy(root: str, target: str, content: Callable[[Entry, str], None] | None = None) -> None:
+def copy_tree(root: str, target: str, content: Callable[[Entry, str], None] | None = None) -> None:
     """Copy a tree with owners, modes, times, extended attributes, hard links and holes, but no sockets or devices."""
     linked: dict[int, str] = {}
     for entry in walk(root):

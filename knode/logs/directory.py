@@ -24,13 +24,13 @@ from knode.logs.live import files
 
 VAR_LOG = '/var/log'
 NAME_BYTES_MAX = 255
-OWN = ('pods', 'containers')
+OWN_LOG_FOLDERS = ('pods', 'containers')
 
 
 class LogDirectory:
     def __init__(self, root: Path) -> None:
         self.root = root
-        self._pods, self._containers = (root / name for name in OWN)
+        self._pods, self._containers = (root / name for name in OWN_LOG_FOLDERS)
 
     def open(self, pod: Obj, link: Path) -> None:
         """Create a pod's folder, and the link to it. A pod of release 0.2.0 keeps its logs in place. Raises OSError."""
@@ -78,7 +78,11 @@ class LogDirectory:
 
         A mount point has mode 0, by which it is known once the machine's entry has gone. Raises OSError.
         """
-        shown = {p.name: p.is_dir() for p in machine.glob('*') if p.name not in OWN and (p.is_dir() or p.is_file())}
+        shown = {
+            p.name: p.is_dir()
+            for p in machine.glob('*')
+            if p.name not in OWN_LOG_FOLDERS and (p.is_dir() or p.is_file())
+        }
         for path in self.root.iterdir():
             mode = path.lstat().st_mode
             if not stat.S_IMODE(mode) and shown.get(path.name) != stat.S_ISDIR(mode):

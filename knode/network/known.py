@@ -21,7 +21,7 @@ from kclient.reflector import Begin, Commit, Delete, Put, StoreOp
 from kcore.meta.addresses import pod_ips
 from kcore.meta.objects import Obj, is_pod_ready, spec_of, status_of
 from kcore.pacing import Pacer, run_in_slices
-from kcore.statefile import Damaged, read_state, seal
+from kcore.statefile import Damaged, add_checksum, read_state
 from kcore.tasks import start
 
 log = structlog.get_logger('knode.known')
@@ -108,7 +108,7 @@ class _Mirror(Informer):
         return obj
 
 
-class Known:
+class PersistedInformers:
     """Mirrors informers, saves their objects to a file, and restores them when the API is away."""
 
     def __init__(self, client: Client, data_dir: Path, *, restores: bool) -> None:
@@ -169,7 +169,7 @@ class Known:
             for obj in listed[name]:
                 objects[name].append(orjson.Fragment(orjson.dumps(mirror.saved(obj))))
                 await pacer.spend(SAVED_ROWS)
-        data = seal(orjson.dumps({'version': VERSION, **objects}))
+        data = add_checksum(orjson.dumps({'version': VERSION, **objects}))
         try:
             await self._disk.offload(self._disk.replace, self._path, data)
         except OSError as e:

@@ -11,8 +11,8 @@ from typing import Any
 
 import structlog
 
-from kcore.contracts.private import PrivateRanges, Published
-from kcore.env.net import connected
+from kcore.contracts.private import PrivateRanges, PublishedPort
+from kcore.env.net import connect_or_close
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, ip_address, ip_range, join_address, split_address
 from kcore.tasks import BadSetting
 from knode.network.netns.dnat import BACKENDS_MAX
@@ -21,9 +21,9 @@ from knode.network.netns.router import GATEWAY
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
 from knode.node.linux import loopback
-from knode.node.linux.loopback import AddressMap, Endpoint, Marks
+from knode.node.linux.loopback import AddressMap, AddressMarks, Endpoint
 from knode.node.linux.permits import API_CLIENT
-from knode.node.linux.policies import UNLISTED, TracedPolicies, relayed_link
+from knode.node.linux.policies import UNLISTED_BACKENDS, TracedPolicies, relayed_link
 
 log = structlog.get_logger('knode.network')
 
@@ -74,7 +74,9 @@ class RouteLinks:
 
     def set_relayed(self, protocol: str, frontend: Endpoint, backends: Sequence[Endpoint]) -> None:
         """Publish the backends to which the agent relays a frontend."""
-        self._link(relayed_link(protocol, frontend), _listed(backends) if len(backends) <= BACKENDS_MAX else UNLISTED)
+        self._link(
+            relayed_link(protocol, frontend), _listed(backends) if len(backends) <= BACKENDS_MAX else UNLISTED_BACKENDS
+        )
 
     def _link(self, name: str, text: str) -> None:
         if self._written.get(name, '') == text:
@@ -120,8 +122,8 @@ class TracedNetwork:
         """Returns when the NetworkPolicies of the pod with this uid are in force."""
         self.pods: set[str] = set()
         """The uids of this node's pods that have their own network."""
-        self.marks = Marks()
-        self._published = [p.port for p in map(Published.parse, config.publish) if ip_address(p.ip).is_unspecified]
+        self.marks = AddressMarks()
+        self._published = [p.port for p in map(PublishedPort.parse, config.publish) if ip_address(p.ip).is_unspecified]
         self._reserve_published()
 
     def _reserve_published(self) -> None:
@@ -210,7 +212,7 @@ async def _dial(kind: int, source: str, server: Endpoint) -> socket.socket:
         if source.startswith(IPV4_LOOPBACK_PREFIX):
             sock.bind((source, 0))
         on_error.pop_all()
-    return await connected(sock, *server)
+    return await connect_or_close(sock, *server)
 
 
 AnyNetworks = PodNetworks | TracedNetwork

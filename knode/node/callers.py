@@ -20,7 +20,7 @@ class User:
     extra: tuple[tuple[str, tuple[str, ...]], ...] = ()
 
 
-def subject(transport: asyncio.BaseTransport | None) -> User | None:
+def certificate_user(transport: asyncio.BaseTransport | None) -> User | None:
     """The user in the client certificate; None if the client showed none."""
     pairs = [(k, v) for part in _certificate(transport).get('subject', ()) for k, v in part]
     name = next((v for k, v in pairs if k == 'commonName'), '')

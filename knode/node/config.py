@@ -7,15 +7,15 @@ from pathlib import Path
 from typing import Annotated, Any, Literal
 
 from kcore.contracts import nodemounts
-from kcore.contracts.clusterdns import DOMAIN
+from kcore.contracts.clusterdns import CLUSTER_DOMAIN
 from kcore.contracts.pace import MOUNTED_CHANGE, PACE_HELP, PaceName
-from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR, Published, check_ranges
+from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR, PublishedPort, check_ranges
 from kcore.contracts.programs import MachinePrograms, StandInWrites
 from kcore.ip import IPV6, families_of
 from kcore.meta import quantity
 from kcore.settings import Address, Config, Field, IpAddress, relation
-from kcore.validation import After
-from knode.node.thresholds import thresholds
+from kcore.validation import CheckedBy
+from knode.node.thresholds import parse_thresholds
 
 
 def shutdown_phases(text: str) -> dict[int, float]:
@@ -113,7 +113,7 @@ class NodeConfig(Config):
     stand_in_writes: StandInWrites = Field(
         'layer', description='Where stand-ins write outside their volumes: to their own layer, or to the machine.'
     )
-    pod_pids_limit: Annotated[int, After(lambda limit: max(limit, 0))] = Field(
+    pod_pids_limit: Annotated[int, CheckedBy(lambda limit: max(limit, 0))] = Field(
         0, ge=-1, description='Maximum processes per pod; 0 or -1: no limit. Needs control groups.'
     )
     max_container_restart_period_s: float = Field(
@@ -142,7 +142,7 @@ class NodeConfig(Config):
     )
     feature_gates: tuple[str, ...] = Field((), description="The gates of upstream's API server; ours announces them.")
     cluster_domain: str = Field(
-        DOMAIN, pattern=r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$', description='Domain of Services and pods.'
+        CLUSTER_DOMAIN, pattern=r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$', description='Domain of Services and pods.'
     )
     api_port: int = Field(
         0, ge=0, le=65535, description="Port of a private node's address at which pods reach the API; 0: none."
@@ -277,7 +277,7 @@ class NodeConfig(Config):
     @relation
     def _network(self) -> None:
         for text in self.publish:
-            Published.parse(text)
+            PublishedPort.parse(text)
         if self.pod_network == 'private':
             check_ranges(self.cluster_cidr, self.service_cidr)
         elif IPV6 in families_of(self.cluster_cidr) and self.proxy_mode != 'none':
@@ -316,7 +316,7 @@ class NodeConfig(Config):
 
     @relation
     def _relations(self) -> None:
-        thresholds(
+        parse_thresholds(
             self.eviction_hard, self.eviction_soft, self.eviction_soft_grace_period, self.eviction_minimum_reclaim
         )
         for name in ('cpu', 'memory', 'ephemeral_storage', 'volume_capacity'):

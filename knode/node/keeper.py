@@ -28,11 +28,19 @@ from kcore.meta.addresses import pod_cidrs
 from kcore.meta.gvk import LEASES, NODES
 from kcore.meta.objects import Obj, owner_ref, status_of, uid_of
 from kcore.meta.times import format_micro
-from kcore.statefile import unseal, write_state
+from kcore.statefile import verify_checksum, write_state
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
-from knode.node.machine import describe
-from knode.node.status import Machine, conditions, extended, labels, node_status, resources, transitions
+from knode.node.machine import describe_machine
+from knode.node.status import (
+    Machine,
+    extended_resources,
+    node_conditions,
+    node_labels,
+    node_status,
+    resources,
+    transitions,
+)
 
 log = structlog.get_logger('knode.node')
 
@@ -85,7 +93,7 @@ class NodeKeeper:
         self._pool = pool
         self._emit = emit
         self._details = details
-        self._machine = machine or describe(config, env)
+        self._machine = machine or describe_machine(config, env)
         self._release = release or Release()
         self.address = config.listen.rpartition(':')[0]
         self.port = 0
@@ -125,7 +133,7 @@ class NodeKeeper:
             if data[:1].isdigit():
                 self._pool.set_cidr(data.decode())
             else:
-                self._saved_cidr = unseal(data)['cidr']
+                self._saved_cidr = verify_checksum(data)['cidr']
                 self._pool.set_cidr(self._saved_cidr)
         except FileNotFoundError:
             return
@@ -247,7 +255,9 @@ class NodeKeeper:
         internal = self._pool.host_ips(self.address)
         external = self.address if self._pool.private else ''
         status = node_status(self._machine, internal, self.port, self._release.gates, external) | self._details()
-        status['allocatable'] |= dict.fromkeys(extended(before.get('allocatable'))) | extended(before.get('capacity'))
+        status['allocatable'] |= dict.fromkeys(extended_resources(before.get('allocatable'))) | extended_resources(
+            before.get('capacity')
+        )
         if 'declaredFeatures' in before:  # None removes what a closed gate has left
             status.setdefault('declaredFeatures', None)
         if 'runningInUserNamespace' in (before.get('nodeInfo') or {}):
@@ -255,7 +265,9 @@ class NodeKeeper:
         ready = self._pool.trouble and f'container runtime network not ready: {self._pool.trouble}'
         if self._closing:
             ready = SHUTTING_DOWN
-        status['conditions'] = conditions(self._pressure, ready, before.get('conditions') or [], self._env.clock.wall())
+        status['conditions'] = node_conditions(
+            self._pressure, ready, before.get('conditions') or [], self._env.clock.wall()
+        )
         return status
 
     async def _report(self) -> None:
@@ -339,7 +351,7 @@ class NodeKeeper:
         return self._node
 
     def labels(self) -> dict[str, str]:
-        return labels(self._config.name, self._machine, self._config.labels | self._own_labels)
+        return node_labels(self._config.name, self._machine, self._config.labels | self._own_labels)
 
     def reference(self) -> Obj:
         """The object reference for events about the node.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kcore.ip import ip_address, unmapped
 
 
-def is_inner(host: str) -> bool:
+def is_machine_local(host: str) -> bool:
     """Whether a host is a loopback, unspecified or link-local address, which only this machine can reach."""
     try:
         address = unmapped(ip_address(host))

@@ -18,7 +18,7 @@ from knode.node.status import Machine
 _ARCHITECTURES = {'x86_64': 'amd64', 'aarch64': 'arm64', 'armv7l': 'arm'}
 
 
-def describe(config: NodeConfig, env: Env) -> Machine:
+def describe_machine(config: NodeConfig, env: Env) -> Machine:
     return Machine(
         hostname=config.name,
         cpu=config.cpu or str(os.cpu_count() or 1),
@@ -32,7 +32,7 @@ def describe(config: NodeConfig, env: Env) -> Machine:
         operating_system=platform.system().lower(),
         architecture=architecture(),
         in_user_namespace=not userns.has_all_ids()
-        and (os.geteuid() == 0 or userns.in_use() not in {None, userns.Ids.TRACED}),
+        and (os.geteuid() == 0 or userns.in_use() not in {None, userns.UserIdMode.TRACED}),
     )
 
 

@@ -9,14 +9,14 @@ from typing import Any
 
 from kcore import __version__
 from kcore.features import ungated
-from kcore.features.declared import declared
+from kcore.features.declared import declared_features
 from kcore.features.gates import Gates
 from kcore.meta import quantity
 from kcore.meta.times import format_time
 
 RUNTIME_VERSION = f'process://{__version__}'
 SIMULATED_DISK_BYTES = 100 << 30
-PRESSURES: Mapping[str, tuple[tuple[str, str], tuple[str, str]]] = {
+PRESSURE_CONDITIONS: Mapping[str, tuple[tuple[str, str], tuple[str, str]]] = {
     'MemoryPressure': (
         ('KubeletHasInsufficientMemory', 'kubelet has insufficient memory available'),
         ('KubeletHasSufficientMemory', 'kubelet has sufficient memory available'),
@@ -69,7 +69,7 @@ def simulated_machine(name: str, cpu: str, memory: str, pods: int, boots: int = 
     )
 
 
-def labels(name: str, machine: Machine, extra: Mapping[str, str]) -> dict[str, str]:
+def node_labels(name: str, machine: Machine, extra: Mapping[str, str]) -> dict[str, str]:
     return {
         'kubernetes.io/hostname': name,
         'kubernetes.io/os': machine.operating_system,
@@ -95,7 +95,7 @@ def is_extended(name: str) -> bool:
     return '/' in name and 'kubernetes.io/' not in name and not name.startswith('requests.')
 
 
-def extended(listed: Mapping[str, str] | None) -> dict[str, str]:
+def extended_resources(listed: Mapping[str, str] | None) -> dict[str, str]:
     return {name: amount for name, amount in (listed or {}).items() if is_extended(name)}
 
 
@@ -128,13 +128,13 @@ def node_status(
     }
     if gates.is_enabled('KubeletInUserNamespace'):
         status['nodeInfo']['runningInUserNamespace'] = machine.in_user_namespace
-    features = declared(gates)
+    features = declared_features(gates)
     if features:
         status['declaredFeatures'] = features
     return status
 
 
-def conditions(
+def node_conditions(
     pressure: Collection[str], ready: str, before: list[dict[str, Any]], now: datetime
 ) -> list[dict[str, Any]]:
     """The node's conditions. pressure: those that hold. ready: why the node is not Ready; empty if it is.
@@ -142,7 +142,10 @@ def conditions(
     Transition times are kept while a status stays the same.
     """
     stamp = format_time(now)
-    wanted = [(kind, kind in pressure, *PRESSURES[kind][0 if kind in pressure else 1]) for kind in PRESSURES]
+    wanted = [
+        (kind, kind in pressure, *PRESSURE_CONDITIONS[kind][0 if kind in pressure else 1])
+        for kind in PRESSURE_CONDITIONS
+    ]
     healthy = ('KubeletNotReady', ready) if ready else ('KubeletReady', 'kubelet is posting ready status')
     wanted.append(('Ready', not ready, *healthy))
     old = {c['type']: c for c in before}
@@ -173,5 +176,5 @@ def transitions(before: Iterable[Mapping[str, Any]], now: Iterable[Mapping[str, 
             continue
         if kind == 'Ready':
             yield 'NodeReady' if holds else 'NodeNotReady'
-        elif kind in PRESSURES:
-            yield PRESSURES[kind][0 if holds else 1][0].replace('Kubelet', 'Node', 1)
+        elif kind in PRESSURE_CONDITIONS:
+            yield PRESSURE_CONDITIONS[kind][0 if holds else 1][0].replace('Kubelet', 'Node', 1)

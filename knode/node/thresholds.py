@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from kcore.meta import quantity
 from kcore.meta.times import parse_duration
 
-CONDITIONS: Mapping[str, str] = {
+CONDITION_OF_SIGNAL: Mapping[str, str] = {
     'memory.available': 'MemoryPressure',
     'nodefs.available': 'DiskPressure',
     'nodefs.inodesFree': 'DiskPressure',
@@ -20,7 +20,7 @@ CONDITIONS: Mapping[str, str] = {
     'pid.available': 'PIDPressure',
 }
 """The node condition of each eviction signal. Images lie on the node's file system, so both have one condition."""
-RESOURCES: Mapping[str, str] = {
+RESOURCE_OF_SIGNAL: Mapping[str, str] = {
     'memory.available': 'memory',
     'nodefs.available': 'ephemeral-storage',
     'nodefs.inodesFree': 'inodes',
@@ -54,7 +54,7 @@ class Threshold:
 
 
 @dataclass(frozen=True, slots=True)
-class Level:
+class SignalLevel:
     """The value of an eviction signal at one moment."""
 
     available: int
@@ -74,13 +74,13 @@ def _pairs(text: str, sign: str) -> dict[str, str]:
     found = {}
     for part in filter(None, (p.strip() for p in text.split(','))):
         signal, separator, value = part.partition(sign)
-        if not separator or signal not in CONDITIONS:
-            raise ValueError(f'{part!r}: must be SIGNAL{sign}VALUE with a signal of {", ".join(CONDITIONS)}')
+        if not separator or signal not in CONDITION_OF_SIGNAL:
+            raise ValueError(f'{part!r}: must be SIGNAL{sign}VALUE with a signal of {", ".join(CONDITION_OF_SIGNAL)}')
         found[signal] = value
     return found
 
 
-def thresholds(hard: str, soft: str, soft_grace: str, reclaim: str) -> tuple[Threshold, ...]:
+def parse_thresholds(hard: str, soft: str, soft_grace: str, reclaim: str) -> tuple[Threshold, ...]:
     """Parse the kubelet's four eviction flags. Raises ValueError."""
     back = {s: _amount(v) for s, v in _pairs(reclaim, '=').items()}
     graces = {s: parse_duration(v).total_seconds() for s, v in _pairs(soft_grace, '=').items()}

@@ -67,7 +67,7 @@ class Judgement:
     """The resources that a critical pod lacks until other pods have been preempted."""
 
 
-def judge(
+def judge_admission(
     pod: Obj, others: Iterable[Obj], allocatable: Mapping[str, str], node: Obj | None, gates: Gates = DEFAULT
 ) -> Judgement:
     """Decide whether the node admits a pod. others: the pods that hold resources here. node: None if not known yet."""

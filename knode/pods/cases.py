@@ -7,7 +7,7 @@ from enum import Enum
 from kcore.contracts.gaps import Gap
 
 
-class Case(Enum):
+class GapCase(Enum):
     """A difference on which a pod can rely: its gap, and what the summary of a run says about it."""
 
     HOST_PROGRAM = Gap.LOCAL_IMAGES, 'Its image is a host program, which Kubernetes cannot run. Use a container image.'

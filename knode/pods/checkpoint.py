@@ -14,7 +14,7 @@ import structlog
 
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kcore.statefile import Damaged, seal, unseal
+from kcore.statefile import Damaged, add_checksum, verify_checksum
 from knode.images.layers.removal import remove_tree
 from knode.pods.model import PodFailure
 from knode.pods.prepared_claims import Claim
@@ -22,7 +22,7 @@ from knode.runtime.driver import Handle
 
 log = structlog.get_logger('knode.checkpoint')
 
-FILE = 'pod.json'
+CHECKPOINT_FILE = 'pod.json'
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,11 +60,11 @@ class Checkpoint:
                 'volume_groups': self.volume_groups,
             }
         )
-        return seal(text)
+        return add_checksum(text)
 
     @classmethod
     def from_json(cls, data: bytes) -> Checkpoint:
-        raw = unseal(data)
+        raw = verify_checksum(data)
         handle = raw['handle'] and Handle.from_json({'address': raw['address'], **raw['handle']})
         return cls(
             raw['pod'],
@@ -97,14 +97,16 @@ class Checkpoints:
 
     def _write(self, directory: Path, data: bytes, *, sync: bool) -> None:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)  # unsynced, as what is in it
-        self._env.disk.replace(directory / FILE, data, sync=sync)
+        self._env.disk.replace(directory / CHECKPOINT_FILE, data, sync=sync)
 
     def load(self) -> list[Checkpoint]:
         """Read all checkpoints. An unreadable one is logged and left for `without_checkpoint`."""
         found = []
         for name in self._env.disk.listdir(self.root):
             try:
-                found.append(self._in_place(Checkpoint.from_json(self._env.disk.read(self.root / name / FILE))))
+                found.append(
+                    self._in_place(Checkpoint.from_json(self._env.disk.read(self.root / name / CHECKPOINT_FILE)))
+                )
             except (FileNotFoundError, NotADirectoryError):
                 continue
             except (Damaged, KeyError, TypeError) as e:

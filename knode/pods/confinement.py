@@ -17,13 +17,13 @@ import structlog
 from yarl import URL
 
 from kclient.errors import ClientError
-from kcore.contracts.programs import ENFORCE, enforced_level, is_machine_program, needs_machine
+from kcore.contracts.programs import ENFORCE_LABEL, enforced_level, is_machine_program, needs_machine
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj
 from knode.images.catalogue import Image
-from knode.images.confined import confined, installed
-from knode.images.environments import SCHEME
-from knode.images.reference import parse
+from knode.images.confined import confine_stand_in, visible_machine_paths
+from knode.images.environments import VENV_SCHEME
+from knode.images.reference import parse_reference
 from knode.images.registry.hosts import is_local
 from knode.node.errors import ContainerConfigError, ImageError, RunError, SecurityLevelUnknown, os_text
 from knode.pods import security
@@ -104,7 +104,7 @@ class Confinement:
         """
         reference = container['image']
         registry = self._host.images.registry
-        if reference.startswith(SCHEME):
+        if reference.startswith(VENV_SCHEME):
             context = security.merged(self._state.pod, container)
             can = self._host.default_driver.capabilities
             if can.is_traced:  # pip is not traced
@@ -117,7 +117,7 @@ class Confinement:
                 )
             return security.bounding(context, can) if can.change_user or not can.is_traced else None
         if self._state.confined and registry is not None and not self._host.images.is_hosted(reference):
-            host = parse(reference).host
+            host = parse_reference(reference).host
             if is_local(URL(f'//{host}').host or '') and host not in registry.place.hosts.insecure:
                 remedy = "Have it listed in the node's --insecure-registries"
                 refusal = self._refusal(f"registry {host} is the machine's localhost", remedy)
@@ -140,11 +140,13 @@ class Confinement:
             raise RunError(
                 f'{problem}: this node has no mount namespaces (`kctl cluster status` shows how to get them)'
             )
-        seen = [path for path in installed() if state.paths.root.resolve().is_relative_to(Path(path).resolve())]
+        seen = [
+            path for path in visible_machine_paths() if state.paths.root.resolve().is_relative_to(Path(path).resolve())
+        ]
         if seen:
             raise RunError(f'{problem}: move the data directory out of {seen[0]}')
         try:
-            return confined(image, state.paths.root / 'stand-in', self._host.env.disk)
+            return confine_stand_in(image, state.paths.root / 'stand-in', self._host.env.disk)
         except OSError as e:
             raise RunError(os_text(e)) from e
 
@@ -158,5 +160,5 @@ class Confinement:
             )
         return ContainerConfigError(
             f'{problem}, which the Pod Security level "{level}" of namespace "{namespace}" forbids. '
-            f'{remedy}, or have the namespace labelled {ENFORCE}=privileged'
+            f'{remedy}, or have the namespace labelled {ENFORCE_LABEL}=privileged'
         )

@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from kcore.env import Disk
 from kcore.meta.objects import Obj
 from knode.localvolumes import operations
-from knode.localvolumes.store import perform
+from knode.localvolumes.store import run_operations
 from knode.node.errors import ContainerConfigError
 from knode.pods.environment import EnvFile
 from knode.pods.state import PodState
@@ -106,7 +106,7 @@ async def _read(state: PodState, volume: str, path: str, size: int, disk: Disk) 
     try:
         found = await disk.offload(operations.read_file, root, path, size)
     except PermissionError:  # it belongs to another id of the agent's range
-        [found] = await perform(('read_file', root, path, size), fds=[root])
+        [found] = await run_operations(('read_file', root, path, size), fds=[root])
     finally:
         os.close(root)
     if 'error' in found:

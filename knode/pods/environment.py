@@ -17,7 +17,7 @@ from kcore.ip import join_address
 from kcore.meta import quantity
 from kcore.meta.objects import Obj
 from knode.node.errors import ContainerConfigError
-from knode.pods.expand import expand, within
+from knode.pods.expand import expand_variables, within
 from knode.pods.resources import limit
 
 _POINTER_BYTES = 8
@@ -99,7 +99,7 @@ def _definitions(
         yield from _from_source(pod, source, sources)
     for entry in container.get('env') or ():
         if not entry.get('valueFrom'):
-            yield entry['name'], expand(entry.get('value') or '', known)
+            yield entry['name'], expand_variables(entry.get('value') or '', known)
             continue
         value = _value_from(pod, container, entry['valueFrom'], facts, sources)
         if value is not None:

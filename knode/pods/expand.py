@@ -23,7 +23,7 @@ def names(text: str) -> list[str]:
     return [found[1] for found in _REFERENCE.finditer(_split(text)[0]) if found[1] is not None]
 
 
-def expand(text: str, variables: Mapping[str, str], limit: int = CHARS_MAX) -> str:
+def expand_variables(text: str, variables: Mapping[str, str], limit: int = CHARS_MAX) -> str:
     """Expand `$(VAR)` references. Raises ContainerConfigError if the values have more than `limit` characters."""
     inserted = 0
 
@@ -43,7 +43,7 @@ def expand_words(words: Iterable[str], variables: Mapping[str, str]) -> list[str
     expanded = []
     size = 0
     for word in words:
-        expanded.append(expand(word, variables))
+        expanded.append(expand_variables(word, variables))
         size += len(expanded[-1])
         within(size, "the container's arguments")
     return expanded

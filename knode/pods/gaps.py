@@ -10,10 +10,10 @@ from pathlib import PurePosixPath
 from kcore.contracts.gaps import Gap
 from kcore.contracts.programs import is_stand_in, needs_machine
 from kcore.meta.objects import Obj, get_path
-from knode.node.linux.userns import Ids
-from knode.pods.cases import Case
+from knode.node.linux.userns import UserIdMode
+from knode.pods.cases import GapCase
 from knode.runtime.driver import Capabilities, ContainerSpec, Limits
-from knode.runtime.facts import Facts
+from knode.runtime.facts import AttemptFacts
 
 GAP_OF_EVENT: Mapping[str, Gap] = {
     'SecurityNotEnforced': Gap.SECURITY_CONTEXT,
@@ -35,14 +35,14 @@ _SURROGATE = re.compile('[\udc80-\udcff]')
 """Stands for a byte that is not UTF-8."""
 
 
-def gaps_of(facts: Facts, limits: Limits, can: Capabilities) -> Iterator[Gap]:
+def gaps_of(facts: AttemptFacts, limits: Limits, can: Capabilities) -> Iterator[Gap]:
     """The gaps that follow from how a container runs."""
     if can.simulated:
         yield Gap.SIMULATED_PODS  # this includes all the others
         return
     if is_stand_in(facts.image_id):
         yield Gap.STAND_INS
-    elif facts.own_root and can.ids is Ids.SINGLE:
+    elif facts.own_root and can.ids is UserIdMode.SINGLE:
         yield Gap.FILE_PERMISSIONS
     enforced = can.controllers if facts.cgroups else ()
     if limits.cpu_milli and 'cpu' not in enforced:
@@ -51,25 +51,25 @@ def gaps_of(facts: Facts, limits: Limits, can: Capabilities) -> Iterator[Gap]:
         yield Gap.MEMORY_LIMITS
 
 
-def cases_of(facts: Facts, limits: Limits, can: Capabilities) -> Iterator[Case]:
+def cases_of(facts: AttemptFacts, limits: Limits, can: Capabilities) -> Iterator[GapCase]:
     """The cases of grouped gaps that follow from how a container runs."""
     if can.simulated:
         return
     if needs_machine(facts.image):
-        yield Case.HOST_PROGRAM
+        yield GapCase.HOST_PROGRAM
     if limits.pod_pids and not (facts.cgroups and 'pids' in can.controllers):
-        yield Case.PIDS_LIMIT
+        yield GapCase.PIDS_LIMIT
 
 
-def cases_of_variables(c: Obj, declared: Mapping[str, str]) -> Iterator[Case]:
+def cases_of_variables(c: Obj, declared: Mapping[str, str]) -> Iterator[GapCase]:
     """The cases that follow from a container's variables. declared: those of its pod and its image."""
     commands = [(*(c.get('command') or ()), *(c.get('args') or ()))]
     commands += [get_path(c, f'{key}.exec.command') or () for key in _HANDLERS if key.partition('.')[0] in c]
     if any(_reads_undeclared_address(' '.join(words), declared) for words in commands):
-        yield Case.POD_IP
+        yield GapCase.POD_IP
     values = ''.join(declared.values())
     if not values.isascii() and _SURROGATE.search(values):
-        yield Case.BINARY_VARIABLE
+        yield GapCase.BINARY_VARIABLE
 
 
 def _reads_undeclared_address(script: str, declared: Mapping[str, str]) -> bool:

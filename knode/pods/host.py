@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from kclient.events import EventRecorder
 from kclient.release import Release
 from kcore import installation
-from kcore.contracts.clusterdns import DOMAIN
+from kcore.contracts.clusterdns import CLUSTER_DOMAIN
 from kcore.contracts.gaps import Gap
 from kcore.contracts.programs import MachinePrograms, StandInWrites
 from kcore.env import Env
@@ -20,24 +20,24 @@ from kcore.meta.gvk import CONFIGMAPS, RUNTIMECLASSES, SECRETS, Resource
 from kcore.meta.objects import Obj, key_of
 from kcore.turns import Turns
 from knode.images.store import ImageStore
-from knode.localvolumes.store import Store
+from knode.localvolumes.store import VolumeStore
 from knode.logs.directory import LogDirectory
 from knode.logs.store.collector import LogCollector
 from knode.network.netns.node import NodeNetwork
 from knode.node.addresses import AddressPool
 from knode.node.errors import ShimError
-from knode.pods.cases import Case
+from knode.pods.cases import GapCase
 from knode.pods.checkpoint import Checkpoints
 from knode.pods.devices.claims import Claims
 from knode.pods.environment import Downward, Sources
 from knode.pods.gaps import GAP_OF_EVENT
 from knode.pods.isolation import Network
-from knode.pods.memory_volumes import Memory
+from knode.pods.memory_volumes import MemoryVolumes
 from knode.pods.metrics import KubeletMetrics
 from knode.pods.model import BACKOFF_CAP_S
 from knode.pods.probe_metrics import ProbeMetrics
 from knode.pods.watches import OnChange, Ref
-from knode.runtime.driver import DEFAULT, RuntimeDriver
+from knode.runtime.driver import DEFAULT_DRIVER, RuntimeDriver
 
 if TYPE_CHECKING:
     from knode.pods.csi.volumes import CsiVolumes
@@ -127,12 +127,12 @@ class NodeServices:
     """Whether pods get a kubelet's delays; see `kcore.contracts.pace`."""
     pod_pids: int = 0
     """Most processes of one pod, where the kernel can count them; 0: any number."""
-    memory: Memory = field(default_factory=Memory)
+    memory: MemoryVolumes = field(default_factory=MemoryVolumes)
     cluster_dns: str = ''
     """The address of the pods' name server, at port 53; empty if they use the machine's name servers."""
     pod_dns: str = ''
     """The name server's address for pods with their own network, where port 53 needs no privilege."""
-    cluster_domain: str = DOMAIN
+    cluster_domain: str = CLUSTER_DOMAIN
     pod_network: Network = 'auto'
     node_network: NodeNetwork | None = None
     machine_programs: MachinePrograms = 'allow'
@@ -140,7 +140,7 @@ class NodeServices:
     trust_traced_pods: bool = False
     name_server: str = ''
     """HOST:PORT of a name server of the cluster, for pods whose resolv.conf cannot name it; empty: there is none."""
-    store: Store | None = None
+    store: VolumeStore | None = None
     """The store that holds the volumes of the built-in provisioner."""
     logs: LogCollector | None = None
     root: Path | None = None
@@ -209,7 +209,7 @@ class NodeServices:
 
     @property
     def default_driver(self) -> RuntimeDriver:
-        return self.drivers[DEFAULT]
+        return self.drivers[DEFAULT_DRIVER]
 
     def downward(self, pod_ip: str) -> Downward:
         return Downward(self.pod_ips(pod_ip), self.host_ips, self.node_name, self.allocatable)
@@ -223,7 +223,7 @@ class NodeServices:
         found = {n: await self.objects.read(SECRETS, n, namespace) for n in sorted(secrets)}
         return Sources(maps, found, tuple(self.objects.services(namespace, own_network=own_network)))
 
-    def record_pod_case(self, case: Case, pod: Obj) -> None:
+    def record_pod_case(self, case: GapCase, pod: Obj) -> None:
         self.record_case(case.gap, case.text, f'Pod {key_of(pod)}')
 
     def emit(

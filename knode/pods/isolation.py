@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Literal
 
-from kcore.contracts.programs import NETWORK, is_machine_program
+from kcore.contracts.programs import POD_NETWORK_ANNOTATION, is_machine_program
 from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
@@ -35,12 +35,16 @@ def wants_own_network(pod: Obj, default: Network) -> bool:
 
     On a private node every pod does, and `hostNetwork` means the node's namespace.
     """
-    wanted = (pod['metadata'].get('annotations') or {}).get(NETWORK, 'own' if default == 'private' else default)
+    wanted = (pod['metadata'].get('annotations') or {}).get(
+        POD_NETWORK_ANNOTATION, 'own' if default == 'private' else default
+    )
     if wanted not in {'auto', 'own', 'host'}:
-        raise ShimError(f'annotation {NETWORK} must be "own", "host" or "auto", not "{wanted}"')
+        raise ShimError(f'annotation {POD_NETWORK_ANNOTATION} must be "own", "host" or "auto", not "{wanted}"')
     if default == 'private':
         if wanted == 'host':
-            raise ShimError(f"with --pod-network private no pod gets the machine's network: remove {NETWORK}=host")
+            raise ShimError(
+                f"with --pod-network private no pod gets the machine's network: remove {POD_NETWORK_ANNOTATION}=host"
+            )
         return True
     return not pod['spec'].get('hostNetwork') and (not _has_host_program(pod) if wanted == 'auto' else wanted == 'own')
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from kcore.meta.objects import Obj
 from knode.images.layers.removal import remove_tree
 from knode.pods.model import containers_of
-from knode.pods.paths import TERMINATION_PREFIX, Paths
+from knode.pods.paths import TERMINATION_PREFIX, PodPaths
 
 
 def empty_dirs(pod: Obj) -> list[str]:
@@ -18,7 +18,7 @@ def empty_dirs(pod: Obj) -> list[str]:
     return [volume['name'] for volume in pod['spec'].get('volumes') or () if 'emptyDir' in volume]
 
 
-def discard(pod: Obj, paths: Paths) -> None:
+def discard(pod: Obj, paths: PodPaths) -> None:
     """Delete the pod's emptyDir volumes, its containers' files and their rotated logs. Blocks, and raises OSError.
 
     The termination messages and the newest logs stay, for the pod's status and the readers of its logs.

@@ -22,12 +22,12 @@ from knode.pods.host import NodeServices
 from knode.pods.model import (
     MINIMUM_GRACE_S,
     SIGNAL_GRACE_S,
-    WHERE,
+    SPEC_FIELD_OF_KIND,
     ContainerKind,
+    PodView,
     ProbeResults,
     Start,
     Stop,
-    View,
     containers_of,
 )
 from knode.pods.state import PodState
@@ -63,7 +63,7 @@ class Lifecycle:
     def probe_results(self) -> dict[str, ProbeResults]:
         return dict.fromkeys(self._starting, NOT_YET)
 
-    def adjust(self, view: View) -> None:
+    def adjust(self, view: PodView) -> None:
         """Forget containers that have no record any more."""
         known = {r.id for attempts in view.records.values() for r in attempts}
         for forgotten in (self._stops.keys() | self._held.keys()) - known:
@@ -99,7 +99,7 @@ class Lifecycle:
             self._wake()
 
     def _emit(self, level: str, reason: str, message: str, name: str, kind: ContainerKind) -> None:
-        self._host.emit(self._state.pod, level, reason, message, container=name, where=WHERE[kind])
+        self._host.emit(self._state.pod, level, reason, message, container=name, where=SPEC_FIELD_OF_KIND[kind])
 
     # --- end
 

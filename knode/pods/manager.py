@@ -28,7 +28,7 @@ from kcore.contracts.components import package_behind
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import Obj, annotations_of, deleting, is_pod_finished, key_of, status_of, uid_of
 from kcore.tasks import start
-from knode.pods.admission import PREEMPTED, PREFIX, Judgement, cannot_preempt, judge, victims
+from knode.pods.admission import PREEMPTED, PREFIX, Judgement, cannot_preempt, judge_admission, victims
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.host import NodeServices
 from knode.pods.model import PodFailure
@@ -39,7 +39,7 @@ from knode.pods.state import PodState
 from knode.pods.static.manifest import MIRROR, is_mirror, is_static
 from knode.pods.static.mirrors import Mirrors
 from knode.pods.static_pods import StaticPods
-from knode.pods.statuses import Statuses
+from knode.pods.statuses import StatusQueue
 from knode.pods.worker import PodWorker
 from knode.pods.workers import Workers
 
@@ -61,7 +61,7 @@ class PodManager:
         self,
         host: NodeServices,
         informer: Informer,
-        statuses: Statuses,
+        statuses: StatusQueue,
         mirrors: Mirrors,
         *,
         workers: Workers,
@@ -288,7 +288,7 @@ class PodManager:
         failure = SHUT if self._closing else self._refusal(pod)
         if failure is not None:
             return Judgement(failure)
-        return judge(pod, self._holders(), self._host.allocatable, node, self._host.gates)
+        return judge_admission(pod, self._holders(), self._host.allocatable, node, self._host.gates)
 
     def _holders(self, but: PodState | None = None) -> list[Obj]:
         """The pods that hold resources of the node."""

@@ -28,7 +28,7 @@ LINK = 'memory'
 """The symlink in the node's data directory that leads to its directory in memory."""
 
 
-class Memory:
+class MemoryVolumes:
     """The pods' directories on a tmpfs. There are none if the tmpfs is missing or cannot be trusted."""
 
     def __init__(self, root: Path | None = None, *, declined: bool = False) -> None:
@@ -39,7 +39,7 @@ class Memory:
         """The uids of the pods whose directories existed at the last look."""
 
     @classmethod
-    def open(cls, parent: str, data_dir: Path) -> Memory:
+    def open(cls, parent: str, data_dir: Path) -> MemoryVolumes:
         """Open the node's directory below `parent`, which is on a tmpfs. An empty `parent` keeps nothing in memory."""
         if not parent:
             return cls(declined=True)

@@ -10,7 +10,7 @@ from pathlib import Path
 from kcore.meta.objects import Obj
 from knode.logs.live.ends import end_of
 from knode.logs.live.records import Formatter, LogOptions
-from knode.pods.paths import Paths
+from knode.pods.paths import PodPaths
 from knode.runtime.driver import ContainerRecord
 
 TERMINATION_MESSAGE_BYTES_MAX = 4096
@@ -24,7 +24,7 @@ POD_MESSAGES_BYTES_MAX = 12 * 1024
 """Most bytes of termination messages of all containers of a pod together."""
 
 
-def termination_message(paths: Paths, c: Obj, record: ContainerRecord, of: int) -> str:
+def termination_message(paths: PodPaths, c: Obj, record: ContainerRecord, of: int) -> str:
     """Read a container's termination message, or its log's end if the policy says so. of: the number of containers."""
     text = end_of(paths.termination(record.name, record.attempt), TERMINATION_MESSAGE_BYTES_MAX)
     if not text and c.get('terminationMessagePolicy') == 'FallbackToLogsOnError' and record.exit_code:

@@ -11,7 +11,7 @@ from knode.runtime.driver import ContainerRecord
 
 ContainerKind = Literal['init', 'sidecar', 'main', 'ephemeral']
 
-WHERE: Mapping[str, str] = {
+SPEC_FIELD_OF_KIND: Mapping[str, str] = {
     'init': 'initContainers',
     'sidecar': 'initContainers',
     'main': 'containers',
@@ -19,7 +19,7 @@ WHERE: Mapping[str, str] = {
 }
 """The field of the pod spec that lists the containers of each kind."""
 
-CREATING = 'ContainerCreating'
+CONTAINER_CREATING = 'ContainerCreating'
 EVICTED = 'Evicted'
 
 MINIMUM_GRACE_S = 1.0
@@ -30,7 +30,7 @@ BACKOFF_CAP_S = 300.0
 
 
 @dataclass(frozen=True, slots=True)
-class Wait:
+class WaitingReason:
     """Why a container has not been started."""
 
     reason: str
@@ -75,7 +75,7 @@ class ProbeResults:
 
 
 @dataclass(frozen=True, slots=True)
-class View:
+class PodView:
     """A snapshot of a pod and its containers: all that a decision may depend on."""
 
     pod: Obj
@@ -89,7 +89,7 @@ class View:
     grace_s: float | None = None
     """The containers' grace period if the pod has to end; None otherwise."""
     failure: PodFailure | None = None
-    waits: Mapping[str, Wait] = field(default_factory=dict)
+    waits: Mapping[str, WaitingReason] = field(default_factory=dict)
     probe_results: Mapping[str, ProbeResults] = field(default_factory=dict)
     """The probe results by container id. A container without an entry has no probes."""
     awaiting_post_start: frozenset[str] = frozenset()

@@ -10,7 +10,7 @@ TERMINATION_PREFIX = '.termination-'
 
 
 @dataclass(frozen=True, slots=True)
-class Paths:
+class PodPaths:
     """The files and directories of one pod."""
 
     root: Path

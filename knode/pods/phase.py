@@ -20,18 +20,18 @@ Source: kubelet_pods.go getPhase, status_manager.go TerminatePod.
 
 from __future__ import annotations
 
-from knode.pods.model import View, containers_of
+from knode.pods.model import PodView, containers_of
 from knode.pods.restarts import has_failed_init, will_restart
 
 
-def phase(view: View) -> str:
+def phase(view: PodView) -> str:
     found = phase_of_containers(view)
     if found == 'Pending' and view.grace_s is not None and not view.running():
         return 'Failed'  # the Job controller keeps its finalizer on a pod until the phase is terminal
     return found
 
 
-def phase_of_containers(view: View) -> str:
+def phase_of_containers(view: PodView) -> str:
     """The phase from which the pod's conditions follow. It stays Pending if the pod is deleted before it runs."""
     found = _by_containers(view)
     if found in {'Succeeded', 'Failed'} and view.running():  # sidecars outlive those they serve
@@ -39,7 +39,7 @@ def phase_of_containers(view: View) -> str:
     return found
 
 
-def _by_containers(view: View) -> str:
+def _by_containers(view: PodView) -> str:
     """The phase by the table above, whose first matching row counts."""
     was_ended_by_node = view.failure is not None and not view.running()
     if was_ended_by_node or has_failed_init(view):
@@ -54,7 +54,7 @@ def _by_containers(view: View) -> str:
     return 'Failed' if any(r.exit_code for _, r in started) else 'Succeeded'
 
 
-def _initializes_again(view: View) -> bool:
+def _initializes_again(view: PodView) -> bool:
     """Whether an init container runs after a rule with RestartAllContainers has begun a new round."""
     inits = (view.latest(c['name']) for c, kind in containers_of(view.spec) if kind == 'init')
     return view.round > 0 and any(r and r.running for r in inits)

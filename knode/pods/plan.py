@@ -1,4 +1,4 @@
-"""Decides a pod's next actions, as a pure function of a `View`: its spec and its observed containers.
+"""Decides a pod's next actions, as a pure function of a `PodView`: its spec and its observed containers.
 
 Each attempt (run) of a container has a `ContainerRecord`, which lasts as long as the pod's directory. The plan has
 no other memory, so a restarted agent decides as one that never stopped. A round is the time between two restarts of
@@ -32,10 +32,10 @@ from knode.pods.model import (
     Decision,
     OpenSandbox,
     PodFailure,
+    PodView,
     Resize,
     Start,
     Stop,
-    View,
     containers_of,
 )
 from knode.pods.noticing import shown_running_at
@@ -51,7 +51,7 @@ EXIT_SHOWN_S = 1.0
 SANDBOX_LOST = PodFailure('SandboxLost', 'The pod sandbox was lost, and its init containers must not run again')
 
 
-def decide(view: View) -> Decision:
+def decide_actions(view: PodView) -> Decision:
     """The actions that the pod needs now, and the time at which to decide again."""
     if view.grace_s is not None or view.failure is not None or is_finished(view):
         return _plan_termination(view)
@@ -70,7 +70,7 @@ def decide(view: View) -> Decision:
     return Decision((*stops, *starts), min(wake_times, default=None))
 
 
-def would_repeat_init(view: View) -> bool:
+def would_repeat_init(view: PodView) -> bool:
     """Whether a pod that restarts nothing has lost the sandbox in which one of its init containers has run.
 
     Its other containers may depend on what that one has done to the sandbox, and it must not run twice.
@@ -86,7 +86,7 @@ def _runs_once(spec: Obj, container: Obj) -> bool:
     return restart_policy(spec, container) == 'Never' and not container.get('restartPolicyRules')
 
 
-def _plan_termination(view: View, *, replaces: bool = False) -> Decision:
+def _plan_termination(view: PodView, *, replaces: bool = False) -> Decision:
     """Plan a pod's termination. Sidecars stop last, in reverse order, and then the sandbox is closed.
 
     All preStop hooks run at once.
@@ -112,7 +112,7 @@ def _plan_termination(view: View, *, replaces: bool = False) -> Decision:
     return Decision(done=view.grace_s is not None)  # a pod that has only finished keeps its logs until it is deleted
 
 
-def _termination_grace_s(view: View) -> float:
+def _termination_grace_s(view: PodView) -> float:
     """The grace period of the deletion, else that of the pod's failure, such as an eviction, else the pod's own."""
     if view.grace_s is not None:
         return view.grace_s
@@ -141,7 +141,7 @@ def next_backoff(record: ContainerRecord | None, cap_s: float = BACKOFF_CAP_S) -
     return min(2 * before or BACKOFF_BASE_S, cap_s)
 
 
-def _starts_and_wake_times(view: View) -> tuple[list[Action], list[float]]:
+def _starts_and_wake_times(view: PodView) -> tuple[list[Action], list[float]]:
     """The containers to start now, and the wall times at which the back-offs of others end or begin to show."""
     starts: list[Action] = []
     wake_times: list[float] = []
@@ -171,7 +171,7 @@ def _starts_and_wake_times(view: View) -> tuple[list[Action], list[float]]:
     return starts, wake_times
 
 
-def _is_done(view: View, container: Obj, kind: ContainerKind, record: ContainerRecord | None) -> bool:
+def _is_done(view: PodView, container: Obj, kind: ContainerKind, record: ContainerRecord | None) -> bool:
     """Whether a container needs no further attempt.
 
     An init container must succeed once in each sandbox and round. For any other, the restart policy decides.
@@ -183,29 +183,29 @@ def _is_done(view: View, container: Obj, kind: ContainerKind, record: ContainerR
     return not will_restart(view, container, kind, record)
 
 
-def _blocks_later_containers(view: View, kind: ContainerKind, record: ContainerRecord) -> bool:
+def _blocks_later_containers(view: PodView, kind: ContainerKind, record: ContainerRecord) -> bool:
     """Whether the later containers wait for this running one: for its exit, its startup probe or its postStart hook."""
     is_starting_sidecar = kind == 'sidecar' and not view.probe_results_of(record).started
     return kind == 'init' or is_starting_sidecar or record.id in view.awaiting_post_start
 
 
-def _needs_init(view: View) -> bool:
+def _needs_init(view: PodView) -> bool:
     """Whether init containers have to run: they do until a main container has started in this sandbox and round."""
     return not _has_any_run(view, [(c, 'main') for c in view.spec['containers']])
 
 
-def _has_any_run(view: View, containers: Iterable[tuple[Obj, ContainerKind]]) -> bool:
+def _has_any_run(view: PodView, containers: Iterable[tuple[Obj, ContainerKind]]) -> bool:
     """Whether one of these containers has started in this sandbox and round. Ephemeral ones do not count."""
     records = (view.latest(c['name']) for c, kind in containers if kind != 'ephemeral')
     return any(r is not None and _is_of_this_sandbox_and_round(view, r) for r in records)
 
 
-def _is_of_this_sandbox_and_round(view: View, record: ContainerRecord) -> bool:
+def _is_of_this_sandbox_and_round(view: PodView, record: ContainerRecord) -> bool:
     return record.facts.sandbox == view.sandbox and not is_from_earlier_round(view, record)
 
 
 def _start_or_schedule(
-    view: View, container: Obj, kind: ContainerKind, starts: list[Action], wake_times: list[float]
+    view: PodView, container: Obj, kind: ContainerKind, starts: list[Action], wake_times: list[float]
 ) -> bool:
     """Add the container's start to `starts`, or the end of its back-off to `wake_times`. Returns whether it starts."""
     name = container['name']
@@ -235,7 +235,7 @@ def _start_or_schedule(
     return True
 
 
-def _stops_and_resizes(view: View) -> list[Action]:
+def _stops_and_resizes(view: PodView) -> list[Action]:
     """Stop the running containers that have failed a probe or a hook, or have a new image, and apply resizes."""
     stops: list[Action] = []
     for c, kind in containers_of(view.spec):
@@ -259,7 +259,7 @@ def _stops_and_resizes(view: View) -> list[Action]:
     return stops
 
 
-def _stop_for_probe(view: View, c: Obj, kind: ContainerKind, record: ContainerRecord, pod_grace_s: float) -> Stop:
+def _stop_for_probe(view: PodView, c: Obj, kind: ContainerKind, record: ContainerRecord, pod_grace_s: float) -> Stop:
     """The stop of a container that has failed its liveness or startup probe."""
     results = view.probe_results_of(record)
     is_last_attempt = restart_policy(view.spec, c) == 'Never'

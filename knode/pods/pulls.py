@@ -21,15 +21,15 @@ from kcore.features import ungated
 from kcore.meta.gvk import SECRETS
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_duration
-from knode.images.arrivals import Waiter
+from knode.images.arrivals import ImageWaiter
 from knode.images.catalogue import Image
-from knode.images.registry.keyring import Keyring, of_secrets
-from knode.images.store import Pull, Secrets
+from knode.images.registry.keyring import Keyring, keyring_of_secrets
+from knode.images.store import ImagePull, PullSecrets
 from knode.node.errors import ImageError, InvalidImageName
-from knode.pods.cases import Case
+from knode.pods.cases import GapCase
 from knode.pods.confinement import Confinement
 from knode.pods.host import NodeServices
-from knode.pods.model import CREATING, WHERE, Start, Wait, containers_of
+from knode.pods.model import CONTAINER_CREATING, SPEC_FIELD_OF_KIND, Start, WaitingReason, containers_of
 from knode.pods.state import PodState
 
 log = structlog.get_logger('knode.pulls')
@@ -78,12 +78,12 @@ class Pulls:
         self._confinement = confinement
         self._failed: dict[tuple[str, str], tuple[Backoff, float, str]] = {}
         """Failed pulls: the back-off, its end in wall seconds, and the error."""
-        self._under_way: dict[tuple[str, str], Pull] = {}
+        self._under_way: dict[tuple[str, str], ImagePull] = {}
         self._report_at: dict[tuple[str, str], float] = {}
         """The duration at which each pull emits its next progress event."""
         self._offered: dict[str, str] = {}
         """The image that the node had under the requested name at the last attempt of each container or volume."""
-        self._waiters: dict[str, Waiter] = {}
+        self._waiters: dict[str, ImageWaiter] = {}
         self._of_volumes: dict[str, Image] = {}
         self.seconds = 0.0
         """Total duration of the pod's pulls."""
@@ -98,7 +98,7 @@ class Pulls:
         for name in [name for name in self._waiters if user in {None, name}]:
             self._host.images.arrivals.remove(self._waiters.pop(name))
 
-    async def images(self, action: Start) -> tuple[Image, dict[str, Image]] | Wait:
+    async def images(self, action: Start) -> tuple[Image, dict[str, Image]] | WaitingReason:
         """The container's image and those of its volumes by name, or why the container has to wait."""
         pod = self._state.pod
         c = action.container
@@ -109,14 +109,16 @@ class Pulls:
         for name in (name for name in volumes if name not in self._of_volumes):
             source = {'image': volumes[name].get('reference', ''), 'imagePullPolicy': volumes[name].get('pullPolicy')}
             found = await self._get(_ImageRequest(f'/{name}', source, partial(self._host.emit, pod)))
-            if isinstance(found, Wait):
+            if isinstance(found, WaitingReason):
                 return found
             self._of_volumes[name] = found
-        say = partial(self._host.emit, pod, container=c['name'], where=WHERE[action.kind])
+        say = partial(self._host.emit, pod, container=c['name'], where=SPEC_FIELD_OF_KIND[action.kind])
         found = await self._get(_ImageRequest(c['name'], c, say))
-        return found if isinstance(found, Wait) else (found, {name: self._of_volumes[name] for name in volumes})
+        return (
+            found if isinstance(found, WaitingReason) else (found, {name: self._of_volumes[name] for name in volumes})
+        )
 
-    async def _get(self, request: _ImageRequest) -> Image | Wait:
+    async def _get(self, request: _ImageRequest) -> Image | WaitingReason:
         """The image, or why it is missing. Its arrival then ends the wait and the back-off."""
         arrivals = self._host.images.arrivals
         reference = request.source['image']
@@ -126,14 +128,16 @@ class Pulls:
                 self._failed.pop(request.key, None)
             self._offered[request.user] = offer
         found = await self._try(request)
-        if isinstance(found, Wait) and request.key not in self._under_way:
-            self._waiters[request.user] = Waiter(reference, self._offered[request.user], partial(self._wake, request))
+        if isinstance(found, WaitingReason) and request.key not in self._under_way:
+            self._waiters[request.user] = ImageWaiter(
+                reference, self._offered[request.user], partial(self._wake, request)
+            )
             arrivals.add(self._waiters[request.user])
             if found.reason == 'ErrImagePull' and self._host.gates.is_enabled(ungated.PULL_SECRET_WARNING_ON_FAILURE):
                 await self._report_missing_secrets(self._state.pod)
         return found
 
-    async def _try(self, request: _ImageRequest) -> Image | Wait:
+    async def _try(self, request: _ImageRequest) -> Image | WaitingReason:
         key = request.key
         say = request.say
         reference = request.source['image']
@@ -149,7 +153,7 @@ class Pulls:
             self.release(request.user)  # the container's image may have been changed during a pull
             if self._host.images.lacks_pushed(reference):  # a push reaches every node, whatever the policy
                 if policy == 'Never' or (policy != 'Always' and await self._present(request)):
-                    self._host.record_pod_case(Case.PUSH_WITHOUT_PULL, self._state.pod)
+                    self._host.record_pod_case(GapCase.PUSH_WITHOUT_PULL, self._state.pod)
                 return self._back_off(key, now, say) or self._start(request, now)
             found = await self._present(request)
             if found is not None:
@@ -160,14 +164,14 @@ class Pulls:
         except InvalidImageName as e:
             say('Warning', 'InspectFailed', str(e))
             say('Warning', 'Failed', 'Error: InvalidImageName')
-            return Wait('InvalidImageName', str(e), now + PULL_CAP_S)
+            return WaitingReason('InvalidImageName', str(e), now + PULL_CAP_S)
         except ImageError as e:  # it cannot be pulled
             if policy != 'Never':
                 return self._back_off(key, now, say) or self._fail(key, e, now, say, asked=False)
         message = f'Container image "{reference}" is not present with pull policy of Never'
         say('Warning', 'ErrImageNeverPull', message)
         say('Warning', 'Failed', 'Error: ErrImageNeverPull')
-        return Wait('ErrImageNeverPull', message, now + PULL_BASE_S)
+        return WaitingReason('ErrImageNeverPull', message, now + PULL_BASE_S)
 
     async def _present(self, request: _ImageRequest) -> Image | None:
         """The node's image, if the pod may use it without a pull. Raises ImageError."""
@@ -198,7 +202,7 @@ class Pulls:
             if self._host.images.registry is not None and not (is_machine_program(reference) or is_stand_in(image.id)):
                 text = f'This node asks no registry for "{reference}". With the pull policy Always, a kubelet would'
                 say('Warning', 'PullSkipped', f'{text}, and fail if none has it. Set imagePullPolicy: IfNotPresent')
-                self._host.record_pod_case(Case.PULL_SKIPPED, self._state.pod)
+                self._host.record_pod_case(GapCase.PULL_SKIPPED, self._state.pod)
         else:
             allowed = ' and can be accessed by the pod' if self._host.gates.is_enabled(OWN_LOGINS) else ''
             say('Normal', 'Pulled', f'Container image "{reference}" already present on machine{allowed}')
@@ -206,27 +210,27 @@ class Pulls:
     def end_back_offs(self) -> None:
         self._failed.clear()
 
-    def _back_off(self, key: tuple[str, str], now: float, say: Say) -> Wait | None:
+    def _back_off(self, key: tuple[str, str], now: float, say: Say) -> WaitingReason | None:
         _, until, why = self._failed.get(key, (None, 0.0, ''))
         if until <= now:
             return None
         message = f'Back-off pulling image "{key[1]}"'
         say('Normal', 'BackOff', message)
         say('Warning', 'Failed', 'Error: ImagePullBackOff')
-        return Wait('ImagePullBackOff', f'{message}: ErrImagePull: {why}', until)
+        return WaitingReason('ImagePullBackOff', f'{message}: ErrImagePull: {why}', until)
 
-    def _start(self, request: _ImageRequest, now: float) -> Wait:
+    def _start(self, request: _ImageRequest, now: float) -> WaitingReason:
         pod = self._state.pod
         key = request.key
         capabilities = self._confinement.pull_rights(request.source)
         request.say('Normal', 'Pulling', f'Pulling image "{key[1]}"')
         names = tuple(ref['name'] for ref in pod['spec'].get('imagePullSecrets') or () if ref.get('name'))
-        secrets = Secrets(pod['metadata']['namespace'] if names else '', names, partial(self._keyring, pod))
+        secrets = PullSecrets(pod['metadata']['namespace'] if names else '', names, partial(self._keyring, pod))
         pull = self._host.images.pull(key[1], secrets, stand_in=not request.is_volume, capabilities=capabilities)
         pull.task.add_done_callback(lambda _: self._wake(request))
         self._under_way[key] = pull
         self._report_at[key] = FIRST_REPORT_S
-        return Wait(CREATING, '', now + FIRST_REPORT_S)
+        return WaitingReason(CONTAINER_CREATING, '', now + FIRST_REPORT_S)
 
     def _wake(self, request: _ImageRequest) -> None:
         if not request.is_volume:
@@ -236,7 +240,7 @@ class Pulls:
             if any(m['name'] == request.user[1:] for m in c.get('volumeMounts') or ()):
                 self._pulled(c['name'])
 
-    def _follow(self, key: tuple[str, str], pull: Pull, now: float, say: Say) -> Image | Wait:
+    def _follow(self, key: tuple[str, str], pull: ImagePull, now: float, say: Say) -> Image | WaitingReason:
         if not pull.task.done():
             return self._report_progress(key, pull, now, say)
         self.release(key[0])
@@ -249,7 +253,7 @@ class Pulls:
         except ImageError as e:
             return self._fail(key, e, now, say)
         if pull.progress.needed_user_login:
-            self._host.record_pod_case(Case.USER_LOGIN, self._state.pod)
+            self._host.record_pod_case(GapCase.USER_LOGIN, self._state.pod)
         if pull.notice:
             say('Warning', 'ImageStandIn', f'This node runs a stand-in for image "{key[1]}": {pull.notice}')
         self._host.metrics.image_pulled(waited, image.size_bytes)
@@ -262,15 +266,17 @@ class Pulls:
         self._host.images.touch(image.id)
         return image
 
-    def _report_progress(self, key: tuple[str, str], pull: Pull, now: float, say: Say) -> Wait:
+    def _report_progress(self, key: tuple[str, str], pull: ImagePull, now: float, say: Say) -> WaitingReason:
         took = self._host.env.clock.monotonic() - pull.asked_s
         text = f'Pulling image "{key[1]}": {pull.status()}'
         if took >= self._report_at[key]:
             say('Normal', 'Pulling', text)
             self._report_at[key] *= 2
-        return Wait(CREATING, text, now + self._report_at[key] - took)
+        return WaitingReason(CONTAINER_CREATING, text, now + self._report_at[key] - took)
 
-    def _fail(self, key: tuple[str, str], error: ImageError, now: float, say: Say, *, asked: bool = True) -> Wait:
+    def _fail(
+        self, key: tuple[str, str], error: ImageError, now: float, say: Say, *, asked: bool = True
+    ) -> WaitingReason:
         """Record a failed pull and start its back-off. asked: the Pulling event has already been emitted."""
         fresh = Backoff(PULL_BASE_S, PULL_CAP_S, self._host.env.rng, jitter=0.0)
         backoff, *_ = self._failed.get(key, (fresh,))
@@ -279,7 +285,7 @@ class Pulls:
             say('Normal', 'Pulling', f'Pulling image "{key[1]}"')
         say('Warning', 'Failed', f'Failed to pull image "{key[1]}": {error}')
         say('Warning', 'Failed', 'Error: ErrImagePull')
-        return Wait('ErrImagePull', str(error), now + ERR_IMAGE_PULL_S)
+        return WaitingReason('ErrImagePull', str(error), now + ERR_IMAGE_PULL_S)
 
     # --- pull secrets
 
@@ -299,7 +305,7 @@ class Pulls:
 
     async def _keyring(self, pod: Obj) -> Keyring:
         found, _ = await self._secrets(pod)
-        return of_secrets(found, marked=self._host.gates.is_enabled(OWN_LOGINS))
+        return keyring_of_secrets(found, marked=self._host.gates.is_enabled(OWN_LOGINS))
 
     async def _secrets(self, pod: Obj) -> tuple[list[Mapping[str, Any]], list[str]]:
         """The existing pull secrets, and the names of the missing ones."""

@@ -12,11 +12,11 @@ from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import format_time, parse_time
 from knode.pods.host import NodeServices
 from knode.pods.messages import termination_message
-from knode.pods.model import WHERE, ContainerKind, View, containers_of
+from knode.pods.model import SPEC_FIELD_OF_KIND, ContainerKind, PodView, containers_of
 from knode.pods.state import PodState
 from knode.pods.static.manifest import is_static
-from knode.pods.status import TERMINAL_PHASES, Place, before_the_end, status
-from knode.runtime.facts import Facts
+from knode.pods.status import TERMINAL_PHASES, PodPlacement, before_the_end, pod_status
+from knode.runtime.facts import AttemptFacts
 from knode.runtime.tracer.filesystem.layers import UNKNOWN_OWNER
 
 
@@ -42,10 +42,10 @@ class Reporter:
         self._announced: set[tuple[str, str, str]] = set()
         """The warnings of `_shortfalls` that were emitted, each with its container id."""
 
-    def report(self, view: View, *, done: bool) -> None:
+    def report(self, view: PodView, *, done: bool) -> None:
         """Compute the pod's status and report it. done: the pod had to end, and nothing of it runs any more."""
         state = self._state
-        now = status(view, self._place(view))
+        now = pod_status(view, self._place(view))
         if self._seen_at is not None and now['phase'] != 'Pending':
             self._host.metrics.pod_runs(self._env.clock.monotonic() - self._seen_at)
             self._seen_at = None
@@ -63,12 +63,12 @@ class Reporter:
                 self._on_ended()
         self.begun.set()
 
-    async def delay_end(self, view: View) -> None:
+    async def delay_end(self, view: PodView) -> None:
         """If the pod has just ended by itself, report only its last exit, and wait as a kubelet does."""
         state = self._state
         if state.ending or state.ended or state.reported is None:
             return
-        final = status(view, self._place(view))
+        final = pod_status(view, self._place(view))
         if final['phase'] in TERMINAL_PHASES:
             state.reported = before_the_end(state.reported, final)
             self._host.statuses.push(state.pod, state.reported, finished=False)
@@ -88,14 +88,16 @@ class Reporter:
         created = parse_time(pod['metadata']['creationTimestamp'])
         self._host.metrics.pod_observed((self._env.clock.wall() - created).total_seconds(), pulls_s)
 
-    def _place(self, view: View) -> Place:
+    def _place(self, view: PodView) -> PodPlacement:
         self._collect_messages(view)
         start_time = self._state.checkpoint.start_time or format_time(self._env.clock.wall())
         host = self._host
         state = self._state
-        return Place(host.pod_ips(state.address), host.host_ips, start_time, self._messages, state.reported, host.gates)
+        return PodPlacement(
+            host.pod_ips(state.address), host.host_ips, start_time, self._messages, state.reported, host.gates
+        )
 
-    def _collect_messages(self, view: View) -> None:
+    def _collect_messages(self, view: PodView) -> None:
         containers = {c['name']: c for c, _ in containers_of(view.spec)}
         known = {r.id: r for attempts in view.records.values() for r in attempts}
         for forgotten in self._messages.keys() - known.keys():
@@ -107,13 +109,13 @@ class Reporter:
                 if r.exit_code and installation.LOADED.change():  # a stand-in runs from its files
                     self._host.emit(self._state.pod, 'Warning', 'Failed', f'Container {r.name} has failed')
 
-    def _announce_shortfalls(self, view: View) -> None:
+    def _announce_shortfalls(self, view: PodView) -> None:
         """Emit each warning about what the sandbox could not give a container, once for each attempt."""
         records = (r for attempts in view.records.values() for r in attempts)
         found = {(r.id, reason, text): r for r in records for reason, text in _shortfalls(r.facts)}
         for (container_id, reason, text), r in found.items():
             if (container_id, reason, text) not in self._announced:
-                where = WHERE[cast('ContainerKind', r.facts.kind)]
+                where = SPEC_FIELD_OF_KIND[cast('ContainerKind', r.facts.kind)]
                 self._host.emit(self._state.pod, 'Warning', reason, text, container=r.name, where=where)
         self._announced = set(found)
 
@@ -131,7 +133,7 @@ class Reporter:
                 self._host.emit(self._state.pod, 'Warning', 'BackOff', text, container=s['name'], where=where)
 
 
-def _shortfalls(facts: Facts) -> Iterator[tuple[str, str]]:
+def _shortfalls(facts: AttemptFacts) -> Iterator[tuple[str, str]]:
     """The reason and the text of a warning for each thing that the sandbox could not give a container."""
     if facts.switch_error:
         remedy = 'with the package uidmap it has a range (see `kctl cluster status`)'

@@ -19,10 +19,10 @@ from kcore.features import ungated
 from kcore.meta.objects import Obj
 from knode.node.errors import ShimError
 from knode.pods import sizes
-from knode.pods.admission import PREFIX, judge
+from knode.pods.admission import PREFIX, judge_admission
 from knode.pods.gaps import gaps_of
 from knode.pods.host import NodeServices
-from knode.pods.model import Pending, Resize, View, containers_of
+from knode.pods.model import Pending, PodView, Resize, containers_of
 from knode.pods.resources import COMPUTE, amount, limits_of, pod_limits, priority, qos_class, requests
 from knode.pods.state import PodState
 from knode.pods.static.manifest import is_mirror, is_static
@@ -128,7 +128,7 @@ class Resizer:
             await state.annotate(action.record, sizes.size_facts(pod['spec'], c))
         self.error = ''
 
-    def announce_if_complete(self, view: View) -> None:
+    def announce_if_complete(self, view: PodView) -> None:
         """Announce the end of a granted resize."""
         if self._under_way and not sizes.is_resizing(view):
             self._under_way = False
@@ -204,7 +204,7 @@ def objection(wanted: Obj, others: Iterable[Obj], allocatable: Mapping[str, str]
         if asked.get(name, 0) > most:
             text = f"Node didn't have enough capacity: {name}, requested: {asked[name]}, capacity: {most}"
             return Pending('Infeasible', text)
-    found = judge(wanted, others, allocatable, node)
+    found = judge_admission(wanted, others, allocatable, node)
     if found.shortages:
         return Pending('Deferred', found.shortages[0].text)
     return Pending('Deferred', found.refusal.message.removeprefix(PREFIX)) if found.refusal is not None else None

@@ -23,14 +23,14 @@ from kcore.meta.restarts import restart_policy
 from knode.node.errors import ShimError
 from knode.node.linux import host as machine
 from knode.node.linux import loopback
-from knode.pods.checkpoint import FILE, Checkpoint
+from knode.pods.checkpoint import CHECKPOINT_FILE, Checkpoint
 from knode.pods.host import NodeServices
 from knode.pods.logs import remove_logs
 from knode.pods.model import PodFailure
 from knode.runtime.driver import Handle
 from knode.runtime.remains import end_all
 from knode.runtime.shim.contract import SOCKET_FILE
-from knode.runtime.shim.state import STATE_FILE, State, latest
+from knode.runtime.shim.state import STATE_FILE, ShimState, latest
 from knode.runtime.shim_client import ShimConnection
 
 log = structlog.get_logger('knode.checkpoint')
@@ -45,7 +45,7 @@ class Salvage:
 
     def __init__(self, host: NodeServices) -> None:
         self._host = host
-        self._shims: dict[str, State | None] = {}
+        self._shims: dict[str, ShimState | None] = {}
         """The shim's state for each waiting directory, by pod uid; None if no state is left."""
 
     def __contains__(self, uid: str) -> bool:
@@ -63,7 +63,7 @@ class Salvage:
         for directory in checkpoints.without_checkpoint(known):
             shim = self._shims[directory.name] = await self._shim(directory)
             has_run = bool(shim['containers']) if shim else self._is_lost(directory)
-            if not (directory / FILE).exists() and not has_run:  # it was being made or removed
+            if not (directory / CHECKPOINT_FILE).exists() and not has_run:  # it was being made or removed
                 await self._remove(directory.name)
         self._host.memory.sweep(known | self._shims.keys())
         if self._host.log_directory is not None:
@@ -121,12 +121,12 @@ class Salvage:
     def _is_lost(self, directory: Path) -> bool:
         return self._host.env.disk.exists(directory / STATE_FILE) and self._saved(directory) is None
 
-    def _saved(self, directory: Path) -> State | None:
+    def _saved(self, directory: Path) -> ShimState | None:
         with contextlib.suppress(FileNotFoundError, NotADirectoryError, ValueError):
             return latest(self._host.env.disk.read(directory / STATE_FILE))
         return None
 
-    async def _shim(self, directory: Path) -> State | None:
+    async def _shim(self, directory: Path) -> ShimState | None:
         """The shim's state: the saved one, or else the one that a running shim reports."""
         state = self._saved(directory)
         if state is None and (directory / SOCKET_FILE).exists():
@@ -145,7 +145,7 @@ def _may_have_run_unreported(pod: Obj) -> bool:
     return any(restart_policy(spec, c) == 'Never' and c['name'] not in reported for c in spec['containers'])
 
 
-def _has_own_network(shim: State, address: str) -> bool:
+def _has_own_network(shim: ShimState, address: str) -> bool:
     if shim.get('traced'):  # every pod with a private address has one, and the tracer marks any other
         return loopback.is_marked(address) or not loopback.owner_of(address)
     with contextlib.suppress(OSError):  # it has ended

@@ -10,7 +10,7 @@ from kcore.meta.devices import uses_claims
 from kcore.meta.times import format_time
 from knode.node.errors import DeviceError, NoAddress, ShimError, VolumeError
 from knode.pods import impossible, isolation
-from knode.pods.cases import Case
+from knode.pods.cases import GapCase
 from knode.pods.host import NodeServices
 from knode.pods.pulls import Pulls
 from knode.pods.state import PodState
@@ -19,7 +19,7 @@ from knode.pods.volumes.claims import mounted_twice
 from knode.pods.volumes.manager import Volumes
 from knode.pods.volumes.overfull import record_overfull
 from knode.pods.volumes.types.empty_dir import in_memory
-from knode.runtime.driver import Sandbox
+from knode.runtime.driver import SandboxSpec
 
 
 class Sandboxes:
@@ -101,7 +101,7 @@ class Sandboxes:
         for name in mounted_twice(self._state.pod):
             text = f'Several volumes name the claim "{name}", so a kubelet before 1.35 would not start this pod'
             self._emit('Warning', 'ClaimRepeated', f'{text}. Mount one volume at each path')
-            self._host.record_pod_case(Case.CLAIM_REPEATED, self._state.pod)
+            self._host.record_pod_case(GapCase.CLAIM_REPEATED, self._state.pod)
 
     async def close(self) -> None:
         """Remove the sandbox, and end whatever runs in it."""
@@ -114,7 +114,7 @@ class Sandboxes:
     def _emit(self, level: str, reason: str, message: str) -> None:
         self._host.emit(self._state.pod, level, reason, message)
 
-    def _described(self, memory: Mapping[str, int]) -> Sandbox:
+    def _described(self, memory: Mapping[str, int]) -> SandboxSpec:
         state = self._state
         pod = state.pod
         can = state.driver.capabilities
@@ -129,7 +129,7 @@ class Sandboxes:
             sysctls = {}
         # A file system is mounted later in the namespace that the pod gets for its shared directories.
         shared = sorted({*sharing.shared(self._host, state), *map(str, self._volumes.file_systems)})
-        return Sandbox(
+        return SandboxSpec(
             state.uid,
             meta['namespace'],
             meta['name'],

@@ -13,7 +13,7 @@ from typing import Any
 from kcore.meta import quantity
 from kcore.meta.objects import Obj
 from kcore.meta.podresources import Side, exactly, pod_total
-from knode.pods.model import View, containers_of
+from knode.pods.model import PodView, containers_of
 from knode.pods.resources import COMPUTE, limit
 from knode.runtime.driver import ContainerRecord
 
@@ -35,7 +35,7 @@ def is_resized(spec: Obj, c: Obj, r: ContainerRecord) -> bool:
     return given[0] is not None and given != (c.get('resources') or {}, spec.get('resources') or {})
 
 
-def is_resizing(view: View) -> bool:
+def is_resizing(view: PodView) -> bool:
     latest = ((c, view.latest(c['name'])) for c, kind in containers_of(view.spec) if kind != 'ephemeral')
     return any(r is not None and r.running and is_resized(view.spec, c, r) for c, r in latest)
 
@@ -108,7 +108,7 @@ def below_usage(lowered: Mapping[str, int], used: Mapping[str, int]) -> str:
     return f'cannot decrease memory limits: {listed}' if problems else ''
 
 
-def pod_status(view: View) -> dict[str, Any]:
+def pod_status(view: PodView) -> dict[str, Any]:
     """`resources` and `allocatedResources` of a pod's status. A resource is limited only if all of the pod is."""
     spec = actuated(view.spec, view.running())
     containers = [c for key in LISTS for c in spec[key]]

@@ -12,19 +12,19 @@ from kcore.features import ungated
 from kcore.meta.restarts import restart_policy
 from knode.node.errors import ContainerConfigError, NodeError, RunError, SecurityLevelUnknown
 from knode.pods import impossible
-from knode.pods.cases import Case
+from knode.pods.cases import GapCase
 from knode.pods.confinement import Confinement
 from knode.pods.gaps import cases_of, gaps_of, has_files_below_image_volume
 from knode.pods.host import NodeServices
 from knode.pods.logs import collect_log, finish_logs, link_log
-from knode.pods.model import WHERE, Start, Wait
+from knode.pods.model import SPEC_FIELD_OF_KIND, Start, WaitingReason
 from knode.pods.pulls import Pulls
 from knode.pods.state import PodState
 from knode.pods.steps.order import steps
 from knode.pods.steps.step import Container, Note
 from knode.runtime.driver import ContainerRecord, ContainerSpec
-from knode.runtime.facts import Facts
-from knode.runtime.shim.contract import MARK
+from knode.runtime.facts import AttemptFacts
+from knode.runtime.shim.contract import CONTAINER_VARIABLE
 
 RETRY_S = 5.0
 """Pause before a container with a broken configuration is tried again."""
@@ -54,7 +54,7 @@ class Starter:
             if damage:
                 self._emit(action, 'Warning', 'ImageDamaged', damage)
             found = await self._pulls.images(action)
-            if isinstance(found, Wait):
+            if isinstance(found, WaitingReason):
                 state.waits[name] = found
                 return None
             if state.handle is None:
@@ -105,7 +105,7 @@ class Starter:
             tty=bool(action.container.get('tty')),
             stdin=bool(action.container.get('stdin')),
             staging=str(state.paths.root / 'staging' / name),
-            facts=Facts(kind=action.kind, sandbox=state.sandbox, backoff_s=action.backoff_s, round=action.round),
+            facts=AttemptFacts(kind=action.kind, sandbox=state.sandbox, backoff_s=action.backoff_s, round=action.round),
         )
         notes: list[Note] = []
         for step in self._steps:
@@ -113,11 +113,11 @@ class Starter:
             notes += more
         declares_volumes = bool(container.image.volumes)
         if declares_volumes and await self._host.env.disk.offload(has_files_below_image_volume, spec):
-            self._host.record_pod_case(Case.BELOW_IMAGE_VOLUME, state.pod)
+            self._host.record_pod_case(GapCase.BELOW_IMAGE_VOLUME, state.pod)
         mounted = tuple(image.id for image in container.volume_images.values())
         facts = replace(spec.facts, mounts=len(spec.mounts), volume_images=mounted)
         why = impossible.start_error(state.pod['spec'], action.container, spec.env, state.volume_files)
-        return replace(spec, env={**spec.env, MARK: spec.id}, facts=facts, start_error=why), notes
+        return replace(spec, env={**spec.env, CONTAINER_VARIABLE: spec.id}, facts=facts, start_error=why), notes
 
     def _refuse(self, action: Start, error: NodeError) -> None:
         reason = 'CreateContainerConfigError' if isinstance(error, ContainerConfigError) else 'CreateContainerError'
@@ -146,9 +146,9 @@ class Starter:
         return pause_s
 
     def _wait(self, name: str, reason: str, message: str, pause_s: float) -> None:
-        self._state.waits[name] = Wait(reason, message, self._now() + pause_s)
+        self._state.waits[name] = WaitingReason(reason, message, self._now() + pause_s)
 
     def _emit(self, action: Start, level: str, reason: str, message: str) -> None:
         name = action.container['name']
-        where = WHERE[action.kind]
+        where = SPEC_FIELD_OF_KIND[action.kind]
         self._host.emit(self._state.pod, level, reason, message, container=name, where=where)

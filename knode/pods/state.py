@@ -16,8 +16,8 @@ from typing import Any
 from kcore.meta.objects import Obj, is_pod_ready, status_of
 from knode.node.errors import NetworkError
 from knode.pods.checkpoint import Checkpoint
-from knode.pods.model import MINIMUM_GRACE_S, PodFailure, Wait, deletion_grace_s
-from knode.pods.paths import Paths
+from knode.pods.model import MINIMUM_GRACE_S, PodFailure, WaitingReason, deletion_grace_s
+from knode.pods.paths import PodPaths
 from knode.pods.status import TERMINAL_PHASES, conditions_of_others
 from knode.pods.witnessed import with_witnessed, witnessed
 from knode.runtime.driver import ContainerRecord, Handle, RuntimeDriver
@@ -29,7 +29,7 @@ class PodState:
 
     checkpoint: Checkpoint
     """The part of the state that survives a restart of the agent."""
-    paths: Paths
+    paths: PodPaths
     driver: RuntimeDriver
     """The pod's runtime driver. It is the node's default until the sandbox opens and the RuntimeClass is read."""
     desired: Obj
@@ -42,7 +42,7 @@ class PodState:
     """Whether this is a static pod whose manifest is gone."""
     unsaved: bool = False
     """Whether the checkpoint has changed since it was written."""
-    waits: dict[str, Wait] = field(default_factory=dict)
+    waits: dict[str, WaitingReason] = field(default_factory=dict)
     """Why containers have not been started, by name."""
     volume_files: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """The relative paths of the files in each volume of API objects, by the volume's name."""

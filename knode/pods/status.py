@@ -13,13 +13,21 @@ from kcore.meta.objects import Obj, status_of
 from kcore.meta.restarts import can_restart_all, should_restart
 from kcore.meta.times import format_duration, format_time
 from knode.pods import sizes
-from knode.pods.model import CREATING, ContainerKind, PodFailure, ProbeResults, View, Wait, containers_of
+from knode.pods.model import (
+    CONTAINER_CREATING,
+    ContainerKind,
+    PodFailure,
+    PodView,
+    ProbeResults,
+    WaitingReason,
+    containers_of,
+)
 from knode.pods.noticing import unnoticed
 from knode.pods.phase import phase, phase_of_containers
 from knode.pods.plan import EXIT_SHOWN_S, is_in_crash_loop_backoff
 from knode.pods.resources import qos_class
 from knode.pods.restarts import RESTARTING_ALL, is_finished, is_from_earlier_round, is_restarting_all, will_restart
-from knode.runtime.driver import NS, ContainerRecord
+from knode.runtime.driver import NS_PER_SECOND, ContainerRecord
 
 RUNTIME = 'process'
 TERMINAL_PHASES = frozenset({'Succeeded', 'Failed'})
@@ -36,7 +44,7 @@ NOT_FOUND = {
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class PodPlacement:
     """The pod's addresses and start time, and what else its status needs beside the view."""
 
     pod_ips: tuple[str, ...]
@@ -49,7 +57,7 @@ class Place:
     gates: Gates = DEFAULT
 
 
-def status(view: View, place: Place) -> dict[str, Any]:
+def pod_status(view: PodView, place: PodPlacement) -> dict[str, Any]:
     """The whole status; conditions of other writers are kept from the pod."""
     if view.failure is not None and view.failure.refused:
         return _refused(view, place, view.failure)
@@ -115,7 +123,7 @@ def _by_name(statuses: list[dict[str, Any]]) -> list[dict[str, Any]]:
     return sorted(statuses, key=lambda shown: shown['name'])
 
 
-def _refused(view: View, place: Place, failure: PodFailure) -> dict[str, Any]:
+def _refused(view: PodView, place: PodPlacement, failure: PodFailure) -> dict[str, Any]:
     """The status of a pod that the node has not admitted. It has no conditions. Source: rejectPod."""
     old = status_of(view.pod)
     result: dict[str, Any] = {
@@ -131,14 +139,14 @@ def _refused(view: View, place: Place, failure: PodFailure) -> dict[str, Any]:
     return result
 
 
-def _generation(view: View, place: Place) -> int:
+def _generation(view: PodView, place: PodPlacement) -> int:
     """The generation that the status reports as observed; 0 for none."""
     return (
         int(view.pod['metadata'].get('generation', 0)) if place.gates.is_enabled('PodObservedGenerationTracking') else 0
     )
 
 
-def _still_completed(view: View, statuses: list[dict[str, Any]], old: Obj) -> list[dict[str, Any]]:
+def _still_completed(view: PodView, statuses: list[dict[str, Any]], old: Obj) -> list[dict[str, Any]]:
     """Keep init containers shown as completed while they run again in a new sandbox.
 
     The API accepts another state only under the restart policy Always, or if all containers can be restarted.
@@ -153,7 +161,7 @@ def _still_completed(view: View, statuses: list[dict[str, Any]], old: Obj) -> li
     return [s if 'terminated' in s['state'] else done.get(s['name'], s) for s in statuses]
 
 
-def _noticed(view: View) -> View:
+def _noticed(view: PodView) -> PodView:
     """The view without the attempts that do not count as running yet."""
     hidden = unnoticed(view)
     if not hidden:
@@ -166,7 +174,7 @@ def _noticed(view: View) -> View:
     return replace(view, records=records)
 
 
-def _bridged(view: View, reported: Mapping[str, Any]) -> View:
+def _bridged(view: PodView, reported: Mapping[str, Any]) -> PodView:
     """The view in which a container that was just stopped for replacement still runs.
 
     A kubelet replaces it in one step.
@@ -185,7 +193,7 @@ def _bridged(view: View, reported: Mapping[str, Any]) -> View:
     return view
 
 
-def _container(view: View, place: Place, c: Obj, kind: ContainerKind) -> dict[str, Any]:
+def _container(view: PodView, place: PodPlacement, c: Obj, kind: ContainerKind) -> dict[str, Any]:
     """The status of one container. Source: convertToAPIContainerStatuses."""
     records = view.records.get(c['name'], ())
     latest = records[-1] if records else None
@@ -213,7 +221,7 @@ def _container(view: View, place: Place, c: Obj, kind: ContainerKind) -> dict[st
     return result
 
 
-def _started_and_ready(view: View, kind: ContainerKind, latest: ContainerRecord | None) -> tuple[bool, bool]:
+def _started_and_ready(view: PodView, kind: ContainerKind, latest: ContainerRecord | None) -> tuple[bool, bool]:
     """Whether a container has passed its startup probe, and its readiness probe. Source: prober, UpdatePodStatus."""
     if latest is None:
         return False, False
@@ -235,7 +243,7 @@ def _resources(c: Obj, kind: ContainerKind, latest: ContainerRecord) -> dict[str
     return result
 
 
-def _end_unstarted(view: View, lists: Mapping[str, list[dict[str, Any]]]) -> None:
+def _end_unstarted(view: PodView, lists: Mapping[str, list[dict[str, Any]]]) -> None:
     """Show containers that an ended pod has never started as terminated, so that the pod has a cause of its failure.
 
     These are the main containers of an initialized pod, or else the first init container.
@@ -246,7 +254,7 @@ def _end_unstarted(view: View, lists: Mapping[str, list[dict[str, Any]]]) -> Non
             shown['state'] = {'terminated': NOT_FOUND}
 
 
-def _has_initialized(view: View) -> bool:
+def _has_initialized(view: PodView) -> bool:
     """Whether the pod was past its last init container when it had to end."""
     inits = view.spec.get('initContainers')
     if not inits or any(view.latest(c['name']) for c in view.spec['containers']):
@@ -270,8 +278,8 @@ def _mount(m: Obj, latest: ContainerRecord | None) -> dict[str, Any]:
 
 
 def _states(
-    view: View,
-    place: Place,
+    view: PodView,
+    place: PodPlacement,
     c: Obj,
     kind: ContainerKind,
     *,
@@ -280,8 +288,8 @@ def _states(
 ) -> tuple[dict[str, Any], dict[str, Any]]:
     """A container's `state` and `lastState`. While it waits for a restart, its latest exit is the last state."""
     last = {'terminated': _terminated(place, previous)} if previous else {}
-    wait = view.waits.get(c['name']) or Wait(CREATING)
-    has_obstacle = wait.reason != CREATING  # such as ImagePullBackOff
+    wait = view.waits.get(c['name']) or WaitingReason(CONTAINER_CREATING)
+    has_obstacle = wait.reason != CONTAINER_CREATING  # such as ImagePullBackOff
     if latest is None or (has_obstacle and not latest.running):
         return _waiting(view, wait), {'terminated': _terminated(place, latest)} if latest else {}
     if latest.running:
@@ -316,15 +324,15 @@ def backoff_message(pod: Obj, record: ContainerRecord) -> str:
     return f'back-off {pause} restarting failed container={record.name} pod={pod_name}'
 
 
-def _waiting(view: View, wait: Wait) -> dict[str, Any]:
-    initializing = wait.reason == CREATING and view.spec.get('initContainers')
+def _waiting(view: PodView, wait: WaitingReason) -> dict[str, Any]:
+    initializing = wait.reason == CONTAINER_CREATING and view.spec.get('initContainers')
     waiting = {'reason': 'PodInitializing' if initializing else wait.reason}
     if wait.message:
         waiting['message'] = wait.message
     return {'waiting': waiting}
 
 
-def _terminated(place: Place, r: ContainerRecord) -> dict[str, Any]:
+def _terminated(place: PodPlacement, r: ContainerRecord) -> dict[str, Any]:
     result: dict[str, Any] = {
         'exitCode': r.exit_code,
         'reason': r.facts.reason or r.reason,
@@ -339,7 +347,7 @@ def _terminated(place: Place, r: ContainerRecord) -> dict[str, Any]:
 
 
 def _time(ns: int) -> str:
-    return format_time(datetime.fromtimestamp(ns / NS, UTC))
+    return format_time(datetime.fromtimestamp(ns / NS_PER_SECOND, UTC))
 
 
 OWN_CONDITIONS = (
@@ -357,7 +365,7 @@ OWN_CONDITIONS = (
 RESIZES = frozenset({'PodResizePending', 'PodResizeInProgress'})
 
 
-def _sandbox_ready(view: View, gates: Gates) -> tuple[bool, str, str]:
+def _sandbox_ready(view: PodView, gates: Gates) -> tuple[bool, str, str]:
     is_ready = bool(view.sandbox) and phase(view) not in TERMINAL_PHASES
     if is_ready or not gates.is_enabled(ungated.SANDBOX_NOT_READY_REASON):
         return is_ready, '', ''
@@ -366,7 +374,7 @@ def _sandbox_ready(view: View, gates: Gates) -> tuple[bool, str, str]:
 
 
 def _conditions(
-    view: View, place: Place, now_phase: str, lists: Mapping[str, list[dict[str, Any]]]
+    view: PodView, place: PodPlacement, now_phase: str, lists: Mapping[str, list[dict[str, Any]]]
 ) -> list[dict[str, Any]]:
     """The node's conditions of a pod. A copy of another writer's, such as a readiness gate, could undo its change."""
     previous = {c['type']: c for c in status_of(view.pod).get('conditions') or ()}
@@ -404,7 +412,7 @@ def _conditions(
     return result
 
 
-def _resizes(view: View) -> dict[str, tuple[bool, str, str]]:
+def _resizes(view: PodView) -> dict[str, tuple[bool, str, str]]:
     """The pod's resize conditions. Each is present while it is true, and absent otherwise."""
     found: dict[str, tuple[bool, str, str]] = {}
     if view.pending is not None:
@@ -414,7 +422,7 @@ def _resizes(view: View) -> dict[str, tuple[bool, str, str]]:
     return found
 
 
-def _restarting(view: View, now_phase: str) -> tuple[bool, str, str]:
+def _restarting(view: PodView, now_phase: str) -> tuple[bool, str, str]:
     if now_phase in TERMINAL_PHASES:
         return False, 'PodCompleted' if now_phase == 'Succeeded' else 'PodFailed', ''
     if is_restarting_all(view) and view.grace_s is None and view.failure is None:
@@ -435,7 +443,7 @@ def conditions_of_others(pod: Obj, now: Mapping[str, Any]) -> list[Obj]:
     return [c for c in status_of(pod).get('conditions') or () if c['type'] not in of_node]
 
 
-def _initialized(view: View, now_phase: str, inits: list[dict[str, Any]]) -> tuple[bool, str, str]:
+def _initialized(view: PodView, now_phase: str, inits: list[dict[str, Any]]) -> tuple[bool, str, str]:
     if now_phase == 'Succeeded':
         return True, 'PodCompleted', ''
     if any(view.latest(c['name']) for c in view.spec['containers']):
@@ -447,7 +455,9 @@ def _initialized(view: View, now_phase: str, inits: list[dict[str, Any]]) -> tup
     return True, '', ''
 
 
-def _containers_ready(view: View, now_phase: str, lists: Mapping[str, list[dict[str, Any]]]) -> tuple[bool, str, str]:
+def _containers_ready(
+    view: PodView, now_phase: str, lists: Mapping[str, list[dict[str, Any]]]
+) -> tuple[bool, str, str]:
     """The status, reason and message of the ContainersReady condition. Sidecars count as main containers do."""
     if now_phase in {'Succeeded', 'Failed'}:
         return False, f'Pod{"Completed" if now_phase == "Succeeded" else "Failed"}', ''
@@ -459,7 +469,7 @@ def _containers_ready(view: View, now_phase: str, lists: Mapping[str, list[dict[
     return True, '', ''
 
 
-def _ready(view: View, previous: Mapping[str, Obj], containers: tuple[bool, str, str]) -> tuple[bool, str, str]:
+def _ready(view: PodView, previous: Mapping[str, Obj], containers: tuple[bool, str, str]) -> tuple[bool, str, str]:
     if not containers[0]:
         return containers
     problems = []

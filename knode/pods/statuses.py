@@ -63,7 +63,7 @@ class _Reported:
     status: Mapping[str, Any]
 
 
-class Statuses:
+class StatusQueue:
     """The queue of pod statuses on their way to the API."""
 
     def __init__(

@@ -44,7 +44,7 @@ class _Watched:
     running: Mapping[str, ContainerRecord]
 
 
-class Watchdog:
+class MemoryWatchdog:
     """Kills the containers that exceed a memory limit that no control group enforces."""
 
     def __init__(self, env: Env, states: Callable[[], Iterable[PodState]]) -> None:

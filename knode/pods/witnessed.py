@@ -13,12 +13,12 @@ from dataclasses import replace
 
 from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import parse_time
-from knode.pods.paths import Paths
-from knode.runtime.driver import NS, UNSEEN_REASON, ContainerRecord
-from knode.runtime.facts import Facts
+from knode.pods.paths import PodPaths
+from knode.runtime.driver import NS_PER_SECOND, UNSEEN_REASON, ContainerRecord
+from knode.runtime.facts import AttemptFacts
 from knode.runtime.shim.oom import OOM_KILLED
 
-LISTS = ('initContainerStatuses', 'containerStatuses', 'ephemeralContainerStatuses')
+STATUS_LISTS = ('initContainerStatuses', 'containerStatuses', 'ephemeralContainerStatuses')
 UNKNOWN = {
     'exitCode': 137,
     'reason': 'ContainerStatusUnknown',
@@ -26,9 +26,9 @@ UNKNOWN = {
 }
 
 
-def witnessed(pod: Obj, paths: Paths) -> Iterator[ContainerRecord]:
+def witnessed(pod: Obj, paths: PodPaths) -> Iterator[ContainerRecord]:
     """The latest attempt of each container according to the pod's status. All of them count as ended."""
-    for s in (s for key in LISTS for s in status_of(pod).get(key) or () if s.get('containerID')):
+    for s in (s for key in STATUS_LISTS for s in status_of(pod).get(key) or () if s.get('containerID')):
         state = s.get('state') or {}
         name = s['name']
         attempt = s.get('restartCount', 0)
@@ -47,7 +47,7 @@ def witnessed(pod: Obj, paths: Paths) -> Iterator[ContainerRecord]:
             reason=end.get('reason', ''),
             message=end.get('message', ''),
             log=str(paths.log(name, attempt)),
-            facts=Facts(image_id=s.get('imageID', ''), sandbox='lost'),
+            facts=AttemptFacts(image_id=s.get('imageID', ''), sandbox='lost'),
         )
 
 
@@ -75,4 +75,4 @@ def _with_reported_end(record: ContainerRecord, told: ContainerRecord) -> Contai
 
 
 def _ns(stamp: str | None) -> int:
-    return int(parse_time(stamp).timestamp()) * NS if stamp else 0
+    return int(parse_time(stamp).timestamp()) * NS_PER_SECOND if stamp else 0

@@ -42,21 +42,21 @@ from knode.pods.model import (
     Decision,
     OpenSandbox,
     PodFailure,
+    PodView,
     ProbeResults,
     Resize,
     Start,
     Stop,
-    View,
 )
 from knode.pods.noticing import until_relist_s
-from knode.pods.paths import Paths
+from knode.pods.paths import PodPaths
 from knode.pods.phase import phase
-from knode.pods.plan import SANDBOX_LOST, decide, would_repeat_init
+from knode.pods.plan import SANDBOX_LOST, decide_actions, would_repeat_init
 from knode.pods.probes.manager import Prober
 from knode.pods.pulls import Pulls
 from knode.pods.reporter import Reporter
 from knode.pods.resize import Resizer
-from knode.pods.restarts import is_finished, with_round
+from knode.pods.restarts import is_finished, with_restart_round
 from knode.pods.sandbox import Sandboxes
 from knode.pods.start import Starter
 from knode.pods.state import PodState
@@ -85,7 +85,7 @@ class PodWorker:
         driver = host.drivers.get(checkpoint.handle.driver) if checkpoint.handle else None
         self.state = state = PodState(
             checkpoint,
-            Paths(host.checkpoints.directory(checkpoint.uid)),
+            PodPaths(host.checkpoints.directory(checkpoint.uid)),
             driver or host.default_driver,
             desired=checkpoint.pod,
             unlisted=adopted and not is_static(checkpoint.pod) and not host.restart_without_api,
@@ -308,7 +308,7 @@ class PodWorker:
         if not self.state.ending and would_repeat_init(view):
             self.end_with_event(SANDBOX_LOST)
             return await self._sync_pod()
-        decision = decide(view)
+        decision = decide_actions(view)
         # With `--pace`, the report after a start comes too late to show ContainerCreating.
         must_show_creating = view.is_paced and self.state.reported is None and OpenSandbox() in decision.actions
         if decision.restarts_a_container or must_show_creating:
@@ -325,7 +325,7 @@ class PodWorker:
                 view = self.view()
                 if would_repeat_init(view):  # only the new shim has read the record of a start whose response was lost
                     return decision
-                decision = decide(view)
+                decision = decide_actions(view)
                 await self._perform(decision.actions)
         return decision
 
@@ -430,7 +430,7 @@ class PodWorker:
     def _probe_results(self) -> dict[str, ProbeResults]:
         return self._prober.probe_results() | self._lifecycle.probe_results()
 
-    def view(self) -> View:
+    def view(self) -> PodView:
         """A snapshot of the pod and its containers, from which the plan and the status are computed."""
         state = self.state
         records = state.records()
@@ -440,7 +440,7 @@ class PodWorker:
                 state.waits.pop(name, None)
                 if attempts[-1].facts.post_start_error:
                     awaiting_post_start.add(attempts[-1].id)
-        view = View(
+        view = PodView(
             pod=state.pod,
             records=records,
             now=self._now(),
@@ -457,4 +457,4 @@ class PodWorker:
             backoff_cap_s=self._host.backoff_cap_s,
             is_paced=self._host.is_paced,
         )
-        return with_round(view)
+        return with_restart_round(view)

@@ -13,9 +13,9 @@ from dataclasses import astuple, dataclass
 
 import orjson
 
-from kcore.contracts.capabilities import NO_IMAGES, TRACED
+from kcore.contracts.capabilities import NO_IMAGES, TRACED_ROW_START
 from kcore.env import Disk
-from knode.node.linux.userns import Ids, available, subordinate
+from knode.node.linux.userns import UserIdMode, best_user_id_mode, subordinate_ranges
 from knode.runtime import delegation, remedies
 from knode.runtime.driver import Capabilities
 from knode.runtime.shim.refusal import ImageRefusal, RefusalCause
@@ -38,7 +38,7 @@ class Row:
     """A command with which the administrator can give containers more features."""
 
 
-def table(
+def capability_rows(
     can: Capabilities,
     images: ImageRefusal | None,
     disk: Disk,
@@ -57,7 +57,7 @@ def table(
     return (*rows, *(() if private else _ports(can, disk)))
 
 
-def notices(can: Capabilities) -> Iterator[tuple[str, str]]:
+def node_warnings(can: Capabilities) -> Iterator[tuple[str, str]]:
     """The reason and the text of each Event by which a Node says what all its containers lack."""
     if can.is_traced:
         text = (
@@ -65,7 +65,7 @@ def notices(can: Capabilities) -> Iterator[tuple[str, str]]:
             'and their users, capabilities and privileges are imitated. See `kctl cluster status`'
         )
         yield 'NotIsolated', text
-    if can.ids is Ids.SINGLE:
+    if can.ids is UserIdMode.SINGLE:
         text = (
             'This node has one user id for each container: file permissions are not checked, and chown and extra '
             'groups have no effect. `kctl cluster status` shows how to get more ids'
@@ -73,7 +73,7 @@ def notices(can: Capabilities) -> Iterator[tuple[str, str]]:
         yield 'SingleUser', text
 
 
-def encoded(rows: tuple[Row, ...]) -> str:
+def encode_rows(rows: tuple[Row, ...]) -> str:
     return orjson.dumps([astuple(row) for row in rows]).decode()
 
 
@@ -95,9 +95,9 @@ def _without_pulls(can: Capabilities, why: ImageRefusal | None) -> str:
 
 def _traced_rows(can: Capabilities, images: ImageRefusal | None, disk: Disk, why: ImageRefusal | None) -> Iterator[Row]:
     remedy = _for_namespaces(why, disk) if why else TO_AUTO
-    yield Row('sandbox', f'{TRACED} ({why or "on request"})', remedy)
+    yield Row('sandbox', f'{TRACED_ROW_START} ({why or "on request"})', remedy)
     yield Row('images', f'{_without_pulls(can, images)} ({images})' if images else REAL_IMAGES)
-    yield _users(Ids.TRACED, can.kept_ids)
+    yield _users(UserIdMode.TRACED, can.kept_ids)
     yield Row('network', "the machine's" if 'network' in can.refusals else 'each pod has its own address and ports')
     yield Row('limits', limits(can.controllers), '' if images else delegation.remedy(can.controllers))
 
@@ -137,17 +137,17 @@ def limits(controllers: Collection[str]) -> str:
     return '; '.join(f'{", ".join(names)}: {fate}' for fate, names in fates.items())
 
 
-def _users(ids: Ids, kept: Ids | None) -> Row:
-    if ids is Ids.ROOT:
+def _users(ids: UserIdMode, kept: UserIdMode | None) -> Row:
+    if ids is UserIdMode.ROOT:
         return Row('users', "the machine's")
-    if ids is Ids.RANGE:
+    if ids is UserIdMode.RANGE:
         return Row('users', '65536 for each container')
-    if ids is kept is Ids.SINGLE and available() is Ids.RANGE:
+    if ids is kept is UserIdMode.SINGLE and best_user_id_mode() is UserIdMode.RANGE:
         return Row('users', 'one for each container, as when the data were written', TO_RANGE)
-    lost = ', but the volumes need a range' if kept is Ids.RANGE else ''
-    if ids is Ids.TRACED:
+    lost = ', but the volumes need a range' if kept is UserIdMode.RANGE else ''
+    if ids is UserIdMode.TRACED:
         return Row('users', f'all, emulated with their file permissions{lost}')
-    missing = [kind for kind in ('uid', 'gid') if not subordinate(f'/etc/sub{kind}')]
+    missing = [kind for kind in ('uid', 'gid') if not subordinate_ranges(f'/etc/sub{kind}')]
     if shutil.which('newuidmap') is None:
         remedy = 'apt install uidmap'
     elif missing:

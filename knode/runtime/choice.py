@@ -15,7 +15,7 @@ from typing import Literal, NamedTuple
 from kcore.tasks import BadSetting
 from knode.node.linux import userns
 from knode.runtime import requests
-from knode.runtime.driver import ContainerSpec, Mount, Root, Sandbox
+from knode.runtime.driver import ContainerSpec, ImageRoot, Mount, SandboxSpec
 from knode.runtime.shim.contract import TRIAL_COMMAND
 from knode.runtime.shim.refusal import ImageRefusal, RefusalCause
 
@@ -33,7 +33,7 @@ class SandboxKind(StrEnum):
     TRACING = 'tracing'
 
 
-class Choice(NamedTuple):
+class SandboxChoice(NamedTuple):
     """The chosen sandbox, and the reason against namespaces."""
 
     kind: SandboxKind
@@ -42,32 +42,32 @@ class Choice(NamedTuple):
 
 
 @functools.cache
-def choose(setting: SandboxSetting, directory: Path | None) -> Choice:
+def choose_sandbox(setting: SandboxSetting, directory: Path | None) -> SandboxChoice:
     """The sandbox for this setting on this machine. Blocks. Raises BadSetting if tracing is demanded and refused.
 
     directory:  the store of images, which is created if missing; None to try no image.
     """
     if setting == 'namespaces':
-        return Choice(SandboxKind.NAMESPACES)
+        return SandboxChoice(SandboxKind.NAMESPACES)
     if setting == 'tracing':
         why = _try('tracing')
         if why:
             raise BadSetting(f'--sandbox tracing needs ptrace and seccomp, which this machine refuses: {why}')
-        return Choice(SandboxKind.TRACING)
+        return SandboxChoice(SandboxKind.TRACING)
     refusal = namespace_refusal(directory)
     if refusal and not _try('tracing'):
-        return Choice(SandboxKind.TRACING, refusal)
-    return Choice(SandboxKind.NAMESPACES, refusal)
+        return SandboxChoice(SandboxKind.TRACING, refusal)
+    return SandboxChoice(SandboxKind.NAMESPACES, refusal)
 
 
-def choose_for_node(setting: SandboxSetting, directory: Path | None, machine_programs: str) -> Choice:
-    """The sandbox of a node. One that keeps pods from its machine traces only on demand. See `choose`."""
-    return choose('namespaces' if setting == 'auto' and machine_programs == 'refuse' else setting, directory)
+def choose_for_node(setting: SandboxSetting, directory: Path | None, machine_programs: str) -> SandboxChoice:
+    """The sandbox of a node. One that keeps pods from its machine traces only on demand. See `choose_sandbox`."""
+    return choose_sandbox('namespaces' if setting == 'auto' and machine_programs == 'refuse' else setting, directory)
 
 
 def namespace_refusal(directory: Path | None) -> ImageRefusal | None:
-    """Why no pod would start in namespaces; None if one does. See `choose`."""
-    ids = userns.available()
+    """Why no pod would start in namespaces; None if one does. See `choose_sandbox`."""
+    ids = userns.best_user_id_mode()
     if ids is None:
         return ImageRefusal(RefusalCause.NO_USER_NAMESPACE, str(os.geteuid()))
     store = str(directory.absolute()) if directory else ''
@@ -76,11 +76,11 @@ def namespace_refusal(directory: Path | None) -> ImageRefusal | None:
     return ImageRefusal(RefusalCause[cause], detail) if cause else None
 
 
-def _trial_requests(ids: userns.Ids, *, with_image: bool) -> tuple[str, str]:
+def _trial_requests(ids: userns.UserIdMode, *, with_image: bool) -> tuple[str, str]:
     """The requests for an ordinary pod and its container, in JSON. Its volume is like that of an account's token."""
     volume = f'{TRIAL_DIRECTORY}/volume'
-    sandbox = Sandbox('trial', 'default', 'trial', TRIAL_DIRECTORY, memory={volume: 0}, hostname='trial')
-    image = Root([f'{TRIAL_DIRECTORY}/layer'], f'{TRIAL_DIRECTORY}/upper', f'{TRIAL_DIRECTORY}/work')
+    sandbox = SandboxSpec('trial', 'default', 'trial', TRIAL_DIRECTORY, memory={volume: 0}, hostname='trial')
+    image = ImageRoot([f'{TRIAL_DIRECTORY}/layer'], f'{TRIAL_DIRECTORY}/upper', f'{TRIAL_DIRECTORY}/work')
     spec = ContainerSpec(
         id='trial',
         name='trial',

@@ -12,15 +12,15 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields
 from typing import Any, Protocol
 
-from knode.node.linux.userns import Ids
-from knode.runtime.facts import Facts
+from knode.node.linux.userns import UserIdMode
+from knode.runtime.facts import AttemptFacts
 
 UNSEEN_CODE = 255
 UNSEEN_REASON = 'Unknown'
 """The end of a container that has vanished while no agent ran, as at a power cut. Source: containerd's restart.go."""
-NS = 1_000_000_000
+NS_PER_SECOND = 1_000_000_000
 LOCALHOST = '127.0.0.1'
-DEFAULT = 'process'
+DEFAULT_DRIVER = 'process'
 """The driver of pods without a RuntimeClass."""
 
 
@@ -39,10 +39,10 @@ class Capabilities:
     """Whether containers see only their own processes, none of which outlives the sandbox."""
     isolates_network: bool = False
     controllers: Sequence[str] = ()
-    """The controllers that limit containers with `Facts.cgroups`. Without `memory`, a watchdog does that."""
-    ids: Ids | None = None
+    """The controllers that limit containers with `AttemptFacts.cgroups`. Without `memory`, a watchdog does that."""
+    ids: UserIdMode | None = None
     """The user ids of containers; None if there is neither a user namespace nor the privilege to do without."""
-    kept_ids: Ids | None = None
+    kept_ids: UserIdMode | None = None
     """The user ids that an ordinary user's volumes were written with."""
     isolates_users: bool = False
     """Whether pods can have `hostUsers: false`."""
@@ -54,7 +54,7 @@ class Capabilities:
     @property
     def is_traced(self) -> bool:
         """Whether a tracer gives containers their files and users, in place of namespaces."""
-        return self.ids is Ids.TRACED
+        return self.ids is UserIdMode.TRACED
 
     @property
     def has_mounts(self) -> bool:
@@ -107,7 +107,7 @@ class ContainerRecord:
     message: str = ''
     log: str = ''
     stopping: bool = False
-    facts: Facts = field(default_factory=Facts)
+    facts: AttemptFacts = field(default_factory=AttemptFacts)
 
     def to_json(self) -> dict[str, Any]:
         """The record as `shim.json` stores it."""
@@ -115,7 +115,7 @@ class ContainerRecord:
 
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> ContainerRecord:
-        return cls(**{k: v for k, v in data.items() if k != 'meta'}, facts=Facts.from_json(data['meta']))
+        return cls(**{k: v for k, v in data.items() if k != 'meta'}, facts=AttemptFacts.from_json(data['meta']))
 
     @property
     def running(self) -> bool:
@@ -123,11 +123,11 @@ class ContainerRecord:
 
     @property
     def finished_s(self) -> float:
-        return self.finished_ns / NS
+        return self.finished_ns / NS_PER_SECOND
 
     @property
     def ran_s(self) -> float:
-        return (self.finished_ns - self.started_ns) / NS if self.started_ns and self.finished_ns else 0.0
+        return (self.finished_ns - self.started_ns) / NS_PER_SECOND if self.started_ns and self.finished_ns else 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,7 +174,7 @@ class Limits:
 
 
 @dataclass(frozen=True, slots=True)
-class Root:
+class ImageRoot:
     """The root file system of a container that has an image."""
 
     layers: Sequence[str]
@@ -193,7 +193,7 @@ class Root:
 
 
 @dataclass(frozen=True, slots=True)
-class Layer:
+class WritableLayer:
     """The writable layer of a container that sees the machine's files, and must not change them."""
 
     directory: str
@@ -213,12 +213,12 @@ class ContainerSpec:
     env: Mapping[str, str]
     cwd: str
     log: str
-    root: Root | None = None
+    root: ImageRoot | None = None
     """The image's root file system; None if the container sees the machine's files."""
-    layer: Layer | None = None
+    layer: WritableLayer | None = None
     """For a container without a `root`: where its writes go; None if they go to the machine."""
     hostname: str = ''
-    """The pod's host name, as in its `Sandbox`."""
+    """The pod's host name, as in its `SandboxSpec`."""
     start_error: str = ''
     """Why the container cannot start on Kubernetes. The driver then only records a failed attempt."""
     runs_once: bool = False
@@ -253,13 +253,13 @@ class ContainerSpec:
     """The id of another container, whose PID namespace this container joins."""
     host_pids: bool = False
     host_ipc: bool = False
-    """As in the pod's `Sandbox`. A tracer learns both from its containers."""
+    """As in the pod's `SandboxSpec`. A tracer learns both from its containers."""
     mounts: Sequence[Mount] = ()
     hidden_pods: str = ''
     """For a container without a `root`: the node's /var/lib/kubelet/pods, whose view of volumes it must not get."""
     staging: str = ''
     """A directory that the driver may create for arranging the mounts. If it exists, it is empty."""
-    facts: Facts = field(default_factory=Facts)
+    facts: AttemptFacts = field(default_factory=AttemptFacts)
 
     def to_json(self) -> dict[str, Any]:
         return _shallow(self, 'facts') | {'meta': self.facts.to_json()}
@@ -271,7 +271,7 @@ def _shallow(data: ContainerRecord | ContainerSpec, *without: str) -> dict[str, 
 
 
 @dataclass(frozen=True, slots=True)
-class Sandbox:
+class SandboxSpec:
     """The description from which a driver makes a pod's sandbox."""
 
     uid: str
@@ -337,7 +337,7 @@ class RuntimeDriver(Protocol):
     async def close(self) -> None:
         """Disconnect from all sandboxes. They keep running."""
 
-    async def open(self, sandbox: Sandbox, changed: Callable[[], None]) -> Handle:
+    async def open(self, sandbox: SandboxSpec, changed: Callable[[], None]) -> Handle:
         """Make the sandbox. `changed` is called, on the loop, after each change of what `observe` returns.
 
         Records of an earlier sandbox in the same directory stay visible, their running ones as killed.
@@ -370,10 +370,10 @@ class RuntimeDriver(Protocol):
         """Change the limits of a running container, as far as the driver enforces any."""
 
     async def annotate(self, handle: Handle, container_id: str, changes: Mapping[str, Any]) -> None:
-        """Change these fields of a record's `Facts`, durably."""
+        """Change these fields of a record's `AttemptFacts`, durably."""
 
     def reannotate(self, uid: str, annotations: Mapping[str, str]) -> None:
-        """Take the pod's changed annotations, which replace those of its `Sandbox`."""
+        """Take the pod's changed annotations, which replace those of its `SandboxSpec`."""
 
     def probe_result(self, uid: str, container_id: str, probe: str) -> bool | None:
         """Whether the container passes its `readinessProbe`, `livenessProbe` or `startupProbe`.
@@ -424,14 +424,14 @@ class RuntimeDriver(Protocol):
         """
 
 
-def features(drivers: Mapping[str, RuntimeDriver]) -> dict[str, Any]:
+def runtime_features(drivers: Mapping[str, RuntimeDriver]) -> dict[str, Any]:
     """The runtime handlers (the nameless one first) and the features that the node's status lists."""
-    handlers = {name: d.capabilities for name, d in {'': drivers[DEFAULT], **drivers}.items()}
+    handlers = {name: d.capabilities for name, d in {'': drivers[DEFAULT_DRIVER], **drivers}.items()}
     return {
         'runtimeHandlers': [
             {'name': n, 'features': {'recursiveReadOnlyMounts': can.has_mounts, 'userNamespaces': can.isolates_users}}
             for n, can in handlers.items()
         ],
         # An agent that cannot change groups cannot shed its own either.
-        'features': {'supplementalGroupsPolicy': drivers[DEFAULT].capabilities.change_user},
+        'features': {'supplementalGroupsPolicy': drivers[DEFAULT_DRIVER].capabilities.change_user},
     }

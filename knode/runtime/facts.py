@@ -15,7 +15,7 @@ NOTICE_S = 0.4
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class AttemptFacts:
     """The agent's own data about one attempt of a container, which are stored with its record."""
 
     image: str = ''
@@ -78,10 +78,10 @@ class Facts:
         return {f.name: value for f in fields(self) if (value := getattr(self, f.name)) != f.default}
 
     @classmethod
-    def from_json(cls, data: Mapping[str, Any]) -> Facts:
+    def from_json(cls, data: Mapping[str, Any]) -> AttemptFacts:
         known: dict[str, Any] = {name: data[name] for name in _NAMES & data.keys()}
         known |= {name: tuple(value) for name, value in known.items() if isinstance(value, list)}
         return cls(**known)
 
 
-_NAMES = frozenset(f.name for f in fields(Facts))
+_NAMES = frozenset(f.name for f in fields(AttemptFacts))

@@ -9,7 +9,7 @@ from typing import Any
 from knode.runtime import limit_files, usage
 from knode.runtime.cgroups import Cgroups
 from knode.runtime.driver import ContainerRecord, ContainerSpec, Handle, Limits, Stats
-from knode.runtime.facts import Facts
+from knode.runtime.facts import AttemptFacts
 
 
 class Limiter:
@@ -20,7 +20,7 @@ class Limiter:
         self._shows_groups = shows_groups
         self.groups = groups
 
-    def prepare(self, handle: Handle, spec: ContainerSpec, *, own_mounts: bool) -> tuple[Facts, dict[str, Any]]:
+    def prepare(self, handle: Handle, spec: ContainerSpec, *, own_mounts: bool) -> tuple[AttemptFacts, dict[str, Any]]:
         """Make a container's groups and files. Returns its facts, and the fields that its start request gets."""
         groups = self.groups
         entries = list[str]()
@@ -75,7 +75,7 @@ class Limiter:
 
 
 def _stored(limits: Limits) -> tuple[int, ...]:
-    """The value of `Facts.limits`. It lacks the pod's CPU request, which earlier releases could not read."""
+    """The value of `AttemptFacts.limits`. It lacks the pod's CPU request, which earlier releases could not read."""
     return astuple(limits)[:-1]
 
 

@@ -7,13 +7,13 @@ import socket
 from typing import Any
 
 from kcore.env import Env
-from kcore.env.net import connected
+from kcore.env.net import connect_or_close
 from kcore.ip import IPV4_LOOPBACK_PREFIX, IPV6, family_of
 from knode.network.netns.networks import BACKLOG, PodNetworks
 from knode.network.traced import TracedNetwork
 from knode.node.errors import NetworkError, ShimError, ShimGone
-from knode.runtime.driver import LOCALHOST, Handle, Sandbox
-from knode.runtime.shim.state import State
+from knode.runtime.driver import LOCALHOST, Handle, SandboxSpec
+from knode.runtime.shim.state import ShimState
 from knode.runtime.shim_client import ShimConnection
 from knode.runtime.zygote import Zygote
 
@@ -35,7 +35,7 @@ class Networked:
             return str(e)
         return ''
 
-    async def fork(self, sandbox: Sandbox, *, own_pids: bool) -> tuple[ShimConnection, State]:
+    async def fork(self, sandbox: SandboxSpec, *, own_pids: bool) -> tuple[ShimConnection, ShimState]:
         """Create the pod's network, and fork its shim inside it. Raises ShimError."""
         try:
             networks = await self._prepared()
@@ -102,11 +102,11 @@ class Networked:
         if client != LOCALHOST:
             return await networks.connect(handle.address, port, client=client)
         try:
-            return await connected(await networks.inside(handle.uid), LOCALHOST, port)
+            return await connect_or_close(await networks.inside(handle.uid), LOCALHOST, port)
         except ConnectionRefusedError:
             if IPV6 not in networks.families:
                 raise
-        return await connected(await networks.inside(handle.uid, IPV6), '::1', port)
+        return await connect_or_close(await networks.inside(handle.uid, IPV6), '::1', port)
 
     async def listen(self, handle: Handle, port: int) -> socket.socket:
         """Listen at a port inside a pod's own network. Raises OSError, NetworkError."""
@@ -135,7 +135,7 @@ class TracedNetworked:
     async def refusal(self) -> str:
         return ''
 
-    async def fork(self, sandbox: Sandbox, *, own_pids: bool) -> tuple[ShimConnection, State]:
+    async def fork(self, sandbox: SandboxSpec, *, own_pids: bool) -> tuple[ShimConnection, ShimState]:
         if not self._network.map.real(sandbox.address).startswith(IPV4_LOOPBACK_PREFIX):
             raise ShimError(
                 f'pod network: a traced pod needs a loopback address or --pod-network private, not {sandbox.address}'

@@ -37,9 +37,9 @@ log = structlog.get_logger('knode.node_root')
 
 Ask = Callable[[dict[str, Any], int], Awaitable[tuple[ShimConnection, Any]]]
 """Runs an operation in a mount namespace, or -1 for none. Its process lives until the connection is closed."""
-Missing = Literal['directory', 'file', '']
+CreateIfMissing = Literal['directory', 'file', '']
 
-KUBELET = '/var/lib/kubelet'
+KUBELET_DIR = '/var/lib/kubelet'
 DIRECTORIES = (
     '/boot',
     '/etc/cni/net.d',
@@ -54,7 +54,7 @@ DIRECTORIES = (
     '/usr/local/bin',
     '/usr/src',
     '/var/tmp',  # noqa: S108 — the node's own
-    *(f'{KUBELET}/{name}' for name in ('device-plugins', 'plugins', 'plugins_registry', 'pod-resources', 'pods')),
+    *(f'{KUBELET_DIR}/{name}' for name in ('device-plugins', 'plugins', 'plugins_registry', 'pod-resources', 'pods')),
 )
 LINKS = {
     '/bin': 'usr/bin',
@@ -95,7 +95,7 @@ def misfit(mounts: Sequence[nodemounts.NodeMount]) -> str:
     return ''
 
 
-class Opened(NamedTuple):
+class OpenedPath(NamedTuple):
     """An open file or directory of a node's root directory."""
 
     fd: int
@@ -152,7 +152,7 @@ class NodeRoot:
         return [*map(self.outside, targets), *map(Path, OF_KERNEL)]
 
     @contextlib.asynccontextmanager
-    async def open(self, path: str, missing: Missing = '') -> AsyncIterator[Opened]:
+    async def open(self, path: str, missing: CreateIfMissing = '') -> AsyncIterator[OpenedPath]:
         """Open a path of the node. missing: what to create if it does not exist. Raises OSError, ShimError."""
         await self.prepare()
         for target, problem in self._failed.items():
@@ -161,7 +161,7 @@ class NodeRoot:
         async with self._run({'open': path, 'missing': missing}) as answer:
             fd = os.open(f'/proc/{answer["pid"]}/fd/{answer["fd"]}', os.O_PATH | os.O_CLOEXEC)
         try:
-            yield Opened(fd, answer['path'])
+            yield OpenedPath(fd, answer['path'])
         finally:
             os.close(fd)
 

@@ -30,7 +30,7 @@ from knode.network.netns.networks import PodNetworks
 from knode.network.traced import AnyNetworks, TracedNetwork
 from knode.node.errors import ShimError, ShimGone
 from knode.node.linux import host, userns
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.runtime import reach, remains, requests, shim_v1, usage
 from knode.runtime.cgroups import Cgroups, Hierarchies
 from knode.runtime.driver import (
@@ -42,17 +42,17 @@ from knode.runtime.driver import (
     ContainerSpec,
     Handle,
     Limits,
-    Sandbox,
+    SandboxSpec,
     Stats,
     Streams,
 )
-from knode.runtime.facts import Facts
+from knode.runtime.facts import AttemptFacts
 from knode.runtime.limiter import Limiter
 from knode.runtime.networked import Networked, TracedNetworked
 from knode.runtime.shim.contract import SOCKET_FILE
 from knode.runtime.shim.liveness import is_running
 from knode.runtime.shim.oom import OOM_KILLED, had_oom_kill
-from knode.runtime.shim.state import STATE_FILE, State, entry, latest
+from knode.runtime.shim.state import STATE_FILE, ShimState, entry, latest
 from knode.runtime.shim_client import FdChannel, ShimConnection
 from knode.runtime.zygote import Zygote
 
@@ -66,7 +66,7 @@ _MISSING_FILE = re.compile(r'process: (exec|chdir).*(not found in \$PATH|no such
 """Matches the shim's errors for a program or a working directory that does not exist."""
 
 
-def _explained(error: str, facts: Facts) -> str:
+def _explained(error: str, facts: AttemptFacts) -> str:
     """The error of a start or an exec. If a stand-in lacks a file, the text says that it is one."""
     if is_stand_in(facts.image_id) and _MISSING_FILE.search(error):
         return f'{error}. {stand_in_hint(facts.image)}'
@@ -144,7 +144,7 @@ class ProcessDriver:
         log.info('process driver ready', **asdict(self.capabilities))
 
     async def _prepare_tracing(self) -> Capabilities:
-        self._zygote.ids = Ids.TRACED
+        self._zygote.ids = UserIdMode.TRACED
         refusals = {'users': 'it traces its containers, and has no namespaces'}
         no_network = await self._networked.refusal()
         if no_network:
@@ -153,7 +153,7 @@ class ProcessDriver:
             self.capabilities,
             change_user=False,
             isolates_network=not no_network,
-            ids=Ids.TRACED,
+            ids=UserIdMode.TRACED,
             kept_ids=userns.kept(),
             refusals=refusals,
         )
@@ -182,7 +182,7 @@ class ProcessDriver:
         await self._networked.close()
         self._cgroups.close()
 
-    async def open(self, sandbox: Sandbox, changed: Callable[[], None]) -> Handle:
+    async def open(self, sandbox: SandboxSpec, changed: Callable[[], None]) -> Handle:
         self._restore(sandbox)
         await self._kill_leftovers(sandbox.directory)
         own_pids = self.capabilities.isolates_pids and not sandbox.host_pids
@@ -200,7 +200,7 @@ class ProcessDriver:
         self._hold(handle, changed, connection, state)
         return handle
 
-    def _restore(self, sandbox: Sandbox) -> None:
+    def _restore(self, sandbox: SandboxSpec) -> None:
         """Rewrite the records of earlier attempts if their file was removed or is damaged."""
         pod = self._pods.get(sandbox.uid)
         path = Path(sandbox.directory) / STATE_FILE
@@ -240,7 +240,7 @@ class ProcessDriver:
         self._pods[handle.uid] = pod
         return False
 
-    def _record_unseen_ends(self, directory: str, saved: State) -> None:
+    def _record_unseen_ends(self, directory: str, saved: ShimState) -> None:
         """End the running attempts of a saved state, also in the log: the next shim would take them for killed."""
         running = [data for data in saved['containers'] if not data['finished_ns']]
         if not running:
@@ -256,7 +256,7 @@ class ProcessDriver:
     def _now_ns(self) -> int:
         return int(self._env.clock.wall().timestamp() * NS_PER_S)
 
-    def _hold(self, handle: Handle, changed: Callable[[], None], connection: ShimConnection, state: State) -> None:
+    def _hold(self, handle: Handle, changed: Callable[[], None], connection: ShimConnection, state: ShimState) -> None:
         pod = _Pod(handle, changed, self._cgroups)
         pod.connection = connection
         pod.protocol = state.get('version', 1)
@@ -265,7 +265,7 @@ class ProcessDriver:
         self._pods[handle.uid] = pod
         connection.attend(pod.on_event, pod.on_lost)
 
-    def _saved(self, directory: str) -> State | None:
+    def _saved(self, directory: str) -> ShimState | None:
         """The state that the last shim of this directory has saved; None if the file is missing or damaged."""
         try:
             return latest(self._env.disk.read(Path(directory) / STATE_FILE))

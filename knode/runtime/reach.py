@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import socket
 
-from kcore.env.net import connected
+from kcore.env.net import connect_or_close
 from knode.network.proxy import sockets
 
 
 async def connect(address: str, port: int, client: str) -> socket.socket:
     """Connect to a pod's port from the address `client`. Raises OSError."""
-    sock = sockets.toward(socket.SOCK_STREAM, client, address)
-    return await connected(sock, address, port)
+    sock = sockets.socket_for_backend(socket.SOCK_STREAM, client, address)
+    return await connect_or_close(sock, address, port)
 
 
 def listen(address: str, port: int) -> socket.socket:

@@ -15,7 +15,7 @@ from typing import Any
 
 from kcore import linux
 from knode.node.linux import host
-from knode.runtime.shim.contract import MARK, TRACER_DIRECTORY
+from knode.runtime.shim.contract import CONTAINER_VARIABLE, TRACER_DIRECTORY
 from knode.runtime.shim.liveness import is_copy
 from knode.runtime.tracer.ipc_objects import remove_recorded
 
@@ -81,7 +81,7 @@ def _kill_marked(ids: Iterable[str]) -> int:
 
     Repeats until a pass finds none, since a killed parent's children may have been forked during the pass.
     """
-    marks = [f'{MARK}={i}\0'.encode() for i in ids]
+    marks = [f'{CONTAINER_VARIABLE}={i}\0'.encode() for i in ids]
     total = 0
     while marks:
         victims = [p for p in _pids() if any(m in host.environ(p) for m in marks) and host.start_ticks(p)]

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from kcore.contracts.simulation import PREFIX, scripted
+from kcore.contracts.simulation import SCRIPT_PREFIX, script_setting
 from kcore.meta import quantity
 from kcore.meta.times import parse_duration
 from knode.runtime.driver import Mount
@@ -59,7 +59,7 @@ def parse(settings: Mapping[str, object]) -> dict[str, Any]:
 
 def of_annotations(annotations: Mapping[str, str], container: str) -> dict[str, Any]:
     """The script that a pod's annotations give to one container. Raises ValueError."""
-    found = {key: scripted(annotations, key, container) for key in KEYS}
+    found = {key: script_setting(annotations, key, container) for key in KEYS}
     return parse({key: text for key, text in found.items() if text})
 
 
@@ -89,7 +89,7 @@ class Container:
 
 
 @dataclass(frozen=True, slots=True)
-class Program:
+class SimulatedProgram:
     """The behaviour of all containers of one image. A pod's annotations override `script`."""
 
     script: Mapping[str, Any] = field(default_factory=dict)
@@ -97,24 +97,26 @@ class Program:
     pull_error: str = ''
 
 
-_NO_PROGRAM = Program()
+_NO_PROGRAM = SimulatedProgram()
 
 
-def of_container(annotations: Mapping[str, str], name: str, kind: str, program: Program) -> dict[str, Any]:
+def of_container(annotations: Mapping[str, str], name: str, kind: str, program: SimulatedProgram) -> dict[str, Any]:
     """A container's complete script. By default an init container succeeds at once. Raises ValueError."""
     default = {'run-for': 0.0} if kind == 'init' and program.function is None else {}
     return {**default, **program.script, **of_annotations(annotations, name)}
 
 
-def for_start(annotations: Mapping[str, str], name: str, kind: str, program: Program = _NO_PROGRAM) -> dict[str, Any]:
+def for_start(
+    annotations: Mapping[str, str], name: str, kind: str, program: SimulatedProgram = _NO_PROGRAM
+) -> dict[str, Any]:
     """The script for starting a container. An invalid annotation becomes a start error in the pod's status."""
     try:
         return of_container(annotations, name, kind, program)
     except ValueError as e:
-        return {'start-error': f'annotation {PREFIX}{e}'}
+        return {'start-error': f'annotation {SCRIPT_PREFIX}{e}'}
 
 
-def program_of(programs: Mapping[str, Program], image: str) -> Program:
+def program_of(programs: Mapping[str, SimulatedProgram], image: str) -> SimulatedProgram:
     """The program for an image: found by the whole reference, by its name without tag and digest, or as `*`."""
     folder, slash, last = image.partition('@')[0].rpartition('/')
     name = folder + slash + last.partition(':')[0]

@@ -13,7 +13,7 @@ from typing import Any
 
 import orjson
 
-from kcore.env.readiness import readable
+from kcore.env.readiness import wait_readable
 from knode.node.errors import ShimError, ShimGone
 
 ANSWER_TIMEOUT_S = 30.0
@@ -180,7 +180,7 @@ class FdChannel:
                 return message
 
     async def _receive(self) -> bytes:
-        await readable(self._sock)
+        await wait_readable(self._sock)
         try:
             data, fds, _, _ = socket.recv_fds(self._sock, 1 << 16, 4)
         except OSError as e:

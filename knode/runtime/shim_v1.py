@@ -14,7 +14,7 @@ from typing import Any
 from knode.node.errors import RunError
 from knode.node.linux import host
 from knode.runtime.driver import ContainerRecord, ContainerSpec
-from knode.runtime.shim.contract import MARK
+from knode.runtime.shim.contract import CONTAINER_VARIABLE
 
 
 def start_spec(spec: ContainerSpec, cgroups: Sequence[str]) -> dict[str, Any]:
@@ -44,7 +44,7 @@ def exec_spec(record: ContainerRecord, argv: Sequence[str]) -> dict[str, Any]:
     facts = record.facts
     return {
         'argv': list(argv),
-        'env': {os.fsdecode(k): os.fsdecode(v) for k, _, v in pairs} | {MARK: record.id},
+        'env': {os.fsdecode(k): os.fsdecode(v) for k, _, v in pairs} | {CONTAINER_VARIABLE: record.id},
         'cwd': facts.cwd or '/',
         'uid': facts.uid,
         'gid': facts.gid,

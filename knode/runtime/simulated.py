@@ -17,12 +17,12 @@ from typing import Any
 import structlog
 
 from kcore import tasks
-from kcore.contracts.simulation import PREFIX
+from kcore.contracts.simulation import SCRIPT_PREFIX
 from kcore.env import Env
 from knode.node.errors import ShimError, ShimGone
 from knode.runtime import reach, scripts
 from knode.runtime.driver import (
-    NS,
+    NS_PER_SECOND,
     UNSEEN_CODE,
     UNSEEN_REASON,
     Attachment,
@@ -31,24 +31,24 @@ from knode.runtime.driver import (
     ContainerSpec,
     Handle,
     Limits,
-    Sandbox,
+    SandboxSpec,
     Stats,
     Streams,
 )
-from knode.runtime.simulated_container import Attempt, State, launched
+from knode.runtime.simulated_container import AttemptState, SimulatedAttempt, record_after_start
 
 log = structlog.get_logger('knode.simulated')
 
-SavedPod = tuple[Sandbox, Handle, bool, tuple[State, ...]]
+SavedPod = tuple[SandboxSpec, Handle, bool, tuple[AttemptState, ...]]
 
 
 @dataclass(slots=True)
 class _Pod:
-    sandbox: Sandbox
+    sandbox: SandboxSpec
     handle: Handle
     changed: Callable[[], None] | None
     """The callback for changes; None after `load`, until the agent recovers the pod."""
-    attempts: dict[str, Attempt] = field(default_factory=dict)
+    attempts: dict[str, SimulatedAttempt] = field(default_factory=dict)
     alive: bool = True
 
     def report(self) -> None:
@@ -67,7 +67,7 @@ class SimulatedDriver:
     name: str = 'simulated'
     capabilities = Capabilities(exec=False, attach=False, change_user=True, simulated=True, isolates_users=True)
 
-    def __init__(self, env: Env, programs: Mapping[str, scripts.Program] | None = None) -> None:
+    def __init__(self, env: Env, programs: Mapping[str, scripts.SimulatedProgram] | None = None) -> None:
         """programs: the behaviour of containers, by image."""
         self._env = env
         self._programs = {} if programs is None else programs
@@ -110,9 +110,9 @@ class SimulatedDriver:
                 mounts = [replace(m, source=m.source.replace(old, new)) for m in state.spec.mounts]
                 record = replace(state.record, log=state.record.log.replace(old, new))
                 moved = replace(state, spec=replace(state.spec, mounts=mounts), record=record)
-                pod.attempts[record.id] = Attempt(moved, self._env.clock, pod.report)
+                pod.attempts[record.id] = SimulatedAttempt(moved, self._env.clock, pod.report)
 
-    async def open(self, sandbox: Sandbox, changed: Callable[[], None]) -> Handle:
+    async def open(self, sandbox: SandboxSpec, changed: Callable[[], None]) -> Handle:
         if self._is_off:
             raise ShimGone('the machine is off')
         self._serial += 1
@@ -131,13 +131,13 @@ class SimulatedDriver:
         return self.alive(handle)
 
     def _now(self) -> int:
-        return int(self._env.clock.wall().timestamp() * NS)
+        return int(self._env.clock.wall().timestamp() * NS_PER_SECOND)
 
     def alive(self, handle: Handle) -> bool:
         pod = self._pods.get(handle.uid)
         return pod is not None and pod.handle == handle and pod.alive
 
-    def _attempts(self, uid: str) -> Mapping[str, Attempt]:
+    def _attempts(self, uid: str) -> Mapping[str, SimulatedAttempt]:
         pod = self._pods.get(uid)
         return pod.attempts if pod else {}
 
@@ -154,7 +154,7 @@ class SimulatedDriver:
             raise ShimGone('the pod sandbox is gone')
         return self._pods[handle.uid]
 
-    def _program(self, spec: ContainerSpec) -> scripts.Program:
+    def _program(self, spec: ContainerSpec) -> scripts.SimulatedProgram:
         return scripts.program_of(self._programs, spec.facts.image)
 
     def reannotate(self, uid: str, annotations: Mapping[str, str]) -> None:
@@ -168,7 +168,7 @@ class SimulatedDriver:
             try:
                 attempt.rescript(scripts.of_container(annotations, spec.name, spec.facts.kind, self._program(spec)))
             except ValueError as e:
-                log.warning('a changed script was ignored', uid=uid, err=f'{PREFIX}{e}')
+                log.warning('a changed script was ignored', uid=uid, err=f'{SCRIPT_PREFIX}{e}')
 
     def probe_result(self, uid: str, container_id: str, probe: str) -> bool:
         """The scripted result of a `readinessProbe`, `livenessProbe` or `startupProbe`."""
@@ -188,11 +188,13 @@ class SimulatedDriver:
             await asyncio.sleep(delay_s)
             pod = self._pod(handle)  # the sandbox may be gone by now
         function = self._program(spec).function
-        record = launched(record, script, self._now(), self._serial, has_function=function is not None)
+        record = record_after_start(record, script, self._now(), self._serial, has_function=function is not None)
         for old in self.observe(handle):
             if old.name == spec.name and old.attempt < spec.attempt - 1:
                 del pod.attempts[old.id]
-        attempt = pod.attempts[spec.id] = Attempt(State(spec, record, script), self._env.clock, pod.report)
+        attempt = pod.attempts[spec.id] = SimulatedAttempt(
+            AttemptState(spec, record, script), self._env.clock, pod.report
+        )
         attempt.begin(pod.sandbox, function)
         return record
 

@@ -16,12 +16,12 @@ from typing import Any
 from kcore import routine, tasks
 from kcore.env import Clock
 from knode.runtime import scripts
-from knode.runtime.driver import NS, ContainerRecord, ContainerSpec, Sandbox, Stats
+from knode.runtime.driver import NS_PER_SECOND, ContainerRecord, ContainerSpec, SandboxSpec, Stats
 from knode.runtime.facts import NOTICE_S
 
 
 @dataclass(slots=True)
-class State:
+class AttemptState:
     """The state of an attempt, as a snapshot keeps it. Fields are replaced, never changed in place."""
 
     spec: ContainerSpec
@@ -36,7 +36,7 @@ class State:
     """The wall time and the signal that end a stopping container."""
 
 
-def launched(
+def record_after_start(
     record: ContainerRecord, script: Mapping[str, Any], now_ns: int, pid: int = 0, *, has_function: bool = False
 ) -> ContainerRecord:
     """A container's record after its start, which the script may make fail."""
@@ -47,10 +47,10 @@ def launched(
     return replace(record, started_ns=now_ns, pid=pid, facts=replace(record.facts, noticed_at_once=lasts))
 
 
-class Attempt:
+class SimulatedAttempt:
     """Runs one attempt of a simulated container."""
 
-    def __init__(self, state: State, clock: Clock, changed: Callable[[], None]) -> None:
+    def __init__(self, state: AttemptState, clock: Clock, changed: Callable[[], None]) -> None:
         self.state = state
         self._clock = clock
         self._changed = changed
@@ -68,7 +68,7 @@ class Attempt:
             return self._warm and bool(self.setting('ready', True))
         return bool(self.setting('live', True))
 
-    def begin(self, sandbox: Sandbox, function: Callable[[scripts.Container], Any] | None) -> None:
+    def begin(self, sandbox: SandboxSpec, function: Callable[[scripts.Container], Any] | None) -> None:
         """Start, or continue from a snapshot. A function always starts from its beginning."""
         spec = self.state.spec
         record = self.state.record
@@ -132,7 +132,7 @@ class Attempt:
         wanted = self.setting('stop-for')
         in_time = not kill and self._container is None and wanted <= grace_s
         after_s, number = (wanted, signal.SIGTERM) if in_time else (grace_s, signal.SIGKILL)
-        end = self._now() + int(after_s * NS), int(number)
+        end = self._now() + int(after_s * NS_PER_SECOND), int(number)
         if state.end is None and not kill:
             self._interrupt()
         state.end = min(state.end or end, end)
@@ -164,14 +164,14 @@ class Attempt:
             return
         later = asyncio.get_running_loop().call_later
         now = self._now()
-        age_s = (now - self.state.record.started_ns) / NS
+        age_s = (now - self.state.record.started_ns) / NS_PER_SECOND
         self._warm = self.setting('ready-after') <= max(age_s, 0)
         if not self._warm:
             self._timers.append(later(self.setting('ready-after') - age_s, self._warm_up))
         lasting = self.setting('run-for', None)
         if self.state.end is not None:
             at, number = self.state.end
-            self._timers.append(later((at - now) / NS, self.finish, 128 + number, number))
+            self._timers.append(later((at - now) / NS_PER_SECOND, self.finish, 128 + number, number))
         elif lasting is not None:
             self._timers.append(later(lasting - age_s, self.finish, self.setting('exit-code')))
 
@@ -188,11 +188,11 @@ class Attempt:
         if not (at_ns or self.state.record.running):
             return
         path = Path(self.state.record.log)
-        moment = datetime.fromtimestamp((at_ns or self._now()) / NS, UTC)
+        moment = datetime.fromtimestamp((at_ns or self._now()) / NS_PER_SECOND, UTC)
         head = f'{moment:%Y-%m-%dT%H:%M:%S.%f}000Z {stream} F '
         path.parent.mkdir(parents=True, exist_ok=True)
         with path.open('a', encoding='utf-8') as file:
             file.writelines(f'{head}{line}\n' for line in str(text).removesuffix('\n').split('\n'))
 
     def _now(self) -> int:
-        return int(self._clock.wall().timestamp() * NS)
+        return int(self._clock.wall().timestamp() * NS_PER_SECOND)

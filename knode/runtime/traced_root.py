@@ -16,7 +16,7 @@ from pathlib import Path
 
 from knode.node.linux.walk import LINKS_MAX
 from knode.runtime.driver import Mount
-from knode.runtime.node_root import Missing, NodeRoot, Opened
+from knode.runtime.node_root import CreateIfMissing, NodeRoot, OpenedPath
 from knode.runtime.tracer.filesystem import stored
 
 TOP = Path('/')
@@ -30,12 +30,12 @@ class TracedNodeRoot(NodeRoot):
         return False
 
     @contextlib.asynccontextmanager
-    async def open(self, path: str, missing: Missing = '') -> AsyncIterator[Opened]:
+    async def open(self, path: str, missing: CreateIfMissing = '') -> AsyncIterator[OpenedPath]:
         await self.prepare()
         resolved = self._make(path, missing)
         fd = os.open(self._locate(resolved).source, os.O_PATH)
         try:
-            yield Opened(fd, str(resolved))
+            yield OpenedPath(fd, str(resolved))
         finally:
             os.close(fd)
 
@@ -124,7 +124,7 @@ class TracedNodeRoot(NodeRoot):
             waiting[:0] = source.readlink().parts
         return resolved
 
-    def _make(self, path: str, missing: Missing) -> Path:
+    def _make(self, path: str, missing: CreateIfMissing) -> Path:
         """Resolve a path, and create it as `missing` says if it does not exist. Raises OSError."""
         resolved = self._resolve(path)
         found = self._locate(resolved)

@@ -11,10 +11,10 @@ import os
 from collections.abc import Iterator, Mapping
 
 from knode.node.linux import host
-from knode.runtime.driver import NS, ContainerRecord, Stats
-from knode.runtime.shim.contract import MARK
+from knode.runtime.driver import NS_PER_SECOND, ContainerRecord, Stats
+from knode.runtime.shim.contract import CONTAINER_VARIABLE
 
-_TICK_NS = NS // os.sysconf('SC_CLK_TCK')
+_TICK_NS = NS_PER_SECOND // os.sysconf('SC_CLK_TCK')
 _LEAST_CPU_NS = _TICK_NS // 2
 """The estimate for a CPU time that /proc rounds down to 0. metrics-server drops a pod if a container reports 0."""
 _PAGE_BYTES = os.sysconf('SC_PAGE_SIZE')
@@ -57,7 +57,7 @@ def _roots(shim: int, running: Mapping[str, ContainerRecord]) -> dict[str, list[
 
 def _marked(pid: int, running: Mapping[str, ContainerRecord]) -> str:
     environ = b'\0' + host.environ(pid)
-    return next((i for i in running if f'\0{MARK}={i}\0'.encode() in environ), '')
+    return next((i for i in running if f'\0{CONTAINER_VARIABLE}={i}\0'.encode() in environ), '')
 
 
 def _sum(roots: list[int]) -> Stats:

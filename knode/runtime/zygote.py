@@ -18,16 +18,16 @@ import orjson
 import structlog
 
 from kcore.env import Env, Process
-from kcore.log import DESCRIPTOR
+from kcore.log import LOG_DESCRIPTOR
 from kcore.tasks import start_detached
 from knode.node.errors import ShimError, ShimGone
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.runtime import requests
-from knode.runtime.shim.state import State
+from knode.runtime.shim.state import ShimState
 from knode.runtime.shim_client import ShimConnection
 
 if TYPE_CHECKING:
-    from knode.runtime.driver import Sandbox
+    from knode.runtime.driver import SandboxSpec
 
 log = structlog.get_logger('knode.zygote')
 
@@ -45,7 +45,7 @@ class Zygote:
     """
 
     def __init__(self, env: Env) -> None:
-        self.ids: Ids | None = None
+        self.ids: UserIdMode | None = None
         """The user ids of containers, from the zygote's next start on; None for no namespaces."""
         self.keeps: tuple[Sequence[str], Sequence[int]] = (), ()
         """Further arguments of the zygote, and descriptors that it and its shims keep open."""
@@ -56,7 +56,9 @@ class Zygote:
         self._process: Process | None = None
         self._reaper: asyncio.Task[int] | None = None
 
-    async def fork(self, sandbox: Sandbox, *, own_pids: bool, network: int = -1) -> tuple[ShimConnection, State]:
+    async def fork(
+        self, sandbox: SandboxSpec, *, own_pids: bool, network: int = -1
+    ) -> tuple[ShimConnection, ShimState]:
         """Fork a shim in the sandbox's directory, and return its connection and state. Raises ShimError.
 
         network:  descriptor of the network namespace that it shall be in; -1: the machine's.
@@ -118,7 +120,7 @@ class Zygote:
                 self._process = await self._env.processes.spawn(
                     [sys.executable, '-I', flags, str(SHIM_MAIN), *([self.ids] if self.ids else []), *arguments],
                     stdin=theirs.fileno(),
-                    stderr=DESCRIPTOR.get(),
+                    stderr=LOG_DESCRIPTOR.get(),
                     env={'PATH': os.environ.get('PATH', os.defpath)},
                     new_session=True,
                     pass_fds=kept,

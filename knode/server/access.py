@@ -20,7 +20,7 @@ from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
 from kcore.meta.gvk import NODES, Resource
 from kcore.meta.objects import status_of
-from knode.node.callers import User, has_expired, subject
+from knode.node.callers import User, certificate_user, has_expired
 from knode.node.config import NodeConfig
 
 T = TypeVar('T')
@@ -66,7 +66,7 @@ class _Answers(Generic[T]):
             del self._kept[next(iter(self._kept))]
 
 
-class Access:
+class AccessControl:
     def __init__(self, config: NodeConfig, env: Env, client: Client) -> None:
         self._config = config
         self._client = client
@@ -80,7 +80,7 @@ class Access:
             return None
         is_expired = has_expired(request.transport, self._clock.wall())
         try:
-            user = (None if is_expired else subject(request.transport)) or await self._bearer(request)
+            user = (None if is_expired else certificate_user(request.transport)) or await self._bearer(request)
             if user is None:
                 response = web.Response(status=401, text='Unauthorized\n')
                 if is_expired:  # only a new handshake can show a renewed certificate

@@ -26,7 +26,7 @@ from kcore.env import Env
 from kcore.features import zpages
 from kcore.meta.objects import get_path
 from kcore.meta.times import parse_time
-from kcore.network.serving import serving
+from kcore.network.serving import serving_app
 from kcore.network.tls import Identity
 from knode.logs.live.container import read_log
 from knode.logs.live.records import LogOptions
@@ -36,12 +36,12 @@ from knode.node.errors import BadRequestError, NotFoundError, ProtocolRefused
 from knode.node.linux.loopback import AddressMap
 from knode.pods.model import EVICTED, containers_of
 from knode.pods.state import PodState
-from knode.pods.stats.network import SOCKETS_MAX, listening
+from knode.pods.stats.network import SOCKETS_MAX, listening_sockets
 from knode.pods.status import RUNTIME
-from knode.pods.witnessed import LISTS
+from knode.pods.witnessed import STATUS_LISTS
 from knode.pods.workers import Workers
 from knode.runtime.driver import ContainerRecord
-from knode.server.access import Access
+from knode.server.access import AccessControl
 from knode.server.nodelogs import NodeLogs
 from knode.server.stats import StatsHandlers
 from knode.server.traffic import Traffic
@@ -70,7 +70,7 @@ class NodeServer:
         env: Env,
         workers: Workers,
         stats: StatsHandlers,
-        access: Access,
+        access: AccessControl,
         *,
         node: NodeNetwork | None = None,
         address_map: AddressMap | None = None,
@@ -142,7 +142,7 @@ class NodeServer:
             app.router.add_get(path, self._healthz)
 
     async def _listen(self, app: web.Application, address: str, tls: ssl.SSLContext | None) -> int:
-        server = serving(self._env.net, app, address, tls, shutdown_timeout=SHUTDOWN_S)
+        server = serving_app(self._env.net, app, address, tls, shutdown_timeout=SHUTDOWN_S)
         _, port = await self._servers.enter_async_context(server)
         return port
 
@@ -207,7 +207,7 @@ class NodeServer:
         state = worker.state if worker else None
         if not (state and state.handle and state.own_network and state.sandbox) or state.driver.capabilities.simulated:
             raise NotFoundError('there is no such pod with a network of its own')
-        found = await asyncio.to_thread(listening, state.handle.pid)
+        found = await asyncio.to_thread(listening_sockets, state.handle.pid)
         if not state.driver.capabilities.is_traced:
             return web.json_response(found)
         own = self._address_map.listeners_of(state.address, found) if 0 < len(found) < SOCKETS_MAX else None
@@ -334,7 +334,7 @@ def find_record(state: PodState, container: str, *, previous: bool) -> Container
         raise BadRequestError(f'container {container} is not valid for pod {name}')
     records = state.records().get(container) or []
     if previous:  # the attempt that `lastState` shows, which during a back-off is the latest one
-        shown = (s for key in LISTS for s in state.status.get(key) or () if s['name'] == container)
+        shown = (s for key in STATUS_LISTS for s in state.status.get(key) or () if s['name'] == container)
         wanted = get_path(next(shown, {}), 'lastState.terminated.containerID') or ''
         for record in records:
             if record.id == wanted.rpartition('/')[2]:

@@ -16,7 +16,7 @@ from urllib.parse import quote
 from aiohttp import web
 
 from kcore.env import Env
-from kcore.log import DESCRIPTOR
+from kcore.log import LOG_DESCRIPTOR
 from kcore.meta.times import parse_time
 from knode.logs.live.ends import end_of
 from knode.node.errors import BadRequestError, NotFoundError
@@ -36,7 +36,7 @@ class NodeLogs:
     def __init__(self, env: Env, workers: Workers) -> None:
         self._env = env
         self._workers = workers
-        self._log = DESCRIPTOR.get()
+        self._log = LOG_DESCRIPTOR.get()
 
     def add_routes(self, router: web.UrlDispatcher) -> None:
         router.add_get('/logs', self._get)

@@ -17,9 +17,9 @@ from knode.node.config import NodeConfig, shutdown_phases
 from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.static.manifest import is_static
-from knode.pods.stats.collector import Collector
-from knode.pods.stats.disks import Disks
-from knode.pods.stats.exposition import AgentMetrics, CadvisorMetrics, Counts, ResourceMetrics, SpaceMetrics
+from knode.pods.stats.collector import StatsCollector
+from knode.pods.stats.disks import DiskUsageCache
+from knode.pods.stats.exposition import AgentMetrics, CadvisorMetrics, NodeCounts, ResourceMetrics, SpaceMetrics
 from knode.pods.stats.summary import summary, with_disks
 from knode.pods.workers import Workers
 
@@ -29,7 +29,7 @@ CADVISOR = '/metrics/cadvisor'
 
 class StatsHandlers:
     def __init__(
-        self, config: NodeConfig, env: Env, workers: Workers, collector: Collector, host: NodeServices
+        self, config: NodeConfig, env: Env, workers: Workers, collector: StatsCollector, host: NodeServices
     ) -> None:
         self._config = config
         self._workers = workers
@@ -39,7 +39,7 @@ class StatsHandlers:
         def latest() -> Any:
             return collector.snapshot
 
-        self._disks = Disks(env, config.data_dir, workers.states)
+        self._disks = DiskUsageCache(env, config.data_dir, workers.states)
         agent = AgentMetrics(config.name, self._counts)
         self.registry = host.metrics.registry
         self.registry.register(agent)
@@ -75,13 +75,13 @@ class StatsHandlers:
             document = with_disks(document, await self._disks.look(), snapshot.pods)
         return web.json_response(document)
 
-    def _counts(self) -> Counts:
+    def _counts(self) -> NodeCounts:
         states = self._workers.states()
         handles = [(s.driver, s.handle) for s in states]
         records = [r for driver, h in handles if h is not None for r in driver.observe(h)]
         alive = sum(1 for driver, h in handles if h is not None and driver.alive(h))
         running = sum(1 for r in records if r.running)
-        return Counts(
+        return NodeCounts(
             alive,
             running,
             sum(1 for r in records if r.finished_ns),

@@ -1,4 +1,4 @@
-"""A backend in memory, for simulation and unit tests: an `Image` plays the disk and outlives the process."""
+"""A backend in memory, for simulation and unit tests: a `SimulatedDisk` plays the disk and outlives the process."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from kstore.engine.layers import Layer, Records, Table
 
 
 @dataclass(slots=True)
-class Image:
+class SimulatedDisk:
     """The simulated disk of a `MemoryBackend`, which survives a crash."""
 
     tables: list[dict[bytes, bytes]] = field(default_factory=lambda: [{} for _ in Table])
@@ -27,8 +27,8 @@ class MemoryBackend:
     A write is durable after one loop iteration, so that a simulated crash can fall into a flush.
     """
 
-    def __init__(self, image: Image | None = None) -> None:
-        self._image = image or Image()
+    def __init__(self, image: SimulatedDisk | None = None) -> None:
+        self._image = image or SimulatedDisk()
         self._keys: list[list[bytes]] = [sorted(t) for t in self._image.tables]
 
     @property

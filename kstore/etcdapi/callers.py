@@ -18,7 +18,7 @@ from kstore.command import Caller
 from kstore.config import StoreConfig
 from kstore.errors import Denied
 from kstore.etcdapi.uses import Uses
-from kstore.member.access import certified
+from kstore.member.access import certificate_user
 from kstore.state.auth import INVALID_TOKEN
 from kstore.state.fsm import StoreFsm
 from kstore.wire import pack, unpack
@@ -56,7 +56,7 @@ class Callers:
             token = _token(call)
             if token:
                 return self.verify(token)
-        return certified(self._config, None if call.is_gateway else call.peer_certificate)
+        return certificate_user(self._config, None if call.is_gateway else call.peer_certificate)
 
     def keep(self, call: Call) -> None:
         """Let the call's token count as in use while the call is open, if it is valid now."""

@@ -32,7 +32,7 @@ from kstore.etcdapi import translation
 from kstore.etcdapi.core import EtcdApi, Handler
 from kstore.etcdapi.lease import Leases
 from kstore.etcdapi.watchers import Watcher, Watchers
-from kstore.member.tickets import Respond, outcome
+from kstore.member.tickets import Respond, unpack_result
 from kstore.model import Do, KeyValue, RangeQuery, Relation, SortOrder, SortTarget, Target, prefix_end
 
 log = structlog.get_logger('kstore.etcdapi')
@@ -204,7 +204,7 @@ class Concurrency:
 
         def settled(result: bytes) -> None:  # the call may have failed long before
             if result[0] == OK:
-                match outcome(result):
+                match unpack_result(result):
                     case [revision, True, _]:
                         contender.owned = revision
                         self._leave_if_failed(contender)

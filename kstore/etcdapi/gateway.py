@@ -14,7 +14,7 @@ from typing import Any
 
 import orjson
 
-from kcore.etcd.jsonform import PIECE_BYTES, Malformed, from_json, pieces, to_json
+from kcore.etcd.jsonform import PIECE_BYTES, Malformed, from_json, json_pieces, to_json
 from kcore.etcd.methods import METHODS, Method
 from kcore.network.exchange import Exchange
 from kcore.network.grpc.calls import Call, ClientState
@@ -62,7 +62,7 @@ class JsonCall(Call):
         self._converting = len(message)
         self._client.unsent.add(self._converting)
         self.end()
-        self._convert(pieces(self._method.response.FromString(message)), [])
+        self._convert(json_pieces(self._method.response.FromString(message)), [])
 
     def _convert(self, rest: Iterator[bytes], parts: list[bytes]) -> None:
         if not self._exchange.is_closed:

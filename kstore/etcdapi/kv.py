@@ -19,7 +19,7 @@ from kstore.etcdapi.deferred import Deferred, wide_reads
 from kstore.etcdapi.proposer import Write
 from kstore.etcdapi.reader import RangeReader
 from kstore.etcdapi.results import Allowance, estimate
-from kstore.member.tickets import Respond, answer_of, outcome
+from kstore.member.tickets import Respond, answer_of, unpack_result
 from kstore.model import Do
 from kstore.mvcc import operations
 from kstore.wire import pack
@@ -118,7 +118,7 @@ class KeyValues:
     def _reply(self, call: Call, encode: Callable[[Any], bytes], packed: bytes) -> None:
         api = self._api
         try:  # as in `Call.run`, whose call would cost each reply
-            result = outcome(packed)
+            result = unpack_result(packed)
             revision = result[0]
             if revision > api.acknowledged:  # noqa: PLR1730 — `max` is a slow call
                 api.acknowledged = revision

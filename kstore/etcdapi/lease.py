@@ -15,7 +15,7 @@ from kstore.command import Action, Caller
 from kstore.errors import LeaseExists
 from kstore.etcdapi.core import EtcdApi, Handler, has_ended
 from kstore.member.leasekeeper import WITHOUT_KEYS
-from kstore.member.tickets import outcome
+from kstore.member.tickets import unpack_result
 from kstore.mvcc.lease import TTL_S_MAX
 from kstore.state.auth import FEW_KEYS
 from kstore.wire import Op
@@ -115,7 +115,7 @@ class _Renewals:
         self._api.member.router.submit(Op.KEEPALIVE, request.ID, respond, None, self._gave_up)
 
     def _renewed(self, slot: list[bytes], result: bytes) -> None:
-        lease_id, ttl_s = outcome(result)
+        lease_id, ttl_s = unpack_result(result)
         slot.append(pb.LeaseKeepAliveResponse(ID=lease_id, TTL=ttl_s).SerializeToString())
         self._send()
 

@@ -13,7 +13,7 @@ from itertools import chain
 
 from google_crc32c import extend as crc32c
 
-from kcore.etcd import VERSION, errors
+from kcore.etcd import ETCD_VERSION, errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
 from kcore.pacing import run_in_slices
@@ -23,13 +23,13 @@ from kstore.errors import Overloaded, Refused
 from kstore.etcdapi.cluster import catch_up, move_leader
 from kstore.etcdapi.core import EtcdApi, Handler
 from kstore.etcdfile import rows
-from kstore.etcdfile.bolt import Writer
+from kstore.etcdfile.bolt import BoltWriter
 from kstore.member.backups import BACKUPS_MAX
 from kstore.member.tickets import answer_of
 from kstore.model import NO_END, KeyValue
-from kstore.mvcc.records import Place
-from kstore.mvcc.walk import Moment, Walk
-from kstore.state.transfer import Contents, read_out
+from kstore.mvcc.records import VersionPlace
+from kstore.mvcc.walk import Moment, RangeScan
+from kstore.state.transfer import StoreContents, read_out
 
 CHUNK_BYTES = 32 * 1024
 """The part of a snapshot or a hash that is made in one iteration of the event loop."""
@@ -64,7 +64,7 @@ class Maintenance:
         problems = [] if status['leader'] else [str(errors.NO_LEADER())]
         return pb.StatusResponse(
             header=self._api.header(),
-            version=VERSION,
+            version=ETCD_VERSION,
             dbSize=status['db_bytes'],
             dbSizeInUse=status['db_used_bytes'],
             leader=status['leader'],
@@ -110,7 +110,7 @@ class Maintenance:
     # -- reads of the whole store --------------------------------------------------------------------------------
 
     @contextlib.contextmanager
-    def _contents(self) -> Iterator[Contents]:
+    def _contents(self) -> Iterator[StoreContents]:
         """A fixed view of the store, which is read while the member goes on."""
         if self._readers >= BACKUPS_MAX:
             raise Overloaded(f'more than {BACKUPS_MAX} snapshots and hashes are under way')
@@ -127,12 +127,12 @@ class Maintenance:
         """Send the database, and then its SHA-256. A first pass finds its size and root, so no file is needed."""
         await self._admit(call)
         with self._contents() as contents:
-            layout = Writer()
+            layout = BoltWriter()
             digest = hashlib.sha256()
             for _ in _chunks(layout.body(rows.buckets(contents))):
                 await asyncio.sleep(0)
             remaining = layout.size_bytes
-            for chunk in _chunks(chain([layout.head()], Writer().body(rows.buckets(contents)))):
+            for chunk in _chunks(chain([layout.head()], BoltWriter().body(rows.buckets(contents)))):
                 remaining -= len(chunk)
                 digest.update(chunk)
                 call.send(pb.SnapshotResponse(remaining_bytes=remaining, blob=chunk).SerializeToString())
@@ -172,15 +172,15 @@ class Maintenance:
         return pb.HashKVResponse(header=header, hash=crc, compact_revision=compacted or -1)
 
     def _is_empty(self, revision: int) -> Steps[bool]:
-        walk = Walk(self._member.store, b'\0', NO_END, Moment(revision))
+        walk = RangeScan(self._member.store, b'\0', NO_END, Moment(revision))
         while not walk.is_done:
             if (yield from walk.batch()):
                 return False
         return True
 
     def _is_current(self, kv: KeyValue, revision: int) -> Steps[bool]:
-        rows = yield from Walk(self._member.store, kv.key, None, Moment(revision)).batch()
-        return any(Place.of(place).mod == kv.mod_revision for _, place in rows)
+        rows = yield from RangeScan(self._member.store, kv.key, None, Moment(revision)).batch()
+        return any(VersionPlace.of(place).mod == kv.mod_revision for _, place in rows)
 
 
 def _chunks(pieces: Iterable[bytes]) -> Iterator[bytes]:

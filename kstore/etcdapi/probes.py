@@ -10,7 +10,7 @@ from collections.abc import Mapping
 
 import orjson
 
-from kcore.etcd import CLUSTER_VERSION, VERSION
+from kcore.etcd import CLUSTER_VERSION, ETCD_VERSION
 from kstore.errors import StoreError
 from kstore.etcdapi.pages import JSON, NOT_FOUND, Page
 from kstore.member.member import Member
@@ -39,7 +39,7 @@ async def page(member: Member, path: str, query: Mapping[str, list[str]], *, hee
         case ['ready']:
             return _health(_unready(member))
         case ['version']:
-            return Page(200, orjson.dumps({'etcdserver': VERSION, 'etcdcluster': CLUSTER_VERSION}), JSON)
+            return Page(200, orjson.dumps({'etcdserver': ETCD_VERSION, 'etcdcluster': CLUSTER_VERSION}), JSON)
         case [root] if root in CHECKS:
             checks = [check for check in CHECKS[root] if check not in excluded]
         case [root, check] if check in CHECKS.get(root, ()):

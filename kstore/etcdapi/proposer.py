@@ -18,7 +18,7 @@ from kstore.command import COMMAND_BYTES_MAX, Action, Caller, Command, encode_re
 from kstore.errors import OK, NoLeader, Outdated, Overloaded, ResultTooLarge, SessionExpired, Timeout
 from kstore.member.member import Member
 from kstore.member.router import SWEEP_S
-from kstore.member.tickets import INFLIGHT_BYTES_MAX, ORDINARY_INFLIGHT_MAX, GaveUp, Respond, never
+from kstore.member.tickets import INFLIGHT_BYTES_MAX, ORDINARY_INFLIGHT_MAX, GaveUp, Respond, never_gives_up
 from kstore.state.session import SESSION_RESULTS_MAX
 from kstore.wire import WRITE, failure
 
@@ -144,7 +144,9 @@ class Proposer:
     def _new_session(self) -> _Session:
         return _Session(self._rng.getrandbits(63) + 1)
 
-    def _submit(self, command: bytes, respond: Respond, guard: bytes | None = None, gave_up: GaveUp = never) -> None:
+    def _submit(
+        self, command: bytes, respond: Respond, guard: bytes | None = None, gave_up: GaveUp = never_gives_up
+    ) -> None:
         try:
             self._member.router.submit(WRITE, command, respond, guard, gave_up)
         except Overloaded as e:

@@ -16,13 +16,13 @@ from kcore.network.grpc.calls import Call
 from kcore.network.grpc.status import Code, GrpcError
 from kcore.pacing import finish
 from kcore.protobuf import BYTES, message, varint
-from kcore.steps import Job, Steps
+from kcore.steps import SteppedJob, Steps
 from kstore.command import Caller
 from kstore.etcdapi import translation
 from kstore.etcdapi.core import EtcdApi, Parts
 from kstore.model import RangeQuery
 from kstore.mvcc import operations, txn
-from kstore.mvcc.reading import LONG_READS_MAX, UNLIMITED, AnswerLimits, RangeResult, Reading
+from kstore.mvcc.reading import LONG_READS_MAX, UNLIMITED, AnswerLimits, RangeRead, RangeResult
 from kstore.mvcc.store import Store
 from kstore.mvcc.walk import Moment, cost_of
 
@@ -55,7 +55,7 @@ class Reply:
         """Read and encode a range at a moment that the caller holds, unless the query names a revision."""
         if query.revision:
             moment = Moment(query.revision)
-        found = yield from Reading(self._store, query, moment, self.room).result()
+        found = yield from RangeRead(self._store, query, moment, self.room).result()
         return (yield from self.encode(found))
 
     def encode(self, found: RangeResult) -> Steps[Parts]:
@@ -160,21 +160,21 @@ class RangeReader:
         call.reply(self._api.header_field() + response.SerializeToString())
 
     def _read(self, call: Call, plan: Plan) -> None:
-        job = Job(plan())
+        job = SteppedJob(plan())
         if job.advance():
             call.reply_parts(job.result)
         else:
             self._api.serve(call, self._read_long(call, plan, job))
             call.when_closed(job.close)
 
-    async def _read_long(self, call: Call, plan: Plan, job: Job[Parts]) -> Parts:
+    async def _read_long(self, call: Call, plan: Plan, job: SteppedJob[Parts]) -> Parts:
         if self.long_reads.locked():  # a read that waits must hold no memory
             job.close()
-            job = Job(plan())
+            job = SteppedJob(plan())
         while True:
             async with self.long_reads:
                 if call.writable:
                     return await finish(job)
             job.close()
-            job = Job(plan())
+            job = SteppedJob(plan())
             await call.drain()

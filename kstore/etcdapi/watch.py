@@ -8,7 +8,7 @@ from functools import partial
 from kcore.etcd import errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
-from kcore.pacing import begin
+from kcore.pacing import start_in_slices
 from kcore.steps import Steps
 from kstore.errors import Denied
 from kstore.etcdapi.core import EtcdApi
@@ -151,7 +151,7 @@ class WatchCall:
             self._timer.cancel()
         self._notified.clear()
         self._awaited = None
-        begin(self._close_watchers())
+        start_in_slices(self._close_watchers())
 
     def _close_watchers(self) -> Steps[None]:
         while self._watchers:
@@ -183,7 +183,7 @@ class WatchCall:
 
     def _end_interval(self) -> None:
         self._timer = self._later() if self._notified else None
-        begin(self._notify())
+        start_in_slices(self._notify())
 
     def _notify(self) -> Steps[None]:
         """Send the present revision to each watcher that asked for it and had no event in the last interval."""

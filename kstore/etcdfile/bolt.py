@@ -69,7 +69,7 @@ def begins_file(start: bytes) -> bool:
 # -- writing ---------------------------------------------------------------------------------------------------------
 
 
-class Writer:
+class BoltWriter:
     """Builds the trees from their leaves upwards, and holds about one page for each level.
 
     A file is `head()` followed by `body()`, but the head is known only after the body. To stream a file, run `body`

@@ -22,7 +22,7 @@ from kstore.etcdfile.bolt import Reader, Row
 from kstore.model import KeyValue
 from kstore.mvcc.lease import LEASES_MAX, TTL_S_MAX
 from kstore.state.auth import Accounts, Permission, User
-from kstore.state.transfer import Contents, Version
+from kstore.state.transfer import StoreContents, Version
 
 DIGEST_BYTES = 32
 """The SHA-256 that follows the database in a snapshot."""
@@ -37,7 +37,7 @@ _EMPTY = (b'alarm', b'cluster', b'members', b'members_removed')
 # -- out ---------------------------------------------------------------------------------------------------------------
 
 
-def buckets(contents: Contents) -> dict[bytes, Iterable[Row]]:
+def buckets(contents: StoreContents) -> dict[bytes, Iterable[Row]]:
     """The rows of each bucket, by ascending key."""
     auth = contents.auth
     compacted = _REVISION.pack(contents.compacted, b'_', 0)
@@ -98,7 +98,7 @@ def check_digest(file: BinaryIO) -> None:
         raise Corrupt('its checksum does not match')
 
 
-def contents(reader: Reader) -> Contents:
+def contents(reader: Reader) -> StoreContents:
     """What a database holds. Its versions are read, and checked, while they are iterated. Raises Corrupt, OSError."""
     if not reader.has(b'key'):
         raise Corrupt("it is a bbolt file, but not etcd's")
@@ -108,7 +108,7 @@ def contents(reader: Reader) -> Contents:
     leases = [_lease(value) for _, value in islice(reader.rows(b'lease'), LEASES_MAX + 1)]
     if len(leases) > LEASES_MAX:
         raise Corrupt(f'it has more than {LEASES_MAX} leases')
-    return Contents(max(newest, compacted, 1), compacted, _versions(reader), leases, _accounts(reader))
+    return StoreContents(max(newest, compacted, 1), compacted, _versions(reader), leases, _accounts(reader))
 
 
 def _revision(data: bytes) -> tuple[int, int]:

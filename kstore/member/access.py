@@ -38,7 +38,7 @@ REFUSAL_S = 1.0
 _NOBODY = Caller('')
 
 
-def certified(config: StoreConfig, certificate: Mapping[str, Any] | None) -> Caller:
+def certificate_user(config: StoreConfig, certificate: Mapping[str, Any] | None) -> Caller:
     """The user that a verified certificate names. The name is empty if it names none."""
     if not certificate:
         return _NOBODY
@@ -68,7 +68,7 @@ class Access:
         if not self._fsm.auth.accounts.enabled:
             return
         try:
-            self._fsm.auth.check_root(certified(self._config, connection.certificate))
+            self._fsm.auth.check_root(certificate_user(self._config, connection.certificate))
         except Denied:
             raise Denied(
                 'auth is enabled: use etcdctl, or a certificate whose common name is a user with the role root'
@@ -83,7 +83,7 @@ class Access:
             raise BadRequest('malformed command')
         if self._fsm.level == 1 or not connection.certificate:
             return command
-        connection.stamp = connection.stamp or stamp(certified(self._config, connection.certificate), b'')
+        connection.stamp = connection.stamp or stamp(certificate_user(self._config, connection.certificate), b'')
         return connection.stamp + command
 
     # -- peers ---------------------------------------------------------------------------------------------------

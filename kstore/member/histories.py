@@ -29,7 +29,7 @@ from typing import Any, NoReturn
 import structlog
 
 from kcore.env import Env, is_full
-from kcore.statefile import Damaged, read_state, seal
+from kcore.statefile import Damaged, add_checksum, read_state
 from kcore.tasks import set_within
 from kstore.config import StoreConfig
 from kstore.datadir import PEER_HISTORIES
@@ -37,7 +37,7 @@ from kstore.errors import ProtocolError, Refused
 from kstore.member.disputes import Dispute, Disputes, LogEnd
 from kstore.raft import marks
 from kstore.raft.errors import LogCorrupt
-from kstore.raft.marks import Mark
+from kstore.raft.marks import LogMark
 from kstore.replication.node import Node
 from kstore.replication.peers import Peers
 from kstore.state import origin
@@ -72,7 +72,7 @@ class HistoryCheck:
         self._fsm = fsm
         self._path = config.data_dir / PEER_HISTORIES
         state = self._read()
-        self._marks = {int(peer): Mark(*mark) for peer, mark in state.get('marks', {}).items()}
+        self._marks = {int(peer): LogMark(*mark) for peer, mark in state.get('marks', {}).items()}
         self._accusations: dict[int, str] = {int(peer): text for peer, text in state.get('accusations', {}).items()}
         """The accusations that no leader has overruled. They are saved, since the next start may not meet the peer."""
         self._strays: set[int] = set(state.get('strays', ()))
@@ -87,29 +87,29 @@ class HistoryCheck:
         self._vet_again_after_s = VET_AGAIN_FIRST_S
         self._verdict = ''
         """Why this member must stop."""
-        self._announced = Mark()
+        self._announced = LogMark()
         self._announced_at = 0.0
         self._changed = asyncio.Event()
         self._urgent = asyncio.Event()
 
     # -- links ---------------------------------------------------------------------------------------------------
 
-    def own_mark(self, at_most: int | None = None) -> Mark:
+    def own_mark(self, at_most: int | None = None) -> LogMark:
         """The mark of the last applied entry, or of an earlier one. No crash can take such an entry."""
         applied = self._node.applied_index
         if not self._node.running or applied < self._node.log.offset:
-            return Mark()  # the log is not read yet, or begins with a snapshot that is not installed yet
+            return LogMark()  # the log is not read yet, or begins with a snapshot that is not installed yet
         return marks.mark_at(self._node.log, applied if at_most is None else min(applied, at_most))
 
     def own_log_end(self) -> LogEnd | None:
         """The end of this member's log; None while that is not read."""
         return (self._node.log.last_term, self._node.log.last) if self._node.running else None
 
-    def _past_of(self, peer: int) -> Mark:
+    def _past_of(self, peer: int) -> LogMark:
         """The entry that a peer must hold. A learner need hold none, since it may have the id of a removed member."""
         if self._node.running and not self._node.is_voter(peer):
-            return Mark()
-        return self._marks.get(peer, Mark())
+            return LogMark()
+        return self._marks.get(peer, LogMark())
 
     def _origin(self) -> str | None:
         """The store's origin; None while this member has no state, and would take any."""
@@ -182,7 +182,7 @@ class HistoryCheck:
                 f'{ours or "not restored"}. Restore all members alike, or replace the one that differs'
             )
 
-    def _check_history(self, peer: int, theirs: Mark) -> None:
+    def _check_history(self, peer: int, theirs: LogMark) -> None:
         # Cutting the log can destroy the evidence against a stray, so it stays one until our log has its entry.
         still_stray = peer in self._strays and not marks.holds(self._node.log, theirs)
         shares_term = self._is_of_another_leader(theirs)
@@ -198,12 +198,12 @@ class HistoryCheck:
             self._node.begin_new_term()  # only an entry of a later term shows the conflict to our followers
         raise ProtocolError(evidence)
 
-    def _is_of_another_leader(self, mark: Mark) -> bool:
+    def _is_of_another_leader(self, mark: LogMark) -> bool:
         """Whether this leader lacks an entry of its own term. The term has then had another leader before."""
         node = self._node
         return node.is_leader and mark.term == node.term and mark.index > node.log.last
 
-    def _check_past(self, peer: int, theirs: Mark, past: Mark) -> None:
+    def _check_past(self, peer: int, theirs: LogMark, past: LogMark) -> None:
         if marks.holds(self._node.log, past):
             return
         # A stray that a snapshot has overwritten shares a later entry with us, but still has the old store's marks.
@@ -296,7 +296,7 @@ class HistoryCheck:
         if in_new_term or (has_advanced and self._now() >= self._announced_at + ANNOUNCE_S):
             self.announce()
 
-    def heard(self, peer: int, mark: Mark) -> None:
+    def heard(self, peer: int, mark: LogMark) -> None:
         """Take a peer's announcement. Raises ProtocolError if it is of another history."""
         if self._is_at_odds(peer):
             return
@@ -341,7 +341,7 @@ class HistoryCheck:
         # Spaces keep the length the same, so that the file is written in place.
         text = json.dumps(state, separators=(',', ':')).encode().ljust(PADDED_BYTES)
         try:
-            await self._disk.offload(self._disk.overwrite, self._path, seal(text))
+            await self._disk.offload(self._disk.overwrite, self._path, add_checksum(text))
         except OSError as e:
             if not is_full(e):
                 raise
@@ -363,9 +363,9 @@ class HistoryCheck:
         return state
 
 
-def parse_mark(raw: Any) -> Mark:
+def parse_mark(raw: Any) -> LogMark:
     """Parse a peer's mark. Raises ProtocolError."""
     match raw:
         case [int(index), int(term), int() | None as checksum] if index >= 0:
-            return Mark(index, term, checksum)
+            return LogMark(index, term, checksum)
     raise ProtocolError('a mark is an index, a term and a checksum')

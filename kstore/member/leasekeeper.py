@@ -20,7 +20,7 @@ from functools import partial
 from typing import Any, NoReturn
 
 from kcore.env import Clock
-from kcore.pacing import begin, run_in_slices
+from kcore.pacing import run_in_slices, start_in_slices
 from kcore.steps import Steps
 from kcore.tasks import set_within
 from kstore.command import Action, Command
@@ -171,7 +171,7 @@ class LeaseKeeper:
         except TooLarge as e:
             self._tickets.fail(ticket, e)
         else:
-            begin(self._answer_description(ticket, *found))
+            start_in_slices(self._answer_description(ticket, *found))
 
     def _answer_description(self, ticket: Ticket, *description: Any) -> Steps[None]:
         *figures, keys = description

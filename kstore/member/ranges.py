@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from functools import partial
 
-from kcore.steps import Job, Steps
+from kcore.steps import SteppedJob, Steps
 from kcore.tasks import start_detached
 from kstore.errors import StoreError
 from kstore.member.access import Access
@@ -25,7 +25,7 @@ class RangeReads:
 
     def read(self, connection: Connection, number: int, query: RangeQuery) -> bytes | None:
         """The packed result of a short read. A long one returns None, and is answered later."""
-        job = Job(self._result(connection, query))
+        job = SteppedJob(self._result(connection, query))
         if job.advance():
             return job.result
         start_detached('range', self._read_long(connection, number, query, job))
@@ -39,10 +39,10 @@ class RangeReads:
             return failure(e)
         return success(found.encode())
 
-    async def _read_long(self, connection: Connection, number: int, query: RangeQuery, job: Job[bytes]) -> None:
+    async def _read_long(self, connection: Connection, number: int, query: RangeQuery, job: SteppedJob[bytes]) -> None:
         if self._long_reads.locked():  # a read that waits must hold no memory
             job.close()
-            job = Job(self._result(connection, query))
+            job = SteppedJob(self._result(connection, query))
         with contextlib.closing(job):
             async with self._long_reads:
                 while connection.writable:  # a member that stops closes its connections before its tables

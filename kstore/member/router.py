@@ -19,7 +19,7 @@ from kstore.errors import NoLeader, NotLeader, Overloaded, ResultTooLarge, Store
 from kstore.member.barrier import ReadBarrier
 from kstore.member.leader import Leader
 from kstore.member.leaselinks import MARKER, NO_ID, LeaseLinks
-from kstore.member.tickets import Cancellations, GaveUp, Respond, Ticket, Tickets, answer_of, never
+from kstore.member.tickets import Cancellations, GaveUp, Respond, Ticket, Tickets, answer_of, never_gives_up
 from kstore.replication.node import Node
 from kstore.replication.peers import Peers
 from kstore.wire import FRAME_BYTES_MAX, WRITE, Op, failure
@@ -71,7 +71,9 @@ class Router:
         self.failed = 0
         """Tickets that reached their deadline."""
 
-    def submit(self, op: int, body: Any, respond: Respond, guard: bytes | None = None, gave_up: GaveUp = never) -> None:
+    def submit(
+        self, op: int, body: Any, respond: Respond, guard: bytes | None = None, gave_up: GaveUp = never_gives_up
+    ) -> None:
         """Have the leader serve a request. Raises Overloaded."""
         self._route(self._tickets.open(op, body, respond, guard, gave_up))
 

@@ -39,7 +39,7 @@ GaveUp = Callable[[], bool]
 """Tells whether the client of a request has stopped waiting for the result."""
 
 
-def never() -> bool:
+def never_gives_up() -> bool:
     """The `GaveUp` of a member's own request."""
     return False
 
@@ -66,10 +66,10 @@ async def answer_of(request: Callable[[Respond, GaveUp], None]) -> Any:
     """
     answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
     request(lambda result: None if answer.done() else answer.set_result(result), answer.cancelled)
-    return outcome(await answer)
+    return unpack_result(await answer)
 
 
-def outcome(result: bytes) -> Any:
+def unpack_result(result: bytes) -> Any:
     """The body of a packed result. Raises the StoreError that it holds."""
     if result[0]:
         raise from_wire(*split_result(result))
@@ -89,7 +89,7 @@ class Ticket:
     """Key of a compare-and-swap: see kstore.member.contention."""
     size: int = 0
     """Bytes that count against INFLIGHT_BYTES_MAX."""
-    gave_up: GaveUp = never
+    gave_up: GaveUp = never_gives_up
     uncertain: bool = False
     """Whether an earlier attempt by this member may have been applied."""
     forwarded_in: int = 0
@@ -121,7 +121,9 @@ class Tickets:
         self.inflight = self._bytes = 0
         self.waiting: list[Ticket] = []
 
-    def open(self, op: int, body: Any, respond: Respond, guard: bytes | None = None, gave_up: GaveUp = never) -> Ticket:
+    def open(
+        self, op: int, body: Any, respond: Respond, guard: bytes | None = None, gave_up: GaveUp = never_gives_up
+    ) -> Ticket:
         """Admit a request. Raises Overloaded."""
         most, size = (ORDINARY_INFLIGHT_MAX, len(body)) if op == WRITE else (INFLIGHT_MAX, 0)
         if self.inflight >= most:

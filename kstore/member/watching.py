@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import Protocol
 
-from kcore.pacing import begin
+from kcore.pacing import start_in_slices
 from kcore.steps import Steps
 from kstore.errors import BadRequest, Compacted, Overloaded, StoreError, to_wire
 from kstore.mvcc.encoding import Scope, encode_frames, feed_head, history_head, progress_frame
@@ -170,7 +170,7 @@ class Watches:
         self._fed.clear()
         self._lagging.clear()
         self.requested.clear()
-        begin(self._leave_feeds())
+        start_in_slices(self._leave_feeds())
 
     def _leave_feeds(self) -> Steps[None]:
         while self._subscriptions:

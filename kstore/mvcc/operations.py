@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from kstore.errors import BadRequest, Outdated, TooLarge
 from kstore.model import NO_END, Do, PutFlag, RangeQuery, Relation, Target
-from kstore.mvcc.ranges import Ranges
+from kstore.mvcc.ranges import KeyRanges
 from kstore.wire import LEVEL
 
 TXN_OPS_MAX = 128
@@ -214,7 +214,7 @@ def _check_duplicates(operations: Sequence[Operation], level: int) -> tuple[set[
 def _add_nested(nested: list[Txn], puts: set[bytes], deletes: list[Delete]) -> None:
     """Add the writes of nested transactions to those of their branch. Raises BadRequest."""
     own = list(puts)
-    deleted = Ranges()
+    deleted = KeyRanges()
     seen = 0
 
     def check(keys: Iterable[bytes]) -> None:

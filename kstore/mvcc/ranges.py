@@ -7,7 +7,7 @@ from bisect import bisect_left, bisect_right
 from kstore.model import NO_END
 
 
-class Ranges:
+class KeyRanges:
     """The union of key ranges. As in a query, an `end` of None means one key, and NO_END means no upper bound."""
 
     __slots__ = ('_cuts',)

@@ -1,6 +1,6 @@
 """Answers a range query in steps: it counts, filters, sorts and lists.
 
-The count covers the whole range: see `Walk.count`. Values are read only for the answer, or to sort by them.
+The count covers the whole range: see `RangeScan.count`. Values are read only for the answer, or to sort by them.
 The state machine uses this too, so a result must be the same, byte for byte, in every release.
 """
 
@@ -15,8 +15,8 @@ from typing import NamedTuple
 from kcore.steps import ROW_BYTES, Steps
 from kstore.model import KeyValue, RangeFlag, RangeQuery, SortOrder, SortTarget
 from kstore.mvcc import select
-from kstore.mvcc.records import Place, pack_array
-from kstore.mvcc.walk import Moment, Row, Versions, Walk, cost_of
+from kstore.mvcc.records import VersionPlace, pack_array
+from kstore.mvcc.walk import Moment, RangeScan, Row, Versions, cost_of
 from kstore.wire import pack, unpack
 
 RANGE_BYTES_MAX = 4 * 1024 * 1024
@@ -37,7 +37,7 @@ KEYS_ONLY = int(RangeFlag.KEYS_ONLY)
 UNLIMITED = 1 << 62
 
 _Ranked = tuple[bytes, bytes]
-"""A row's sort key and its packed `Place`."""
+"""A row's sort key and its packed `VersionPlace`."""
 _MEASURE = itemgetter(0)
 
 
@@ -68,7 +68,7 @@ class RangeResult(NamedTuple):
         return b'\x95' + head + pack_array(self.kvs) + pack(self.cut)
 
 
-class Reading:
+class RangeRead:
     """The execution of one range query, whose revision and sort options are known to be valid."""
 
     def __init__(
@@ -79,7 +79,7 @@ class Reading:
         self._query = query
         self._limits = limits
         self._revision = store.revision
-        self._walk = Walk(store, query.key, query.end, moment, writing=writing)
+        self._walk = RangeScan(store, query.key, query.end, moment, writing=writing)
         is_paged = not (writing or moment.writes or select.is_special(query))
         self._paged_at = moment.revision if is_paged else 0
         """The revision for which the number of remaining keys may be cached."""
@@ -118,7 +118,7 @@ class Reading:
         self._total += len(rows)
         if self._most and select.has_filter(self._query):
             yield len(rows)
-            rows = [row for row in rows if select.passes(self._query, Place.of(row[1]))]
+            rows = [row for row in rows if select.passes(self._query, VersionPlace.of(row[1]))]
         self._matches += len(rows)
         return rows
 

@@ -6,7 +6,7 @@ from struct import Struct
 from typing import NamedTuple
 
 PLACE = Struct('>QQIQq')
-"""A row of `Table.KEYS` or `Table.DEAD`: the fields of `Place`. Its bytes 8 to 20 are the version's log key."""
+"""A row of `Table.KEYS` or `Table.DEAD`: the fields of `VersionPlace`. Its bytes 8 to 20 are the version's log key."""
 LOG_KEY = Struct('>QI')
 """The key of a row of `Table.LOG`: revision and sub-revision."""
 NOWHERE = bytes(LOG_KEY.size)
@@ -16,7 +16,7 @@ HEAD = 13
 _SHORT = [bytes([0x90 | n]) for n in range(16)]  # the heads of short arrays
 
 
-class Place(NamedTuple):
+class VersionPlace(NamedTuple):
     """The position of a version, with all its fields but the key and the value."""
 
     create: int
@@ -26,8 +26,8 @@ class Place(NamedTuple):
     lease: int
 
     @staticmethod
-    def of(row: bytes) -> Place:
-        return Place._make(PLACE.unpack(row))
+    def of(row: bytes) -> VersionPlace:
+        return VersionPlace._make(PLACE.unpack(row))
 
 
 def array_head(count: int) -> bytes:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kstore.errors import BadRequest
 from kstore.model import RangeQuery, SortOrder, SortTarget
-from kstore.mvcc.records import Place
+from kstore.mvcc.records import VersionPlace
 from kstore.wire import pack, unpack
 
 _FIELDS: dict[int, slice] = {
@@ -55,7 +55,7 @@ def measure(target: int, key: bytes, place: bytes) -> bytes:
     return place[_FIELDS[target]] if target in _FIELDS else key
 
 
-def passes(query: RangeQuery, place: Place) -> bool:
+def passes(query: RangeQuery, place: VersionPlace) -> bool:
     """Whether a version passes the query's filters."""
     return (
         (not query.min_mod or place.mod >= query.min_mod)

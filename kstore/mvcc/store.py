@@ -24,9 +24,9 @@ from kstore.errors import Compacted, FutureRevision, Stopped
 from kstore.model import NO_END, KeyValue, RangeQuery, prefix_end
 from kstore.mvcc import select
 from kstore.mvcc.lease import Lease, LeaseTable
-from kstore.mvcc.reading import COUNT_ONLY, FRAME, KEYS_ONLY, AnswerLimits, RangeResult, Reading
-from kstore.mvcc.records import HEAD, LOG_KEY, NOWHERE, PLACE, Place
-from kstore.mvcc.walk import BATCH_ROWS, Moment, Walk
+from kstore.mvcc.reading import COUNT_ONLY, FRAME, KEYS_ONLY, AnswerLimits, RangeRead, RangeResult
+from kstore.mvcc.records import HEAD, LOG_KEY, NOWHERE, PLACE, VersionPlace
+from kstore.mvcc.walk import BATCH_ROWS, Moment, RangeScan
 from kstore.wire import pack, unpack
 
 COMPACT_STEP_RECORDS = 512
@@ -138,9 +138,9 @@ class Store:
 
     # -- reads ---------------------------------------------------------------------------------------------------
 
-    def place(self, key: bytes) -> Place | None:
+    def place(self, key: bytes) -> VersionPlace | None:
         raw = self.engine.get(_KEYS, key)
-        return None if raw is None else Place.of(raw)
+        return None if raw is None else VersionPlace.of(raw)
 
     def current(self, key: bytes) -> bytes | None:
         """The packed newest version, None when the key does not exist."""
@@ -175,12 +175,12 @@ class Store:
             self._held.remove(revision)
 
     @contextlib.contextmanager
-    def walking(self, key: bytes, end: bytes | None, revision: int) -> Iterator[Walk]:
+    def walking(self, key: bytes, end: bytes | None, revision: int) -> Iterator[RangeScan]:
         """A walk through a range at a revision, where 0 is the present. Raises what `check_revision` raises."""
         self.check_revision(revision)
         revision = revision or self.revision
         with self.holding(revision):
-            yield Walk(self, key, end, Moment(revision))
+            yield RangeScan(self, key, end, Moment(revision))
 
     def reading(self, query: RangeQuery, limits: AnswerLimits = FRAME, *, written: bool = False) -> Steps[RangeResult]:
         """Read a range of keys in steps. Raises what `check_revision` raises; BadRequest for an unknown sort.
@@ -193,7 +193,7 @@ class Store:
         select.check_sort(query)
         revision = query.revision if query.revision > 0 else self.revision + written
         with self.holding(revision):
-            return (yield from Reading(self, query, Moment(revision), limits, writing=written).result())
+            return (yield from RangeRead(self, query, Moment(revision), limits, writing=written).result())
 
     def range(self, query: RangeQuery) -> RangeResult:
         """Read a range of keys at once, without the pauses of `reading`."""
@@ -295,7 +295,7 @@ class Store:
         return self._write(key, value, lease, self.revision, 0, raw=raw)
 
     def _write(self, key: bytes, value: bytes, lease: int, revision: int, sub: int, *, raw: bytes | None) -> Change:
-        """Write a new version of a key. `raw` is the packed `Place` of its current version, if it has one."""
+        """Write a new version of a key. `raw` is the packed `VersionPlace` of its current version, if it has one."""
         engine = self.engine
         if raw is None:
             create = revision

@@ -30,9 +30,9 @@ from kstore.mvcc.operations import (
     check_key,
     check_put_arguments,
 )
-from kstore.mvcc.records import Place, array_head, pack_array
+from kstore.mvcc.records import VersionPlace, array_head, pack_array
 from kstore.mvcc.store import Change, Store
-from kstore.mvcc.walk import Moment, Walk, cost_of
+from kstore.mvcc.walk import Moment, RangeScan, cost_of
 from kstore.wire import LEVEL, pack, unpack
 
 DELETE_ROWS = 5
@@ -51,8 +51,8 @@ class Branch:
 
 
 Step = Put | Delete | RangeQuery | Branch
-_ABSENT = Place(0, 0, 0, 0, 0)
-_MEASURE: dict[int, Callable[[Place], int]] = {
+_ABSENT = VersionPlace(0, 0, 0, 0, 0)
+_MEASURE: dict[int, Callable[[VersionPlace], int]] = {
     Target.VERSION: lambda p: p.version,
     Target.CREATE: lambda p: p.create,
     Target.MOD: lambda p: p.mod,
@@ -91,7 +91,7 @@ def holds(store: Store, compare: Compare) -> Steps[bool]:
 
 def holds_at(store: Store, compare: Compare, revision: int) -> Steps[bool]:
     """Whether a compare is satisfied at a revision, which the caller keeps from compaction."""
-    walk = Walk(store, compare.key, compare.end, Moment(revision))
+    walk = RangeScan(store, compare.key, compare.end, Moment(revision))
     is_empty = True
     while not walk.is_done:
         for _, place in (yield from walk.batch()):
@@ -102,13 +102,13 @@ def holds_at(store: Store, compare: Compare, revision: int) -> Steps[bool]:
                 satisfies = _RELATION[compare.relation](unpack(kv)[1], compare.operand)
             else:
                 yield 1
-                satisfies = _holds_for(compare, Place.of(place))
+                satisfies = _holds_for(compare, VersionPlace.of(place))
             if not satisfies:
                 return False
     return not is_empty or _holds_for_none(compare)
 
 
-def _holds_for(compare: Compare, place: Place) -> bool:
+def _holds_for(compare: Compare, place: VersionPlace) -> bool:
     return _RELATION[compare.relation](_MEASURE[compare.target](place), compare.operand)
 
 

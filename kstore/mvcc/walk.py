@@ -43,7 +43,7 @@ class Moment(NamedTuple):
     writes: int = 0
 
 
-class Walk:
+class RangeScan:
     """A scan of a key range as of one moment. Hold that revision (see `Store.holding`) while the scan may pause."""
 
     def __init__(

@@ -21,17 +21,17 @@ from typing import NamedTuple
 
 from kcore.env import Env
 from kstore import wire
-from kstore.datadir import ANYONE, PEER_HISTORIES, check_not_etcd, claim, hold
+from kstore.datadir import NO_OWNER, PEER_HISTORIES, check_not_etcd, claim_directory, lock_directory
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine, Table
 from kstore.errors import BadRequest, Corrupt, ProtocolError
 from kstore.etcdfile import bolt
 from kstore.raft import confchange
 from kstore.raft.messages import NO_ONE, ConfState, HardState, SnapshotMeta
-from kstore.replication.wal import Wal, begun
+from kstore.replication.wal import Wal, has_log
 from kstore.state import origin
 from kstore.state.fsm import SNAPSHOT_MAGIC, SNAPSHOT_VERSIONS, StoreFsm, load_snapshot
-from kstore.state.transfer import Contents, build
+from kstore.state.transfer import StoreContents, fill_engine
 
 READ_BYTES = 1024 * 1024
 RESTORED_TERM = 1
@@ -93,7 +93,7 @@ def _is_etcds(path: Path) -> bool:
 
 
 @contextlib.contextmanager
-def _etcd_contents(path: Path, check_hash: bool) -> Iterator[Contents]:
+def _etcd_contents(path: Path, check_hash: bool) -> Iterator[StoreContents]:
     from kstore.etcdfile import rows  # noqa: PLC0415 — it loads etcd's messages
 
     try:
@@ -105,7 +105,7 @@ def _etcd_contents(path: Path, check_hash: bool) -> Iterator[Contents]:
         raise Corrupt(f'{path} cannot be used: {e}') from None
 
 
-def _count(contents: Contents) -> tuple[int, int]:
+def _count(contents: StoreContents) -> tuple[int, int]:
     """The number of live keys, and of versions."""
     live: set[bytes] = set()
     versions = 0
@@ -115,7 +115,7 @@ def _count(contents: Contents) -> tuple[int, int]:
     return len(live), versions
 
 
-def _etcd_summary(path: Path, contents: Contents, keys: int, versions: int) -> BackupSummary:
+def _etcd_summary(path: Path, contents: StoreContents, keys: int, versions: int) -> BackupSummary:
     leases = sum(1 for _ in contents.leases)
     return BackupSummary(IMPORTED_INDEX, contents.revision, keys, leases, versions, path.stat().st_size)
 
@@ -165,7 +165,7 @@ async def restore(
         shutil.rmtree(data_dir / 'state', ignore_errors=True)  # so that the command can be repeated
         raise
     _create_log(data_dir / 'wal', env, SnapshotMeta(found.log_index, RESTORED_TERM, ConfState(tuple(sorted(members)))))
-    claim(data_dir, env.disk, ANYONE)
+    claim_directory(data_dir, env.disk, NO_OWNER)
     return found._replace(revision=found.revision + bump)
 
 
@@ -179,7 +179,7 @@ async def _fill(path: Path, data_dir: Path, env: Env, bump: int, check_hash: boo
             found = source
             await load_snapshot(engine, _pieces(env.disk.read(path)), found.log_index)
         else:
-            await build(engine, source, IMPORTED_INDEX)
+            await fill_engine(engine, source, IMPORTED_INDEX)
             keys, versions = (sum(1 for _ in engine.scan(table)) for table in (Table.KEYS, Table.LOG))
             found = _etcd_summary(path, source, keys, versions)
         fsm = StoreFsm(engine)
@@ -212,9 +212,9 @@ def log_end(data_dir: Path, env: Env) -> tuple[int, int]:
 
     Raises LogCorrupt, BadRequest, OSError; Refused while the member runs.
     """
-    if not begun(data_dir / 'wal', env.disk):  # opening it would make an empty log
+    if not has_log(data_dir / 'wal', env.disk):  # opening it would make an empty log
         raise BadRequest(f'{data_dir} has no log')
-    with hold(data_dir), contextlib.closing(Wal(data_dir / 'wal', env.disk)) as wal:
+    with lock_directory(data_dir), contextlib.closing(Wal(data_dir / 'wal', env.disk)) as wal:
         found = wal.open(ConfState(()))
     last = found.entries[-1] if found.entries else found.snapshot
     return last.term, last.index
@@ -229,9 +229,9 @@ async def recover(data_dir: Path, member: int, address: str, env: Env, *, bump: 
     check_not_etcd(data_dir, env.disk)
     if not env.disk.listdir(data_dir / 'wal'):
         raise BadRequest(f'{data_dir} is no data directory of a member')
-    with hold(data_dir):
+    with lock_directory(data_dir):
         found = await _recover(data_dir, member, address, env, bump)
-        claim(data_dir, env.disk, member)  # no member is left that its votes could contradict
+        claim_directory(data_dir, env.disk, member)  # no member is left that its votes could contradict
         env.disk.remove(data_dir / PEER_HISTORIES)
         return found
 
@@ -240,7 +240,7 @@ async def _recover(data_dir: Path, member: int, address: str, env: Env, bump: in
     wal = Wal(data_dir / 'wal', env.disk)
     found = wal.open(ConfState(()))
     wal.close()
-    engine = Engine(LmdbBackend(data_dir / 'state', converting=lambda: claim(data_dir, env.disk, member)))
+    engine = Engine(LmdbBackend(data_dir / 'state', converting=lambda: claim_directory(data_dir, env.disk, member)))
     try:
         fsm = StoreFsm(engine)
         if fsm.applied_index < found.snapshot.index:

@@ -20,7 +20,7 @@ from kcore.ip import join_address
 from kcore.settings import explain
 from kstore.client import StoreClient
 from kstore.config import StoreConfig
-from kstore.datadir import IDENTITY
+from kstore.datadir import IDENTITY_FILE
 from kstore.errors import Refused, StoreError
 from kstore.member.space import WARN_SHARE
 from kstore.ops import arguments, backup
@@ -203,7 +203,7 @@ async def _restore_like_etcd(
 
 
 async def recover(args: argparse.Namespace, out: Output) -> int:
-    if Env.real().disk.exists(args.data_dir / IDENTITY):
+    if Env.real().disk.exists(args.data_dir / IDENTITY_FILE):
         raise Refused(f"{args.data_dir} was made with etcd's flags: start it with --force-new-cluster instead")
     found = await backup.recover(args.data_dir, args.id, args.listen, Env.real())
     out.object({'data_dir': show(bytes(args.data_dir)), **found._asdict()})

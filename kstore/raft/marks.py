@@ -11,7 +11,7 @@ from typing import NamedTuple
 from kstore.raft.log import RaftLog
 
 
-class Mark(NamedTuple):
+class LogMark(NamedTuple):
     """One entry of a log. The default is the empty log."""
 
     index: int = 0  # type: ignore[assignment]  # hides tuple.index, which is not used
@@ -20,15 +20,15 @@ class Mark(NamedTuple):
     """The CRC-32 of its data, if known. A member that forgot its vote can give a term two leaders."""
 
 
-def mark_at(log: RaftLog, index: int) -> Mark:
+def mark_at(log: RaftLog, index: int) -> LogMark:
     """The mark of an entry, or of the snapshot's last one if that has replaced it."""
     if index <= log.offset:
-        return Mark(log.offset, log.offset_term)
+        return LogMark(log.offset, log.offset_term)
     [entry] = log.slice(index, index, 0)
-    return Mark(index, entry.term, zlib.crc32(entry.data))
+    return LogMark(index, entry.term, zlib.crc32(entry.data))
 
 
-def holds(log: RaftLog, mark: Mark) -> bool:
+def holds(log: RaftLog, mark: LogMark) -> bool:
     """Whether the log has the entry. Of one before the snapshot, only its term can be judged."""
     if mark.index > log.last:
         return False
@@ -39,7 +39,7 @@ def holds(log: RaftLog, mark: Mark) -> bool:
     return own.term == mark.term and same_data
 
 
-def contradicts(log: RaftLog, mark: Mark) -> bool:
+def contradicts(log: RaftLog, mark: LogMark) -> bool:
     """Whether the entry cannot be in one history with what this log has committed."""
     if mark.index > log.committed:
         return mark.term < log.term(log.committed)  # terms never fall along a log

@@ -18,7 +18,7 @@ from kcore.env import Env
 from kcore.network.tls import BadCertificate, ClientTls, lost, trouble
 from kcore.tasks import start_essential
 from kstore.errors import ProtocolError
-from kstore.raft.marks import Mark
+from kstore.raft.marks import LogMark
 from kstore.raft.messages import Message
 from kstore.wire import HELLO_BYTES_MAX, LEVEL, FrameReader, Hello, Peer, Role, frame, pack
 
@@ -106,7 +106,7 @@ class PeerLink(asyncio.Protocol):
         if not self.full:
             self._messages.append(message)
 
-    def send_mark(self, mark: Mark) -> None:
+    def send_mark(self, mark: LogMark) -> None:
         knows_marks = self.theirs is not None and self.theirs.mark is not None  # or it would close the connection
         if knows_marks and self._transport is not None and not self.full:
             data = frame(pack((int(Peer.MARK), mark)))
@@ -168,7 +168,7 @@ class Peers:
         """The feature level (`kstore.wire.LEVEL`) that each peer has last announced."""
         self.secret_for: Callable[[int], bytes] = lambda peer: b''
         """Returns the secret by which this member proves its identity to a peer that it dials."""
-        self.own_mark: Callable[[], Mark] = Mark
+        self.own_mark: Callable[[], LogMark] = LogMark
         self.own_log_end: Callable[[], tuple[int, int] | None] = lambda: None
         self.vet: Callable[[Hello], None] = lambda theirs: None
         """These three compare the histories of both ends of a new link: see `kstore.member.histories`."""
@@ -200,7 +200,7 @@ class Peers:
         for link in used:
             link.flush()
 
-    def send_mark(self, mark: Mark) -> None:
+    def send_mark(self, mark: LogMark) -> None:
         for link in self._links.values():
             link.send_mark(mark)
 

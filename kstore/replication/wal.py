@@ -363,7 +363,7 @@ class Wal:
         return self._directory / f'{number:016d}.wal'
 
 
-def begun(directory: Path, disk: Disk) -> bool:
+def has_log(directory: Path, disk: Disk) -> bool:
     """Whether `directory` holds a log whose first record is sound."""
     first = next((name for name in disk.listdir(directory) if name.endswith('.wal')), None)
     return first is not None and next(_frames(disk.read(directory / first)), None) is not None

@@ -11,7 +11,7 @@ from kcore.ip import split_address
 from kcore.log import Level
 from kcore.meta.times import duration_ns
 from kcore.settings import Config, Field, relation
-from kcore.validation import After, Before
+from kcore.validation import CheckedBy, ConvertedBy
 from kstore.config import StoreConfig
 from kstore.urls import address_of, check_url, is_secure
 
@@ -32,8 +32,8 @@ def _own(name: str) -> Any:
     return StoreConfig.model_fields[name]
 
 
-Urls = tuple[Annotated[str, After(check_url)], ...]
-Seconds = Annotated[float, Before(_seconds)]
+Urls = tuple[Annotated[str, CheckedBy(check_url)], ...]
+Seconds = Annotated[float, ConvertedBy(_seconds)]
 
 
 def _level(level: str) -> str:
@@ -117,7 +117,7 @@ class EtcdFlags(Config):
     bcrypt_cost: int = _own('bcrypt_cost')
     enable_pprof: bool = _own('pprof')
     log_outputs: str = Field('stderr', description='Where the log goes: stderr, stdout or one file.')
-    log_level: Annotated[Level, Before(_level)] = _own('log_level')
+    log_level: Annotated[Level, ConvertedBy(_level)] = _own('log_level')
 
     @relation
     def _relations(self) -> None:

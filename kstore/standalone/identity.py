@@ -17,7 +17,7 @@ from kcore.ip import split_address
 from kcore.network.tls import ClientTls
 from kcore.statefile import Damaged, read_state, write_state
 from kstore.client import StoreClient
-from kstore.datadir import IDENTITY
+from kstore.datadir import IDENTITY_FILE
 from kstore.errors import Corrupt, Refused, StoreError
 from kstore.urls import address_of
 
@@ -41,19 +41,21 @@ class Identity(NamedTuple):
     peer_urls: list[str]
 
     def save(self, data_dir: Path, disk: Disk) -> None:
-        write_state(disk, data_dir / IDENTITY, {'version': VERSION, **self._asdict()})
+        write_state(disk, data_dir / IDENTITY_FILE, {'version': VERSION, **self._asdict()})
 
 
 def load(data_dir: Path, disk: Disk) -> Identity | None:
     """The identity that a directory keeps, if it has one. Raises Corrupt, Refused."""
     try:
-        state = read_state(disk, data_dir / IDENTITY)
+        state = read_state(disk, data_dir / IDENTITY_FILE)
     except FileNotFoundError:
         return None
     except Damaged as e:
         raise Corrupt(str(e)) from None
     if state.get('version') != VERSION:
-        raise Refused(f'{data_dir / IDENTITY} has version {state.get("version")}, and this release reads {VERSION}')
+        raise Refused(
+            f'{data_dir / IDENTITY_FILE} has version {state.get("version")}, and this release reads {VERSION}'
+        )
     peers = {int(member): address for member, address in state['peers'].items()}
     return Identity(state['name'], state['id'], state['cluster'], peers, state['join'], state['peer_urls'])
 

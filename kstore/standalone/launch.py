@@ -19,7 +19,7 @@ import kstore.etcdapi.frontend
 import kstore.etcdapi.services  # noqa: F401
 from kcore import gitignore, process
 from kcore.env import Env
-from kcore.etcd import VERSION
+from kcore.etcd import ETCD_VERSION
 from kcore.ip import split_address
 from kcore.network.tls import ClientTls
 from kcore.settings import explain
@@ -47,7 +47,7 @@ def main(argv: Sequence[str]) -> int:
         print(_help())
         return 0
     if {'-version', '--version'} & set(argv):
-        print(f'kstore Version: {__version__}\netcd Version: {VERSION}')
+        print(f'kstore Version: {__version__}\netcd Version: {ETCD_VERSION}')
         return 0
     try:
         flags = EtcdFlags.model_validate(sources.collect(argv, os.environ, Env.real().disk, _warn))
@@ -128,13 +128,14 @@ async def _identify(flags: EtcdFlags, env: Env, tls: ClientTls) -> Identity:
     directory = flags.directory
     disk = env.disk
     gitignore.make_directory(disk, directory)
-    with datadir.hold(directory):
+    with datadir.lock_directory(directory):
         me = identity.load(directory, disk)
         if me is None:
             if any(disk.exists(directory / name) for name in (datadir.OWNER, 'wal', 'state')):
                 raise BadSetting(
-                    f'{directory} holds a store but no {datadir.IDENTITY}. If `python -m kstore` made it, start it '
-                    'with that command and its flags. If a restore was interrupted, delete it and restore again'
+                    f'{directory} holds a store but no {datadir.IDENTITY_FILE}. If `python -m kstore` made it, '
+                    'start it with that command and its flags. '
+                    'If a restore was interrupted, delete it and restore again'
                 )
             me = await _first_identity(flags, env, tls)
             me.save(directory, disk)

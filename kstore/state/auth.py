@@ -17,7 +17,7 @@ from kstore.engine.layers import Table
 from kstore.errors import BadRequest, Denied
 from kstore.model import NO_END, PutFlag, RangeQuery
 from kstore.mvcc import operations
-from kstore.mvcc.ranges import Ranges
+from kstore.mvcc.ranges import KeyRanges
 from kstore.mvcc.store import Store
 from kstore.wire import pack, unpack
 
@@ -92,7 +92,7 @@ class Auth:
 
     def load(self) -> None:
         self.accounts = Accounts.read(self._store.engine.scan(Table.META, PREFIX, END))
-        self._ranges: dict[tuple[str, int], Ranges] = {}
+        self._ranges: dict[tuple[str, int], KeyRanges] = {}
         """What users may read and write, by name and kind; filled on demand."""
 
     @property
@@ -192,12 +192,12 @@ class Auth:
         if not self._permitted(caller, kind).covers(key, end or None):
             raise Denied(PERMISSION_DENIED)
 
-    def _permitted(self, caller: Caller | None, kind: int) -> Ranges:
+    def _permitted(self, caller: Caller | None, kind: int) -> KeyRanges:
         if caller is None or caller.name not in self.accounts.users:
             raise Denied(PERMISSION_DENIED)
         ranges = self._ranges.get((caller.name, kind))
         if ranges is None:
-            ranges = self._ranges[caller.name, kind] = Ranges()
+            ranges = self._ranges[caller.name, kind] = KeyRanges()
             for role in self.accounts.users[caller.name].roles:
                 for permission in self.accounts.roles.get(role, ()):
                     if permission.kind in (kind, READ_WRITE):

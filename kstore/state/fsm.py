@@ -21,7 +21,7 @@ from functools import partial
 from typing import Any
 
 from kcore.pacing import run_in_slices
-from kcore.steps import Job, Steps, at_once
+from kcore.steps import SteppedJob, Steps, at_once
 from kstore import wire
 from kstore.command import Action, Command
 from kstore.engine.layers import Engine, EngineView, Table
@@ -91,7 +91,7 @@ class StoreFsm:
             Action.ALARM: self._set_alarm,
             Action.DESCRIBE: self._update_profile,
         }
-        self._paused_write: Job[bytes] | None = None
+        self._paused_write: SteppedJob[bytes] | None = None
         """The paused job of a long write, which belongs to the entry after `applied_index`."""
         self.rows_per_iteration: int | None = None
         """The work after which a long write pauses, in the rows of `kcore.steps`; None for the default."""
@@ -175,7 +175,7 @@ class StoreFsm:
             return self.sessions.record(command, wire.failure(e))
         if isinstance(body, bytes):
             return self.sessions.record(command, b'\x00' + body)
-        job = Job(self._apply_long_write(command, body))
+        job = SteppedJob(self._apply_long_write(command, body))
         if job.advance(self.rows_per_iteration):
             return job.result
         self._paused_write = job
@@ -234,7 +234,7 @@ class StoreFsm:
             command.check_argument_count()
             transaction = operations.parse(*command.arguments, level=self.level)
             self.auth.check_txn(command.caller, transaction)
-            with contextlib.closing(Job(txn.result_if_compares_fail(self.store, transaction))) as job:
+            with contextlib.closing(SteppedJob(txn.result_if_compares_fail(self.store, transaction))) as job:
                 return wire.success(job.result) if job.advance() and job.result is not None else None
         except StoreError:
             return None  # applying the command reports the error

@@ -26,7 +26,7 @@ class Version(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Contents:
+class StoreContents:
     revision: int
     compacted: int
     versions: Iterable[Version]
@@ -36,7 +36,7 @@ class Contents:
     auth: Accounts = field(default_factory=Accounts)
 
 
-async def build(engine: Engine, contents: Contents, index: int) -> None:
+async def fill_engine(engine: Engine, contents: StoreContents, index: int) -> None:
     """Fill an empty engine, durably, as the state after log entry `index`.
 
     Raises Corrupt for contents that no store can have; OSError.
@@ -84,7 +84,7 @@ class _Leases:
 
 
 @contextlib.contextmanager
-def read_out(fsm: StoreFsm) -> Iterator[Contents]:
+def read_out(fsm: StoreFsm) -> Iterator[StoreContents]:
     """The present contents, which later writes do not change.
 
     Raises Stopped while a snapshot is being installed. A pass over versions or leases may raise OSError, Corrupt.
@@ -92,7 +92,7 @@ def read_out(fsm: StoreFsm) -> Iterator[Contents]:
     store = fsm.store
     store.check_whole()
     with contextlib.closing(fsm.engine.view()) as view:
-        yield Contents(
+        yield StoreContents(
             store.revision,
             store.compacted,
             _Versions(view),

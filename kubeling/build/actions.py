@@ -147,7 +147,7 @@ def run(scope: Scope) -> Run:
     return Run(argv, dict(scope.stage.variables), user, scope.path('.'), mounts, network == 'none', script, platform)
 
 
-def fields(text: str) -> dict[str, str]:
+def parse_key_values(text: str) -> dict[str, str]:
     """The pairs of `key=value,key=value`. A key without a value is true. Raises BuildError."""
     try:
         parts = [field.partition('=') for field in next(csv.reader([text]), [])]
@@ -158,7 +158,7 @@ def fields(text: str) -> dict[str, str]:
 
 def _mount(scope: Scope, text: str) -> Mount:
     scope.budget.spend(OBJECT)
-    given = {key: value if key == 'from' else scope.word(value) for key, value in fields(text).items()}
+    given = {key: value if key == 'from' else scope.word(value) for key, value in parse_key_values(text).items()}
     kind = given.pop('type', 'bind').lower()
     if kind not in MOUNT_KEYS:
         raise BuildError(f'a mount of type {kind} is not supported, only {", ".join(MOUNT_KEYS)}')

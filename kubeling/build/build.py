@@ -25,11 +25,11 @@ from knode.images.door.layers import remove
 from knode.images.registry.manifests import LAYERS_MAX
 from kubeling.build import cache as caches
 from kubeling.build import hints, images, layers, shared_memory
-from kubeling.build.cache import Cache, key_of
+from kubeling.build.cache import BuildCache, key_of
 from kubeling.build.cache_mounts import CacheMounts
 from kubeling.build.choice import choose
 from kubeling.build.copying import copy_into
-from kubeling.build.errors import BuildError, DamagedCache, at
+from kubeling.build.errors import BuildError, DamagedCache, errors_at_line
 from kubeling.build.forks import isolated
 from kubeling.build.images import Image, Layer
 from kubeling.build.inputs import Inputs
@@ -80,7 +80,7 @@ def builder(env: Env, options: Options, progress: Progress) -> Iterator[Builder]
     most_bytes = caches.size_bytes()
     best = available_ids()
     shared_memory.remove_abandoned()
-    with at(0), caches.opened(env) as cache, ExitStack() as stack:
+    with errors_at_line(0), caches.opened(env) as cache, ExitStack() as stack:
         stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
         began_ns = cache.draft().stat().st_mtime_ns
         stack.callback(isolated, best, partial(remove, str(cache.drafts)))
@@ -94,7 +94,7 @@ def prune(env: Env, waiting: Callable[[], None]) -> int:
     """Empty the cache as soon as no build runs. Returns the bytes freed. Raises BuildError."""
     ids = available_ids()
     shared_memory.remove_abandoned()
-    with at(0), caches.opened(env) as cache:
+    with errors_at_line(0), caches.opened(env) as cache:
         freed = cache.trim(0, kept_since_ns=sys.maxsize, waiting=waiting)
         isolated(ids, partial(remove, str(cache.drafts)))
     return freed
@@ -104,7 +104,7 @@ class Builder:
     """Builds the stages of a plan, and exports the result. Methods raise BuildError, ImageError and OSError."""
 
     def __init__(
-        self, cache: Cache, sandbox: BuildSandbox, inputs: Inputs, options: Options, progress: Progress
+        self, cache: BuildCache, sandbox: BuildSandbox, inputs: Inputs, options: Options, progress: Progress
     ) -> None:
         self.cache = cache
         self.inputs = inputs
@@ -148,7 +148,7 @@ class Builder:
                 continue
             number += 1
             title = f'[{f"{stage.name} {number}".lstrip()}/{count}] {step.text}'
-            with at(step.line), self._advising(step), self._progress.step(title):
+            with errors_at_line(step.line), self._advising(step), self._progress.step(title):
                 state = self._change(state, step, last=is_target and number == count, anew=anew)
         return state
 

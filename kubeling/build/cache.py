@@ -28,7 +28,7 @@ from pathlib import Path
 from typing import Any
 
 from kcore.env import Env
-from kcore.statefile import Damaged, read_state, seal
+from kcore.statefile import Damaged, add_checksum, read_state
 from knode.node.linux import host, inheritance
 from kubeling.build.errors import BuildError, DamagedCache
 
@@ -61,7 +61,7 @@ def size_bytes() -> int:
 
 
 @contextmanager
-def opened(env: Env) -> Iterator[Cache]:
+def opened(env: Env) -> Iterator[BuildCache]:
     """The cache, from which no other process removes anything until the block ends. Raises BuildError, OSError."""
     root = location() / 'v1'
     env.disk.mkdir(root)
@@ -73,10 +73,10 @@ def opened(env: Env) -> Iterator[Cache]:
         fcntl.flock(lock, fcntl.LOCK_SH)
         for name in ('blobs', 'records', 'names', 'drafts'):
             env.disk.mkdir(root / name)
-        yield Cache(env, root, lock.fileno())
+        yield BuildCache(env, root, lock.fileno())
 
 
-class Cache:
+class BuildCache:
     """The builder's cache as one build sees it: blobs, records and drafts. Methods raise OSError."""
 
     def __init__(self, env: Env, root: Path, lock: int) -> None:
@@ -151,7 +151,7 @@ class Cache:
         """Replace a file that other builds may write too. It is not synced, because its checksum shows damage."""
         self.drafts.mkdir(0o700, exist_ok=True)
         draft = str(self.drafts / 'record')
-        host.replace_file(draft, seal(json.dumps(fact).encode()), sync=False)
+        host.replace_file(draft, add_checksum(json.dumps(fact).encode()), sync=False)
         os.rename(draft, path)
 
     def trim(self, most_bytes: int, *, kept_since_ns: int, waiting: Callable[[], None] | None = None) -> int:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from knode.images.door.layers import FILES
 from kubeling.build import layers
-from kubeling.build.cache import FACTS, Cache, key_of
+from kubeling.build.cache import FACTS, BuildCache, key_of
 from kubeling.build.copying import Copier
 from kubeling.build.forks import forked
 from kubeling.build.forms import LayerForm
@@ -21,7 +21,7 @@ from kubeling.build.steps import Copy, Mount, Run, Stage
 class CacheMounts:
     """The cache mounts of one build. Methods raise BuildError and OSError."""
 
-    def __init__(self, cache: Cache, form: LayerForm, namespace: str) -> None:
+    def __init__(self, cache: BuildCache, form: LayerForm, namespace: str) -> None:
         """Use the cache mounts of one form of layers.
 
         namespace: builds with different ones share no cache mounts.

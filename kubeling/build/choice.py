@@ -6,10 +6,10 @@ import os
 from pathlib import Path
 
 from knode.node.linux import host, kernel
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.runtime.door.commands import TRIAL_COMMAND, ImageRefusal, RefusalCause
 from kubeling.build import running
-from kubeling.build.cache import Cache, key_of
+from kubeling.build.cache import BuildCache, key_of
 from kubeling.build.errors import BuildError
 from kubeling.build.forks import isolated
 from kubeling.build.forms import OverlayForm, PlainForm
@@ -20,27 +20,29 @@ from kubeling.build.sandbox import BuildSandbox, available_ids
 from kubeling.build.steps import Run
 
 
-def choose(cache: Cache) -> BuildSandbox:
+def choose(cache: BuildCache) -> BuildSandbox:
     """The sandbox that the environment names, or else the strongest that works in this cache. Raises BuildError."""
     wanted = os.environ.get(IDS_VARIABLE)
-    refusal = f'{IDS_VARIABLE} is {wanted}' if wanted == Ids.TRACED else _namespace_refusal(cache)
-    possible = [Ids.TRACED] if refusal else list(dict.fromkeys((available_ids(), Ids.SINGLE, Ids.TRACED)))
+    refusal = f'{IDS_VARIABLE} is {wanted}' if wanted == UserIdMode.TRACED else _namespace_refusal(cache)
+    possible = (
+        [UserIdMode.TRACED] if refusal else list(dict.fromkeys((available_ids(), UserIdMode.SINGLE, UserIdMode.TRACED)))
+    )
     if wanted and wanted not in possible:
         reason = f': {refusal}' if refusal else ''
         raise BuildError(f'{IDS_VARIABLE} must be {" or ".join(possible)} on this machine{reason}')
-    ids = Ids(wanted or possible[0])
-    if ids is Ids.TRACED:
+    ids = UserIdMode(wanted or possible[0])
+    if ids is UserIdMode.TRACED:
         return BuildSandbox(ids, PlainForm(), TracingRunner(cache.env.disk, refusal))
     return _in_namespaces(ids)
 
 
-def _in_namespaces(ids: Ids) -> BuildSandbox:
-    if ids is Ids.SINGLE:
+def _in_namespaces(ids: UserIdMode) -> BuildSandbox:
+    if ids is UserIdMode.SINGLE:
         return BuildSandbox(ids, PlainForm(), OneIdRunner())
     return BuildSandbox(ids, OverlayForm(ids), NamespaceRunner())
 
 
-def _namespace_refusal(cache: Cache) -> str:
+def _namespace_refusal(cache: BuildCache) -> str:
     """Why namespaces cannot run images from the cache; empty if they can. The cache remembers a success."""
     ids = available_ids()
     key = key_of('RUN starts in namespaces', ids, os.uname(), cache.root.stat().st_dev, _restrictions())

@@ -8,11 +8,11 @@ from fnmatch import fnmatchcase
 
 from kcore.meta.objects import Obj
 from kcore.meta.times import human_duration
-from knode.images.registry.manifests import section
+from knode.images.registry.manifests import object_at
 from kubeling.build.errors import BuildError
 from kubeling.build.images import Entry, Image
-from kubeling.build.local import familiar
-from kubeling.text.govalues import Map
+from kubeling.build.local import short_image_name
+from kubeling.text.govalues import GoMap
 
 HEADINGS = {'Repository': 'REPOSITORY', 'Tag': 'TAG', 'ID': 'IMAGE ID', 'CreatedSince': 'CREATED', 'Size': 'SIZE'}
 NONE = '<none>'
@@ -23,12 +23,12 @@ def inspection(entries: Sequence[Entry]) -> Obj:
     image = entries[0].image
     document = image.document
     config: Obj = {'User': '', 'Env': [], 'Cmd': [], 'Entrypoint': [], 'WorkingDir': ''}
-    config |= {key: value for key, value in section(document, 'config').items() if value is not None}
-    config |= {key: Map(section(config, key)) for key in ('ExposedPorts', 'Labels', 'Volumes')}
+    config |= {key: value for key, value in object_at(document, 'config').items() if value is not None}
+    config |= {key: GoMap(object_at(config, key)) for key in ('ExposedPorts', 'Labels', 'Volumes')}
     return {
         'Id': image.id,
-        'RepoTags': sorted(familiar(str(name)) for name, _ in entries if name and not name.digest),
-        'RepoDigests': sorted({familiar(entry.pinned) for entry in entries if entry.pinned}),
+        'RepoTags': sorted(short_image_name(str(name)) for name, _ in entries if name and not name.digest),
+        'RepoDigests': sorted({short_image_name(entry.pinned) for entry in entries if entry.pinned}),
         **{key.title(): document.get(key, '') for key in ('created', 'author', 'architecture', 'variant', 'os')},
         'Config': config,
         'Size': sum(layer.size for layer in image.layers),
@@ -40,7 +40,7 @@ def rows(entries: Sequence[Entry], now: datetime, *, full_ids: bool) -> list[Obj
     """The rows of `docker images`, the newest first."""
     return [
         {
-            'Repository': familiar(name.name) if name else NONE,
+            'Repository': short_image_name(name.name) if name else NONE,
             'Tag': name.tag if name and name.tag else NONE,
             'Digest': image.pulled_as or NONE,
             'ID': image.id if full_ids else image.id.removeprefix('sha256:')[:12],
@@ -58,7 +58,7 @@ def selected(entries: Sequence[Entry], filters: Sequence[str]) -> list[Entry]:
     for text in filters:
         match text.split('=', 2):
             case ['reference', pattern]:
-                patterns.append(familiar(pattern))
+                patterns.append(short_image_name(pattern))
             case ['dangling', 'true' | 'false' as wanted]:
                 entries = [entry for entry in entries if (entry.name is None) == (wanted == 'true')]
             case ['label', key]:
@@ -72,12 +72,12 @@ def selected(entries: Sequence[Entry], filters: Sequence[str]) -> list[Entry]:
 
 def _matches(entry: Entry, pattern: str) -> bool:
     """Whether a name matches with or without its tag. A wildcard does not match a slash."""
-    texts = map(familiar, (entry.name.name, entry.name.key) if entry.name else ())
+    texts = map(short_image_name, (entry.name.name, entry.name.key) if entry.name else ())
     return any(text.count('/') == pattern.count('/') and fnmatchcase(text, pattern) for text in texts)
 
 
 def _labels(image: Image) -> Obj:
-    return section(section(image.document, 'config'), 'Labels')
+    return object_at(object_at(image.document, 'config'), 'Labels')
 
 
 def _created(image: Image) -> datetime:

@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 
-from kubeling.build.errors import BuildError, at
+from kubeling.build.errors import BuildError, errors_at_line
 
 BYTES_MAX = 1 << 20
 _FILE_FLAGS = ('chown', 'chmod', 'link', 'exclude')
@@ -118,7 +118,7 @@ def parse(text: str) -> list[Instruction]:
     found = []
     for number, line in numbered:
         if not _is_blank(line):
-            with at(number):
+            with errors_at_line(number):
                 instruction = _explained(_joined(line, numbered, escape).strip(), number, escape)
                 found.append(replace(instruction, heredocs=tuple(_heredocs(instruction, numbered))))
     return found

@@ -23,7 +23,7 @@ class DamagedCache(BuildError):
 
 
 @contextmanager
-def at(line: int) -> Iterator[None]:
+def errors_at_line(line: int) -> Iterator[None]:
     """Turn the failures of a block into a BuildError with this line, unless they have one."""
     try:
         yield

@@ -13,15 +13,15 @@ from pathlib import Path
 
 from kcore.env import Env
 from kcore.ip import ip_address
-from knode.images.reference import parse
+from knode.images.reference import parse_reference
 from knode.images.registry import manifests
 from knode.node.errors import ImageError
 from kubeling.build import contexts
-from kubeling.build.actions import fields
+from kubeling.build.actions import parse_key_values
 from kubeling.build.build import Options
 from kubeling.build.errors import BuildError
 from kubeling.build.outputs import Output
-from kubeling.build.plan import ARCHIVE, EPOCH, Request
+from kubeling.build.plan import EPOCH, OCI_LAYOUT_PREFIX, PlanRequest
 from kubeling.build.platforms import Platform
 from kubeling.build.registries import Registries
 from kubeling.build.running import Surroundings
@@ -41,7 +41,7 @@ _IMAGE = 'docker-image://'
 
 
 @dataclass(frozen=True, slots=True)
-class Flags:
+class BuildFlags:
     """The flags as they were given. `kctl.verbs.image_build` describes them."""
 
     tags: Sequence[str]
@@ -69,7 +69,7 @@ class Flags:
     progress: str | None
 
 
-def arguments(flags: Flags, env: Env) -> dict[str, str]:
+def arguments(flags: BuildFlags, env: Env) -> dict[str, str]:
     """The build arguments. A name without a value takes that of the environment. Raises BuildError, OSError."""
     texts = [
         f'{text}={os.environ[text]}' if '=' not in text and text in os.environ else text for text in flags.build_arg
@@ -86,36 +86,38 @@ def _configured_proxies(env: Env) -> dict[str, str]:
     """The default proxies in Docker's config.json. A file that cannot be read has none, and a pull reports it."""
     path = Path(os.environ.get('DOCKER_CONFIG') or Path.home() / '.docker', 'config.json')
     try:
-        config = manifests.decode(env.disk.read(path), 'file')
+        config = manifests.decode_document(env.disk.read(path), 'file')
     except (OSError, ImageError):
         return {}
-    default = manifests.section(manifests.section(config, 'proxies'), 'default')
+    default = manifests.object_at(manifests.object_at(config, 'proxies'), 'default')
     return {name: str(default[key]) for name, key in PROXIES.items() if default.get(key)}
 
 
-def request(flags: Flags, context: Context, given: dict[str, str]) -> Request:
+def request(flags: BuildFlags, context: Context, given: dict[str, str]) -> PlanRequest:
     """Make the planner's request from the flags. given: the build arguments. Raises BuildError, OSError."""
     sources = _pairs('build-context', flags.build_context)
-    return Request(
+    return PlanRequest(
         context,
         Platform.own().architecture,
         platform=flags.platform,
         target=flags.target,
         arguments=given,
         labels=_pairs('label', [text if '=' in text else f'{text}=' for text in flags.label]),
-        secrets=[fields(text).get('id', '') for text in flags.secret],
+        secrets=[parse_key_values(text).get('id', '') for text in flags.secret],
         named={name: _named_context(name, source) for name, source in sources.items()},
     )
 
 
 def options(
-    flags: Flags,
+    flags: BuildFlags,
     outputs: Sequence[Output],
     given: dict[str, str],
     configured: Callable[[], Sequence[Registries]] = tuple,
 ) -> Options:
     """Make the builder's options from the flags. given: the build arguments. Raises BuildError, ImageError, OSError."""
-    insecure = [parse(name).host for output in outputs if output.insecure for name in (*output.names, *flags.tags)]
+    insecure = [
+        parse_reference(name).host for output in outputs if output.insecure for name in (*output.names, *flags.tags)
+    ]
     proxies: dict[str, str] = {}
     for name, value in given.items():
         if name.lower() in PROXIES:
@@ -144,17 +146,17 @@ def _pairs(flag: str, texts: Sequence[str]) -> dict[str, str]:
 
 
 def _named_context(name: str, source: str) -> Context | Path | str:
-    if source.startswith(ARCHIVE):
-        return Path(source.removeprefix(ARCHIVE))
+    if source.startswith(OCI_LAYOUT_PREFIX):
+        return Path(source.removeprefix(OCI_LAYOUT_PREFIX))
     if source.startswith(_IMAGE):
         return source.removeprefix(_IMAGE)
     if not os.path.isdir(source):
-        raise BuildError(f'--build-context {name}: {source} is no directory, {_IMAGE} or {ARCHIVE}')
+        raise BuildError(f'--build-context {name}: {source} is no directory, {_IMAGE} or {OCI_LAYOUT_PREFIX}')
     return contexts.context(source)
 
 
 def _secret(text: str) -> tuple[str, bytes]:
-    given = fields(text)
+    given = parse_key_values(text)
     name = given.get('id', '')
     kind = given.get('type', '')
     if not name or given.keys() - {'id', 'type', 'source', 'env'} or kind not in {'', 'file', 'env'}:

@@ -14,11 +14,11 @@ from typing import Any
 
 from knode.node.linux import kernel
 from knode.node.linux.asroot import ChildFailed, Reader, RootCall
-from knode.node.linux.userns import Ids
-from kubeling.build.errors import BuildError, DamagedCache, at
+from knode.node.linux.userns import UserIdMode
+from kubeling.build.errors import BuildError, DamagedCache, errors_at_line
 
 
-def isolated(ids: Ids, work: Callable[[], object], output: Reader | None = None) -> Any:
+def isolated(ids: UserIdMode, work: Callable[[], object], output: Reader | None = None) -> Any:
     """Call a function as root of the containers' user namespace, with mounts of its own. Raises BuildError.
 
     With the ids of the tracing sandbox the child enters no namespace.
@@ -26,7 +26,7 @@ def isolated(ids: Ids, work: Callable[[], object], output: Reader | None = None)
     """
 
     def with_own_mounts() -> object:
-        if ids is not Ids.TRACED:
+        if ids is not UserIdMode.TRACED:
             kernel.unshare(kernel.CLONE_NEWNS)
             kernel.mount('none', '/', flags=kernel.MS_REC | kernel.MS_PRIVATE)
         os.umask(0o022)
@@ -45,9 +45,9 @@ def forked(work: Callable[[], object], namespaces: int = 0) -> Any:
 
 
 @contextmanager
-def _call(ids: Ids | None, work: Callable[[], object]) -> Iterator[RootCall]:
+def _call(ids: UserIdMode | None, work: Callable[[], object]) -> Iterator[RootCall]:
     try:
-        with at(0):
-            yield RootCall(ids, at(0)(work), raises=(BuildError, DamagedCache))
+        with errors_at_line(0):
+            yield RootCall(ids, errors_at_line(0)(work), raises=(BuildError, DamagedCache))
     except ChildFailed as e:
         raise BuildError(str(e)) from e

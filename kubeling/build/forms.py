@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from knode.images.door.layers import FILES, DirectoryChanges, DirectoryRoot, Owner, PlainRoot, Root, changes, open_root
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.runtime.door.commands import open_layers
 from kubeling.build.sources import OpenDirectory
 
@@ -33,7 +33,7 @@ def owned_mount(directory: Path, target: str, *, read_only: bool) -> Spec:
 class LayerForm(Protocol):
     """Reads and writes unpacked layers. Methods raise OSError."""
 
-    ids: Ids
+    ids: UserIdMode
     """The kind of user ids that the files have. Each kind has its own directories in the cache."""
     shares_mounts: bool
     """Whether two builds can write to one cache mount at the same time."""
@@ -64,7 +64,7 @@ class OverlayForm(LayerForm):
 
     shares_mounts = True
 
-    def __init__(self, ids: Ids) -> None:
+    def __init__(self, ids: UserIdMode) -> None:
         self.ids = ids
 
     def open_mount(self, directory: Path) -> Root:
@@ -91,7 +91,7 @@ class OverlayForm(LayerForm):
 class PlainForm(LayerForm):
     """Layers as plain directories, with their owners in a file of notes. It needs no privilege."""
 
-    ids = Ids.TRACED
+    ids = UserIdMode.TRACED
     shares_mounts = False
 
     def open_mount(self, directory: Path) -> Root:

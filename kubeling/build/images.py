@@ -17,10 +17,10 @@ from typing import IO, NamedTuple
 
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from knode.images.archive import ArchivedImage, Member, open_archive
-from knode.images.reference import Reference, parse
+from knode.images.archive import ArchivedImage, ArchiveMember, open_archive
+from knode.images.reference import Reference, parse_reference
 from knode.images.registry import manifests
-from kubeling.build.cache import Cache, key_of, location, opened
+from kubeling.build.cache import BuildCache, key_of, location, opened
 from kubeling.build.platforms import Platform
 
 _COMPRESSIONS = {b'\x1f\x8b': '+gzip', b'\x28\xb5': '+zstd'}
@@ -50,7 +50,7 @@ class Image:
 
     @property
     def document(self) -> Obj:
-        return manifests.decode(self.config_text, 'configuration')
+        return manifests.decode_document(self.config_text, 'configuration')
 
 
 class Entry(NamedTuple):
@@ -65,10 +65,10 @@ class Entry(NamedTuple):
         return f'{self.name.name}@{self.image.pulled_as}' if self.name and self.image.pulled_as else ''
 
 
-def keep(cache: Cache, image: Image, name: Reference | None, pulled_for: Platform | None = None) -> None:
+def keep(cache: BuildCache, image: Image, name: Reference | None, pulled_for: Platform | None = None) -> None:
     """Record an image under a name, or by its id.
 
-    pulled_for: the platform for which a build has pulled it as a base. Such an image is not among the `entries`.
+    pulled_for: the platform for which a build has pulled it as a base. Such an image is not in `list_images`.
     """
     key = _key(name.key if name else image.id, pulled_for)
     cache.record(key, {'config': image.config_text.decode(), 'layers': image.layers, 'pulled_as': image.pulled_as})
@@ -76,20 +76,20 @@ def keep(cache: Cache, image: Image, name: Reference | None, pulled_for: Platfor
         cache.write(cache.names / key, {'name': name.key if name else ''})
 
 
-def forget(cache: Cache, entry: Entry) -> None:
+def forget(cache: BuildCache, entry: Entry) -> None:
     cache.forget(_key(entry.image.id))
     if entry.name:
         cache.forget(_key(entry.name.key))
 
 
-def entries(cache: Cache) -> list[Entry]:
+def list_images(cache: BuildCache) -> list[Entry]:
     """The user's images, sorted by name."""
     found = []
     for path in cache.names.iterdir():
         name = cache.read(path).get('name')
         image = _recall(cache, path.name)
         if image and name is not None:
-            found.append(Entry(parse(name) if name else None, image))
+            found.append(Entry(parse_reference(name) if name else None, image))
     named = {image.id for name, image in found if name}
     shown = [entry for entry in found if entry.name or entry.image.id not in named]
     return sorted(shown, key=lambda entry: str(entry.name))
@@ -99,12 +99,12 @@ def _key(name: str, pulled_for: Platform | None = None) -> str:
     return key_of('image', name, str(pulled_for).removeprefix('linux/') if pulled_for else '')
 
 
-def find(cache: Cache, name: Reference, pulled_for: Platform | None = None) -> Image | None:
+def find(cache: BuildCache, name: Reference, pulled_for: Platform | None = None) -> Image | None:
     """The image that `keep` has recorded, if the cache still has all of it."""
     return _recall(cache, _key(name.key, pulled_for))
 
 
-def _recall(cache: Cache, key: str) -> Image | None:
+def _recall(cache: BuildCache, key: str) -> Image | None:
     found = cache.recall(key)
     if not found:
         return None
@@ -115,9 +115,9 @@ def _recall(cache: Cache, key: str) -> Image | None:
 
 
 @contextmanager
-def built(name: str) -> Iterator[ArchivedImage | None]:
+def find_built_image(name: str) -> Iterator[ArchivedImage | None]:
     """The image that was last built with this name, for loading; None if there is none. Raises ImageError, OSError."""
-    reference = parse(name)
+    reference = parse_reference(name)
     if not location().is_dir():
         yield None
         return
@@ -127,22 +127,24 @@ def built(name: str) -> Iterator[ArchivedImage | None]:
 
 
 @contextmanager
-def as_archived(cache: Cache, image: Image, names: Sequence[Reference], digest: str = '') -> Iterator[ArchivedImage]:
+def as_archived(
+    cache: BuildCache, image: Image, names: Sequence[Reference], digest: str = ''
+) -> Iterator[ArchivedImage]:
     """The image in the form that nodes load."""
     config = manifests.config(image.config_text)
     with ExitStack() as stack:
         files = [stack.enter_context(cache.blob(layer.digest).open('rb')) for layer in image.layers]
-        members = tuple(Member(file, 0, layer.size) for file, layer in zip(files, image.layers, strict=True))
+        members = tuple(ArchiveMember(file, 0, layer.size) for file, layer in zip(files, image.layers, strict=True))
         yield ArchivedImage(tuple(map(str, names)), digest, image.config_text, config, members, config.platform)
 
 
-def from_archive(cache: Cache, path: Path, platform: Platform) -> Image:
+def from_archive(cache: BuildCache, path: Path, platform: Platform) -> Image:
     """Copy the image of an OCI layout or of `docker save` into the cache. Raises ImageError, OSError."""
     with open_archive(path) as found:
         return copied(cache, found, platform)
 
 
-def copied(cache: Cache, found: Sequence[ArchivedImage], platform: Platform) -> Image:
+def copied(cache: BuildCache, found: Sequence[ArchivedImage], platform: Platform) -> Image:
     """Copy the image that fits a platform best into the cache. Raises ImageError, OSError."""
     image = found[0] if len(found) == 1 else _best(found, platform)
     manifests.check_runnable(image.config, len(image.layers))
@@ -151,11 +153,15 @@ def copied(cache: Cache, found: Sequence[ArchivedImage], platform: Platform) -> 
 
 
 def _best(found: Sequence[ArchivedImage], platform: Platform) -> ArchivedImage:
-    named = [(Platform.named_in(manifests.decode(image.config_text, 'configuration')), image) for image in found]
-    return platform.best(named) or manifests.best(((image.platform, image) for image in found), platform.architecture)
+    named = [
+        (Platform.named_in(manifests.decode_document(image.config_text, 'configuration')), image) for image in found
+    ]
+    return platform.best(named) or manifests.best_for_platform(
+        ((image.platform, image) for image in found), platform.architecture
+    )
 
 
-def store(cache: Cache, chunks: Iterable[bytes]) -> tuple[str, int]:
+def store(cache: BuildCache, chunks: Iterable[bytes]) -> tuple[str, int]:
     """Add a blob, and return its digest and its size."""
     path = cache.draft() / 'blob'
     summed = hashlib.sha256()
@@ -169,7 +175,7 @@ def store(cache: Cache, chunks: Iterable[bytes]) -> tuple[str, int]:
     return digest, size
 
 
-def manifest(cache: Cache, image: Image) -> bytes:
+def manifest(cache: BuildCache, image: Image) -> bytes:
     layers = []
     for layer in image.layers:
         with cache.blob(layer.digest).open('rb') as file:
@@ -179,7 +185,7 @@ def manifest(cache: Cache, image: Image) -> bytes:
     return encode({'schemaVersion': 2, 'mediaType': manifests.MANIFESTS[0], 'config': config, 'layers': layers})
 
 
-def documents(cache: Cache, named: Mapping[Image, Sequence[Reference]]) -> dict[str, bytes]:
+def documents(cache: BuildCache, named: Mapping[Image, Sequence[Reference]]) -> dict[str, bytes]:
     """The JSON files of an archive of images, by path. They make it an OCI layout that `docker load` also reads.
 
     Each comes after those that it names.
@@ -197,7 +203,7 @@ def documents(cache: Cache, named: Mapping[Image, Sequence[Reference]]) -> dict[
     return blobs | {
         'oci-layout': encode({'imageLayoutVersion': '1.0.0'}),
         'manifest.json': encode(for_docker),
-        'index.json': encode({'schemaVersion': 2, 'mediaType': manifests.INDEXES[0], 'manifests': index}),
+        'index.json': encode({'schemaVersion': 2, 'mediaType': manifests.INDEX_MEDIA_TYPES[0], 'manifests': index}),
     }
 
 
@@ -205,7 +211,7 @@ def _annotations(name: Reference) -> dict[str, str]:
     return {'io.containerd.image.name': str(name), 'org.opencontainers.image.ref.name': name.tag}
 
 
-def write_archive(cache: Cache, named: Mapping[Image, Sequence[Reference]], out: IO[bytes]) -> None:
+def write_archive(cache: BuildCache, named: Mapping[Image, Sequence[Reference]], out: IO[bytes]) -> None:
     """Write an archive that is both an OCI layout and what `docker load` reads."""
     with tarfile.open(fileobj=out, mode='w|', bufsize=1 << 18) as archive:
 

@@ -13,10 +13,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import unquote, urlsplit
 
-from knode.images.reference import Reference, parse
+from knode.images.reference import Reference, parse_reference
 from knode.node.linux import host
 from kubeling.build import credentials, images
-from kubeling.build.cache import Cache, key_of
+from kubeling.build.cache import BuildCache, key_of
 from kubeling.build.errors import BuildError
 from kubeling.build.forks import isolated
 from kubeling.build.images import Image, Layer
@@ -45,7 +45,7 @@ class Inputs:
     """Finds the images and files that the steps of a build read. Methods raise BuildError, ImageError and OSError."""
 
     def __init__(
-        self, cache: Cache, sandbox: BuildSandbox, registries: Registries, progress: Progress, stack: ExitStack
+        self, cache: BuildCache, sandbox: BuildSandbox, registries: Registries, progress: Progress, stack: ExitStack
     ) -> None:
         """Prepare to read the inputs of one build.
 
@@ -66,7 +66,7 @@ class Inputs:
         """The image of an archive, or one that was built with this name, or else that of the registry."""
         if isinstance(source, Path):
             return images.from_archive(self._cache, source, platform)
-        name = parse(source)
+        name = parse_reference(source)
         if self._registries.always_pull:
             return self._pull(name, platform)
         own = images.find(self._cache, name)

@@ -31,7 +31,7 @@ from knode.images.door.layers import (
 )
 from knode.images.registry.manifests import chain_ids
 from kubeling.build import images
-from kubeling.build.cache import FACTS, MB, Cache, key_of
+from kubeling.build.cache import FACTS, MB, BuildCache, key_of
 from kubeling.build.errors import BuildError
 from kubeling.build.forks import forked
 from kubeling.build.forms import LayerForm
@@ -68,7 +68,7 @@ class Stack(NamedTuple):
 class Trees:
     """The unpacked layers in the builder's cache. Methods raise BuildError and OSError."""
 
-    def __init__(self, cache: Cache, form: LayerForm) -> None:
+    def __init__(self, cache: BuildCache, form: LayerForm) -> None:
         self._cache = cache
         self._form = form
         self.directory = cache.root / f'trees-{form.ids}'
@@ -247,7 +247,7 @@ def flatten(pick: Pick) -> Iterator[bytes]:
     yield END
 
 
-def clamped(cache: Cache, layer: Layer, epoch: int) -> Layer:
+def clamped(cache: BuildCache, layer: Layer, epoch: int) -> Layer:
     """Rewrite a layer of this build with `epoch` in place of all later file times. It needs no child process."""
 
     def chunks() -> Iterator[bytes]:

@@ -13,11 +13,11 @@ from typing import IO, TYPE_CHECKING
 
 from kcore.env import Env
 from knode.images.archive import ArchivedImage, open_archive
-from knode.images.reference import DOCKER_HUB, Reference, parse
+from knode.images.reference import DOCKER_HUB, Reference, parse_reference
 from knode.node.errors import InvalidImageName
 from kubeling.build import cache as caches
 from kubeling.build import images
-from kubeling.build.errors import BuildError, at
+from kubeling.build.errors import BuildError, errors_at_line
 from kubeling.build.images import Entry, Image
 from kubeling.build.platforms import Platform
 from kubeling.build.progress import Progress
@@ -33,16 +33,16 @@ class NoSuchObject(BuildError):
     """No image, container or network has a name or an id."""
 
 
-def reference(text: str) -> Reference:
+def parse_image_name(text: str) -> Reference:
     """Parse an image's name. Raises BuildError, without the kubelet's words."""
     try:
-        return parse(text)
+        return parse_reference(text)
     except InvalidImageName as e:
         why = str(e).rpartition('": ')[2]
         raise BuildError(f'"{text}" is not a valid repository/tag: {why}') from None
 
 
-def familiar(name: str) -> str:
+def short_image_name(name: str) -> str:
     """A full name as Docker shows it: `nginx:1` for `docker.io/library/nginx:1`."""
     return re.sub(rf'^{re.escape(DOCKER_HUB)}/(library/(?=[^/]*$))?', '', name)
 
@@ -50,7 +50,7 @@ def familiar(name: str) -> str:
 @contextmanager
 def opened(env: Env, registries: Registries, *, quiet: bool = False) -> Iterator[LocalImages]:
     """Open the local images. Each failure of the block becomes a BuildError."""
-    with at(0), caches.opened(env) as cache:
+    with errors_at_line(0), caches.opened(env) as cache:
         try:
             yield LocalImages(cache, registries, Progress(env.clock, quiet=quiet))
         finally:
@@ -62,7 +62,7 @@ def opened(env: Env, registries: Registries, *, quiet: bool = False) -> Iterator
 class LocalImages:
     """The operations on local images. A `text` is a name, an id or the beginning of one."""
 
-    cache: caches.Cache
+    cache: caches.BuildCache
     registries: Registries
     progress: Progress
 
@@ -73,11 +73,11 @@ class LocalImages:
     def find(self, text: str) -> Entry:
         """The image, with the name if the text is one. Raises NoSuchObject."""
         prefix = _ID.fullmatch(text)
-        name = None if prefix and len(prefix[1]) == 64 else reference(text)
+        name = None if prefix and len(prefix[1]) == 64 else parse_image_name(text)
         image = images.find(self.cache, name) if name else None
         if image:
             return Entry(name, image)
-        entries = images.entries(self.cache)
+        entries = images.list_images(self.cache)
         if prefix:
             entries = [entry for entry in entries if entry.image.id.startswith(f'sha256:{prefix[1]}')]
         else:
@@ -91,10 +91,10 @@ class LocalImages:
     def entries_of(self, text: str) -> list[Entry]:
         """An image under each of its names."""
         found = self.find(text)
-        return [entry for entry in images.entries(self.cache) if entry.image.id == found.image.id] or [found]
+        return [entry for entry in images.list_images(self.cache) if entry.image.id == found.image.id] or [found]
 
     def tag(self, text: str, target: str) -> None:
-        name = reference(target)
+        name = parse_image_name(target)
         if name.digest:
             raise BuildError('refusing to create a tag with a digest reference')
         known, image = self.find(text)
@@ -110,7 +110,7 @@ class LocalImages:
             raise BuildError(f'unable to delete {text} (must be forced) - image is referenced in multiple repositories')
         for entry in removed:
             images.forget(self.cache, entry)
-        lines = [f'Untagged: {familiar(entry.name.key)}' for entry in removed if entry.name]
+        lines = [f'Untagged: {short_image_name(entry.name.key)}' for entry in removed if entry.name]
         return [*lines, f'Deleted: {found.image.id}'] if len(removed) == len(every) else lines
 
     def save(self, texts: Sequence[str], out: IO[bytes], platform: str) -> None:
@@ -129,8 +129,8 @@ class LocalImages:
         """The tagged images of a repository; none if the text is no bare repository."""
         return [
             Entry(name, image)
-            for name, image in images.entries(self.cache)
-            if name and name.tag and familiar(name.name) == familiar(repository)
+            for name, image in images.list_images(self.cache)
+            if name and name.tag and short_image_name(name.name) == short_image_name(repository)
         ]
 
     def load(self, source: Path | IO[bytes]) -> list[Entry]:
@@ -142,7 +142,7 @@ class LocalImages:
                 groups.setdefault(archived.names or archived.digest or archived.config_text, []).append(archived)
             for platforms in groups.values():
                 image = images.copied(self.cache, platforms, Platform.own())
-                loaded += [Entry(reference(text), image) for text in platforms[0].names] or [Entry(None, image)]
+                loaded += [Entry(parse_image_name(text), image) for text in platforms[0].names] or [Entry(None, image)]
         for name, image in loaded:
             images.keep(self.cache, image, name)
         return loaded
@@ -161,7 +161,7 @@ class LocalImages:
             raise BuildError('cannot push a digest reference')
         image = images.find(self.cache, name)
         if image is None:
-            raise NoSuchObject(f'An image does not exist locally with the tag: {familiar(str(name))}')
+            raise NoSuchObject(f'An image does not exist locally with the tag: {short_image_name(str(name))}')
         _check_platform(image, platform)
         with self.progress.step(f'pushing {name}'):
             return asyncio.run(self.remote.push(image, name))

@@ -15,7 +15,7 @@ from kcore.env import Env
 from kcore.meta.objects import Obj
 from knode.images.door.registry_settings import Login, dockerconfig, run_helper
 from knode.images.reference import DOCKER_HUB
-from knode.images.registry.manifests import decode, section
+from knode.images.registry.manifests import decode_document, object_at
 from kubeling.build.errors import BuildError
 
 
@@ -46,18 +46,18 @@ def erase(env: Env, host: str) -> None:
     helper = dockerconfig.helper_of(config, host)
     if helper:
         _call(env, [helper, 'erase'], dockerconfig.server_of(host))
-    if _others(config, host) != section(config, 'auths'):
+    if _others(config, host) != object_at(config, 'auths'):
         _write(env, file, config | {'auths': _others(config, host)})
 
 
 def _others(config: Obj, host: str) -> Obj:
-    return {server: entry for server, entry in section(config, 'auths').items() if host_of(server) != host}
+    return {server: entry for server, entry in object_at(config, 'auths').items() if host_of(server) != host}
 
 
 def _read(env: Env) -> tuple[Path, Obj]:
     file = (dockerconfig.user_directory() / 'config.json').resolve()
     text = env.disk.read(file).strip() if file.exists() else b''
-    return file, decode(text or b'{}', f'file {file}')
+    return file, decode_document(text or b'{}', f'file {file}')
 
 
 def _write(env: Env, file: Path, config: Obj) -> None:

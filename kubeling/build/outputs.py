@@ -6,7 +6,7 @@ import os
 import sys
 from dataclasses import dataclass
 
-from kubeling.build.actions import fields, is_true
+from kubeling.build.actions import is_true, parse_key_values
 from kubeling.build.errors import BuildError
 
 STANDARD_OUTPUT = '-'
@@ -54,7 +54,7 @@ class Output:
 def parse(text: str) -> Output:
     """Parse a value of --output. A path alone is an archive if it ends with .tar. Raises BuildError."""
     if '=' in text:
-        given = fields(text)
+        given = parse_key_values(text)
     else:
         given = {'type': 'oci' if text == STANDARD_OUTPUT or text.endswith('.tar') else 'local', 'dest': text}
     if given.get('type') not in TYPES:

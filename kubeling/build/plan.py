@@ -13,13 +13,13 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
-from knode.images.reference import parse
+from knode.images.reference import parse_reference
 from knode.images.registry import manifests
 from knode.node.errors import ImageError
 from kubeling.build import actions, configuration, dockerfile, images
 from kubeling.build.budget import ENTRY, OBJECT, SCANNED_CHAR, Budget
 from kubeling.build.dockerfile import Instruction
-from kubeling.build.errors import BuildError, at
+from kubeling.build.errors import BuildError, errors_at_line
 from kubeling.build.images import Image
 from kubeling.build.platforms import Platform
 from kubeling.build.steps import Context, Copy, Files, Stage, Step
@@ -27,7 +27,7 @@ from kubeling.build.words import expand
 
 STAGES_MAX = 100
 STEPS_MAX = 10_000
-ARCHIVE = 'oci-layout://'
+OCI_LAYOUT_PREFIX = 'oci-layout://'
 """The prefix of a named context that is an image in a directory or an archive."""
 EPOCH = 'SOURCE_DATE_EPOCH'
 PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
@@ -52,7 +52,7 @@ Find = Callable[[str | Path, Platform], Image]
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class PlanRequest:
     """All that the planner needs besides the Dockerfile."""
 
     context: Context
@@ -67,7 +67,7 @@ class Request:
     """Directories, archives and images that replace the stages and images of these names."""
 
 
-def plan(instructions: Sequence[Instruction], request: Request, find: Find) -> list[Stage]:
+def plan_stages(instructions: Sequence[Instruction], request: PlanRequest, find: Find) -> list[Stage]:
     """The stages to build, each after those that it needs. The last is the target. Raises BuildError."""
     return _Planner(instructions, request, find).stages()
 
@@ -75,7 +75,7 @@ def plan(instructions: Sequence[Instruction], request: Request, find: Find) -> l
 class _Planner:
     """Turns the instructions of one Dockerfile into stages."""
 
-    def __init__(self, instructions: Sequence[Instruction], request: Request, find: Find) -> None:
+    def __init__(self, instructions: Sequence[Instruction], request: PlanRequest, find: Find) -> None:
         self._request = request
         self._find = find
         self._budget = Budget()
@@ -111,7 +111,7 @@ class _Planner:
             given |= {side + name: value for name, value in values.items()}
         self._globals = {name: self._request.arguments.get(name, value) for name, value in given.items()}
         for instruction in self._preamble:
-            with at(instruction.line):
+            with errors_at_line(instruction.line):
                 self._declare(instruction, self._globals)
         epoch = self._epoch()
         target = self._stage(index)
@@ -157,7 +157,7 @@ class _Planner:
         if index in self._planned:
             return self._planned[index]
         first, *rest = self._blocks[index]
-        with at(first.line):
+        with errors_at_line(first.line):
             stage = self._begin(index)
             texts = stage.config.pop('OnBuild', ())
             self._budget.spend(sum(OBJECT + ENTRY * len(text) for text in texts))
@@ -170,7 +170,7 @@ class _Planner:
         if self._names[index] in self._request.named:  # a named context replaces the stage
             rest = []
         for instruction in triggers + rest:
-            with at(instruction.line):
+            with errors_at_line(instruction.line):
                 self._count(instruction, stage)
                 origin = partial(self._origin, index)
                 scope = actions.Scope(instruction, stage, origin, self._request.secrets, self._budget)
@@ -246,8 +246,10 @@ class _Planner:
         source = self._replaced(name)
         if isinstance(source, Context):
             stage.steps.append(Step(0, f'COPY --from={name} / /', Copy((Files(source, '/'),), '/')))
-        elif isinstance(source, str) and source.startswith(ARCHIVE):
-            raise BuildError(f'only the command line can name an archive: pass --build-context NAME={ARCHIVE}PATH')
+        elif isinstance(source, str) and source.startswith(OCI_LAYOUT_PREFIX):
+            raise BuildError(
+                f'only the command line can name an archive: pass --build-context NAME={OCI_LAYOUT_PREFIX}PATH'
+            )
         elif source != 'scratch':
             stage.base = image = self._find(source, platform)
             self._budget.spend(len(image.config_text))
@@ -255,7 +257,7 @@ class _Planner:
             if document.get('architecture'):
                 stage.document.pop('variant', None)
             kept = {key: value for key, value in document.items() if key in {'architecture', 'variant', 'author'}}
-            stage.document |= kept | {'config': _checked(manifests.section(document, 'config'))}
+            stage.document |= kept | {'config': _checked(manifests.object_at(document, 'config'))}
             stage.history_bytes = len(images.encode([document.get('history'), document.get('rootfs')]))
         self._planned[name, platform] = stage
         return stage
@@ -267,7 +269,7 @@ class _Planner:
 
 def _full(name: str) -> str:
     try:
-        return str(parse(name))
+        return str(parse_reference(name))
     except ImageError:
         return name
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from knode.images.reference import DOCKER_HUB
-from kubeling.build.cache import Cache
+from kubeling.build.cache import BuildCache
 from kubeling.build.progress import Progress
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ class Registries:
     local_ports: Mapping[str, int] = field(default_factory=dict)
     """The hosts in image names that stand for a port of localhost."""
 
-    def client(self, cache: Cache, progress: Progress) -> Remote:
+    def client(self, cache: BuildCache, progress: Progress) -> Remote:
         from knode.images.door.registry_settings import Hosts  # noqa: PLC0415
         from kubeling.build.remote import Remote  # noqa: PLC0415 — its imports take longer than most rebuilds
 

@@ -41,7 +41,7 @@ from knode.images.registry import manifests
 from knode.images.registry.manifests import Descriptor
 from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
 from kubeling.build import images
-from kubeling.build.cache import MB, Cache, key_of
+from kubeling.build.cache import MB, BuildCache, key_of
 from kubeling.build.errors import BuildError
 from kubeling.build.images import Image, Layer
 from kubeling.build.platforms import Platform
@@ -57,7 +57,7 @@ T = TypeVar('T')
 class Remote:
     """A build's client for image registries and downloads. Methods raise BuildError, ImageError and OSError."""
 
-    cache: Cache
+    cache: BuildCache
     hosts: Hosts
     progress: Progress
     local_ports: Mapping[str, int] = field(default_factory=dict)
@@ -284,7 +284,7 @@ async def _resolve(repository: Repository, name: Reference, platform: Platform) 
     digest = manifests.digest_of(text)
     if name.digest not in {'', digest}:
         raise ImageError(f'the manifest is {digest} instead of {name.digest}')
-    entries = manifests.entries(manifests.decode(text, 'manifest'))
-    chosen = platform.best((Platform.named_in(manifests.section(entry, 'platform')), entry) for entry in entries)
+    entries = manifests.entries(manifests.decode_document(text, 'manifest'))
+    chosen = platform.best((Platform.named_in(manifests.object_at(entry, 'platform')), entry) for entry in entries)
     pinned = replace(name, digest=Descriptor.of(chosen).digest if chosen else digest)
     return replace(await resolve(_ReadAhead(repository, text), pinned, platform.architecture), digest=digest)

@@ -6,7 +6,7 @@ import sys
 from dataclasses import dataclass
 
 from knode.node.linux import userns
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from kubeling.build.errors import BuildError
 from kubeling.build.forms import LayerForm
 from kubeling.build.hints import WITH_RANGE, Advice
@@ -17,7 +17,7 @@ from kubeling.build.runners import Runner
 class BuildSandbox:
     """The means with which a build writes files and runs commands."""
 
-    ids: Ids
+    ids: UserIdMode
     """The user ids of the build's child processes."""
     form: LayerForm
     runner: Runner
@@ -25,11 +25,11 @@ class BuildSandbox:
     @property
     def advice(self) -> Advice:
         """The advice for steps that fail because of these user ids."""
-        return WITH_RANGE if self.ids is Ids.RANGE else {}
+        return WITH_RANGE if self.ids is UserIdMode.RANGE else {}
 
 
-def available_ids() -> Ids:
+def available_ids() -> UserIdMode:
     """The best kind of user ids that this machine gives a build. Raises BuildError."""
     if sys.platform != 'linux':
         raise BuildError('building images needs Linux')
-    return userns.available() or Ids.TRACED
+    return userns.best_user_id_mode() or UserIdMode.TRACED

@@ -13,25 +13,25 @@ import psutil
 
 from kcore.env import Env
 from kubeling.cluster.directory import hints, supervisors
-from kubeling.cluster.directory.faults import WAKE_MEMBER, Fault, FaultFiles, Injected, victims
-from kubeling.cluster.directory.processes import POLL_S, identity, running
+from kubeling.cluster.directory.faults import WAKE_MEMBER, Fault, FaultFiles, InjectedFault, victims
+from kubeling.cluster.directory.processes import POLL_S, pid_file_content, running_process
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.reports.status import component_named
-from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.components import all_components
 from kubeling.cluster.settings.layout import Layout
 
 CONFIRM_S = 60.0
 """The longest wait until a fault holds, or has ended."""
 
 
-class Injector:
+class FaultInjector:
     """Changes the faults of one cluster. Each method raises ClusterError."""
 
     def __init__(self, layout: Layout, env: Env) -> None:
         self.layout = layout
         self.env = env
         self.files = FaultFiles(layout, env)
-        self.members = [c.name for c in everyone(layout) if c.role == 'store']
+        self.members = [c.name for c in all_components(layout) if c.role == 'store']
         if layout.has_peers:
             raise ClusterError('faults work in a cluster of `kctl cluster up` or of three terminals, not of machines.')
         if layout.settings.single_process:
@@ -43,7 +43,9 @@ class Injector:
         if not env.disk.exists(self.files.folder):
             raise ClusterError('this cluster was started by a release without faults; restart it first.')
 
-    async def inject(self, fault: Fault, seconds: float | None = None, *, ends_with_caller: bool = False) -> Injected:
+    async def inject(
+        self, fault: Fault, seconds: float | None = None, *, ends_with_caller: bool = False
+    ) -> InjectedFault:
         """Return once the fault holds. Its victim and its peer may be given by a role, such as `store-leader`."""
         victim, process = await component_named(self.layout, fault.victim, self.env)
         fault = replace(fault, victim=victim)
@@ -52,13 +54,13 @@ class Injector:
             fault = replace(fault, peer=peer)
         self._check(fault)
         try:
-            processes = [identity(process.ppid()).decode()]
+            processes = [pid_file_content(process.ppid()).decode()]
         except psutil.NoSuchProcess:
             raise ClusterError(f'{victim} has just ended.') from None
         if ends_with_caller:
-            processes.append(identity(os.getpid()).decode())
+            processes.append(pid_file_content(os.getpid()).decode())
         until = None if seconds is None else self.env.clock.monotonic() + seconds
-        injected = Injected(self.env.new_uid(), fault, until, processes)
+        injected = InjectedFault(self.env.new_uid(), fault, until, processes)
         with contextlib.ExitStack() as on_error:
             on_error.callback(self.files.remove, injected)
             self.files.add(injected)
@@ -66,14 +68,14 @@ class Injector:
             on_error.pop_all()
         return injected
 
-    async def heal(self, faults: Sequence[Injected]) -> None:
+    async def heal(self, faults: Sequence[InjectedFault]) -> None:
         """End the faults. Returns once their victims run again; they may still have to catch up."""
         for injected in faults:
             self.files.remove(injected)
         await self._until_applied(faults)
 
     def _check(self, fault: Fault) -> None:
-        if fault.victim not in {component.name for component in everyone(self.layout)}:
+        if fault.victim not in {component.name for component in all_components(self.layout)}:
             raise ClusterError(f'{fault.victim} is no component; a supervisor must stay, to heal the faults.')
         if fault.kind in ('freeze', 'kill'):
             return
@@ -85,11 +87,11 @@ class Injector:
         if fault.peer == fault.victim:
             raise ClusterError(f'{fault.victim} has no link to itself.')
 
-    async def _until_applied(self, changed: Sequence[Injected]) -> None:
+    async def _until_applied(self, changed: Sequence[InjectedFault]) -> None:
         for supervisor in supervisors.of(self.layout, self.env).values():
             _wake(supervisor, signal.SIGCHLD)
         for member in self.members:
-            _wake(running(self.layout, member, self.env), WAKE_MEMBER)
+            _wake(running_process(self.layout, member, self.env), WAKE_MEMBER)
         deadline = self.env.clock.monotonic() + CONFIRM_S
         while late := ', '.join(self._behind(changed)):
             if self.env.clock.monotonic() > deadline:
@@ -97,7 +99,7 @@ class Injector:
                 raise ClusterError(f'{late} did not follow the faults within {CONFIRM_S:g} s; see `{status}`.')
             await asyncio.sleep(POLL_S)
 
-    def _behind(self, changed: Sequence[Injected]) -> Iterator[str]:
+    def _behind(self, changed: Sequence[InjectedFault]) -> Iterator[str]:
         """The components that have yet to follow a change of these faults."""
         in_force = self.files.in_force()
         wanted = dict.fromkeys(victims(in_force, 'freeze'), 'frozen') | dict.fromkeys(victims(in_force, 'kill'), 'down')
@@ -112,7 +114,7 @@ class Injector:
 
     def state_of(self, component: str) -> str:
         """`running`, `frozen` or `down`."""
-        process = running(self.layout, component, self.env)
+        process = running_process(self.layout, component, self.env)
         with contextlib.suppress(psutil.NoSuchProcess):
             if process:
                 return 'frozen' if process.status() == psutil.STATUS_STOPPED else 'running'

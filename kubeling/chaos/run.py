@@ -17,20 +17,20 @@ from functools import partial
 
 from kcore import tasks
 from kcore.env import Env
-from kcore.terminal import SIGNALLED
+from kcore.terminal import SIGNAL_EXIT_BASE
 from kstore.client import StoreClient
 from kubeling.chaos.cases import draw_cases, spared
 from kubeling.chaos.churn import HEAL_S, Churn
 from kubeling.chaos.deck import deal
-from kubeling.chaos.injector import Injector
+from kubeling.chaos.injector import FaultInjector
 from kubeling.chaos.report import Report
 from kubeling.chaos.timeline import NO_MEMBER, POLL_S, SILENT_S, Role, Strike, Timeline, longest_gap
 from kubeling.chaos.workload import Workload, workload
-from kubeling.cluster.access.environment import variables
-from kubeling.cluster.directory.faults import Fault, Injected
+from kubeling.cluster.access.environment import child_environment
+from kubeling.cluster.directory.faults import Fault, InjectedFault
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.plan import Plan
-from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.plan import ClusterPlan
+from kubeling.cluster.settings.components import all_components
 
 DURATIONS_S = (2.0, 3.0, 4.0, 6.0, 15.0)
 """How long a fault lasts at least. The last outlasts the timeouts of the store and of its clients."""
@@ -52,10 +52,10 @@ class RunOptions:
     command: Sequence[str]
 
 
-class Run:
+class ChaosRun:
     """One run on a cluster."""
 
-    def __init__(self, injector: Injector, options: RunOptions) -> None:
+    def __init__(self, injector: FaultInjector, options: RunOptions) -> None:
         self._injector = injector
         self._layout = injector.layout
         self._env = injector.env
@@ -115,7 +115,7 @@ class Run:
 
     def _follow_roles(self) -> Iterator[asyncio.Task[None]]:
         for place in range(1, len(self._injector.members) + 1):
-            tls = Plan(self._layout, self._env).store_identity().client
+            tls = ClusterPlan(self._layout, self._env).store_identity().client
             endpoints = [self._layout.address('store', place)]
             connect = partial(StoreClient, endpoints, self._env, tls=tls, deadline_s=SILENT_S, follow_leader=False)
             yield tasks.start_detached('role', self._timeline.follow_role(place, connect))
@@ -125,7 +125,7 @@ class Run:
         await tasks.first(self._has_struck.wait(), self._is_over.wait())
         if self._is_over.is_set():
             return
-        environment = variables(self._layout.kubeconfig)
+        environment = child_environment(self._layout.kubeconfig)
         process = await self._env.processes.spawn(self._options.command, env=environment, stdin=0, stdout=1, stderr=2)
         try:
             await tasks.first(process.wait(), self._signalled.wait())
@@ -134,7 +134,7 @@ class Run:
         finally:
             process.signal(signal.SIGTERM)
         code = await process.wait()
-        self.command_code = code if code >= 0 else SIGNALLED - code
+        self.command_code = code if code >= 0 else SIGNAL_EXIT_BASE - code
         if code and not self.signal:
             self._problems.append(f'the command failed with exit code {self.command_code} {self._circumstances}')
         self._is_over.set()
@@ -165,7 +165,7 @@ class Run:
         healthy = {name: churn for name, churn in work.churns.items() if name != victim}
         place = None if len(faults) == len(places) > 1 else places.get(victim, NO_MEMBER)
         strike = Strike(case, place, place is None or victim in leaders, _now(), _now())
-        injected: list[Injected] = []
+        injected: list[InjectedFault] = []
         title = ''
         scaled_s = None
         try:
@@ -249,7 +249,7 @@ class Run:
 
 
 @contextlib.contextmanager
-def _only_run(injector: Injector) -> Iterator[None]:
+def _only_run(injector: FaultInjector) -> Iterator[None]:
     """Keep other runs out. Their faults together could take the store's majority."""
     with (injector.files.folder / 'run.lock').open('wb') as lock:
         try:
@@ -259,12 +259,12 @@ def _only_run(injector: Injector) -> Iterator[None]:
         yield
 
 
-def _require_whole(injector: Injector) -> None:
+def _require_whole(injector: FaultInjector) -> None:
     if {'controllers', 'scheduler'} & set(injector.layout.settings.without):
         raise ClusterError('a run needs the controllers and the scheduler.')
     if faults := injector.files.sentences():
         raise ClusterError(f'{faults[0]}; run `kctl chaos heal` first.')
-    for component in everyone(injector.layout):
+    for component in all_components(injector.layout):
         state = injector.state_of(component.name)
         if state != 'running':
             raise ClusterError(f'{component.name} is {state}, and a run needs a whole cluster.')

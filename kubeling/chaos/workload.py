@@ -18,7 +18,7 @@ from kcore.meta.objects import Obj, name_of
 from kubeling.chaos.cases import LARGE_BYTES
 from kubeling.chaos.churn import Churn, deployment, judge_watches
 from kubeling.chaos.timeline import Timeline
-from kubeling.cluster.settings.layout import Layout, join
+from kubeling.cluster.settings.layout import Layout, host_and_port
 
 LABEL = 'kubeling.dev/chaos'
 WRITE_PAUSE_S = 0.1
@@ -96,7 +96,7 @@ async def workload(layout: Layout, env: Env, timeline: Timeline) -> AsyncIterato
         stack.push_async_callback(_remove_namespaces, any_server)
         churns = {}
         for n in range(1, servers + 1):
-            one_server = replace(config, servers=(f'https://{join(layout.address("api", n))}',), origin=None)
+            one_server = replace(config, servers=(f'https://{host_and_port(layout.address("api", n))}',), origin=None)
             client = await stack.enter_async_context(Client(one_server, env, user_agent='chaos'))
             churn = churns[f'api-{n}'] = Churn(client, namespace, timeline.writes.append, WRITE_PAUSE_S)
             stack.push_async_callback(tasks.stop, tasks.start_detached('watch', churn.watch()))

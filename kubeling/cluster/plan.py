@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlencode, urlsplit
 
 from kcore.contracts import simulation
-from kcore.contracts.clusterdns import DOMAIN
+from kcore.contracts.clusterdns import CLUSTER_DOMAIN
 from kcore.contracts.private import api_address, node_capacity, pod_address
 from kcore.contracts.registry import NAMES_FOLDER
 from kcore.contracts.users import NODE_USER, NODES_GROUP
@@ -21,9 +21,17 @@ from kcore.ip import ip_ranges, join_address
 from kcore.network.tls import Identity
 from kubeling.cluster.directory import intact
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS, Leaf, kubeconfig, namespaces_in
-from kubeling.cluster.settings.components import Component, everyone, name_of
-from kubeling.cluster.settings.layout import DNS_PORT, HEALTHZ_PORT, KIND_API_PORT, LOCALHOST, Layout, Role, join
+from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS, LeafCertificate, kubeconfig, namespaces_in
+from kubeling.cluster.settings.components import Component, all_components, name_of
+from kubeling.cluster.settings.layout import (
+    DNS_PORT,
+    HEALTHZ_PORT,
+    KIND_API_PORT,
+    LOCALHOST,
+    Layout,
+    Role,
+    host_and_port,
+)
 from kubeling.cluster.settings.model import OWN_ADDRESS, PRIVATE, ClusterSettings
 from kubeling.cluster.settings.systems import IS_LINUX
 
@@ -31,19 +39,19 @@ if TYPE_CHECKING:
     from kubeling.cluster.pki.certificates import Authority
 
 SYSTEM_MASTERS = 'system:masters'
-ADMIN = Leaf('admin', 'kubernetes-admin', (SYSTEM_MASTERS,))
-MANAGER = Leaf('controller-manager', 'system:kube-controller-manager')
-SCHEDULER = Leaf('scheduler', 'system:kube-scheduler')
-INGRESS = Leaf('ingress', 'kubeling:ingress')
-SIMULATOR = Leaf('simulator', simulation.USER)
-KUBELET_CLIENT = Leaf('kube-apiserver-kubelet-client', 'kube-apiserver-kubelet-client', (SYSTEM_MASTERS,))
-FRONT_PROXY = Leaf('front-proxy-client', 'front-proxy-client')
+ADMIN = LeafCertificate('admin', 'kubernetes-admin', (SYSTEM_MASTERS,))
+MANAGER = LeafCertificate('controller-manager', 'system:kube-controller-manager')
+SCHEDULER = LeafCertificate('scheduler', 'system:kube-scheduler')
+INGRESS = LeafCertificate('ingress', 'kubeling:ingress')
+SIMULATOR = LeafCertificate('simulator', simulation.SIMULATOR_USER)
+KUBELET_CLIENT = LeafCertificate('kube-apiserver-kubelet-client', 'kube-apiserver-kubelet-client', (SYSTEM_MASTERS,))
+FRONT_PROXY = LeafCertificate('front-proxy-client', 'front-proxy-client')
 TOKEN_KEY = 'sa'  # noqa: S105 — a name
 """Name of the key file of service account tokens."""
 SECRET_KEYS = 'encryption.keys'  # noqa: S105 — a name
 """Name of the file of keys that seal Secrets at rest."""
 LOGINS_FILE = 'registry-logins.json'
-STORE_CLIENT = Leaf('kube-apiserver-store-client', 'kube-apiserver-store-client')
+STORE_CLIENT = LeafCertificate('kube-apiserver-store-client', 'kube-apiserver-store-client')
 CERTIFIED_NODES = 256
 """The most podCIDRs of a family that a node's certificate covers."""
 SHUTDOWN_GRACE_S = 5.0
@@ -56,7 +64,7 @@ def _sharing_flags(layout: Layout, n: int) -> dict[str, str]:
     With `--api-processes` each has its own audit log, or they would rotate each other's away.
     """
     if layout.in_terminals:
-        return {'common-listen': join(layout.common_api)}
+        return {'common-listen': host_and_port(layout.common_api)}
     if not layout.settings.shared_api_port:
         return {}
     flags = {'permit-port-sharing': ''}
@@ -107,9 +115,9 @@ def _linux_flags(layout: Layout, n: int) -> dict[str, str]:
         return {}
     return {
         'pod-manifest-path': str(layout.manifests(n)),
-        'healthz-listen': join((layout.node_address(n), layout.agent_port(HEALTHZ_PORT))),
+        'healthz-listen': host_and_port((layout.node_address(n), layout.agent_port(HEALTHZ_PORT))),
         'cluster-dns': layout.cluster_dns,
-        'dns-listen': join((layout.node_address(n), layout.agent_port(DNS_PORT))),
+        'dns-listen': host_and_port((layout.node_address(n), layout.agent_port(DNS_PORT))),
     }
 
 
@@ -132,7 +140,7 @@ def arguments(flags: Mapping[str, str]) -> tuple[str, ...]:
 
 
 def _domain_flag(settings: ClusterSettings) -> dict[str, str]:
-    return {'cluster-domain': settings.cluster_domain} if settings.cluster_domain != DOMAIN else {}
+    return {'cluster-domain': settings.cluster_domain} if settings.cluster_domain != CLUSTER_DOMAIN else {}
 
 
 def _devices_flag(settings: ClusterSettings) -> dict[str, str]:
@@ -157,7 +165,7 @@ def _listeners(layout: Layout) -> Iterator[tuple[str, int]]:
     """Where the components besides the node agents listen."""
     if layout.in_terminals:
         yield layout.common_api
-    for component in everyone(layout):
+    for component in all_components(layout):
         if component.role != 'node' and layout.listens(component.role):
             yield layout.address(component.role, component.number)
         if component.role == 'store':
@@ -176,7 +184,7 @@ def _simulator_flags(lay: Layout, n: int) -> dict[str, str]:
     }
 
 
-def _node_leaf(lay: Layout, n: int) -> Leaf:
+def _node_leaf(lay: Layout, n: int) -> LeafCertificate:
     """The certificate of a node. A private one is certified for the first address of every possible podCIDR."""
     name = lay.node_name(n)
     inside = [
@@ -184,7 +192,9 @@ def _node_leaf(lay: Layout, n: int) -> Leaf:
         for pods in (ip_ranges(lay.cluster_cidr) if lay.settings.is_private else ())
         for node in range(min(node_capacity(pods), CERTIFIED_NODES))
     ]
-    return Leaf(name_of('node', n), NODE_USER + name, (NODES_GROUP,), (name, lay.address('node', n)[0], *inside))
+    return LeafCertificate(
+        name_of('node', n), NODE_USER + name, (NODES_GROUP,), (name, lay.address('node', n)[0], *inside)
+    )
 
 
 def _api_names(lay: Layout) -> tuple[str, ...]:
@@ -202,7 +212,7 @@ def _open_authority(folder: Path, env: Env, **names: str) -> Authority:
     return Authority(folder, env, **names)
 
 
-class Plan:
+class ClusterPlan:
     """Makes the certificates and kubeconfigs of a layout and the components' flags."""
 
     _keys: tuple[str, ...] = ('ca.crt', 'ca.key', f'{TOKEN_KEY}.key', SECRET_KEYS)
@@ -259,13 +269,13 @@ class Plan:
         for leaf in self._clients():
             self._write_kubeconfig(leaf)
 
-    def _clients(self) -> tuple[Leaf, ...]:
+    def _clients(self) -> tuple[LeafCertificate, ...]:
         """Components that are clients of the API."""
         simulator = (SIMULATOR,) if self._layout.simulators else ()
         nodes = (_node_leaf(self._layout, n) for n in range(1, self._layout.settings.nodes + 1))
         return MANAGER, SCHEDULER, INGRESS, *simulator, *nodes
 
-    def _leaves(self) -> Iterator[tuple[Authority, Leaf]]:
+    def _leaves(self) -> Iterator[tuple[Authority, LeafCertificate]]:
         for leaf in (ADMIN, *self._clients(), KUBELET_CLIENT):
             yield self._authority, leaf
         for n in range(1, self._layout.settings.apis + 1):
@@ -319,7 +329,7 @@ class Plan:
         # One machine of several reports its shutdown, so that the others replace its pods at once. When the whole
         # cluster stops, no node is left to replace them.
         more = {} if machine is None else {'node': ('--shutdown-grace-period-s', f'{SHUTDOWN_GRACE_S:g}')}
-        wanted = [c for c in everyone(self._layout) if machine in (None, c.number)]
+        wanted = [c for c in all_components(self._layout) if machine in (None, c.number)]
         return [replace(c, flags=(*self._flags(c.role, c.number), *more.get(c.role, ()))) for c in wanted]
 
     def again(self, component: Component) -> Component:
@@ -350,14 +360,14 @@ class Plan:
     def _store_flags(self, n: int) -> dict[str, str]:
         lay = self._layout
         certificate, key = self._store_authority.ensure(self._store(n))
-        peers = (f'{member}={join(address)}' for member, address in self.members().items())
+        peers = (f'{member}={host_and_port(address)}' for member, address in self.members().items())
         replacement = {} if lay.member(n) == n else {'join': ''}
         return {
             'id': str(lay.member(n)),
             'data-dir': str(lay.store_data(n)),
-            'listen': join(lay.address('store', n)),
+            'listen': host_and_port(lay.address('store', n)),
             'peers': ','.join(peers),
-            'http': join(lay.store_http(n)),
+            'http': host_and_port(lay.store_http(n)),
             'tls-cert': str(certificate),
             'tls-key': str(key),
             'tls-ca': str(self._store_authority.file),
@@ -378,7 +388,7 @@ class Plan:
 
     def store_url(self) -> str:
         """The storage URL of the built-in store."""
-        members = map(join, self.members().values())
+        members = map(host_and_port, self.members().values())
         credentials = dict(zip(('ca', 'cert', 'key'), self.store_credentials(), strict=True))
         return f'kstore://{",".join(members)}?{urlencode(credentials)}'
 
@@ -394,7 +404,7 @@ class Plan:
         certificate, key = self._authority.ensure(self._api(n))
         kubelet_certificate, kubelet_key = self._authority.ensure(KUBELET_CLIENT)
         return {
-            'listen': join(lay.address('api', n)),
+            'listen': host_and_port(lay.address('api', n)),
             'storage': self._storage_url(),
             'tls-cert': str(certificate),
             'tls-key': str(key),
@@ -424,7 +434,7 @@ class Plan:
             'scheduler-kubeconfig': str(lay.pki / f'{SCHEDULER.name}.kubeconfig'),
             'ingress-kubeconfig': str(lay.pki / f'{INGRESS.name}.kubeconfig'),
             'identity': name_of('manager', n),
-            'http': join(lay.address('manager', n)),
+            'http': host_and_port(lay.address('manager', n)),
             'cluster-cidr': lay.cluster_cidr,
             'load-balancer-cidr': lay.cidr('load balancers'),
             'policy-dir': str(lay.data / 'run' / 'policies'),
@@ -446,7 +456,7 @@ class Plan:
             'name': lay.node_name(n),
             'kubeconfig': str(lay.pki / f'{name}.kubeconfig'),
             'data-dir': str(lay.data / name),
-            'listen': join(lay.address('node', n)),
+            'listen': host_and_port(lay.address('node', n)),
             'tls-cert': str(certificate),
             'tls-key': str(key),
             'client-ca': self._ca,
@@ -456,7 +466,7 @@ class Plan:
             **node_flags(lay.settings),
             **_kind_flags(lay, n),
             **_programs_flag(lay),
-            'reserved-addresses': ','.join(dict.fromkeys(map(join, _listeners(lay)))),
+            'reserved-addresses': ','.join(dict.fromkeys(map(host_and_port, _listeners(lay)))),
             'image-dir': str(lay.data / 'images'),
             **({'registry-port': str(lay.address('registry', 1)[1])} if lay.settings.registry else {}),
             **({'registry-names': str(lay.data.parent / NAMES_FOLDER)} if lay.settings.node_names else {}),
@@ -467,11 +477,13 @@ class Plan:
     def _node_pair(self, n: int) -> tuple[Path, Path]:
         return self._authority.ensure(_node_leaf(self._layout, n))
 
-    def _api(self, n: int) -> Leaf:
-        return Leaf(name_of('api', n), 'kube-apiserver', serves=_api_names(self._layout))
+    def _api(self, n: int) -> LeafCertificate:
+        return LeafCertificate(name_of('api', n), 'kube-apiserver', serves=_api_names(self._layout))
 
-    def _store(self, n: int) -> Leaf:
-        return Leaf(name_of('store', n), name_of('store', n), serves=('localhost', self._layout.address('store', n)[0]))
+    def _store(self, n: int) -> LeafCertificate:
+        return LeafCertificate(
+            name_of('store', n), name_of('store', n), serves=('localhost', self._layout.address('store', n)[0])
+        )
 
     def _admin_urls(self) -> list[str]:
         return self._layout.user_urls()
@@ -479,13 +491,13 @@ class Plan:
     def personal_kubeconfig(self, user: str) -> bytes:
         """An administrator's kubeconfig, with a new certificate that is not tied to any server."""
         authority = _open_authority(self._pki, self._env)
-        pair = authority.issue(Leaf(user, user, (SYSTEM_MASTERS,)))
+        pair = authority.issue(LeafCertificate(user, user, (SYSTEM_MASTERS,)))
         return kubeconfig(self._public_urls(), authority.certificate_pem, *pair, user, name=self._layout.context)
 
     def _public_urls(self) -> list[str]:
         return self._admin_urls()
 
-    def _write_kubeconfig(self, leaf: Leaf, *, people: bool = False) -> None:
+    def _write_kubeconfig(self, leaf: LeafCertificate, *, people: bool = False) -> None:
         lay = self._layout
         disk = self._env.disk
         certificate, key = self._authority.ensure(leaf, anew=self._anew)

@@ -13,7 +13,7 @@ from dataclasses import asdict
 from functools import partial
 
 from kcore.env import Env
-from kcore.features.choice import INHERITED, Choice, RequestedChoice, load, request_file
+from kcore.features.choice import INHERITED_RELEASE, ReleaseChoice, RequestedChoice, load, request_file
 from kcore.features.gates import parse_setting, removal_warnings
 from kcore.statefile import write_state
 from kcore.tasks import BadSetting
@@ -21,15 +21,15 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
 
 
-def known(layout: Layout, env: Env) -> Choice | None:
+def known(layout: Layout, env: Env) -> ReleaseChoice | None:
     """The Kubernetes release and gates that the cluster served last.
 
     None if no API server of this Kubeling has run on these data.
     """
     settings = layout.settings
     if settings.is_upstream:
-        return Choice(settings.upstream_version, settings.upstream_gates, settings.upstream_apis)
-    return load(env.disk, layout.release_file, Choice)
+        return ReleaseChoice(settings.upstream_version, settings.upstream_gates, settings.upstream_apis)
+    return load(env.disk, layout.release_file, ReleaseChoice)
 
 
 def warnings(layout: Layout, env: Env) -> list[str]:
@@ -38,7 +38,7 @@ def warnings(layout: Layout, env: Env) -> list[str]:
     return [f'{text}.' for text in removal_warnings(choice.release, choice.feature_gates)] if choice else []
 
 
-def checked(layout: Layout, requested: RequestedChoice, env: Env, *, new: bool) -> Choice | None:
+def checked(layout: Layout, requested: RequestedChoice, env: Env, *, new: bool) -> ReleaseChoice | None:
     """Check a requested change of release, gates or APIs, and return its result; None if only the store can tell.
 
     Raises ClusterError.
@@ -47,9 +47,9 @@ def checked(layout: Layout, requested: RequestedChoice, env: Env, *, new: bool) 
         return known(layout, env)
     try:
         if new:
-            choice = Choice.of(requested)
+            choice = ReleaseChoice.of(requested)
         elif (before := known(layout, env)) or requested.release:
-            choice = (before or INHERITED).after(requested)
+            choice = (before or INHERITED_RELEASE).after(requested)
         else:
             for setting in requested.feature_gates or ():
                 parse_setting(setting)
@@ -63,11 +63,11 @@ def checked(layout: Layout, requested: RequestedChoice, env: Env, *, new: bool) 
     return choice
 
 
-def _check_apis(choice: Choice) -> None:
-    from kapi.release.apis import served  # noqa: PLC0415
+def _check_apis(choice: ReleaseChoice) -> None:
+    from kapi.release.apis import served_kinds  # noqa: PLC0415
 
     try:
-        served(choice)
+        served_kinds(choice)
     except BadSetting as e:
         raise ClusterError(f'{e}.') from None
 
@@ -89,7 +89,7 @@ def leave(layout: Layout, requested: RequestedChoice, env: Env, *, new: bool) ->
 
 def require_served(layout: Layout, requested: RequestedChoice, env: Env) -> None:
     """Raise ClusterError if the request would change a running cluster."""
-    served = known(layout, env) or INHERITED
+    served = known(layout, env) or INHERITED_RELEASE
     if requested and checked(layout, requested, env, new=False) != served:
         raise ClusterError(
             f'the cluster in {layout.data} already runs {served}; `kctl upgrade` with these options changes that.'

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from pathlib import Path
 
-DIRECTORY = Path('.kubeling-findings')
-CHANGES = 60
+FINDINGS_DIRECTORY = Path('.kubeling-findings')
+DEFAULT_CHANGES = 60
 
 
 class FaultKind(StrEnum):
@@ -25,7 +25,7 @@ class FaultKind(StrEnum):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Options:
+class SearchOptions:
     """What to test, and for how long."""
 
     command: Sequence[str]
@@ -41,7 +41,7 @@ class Options:
     pods: Mapping[str, str] = field(default_factory=dict)
     """The script of the pods that the operator creates, such as `{'ready': 'false'}`."""
     faults: Sequence[FaultKind] = tuple(FaultKind)
-    changes: int = CHANGES
+    changes: int = DEFAULT_CHANGES
     """The most changes of fields that are tried. A scenario with steps gets none."""
     undisturbed: int = 0
     """If positive, inject no fault, and judge this many further undisturbed runs as if they had one."""
@@ -53,5 +53,5 @@ class Options:
     controllers: Sequence[str] = ('*',)
     """The built-in controllers that run, such as `('*', '-deployment')`."""
     seed: int = 0
-    directory: Path = DIRECTORY
+    directory: Path = FINDINGS_DIRECTORY
     """Where each finding is stored for its replay."""

@@ -17,7 +17,7 @@ from kubeling.finder.judging.records import Effect, Record
 from kubeling.finder.judging.undisturbed import effects_of
 from kubeling.finder.judging.verdicts import obstacle_of
 from kubeling.finder.model import Variation
-from kubeling.finder.options import DIRECTORY
+from kubeling.finder.options import FINDINGS_DIRECTORY
 from kubeling.finder.results import Progress, Result, Verdict
 from kubeling.finder.running.actions import StepRefused
 from kubeling.finder.running.first_run import FirstRun, run_first
@@ -34,7 +34,7 @@ TRIES = 3
 
 
 def replay(
-    finding: str, command: Sequence[str], directory: Path = DIRECTORY, on_progress: OnProgress | None = None
+    finding: str, command: Sequence[str], directory: Path = FINDINGS_DIRECTORY, on_progress: OnProgress | None = None
 ) -> Result:
     """Repeat a finding of an earlier search. A file never decides which program runs. Raises UsageError."""
     clock = Env.real().clock

@@ -27,7 +27,7 @@ from kubeling.finder.judging.records import LASTING, Record, Stall, joined
 from kubeling.finder.judging.undisturbed import effects_of
 from kubeling.finder.judging.verdicts import Obstacle, lack_of, last_output, obstacle_of, verdict_of
 from kubeling.finder.model import RunPlan, Setup, Step
-from kubeling.finder.options import Options
+from kubeling.finder.options import SearchOptions
 from kubeling.finder.results import Finding, Phase, Progress, Result, Severity, Trial, Verdict
 from kubeling.finder.rights import entitle
 from kubeling.finder.running.cluster import NotInstalled
@@ -45,7 +45,7 @@ UNDISTURBED_RUNS = 3
 OnProgress = Callable[[Progress], None]
 
 
-def find(options: Options, on_progress: OnProgress | None = None) -> Result:
+def find(options: SearchOptions, on_progress: OnProgress | None = None) -> Result:
     """Search for the bugs of an operator. Raises UsageError.
 
     It blocks, and forks its workers. At Ctrl-C it returns what it has found so far.
@@ -67,7 +67,7 @@ def require_program(command: Sequence[str]) -> None:
 
 
 class _Search:
-    def __init__(self, options: Options, on_progress: OnProgress | None) -> None:
+    def __init__(self, options: SearchOptions, on_progress: OnProgress | None) -> None:
         self._options = options
         self._on_progress = on_progress
         self._clock = Env.real().clock

@@ -7,10 +7,10 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 
-from kubeling.guard.own import VARIABLE, OwnCluster, default_kubeconfig
+from kubeling.guard.own import GUARD_VARIABLE, OwnCluster, default_kubeconfig
 
 STARTUP = str(Path(__file__).with_name('startup'))
-NAMES = (VARIABLE, 'PYTHONPATH')
+NAMES = (GUARD_VARIABLE, 'PYTHONPATH')
 """The variables that carry the guard."""
 _REPORT_AND_FAIL = 'echo "$1" >> "$2"; echo "Kubeling refused $1" >&2; exit 1'
 
@@ -19,11 +19,11 @@ def with_guard(environment: Mapping[str, str], own: OwnCluster) -> dict[str, str
     """An environment in which Python refuses the user's own cluster."""
     plain = without_guard(environment)
     path = os.pathsep.join(filter(None, (STARTUP, plain.get('PYTHONPATH'))))
-    return plain | {VARIABLE: own.to_json(), 'PYTHONPATH': path}
+    return plain | {GUARD_VARIABLE: own.to_json(), 'PYTHONPATH': path}
 
 
 def without_guard(environment: Mapping[str, str]) -> dict[str, str]:
-    plain = {name: value for name, value in environment.items() if name != VARIABLE}
+    plain = {name: value for name, value in environment.items() if name != GUARD_VARIABLE}
     folders = plain.get('PYTHONPATH', '').split(os.pathsep)
     if folders == [STARTUP]:
         del plain['PYTHONPATH']

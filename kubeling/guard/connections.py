@@ -17,7 +17,7 @@ import sys
 from collections.abc import Callable, Mapping
 from typing import Any, NoReturn
 
-from .own import ALLOW, Endpoint, OwnCluster, is_on_this_machine, normal_host
+from .own import ALLOW_VARIABLE, Endpoint, OwnCluster, is_on_this_machine, normal_host
 
 _WRAPPERS = '_kubeling_wrappers'
 
@@ -58,7 +58,7 @@ class Guard:
         is_one_word = isinstance(arguments, (str, bytes, os.PathLike))
         argv = [os.fsdecode(word) for word in ([arguments] if is_one_word else arguments)]
         named = self.own.named_by(
-            argv, decoded(os.environ if environment is None else environment), os.fsdecode(cwd or '')
+            argv, environment_as_text(os.environ if environment is None else environment), os.fsdecode(cwd or '')
         )
         if named:
             self._refuse(f'the command {os.path.basename(argv[0].split()[0])} with {named}')
@@ -68,7 +68,7 @@ Current = Callable[[], 'Guard | None']
 """Returns the guard that applies to the calling thread."""
 
 
-def decoded(environment: Mapping[Any, Any]) -> dict[str, str]:
+def environment_as_text(environment: Mapping[Any, Any]) -> dict[str, str]:
     """An environment as text. `subprocess` also takes bytes and paths."""
     return {os.fsdecode(name): os.fsdecode(value) for name, value in environment.items()}
 
@@ -88,7 +88,7 @@ def wrap(owner: object, name: str, wrapper: Callable[..., Any]) -> None:
     setattr(owner, name, call)
 
 
-class Hooks:
+class GuardHooks:
     """Shows the connections and commands of this process to the current guard. Python cannot remove an audit hook."""
 
     def __init__(self, current: Current) -> None:
@@ -111,7 +111,7 @@ class Hooks:
 
     def _guard(self) -> Guard | None:
         guard = self._current()
-        return None if guard is None or os.environ.get(ALLOW) else guard
+        return None if guard is None or os.environ.get(ALLOW_VARIABLE) else guard
 
     def wrap_libraries(self) -> None:
         """Wrap the libraries that have been imported. Importing them here would slow down every child process."""

@@ -13,7 +13,7 @@ from kclient.servers import EXTENSION
 from kcore import goyaml
 from kcore.ip import join_address
 from kubeling.guard.own import (
-    VARIABLE,
+    GUARD_VARIABLE,
     Endpoint,
     OwnCluster,
     default_kubeconfig,
@@ -30,7 +30,7 @@ _SERVER_LINE = re.compile(rb'server["\']?\s*:\s*["\']?([\x21\x23-\x26\x28-\x2b\x
 
 def find_own_cluster(*environments: Mapping[str, str]) -> OwnCluster:
     """All servers that a client finds in one of these environments, or in the default kubeconfig."""
-    found = [OwnCluster.from_json(one[VARIABLE]) for one in environments if one.get(VARIABLE)]
+    found = [OwnCluster.from_json(one[GUARD_VARIABLE]) for one in environments if one.get(GUARD_VARIABLE)]
     for environment in environments:
         for path in dict.fromkeys([default_kubeconfig(environment), *kubeconfig_files(environment)]):
             servers = servers_in(path)

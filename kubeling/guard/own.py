@@ -11,9 +11,9 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-VARIABLE = 'KUBELING_GUARD'
+GUARD_VARIABLE = 'KUBELING_GUARD'
 """The variable that gives a child process an `OwnCluster`."""
-ALLOW = 'KUBELING_ALLOW_OWN_CLUSTER'
+ALLOW_VARIABLE = 'KUBELING_ALLOW_OWN_CLUSTER'
 """The variable that turns the guard off."""
 LOCALHOST = 'localhost'
 _SAME_AS_LOCALHOST = {'127.0.0.1', '::1', '0.0.0.0', '::'}  # noqa: S104 — as a destination it means localhost

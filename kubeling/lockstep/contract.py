@@ -7,19 +7,19 @@ import signal
 from collections.abc import Callable, Sequence
 from typing import Literal, NamedTuple
 
-NS = 10**9
+NS_PER_SECOND = 10**9
 API_HOST = '127.255.0.1'
 """The address under which a pod knows the API server."""
-WAKE = signal.SIGUSR1
+WAKE_SIGNAL = signal.SIGUSR1
 """The signal by which the test tells the monitor that a deadline has come."""
 
-NOW = 0
+NOW_SLOT = 0
 """The cluster's monotonic time. The test writes it."""
 LAST_READING = 1
 """The latest monotonic time that the command has read. Each reading is READING_NS after the one before, or later."""
 WALL_OFFSET = 2
 """The wall time minus the monotonic time. The test writes it."""
-DEADLINE = 3
+DEADLINE_SLOT = 3
 """The earliest time at which a wait of the command ends, or NEVER. The monitor writes it."""
 NEVER = 1 << 62
 READING_NS = 1_000
@@ -45,7 +45,7 @@ Topic = Literal[
 Report = Callable[[Topic, object], None]
 
 
-class Plan(NamedTuple):
+class MonitorPlan(NamedTuple):
     """What a monitor runs."""
 
     argv: list[str]
@@ -70,11 +70,11 @@ class SharedMemory:
         self.descriptor = descriptor
         self.bytes = mmap.mmap(descriptor, MEMORY_BYTES)
         self.clock = memoryview(self.bytes).cast('q')
-        """Times in nanoseconds, at the indexes NOW, LAST_READING, WALL_OFFSET and DEADLINE."""
+        """Times in nanoseconds, at the indexes NOW_SLOT, LAST_READING, WALL_OFFSET and DEADLINE_SLOT."""
 
     def time(self) -> int:
         """The command's monotonic time."""
-        return max(self.clock[NOW], self.clock[LAST_READING])
+        return max(self.clock[NOW_SLOT], self.clock[LAST_READING])
 
     def close(self) -> None:
         self.clock.release()

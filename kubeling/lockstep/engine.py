@@ -6,25 +6,25 @@ import errno
 import itertools
 
 from kcore.tracing import seccomp
-from kcore.tracing.answers import AGAIN, PROCEED, Steps
-from kcore.tracing.engine import Engine, kill
-from kcore.tracing.stops import Stops
-from kcore.tracing.syscalls import NUMBERS
+from kcore.tracing.answers import PROCEED, RESTART_CALL, Steps
+from kcore.tracing.engine import TracingEngine, kill
+from kcore.tracing.stops import CallStops
+from kcore.tracing.syscalls import SYSCALL_NUMBERS
 from kcore.tracing.system import has_handler, status_field
 from kcore.tracing.thread import Memory
 from knode.node.linux import host
 from kubeling.lockstep import programs
-from kubeling.lockstep.contract import Plan, Report, SharedMemory
+from kubeling.lockstep.contract import MonitorPlan, Report, SharedMemory
 from kubeling.lockstep.files import Files
 from kubeling.lockstep.network import Network
 from kubeling.lockstep.threads import CommandThread
 from kubeling.lockstep.waits import Waits
 
 
-class CommandEngine(Engine[CommandThread]):
+class CommandEngine(TracingEngine[CommandThread]):
     """Traces one command with all its processes."""
 
-    def __init__(self, plan: Plan, memory: SharedMemory, report: Report) -> None:
+    def __init__(self, plan: MonitorPlan, memory: SharedMemory, report: Report) -> None:
         self.status: int | None = None
         """The status of the command's first process, once that has ended."""
         self._first = 0
@@ -40,16 +40,18 @@ class CommandEngine(Engine[CommandThread]):
         if plan.virtual:
             self._calls |= self.waits.calls
             self._rules += self.waits.rules()
-        self._table = {NUMBERS[name]: (name, handler) for name, handler in self._calls.items() if name in NUMBERS}
+        self._table = {
+            SYSCALL_NUMBERS[name]: (name, handler) for name, handler in self._calls.items() if name in SYSCALL_NUMBERS
+        }
         # Until its exec, the first process runs the monitor's code, and looks for the command on the machine.
-        super().__init__(Stops(dict.fromkeys(self._table, ('', lambda _: PROCEED))), {})
+        super().__init__(CallStops(dict.fromkeys(self._table, ('', lambda _: PROCEED))), {})
 
     def filter_calls(self) -> None:
         """Let the calling process stop at the calls that have a handler. Raises OSError."""
-        unseen = seccomp.answer(['io_uring_setup'], seccomp.ERRNO | errno.ENOSYS)  # its work would pass no filter
-        handled = seccomp.answer(self._calls, seccomp.TRACE)
+        unseen = seccomp.filter_rule(['io_uring_setup'], seccomp.ERRNO | errno.ENOSYS)  # its work would pass no filter
+        handled = seccomp.filter_rule(self._calls, seccomp.TRACE)
         host.prctl(host.PR_SET_NO_NEW_PRIVS, 1)
-        seccomp.install(seccomp.program(*self._rules, unseen, handled, foreign=seccomp.ALLOW))
+        seccomp.install(seccomp.build_filter(*self._rules, unseen, handled, foreign=seccomp.ALLOW))
 
     def admit(self, pid: int) -> None:
         """Trace the command's first process. Raises OSError."""
@@ -80,7 +82,7 @@ class CommandEngine(Engine[CommandThread]):
             yield from mapping
         except OSError as e:
             self._give_up(t, e)
-        return AGAIN
+        return RESTART_CALL
 
     def _give_up(self, t: CommandThread, error: OSError) -> None:
         t.load()  # raises ProcessLookupError if the error only means that it has been killed

@@ -11,12 +11,12 @@ import signal
 import sys
 from typing import TYPE_CHECKING, NoReturn
 
-from kubeling.lockstep.contract import WAKE, Plan, SharedMemory, Topic
+from kubeling.lockstep.contract import WAKE_SIGNAL, MonitorPlan, SharedMemory, Topic
 
 if TYPE_CHECKING:
     from kubeling.lockstep.engine import CommandEngine
 
-_SIGNALS = (signal.SIGCHLD, signal.SIGIO, WAKE)
+_SIGNALS = (signal.SIGCHLD, signal.SIGIO, WAKE_SIGNAL)
 _NOT_STARTED = 127
 
 
@@ -29,7 +29,7 @@ class Monitor:
         for descriptor in (channel, shared):
             os.set_inheritable(descriptor, False)
         with open(shared, 'rb', closefd=False) as file:
-            self._plan = Plan(*json.load(file))
+            self._plan = MonitorPlan(*json.load(file))
         self._engine: CommandEngine | None = None
         refusal = _refusal()
         if refusal:
@@ -110,7 +110,7 @@ def _refusal() -> str:
 
     if not os.path.exists('/proc/self/personality'):  # gVisor counts CPU in ticks, too coarsely to tell who sleeps
         return 'this kernel only imitates Linux'
-    return probe.refusal()
+    return probe.why_not_traceable()
 
 
 def main() -> NoReturn:

@@ -12,11 +12,11 @@ import struct
 
 from kcore.ip import IPV6, Family, join_address
 from kcore.tracing import seccomp
-from kcore.tracing.answers import PROCEED, Answer, Injected, Steps
+from kcore.tracing.answers import PROCEED, Answer, InjectedCall, Steps
 from kcore.tracing.system import UTS_FIELD_BYTES
 from knode.node.linux import sockaddr
 from knode.node.linux.loopback import Endpoint
-from kubeling.lockstep.contract import API_HOST, Plan, Report
+from kubeling.lockstep.contract import API_HOST, MonitorPlan, Report
 from kubeling.lockstep.threads import CommandThread, Handler
 
 _LOCALHOST = '127.0.0.1'
@@ -33,7 +33,7 @@ _MESSAGE_NAME = struct.Struct('Qi')
 class Network:
     """The command's sockets. Without a pod they are only reported."""
 
-    def __init__(self, plan: Plan, report: Report) -> None:
+    def __init__(self, plan: MonitorPlan, report: Report) -> None:
         self._plan = plan
         self._report = report
         self._bound: dict[int, Endpoint] = {}
@@ -62,7 +62,7 @@ class Network:
         result = yield PROCEED
         if result == -errno.EINVAL and family is IPV6:  # the socket is for IPv6 only
             data = sockaddr.encode(family, ('::1', 0))
-            result = yield Injected('bind', t.arguments[0], t.put(data), len(data))
+            result = yield InjectedCall('bind', t.arguments[0], t.put(data), len(data))
         if result == 0 and port:
             real = sockaddr.decode(family, t.read((yield from _adopt(t)), sockaddr.BYTES_MAX))
             if real[0] == _LOCALHOST or port not in self._bound:
@@ -144,7 +144,7 @@ def _adopt(t: CommandThread) -> Steps:
     That algorithm would hold back data for some real time, while the command seems to wait.
     """
     descriptor = t.arguments[0]
-    yield Injected('setsockopt', descriptor, socket.IPPROTO_TCP, socket.TCP_NODELAY, t.put(_INT.pack(1)), _INT.size)
+    yield InjectedCall('setsockopt', descriptor, socket.IPPROTO_TCP, socket.TCP_NODELAY, t.put(_INT.pack(1)), _INT.size)
     name = t.put(bytes(sockaddr.BYTES_MAX))
-    yield Injected('getsockname', descriptor, name, t.put(_INT.pack(sockaddr.BYTES_MAX)))
+    yield InjectedCall('getsockname', descriptor, name, t.put(_INT.pack(sockaddr.BYTES_MAX)))
     return name

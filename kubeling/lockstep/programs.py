@@ -13,8 +13,8 @@ import os
 import struct
 
 from kcore.tracing import system
-from kcore.tracing.answers import Injected, Steps
-from kcore.tracing.executables import HEADER, AuxiliaryVector, Header, machine_code
+from kcore.tracing.answers import InjectedCall, Steps
+from kcore.tracing.executables import ELF_HEADER, AuxiliaryVector, ElfHeader, machine_code
 from kcore.tracing.registers import STACK
 from kcore.tracing.syscalls import AARCH64
 from kubeling.lockstep.contract import MEMORY_BYTES
@@ -103,12 +103,12 @@ def prepare(t: CommandThread, shared: int, *, virtual: bool) -> Steps:
 def _map_memory(t: CommandThread, shared: int, page: int) -> Steps:
     path = t.registers[STACK] - _BELOW_STACK  # it has no slot yet, but still the large stack that the kernel made
     t.write(path, f'/proc/{os.getpid()}/fd/{shared}\0'.encode())
-    descriptor = _checked((yield Injected('openat', system.AT_FDCWD, path, os.O_RDWR)))
+    descriptor = _checked((yield InjectedCall('openat', system.AT_FDCWD, path, os.O_RDWR)))
     access = mmap.PROT_READ | mmap.PROT_WRITE
-    t.base = _checked((yield Injected('mmap', 0, MEMORY_BYTES, access, mmap.MAP_SHARED, descriptor)))
+    t.base = _checked((yield InjectedCall('mmap', 0, MEMORY_BYTES, access, mmap.MAP_SHARED, descriptor)))
     if page:
         t.write(page, _WORD.pack(t.base))
-    return (yield Injected('close', descriptor))
+    return (yield InjectedCall('close', descriptor))
 
 
 def _checked(result: int) -> int:
@@ -136,7 +136,7 @@ def _patch(t: CommandThread, vdso: int) -> int:
 
     The functions themselves can be too short to hold it. Returns the address of `page`.
     """
-    header = Header(*HEADER.unpack(t.read(vdso, HEADER.size)))
+    header = ElfHeader(*ELF_HEADER.unpack(t.read(vdso, ELF_HEADER.size)))
     room = header.e_shnum * _SECTION.size
     code = machine_code(X86_CLOCK)
     if room < len(code) + _WORD.size:
@@ -151,7 +151,7 @@ def _patch(t: CommandThread, vdso: int) -> int:
     return vdso + header.e_shoff + len(code)
 
 
-def _symbols(image: bytes, header: Header) -> dict[bytes, int]:
+def _symbols(image: bytes, header: ElfHeader) -> dict[bytes, int]:
     """The offset of each function in the vDSO, by its name. Raises LookupError."""
     sections = list(_SECTION.iter_unpack(image[header.e_shoff :]))
     by_type = {kind: rest for kind, *rest in sections}

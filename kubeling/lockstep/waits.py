@@ -12,15 +12,15 @@ import struct
 from typing import NamedTuple
 
 from kcore.tracing import seccomp
-from kcore.tracing.answers import ERESTARTNOHAND, PROCEED, RESTARTS, Answer, Injected, Steps
+from kcore.tracing.answers import ERESTARTNOHAND, PROCEED, RESTART_CODES, Answer, InjectedCall, Steps
 from kcore.tracing.seccomp import ALLOW, TRACE
-from kcore.tracing.syscalls import NUMBERS
+from kcore.tracing.syscalls import SYSCALL_NUMBERS
 from kubeling.lockstep.contract import (
-    DEADLINE,
+    DEADLINE_SLOT,
     LAST_READING,
     NEVER,
-    NOW,
-    NS,
+    NOW_SLOT,
+    NS_PER_SECOND,
     READING_NS,
     WALL_OFFSET,
     Report,
@@ -120,7 +120,7 @@ class Waits:
             seccomp.when('clock_gettime', {0: CLOCKS}, TRACE, ALLOW),
             seccomp.when('clock_nanosleep', {0: CLOCKS}, TRACE, ALLOW),
         ]
-        for call in _WAITS.keys() & NUMBERS.keys():
+        for call in _WAITS.keys() & SYSCALL_NUMBERS.keys():
             wait = _WAITS[call]
             if wait.unit == _MS:
                 rules.append(seccomp.when(call, {wait.place: (0, _ENDLESS_MS & 0xFFFFFFFF)}, ALLOW))
@@ -130,11 +130,11 @@ class Waits:
 
     def expire(self) -> None:
         """Interrupt the waits whose deadline has come, and publish the next deadline."""
-        now = self._clock[NOW]
+        now = self._clock[NOW_SLOT]
         for t in [t for t, deadline in self._deadlines.items() if deadline <= now]:
             del self._deadlines[t]
             t.interrupt()
-        self._clock[DEADLINE] = min(self._deadlines.values(), default=NEVER)
+        self._clock[DEADLINE_SLOT] = min(self._deadlines.values(), default=NEVER)
 
     def _wait(self, t: CommandThread) -> Answer:
         wait = _WAITS[t.call]
@@ -166,7 +166,7 @@ class Waits:
         self._deadlines[t] = deadline
         try:
             if t.call in _SLEEPS:
-                result = yield Injected('ppoll')  # a sleep has no endless form, but a poll of nothing does
+                result = yield InjectedCall('ppoll')  # a sleep has no endless form, but a poll of nothing does
             else:
                 t.change(wait.place, _ENDLESS_MS if wait.unit == _MS else 0)
                 result = yield PROCEED
@@ -176,7 +176,7 @@ class Waits:
         # A sleep reports the remaining time only if it was cut short, and no call does for an absolute timeout.
         if wait.rest and t.arguments[wait.rest] and (rest or t.call not in _SLEEPS) and self._zero(t) is None:
             t.write(t.arguments[wait.rest], _pair(rest, wait.unit))
-        if result != -errno.EINTR and result not in RESTARTS:
+        if result != -errno.EINTR and result not in RESTART_CODES:
             return result
         if not rest:
             if t.call in {'select', 'pselect6'}:
@@ -188,7 +188,7 @@ class Waits:
         return -ERESTARTNOHAND  # the kernel repeats the call, or returns EINTR if a signal handler runs
 
     def _read(self, *, wall: bool) -> int:
-        now = self._clock[LAST_READING] = max(self._clock[NOW], self._clock[LAST_READING] + READING_NS)
+        now = self._clock[LAST_READING] = max(self._clock[NOW_SLOT], self._clock[LAST_READING] + READING_NS)
         return now + self._clock[WALL_OFFSET] if wall else now
 
     def _clock_gettime(self, t: CommandThread) -> Answer:
@@ -201,7 +201,7 @@ class Waits:
         return 0
 
     def _time(self, t: CommandThread) -> Answer:
-        seconds = self._read(wall=True) // NS
+        seconds = self._read(wall=True) // NS_PER_SECOND
         if t.arguments[0]:
             t.write(t.arguments[0], struct.pack('q', seconds))
         return seconds
@@ -217,12 +217,12 @@ def _timeout(t: CommandThread, wait: _Wait) -> int:
     if wait.unit == _MS:
         return ctypes.c_int(value).value * _MS
     seconds, fraction = _PAIR.unpack(t.read(value, _PAIR.size))
-    return int(seconds * NS + fraction * wait.unit) if fraction >= 0 else -1
+    return int(seconds * NS_PER_SECOND + fraction * wait.unit) if fraction >= 0 else -1
 
 
 def _pair(nanoseconds: int, unit: int) -> bytes:
     """A struct timespec, or with the unit of microseconds a struct timeval."""
-    return _PAIR.pack(nanoseconds // NS, nanoseconds % NS // unit)
+    return _PAIR.pack(nanoseconds // NS_PER_SECOND, nanoseconds % NS_PER_SECOND // unit)
 
 
 def _clear_sets(t: CommandThread) -> None:

@@ -45,7 +45,7 @@ class Access(Assertions):
     seed: int
     _shape: Shape
     _world: World
-    _programs: dict[str, scripts.Program]
+    _programs: dict[str, scripts.SimulatedProgram]
     _cleanup: AsyncExitStack
     _serials: Iterator[int]
     _operators = 0
@@ -68,7 +68,7 @@ class Access(Assertions):
     @property
     def environment(self) -> dict[str, str]:
         """`os.environ` for a program that is to use this cluster."""
-        return environment.variables(self.kubeconfig)
+        return environment.child_environment(self.kubeconfig)
 
     @property
     def nodes(self) -> Mapping[str, Node]:
@@ -124,7 +124,7 @@ class Access(Assertions):
             with suppress(NotFound):
                 await self.delete(f'namespace/{name}')
 
-    def _set_programs(self, programs: Mapping[str, scripts.Program]) -> None:
+    def _set_programs(self, programs: Mapping[str, scripts.SimulatedProgram]) -> None:
         self._programs.clear()
         self._programs.update(programs)
 
@@ -211,7 +211,7 @@ class Access(Assertions):
         if self._shape.pods != 'simulated':
             raise UsageError('image() needs simulated pods; a process pod runs a function as py://module:function')
         with as_usage():
-            self._programs[name] = scripts.Program(scripts.parse(script), function, pull_error)
+            self._programs[name] = scripts.SimulatedProgram(scripts.parse(script), function, pull_error)
         self._names.image(name, self._programs)
 
     def snapshot(self) -> Snapshot:

@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager, contextmanager
 from fnmatch import fnmatchcase
 from typing import Any, Unpack
 
-from kapi.catchup.messages import NAME as CATCH_UP_LEASE
+from kapi.catchup.messages import CATCH_UP_LEASE
 from kclient.api import REQUEST_DEADLINE_S
 from kclient.catchup import caught_up
 from kclient.errors import Timeout
@@ -22,7 +22,7 @@ from kubeling.testing.clock import Duration, seconds
 from kubeling.testing.diagnosis import Diagnosis, refused_calls
 from kubeling.testing.errors import UsageError, as_usage
 from kubeling.testing.expectation import DELETED, EXISTS, Condition, Expectation, Wanted, describe
-from kubeling.testing.journal import CHATTER, Journal, Write, parse_key
+from kubeling.testing.journal import NOISY_RESOURCES, Journal, Write, parse_key
 from kubeling.testing.mistakes import awaited, entered
 from kubeling.testing.objects import Objects
 
@@ -223,7 +223,7 @@ class Assertions(Objects):
 
     async def _concerning(self, target: str, namespace: str | None) -> Callable[[Write], bool]:
         if not target:
-            return lambda w: w.resource not in {*CHATTER, 'nodes'} and namespace in {None, '*', w.namespace}
+            return lambda w: w.resource not in {*NOISY_RESOURCES, 'nodes'} and namespace in {None, '*', w.namespace}
         resource, name, scope = await self._locate(target, namespace)
         return lambda w: w.resource == resource.qualified and name in {'', w.name} and scope in {None, w.namespace}
 

@@ -8,13 +8,13 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, TypedDict, Unpack
 
-from kapi.faults.rule import Match, Request
+from kapi.faults.rule import MatchedRequest, RequestMatch
 from kcore import goyaml
 from kubeling.testing.errors import UsageError, as_usage
 
 
 class Filter(TypedDict, total=False):
-    """The keyword arguments that select calls. See `kapi.faults.rule.Match`."""
+    """The keyword arguments that select calls. See `kapi.faults.rule.RequestMatch`."""
 
     verb: str | Sequence[str]
     resource: str | Sequence[str]
@@ -24,7 +24,7 @@ class Filter(TypedDict, total=False):
     user_agent: str
 
 
-def match_of(given: Filter) -> Match:
+def match_of(given: Filter) -> RequestMatch:
     rest: dict[str, Any] = dict(given)
     unknown = sorted(rest.keys() - Filter.__annotations__.keys())
     if unknown:
@@ -35,7 +35,7 @@ def match_of(given: Filter) -> Match:
         (v,) if isinstance(v, str) else tuple(v) for v in (rest.pop('verb', ()), rest.pop('resource', ()))
     )
     with as_usage():
-        return Match(verbs, resources, **rest)
+        return RequestMatch(verbs, resources, **rest)
 
 
 @dataclass(slots=True)
@@ -48,7 +48,7 @@ class Call:
     """The resource as RBAC names it: `pods` or `pods/status`."""
     namespace: str
     name: str
-    request: Request = field(repr=False)
+    request: MatchedRequest = field(repr=False)
     created: bool = field(default=False, repr=False)
     """A patch or an update that created its object, which needs the right to create."""
     status: int = field(default=0, repr=False, compare=False)
@@ -63,7 +63,7 @@ class Call:
         return self.request.user
 
     @staticmethod
-    def of(time: datetime, request: Request) -> Call:
+    def of(time: datetime, request: MatchedRequest) -> Call:
         info = request.info
         return Call(
             time, info.verb, f'{info.plural}/{info.subresource}'.rstrip('/'), info.namespace, info.name, request
@@ -78,7 +78,7 @@ class Role(dict[str, Any]):
 
 
 class Calls(list[Call]):
-    def __init__(self, calls: Iterable[Call] = (), check: Callable[[Match], None] | None = None) -> None:
+    def __init__(self, calls: Iterable[Call] = (), check: Callable[[RequestMatch], None] | None = None) -> None:
         """Wrap a list of calls. `check` is called with the selection of each `where`."""
         super().__init__(calls)
         self._check = check

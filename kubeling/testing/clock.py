@@ -25,7 +25,9 @@ POLL_S = 0.1
 def seconds(duration: Duration) -> float:
     if isinstance(duration, str):
         with as_usage():
-            duration = durations.seconds(re.sub(r'^(\d+)d(?![a-z])', lambda days: f'{24 * int(days[1])}h', duration))
+            duration = durations.parse_seconds(
+                re.sub(r'^(\d+)d(?![a-z])', lambda days: f'{24 * int(days[1])}h', duration)
+            )
     value = duration.total_seconds() if isinstance(duration, timedelta) else duration
     if not 0 <= value < math.inf:
         raise UsageError(f'a duration must be finite and not negative: {value:g}s')

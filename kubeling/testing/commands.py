@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from kcore.children import communicate
-from kubeling.cluster.access.environment import variables
+from kubeling.cluster.access.environment import child_environment
 from kubeling.testing import guarding
 from kubeling.testing.errors import CommandFailed, failure_of_command
 from kubeling.testing.processes.process import STOP_S
@@ -35,7 +35,7 @@ async def _started(
     argv: Sequence[str], kubeconfig: Path, env: Mapping[str, str] | None = None, **options: Any
 ) -> AsyncIterator[asyncio.subprocess.Process]:
     """Start a program. If this process dies during the block, a shell sees its input end, and kills the program."""
-    environment = guarding.command_environment({**variables(kubeconfig), **(env or {})}, kubeconfig)
+    environment = guarding.command_environment({**child_environment(kubeconfig), **(env or {})}, kubeconfig)
     killer = subprocess.Popen(  # noqa: ASYNC220, S603 — it starts at once, and virtual time must not wait for it
         ['/bin/sh', '-c', _KILL_AT_END_OF_INPUT], stdin=subprocess.PIPE, bufsize=0, start_new_session=True
     )

@@ -14,7 +14,7 @@ from kapi.server.service import ApiServer
 from kapi.storage.cache import Cache
 from kclient.shared_events import share_events
 from kcontrol.controllers import CONTROLLERS
-from kcontrol.manager import choose, scheduler_policy
+from kcontrol.manager import choose_controllers, scheduler_policy
 from kcontrol.metrics import Metrics
 from kcontrol.runner import Runner
 from kcontrol.scheduler.cycle import run_scheduler
@@ -131,7 +131,7 @@ class Manager(Machine):
         super().__init__(world, 'manager', '127.255.0.2')
         self.config = world.site.manager_config()
         with as_usage():
-            self._chosen = choose(self.config, CONTROLLERS)
+            self._chosen = choose_controllers(self.config, CONTROLLERS)
             self._policy = scheduler_policy(self.config, self.env)
         wanted = {catchup.CONTROLLERS: bool(self._chosen), catchup.SCHEDULER: self.config.scheduler}
         self.components = {name for name, runs in wanted.items() if runs}

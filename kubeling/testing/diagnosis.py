@@ -56,7 +56,7 @@ class Diagnosis:
         except ApiError as e:
             self._add('kctl why failed', '' if e.code == 404 else e.message)
             return []
-        self._add(f'kctl why {resource.kind.lower()}/{name}', '\n'.join(explanations.lines(answer)))
+        self._add(f'kctl why {resource.kind.lower()}/{name}', '\n'.join(explanations.explanation_lines(answer)))
         return list(answer['findings'])
 
     async def _logs(self, pod: Obj) -> None:

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from types import FrameType, TracebackType
 
-from kclient.blocking.errors import CommandError, Lacking
+from kclient.blocking.errors import CommandError, UnsupportedUsage
 from kclient.errors import ApiError
 from kcore.tasks import BadSetting
 
@@ -52,7 +52,7 @@ class CommandFailed(Exception):
 
 def failure_of_command(message: str) -> Exception:
     """The error for a failed command. What `kctl` lacks is a UsageError, since a test may expect CommandFailed."""
-    return UsageError(message) if Lacking.ADVICE in message else CommandFailed(message)
+    return UsageError(message) if UnsupportedUsage.ADVICE in message else CommandFailed(message)
 
 
 @contextmanager

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from kclient.api import Client
-from kclient.blocking.conditions import predicate
+from kclient.blocking.conditions import parse_condition
 from kclient.errors import NotFound
 from kclient.informer import Informer
 from kcore import goyaml, tasks
@@ -29,14 +29,14 @@ def _predicate(text: str) -> Callable[[Obj], bool]:
     if text in EXISTS:
         return lambda _: True
     if text.startswith(('condition=', 'jsonpath=')):
-        return predicate(text)
+        return parse_condition(text)
     if text.startswith('{'):
-        return predicate(f'jsonpath={text}')
+        return parse_condition(f'jsonpath={text}')
     if not re.fullmatch(r'([\w.-]+/)?[\w-]+(=(True|False|Unknown))?', text, re.IGNORECASE):
         raise UsageError(
             f'{text!r} is no condition; write "Ready", "Ready=False", "deleted" or "{{.status.replicas}}=3"'
         )
-    has = predicate(f'condition={text}')
+    has = parse_condition(f'condition={text}')
     return lambda obj: has(obj) or status_of(obj).get('phase') == text
 
 

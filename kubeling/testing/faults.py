@@ -7,8 +7,8 @@ from datetime import datetime
 from functools import partial
 from typing import Self, Unpack
 
-from kapi.faults.engine import Faults
-from kapi.faults.rule import Match, Rule, WatchFault
+from kapi.faults.engine import FaultInjector
+from kapi.faults.rule import FaultRule, RequestMatch, WatchFault
 from kapi.server.service import ApiServer
 from kubeling.testing.calls import Filter, match_of
 from kubeling.testing.clock import Duration, called, seconds
@@ -18,7 +18,7 @@ from kubeling.testing.errors import UsageError, as_usage
 class Fault:
     """The handle of a fault rule that a test has added. As a context manager, it is removed at the end of the block."""
 
-    def __init__(self, engine: Faults, rule: Rule) -> None:
+    def __init__(self, engine: FaultInjector, rule: FaultRule) -> None:
         self._engine = engine
         self._rule = rule
         self.revision = 0
@@ -55,7 +55,7 @@ class ApiFaults:
     def __init__(
         self,
         server: Callable[[], ApiServer],
-        check: Callable[[Match], None] = lambda _: None,
+        check: Callable[[RequestMatch], None] = lambda _: None,
         fail: Callable[[Exception], None] | None = None,
     ) -> None:
         """`check` gets the selection of each new rule, and `fail` the errors of their hooks."""
@@ -86,12 +86,12 @@ class ApiFaults:
         then: Callable[[], object] | None = None,
         **selection: Unpack[Filter],
     ) -> Fault:
-        """Add a fault rule. `kapi.faults.rule.Rule` describes the arguments."""
+        """Add a fault rule. `kapi.faults.rule.FaultRule` describes the arguments."""
         server = self._server()
         if revision > self.revision:
             raise UsageError(f'revision {revision} is not in the past: the cluster is at {self.revision}')
         with as_usage():
-            rule = Rule(
+            rule = FaultRule(
                 match_of(selection),
                 status=status,
                 applied=applied,

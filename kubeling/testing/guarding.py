@@ -21,11 +21,11 @@ from pathlib import Path
 from typing import Any, NoReturn
 from weakref import WeakKeyDictionary
 
-from kubeling.cluster.access.environment import export, variables
+from kubeling.cluster.access.environment import child_environment, set_variables
 from kubeling.guard import children
-from kubeling.guard.connections import Guard, Hooks, decoded, wrap
+from kubeling.guard.connections import Guard, GuardHooks, environment_as_text, wrap
 from kubeling.guard.discovery import find_own_cluster, merged, servers_in, without_servers
-from kubeling.guard.own import ALLOW, OwnCluster
+from kubeling.guard.own import ALLOW_VARIABLE, OwnCluster
 from kubeling.testing import sockets
 from kubeling.testing.beside import fail_operator, with_advice
 from kubeling.testing.errors import OwnClusterRefused, own_cluster_message, users_line
@@ -103,12 +103,12 @@ def is_for_some_tests() -> bool:
 @contextmanager
 def own_cluster_allowed() -> Iterator[None]:
     """Let this process, and those that it starts, reach your own cluster during the block."""
-    before = {name: os.environ[name] for name in os.environ.keys() & {ALLOW}}
-    os.environ[ALLOW] = '1'
+    before = {name: os.environ[name] for name in os.environ.keys() & {ALLOW_VARIABLE}}
+    os.environ[ALLOW_VARIABLE] = '1'
     try:
         yield
     finally:
-        export(before, [ALLOW])
+        set_variables(before, [ALLOW_VARIABLE])
         _cut_open_connections()
 
 
@@ -120,7 +120,7 @@ def bind_context() -> None:
 def own_cluster() -> OwnCluster | None:
     """What the calling thread must not reach; None if nothing is refused."""
     guard = _current()
-    return guard.own if guard and not os.environ.get(ALLOW) else None
+    return guard.own if guard and not os.environ.get(ALLOW_VARIABLE) else None
 
 
 def _current() -> Guard | None:
@@ -147,17 +147,17 @@ def _update() -> None:
             wrap(os, 'system', _start_shell)
             wrap(threading.Thread, 'start', _start_thread)
             _state.guard = Guard(own, _refuse)
-            export(children.with_guard(os.environ, own), children.NAMES)
+            set_variables(children.with_guard(os.environ, own), children.NAMES)
             _cut_open_connections()
     elif _state.guard:
         _state.guard = None
-        export(children.without_guard(os.environ) | _inherited(), children.NAMES)
+        set_variables(children.without_guard(os.environ) | _inherited(), children.NAMES)
 
 
 @cache
-def _hooks() -> Hooks:
+def _hooks() -> GuardHooks:
     _inherited()
-    return Hooks(_current)
+    return GuardHooks(_current)
 
 
 @cache
@@ -212,15 +212,15 @@ def _safe_environment(environment: Mapping[str, str], own: OwnCluster) -> dict[s
     if own.is_default_in(environment):
         # A thread that has outlived its test must not get the cluster of a later one.
         running = [block.kubeconfig for block in _state.blocks if block.kubeconfig and _state.guard]
-        environment = variables(running[-1] if running else _folder() / 'kubeconfig', environment)
+        environment = child_environment(running[-1] if running else _folder() / 'kubeconfig', environment)
     return children.with_guard(environment, own)
 
 
 def _start_process(start: Callable[..., None], process: object, *args: Any, **options: Any) -> None:
     own = own_cluster()
     given = options.get('env')
-    environment = decoded(os.environ if given is None else given) if own else {}
-    if own and not environment.get(ALLOW) and (safe := _safe_environment(environment, own)) != environment:
+    environment = environment_as_text(os.environ if given is None else given) if own else {}
+    if own and not environment.get(ALLOW_VARIABLE) and (safe := _safe_environment(environment, own)) != environment:
         options['env'] = safe
     start(process, *args, **options)
 
@@ -241,7 +241,7 @@ def command_environment(
 ) -> dict[str, str]:
     """The environment for a command that a test cluster starts. Its `~/.kube/config` is then the test's kubeconfig."""
     own = own_cluster()
-    if own is None or environment.get(ALLOW):
+    if own is None or environment.get(ALLOW_VARIABLE):
         return dict(environment)
     safe = _safe_environment(environment, own)
     return (

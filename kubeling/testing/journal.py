@@ -12,12 +12,12 @@ from typing import NamedTuple
 
 import orjson
 
-from kapi.catchup.messages import KEY as CATCH_UP_LEASE
-from kapi.faults.rule import Request
-from kapi.history.notes import OWN_WRITE, REQUEST
-from kapi.history.records import NOTES, Note
+from kapi.catchup.messages import CATCH_UP_KEY
+from kapi.faults.rule import MatchedRequest
+from kapi.history.notes import CURRENT_REQUEST_NOTE, OWN_WRITE
+from kapi.history.records import NOTE_PREFIX, RequestNote
 from kapi.storage.base import Event, Versioned
-from kapi.storage.cache import MASTER_LEASES, REGISTRY, Cache, Observer, resource_prefix
+from kapi.storage.cache import MASTER_LEASES, REGISTRY, Cache, CacheObserver, resource_prefix
 from kcore.contracts.causes import Cause
 from kcore.contracts.users import NODE_USER
 from kcore.meta.objects import Obj
@@ -26,8 +26,8 @@ from kubeling.testing.clock import Clock
 from kubeling.testing.seen import Seen
 
 NODE_LEASES = '/registry/coordination.k8s.io/leases/kube-node-lease/'
-HEARTBEATS = (MASTER_LEASES, NOTES, NODE_LEASES, CATCH_UP_LEASE)
-CHATTER = frozenset({'events', 'leases.coordination.k8s.io'})
+HEARTBEATS = (MASTER_LEASES, NOTE_PREFIX, NODE_LEASES, CATCH_UP_KEY)
+NOISY_RESOURCES = frozenset({'events', 'leases.coordination.k8s.io'})
 """Resources whose writes are no sign that the cluster is changing."""
 OWN_USERS = ('system:kube-', NODE_USER, 'kubeling:')
 RECENT_CALLS = 100
@@ -42,7 +42,7 @@ class _Origin:
     """The request behind a revision. The write and its event reach the journal in either order, so both share this."""
 
     call: Call | None = None
-    note: Note = OWN_WRITE
+    note: RequestNote = OWN_WRITE
 
 
 class _WriteFields(NamedTuple):
@@ -99,7 +99,7 @@ def parse_key(key: str) -> tuple[str, str, str]:
     return '.'.join(reversed(prefix.split('/')[2:-1])), namespace, name
 
 
-class Journal(Observer):
+class Journal(CacheObserver):
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._cache: Cache | None = None
@@ -116,7 +116,7 @@ class Journal(Observer):
     def reloaded(self) -> None:
         for resource in self._cache.under(REGISTRY) if self._cache else ():
             for entry in resource.entries.values():
-                if not entry.key.startswith((MASTER_LEASES, NOTES)):
+                if not entry.key.startswith((MASTER_LEASES, NOTE_PREFIX)):
                     self.note_object(entry.key, entry.value)
 
     def clear(self) -> None:
@@ -135,7 +135,7 @@ class Journal(Observer):
         if stored.key.startswith(HEARTBEATS):
             return
         origin = self._origin_of(stored.rv)
-        origin.note = REQUEST.get()
+        origin.note = CURRENT_REQUEST_NOTE.get()
         call = _CALL.get()
         if call and origin.note.verb and resource_prefix(stored.key).endswith(f'/{call.request.info.plural}/'):
             origin.call = call
@@ -162,14 +162,14 @@ class Journal(Observer):
         write._after = None if event.deleted else event.value
         self.writes.append(write)
         self.seen.note(write.resource, write.namespace, write.name, event.value)
-        if write.resource not in CHATTER:
+        if write.resource not in NOISY_RESOURCES:
             self._clock.note_change()
         for call in reversed(self.calls[-RECENT_CALLS:]) if verb == 'create' else ():
             if (call.resource, call.name) == (write.resource.partition('.')[0], write.name):
                 call.created = call.verb in {'patch', 'update'} and write.namespace in {call.namespace, ''}
                 break
 
-    def note_request(self, request: Request) -> None:
+    def note_request(self, request: MatchedRequest) -> None:
         self.seen.callers.add((request.user, request.user_agent))
         call = Call.of(self._clock.now(), request)
         _CALL.set(call)

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from kcore.env import RealDisk
 from kcore.features.gates import DEFAULT
-from kubeling.cluster.access.environment import variables
+from kubeling.cluster.access.environment import child_environment
 from kubeling.cluster.settings.model import CONTROL_PLANE_VARIABLE, LOOPBACK, PRIVATE, PROGRAMS_VARIABLE, UPSTREAM
 from kubeling.gaps import TEST_CLUSTERS
 from kubeling.testing import guarding
@@ -52,7 +52,7 @@ class LocalCluster:
     @property
     def environment(self) -> Mapping[str, str]:
         """The environment for programs that find their cluster by KUBECONFIG."""
-        return variables(self.kubeconfig) | TEST_CLUSTERS.policy.variables()
+        return child_environment(self.kubeconfig) | TEST_CLUSTERS.policy.variables()
 
     def kctl(self, *args: str, stdin: str | None = None) -> str:
         """Run `kctl` against this cluster and return its output. Raises CommandFailed."""

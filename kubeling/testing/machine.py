@@ -7,7 +7,7 @@ from contextvars import Context
 from typing import Any, cast
 
 from kcore import routine, tasks
-from kcore.env.simulated.loop import HOST
+from kcore.env.simulated.loop import CURRENT_HOST
 from kcore.sim.live import LiveLoop
 from kubeling.cluster.supervisor.hosting import ComponentTask
 from kubeling.testing import logs
@@ -96,7 +96,7 @@ class Machine:
 
     def _start(self) -> None:
         world = self._world
-        HOST.set(self._host)
+        CURRENT_HOST.set(self._host)
         loop = asyncio.get_running_loop()
         if isinstance(loop, LiveLoop):
             loop.shuffled.add(self._host)

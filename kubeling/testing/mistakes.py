@@ -11,7 +11,7 @@ from collections.abc import Callable, Coroutine, Hashable, Iterable
 from types import MethodType, TracebackType
 from typing import Any, NamedTuple, NoReturn, TypeVar, cast
 
-from kcore.env.simulated.loop import HOST
+from kcore.env.simulated.loop import CURRENT_HOST
 from kubeling.testing.errors import UsageError, is_plumbing
 
 F = TypeVar('F', bound=Callable[..., Any])
@@ -83,7 +83,7 @@ class Ledger:
         self._names: dict[Hashable, tuple[str, Problem, TracebackType | None]] = {}
 
     def note_call(self, name: str, result: Block | Coroutine[Any, Any, Any]) -> None:
-        if not HOST.get():  # an operator may be halfway through its calls when the test ends
+        if not CURRENT_HOST.get():  # an operator may be halfway through its calls when the test ends
             while self._calls and self._calls[-1].is_used:
                 self._calls.pop()
             self._calls.append(_Call(name, result, _call_site()))

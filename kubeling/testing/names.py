@@ -18,13 +18,13 @@ from functools import partial
 
 import orjson
 
-from kapi.faults.rule import Match
+from kapi.faults.rule import RequestMatch
 from kapi.server.routes import subresources_of
 from kapi.server.service import ApiServer
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kcore.meta.selectors import parse_label_selector
-from knode.runtime.scripts import Program, program_of
+from knode.runtime.scripts import SimulatedProgram, program_of
 from kubeling.testing import vocabulary
 from kubeling.testing.errors import as_usage
 from kubeling.testing.journal import Journal
@@ -157,7 +157,7 @@ class Names:
 
     # --- requests and images
 
-    def requests(self, match: Match, *, only_slips: bool = False) -> None:
+    def requests(self, match: RequestMatch, *, only_slips: bool = False) -> None:
         """Check the selection of a budget or a fault rule. Call it on the cluster's event loop.
 
         only_slips:  accept a name that resembles no other, because a test may show that a rule spares a request.
@@ -166,7 +166,7 @@ class Names:
             match.check_names(kind.resource for kind in self._server().catalog)
         self.requests_by_the_end(match, only_slips=only_slips)
 
-    def requests_by_the_end(self, match: Match, *, only_slips: bool = False) -> None:
+    def requests_by_the_end(self, match: RequestMatch, *, only_slips: bool = False) -> None:
         seen = self._seen
         calls = self._journal.calls
         check = partial(self._pattern, only_slips=only_slips)
@@ -201,7 +201,7 @@ class Names:
         if pattern:
             self._ledger.require_by_the_end((argument, only_slips), pattern, problem)
 
-    def image(self, name: str, programs: Mapping[str, Program]) -> None:
+    def image(self, name: str, programs: Mapping[str, SimulatedProgram]) -> None:
         """Check at the end of the test that an image's name was not mistyped.
 
         An unused image is a mistake only if a pod ran an image with a similar name and without a script.
@@ -210,7 +210,7 @@ class Names:
         def problem() -> str:
             unused = program_of({}, name)
             images = sorted(self._seen.of('pods').images)
-            if any(program_of({name: Program()}, image) is not unused for image in images):
+            if any(program_of({name: SimulatedProgram()}, image) is not unused for image in images):
                 return ''
             similar = (image for image in images if program_of(programs, image) is unused and _alike(name, image))
             return next((f'no pod had the image {name!r}; did you mean {image!r}?' for image in similar), '')

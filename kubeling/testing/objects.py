@@ -18,7 +18,7 @@ from kclient.blocking import discovery, manifests
 from kclient.discovery import versions_in
 from kclient.errors import from_status
 from kclient.model import PatchKind
-from kcore.meta.discovery import AGGREGATED, Version
+from kcore.meta.discovery import AGGREGATED, GroupVersion
 from kcore.meta.gvk import PODS, Resource
 from kcore.meta.objects import Obj, condition_is, name_of
 from kubeling.testing.clock import Clock
@@ -29,7 +29,7 @@ from kubeling.testing.parts import Parts
 
 Source = str | os.PathLike[str] | Mapping[str, Any] | Iterable[Any]
 FIELD_MANAGER = 'kubeling-test'
-FIRST = ('CustomResourceDefinition', 'Namespace', 'ServiceAccount', 'PriorityClass', 'RuntimeClass')
+KINDS_TO_CREATE_FIRST = ('CustomResourceDefinition', 'Namespace', 'ServiceAccount', 'PriorityClass', 'RuntimeClass')
 """Kinds that the API server wants to exist before objects refer to them."""
 PREPARE_S = 30.0
 KUSTOMIZATIONS = ('kustomization.yaml', 'kustomization.yml', 'Kustomization')
@@ -88,7 +88,10 @@ class Objects:
         """Server-side apply of files, directories, kustomizations, YAML text or dicts. Returns the stored objects."""
         with as_usage():
             documents = builtins.list(_documents(sources))
-        ranks = [FIRST.index(d['kind']) if d['kind'] in FIRST else len(FIRST) for d in documents]
+        ranks = [
+            KINDS_TO_CREATE_FIRST.index(d['kind']) if d['kind'] in KINDS_TO_CREATE_FIRST else len(KINDS_TO_CREATE_FIRST)
+            for d in documents
+        ]
         for index in sorted(range(len(documents)), key=ranks.__getitem__):
             documents[index] = await self._apply(documents[index], namespace or self._namespace)
         return documents
@@ -118,7 +121,7 @@ class Objects:
             )
         else:
             stored = await self._tester.create(resource, obj)
-        if resource.kind in FIRST[:2]:
+        if resource.kind in KINDS_TO_CREATE_FIRST[:2]:
             await self._until_usable(resource, name_of(stored))
         return stored
 
@@ -207,7 +210,7 @@ class Objects:
         sources = 'apiextensions.k8s.io/customresourcedefinitions', 'apiregistration.k8s.io/apiservices'
         version = cache, *(cache.resource(f'/registry/{source}/').changes for source in sources)
         if self._known is None or self._known[0] != version:
-            served: builtins.list[Version] = []
+            served: builtins.list[GroupVersion] = []
             for root in ('/api', '/apis'):
                 served += versions_in(root, await self._read(root, headers={'Accept': AGGREGATED}))
             self._known = version, discovery.Catalog(known for one in served for known in one.known or ())

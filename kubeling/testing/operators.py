@@ -15,7 +15,7 @@ from types import ModuleType
 from typing import Any
 
 from kcore import tasks
-from kcore.env.simulated.loop import HOST
+from kcore.env.simulated.loop import CURRENT_HOST
 from kcore.sim.live import LiveLoop
 from kubeling.guard.connections import wrap
 from kubeling.testing import commands, deadlock
@@ -114,7 +114,7 @@ async def running(main: Coroutine[Any, Any, object], clock: Clock, operator: Ope
 
     context = copy_context()
     host = f'operator {id(main)}'
-    context.run(HOST.set, host)
+    context.run(CURRENT_HOST.set, host)
     context.run(OPERATOR.set, operator)
     task = context.run(tasks.start_detached, 'operator', exiting_as_error())
     task.add_done_callback(ended)

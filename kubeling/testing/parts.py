@@ -15,7 +15,7 @@ from kcore.env import Env
 from kcore.meta.objects import Obj, condition_is, is_pod_finished, is_pod_ready
 from kcore.sim.live import LiveLoop
 from knode.node.keeper import NOT_READY_TAINT
-from knode.runtime.scripts import Program
+from knode.runtime.scripts import SimulatedProgram
 from kubeling.cluster.supervisor.hosting import stop_in_stages
 from kubeling.testing.control import Api, Manager
 from kubeling.testing.errors import ClusterFailed
@@ -40,7 +40,7 @@ class Snapshot:
     cache: Cache = field(repr=False)
     stores: Mapping[str, Any] = field(repr=False)
     nodes: Mapping[str, SavedNode] = field(repr=False)
-    programs: Mapping[str, Program] = field(repr=False)
+    programs: Mapping[str, SimulatedProgram] = field(repr=False)
     namespace: str = 'default'
     seen: Seen = field(default_factory=Seen, repr=False)
 

@@ -13,7 +13,7 @@ from kcore.env import Env
 from kcore.env.simulated.disk import SimDisk
 from kstore.config import StoreConfig
 from kstore.engine.layers import Engine
-from kstore.engine.memory import Image, MemoryBackend
+from kstore.engine.memory import MemoryBackend, SimulatedDisk
 from kstore.member.member import Member
 from kubeling.testing.stores import Store, address_of
 from kubeling.testing.world import World
@@ -25,16 +25,16 @@ An election takes 2 to 5 s."""
 
 
 class RaftStore(Store):
-    def __init__(self, world: World, number: int, saved: tuple[SimDisk, Image] | None) -> None:
+    def __init__(self, world: World, number: int, saved: tuple[SimDisk, SimulatedDisk] | None) -> None:
         super().__init__(world, number)
         peers = {n: f'{address_of(n)}:{PORT}' for n in range(1, world.shape.stores + 1)}
         self._config = StoreConfig.model_construct(
             id=number, data_dir=Path('/store'), listen=peers[number], peers=peers, tick_ms=TICK_MS, heartbeat_ticks=4
         )
-        self._disk, self._image = self._copy(*saved or (SimDisk(self.env.rng), Image()))
+        self._disk, self._image = self._copy(*saved or (SimDisk(self.env.rng), SimulatedDisk()))
         self._leader = 0
 
-    def _copy(self, disk: SimDisk, image: Image) -> tuple[SimDisk, Image]:
+    def _copy(self, disk: SimDisk, image: SimulatedDisk) -> tuple[SimDisk, SimulatedDisk]:
         copy = SimDisk(self.env.rng)
         copy.copy_from(disk)
         copy.latency_s = 0.0
@@ -45,7 +45,7 @@ class RaftStore(Store):
     def is_leader(self) -> bool:
         return self.ready.is_set() and self._leader == self._config.id
 
-    def save(self) -> tuple[SimDisk, Image]:
+    def save(self) -> tuple[SimDisk, SimulatedDisk]:
         return self._copy(self._disk, self._image)
 
     def connect(self, env: Env) -> Storage:

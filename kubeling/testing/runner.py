@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import Any, TypeVar
 
-from kcore.env.simulated.loop import HOST
+from kcore.env.simulated.loop import CURRENT_HOST
 from kcore.sim.live import LiveLoop
 from kcore.sim.outside import JOB_S
 from kubeling.testing.machine import cancel
@@ -91,7 +91,7 @@ class Runner:
                 handler(number, frame)
             except BaseException as e:
                 self.loop.interrupts.append(e)
-                if HOST.get() not in self.loop.shuffled and not _is_between_callbacks(frame):
+                if CURRENT_HOST.get() not in self.loop.shuffled and not _is_between_callbacks(frame):
                     raise  # the user's code may be blocked
 
         signal.signal(signal.SIGALRM, alarm)

@@ -9,17 +9,17 @@ from pathlib import Path
 from typing import Literal
 
 from kapi.storage.base import Storage
-from kcore.contracts.localvolumes import SIMULATED
+from kcore.contracts.localvolumes import SIMULATED_STORE
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
 from kcore.ip import IPV6, join_ranges
-from knode.localvolumes.store import Store
+from knode.localvolumes.store import VolumeStore
 from knode.node.errors import os_text
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from kubeling.cluster.archives.saved import consent, file
-from kubeling.cluster.archives.saved.adaptation import Copy, Place
-from kubeling.cluster.archives.saved.files import Files, ids_of_new_nodes
-from kubeling.cluster.archives.saved.index import Ranges
+from kubeling.cluster.archives.saved.adaptation import AdaptedObjects, TargetCluster
+from kubeling.cluster.archives.saved.files import SavedFiles, ids_of_new_nodes
+from kubeling.cluster.archives.saved.index import AddressRanges
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.settings.model import family_option
@@ -89,7 +89,7 @@ async def load(world: World, storage: Storage, env: Env) -> set[str]:
     has_processes = shape.pods == 'process' and shape.nodes > 0
     node = site.node_config('node-1') if has_processes else None
     ids = ids_of_new_nodes(node.sandbox, node.machine_programs, node.layer_store) if node else None
-    ranges = Ranges.model_validate(
+    ranges = AddressRanges.model_validate(
         {
             'pods': manager.cluster_cidr,
             'services': api.service_cidr,
@@ -104,16 +104,18 @@ async def load(world: World, storage: Storage, env: Env) -> set[str]:
             has_processes,
             shape.pod_network == 'private',
             api.machine_programs == 'allow',
-            has_namespaces=not has_processes or ids not in {None, Ids.TRACED},
+            has_namespaces=not has_processes or ids not in {None, UserIdMode.TRACED},
         )
-        store = (saved.index.store, node.volume_store) if node else (SIMULATED, Path('/simulated'))
-        place = Place(ranges, shape.node_names, 0, *store, Authority(site.folder / 'pki', Env.real()))
-        copy = Copy(saved, place, None if shape.from_file.trust else inspector, env)
+        store = (saved.index.store, node.volume_store) if node else (SIMULATED_STORE, Path('/simulated'))
+        place = TargetCluster(ranges, shape.node_names, 0, *store, Authority(site.folder / 'pki', Env.real()))
+        copy = AdaptedObjects(saved, place, None if shape.from_file.trust else inspector, env)
         if node:
             for directory in (node.volume_store, node.layer_store):
                 env.disk.mkdir(directory)
-            with Files(saved, node.volume_store, node.layer_store, shape.node_names, env).unpacking(ids, sync=False):
-                Store(node.volume_store).open(saved.index.store or env.new_uid()[-12:])
+            with SavedFiles(saved, node.volume_store, node.layer_store, shape.node_names, env).unpacking(
+                ids, sync=False
+            ):
+                VolumeStore(node.volume_store).open(saved.index.store or env.new_uid()[-12:])
     await storage.start()
     try:
         for key, value in copy.values.items():

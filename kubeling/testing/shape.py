@@ -8,7 +8,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, Literal
 
-from kcore.features.choice import Choice, RequestedChoice
+from kcore.features.choice import ReleaseChoice, RequestedChoice
 from kubeling.cluster.settings.declaration import Setting
 from kubeling.cluster.settings.model import PRIVATE, SETTINGS, ClusterSettings, PodNetwork
 from kubeling.cluster.settings.overrides import Overrides, override
@@ -71,7 +71,7 @@ class Shape:
         Raises UsageError for an earlier release.
         """
         with as_usage():
-            Choice.of(RequestedChoice(self.kubernetes)).after(RequestedChoice(release))
+            ReleaseChoice.of(RequestedChoice(self.kubernetes)).after(RequestedChoice(release))
         return replace(self, kubernetes=release or self.kubernetes)
 
     @property

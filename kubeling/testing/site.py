@@ -17,9 +17,9 @@ from pydantic_core import ValidationError
 from kapi.config import ApiConfig
 from kcontrol.config import ControlConfig
 from kcore.contracts.gaps import outer_collection
-from kcore.contracts.pace import KUBERNETES, NAMESPACE
+from kcore.contracts.pace import KUBERNETES_PACE, NAMESPACE
 from kcore.contracts.private import CLUSTER_CIDRS, SERVICE_CIDRS, default_ranges
-from kcore.contracts.simulation import USER as SIMULATOR
+from kcore.contracts.simulation import SIMULATOR_USER
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
 from kcore.env.net import BACKLOG
@@ -73,7 +73,7 @@ class Site:
         return hmac.digest(self._secret, user.encode(), 'sha256').hex()
 
     def _token_file(self) -> bytes:
-        groups = {ADMIN: 'system:masters', TESTER: 'system:masters', MANAGER: '', SCHEDULER: '', SIMULATOR: ''}
+        groups = {ADMIN: 'system:masters', TESTER: 'system:masters', MANAGER: '', SCHEDULER: '', SIMULATOR_USER: ''}
         groups |= {NODE_USER + name: NODES_GROUP for name in self._shape.node_names}
         return ''.join(f'{self.token(user)},{user},,{group}\n' for user, group in groups.items()).encode()
 
@@ -108,7 +108,7 @@ class Site:
     def manager_config(self) -> ControlConfig:
         controllers = tuple(self._shape.controllers)
         # Without the delay, the objects of an `isolated` block do not reach into the next one.
-        delay_s = NAMESPACE.seconds if self._shape.pace == KUBERNETES else 0
+        delay_s = NAMESPACE.seconds if self._shape.pace == KUBERNETES_PACE else 0
         return self._config(
             ControlConfig,
             'manager-1',
@@ -192,7 +192,7 @@ class Site:
         """Claims a block of loopback addresses, and takes the settings of `kctl cluster up`."""
         from kubeling.cluster.directory import claims  # noqa: PLC0415 — Linux only
         from kubeling.cluster.lifecycle import ports  # noqa: PLC0415 — Linux only
-        from kubeling.cluster.plan import Plan  # noqa: PLC0415
+        from kubeling.cluster.plan import ClusterPlan  # noqa: PLC0415
         from kubeling.cluster.settings import network, sandbox  # noqa: PLC0415 — Linux only
 
         if not claims.SOCKETS.exists():
@@ -214,7 +214,7 @@ class Site:
             layout = ports.choose(layout, env, movable=True)
             cleanup.enter_context(claims.held(layout, env))
         self._port = layout.address('api', 1)[1] if nodes else 0
-        plan = Plan(layout, env)
+        plan = ClusterPlan(layout, env)
         plan.prepare()
         models: dict[str, type[Config]] = {'api': ApiConfig, 'manager': ControlConfig, 'node': NodeConfig}
         return {

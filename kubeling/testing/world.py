@@ -24,7 +24,7 @@ from kcore.features.gates import DEFAULT, Gates
 from kcore.ip import ip_address, ip_range, join_address
 from kcore.meta.gvk import Resource
 from kcore.network import http
-from knode.runtime.scripts import Program
+from knode.runtime.scripts import SimulatedProgram
 from kubeling.testing.clock import Clock
 from kubeling.testing.mistakes import Ledger, awaited
 from kubeling.testing.shape import Shape
@@ -44,7 +44,7 @@ class World:
     seed: str
     site: Site
     clock: Clock
-    programs: dict[str, Program]
+    programs: dict[str, SimulatedProgram]
     switch: Switch = field(default_factory=lambda: Switch(random.Random(0)))  # noqa: S311
     gates: Gates = DEFAULT
     """The API server's gates, which the components in this process need not ask for."""

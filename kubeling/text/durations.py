@@ -8,7 +8,7 @@ from kclient.blocking.errors import CommandError
 from kcore.meta.times import UNITS_WITH_DAYS, duration_ns
 
 
-def seconds(text: str) -> float:
+def parse_seconds(text: str) -> float:
     """Parse a duration into seconds. Raises CommandError."""
     unit = 's' if re.fullmatch(r'[-+]?[0-9]+(\.[0-9]+)?', text) else ''
     try:

@@ -10,7 +10,7 @@ from kcore.meta.times import parse_time
 from kubeling.text.columns import aligned
 
 
-def lines(answer: Obj) -> Iterator[str]:
+def explanation_lines(answer: Obj) -> Iterator[str]:
     if not answer['findings']:
         yield f'{label(answer["object"])}: {answer["summary"]}\n'
     for finding in answer['findings']:
@@ -35,12 +35,12 @@ def lines(answer: Obj) -> Iterator[str]:
             else:
                 link = ''
             yield f'  {link}{label(step["object"])}: {step["summary"]}'
-            yield f'      {local(step["time"])} by {author(step["author"])}'
+            yield f'      {local_time(step["time"])} by {author(step["author"])}'
         yield ''
     yield from answer['notes']
 
 
-def local(timestamp: str) -> str:
+def local_time(timestamp: str) -> str:
     return parse_time(timestamp).astimezone().strftime('%Y-%m-%d %H:%M:%S')
 
 

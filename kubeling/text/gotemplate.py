@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from kclient.blocking.errors import CommandError
-from kubeling.text.govalues import FUNCTIONS, MISSING, Map, printed
+from kubeling.text.govalues import FUNCTIONS, MISSING, GoMap, printed
 
 _STRING = r'"(?:[^"\\]|\\.)*"|`[^`]*`'
 _ACTION = re.compile(rf'\{{\{{(-\s)?((?:{_STRING}|[^"`])*?)(\s-)?\}}\}}')
@@ -176,7 +176,7 @@ def _fields(value: object, path: str) -> object:
     for name in filter(None, path.split('.')):
         if isinstance(value, dict) and name in value:
             value = value[name]
-        elif isinstance(value, Map) or value is MISSING:
+        elif isinstance(value, GoMap) or value is MISSING:
             value = MISSING
         elif isinstance(value, dict) and name == 'ID' and 'Id' in value:  # Docker takes Go's name and that in JSON
             value = value['Id']

@@ -14,7 +14,7 @@ from typing import Any
 _VERB = re.compile(r'%(-?\d{0,3}(?:\.\d{1,3})?)(.)')
 
 
-class Map(dict[str, Any]):
+class GoMap(dict[str, Any]):
     """An object with arbitrary keys, such as labels. A missing key is an error only in a plain dict."""
 
 
@@ -27,7 +27,7 @@ class _Missing:
 
 
 MISSING = _Missing()
-"""The value of a key that a `Map` lacks."""
+"""The value of a key that a `GoMap` lacks."""
 
 
 def printed(value: object) -> str:

@@ -101,7 +101,7 @@ def break_things(args: argparse.Namespace) -> dict[str, Report]:
 
 def duration(text: str) -> float:
     try:
-        return durations.seconds(text)
+        return durations.parse_seconds(text)
     except CommandError as e:
         raise argparse.ArgumentTypeError(str(e)) from None
 

@@ -234,7 +234,7 @@ class Torment:
         await cluster.start(member)
         if not await self._examine(member):
             self._record.say(f'  member {member.id} refuses to serve and is replaced')
-            if ADVICE not in datadir.damage(member.data, cluster.env.disk):
+            if ADVICE not in datadir.damage_note(member.data, cluster.env.disk):
                 cluster.deaths.append(f'damaged member {member.id} named no remedy: {member.last_words}')
             await cluster.renew(member)
         member.damaged = False

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 
 from kcore import tasks
-from kcore.env.faulty import FaultyNetwork, Link, Wire
+from kcore.env.faulty import FaultyLink, FaultyNetwork, Wire
 from kubeling.cluster.directory.faults import Fault
 from kubeling.cluster.supervisor.member_faults import quality_of
 
@@ -94,7 +94,7 @@ class Links:
         head: bytes = b'',
     ) -> None:
         """Pass a connection on until it ends. head: what has been read from it already."""
-        network = FaultyNetwork({(HOST, port): Link(self._wires[source, target], self._wires[target, source])})
+        network = FaultyNetwork({(HOST, port): FaultyLink(self._wires[source, target], self._wires[target, source])})
         self._apply()  # the wires may be new
         far_reader = asyncio.StreamReader()
         transport, protocol = await network.connect(lambda: asyncio.StreamReaderProtocol(far_reader), HOST, port)

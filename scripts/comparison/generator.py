@@ -13,8 +13,8 @@ from random import Random
 from typing import Any
 
 from kapi.schemas import protoencode
-from kapi.schemas.builtin import find
-from kapi.schemas.decode import DecodeError, conform
+from kapi.schemas.builtin import find_builtin_schema
+from kapi.schemas.decode import DecodeError, conform_to_schema
 from kcore import goyaml
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
@@ -212,10 +212,10 @@ def _post(base: Obj, body: Any, api: Session, **options: Any) -> Answer:
 def _as_go_holds(obj: Obj, gates: Gates) -> Obj | None:
     """The object as a Go client would hold it; None if it does not fit its Go type."""
     group, _, version = obj['apiVersion'].rpartition('/')
-    schema = find(group, version, obj['kind'], gates)
+    schema = find_builtin_schema(group, version, obj['kind'], gates)
     assert schema is not None
     try:
-        return conform(copy.deepcopy(obj), schema, 'Strict')[0]
+        return conform_to_schema(copy.deepcopy(obj), schema, 'Strict')[0]
     except DecodeError:
         return None
 

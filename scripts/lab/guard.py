@@ -43,7 +43,7 @@ import psutil
 
 from kcore import output
 from kcore.env.openfiles import raise_open_files
-from kcore.terminal import SIGNALLED
+from kcore.terminal import SIGNAL_EXIT_BASE
 from knode.node.linux import host
 from kubeling.cluster.directory.processes import call_oneself
 from scripts.lab import leftovers
@@ -190,7 +190,7 @@ def _keep(name: str, command: int, script: int, directory: Path) -> NoReturn:
     result = 'the result is partial' if code is not None else 'there is no result'
     cause = f'stopped by {stop.name}' if os.getppid() == command else 'the command was killed'
     print(f'{name}: {cause}, so {result}.', file=sys.stderr)
-    _exit(SIGNALLED + stop)
+    _exit(SIGNAL_EXIT_BASE + stop)
 
 
 def _supervise(script: int, command: int) -> tuple[int | None, signal.Signals | None]:
@@ -231,7 +231,7 @@ def _reap(child: int) -> int | None:
             return None
         if pid == child:
             code = os.waitstatus_to_exitcode(status)
-            return code if code >= 0 else SIGNALLED - code
+            return code if code >= 0 else SIGNAL_EXIT_BASE - code
 
 
 def _handle_stops() -> None:
@@ -263,7 +263,7 @@ def _stop(number: int, _frame: FrameType | None) -> None:
             step()
         except Exception:  # the other steps are still due
             traceback.print_exc()
-    _exit(SIGNALLED + number)
+    _exit(SIGNAL_EXIT_BASE + number)
 
 
 def _fail_if_output_was_lost(name: str) -> None:

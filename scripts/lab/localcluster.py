@@ -16,11 +16,11 @@ from pathlib import Path
 
 import psutil
 
-from kcore.contracts.simulation import PREFIX
+from kcore.contracts.simulation import SCRIPT_PREFIX
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kubeling.cluster.directory.processes import running
-from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.directory.processes import running_process
+from kubeling.cluster.settings.components import all_components
 from kubeling.cluster.settings.layout import Layout
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -84,13 +84,16 @@ def components(data: Path, env: Env) -> dict[str, psutil.Process]:
     """The processes of the running components, by name."""
     layout = Layout.load(data, env)
     assert layout is not None
-    return {c.name: process for c in everyone(layout) if (process := running(layout, c.name, env))}
+    return {c.name: process for c in all_components(layout) if (process := running_process(layout, c.name, env))}
 
 
 def workload(name: str, namespace: str = 'default', script: Mapping[str, str] | None = None, **spec: object) -> Obj:
     """A Deployment, StatefulSet or DaemonSet of small pods for simulated nodes."""
     container = {'name': 'main', 'image': 'pause', 'resources': {'requests': {'cpu': '100m', 'memory': '64Mi'}}}
-    meta = {'labels': {'app': name}, 'annotations': {PREFIX + key: value for key, value in (script or {}).items()}}
+    meta = {
+        'labels': {'app': name},
+        'annotations': {SCRIPT_PREFIX + key: value for key, value in (script or {}).items()},
+    }
     template = {'metadata': meta, 'spec': {'containers': [container]}}
     return {
         'metadata': {'name': name, 'namespace': namespace},

@@ -8,7 +8,7 @@ from kcore.features.gates import gates_of
 from kcore.features.table import GATES, RELEASES
 from kcore.meta.schema import Node
 
-SCHEMAS = [builtin.definitions(gates_of(f'1.{minor}')) for minor in RELEASES]
+SCHEMAS = [builtin.builtin_definitions(gates_of(f'1.{minor}')) for minor in RELEASES]
 
 
 def roots(kind: str) -> list[Node]:

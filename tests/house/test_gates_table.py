@@ -10,7 +10,7 @@ import pytest
 
 from kcore.features import ungated
 from kcore.features.gates import gates_of
-from kcore.features.table import GATES, OLDEST, RULES, Gate
+from kcore.features.table import GATES, OLDEST_RELEASE, UNGATED_CHANGES, Gate
 from scripts.imports import ROOT
 from tests.support.modules import ALL
 
@@ -46,14 +46,16 @@ def test_each_row_is_asked_for_or_is_plainly_always_open_and_each_question_has_a
     source += ''.join(path.read_text() for path in (ROOT / 'kapi/authz/roles').glob('*.yaml'))
     asked = {getattr(ungated, constant) for constant in re.findall(r'\bungated\.([A-Z]\w+)', source)}
     asked |= {name for name in GATES if repr(name) in source}
-    rows = GATES | RULES
+    rows = GATES | UNGATED_CHANGES
     assert [n for n, gate in rows.items() if gate != Gate(0) and n not in asked and f': {n}' not in source] == []
     assert {*re.findall(r"\bgates\.is_(?:enabled|open)\('([^']+)'\)", source)} <= GATES.keys()
 
 
 def test_no_rule_is_settable_or_always_open() -> None:
     assert [
-        n for n, g in RULES.items() if g.settable or (g.opens is not None and g.opens <= OLDEST and not g.closes)
+        n
+        for n, g in UNGATED_CHANGES.items()
+        if g.settable or (g.opens is not None and g.opens <= OLDEST_RELEASE and not g.closes)
     ] == []
 
 

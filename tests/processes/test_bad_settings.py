@@ -106,7 +106,7 @@ def trials(tmp_path, monkeypatch) -> Trials:
     monkeypatch.setattr(preparation, 'check_ports', lambda *_: None)
     monkeypatch.setattr(claims, 'SOCKETS', Path(os.devnull))  # A running cluster may have the default addresses.
     monkeypatch.setattr(network, 'machine_networks', dict)
-    monkeypatch.setattr(userns, 'available', lambda: userns.Ids.SINGLE)
+    monkeypatch.setattr(userns, 'best_user_id_mode', lambda: userns.UserIdMode.SINGLE)
     monkeypatch.setattr(socket, 'getaddrinfo', resolve)
     monkeypatch.setattr(processes, 'in_a_fork', lambda call: call())
     monkeypatch.setattr(standalone, '_direct_log', lambda _: None)
@@ -204,7 +204,7 @@ def test_a_wrong_value_in_kubelings_file_is_taken_or_refused(trials):
     keys = [option.removeprefix('--') for option in options_of(dict(commands())['cluster up'])]
     for _ in range(40 * SCALE):
         role = trials.rng.choice([*configfile.SECTIONS, None, None])
-        key = trials.rng.choice(settings_of(components.ENTRIES[role].load()[1]) if role else keys)
+        key = trials.rng.choice(settings_of(components.ENTRY_POINTS[role].load()[1]) if role else keys)
         content = {key: wrong_value(trials.rng)}
         Path('my.yaml').write_text(json.dumps({role: content} if role else content))
         trials.run(start, ['cluster', 'up', '--config=my.yaml'], content)
@@ -263,7 +263,11 @@ DEVICES = [{'name': 'gpu', 'count': 1, 'attributes': {'a': 1}, 'capacity': {'mem
 
 @pytest.mark.parametrize(
     ('document', 'read'),
-    [(AUDIT, Policy.load), (SCHEDULER, read_policy), (DEVICES, lambda file, env: declared.load([str(file)], env))],
+    [
+        (AUDIT, Policy.load),
+        (SCHEDULER, read_policy),
+        (DEVICES, lambda file, env: declared.load_device_groups([str(file)], env)),
+    ],
     ids=['audit', 'scheduler', 'devices'],
 )
 def test_a_wrong_value_in_the_file_of_a_component_is_taken_or_refused(trials, document, read):
@@ -308,7 +312,7 @@ def test_the_store_takes_or_refuses_etcds_flags_and_file(trials):
 
 @pytest.mark.parametrize('role', configfile.SECTIONS)
 def test_a_component_takes_or_refuses_its_flags(trials, role):
-    config = components.ENTRIES[role].load()[1]
+    config = components.ENTRY_POINTS[role].load()[1]
     required = [f'--{name.replace("_", "-")}=a' for name, field in config.model_fields.items() if field.is_required()]
     names = [f'--{name}' for name in settings_of(config)]
     for _ in range(60 * SCALE):

@@ -27,7 +27,7 @@ def pytest_configure(config: pytest.Config) -> None:
     except PermissionError:
         return
     with contextlib.closing(Netlink.open(socket.NETLINK_ROUTE)) as routing:
-        routing.ask(links.up(links.LOOPBACK))
+        routing.ask(links.set_link_up(links.LOOPBACK))
 
 
 @pytest.fixture(scope='session', autouse=True)

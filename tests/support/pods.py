@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from kcore.statefile import seal
+from kcore.statefile import add_checksum
 from knode.node.linux import host
 from knode.runtime.shim.state import STATE_FILE
 
@@ -17,6 +17,6 @@ def pod_directory(node: Path, shim: int, *volumes: str) -> Path:
     for number, volume in enumerate(volumes):
         (directory / 'volumes' / str(number)).symlink_to(volume)
     (directory / STATE_FILE).write_bytes(
-        seal(json.dumps({'pid': shim, 'start_ticks': host.start_ticks(shim)}).encode())
+        add_checksum(json.dumps({'pid': shim, 'start_ticks': host.start_ticks(shim)}).encode())
     )
     return directory

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager, closing
 
 import pytest
 
-from kcore.network.relay import End
+from kcore.network.relay import RelayEnd
 
 FAR = 'far.test'
 """A name that only the proxy can resolve."""
@@ -52,8 +52,8 @@ class Proxy:
                 writer.write(self.refusal)
                 return
             port = int(target.rpartition(':')[2])
-            transport, far = await asyncio.get_running_loop().create_connection(End, '127.0.0.1', port)
-            near = End()
+            transport, far = await asyncio.get_running_loop().create_connection(RelayEnd, '127.0.0.1', port)
+            near = RelayEnd()
             near.connection_made(writer.transport)
             writer.write(consent)
             far.attach(near)

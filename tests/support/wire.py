@@ -13,7 +13,7 @@ import orjson
 from aiohttp import web
 
 from kcore.env.net import RealNetwork
-from kcore.network.serving import serving
+from kcore.network.serving import serving_app
 
 PIECES = 20
 
@@ -40,5 +40,5 @@ async def server(
     """Serve the handler on 127.0.0.1 during the block, and yield the port."""
     app = web.Application()
     app.router.add_route('*', '/{path:.*}', handle)
-    async with serving(RealNetwork(), app, '127.0.0.1:0', tls, shutdown_timeout=0.1) as (_, port):
+    async with serving_app(RealNetwork(), app, '127.0.0.1:0', tls, shutdown_timeout=0.1) as (_, port):
         yield port

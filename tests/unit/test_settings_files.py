@@ -23,7 +23,7 @@ READERS = {
     'kind': lambda file: config.parse(file.read_bytes(), str(file), pytest.fail),
     'audit': lambda file: Policy.load(file, ENV),
     'scheduler': lambda file: read_policy(file, ENV),
-    'devices': lambda file: declared.load([str(file)], ENV),
+    'devices': lambda file: declared.load_device_groups([str(file)], ENV),
     'etcd': lambda file: sources.collect([f'--config-file={file}'], {}, ENV.disk),
 }
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 
-from kapi.admission.chain import Chain
+from kapi.admission.chain import AdmissionChain
 from kapi.admission.matching import Equivalents, Static, WriteMatcher
 from kapi.admission.plugins.always_pull_images import AlwaysPullImages
 from kapi.admission.plugins.certificates import (
@@ -44,17 +44,17 @@ from kapi.admission.plugins.validating_policy import ValidatingPolicies
 from kapi.admission.plugins.webhooks import MutatingWebhooks, ValidatingWebhooks
 from kapi.admission.podsecurity.settings import PodSecuritySettings
 from kapi.admission.policies import find_param_kind
-from kapi.admission.switches import Switches
+from kapi.admission.switches import PluginSwitches
 from kapi.admission.typechecking import TypeChecking
 from kapi.admission.webhooks.client import WebhookClient
-from kapi.authn.tokens import Tokens
+from kapi.authn.tokens import TokenIssuer
 from kapi.authz.rbac import Rbac
 from kapi.authz.union import Authorizers
 from kapi.registry.kind import Kind
-from kapi.registry.normal import Conform
+from kapi.registry.normal import SchemaConformer
 from kapi.storage.cache import Cache
 from kapi.storage.delayed import DelayedCopy
-from kcore.contracts.pace import KUBERNETES, PaceName
+from kcore.contracts.pace import KUBERNETES_PACE, PaceName
 from kcore.env import Env
 from kcore.features.gates import Gates
 from kcore.meta.gvk import Resource
@@ -69,13 +69,13 @@ class Needs:
     env: Env
     authz: Authorizers
     rbac: Rbac
-    tokens: Tokens
+    tokens: TokenIssuer
     find_kind: Find
     find_resource: Callable[[str, str, str], Kind | None]
     """A function that finds the kind of a group, version and plural."""
     equivalents: Equivalents
     webhooks: WebhookClient
-    conform: Conform
+    conform: SchemaConformer
     node: Callable[[Resource], Node]
     """The structural schema of a type, by which apply configurations of policies merge."""
     kinds: Iterable[Kind]
@@ -90,13 +90,13 @@ class Needs:
     pace: PaceName
 
 
-def chain(needs: Needs, switches: Switches) -> Chain:
+def chain(needs: Needs, switches: PluginSwitches) -> AdmissionChain:
     """Build the admission chain from the enabled plugins. Raises BadSetting, BadModule."""
     cache = needs.cache
     authz = needs.authz
     selection = WriteMatcher(cache, needs.equivalents, needs.static, needs.policies)
     find_param = partial(find_param_kind, needs.find_kind, needs.definitions)
-    return Chain(
+    return AdmissionChain(
         switches.chosen(
             (
                 NamespaceLifecycle(cache),
@@ -150,7 +150,7 @@ def chain(needs: Needs, switches: Switches) -> Chain:
                     checking=TypeChecking(needs.find_resource, needs.node, needs.gates),
                 ),
                 ValidatingWebhooks(cache, needs.env, needs.webhooks, authz, selection=selection),
-                ResourceQuota(cache, needs.env, needs.gates, follows_status=needs.pace == KUBERNETES),
+                ResourceQuota(cache, needs.env, needs.gates, follows_status=needs.pace == KUBERNETES_PACE),
             ),
             needs.gates,
         )

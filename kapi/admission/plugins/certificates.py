@@ -12,7 +12,7 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from kapi.admission.chain import Attributes, Operation, Plugin
-from kapi.authn.user import MASTERS, User
+from kapi.authn.user import MASTERS_GROUP, User
 from kapi.authz.union import AccessRequest, Authorizers
 from kapi.errors import InvalidObject
 from kapi.registry.broken import forbidden
@@ -111,8 +111,8 @@ class CertificateSubjectRestriction(Plugin):
         spec = spec_of(a.obj or {})
         request = parsed_request(spec) if spec.get('signerName') == API_CLIENT_SIGNER else None
         groups = request.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME) if request else ()
-        if any(group.value == MASTERS for group in groups):
-            why = f'use of {API_CLIENT_SIGNER} signer with {MASTERS} group is not allowed'
+        if any(group.value == MASTERS_GROUP for group in groups):
+            why = f'use of {API_CLIENT_SIGNER} signer with {MASTERS_GROUP} group is not allowed'
             raise a.forbidden(why)
 
 

@@ -19,7 +19,7 @@ from kcore.env import Env
 from kcore.features.gates import Gates
 from kcore.meta.devices import (
     DEVICETAINTRULES,
-    GROUP,
+    RESOURCE_GROUP,
     RESOURCECLAIMS,
     RESOURCECLAIMTEMPLATES,
     RESOURCESLICES,
@@ -38,7 +38,7 @@ class DeviceTaintTimes(Plugin):
 
     name = 'DeviceTaintTimes'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    resources = frozenset({(GROUP, RESOURCESLICES.plural), (GROUP, DEVICETAINTRULES.plural)})
+    resources = frozenset({(RESOURCE_GROUP, RESOURCESLICES.plural), (RESOURCE_GROUP, DEVICETAINTRULES.plural)})
     subresources = frozenset({''})
 
     def __init__(self, env: Env) -> None:
@@ -66,7 +66,7 @@ class DeviceRights(Plugin):
 
     name = 'DeviceRights'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    resources = frozenset({(GROUP, RESOURCECLAIMS.plural), (GROUP, RESOURCECLAIMTEMPLATES.plural)})
+    resources = frozenset({(RESOURCE_GROUP, RESOURCECLAIMS.plural), (RESOURCE_GROUP, RESOURCECLAIMTEMPLATES.plural)})
 
     def __init__(self, cache: Cache, authz: union.Authorizers, gates: Gates) -> None:
         self._cache = cache
@@ -85,11 +85,11 @@ class DeviceRights(Plugin):
         if self._by_parts and a.subresource == 'status':
             errors += [error async for error in self._missing_rights(a, status_of(new), status_of(a.old or {}))]
         if errors:
-            raise InvalidObject(a.kind.resource.kind, GROUP, a.name, errors)
+            raise InvalidObject(a.kind.resource.kind, RESOURCE_GROUP, a.name, errors)
 
     async def _missing_rights(self, a: Attributes, new: Obj, old: Obj) -> AsyncIterator[Invalid]:
         verb = 'patch' if isinstance(a.request_options, WriteOptions) and a.request_options.patches else 'update'
-        question = union.AccessRequest(a.user, verb, GROUP, 'v1', RESOURCECLAIMS.plural, 'binding')
+        question = union.AccessRequest(a.user, verb, RESOURCE_GROUP, 'v1', RESOURCECLAIMS.plural, 'binding')
         binds = any(new.get(key) != old.get(key) for key in ('allocation', 'reservedFor'))
         refusal = await self._refusal(question) if binds else None
         if refusal:

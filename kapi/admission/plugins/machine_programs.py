@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.admission.podsecurity.checks import named, with_new_images
-from kapi.admission.podsecurity.templates import TEMPLATES, template_of
+from kapi.admission.podsecurity.templates import RESOURCES_WITH_TEMPLATES, template_of
 from kapi.authz.node import node_of
 from kcore.contracts.programs import needs_machine
 from kcore.meta.objects import spec_of
@@ -17,7 +17,7 @@ from kcore.meta.objects import spec_of
 class MachinePrograms(Plugin):
     name = 'MachinePrograms'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    resources = frozenset({('', 'pods'), *TEMPLATES})
+    resources = frozenset({('', 'pods'), *RESOURCES_WITH_TEMPLATES})
     subresources = frozenset({'', 'ephemeralcontainers'})
 
     async def validate(self, a: Attributes) -> None:

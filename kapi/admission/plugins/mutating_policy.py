@@ -16,11 +16,11 @@ from kapi.admission.chain import Attributes, DynamicPlugin, Operation
 from kapi.admission.matching import WriteMatcher
 from kapi.admission.mutation import adopt, begin, decoded, end
 from kapi.admission.plugins.owner_references import Find
-from kapi.admission.policies import DEFINITIONS, BoundPolicy, Policies, PolicyError, refusal
+from kapi.admission.policies import CRD_PREFIX, BoundPolicy, Policies, PolicyError, refusal
 from kapi.admission.versions import seen_as
 from kapi.authz.union import Authorizers
 from kapi.errors import ApiError, Denied, Unavailable
-from kapi.registry.normal import Conform
+from kapi.registry.normal import SchemaConformer
 from kapi.storage.cache import Cache
 from kapi.storage.codec import clone
 from kapi.storage.delayed import DelayedCopy
@@ -49,7 +49,7 @@ class MutatingPolicies(DynamicPlugin):
         find: Find,
         authz: Authorizers,
         *,
-        conform: Conform,
+        conform: SchemaConformer,
         node: Callable[[Resource], Node],
         selection: WriteMatcher,
         definitions: Cache | DelayedCopy,
@@ -124,7 +124,7 @@ class MutatingPolicies(DynamicPlugin):
         late = self._late_definitions
         if late is None or a.obj is None or not a.kind.edition:
             return
-        if late.peek(DEFINITIONS + a.kind.resource.qualified) is None:
+        if late.peek(CRD_PREFIX + a.kind.resource.qualified) is None:
             r = a.object_type
             raise Unavailable(
                 f'Resource kind {r.api_version}, Kind={r.kind} not found. There can be a delay between when '

@@ -12,7 +12,7 @@ from kapi.admission.plugins.certificates import parsed_request
 from kapi.admission.plugins.node_tokens import check_token_request, existing
 from kapi.admission.plugins.pod_certificates import check_node_request
 from kapi.authz import union
-from kapi.authz.graph import MIRROR
+from kapi.authz.graph import MIRROR_ANNOTATION
 from kapi.authz.node import LEASE_NAMESPACE, node_of
 from kapi.errors import NotFound
 from kapi.storage.cache import Cache
@@ -55,7 +55,7 @@ class NodeRestriction(Plugin):
         return a.kind.resource.plural == 'persistentvolumeclaims' and self.may_refuse(a)
 
     def may_refuse(self, a: Attributes) -> bool:
-        return NODES_GROUP in a.user.groups or a.user.name == simulation.USER
+        return NODES_GROUP in a.user.groups or a.user.name == simulation.SIMULATOR_USER
 
     async def mutate(self, a: Attributes) -> None:
         """Check a write. As upstream, this phase is used because it sees the object as the node has sent it.
@@ -84,7 +84,7 @@ class NodeRestriction(Plugin):
 
     def _node(self, a: Attributes) -> str | None:
         """The node that makes the request; None for other users. Raises Forbidden."""
-        if a.user.name == simulation.USER:
+        if a.user.name == simulation.SIMULATOR_USER:
             return self._simulated_node(a)
         node = node_of(a.user.groups, a.user.name)
         if node == '':
@@ -115,8 +115,10 @@ class NodeRestriction(Plugin):
         """Check a mirror pod: it must belong to the node that creates it, and refer to no other object."""
         pod = a.obj or {}
         spec = spec_of(pod)
-        if MIRROR not in annotations_of(pod):
-            raise a.forbidden(f'pod does not have "{MIRROR}" annotation, node "{node}" can only create mirror pods')
+        if MIRROR_ANNOTATION not in annotations_of(pod):
+            raise a.forbidden(
+                f'pod does not have "{MIRROR_ANNOTATION}" annotation, node "{node}" can only create mirror pods'
+            )
         if spec.get('nodeName') != node:
             raise a.forbidden(f'node "{node}" can only create {OWN_PODS}')
         await self._check_mirror_owner(a, pod['metadata'], node)
@@ -224,7 +226,7 @@ def _check_node(a: Attributes, node: str) -> None:
         return
     if sets_source:
         raise a.forbidden(f'{refused} update configSource to a new non-nil configSource')
-    if _differ(spec_of(new), spec_of(old), 'taints') and a.user.name != simulation.USER:
+    if _differ(spec_of(new), spec_of(old), 'taints') and a.user.name != simulation.SIMULATOR_USER:
         raise a.forbidden(f'{refused} modify taints')
     if _differ(new['metadata'], old['metadata'], 'ownerReferences'):
         raise a.forbidden(f'{refused} modify ownerReferences')

@@ -6,7 +6,7 @@ Source: plugin/pkg/admission/noderestriction, admitServiceAccount.
 from __future__ import annotations
 
 from kapi.admission.chain import Attributes, look_up
-from kapi.authz.union import AccessRequest, Authorizers, aggregate
+from kapi.authz.union import AccessRequest, Authorizers, join_errors
 from kapi.errors import NotFound
 from kapi.registry.catalog import key_prefix
 from kapi.storage.cache import Cache
@@ -66,7 +66,7 @@ async def _check_audience(a: Attributes, pod: Obj, cache: Cache, authz: Authoriz
         except NotFound as e:
             missing.append(str(e))
     if missing:
-        raise a.forbidden(f'error validating audience "{audience}": {aggregate(missing)}')
+        raise a.forbidden(f'error validating audience "{audience}": {join_errors(missing)}')
     decision = await authz.decide(AccessRequest(a.user, AUDIENCE_VERB, '', 'v1', audience, '', a.namespace, a.name))
     if decision.verdict != 'allow':
         why = f'{a.user.name} is not authorized to request tokens for this audience'

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kapi.admission.chain import Attributes, Operation, Plugin
-from kapi.authn.user import MASTERS
+from kapi.authn.user import MASTERS_GROUP
 from kapi.authz.union import AccessRequest, Authorizers
 from kapi.errors import Forbidden
 from kapi.registry.kind import Kind
@@ -28,7 +28,7 @@ class OwnerReferences(Plugin):
         self._find = find
 
     async def validate(self, a: Attributes) -> None:
-        if a.obj is None or MASTERS in a.user.groups:
+        if a.obj is None or MASTERS_GROUP in a.user.groups:
             return
         new = _owners(a.obj)
         old = _owners(a.old)

@@ -14,7 +14,12 @@ from kapi.authz.union import AccessRequest, Authorizers
 from kapi.errors import InternalError, InvalidObject
 from kapi.registry.broken import forbidden, invalid
 from kapi.storage.cache import Cache
-from kcore.contracts.certificates import BUNDLES, GROUP, REQUESTS, projections
+from kcore.contracts.certificates import (
+    CERTIFICATES_GROUP,
+    POD_CERTIFICATE_REQUESTS,
+    TRUST_BUNDLES,
+    certificate_projections,
+)
 from kcore.env import Env
 from kcore.meta.objects import Obj, annotations_of, spec_of, status_of, uid_of
 from kcore.meta.times import parse_time
@@ -26,7 +31,7 @@ SIGNER_VERB = 'request-serviceaccounts-podcertificate-signer'
 class ClusterTrustBundleAttest(Plugin):
     name = 'ClusterTrustBundleAttest'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    resources = frozenset({(GROUP, BUNDLES.plural)})
+    resources = frozenset({(CERTIFICATES_GROUP, TRUST_BUNDLES.plural)})
 
     def __init__(self, authz: Authorizers) -> None:
         self._authz = authz
@@ -45,7 +50,7 @@ class PodCertificateSigning(Plugin):
 
     name = 'PodCertificateSigning'
     operations: frozenset[Operation] = frozenset({'UPDATE'})
-    resources = frozenset({(GROUP, REQUESTS.plural)})
+    resources = frozenset({(CERTIFICATES_GROUP, POD_CERTIFICATE_REQUESTS.plural)})
     subresources = frozenset({'status'})
 
     def __init__(self, authz: Authorizers, env: Env) -> None:
@@ -68,7 +73,7 @@ class PodCertificateSigning(Plugin):
             )
         else:
             return
-        raise InvalidObject(REQUESTS.kind, GROUP, a.name, [error])
+        raise InvalidObject(POD_CERTIFICATE_REQUESTS.kind, CERTIFICATES_GROUP, a.name, [error])
 
 
 async def check_node_request(a: Attributes, node: str, cache: Cache, authz: Authorizers) -> None:
@@ -94,8 +99,10 @@ async def check_node_request(a: Attributes, node: str, cache: Cache, authz: Auth
     if spec_of(pod).get('serviceAccountName') != account:
         raise a.forbidden(f'{title} does not run as the service account "{account}"')
     _named(cache, spec, 'serviceAccount', f'serviceaccounts/{a.namespace}')
-    if all(source['signerName'] != signer for _, source in projections(spec_of(pod))):
-        question = AccessRequest(a.user, SIGNER_VERB, GROUP, 'v1', signer.replace('/', ':'), '', a.namespace, account)
+    if all(source['signerName'] != signer for _, source in certificate_projections(spec_of(pod))):
+        question = AccessRequest(
+            a.user, SIGNER_VERB, CERTIFICATES_GROUP, 'v1', signer.replace('/', ':'), '', a.namespace, account
+        )
         if (await authz.decide(question)).verdict != 'allow':
             raise a.forbidden(f'{title} does not mount a podCertificate projected volume for signer "{signer}"')
 

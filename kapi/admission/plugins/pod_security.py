@@ -23,13 +23,13 @@ from kapi.admission.podsecurity.settings import (
     Standard,
     complaint,
 )
-from kapi.admission.podsecurity.templates import TEMPLATES, template_of
+from kapi.admission.podsecurity.templates import RESOURCES_WITH_TEMPLATES, template_of
 from kapi.errors import InvalidObject
 from kapi.leniency import Leniency, LenientCase
 from kapi.registry.strategy import Invalid
 from kapi.storage.cache import Cache
 from kapi.storage.scans import cost_of
-from kcore.contracts.programs import NETWORK
+from kcore.contracts.programs import POD_NETWORK_ANNOTATION
 from kcore.features.gates import Gates
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of
@@ -47,7 +47,7 @@ PODS_MAX = 3_000
 class PodSecurity(Plugin):
     name = 'PodSecurity'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    resources = frozenset({('', 'namespaces'), ('', 'pods'), *TEMPLATES})
+    resources = frozenset({('', 'namespaces'), ('', 'pods'), *RESOURCES_WITH_TEMPLATES})
     subresources = frozenset({'', 'ephemeralcontainers', 'resize'})
 
     def __init__(self, cache: Cache, gates: Gates, settings: PodSecuritySettings) -> None:
@@ -165,7 +165,7 @@ def _judged(pod: Obj) -> tuple[object, ...]:
     images = [
         c.get('image') for key in ('containers', 'initContainers', 'ephemeralContainers') for c in spec.get(key) or ()
     ]
-    return images, annotations_of(pod).get(NETWORK)
+    return images, annotations_of(pod).get(POD_NETWORK_ANNOTATION)
 
 
 def _is_later(version: str, latest: Version) -> bool:

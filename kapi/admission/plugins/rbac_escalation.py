@@ -10,10 +10,10 @@ from dataclasses import replace
 from itertools import islice
 
 from kapi.admission.chain import Attributes, Operation, Plugin
-from kapi.authn.user import MASTERS
+from kapi.authn.user import MASTERS_GROUP
 from kapi.authz.rbac import Rbac
-from kapi.authz.rules import EVERYTHING, PolicyRule, rule_of, uncovered
-from kapi.authz.union import AccessRequest, Authorizers, aggregate
+from kapi.authz.rules import ALL_PERMISSIONS, PolicyRule, rule_of, uncovered_rules
+from kapi.authz.union import AccessRequest, Authorizers, join_errors
 from kapi.errors import CAUSES_MAX, Forbidden, NotFound
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
@@ -37,12 +37,12 @@ class RbacEscalation(Plugin):
 
     def may_change(self, a: Attributes) -> bool:
         """Nothing is changed, but the check needs the defaults that come with a copy."""
-        return MASTERS not in a.user.groups
+        return MASTERS_GROUP not in a.user.groups
 
     async def mutate(self, a: Attributes) -> None:
         """Require the author to hold all that a role or a bound role grants, or else `escalate` or `bind`."""
         r = a.kind.resource
-        if not a.is_last_pass or MASTERS in a.user.groups or a.obj is None:
+        if not a.is_last_pass or MASTERS_GROUP in a.user.groups or a.obj is None:
             return
         if a.old is not None and collected_only(a.obj, a.old):  # the garbage collector lacks the roles' rights
             return
@@ -69,13 +69,13 @@ class RbacEscalation(Plugin):
     def _check_aggregation(self, a: Attributes) -> None:
         """Require all permissions for a role with selectors, since they can gather the rules of any other role."""
         aggregates = any(get_path(role, 'aggregationRule.clusterRoleSelectors') for role in (a.obj, a.old) if role)
-        if aggregates and any(uncovered(EVERYTHING, list(self._rbac.rules_for(a.user, '')))):
+        if aggregates and any(uncovered_rules(ALL_PERMISSIONS, list(self._rbac.rules_for(a.user, '')))):
             why = 'must have cluster-admin privileges to use the aggregationRule'
             raise Forbidden.on(a.kind.resource, a.name, why)
 
     def _check(self, a: Attributes, wanted: list[PolicyRule]) -> None:
         held = self._rbac.list_rules(a.user, a.namespace)
-        missing = list(islice(uncovered(wanted, held.rules), CAUSES_MAX))
+        missing = list(islice(uncovered_rules(wanted, held.rules), CAUSES_MAX))
         if not missing:
             return
         groups = ' '.join(f'"{g}"' for g in a.user.groups)
@@ -92,7 +92,7 @@ class RbacEscalation(Plugin):
         )
         if held.errors:  # Upstream calls a missing role by the resource of the request, as it does for a binding's.
             errors = (f'{a.kind.resource.plural}.{error.partition(".")[2]}' for error in held.errors)
-            why += f'; resolution errors: [{aggregate(errors)}]'
+            why += f'; resolution errors: [{join_errors(errors)}]'
         raise Forbidden.on(a.kind.resource, a.name, why)
 
 

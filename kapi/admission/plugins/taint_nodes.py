@@ -14,7 +14,7 @@ class TaintNodesByCondition(Plugin):
     resources = frozenset({('', 'nodes')})
 
     async def mutate(self, a: Attributes) -> None:
-        if not a.is_for('', 'nodes') or a.obj is None or a.user.name == simulation.USER:
+        if not a.is_for('', 'nodes') or a.obj is None or a.user.name == simulation.SIMULATOR_USER:
             return
         taints = a.obj.setdefault('spec', {}).setdefault('taints', None) or []
         a.obj['spec']['taints'] = taints

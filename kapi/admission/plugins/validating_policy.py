@@ -22,7 +22,7 @@ from kapi.admission.versions import seen_as
 from kapi.authz.union import Authorizers
 from kapi.errors import ApiError, InvalidObject, TooLarge
 from kapi.storage.cache import Cache
-from kapi.storage.codec import escaped
+from kapi.storage.codec import with_go_escapes
 from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj, status_of
@@ -140,7 +140,7 @@ class ValidatingPolicies(DynamicPlugin):
             }
             listed = orjson.loads(a.annotations.get(FAILURES, '[]'))
             if told not in listed and len(listed) < self._failures_max:  # a policy may be evaluated again
-                a.annotations[FAILURES] = escaped(orjson.dumps([*listed, told])).decode()
+                a.annotations[FAILURES] = with_go_escapes(orjson.dumps([*listed, told])).decode()
         return [Broken(f'{bound.title} denied request: {broken.message}', broken.reason)] if 'Deny' in actions else []
 
 

@@ -26,9 +26,9 @@ from kapi.audit.audit import PATCH_ANNOTATION
 from kapi.authz.union import Authorizers
 from kapi.errors import Forbidden, InternalError
 from kapi.registry.kind import Kind
-from kapi.registry.normal import Conform
+from kapi.registry.normal import SchemaConformer
 from kapi.storage.cache import Cache
-from kapi.storage.codec import escaped
+from kapi.storage.codec import with_go_escapes
 from kcore.env import Env
 from kcore.features import ungated
 from kcore.meta import patch as patches
@@ -150,7 +150,7 @@ class MutatingWebhooks(_Webhooks):
         authz: Authorizers,
         *,
         selection: WriteMatcher,
-        conform: Conform,
+        conform: SchemaConformer,
     ) -> None:
         super().__init__(cache, env, client, authz, selection=selection)
         self._conform = conform
@@ -187,7 +187,7 @@ class MutatingWebhooks(_Webhooks):
                 obj = mutation.decoded(seen, _patched(seen.obj or {}, operations), self._conform)
                 changed = mutation.is_changed(a, seen, obj)
                 patch = {**about, 'patch': [dict(sorted(o.items())) for o in operations], 'patchType': 'JSONPatch'}
-                a.annotate(f'{PATCH_ANNOTATION}{place}', escaped(orjson.dumps(patch)).decode())
+                a.annotate(f'{PATCH_ANNOTATION}{place}', with_go_escapes(orjson.dumps(patch)).decode())
                 await mutation.adopt(a, seen, obj)
         except CallFailed as e:
             self.fail_open(hook, a, place, e)

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from kcore.contracts.programs import NETWORK, is_machine_program
+from kcore.contracts.programs import POD_NETWORK_ANNOTATION, is_machine_program
 from kcore.meta.objects import Obj
 
 Level = Literal['privileged', 'baseline', 'restricted']
@@ -130,9 +130,9 @@ def machine_programs(_: Obj, spec: Obj, __: Version) -> Violation | None:
 
 
 def machine_network(meta: Obj, _: Obj, __: Version) -> Violation | None:
-    if (meta.get('annotations') or {}).get(NETWORK) != 'host':
+    if (meta.get('annotations') or {}).get(POD_NETWORK_ANNOTATION) != 'host':
         return None
-    return Violation('network of the machine', f'annotation {NETWORK} must not be "host"')
+    return Violation('network of the machine', f'annotation {POD_NETWORK_ANNOTATION} must not be "host"')
 
 
 def host_process(_: Obj, spec: Obj, __: Version) -> Violation | None:

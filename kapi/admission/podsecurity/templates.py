@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kcore.meta.objects import Obj, spec_of
 
-TEMPLATES = frozenset(
+RESOURCES_WITH_TEMPLATES = frozenset(
     {
         ('apps', 'deployments'),
         ('apps', 'replicasets'),

@@ -36,7 +36,7 @@ from kcore.meta.objects import Obj, namespace_of, spec_of, status_of
 from kcore.meta.quantity import format, format_of, parse
 from kcore.meta.quota import (
     DEVICE_CLASS,
-    PENDING,
+    PENDING_ANNOTATION,
     Amounts,
     ExtendedDevices,
     limits_extended,
@@ -155,7 +155,7 @@ class Ledger:
         deadline = self._env.clock.wall().timestamp() + UNDER_WAY_S
         reservation = [change.key, self._cache.revision, round(deadline, 3), texts]
         pending.append(reservation)
-        quota['metadata'].setdefault('annotations', {})[PENDING] = orjson.dumps(pending).decode()
+        quota['metadata'].setdefault('annotations', {})[PENDING_ANNOTATION] = orjson.dumps(pending).decode()
         after = sum_up([used, wanted])
         unknown = uncounted(quota) - wanted.keys()  # such as the count of a kind that is not served
         status = quota.setdefault('status', {})
@@ -172,7 +172,7 @@ class Ledger:
             if mine not in pending:
                 return current.value
             pending.remove(mine)
-            quota['metadata']['annotations'][PENDING] = orjson.dumps(pending).decode()
+            quota['metadata']['annotations'][PENDING_ANNOTATION] = orjson.dumps(pending).decode()
             used = status_of(quota).get('used') or {}
             for name, amount in _amounts(mine).items():
                 if name in used:

@@ -6,7 +6,7 @@ A Service is reached at one of its ready endpoints; the certificate must still b
 from __future__ import annotations
 
 from kapi.admission.webhooks.review import KIND, CallFailed, Response, verified
-from kapi.backends import Backend, Transport
+from kapi.backends import Backend, BackendTransport
 from kapi.webhook_call import NoResponse, post_review
 from kcore.meta.objects import Obj
 
@@ -19,7 +19,7 @@ _HEADERS = {'User-Agent': 'kube-apiserver-admission'}
 
 
 class WebhookClient:
-    def __init__(self, transport: Transport) -> None:
+    def __init__(self, transport: BackendTransport) -> None:
         self._transport = transport
 
     async def close(self) -> None:

@@ -13,7 +13,7 @@ import orjson
 from kapi.errors import Denied
 from kapi.registry.options import cannot_unmarshal
 from kapi.schemas import gojson
-from kapi.webhook_call import Status, StatusDetails
+from kapi.webhook_call import StatusDetails, WebhookStatus
 from kcore import gostruct
 from kcore.meta.objects import Obj
 
@@ -31,7 +31,7 @@ class Response:
 
     uid: str = ''
     allowed: bool = False
-    status: Status | None = None
+    status: WebhookStatus | None = None
     patch: bytes = b''
     patch_type: str | None = None
     audit_annotations: dict[str, str] = field(default_factory=dict)
@@ -109,7 +109,7 @@ def operations_of(response: Response) -> list[Obj]:
 
 def denial(webhook: str, response: Response) -> Denied:
     """The error for a webhook's denial, with its code, reason and details."""
-    status = response.status or Status()
+    status = response.status or WebhookStatus()
     why = status.message or status.reason
     text = f'admission webhook "{webhook}" denied the request' + (f': {why}' if why else ' without explanation')
     details = asdict(status.details or StatusDetails(), dict_factory=_json_fields)

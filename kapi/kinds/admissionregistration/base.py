@@ -12,7 +12,7 @@ from kapi.registry.strategy import Invalid
 from kcore.features import ungated
 from kcore.meta.objects import Obj
 
-RESERVED = (
+RESERVED_NAME_MESSAGE = (
     f'names ending with "{STATIC_SUFFIX}" are reserved for static manifest-based configurations '
     'and cannot be managed via the API'
 )
@@ -24,7 +24,7 @@ class ConfigurationStrategy(BuiltinStrategy):
     def check_create(self, obj: Field) -> None:
         name = obj['metadata']['name']
         if name.text.endswith(STATIC_SUFFIX) and self.gates.is_enabled('ManifestBasedAdmissionControlConfig'):
-            name.invalid(RESERVED)
+            name.invalid(RESERVED_NAME_MESSAGE)
 
     def manifest_errors(self, obj: Obj) -> list[Invalid]:
         """The errors of a static manifest. It may have a reserved name, which is all that `check_create` refuses."""
@@ -33,4 +33,4 @@ class ConfigurationStrategy(BuiltinStrategy):
     def warn(self, obj: Field) -> None:
         name = obj['metadata']['name']
         if name.text.endswith(STATIC_SUFFIX) and self.gates.is_enabled(ungated.MANIFEST_NAME_WARNING):
-            name.warn(RESERVED)
+            name.warn(RESERVED_NAME_MESSAGE)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from kapi.cel.admission import ALWAYS, AUTHORIZER, variables_type
+from kapi.cel.admission import AUTHORIZER_VARIABLES, COMMON_VARIABLES, variables_type
 from kapi.kinds.field import Field, unique
 from kcore.cel.compiler import check, instantiation_error
 from kcore.cel.lexer import CompileError
@@ -34,7 +34,7 @@ class Expressions:
         self._lenient = lenient
         self._changed = obj['spec']['paramKind'].changed or obj['spec']['variables'].changed
         """Whether paramKind or the variables changed. Only then can an update break a stored expression."""
-        self._names = {**ALWAYS, **({'params': DYN} if obj['spec']['paramKind'].given else {})}
+        self._names = {**COMMON_VARIABLES, **({'params': DYN} if obj['spec']['paramKind'].given else {})}
         if lenient:
             self._names |= {'params': DYN, 'variables': DYN}
 
@@ -57,7 +57,7 @@ class Expressions:
         detail = f'{field.key} is not specified' if missing is None else missing
         return self.compile(field, *wanted) if field.holding(field.text.strip()).require(detail) else DYN
 
-    def compile(self, field: Field, *wanted: Type, more: Mapping[str, Type] = AUTHORIZER) -> Type:
+    def compile(self, field: Field, *wanted: Type, more: Mapping[str, Type] = AUTHORIZER_VARIABLES) -> Type:
         """Compile the expression in `field` and return its type. Without `wanted`, a result of any type is accepted."""
         lenient = self._lenient or field.text in self._stored
         try:

@@ -9,7 +9,7 @@ from kapi.kinds.admissionregistration.webhooks import GROUP
 from kapi.kinds.base import put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, count_of
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.features import ungated
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -49,8 +49,8 @@ KIND = Kind(
     gate='MutatingAdmissionPolicy',
     categories=('api-extensions',),
     columns=(
-        Col('Mutations', count_of('spec.mutations'), 'integer', description='Number of changes.'),
-        Col('ParamKind', param_kind, description='Kind of its parameters.'),
+        PrinterColumn('Mutations', count_of('spec.mutations'), 'integer', description='Number of changes.'),
+        PrinterColumn('ParamKind', param_kind, description='Kind of its parameters.'),
         AGE,
     ),
 )

@@ -6,7 +6,7 @@ from kapi.kinds.admissionregistration.policies import PolicyBindingStrategy
 from kapi.kinds.admissionregistration.validatingadmissionpolicybinding import param_ref
 from kapi.kinds.admissionregistration.webhooks import GROUP
 from kapi.kinds.printing import AGE, text
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.meta.gvk import Resource
 
 
@@ -22,8 +22,8 @@ KIND = Kind(
     gate='MutatingAdmissionPolicy',
     categories=('api-extensions',),
     columns=(
-        Col('PolicyName', text('spec.policyName'), description='The policy.'),
-        Col('ParamRef', param_ref, description='Its parameters.'),
+        PrinterColumn('PolicyName', text('spec.policyName'), description='The policy.'),
+        PrinterColumn('ParamRef', param_ref, description='Its parameters.'),
         AGE,
     ),
 )

@@ -8,7 +8,7 @@ from kapi.kinds.admissionregistration.matching import check_match, default_match
 from kapi.kinds.base import ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.rules import check_selector
-from kcore.cel.names import RESERVED
+from kcore.cel.names import RESERVED_WORDS
 from kcore.meta import names
 from kcore.meta.objects import Obj, get_path
 
@@ -67,5 +67,5 @@ def _api_version(text: str) -> names.Complaints:
 
 
 def _identifier(name: str) -> names.Complaints:
-    valid = name.isascii() and name.isidentifier() and name not in RESERVED
+    valid = name.isascii() and name.isidentifier() and name not in RESERVED_WORDS
     return () if valid else ('name is not a valid CEL identifier',)

@@ -11,7 +11,7 @@ from kapi.kinds.admissionregistration.webhooks import GROUP
 from kapi.kinds.field import Field, repeated
 from kapi.kinds.printing import AGE, UNSET, count_of
 from kapi.kinds.rules import check_conditions
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kapi.registry.strategy import RESET_FOR_STATUS, STATUS_OWNS_NO_METADATA
 from kcore.cel.types import BOOL, NULL, STRING
 from kcore.meta import names
@@ -92,10 +92,10 @@ KIND = Kind(
     resource=Resource(GROUP, 'v1', 'validatingadmissionpolicies', 'ValidatingAdmissionPolicy', namespaced=False),
     strategy=ValidatingAdmissionPolicyStrategy(),
     categories=('api-extensions',),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(
-        Col('Validations', count_of('spec.validations'), 'integer', description='Number of rules.'),
-        Col('ParamKind', param_kind, description='Kind of its parameters.'),
+        PrinterColumn('Validations', count_of('spec.validations'), 'integer', description='Number of rules.'),
+        PrinterColumn('ParamKind', param_kind, description='Kind of its parameters.'),
         AGE,
     ),
 )

@@ -8,7 +8,7 @@ from kapi.kinds.admissionregistration.policies import PolicyBindingStrategy
 from kapi.kinds.admissionregistration.webhooks import GROUP
 from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, UNSET, text
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
 from kcore.meta.selectors import go_selector
@@ -42,8 +42,8 @@ KIND = Kind(
     strategy=ValidatingAdmissionPolicyBindingStrategy(),
     categories=('api-extensions',),
     columns=(
-        Col('PolicyName', text('spec.policyName'), description='The policy.'),
-        Col('ParamRef', param_ref, description='Its parameters.'),
+        PrinterColumn('PolicyName', text('spec.policyName'), description='The policy.'),
+        PrinterColumn('ParamRef', param_ref, description='Its parameters.'),
         AGE,
     ),
 )

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from urllib.parse import urlsplit
 
-from kapi.admission.matching import REVIEWS
+from kapi.admission.matching import UNADMITTED_RESOURCES
 from kapi.kinds.admissionregistration.base import ConfigurationStrategy
 from kapi.kinds.admissionregistration.expressions import Expressions
 from kapi.kinds.admissionregistration.matching import check_match, default_match
 from kapi.kinds.base import put_defaults
 from kapi.kinds.field import Field, repeated, unique
 from kapi.kinds.printing import AGE, count_of
-from kapi.registry.kind import Col
+from kapi.registry.kind import PrinterColumn
 from kcore.meta import names
 from kcore.meta.formats import FORMATS
 from kcore.meta.objects import Obj
@@ -19,7 +19,7 @@ from kcore.meta.objects import Obj
 GROUP = 'admissionregistration.k8s.io'
 TIMEOUT_S = 10
 MAX_TIMEOUT_S = 30
-COLUMNS = (Col('Webhooks', count_of('webhooks'), 'integer', description='Number of webhooks.'), AGE)
+COLUMNS = (PrinterColumn('Webhooks', count_of('webhooks'), 'integer', description='Number of webhooks.'), AGE)
 
 
 class WebhooksStrategy(ConfigurationStrategy):
@@ -59,8 +59,8 @@ class WebhooksStrategy(ConfigurationStrategy):
         super().warn(obj)
         for hook in obj['webhooks'] if self.gates.is_enabled('ExcludeAdmissionWebhookVirtualResources') else ():
             for rule in hook['rules']:
-                groups = [group for group in REVIEWS if group in rule['apiGroups']]
-                for resource in (f'{r}.{g}' for g in groups for r in REVIEWS[g] if r in rule['resources']):
+                groups = [group for group in UNADMITTED_RESOURCES if group in rule['apiGroups']]
+                for resource in (f'{r}.{g}' for g in groups for r in UNADMITTED_RESOURCES[g] if r in rule['resources']):
                     rule.warn(f'{resource} is excluded from admission webhooks; this rule will have no effect')
 
 

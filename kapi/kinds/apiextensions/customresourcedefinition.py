@@ -9,7 +9,7 @@ from functools import partial
 
 import orjson
 
-from kapi.crd.approval import ANNOTATION, approval
+from kapi.crd.approval import APPROVAL_ANNOTATION, approval_condition
 from kapi.crd.embedded import kind_complaints
 from kapi.crd.names import has_bad_bundle
 from kapi.kinds.admissionregistration.webhooks import check_client, check_review_versions
@@ -17,7 +17,7 @@ from kapi.kinds.apiextensions.versions import check_versions, joined_label, new_
 from kapi.kinds.base import BuiltinStrategy, ensure_spec
 from kapi.kinds.field import Field
 from kapi.registry.broken import invalid
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kapi.registry.strategy import STATUS_OWNS_NO_METADATA, Invalid
 from kapi.registry.table import CREATED_AT
 from kcore.features import ungated
@@ -91,11 +91,11 @@ class CustomResourceDefinitionStrategy(BuiltinStrategy):
         if spec['preserveUnknownFields']:
             spec['preserveUnknownFields'].invalid(NO_SCHEMA_PRESERVE)
         _conversion(spec['conversion'])
-        reason, why = approval(obj.value)
+        reason, why = approval_condition(obj.value)
         if reason == 'MissingAnnotation':
-            obj['metadata']['annotations'].entry(ANNOTATION).required(why)
+            obj['metadata']['annotations'].entry(APPROVAL_ANNOTATION).required(why)
         elif reason == 'InvalidAnnotation':
-            obj['metadata']['annotations'].entry(ANNOTATION).invalid(why)
+            obj['metadata']['annotations'].entry(APPROVAL_ANNOTATION).invalid(why)
 
     def check_create(self, obj: Field) -> None:
         wanted = f'{obj["spec"]["names"]["plural"].text}.{obj["spec"]["group"].text}'
@@ -195,7 +195,7 @@ def _short_names(crd: Obj, _now: datetime) -> str:
     return ','.join(get_path(crd, 'spec.names.shortNames') or ())
 
 
-_column = partial(Col, gate=ungated.CRD_SCOPE_COLUMNS)
+_column = partial(PrinterColumn, gate=ungated.CRD_SCOPE_COLUMNS)
 KIND = Kind(
     resource=Resource(
         'apiextensions.k8s.io', 'v1', 'customresourcedefinitions', 'CustomResourceDefinition', namespaced=False
@@ -203,7 +203,7 @@ KIND = Kind(
     strategy=CustomResourceDefinitionStrategy(),
     short=('crd', 'crds'),
     categories=('api-extensions',),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(
         _column('Scope', 'spec.scope', description='Cluster or Namespaced.'),
         _column('Versions', _served, description='Versions that are served.'),

@@ -13,11 +13,11 @@ from typing import Any
 from kapi.crd.checks import check_schema
 from kapi.crd.expressions import expressions_of
 from kapi.crd.formats import schema_warnings
-from kapi.crd.paths import BadPath, follow
+from kapi.crd.paths import BadPath, resolve_field_path
 from kapi.kinds.field import Field
 from kapi.registry.broken import too_many
 from kapi.registry.strategy import Invalid
-from kapi.schemas.structural import Props
+from kapi.schemas.structural import SchemaProps
 from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta import names
@@ -88,8 +88,8 @@ def _refuse_apart(selectable: Field, *, is_hoisted: bool) -> None:
     selectable.holding('').invalid(why if is_short else f'selectableFields {why}')
 
 
-def _schema(version: Obj) -> Props | None:
-    found: Props | None = get_path(version, 'schema.openAPIV3Schema')
+def _schema(version: Obj) -> SchemaProps | None:
+    found: SchemaProps | None = get_path(version, 'schema.openAPIV3Schema')
     return found
 
 
@@ -135,11 +135,11 @@ def _scale(scale: Field) -> None:
             path.invalid(f'should be a json path under {shown}' if path.text.startswith('.') else _NO_PATH)
 
 
-def _selectable(fields: Field, props: Props) -> None:
+def _selectable(fields: Field, props: SchemaProps) -> None:
     seen: set[str] = set()
     for path in (field['jsonPath'] for field in fields if field['jsonPath'].require()):
         try:
-            found, target = follow(path.text, props, brackets=False)
+            found, target = resolve_field_path(path.text, props, brackets=False)
         except BadPath as e:
             path.invalid(f'is an invalid path: {e}')
             continue
@@ -165,7 +165,7 @@ def schema_errors(versions: list[Obj], before: list[Obj], gates: Gates) -> Itera
     known = _schemas(before)
     stored = {text for _, props, _ in known for text in expressions_of(props)}
 
-    def errors(at: str, props: Props, has_status: bool) -> dict[Invalid, tuple[str, str]]:
+    def errors(at: str, props: SchemaProps, has_status: bool) -> dict[Invalid, tuple[str, str]]:
         found = check_schema(props, at, has_status=has_status, stored=stored, gates=gates)
         return {e: (_RULE_NUMBER.sub('', e.field.removeprefix(at)), e.message.replace(at, '')) for e in found}
 
@@ -183,7 +183,7 @@ def new_warnings(versions: list[Obj], before: list[Obj], gates: Gates) -> list[s
     return [text for text in found if text not in given]
 
 
-def _schemas(versions: list[Obj]) -> list[tuple[str, Props, bool]]:
+def _schemas(versions: list[Obj]) -> list[tuple[str, SchemaProps, bool]]:
     """Each version's schema as (path, schema, whether the version has a status subresource)."""
     found = [
         (f'spec.versions[{i}].schema.openAPIV3Schema', props, get_path(version, 'subresources.status') is not None)

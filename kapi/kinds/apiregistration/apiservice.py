@@ -7,7 +7,7 @@ from datetime import datetime
 from kapi.kinds.base import PlainStrategy, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kapi.registry.strategy import RESET_FOR_STATUS, STATUS_OWNS_NO_METADATA
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -81,10 +81,10 @@ KIND = Kind(
     resource=Resource('apiregistration.k8s.io', 'v1', 'apiservices', 'APIService', namespaced=False),
     strategy=APIServiceStrategy(),
     categories=('api-extensions',),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(
-        Col('Service', _service, description='Who answers.'),
-        Col('Available', _available, description='Whether it does.'),
+        PrinterColumn('Service', _service, description='Who answers.'),
+        PrinterColumn('Available', _available, description='Whether it does.'),
         AGE,
     ),
 )

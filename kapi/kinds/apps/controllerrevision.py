@@ -7,7 +7,7 @@ from datetime import datetime
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import IMMUTABLE, Field
 from kapi.kinds.printing import AGE, NONE, number
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, controller_of
 
@@ -40,8 +40,8 @@ KIND = Kind(
     resource=Resource('apps', 'v1', 'controllerrevisions', 'ControllerRevision'),
     strategy=ControllerRevisionStrategy(),
     columns=(
-        Col('Controller', _controller, description='Whose revision it is.'),
-        Col('Revision', number('revision'), description='Its number.'),
+        PrinterColumn('Controller', _controller, description='Whose revision it is.'),
+        PrinterColumn('Revision', number('revision'), description='Its number.'),
         AGE,
     ),
 )

@@ -14,7 +14,7 @@ from kapi.kinds.podspec.warnings import warn_pod
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, SELECTOR, labels_at, number
 from kapi.kinds.rules import check_int_or_percent
 from kapi.kinds.workloads import WorkloadStrategy, check_keeps_running, check_workload_selector
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kcore.features import ungated
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, annotations_of
@@ -76,17 +76,23 @@ KIND = Kind(
     strategy=DaemonSetStrategy(),
     short=('ds',),
     categories=('all',),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     row_omits=(TEMPLATE_GENERATION,),
     columns=(
-        Col('Desired', number('status.desiredNumberScheduled'), 'integer', description='Nodes that should run it.'),
-        Col('Current', number('status.currentNumberScheduled'), 'integer', description='Nodes that run it.'),
-        Col('Ready', number('status.numberReady'), 'integer', description='Pods that are ready.'),
-        Col(
+        PrinterColumn(
+            'Desired', number('status.desiredNumberScheduled'), 'integer', description='Nodes that should run it.'
+        ),
+        PrinterColumn('Current', number('status.currentNumberScheduled'), 'integer', description='Nodes that run it.'),
+        PrinterColumn('Ready', number('status.numberReady'), 'integer', description='Pods that are ready.'),
+        PrinterColumn(
             'Up-to-date', number('status.updatedNumberScheduled'), 'integer', description='Pods of the newest template.'
         ),
-        Col('Available', number('status.numberAvailable'), 'integer', description='Pods ready for long enough.'),
-        Col('Node Selector', labels_at('spec.template.spec.nodeSelector'), description='Labels that nodes must have.'),
+        PrinterColumn(
+            'Available', number('status.numberAvailable'), 'integer', description='Pods ready for long enough.'
+        ),
+        PrinterColumn(
+            'Node Selector', labels_at('spec.template.spec.nodeSelector'), description='Labels that nodes must have.'
+        ),
         AGE,
         CONTAINERS,
         IMAGES,

@@ -10,7 +10,7 @@ from kapi.kinds.podspec.defaults import default_template
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, SELECTOR, number
 from kapi.kinds.rules import check_int_or_percent
 from kapi.kinds.workloads import WorkloadStrategy, check_replica_set_spec
-from kapi.registry.kind import Col, Kind, Scale, Status
+from kapi.registry.kind import Kind, PrinterColumn, ScaleSubresource, StatusSubresource
 from kcore.meta import gvk
 from kcore.meta.objects import Obj, get_path
 
@@ -68,11 +68,15 @@ KIND = Kind(
     strategy=DeploymentStrategy(),
     short=('deploy',),
     categories=('all',),
-    subresources=(Scale('spec.replicas', 'status.replicas', 'spec.selector'), Status()),
+    subresources=(ScaleSubresource('spec.replicas', 'status.replicas', 'spec.selector'), StatusSubresource()),
     columns=(
-        Col('Ready', _ready, description='Pods that are ready, of all that are wanted.'),
-        Col('Up-to-date', number('status.updatedReplicas'), 'string', description='Pods of the newest template.'),
-        Col('Available', number('status.availableReplicas'), 'string', description='Pods ready for long enough.'),
+        PrinterColumn('Ready', _ready, description='Pods that are ready, of all that are wanted.'),
+        PrinterColumn(
+            'Up-to-date', number('status.updatedReplicas'), 'string', description='Pods of the newest template.'
+        ),
+        PrinterColumn(
+            'Available', number('status.availableReplicas'), 'string', description='Pods ready for long enough.'
+        ),
         AGE,
         CONTAINERS,
         IMAGES,

@@ -7,7 +7,7 @@ from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import default_template
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, SELECTOR, number
 from kapi.kinds.workloads import WorkloadStrategy, check_replica_set_spec
-from kapi.registry.kind import Col, Kind, Scale, Status
+from kapi.registry.kind import Kind, PrinterColumn, ScaleSubresource, StatusSubresource
 from kcore.features import ungated
 from kcore.meta import gvk
 from kcore.meta.objects import Obj
@@ -30,11 +30,11 @@ KIND = Kind(
     strategy=ReplicaSetStrategy(),
     short=('rs',),
     categories=('all',),
-    subresources=(Scale('spec.replicas', 'status.replicas', 'spec.selector'), Status()),
+    subresources=(ScaleSubresource('spec.replicas', 'status.replicas', 'spec.selector'), StatusSubresource()),
     columns=(
-        Col('Desired', number('spec.replicas'), 'integer', description='Pods that are wanted.'),
-        Col('Current', number('status.replicas'), 'integer', description='Pods that exist.'),
-        Col('Ready', number('status.readyReplicas'), 'integer', description='Pods that are ready.'),
+        PrinterColumn('Desired', number('spec.replicas'), 'integer', description='Pods that are wanted.'),
+        PrinterColumn('Current', number('status.replicas'), 'integer', description='Pods that exist.'),
+        PrinterColumn('Ready', number('status.readyReplicas'), 'integer', description='Pods that are ready.'),
         AGE,
         CONTAINERS,
         IMAGES,

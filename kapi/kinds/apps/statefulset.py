@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 
 from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
-from kapi.kinds.compare import differences, without
+from kapi.kinds.compare import differences, without_fields
 from kapi.kinds.core.claim_spec import check_claim_spec, default_claim_spec, warn_claim_spec
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import default_template
@@ -14,7 +14,7 @@ from kapi.kinds.printing import AGE, CONTAINERS, IMAGES
 from kapi.kinds.resources import normalize_resources
 from kapi.kinds.rules import check_int_or_percent
 from kapi.kinds.workloads import WorkloadStrategy, check_keeps_running, check_workload_selector
-from kapi.registry.kind import Col, Kind, Scale, Status
+from kapi.registry.kind import Kind, PrinterColumn, ScaleSubresource, StatusSubresource
 from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -93,7 +93,7 @@ class StatefulSetStrategy(WorkloadStrategy):
         spec = obj['spec']
         if self.gates.is_enabled(ungated.MORE_DECLARATIVE_ERRORS):
             spec.immutable('selector', 'volumeClaimTemplates', 'serviceName', 'podManagementPolicy')
-        elif differences(without(spec.old, *_MUTABLE), without(spec.value, *_MUTABLE)):
+        elif differences(without_fields(spec.old, *_MUTABLE), without_fields(spec.value, *_MUTABLE)):
             spec.forbidden(_FIXED)
 
     def warn(self, obj: Field) -> None:
@@ -111,12 +111,12 @@ def _as_its_pods(spec: Field) -> Field:
     It gains a volume for each claim template, and loses the names that the controller overwrites.
     """
     template = spec['template']
-    pod = without(template.get('spec'), 'hostname', 'subdomain')
+    pod = without_fields(template.get('spec'), 'hostname', 'subdomain')
     claims = dict.fromkeys(claim['metadata']['name'].text for claim in spec['volumeClaimTemplates'])
     if claims:
         others = [volume for volume in pod.get('volumes') or () if volume.get('name', '') not in claims]
         pod['volumes'] = [{'name': name, 'persistentVolumeClaim': {'claimName': name}} for name in claims] + others
-    return template.holding(without(template.value) | {'spec': pod})
+    return template.holding(without_fields(template.value) | {'spec': pod})
 
 
 def _update_strategy(strategy: Field) -> None:
@@ -140,6 +140,11 @@ KIND = Kind(
     strategy=StatefulSetStrategy(),
     short=('sts',),
     categories=('all',),
-    subresources=(Scale('spec.replicas', 'status.replicas', 'spec.selector'), Status()),
-    columns=(Col('Ready', _ready, description='Pods that are ready, of all that are wanted.'), AGE, CONTAINERS, IMAGES),
+    subresources=(ScaleSubresource('spec.replicas', 'status.replicas', 'spec.selector'), StatusSubresource()),
+    columns=(
+        PrinterColumn('Ready', _ready, description='Pods that are ready, of all that are wanted.'),
+        AGE,
+        CONTAINERS,
+        IMAGES,
+    ),
 )

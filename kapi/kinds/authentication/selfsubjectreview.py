@@ -12,5 +12,7 @@ KIND = Kind(
     resource=Resource('authentication.k8s.io', 'v1', 'selfsubjectreviews', 'SelfSubjectReview', namespaced=False),
     verbs=('create',),
 )
-BETA = replace(KIND, resource=replace(KIND.resource, version='v1beta1'), gate=ungated.BETA_SELF_REVIEW_SERVED)
+BETA_SELF_SUBJECT_REVIEW = replace(
+    KIND, resource=replace(KIND.resource, version='v1beta1'), gate=ungated.BETA_SELF_REVIEW_SERVED
+)
 """The v1beta1 version, which kubectl 1.27 requests without a look at discovery. So every cluster answers it."""

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
-from kapi.registry.broken import shown
+from kapi.registry.broken import format_value
 from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.objects import Obj
@@ -30,7 +30,7 @@ class AccessReviewStrategy(PlainStrategy):
         resource = spec['resourceAttributes']
         path = spec['nonResourceAttributes']
         if resource.given == path.given and self.gates.is_enabled(ungated.MORE_DECLARATIVE_ERRORS):
-            spec.wrong(f'{shown(path.value)}: {_ONE_QUESTION}')
+            spec.wrong(f'{format_value(path.value)}: {_ONE_QUESTION}')
         elif resource.given and path.given:
             path.invalid('cannot be specified in combination with resourceAttributes')
         elif not resource.given and not path.given:

@@ -8,7 +8,7 @@ from typing import Any
 import orjson
 
 from kapi.schemas import schema_for
-from kapi.schemas.decode import DecodeError, conform
+from kapi.schemas.decode import DecodeError, conform_to_schema
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
 
@@ -73,7 +73,7 @@ def take_annotations(notes: dict[str, str], stored: Resource) -> Obj:
         if text is not None:
             part, name = path.split('.')
             try:
-                obj, _ = conform({part: {name: convert(orjson.loads(text))}}, schema_for(stored), 'Ignore')
+                obj, _ = conform_to_schema({part: {name: convert(orjson.loads(text))}}, schema_for(stored), 'Ignore')
             except (orjson.JSONDecodeError, DecodeError):
                 continue
             found[path] = obj[part].get(name)

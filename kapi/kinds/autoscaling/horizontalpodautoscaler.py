@@ -9,7 +9,7 @@ from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, UNKNOWN, UNSET, number, text
 from kapi.kinds.resources import check_amount, check_resource_name
 from kapi.kinds.rules import check_reference
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -193,13 +193,13 @@ KIND = Kind(
     strategy=HorizontalPodAutoscalerStrategy(),
     short=('hpa',),
     categories=('all',),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(
-        Col('Reference', reference, description='What is scaled.'),
-        Col('Targets', targets, description='Metrics: present/wanted.'),
-        Col('MinPods', text('spec.minReplicas', UNSET), description='Fewest replicas.'),
-        Col('MaxPods', number('spec.maxReplicas'), description='Most replicas.'),
-        Col('Replicas', number('status.currentReplicas'), description='Replicas now.'),
+        PrinterColumn('Reference', reference, description='What is scaled.'),
+        PrinterColumn('Targets', targets, description='Metrics: present/wanted.'),
+        PrinterColumn('MinPods', text('spec.minReplicas', UNSET), description='Fewest replicas.'),
+        PrinterColumn('MaxPods', number('spec.maxReplicas'), description='Most replicas.'),
+        PrinterColumn('Replicas', number('status.currentReplicas'), description='Replicas now.'),
         AGE,
     ),
 )

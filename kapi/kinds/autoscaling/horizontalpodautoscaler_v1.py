@@ -9,9 +9,9 @@ from typing import Any
 
 from kapi.kinds.autoscaling import horizontalpodautoscaler as v2
 from kapi.kinds.autoscaling.annotations import KEYS, take_annotations, write_annotations
-from kapi.kinds.compare import without
+from kapi.kinds.compare import without_fields
 from kapi.kinds.printing import AGE, UNSET, number, text
-from kapi.registry.kind import Alias, Col, Kind, Status
+from kapi.registry.kind import AliasView, Kind, PrinterColumn, StatusSubresource
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, annotations_of, get_path, spec_of, status_of
 
@@ -27,8 +27,8 @@ def _cpu(metric: Obj, side: str) -> Any:
 
 
 def _to_served(obj: Obj) -> Obj:
-    spec = without(spec_of(obj), 'metrics', 'behavior')
-    status = without(status_of(obj), 'currentMetrics', 'conditions')
+    spec = without_fields(spec_of(obj), 'metrics', 'behavior')
+    status = without_fields(status_of(obj), 'currentMetrics', 'conditions')
     metrics = spec_of(obj).get('metrics') or []
     current = status_of(obj).get('currentMetrics') or []
     percents = [p for metric in metrics if (p := _cpu(metric, 'target')) is not None]
@@ -62,8 +62,8 @@ def _to_stored(obj: Obj) -> Obj:
         current = [{'type': 'Resource', 'resource': {'name': 'cpu', 'current': {'averageUtilization': seen}}}]
     spec |= _filled(metrics=metrics, behavior=carried.get('spec.behavior'))
     status |= _filled(currentMetrics=current, conditions=carried.get('status.conditions'))
-    metadata = without(obj['metadata'], 'annotations') | _filled(annotations=notes)
-    stored = without(obj, 'status') | {'apiVersion': 'autoscaling/v2', 'metadata': metadata, 'spec': spec}
+    metadata = without_fields(obj['metadata'], 'annotations') | _filled(annotations=notes)
+    stored = without_fields(obj, 'status') | {'apiVersion': 'autoscaling/v2', 'metadata': metadata, 'spec': spec}
     return stored | _filled(status=status)
 
 
@@ -75,16 +75,18 @@ KIND = Kind(
     resource=Resource('autoscaling', 'v1', 'horizontalpodautoscalers', 'HorizontalPodAutoscaler'),
     short=('hpa',),
     categories=('all',),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     row_omits=KEYS,
     columns=(
-        Col('Reference', v2.reference, description='What is scaled.'),
-        Col('Targets', lambda obj, now: v2.targets(_to_stored(obj), now), description='Metrics: present/wanted.'),
-        Col('MinPods', text('spec.minReplicas', UNSET), description='Fewest replicas.'),
-        Col('MaxPods', number('spec.maxReplicas'), description='Most replicas.'),
-        Col('Replicas', number('status.currentReplicas'), description='Replicas now.'),
+        PrinterColumn('Reference', v2.reference, description='What is scaled.'),
+        PrinterColumn(
+            'Targets', lambda obj, now: v2.targets(_to_stored(obj), now), description='Metrics: present/wanted.'
+        ),
+        PrinterColumn('MinPods', text('spec.minReplicas', UNSET), description='Fewest replicas.'),
+        PrinterColumn('MaxPods', number('spec.maxReplicas'), description='Most replicas.'),
+        PrinterColumn('Replicas', number('status.currentReplicas'), description='Replicas now.'),
         AGE,
     ),
     storage=v2.KIND.resource,
-    alias=Alias(v2.KIND, _to_served, _to_stored),
+    alias=AliasView(v2.KIND, _to_served, _to_stored),
 )

@@ -10,7 +10,7 @@ from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import default_template
 from kapi.kinds.podspec.warnings import warn_name
 from kapi.kinds.printing import AGE, NONE, UNSET, age_at, containers_cell, count_of, selector_at, text
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kcore import cron
 from kcore.features import ungated
 from kcore.meta import names
@@ -97,16 +97,18 @@ KIND = Kind(
     strategy=CronJobStrategy(),
     short=('cj',),
     categories=('all',),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(
-        Col('Schedule', text('spec.schedule'), description='When, in cron form.'),
-        Col('Timezone', text('spec.timeZone', NONE), description='In which time zone.'),
-        Col('Suspend', _suspend, 'boolean', description='Whether it is held back.'),
-        Col('Active', count_of('status.active'), 'integer', description='Jobs that run now.'),
-        Col('Last Schedule', age_at('status.lastScheduleTime', NONE), description='Time since the last one.'),
+        PrinterColumn('Schedule', text('spec.schedule'), description='When, in cron form.'),
+        PrinterColumn('Timezone', text('spec.timeZone', NONE), description='In which time zone.'),
+        PrinterColumn('Suspend', _suspend, 'boolean', description='Whether it is held back.'),
+        PrinterColumn('Active', count_of('status.active'), 'integer', description='Jobs that run now.'),
+        PrinterColumn('Last Schedule', age_at('status.lastScheduleTime', NONE), description='Time since the last one.'),
         AGE,
-        Col('Containers', containers_cell('name', _POD), priority=1, description='Names of the containers.'),
-        Col('Images', containers_cell('image', _POD), priority=1, description='Images of the containers.'),
-        Col('Selector', selector_at('spec.jobTemplate.spec.selector'), priority=1, description='Selector of the pods.'),
+        PrinterColumn('Containers', containers_cell('name', _POD), priority=1, description='Names of the containers.'),
+        PrinterColumn('Images', containers_cell('image', _POD), priority=1, description='Images of the containers.'),
+        PrinterColumn(
+            'Selector', selector_at('spec.jobTemplate.spec.selector'), priority=1, description='Selector of the pods.'
+        ),
     ),
 )

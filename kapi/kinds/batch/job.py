@@ -7,14 +7,14 @@ from datetime import datetime
 from kapi.kinds.base import BuiltinStrategy, ensure_spec, fill_empty, put_defaults
 from kapi.kinds.batch.job_spec import check_job_spec, default_failure_rules, warn_job_spec
 from kapi.kinds.batch.job_status import check_job_status
-from kapi.kinds.compare import differences, without
+from kapi.kinds.compare import differences, without_fields
 from kapi.kinds.core.pod_update import without_node_placement
 from kapi.kinds.field import IMMUTABLE, INT32_MAX, Field
 from kapi.kinds.podspec.defaults import default_template
 from kapi.kinds.podspec.warnings import warn_name
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, SELECTOR, changed_by
 from kapi.kinds.workloads import check_workload_selector, misses
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -142,13 +142,13 @@ def _check_template_update(template: Field, stored: Obj) -> None:
 
 def _without_resources(spec: Obj) -> Obj:
     return spec | {
-        key: [without(c, 'resources') for c in spec.get(key) or ()] for key in ('containers', 'initContainers')
+        key: [without_fields(c, 'resources') for c in spec.get(key) or ()] for key in ('containers', 'initContainers')
     }
 
 
 def _without_scheduling(template: Obj) -> Obj:
-    spec = without(without_node_placement(template['spec']), 'tolerations', 'schedulingGates')
-    return {'metadata': without(template.get('metadata'), 'labels', 'annotations'), 'spec': spec}
+    spec = without_fields(without_node_placement(template['spec']), 'tolerations', 'schedulingGates')
+    return {'metadata': without_fields(template.get('metadata'), 'labels', 'annotations'), 'spec': spec}
 
 
 _STATES = (
@@ -193,15 +193,15 @@ KIND = Kind(
     resource=Resource('batch', 'v1', 'jobs', 'Job'),
     strategy=JobStrategy(),
     categories=('all',),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(
         *changed_by(
             ungated.JOBS_SHOW_SUCCESS_CRITERIA,
-            Col('Status', _status, description='Where the job stands.'),
+            PrinterColumn('Status', _status, description='Where the job stands.'),
             _finer_status,
         ),
-        Col('Completions', _completions, description='Pods that succeeded, of all that should.'),
-        Col('Duration', _duration, description='How long it ran.'),
+        PrinterColumn('Completions', _completions, description='Pods that succeeded, of all that should.'),
+        PrinterColumn('Duration', _duration, description='How long it ran.'),
         AGE,
         CONTAINERS,
         IMAGES,

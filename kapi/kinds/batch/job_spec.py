@@ -10,7 +10,7 @@ from kapi.kinds.field import Field, unique
 from kapi.kinds.podspec.spec import check_template
 from kapi.kinds.podspec.warnings import warn_pod
 from kapi.kinds.rules import CONDITION_STATES
-from kapi.registry.broken import shown
+from kapi.registry.broken import format_value
 from kcore.meta import names
 from kcore.meta.objects import Obj, get_path
 
@@ -132,7 +132,7 @@ def _increasing(previous: int, current: int) -> None:
 
 
 def _choice(field: Field, *supported: str) -> None:
-    if field.require(f'valid values: [{" ".join(map(shown, supported))}]'):
+    if field.require(f'valid values: [{" ".join(map(format_value, supported))}]'):
         field.one_of(*supported)
 
 

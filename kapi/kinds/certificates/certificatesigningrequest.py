@@ -15,7 +15,7 @@ from kapi.kinds.certificates.rules import check_signer, signer_name
 from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, NONE, text
 from kapi.kinds.rules import CONDITION_STATES
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -129,13 +129,13 @@ KIND = Kind(
     resource=Resource('certificates.k8s.io', 'v1', 'certificatesigningrequests', 'CertificateSigningRequest', False),
     strategy=CertificateSigningRequestStrategy(),
     short=('csr',),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(
         AGE,
-        Col('SignerName', text('spec.signerName', NONE), description='Who is to sign.'),
-        Col('Requestor', text('spec.username'), description='Who asked.'),
-        Col('RequestedDuration', _duration, description='How long it should be valid.'),
-        Col('Condition', _condition, description='Pending, Approved, Denied, Issued.'),
+        PrinterColumn('SignerName', text('spec.signerName', NONE), description='Who is to sign.'),
+        PrinterColumn('Requestor', text('spec.username'), description='Who asked.'),
+        PrinterColumn('RequestedDuration', _duration, description='How long it should be valid.'),
+        PrinterColumn('Condition', _condition, description='Pending, Approved, Denied, Issued.'),
     ),
     selectable={'spec.signerName': 'spec.signerName'},
 )

@@ -14,8 +14,8 @@ from kapi.kinds.base import PlainStrategy
 from kapi.kinds.certificates.rules import bundle_name, check_signer, parsed_certificate
 from kapi.kinds.field import Field
 from kapi.kinds.printing import NONE, text
-from kapi.registry.kind import Col, Kind
-from kcore.contracts.certificates import BUNDLES
+from kapi.registry.kind import Kind, PrinterColumn
+from kcore.contracts.certificates import TRUST_BUNDLES
 from kcore.meta import names
 from kcore.network import pem
 
@@ -71,9 +71,13 @@ def _fault(block: pem.Block) -> str:
 
 
 KIND = Kind(
-    resource=BUNDLES,
+    resource=TRUST_BUNDLES,
     strategy=ClusterTrustBundleStrategy(),
     gate='ClusterTrustBundle',
-    columns=(Col('SignerName', text('spec.signerName', NONE), description='The signer that the bundle belongs to.'),),
+    columns=(
+        PrinterColumn(
+            'SignerName', text('spec.signerName', NONE), description='The signer that the bundle belongs to.'
+        ),
+    ),
     selectable={'spec.signerName': 'spec.signerName'},
 )

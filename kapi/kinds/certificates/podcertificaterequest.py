@@ -18,9 +18,9 @@ from kapi.kinds.certificates import rules
 from kapi.kinds.field import Field
 from kapi.kinds.printing import labels_at, text
 from kapi.kinds.rules import check_conditions
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kapi.registry.strategy import RESET_FOR_STATUS
-from kcore.contracts.certificates import ANSWERS, REQUESTS, answer_of
+from kcore.contracts.certificates import OUTCOME_CONDITIONS, POD_CERTIFICATE_REQUESTS, answer_of
 from kcore.meta import names
 from kcore.meta.objects import Obj
 from kcore.meta.times import parse_time
@@ -110,8 +110,8 @@ def _check_answers(conditions: Field) -> None:
     answers = 0
     for condition in conditions:
         shown = conditions.named(f'conditions.[{condition.key}]').holding(condition.value)
-        shown['type'].exactly(*ANSWERS)
-        if shown.get('type') in ANSWERS:
+        shown['type'].exactly(*OUTCOME_CONDITIONS)
+        if shown.get('type') in OUTCOME_CONDITIONS:
             answers = answers + 1
             if answers > 1:
                 shown['type'].invalid('There may be at most one condition with type "Issued", "Denied", or "Failed"')
@@ -189,17 +189,17 @@ def _state(obj: Obj, _now: datetime) -> str:
 
 
 KIND = Kind(
-    resource=REQUESTS,
+    resource=POD_CERTIFICATE_REQUESTS,
     strategy=PodCertificateRequestStrategy(),
     gate='PodCertificateRequest',
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(
-        Col('PodName', text('spec.podName'), description='The pod that gets the certificate.'),
-        Col('ServiceAccountName', text('spec.serviceAccountName'), description='The account of the pod.'),
-        Col('NodeName', text('spec.nodeName'), description='The node of the pod.'),
-        Col('SignerName', text('spec.signerName'), description='Who is to sign.'),
-        Col('State', _state, description='Pending, Issued, Denied or Failed.'),
-        Col(
+        PrinterColumn('PodName', text('spec.podName'), description='The pod that gets the certificate.'),
+        PrinterColumn('ServiceAccountName', text('spec.serviceAccountName'), description='The account of the pod.'),
+        PrinterColumn('NodeName', text('spec.nodeName'), description='The node of the pod.'),
+        PrinterColumn('SignerName', text('spec.signerName'), description='Who is to sign.'),
+        PrinterColumn('State', _state, description='Pending, Issued, Denied or Failed.'),
+        PrinterColumn(
             'UnverifiedUserAnnotations',
             labels_at('spec.unverifiedUserAnnotations'),
             priority=1,

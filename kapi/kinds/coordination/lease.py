@@ -5,7 +5,7 @@ from __future__ import annotations
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, text
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.meta import gvk
 
 
@@ -22,5 +22,5 @@ class LeaseStrategy(PlainStrategy):
 KIND = Kind(
     resource=gvk.LEASES,
     strategy=LeaseStrategy(),
-    columns=(Col('Holder', text('spec.holderIdentity'), description='Who holds it now.'), AGE),
+    columns=(PrinterColumn('Holder', text('spec.holderIdentity'), description='Who holds it now.'), AGE),
 )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kapi.kinds.base import put_defaults
-from kapi.kinds.compare import without
+from kapi.kinds.compare import without_fields
 from kapi.kinds.field import POSITIVE, Field
 from kapi.kinds.resources import normalize_resources, warn_fractional_bytes
 from kapi.kinds.rules import check_selector
@@ -49,7 +49,7 @@ def check_claim_spec(spec: Field) -> None:
             )
     if len(sources) == 2 and sources[1]['namespace']:
         spec.holding(sources[0].path).invalid('may not be specified when dataSourceRef.namespace is specified')
-    elif len(sources) == 2 and sources[0].value != without(sources[1].value, 'namespace'):
+    elif len(sources) == 2 and sources[0].value != without_fields(sources[1].value, 'namespace'):
         spec.holding(sources[0].path).invalid('must match dataSourceRef')
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kapi.kinds.printing import Cell
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 
@@ -23,12 +23,12 @@ KIND = Kind(
     verbs=('get', 'list'),
     deprecation='v1 ComponentStatus is deprecated in v1.19+',
     columns=(
-        Col(
+        PrinterColumn(
             'Status',
             lambda obj, _now: 'Healthy' if _health(obj).get('status') == 'True' else 'Unhealthy',
             description='Result of the check.',
         ),
-        Col('Message', _cell('message'), description='Message of the check.'),
-        Col('Error', _cell('error'), description='Why the check failed.'),
+        PrinterColumn('Message', _cell('message'), description='Message of the check.'),
+        PrinterColumn('Error', _cell('error'), description='Why the check failed.'),
     ),
 )

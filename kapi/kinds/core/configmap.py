@@ -6,7 +6,7 @@ from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, count_of
 from kapi.registry.broken import forbidden
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kapi.registry.strategy import Invalid
 from kcore.meta import gvk, names
 from kcore.meta.objects import Obj
@@ -62,5 +62,5 @@ KIND = Kind(
     resource=gvk.CONFIGMAPS,
     strategy=ConfigMapStrategy(),
     short=('cm',),
-    columns=(Col('Data', count_of('data', 'binaryData'), 'string', description='Number of entries.'), AGE),
+    columns=(PrinterColumn('Data', count_of('data', 'binaryData'), 'string', description='Number of entries.'), AGE),
 )

@@ -11,7 +11,7 @@ from kapi.kinds.field import Field
 from kapi.kinds.localhost import localhost_warnings
 from kapi.kinds.printing import AGE, NONE
 from kapi.kinds.rules import check_ip, check_named_ports, warn_ip
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.ip import join_address
 from kcore.meta import gvk, names
 from kcore.meta.objects import Obj
@@ -76,5 +76,5 @@ KIND = Kind(
     strategy=EndpointsStrategy(),
     short=('ep',),
     deprecation='v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice',
-    columns=(Col('Endpoints', _endpoints, description='Addresses and ports that are ready.'), AGE),
+    columns=(PrinterColumn('Endpoints', _endpoints, description='Addresses and ports that are ready.'), AGE),
 )

@@ -7,7 +7,7 @@ from datetime import datetime
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import text
-from kapi.registry.kind import Col, Kind, TextOf
+from kapi.registry.kind import Kind, PrinterColumn, TextOf
 from kcore.meta import gvk, names
 from kcore.meta.objects import Obj, get_path, namespace_of
 from kcore.meta.times import age
@@ -48,7 +48,7 @@ def check_event(obj: Field, controller: str) -> None:
             obj[key].holding('').invalid(f'can have at most {limit} characters')
 
 
-def _seen(first: bool) -> Col:
+def _seen(first: bool) -> PrinterColumn:
     def cell(event: Obj, now: datetime) -> str:
         moment = event.get('firstTimestamp') or event.get('eventTime')
         if not first:
@@ -57,8 +57,8 @@ def _seen(first: bool) -> Col:
         return age(moment, now)
 
     if first:
-        return Col('First Seen', cell, priority=1, description='Time since it was first seen.')
-    return Col('Last Seen', cell, description='Time since it was last seen.')
+        return PrinterColumn('First Seen', cell, priority=1, description='Time since it was first seen.')
+    return PrinterColumn('Last Seen', cell, description='Time since it was last seen.')
 
 
 def _object(event: Obj, _now: datetime) -> str:
@@ -86,15 +86,15 @@ def _message(event: Obj, _now: datetime) -> str:
 
 _COLUMNS = (
     _seen(first=False),
-    Col('Type', text('type'), description='Normal or Warning.'),
-    Col('Reason', text('reason'), description='Why, in one word.'),
-    Col('Object', _object, description='What it is about.'),
-    Col('Subobject', text('involvedObject.fieldPath'), priority=1, description='Which part of that object.'),
-    Col('Source', _source, priority=1, description='Who reported it.'),
-    Col('Message', _message, description='What happened.'),
+    PrinterColumn('Type', text('type'), description='Normal or Warning.'),
+    PrinterColumn('Reason', text('reason'), description='Why, in one word.'),
+    PrinterColumn('Object', _object, description='What it is about.'),
+    PrinterColumn('Subobject', text('involvedObject.fieldPath'), priority=1, description='Which part of that object.'),
+    PrinterColumn('Source', _source, priority=1, description='Who reported it.'),
+    PrinterColumn('Message', _message, description='What happened.'),
     _seen(first=True),
-    Col('Count', _count, 'string', priority=1, description='How often it happened.'),
-    Col('Name', 'metadata.name', format='name', priority=1, description='Name of the event.'),
+    PrinterColumn('Count', _count, 'string', priority=1, description='How often it happened.'),
+    PrinterColumn('Name', 'metadata.name', format='name', priority=1, description='Name of the event.'),
 )
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kapi.kinds.base import PlainStrategy, ensure_spec, fill_empty
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, text
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kapi.registry.metadata import STANDARD_FINALIZERS
 from kcore.meta import gvk, names
 from kcore.meta.objects import Obj, deleting, spec_of
@@ -59,7 +59,7 @@ KIND = Kind(
     strategy=NamespaceStrategy(),
     short=('ns',),
     verbs=('create', 'delete', 'get', 'list', 'patch', 'update', 'watch'),
-    subresources=(Status(),),
-    columns=(Col('Status', text('status.phase'), description='Active or Terminating.'), AGE),
+    subresources=(StatusSubresource(),),
+    columns=(PrinterColumn('Status', text('status.phase'), description='Active or Terminating.'), AGE),
     selectable={'status.phase': 'status.phase'},
 )

@@ -13,9 +13,9 @@ from kapi.kinds.podspec.placement import EFFECTS
 from kapi.kinds.printing import AGE, NONE, UNKNOWN, Cell, boolean, changed_by, text
 from kapi.kinds.resources import check_amount, normalize_resources
 from kapi.kinds.rules import check_cidr, check_one_per_family, warn_cidr
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kapi.schemas import schema_for
-from kapi.schemas.decode import DecodeError, conform
+from kapi.schemas.decode import DecodeError, conform_to_schema
 from kcore.features import ungated
 from kcore.meta import gvk, names
 from kcore.meta.objects import Obj, get_condition, spec_of, status_of
@@ -114,7 +114,7 @@ def _taints(taints: Field) -> None:
 def _annotated_taints(notes: Field) -> None:
     try:
         spec = {'taints': orjson.loads(notes.get(_TAINTS))}
-        node, _ = conform({'spec': spec}, schema_for(gvk.NODES, notes.gates), 'Ignore')
+        node, _ = conform_to_schema({'spec': spec}, schema_for(gvk.NODES, notes.gates), 'Ignore')
     except (orjson.JSONDecodeError, DecodeError) as error:
         notes.holding(_TAINTS).invalid(str(error))
     else:
@@ -196,22 +196,22 @@ def _kernel(node: Obj, _now: datetime) -> str:
 
 
 _INFO = 'status.nodeInfo'
-_KERNEL = Col('Kernel-Version', text(f'{_INFO}.kernelVersion', UNKNOWN), priority=1, description='Kernel.')
+_KERNEL = PrinterColumn('Kernel-Version', text(f'{_INFO}.kernelVersion', UNKNOWN), priority=1, description='Kernel.')
 KIND = Kind(
     resource=gvk.NODES,
     strategy=NodeStrategy(),
     short=('no',),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(
-        Col('Status', _status, description='Whether the node is ready, and whether it takes new pods.'),
-        Col('Roles', _roles, description='Roles that its labels give it.'),
+        PrinterColumn('Status', _status, description='Whether the node is ready, and whether it takes new pods.'),
+        PrinterColumn('Roles', _roles, description='Roles that its labels give it.'),
         AGE,
-        Col('Version', text(f'{_INFO}.kubeletVersion'), description='Version of the node agent.'),
-        Col('Internal-IP', _address('InternalIP'), priority=1, description='Address inside the cluster.'),
-        Col('External-IP', _address('ExternalIP'), priority=1, description='Address outside the cluster.'),
-        Col('OS-Image', text(f'{_INFO}.osImage', UNKNOWN), priority=1, description='Operating system.'),
+        PrinterColumn('Version', text(f'{_INFO}.kubeletVersion'), description='Version of the node agent.'),
+        PrinterColumn('Internal-IP', _address('InternalIP'), priority=1, description='Address inside the cluster.'),
+        PrinterColumn('External-IP', _address('ExternalIP'), priority=1, description='Address outside the cluster.'),
+        PrinterColumn('OS-Image', text(f'{_INFO}.osImage', UNKNOWN), priority=1, description='Operating system.'),
         *changed_by(ungated.DEFAULT_AND_ARCH_COLUMNS, _KERNEL, _kernel),
-        Col(
+        PrinterColumn(
             'Container-Runtime',
             text(f'{_INFO}.containerRuntimeVersion', UNKNOWN),
             priority=1,

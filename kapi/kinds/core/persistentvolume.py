@@ -7,7 +7,7 @@ from collections.abc import Callable
 from datetime import datetime
 
 from kapi.kinds.base import PlainStrategy, ensure_spec, fill_empty, put_defaults
-from kapi.kinds.compare import differences, without
+from kapi.kinds.compare import differences, without_fields
 from kapi.kinds.core.claim_spec import check_storage_modes
 from kapi.kinds.core.storage_sources import (
     PERSISTENT_SOURCES,
@@ -22,8 +22,8 @@ from kapi.kinds.podspec.warnings import warn_node_terms
 from kapi.kinds.printing import AGE, UNSET, text
 from kapi.kinds.resources import normalize_resources
 from kapi.kinds.rules import warn_keys
-from kapi.registry.kind import Col, Kind, Status
-from kcore.contracts.localvolumes import STORE
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
+from kcore.contracts.localvolumes import STORE_KEY
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, annotations_of, deleting, get_path, name_of, status_of
 from kcore.meta.times import format_time
@@ -93,14 +93,14 @@ class PersistentVolumeStrategy(PlainStrategy):
         for name in spec.present('volumeAttributesClassName'):
             name.require('an empty string is disallowed')
             name.optional()
-            if STORE not in annotations_of(obj.value):  # our own volumes have classes without being CSI volumes
+            if STORE_KEY not in annotations_of(obj.value):  # our own volumes have classes without being CSI volumes
                 spec['csi'].require('has to be specified when using volumeAttributesClassName')
         if not spec.present(*_TAKE_OPTIONS):
             obj['metadata']['annotations'][_OPTIONS].forbid('may not specify mount options for this volume type')
 
     def check_update(self, obj: Field) -> None:
         spec = obj['spec']
-        changed = differences(without(spec.old, *_NOT_SOURCES), without(spec.value, *_NOT_SOURCES))
+        changed = differences(without_fields(spec.old, *_NOT_SOURCES), without_fields(spec.value, *_NOT_SOURCES))
         secret_added = (
             changed == ['.csi.controllerExpandSecretRef'] and not spec['csi']['controllerExpandSecretRef'].old
         )
@@ -124,7 +124,9 @@ class PersistentVolumeStrategy(PlainStrategy):
             advice = 'Instead, the recommended approach is to use dynamic provisioning.'
             policy.warn(f'The Recycle reclaim policy is deprecated. {advice}')
         warn_node_terms(spec['nodeAffinity']['required']['nodeSelectorTerms'])
-        warn_storage_source(spec.holding(without(spec.value, 'flocker', 'quobyte')))  # upstream warns only of a pod's
+        warn_storage_source(
+            spec.holding(without_fields(spec.value, 'flocker', 'quobyte'))
+        )  # upstream warns only of a pod's
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is None:
@@ -181,24 +183,26 @@ def _modes(obj: Obj, _now: datetime) -> str:
     return access_modes(get_path(obj, 'spec.accessModes'))
 
 
-VOLUME_CLASS = Col(
+VOLUME_CLASS = PrinterColumn(
     'VolumeAttributesClass', text('spec.volumeAttributesClassName', UNSET), description='Class of tuning.'
 )
 KIND = Kind(
     resource=Resource('', 'v1', 'persistentvolumes', 'PersistentVolume', namespaced=False),
     strategy=PersistentVolumeStrategy(),
     short=('pv',),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(
-        Col('Capacity', text('spec.capacity.storage'), description='How much it holds.'),
-        Col('Access Modes', _modes, description='How it can be mounted.'),
-        Col('Reclaim Policy', text('spec.persistentVolumeReclaimPolicy'), description='What happens when released.'),
-        Col('Status', phase_of, description='Phase of the volume.'),
-        Col('Claim', _claim, description='Claim it is bound to.'),
-        Col('StorageClass', class_of, description='Class it belongs to.'),
+        PrinterColumn('Capacity', text('spec.capacity.storage'), description='How much it holds.'),
+        PrinterColumn('Access Modes', _modes, description='How it can be mounted.'),
+        PrinterColumn(
+            'Reclaim Policy', text('spec.persistentVolumeReclaimPolicy'), description='What happens when released.'
+        ),
+        PrinterColumn('Status', phase_of, description='Phase of the volume.'),
+        PrinterColumn('Claim', _claim, description='Claim it is bound to.'),
+        PrinterColumn('StorageClass', class_of, description='Class it belongs to.'),
         VOLUME_CLASS,
-        Col('Reason', text('status.reason'), description='Why it is in this phase.'),
+        PrinterColumn('Reason', text('status.reason'), description='Why it is in this phase.'),
         AGE,
-        Col('VolumeMode', text('spec.volumeMode', UNSET), priority=1, description='Filesystem or Block.'),
+        PrinterColumn('VolumeMode', text('spec.volumeMode', UNSET), priority=1, description='Filesystem or Block.'),
     ),
 )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 
 from kapi.kinds.base import PlainStrategy, ensure_spec, fill_empty
-from kapi.kinds.compare import differences, without
+from kapi.kinds.compare import differences, without_fields
 from kapi.kinds.core.claim_spec import check_claim_spec, default_claim_spec, warn_claim_spec
 from kapi.kinds.core.persistentvolume import (
     CLASS_ANNOTATION,
@@ -20,7 +20,7 @@ from kapi.kinds.field import IMMUTABLE, NOT_NEGATIVE, Field
 from kapi.kinds.printing import AGE, UNSET, text
 from kapi.kinds.resources import is_extended, normalize_resources
 from kapi.kinds.rules import warn_keys
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -129,7 +129,7 @@ def _link_data_sources(spec: Obj, before: Obj) -> None:
     ref = spec.get('dataSourceRef')
     if ref is not None:
         if not ref.get('namespace'):
-            spec.setdefault('dataSource', without(ref, 'namespace'))
+            spec.setdefault('dataSource', without_fields(ref, 'namespace'))
     elif source is not None:
         if (source.get('apiGroup') or '', source.get('kind')) in _CLASSIC_SOURCES or 'dataSourceRef' in before:
             spec['dataSourceRef'] = dict(source)
@@ -149,15 +149,15 @@ KIND = Kind(
     resource=Resource('', 'v1', 'persistentvolumeclaims', 'PersistentVolumeClaim'),
     strategy=PersistentVolumeClaimStrategy(),
     short=('pvc',),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(
-        Col('Status', phase_of, description='Phase of the claim.'),
-        Col('Volume', text('spec.volumeName'), description='Volume it is bound to.'),
-        Col('Capacity', _capacity, description='How much it was given.'),
-        Col('Access Modes', _modes, description='How it can be mounted.'),
-        Col('StorageClass', class_of, description='Class it asks for.'),
+        PrinterColumn('Status', phase_of, description='Phase of the claim.'),
+        PrinterColumn('Volume', text('spec.volumeName'), description='Volume it is bound to.'),
+        PrinterColumn('Capacity', _capacity, description='How much it was given.'),
+        PrinterColumn('Access Modes', _modes, description='How it can be mounted.'),
+        PrinterColumn('StorageClass', class_of, description='Class it asks for.'),
         VOLUME_CLASS,
         AGE,
-        Col('VolumeMode', text('spec.volumeMode', UNSET), priority=1, description='Filesystem or Block.'),
+        PrinterColumn('VolumeMode', text('spec.volumeMode', UNSET), priority=1, description='Filesystem or Block.'),
     ),
 )

@@ -12,7 +12,7 @@ from kapi.kinds.core.pod_resize import check_resize
 from kapi.kinds.core.pod_update import check_ephemeral_update, check_pod_status, check_spec_update
 from kapi.kinds.field import Field, Root
 from kapi.kinds.podspec.annotated import (
-    MIRROR,
+    MIRROR_ANNOTATION,
     check_annotation_update,
     check_pod_annotations,
     check_profiles_agree,
@@ -35,7 +35,7 @@ from kapi.kinds.podspec.warnings import warn_name, warn_pod
 from kapi.kinds.printing import boolean
 from kapi.kinds.resources import normalize_resources
 from kapi.kinds.rules import warn_ip
-from kapi.registry.kind import Kind, Status
+from kapi.registry.kind import Kind, StatusSubresource
 from kapi.registry.strategy import Invalid
 from kcore.contracts import simulation
 from kcore.features import ungated
@@ -122,7 +122,7 @@ class PodStrategy(BuiltinStrategy):
         spec = obj['spec']
         _check_spec(obj)
         check_volumes_of_pod(obj)
-        if spec.get('resourceClaims') and MIRROR in annotations_of(obj.value):
+        if spec.get('resourceClaims') and MIRROR_ANNOTATION in annotations_of(obj.value):
             obj.entry('').forbidden('static pods do not support resource claims')
         for container in spec.each(*CONTAINER_LISTS):
             image = container.get('image')
@@ -228,7 +228,7 @@ KIND = Kind(
     strategy=STRATEGY,
     short=('po',),
     categories=('all',),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=POD_COLUMNS,
     row_conditions=row_conditions,
     selectable={
@@ -241,7 +241,7 @@ KIND = Kind(
         'status.podIP': 'status.podIP',
         'status.podIPs': 'status.none',  # known, and always empty
         'spec.host': 'spec.nodeName',
-        simulation.SIMULATOR: simulation.simulator_of_pod,
+        simulation.SIMULATOR_LABEL: simulation.simulator_of_pod,
         'status.nominatedNodeName': 'status.nominatedNodeName',
     },
 )

@@ -10,7 +10,7 @@ from datetime import datetime
 from typing import Any
 
 from kapi.kinds.printing import AGE, NONE, changed_by, text
-from kapi.registry.kind import Col
+from kapi.registry.kind import PrinterColumn
 from kcore.features import ungated
 from kcore.meta.objects import Obj, condition_is, is_pod_finished, is_pod_ready, spec_of, status_of
 from kcore.meta.times import age
@@ -160,18 +160,20 @@ def row_conditions(pod: Obj) -> list[Obj]:
 
 
 POD_COLUMNS = (
-    Col('Ready', _ready, description='Containers that are ready, of all that should be.'),
+    PrinterColumn('Ready', _ready, description='Containers that are ready, of all that should be.'),
     *changed_by(
         ungated.POD_SHOWS_FAILURE_REASON,
-        Col('Status', _first_status, description='State of the containers taken together.'),
+        PrinterColumn('Status', _first_status, description='State of the containers taken together.'),
         _status,
     ),
-    Col('Restarts', _restarts, description='How often containers were restarted, and when last.'),
+    PrinterColumn('Restarts', _restarts, description='How often containers were restarted, and when last.'),
     AGE,
-    Col('IP', _ip, priority=1, description='Address of the pod.'),
-    Col('Node', text('spec.nodeName', NONE), priority=1, description='Node that the pod is bound to.'),
-    Col('Nominated Node', text('status.nominatedNodeName', NONE), priority=1, description='Node being cleared for it.'),
-    Col(
+    PrinterColumn('IP', _ip, priority=1, description='Address of the pod.'),
+    PrinterColumn('Node', text('spec.nodeName', NONE), priority=1, description='Node that the pod is bound to.'),
+    PrinterColumn(
+        'Nominated Node', text('status.nominatedNodeName', NONE), priority=1, description='Node being cleared for it.'
+    ),
+    PrinterColumn(
         'Readiness Gates', _readiness_gates, priority=1, description='Extra conditions met, of all that are asked for.'
     ),
 )

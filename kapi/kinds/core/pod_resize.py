@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from kapi.kinds.core.pod_qos import COMPUTE, qos_class
 from kapi.kinds.field import Field
-from kapi.kinds.podspec.annotated import MIRROR
+from kapi.kinds.podspec.annotated import MIRROR_ANNOTATION
 from kapi.kinds.podspec.defaults import LATE_DEFAULTS, default_pod
 from kapi.kinds.podspec.pod_resources import default_pod_resources
 from kcore.features import ungated
@@ -35,7 +35,7 @@ def take_pod_resources(wanted: Obj, pod: Obj, gates: Gates) -> None:
 def check_resize(pod: Field) -> None:
     spec = pod['spec']
     has_own = spec['resources'] or spec['resources'].old
-    if MIRROR in annotations_of(pod.old):
+    if MIRROR_ANNOTATION in annotations_of(pod.old):
         pod.entry('').forbidden('static pods cannot be resized')
     elif has_own and not pod.gates.is_enabled(_WHOLE_PODS):
         pod.entry('').forbidden('pods with pod-level resources cannot be resized')

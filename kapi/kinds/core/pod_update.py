@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from kapi.kinds.compare import differences, without
+from kapi.kinds.compare import differences, without_fields
 from kapi.kinds.core.pod_qos import qos_class
 from kapi.kinds.field import IMMUTABLE, INT32_MAX, Field
-from kapi.kinds.podspec.annotated import MIRROR
+from kapi.kinds.podspec.annotated import MIRROR_ANNOTATION
 from kapi.kinds.podspec.claims import check_claim_statuses, check_device_health, check_extended_claim_status
 from kapi.kinds.podspec.placement import REQUIRED
 from kapi.kinds.rules import check_ip, check_one_per_family
@@ -59,13 +59,13 @@ def _identities(tolerations: Field) -> set[tuple[str, ...]]:
 
 
 def without_node_placement(spec: Obj) -> Obj:
-    return without(spec, 'nodeSelector') | {'affinity': without(spec.get('affinity'), 'nodeAffinity')}
+    return without_fields(spec, 'nodeSelector') | {'affinity': without_fields(spec.get('affinity'), 'nodeAffinity')}
 
 
 def _fixed(spec: Obj, *, gated: bool) -> Obj:
-    fixed = without(spec, 'activeDeadlineSeconds', 'tolerations', 'schedulingGates')
+    fixed = without_fields(spec, 'activeDeadlineSeconds', 'tolerations', 'schedulingGates')
     for key in ('containers', 'initContainers'):
-        fixed[key] = [without(container, 'image') for container in fixed.get(key) or ()]
+        fixed[key] = [without_fields(container, 'image') for container in fixed.get(key) or ()]
     return without_node_placement(fixed) if gated else fixed
 
 
@@ -88,7 +88,7 @@ def _narrowed_placement(spec: Field) -> None:
 
 def check_ephemeral_update(pod: Field) -> None:
     """Validate a write through `pods/ephemeralcontainers`, which may only add containers."""
-    if MIRROR in annotations_of(pod.old):
+    if MIRROR_ANNOTATION in annotations_of(pod.old):
         pod.entry('').forbidden('static pods do not support ephemeral containers')
     containers = pod['spec']['ephemeralContainers']
     by_name = {container.get('name'): container.value for container in containers}

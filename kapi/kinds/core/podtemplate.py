@@ -8,7 +8,7 @@ from kapi.kinds.podspec.defaults import default_template
 from kapi.kinds.podspec.spec import check_template
 from kapi.kinds.podspec.warnings import warn_pod
 from kapi.kinds.printing import containers_cell, labels_at
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 
@@ -32,8 +32,10 @@ KIND = Kind(
     resource=Resource('', 'v1', 'podtemplates', 'PodTemplate'),
     strategy=PodTemplateStrategy(),
     columns=(
-        Col('Containers', containers_cell('name', 'template.spec'), description='Names of the containers.'),
-        Col('Images', containers_cell('image', 'template.spec'), description='Images of the containers.'),
-        Col('Pod Labels', labels_at('template.metadata.labels'), description='Labels of the pods made from it.'),
+        PrinterColumn('Containers', containers_cell('name', 'template.spec'), description='Names of the containers.'),
+        PrinterColumn('Images', containers_cell('image', 'template.spec'), description='Images of the containers.'),
+        PrinterColumn(
+            'Pod Labels', labels_at('template.metadata.labels'), description='Labels of the pods made from it.'
+        ),
     ),
 )

@@ -9,7 +9,7 @@ from kapi.kinds.podspec.spec import check_template
 from kapi.kinds.podspec.warnings import warn_pod
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, labels_at, number
 from kapi.kinds.workloads import MISMATCH, WorkloadStrategy, check_keeps_running
-from kapi.registry.kind import Col, Kind, Scale, Status
+from kapi.registry.kind import Kind, PrinterColumn, ScaleSubresource, StatusSubresource
 from kcore.features import ungated
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
@@ -56,15 +56,15 @@ KIND = Kind(
     strategy=ReplicationControllerStrategy(),
     short=('rc',),
     categories=('all',),
-    subresources=(Scale('spec.replicas', 'status.replicas', 'spec.selector'), Status()),
+    subresources=(ScaleSubresource('spec.replicas', 'status.replicas', 'spec.selector'), StatusSubresource()),
     columns=(
-        Col('Desired', number('spec.replicas'), 'integer', description='Pods that are wanted.'),
-        Col('Current', number('status.replicas'), 'integer', description='Pods that exist.'),
-        Col('Ready', number('status.readyReplicas'), 'integer', description='Pods that are ready.'),
+        PrinterColumn('Desired', number('spec.replicas'), 'integer', description='Pods that are wanted.'),
+        PrinterColumn('Current', number('status.replicas'), 'integer', description='Pods that exist.'),
+        PrinterColumn('Ready', number('status.readyReplicas'), 'integer', description='Pods that are ready.'),
         AGE,
         CONTAINERS,
         IMAGES,
-        Col('Selector', labels_at('spec.selector'), priority=1, description='Labels of the owned pods.'),
+        PrinterColumn('Selector', labels_at('spec.selector'), priority=1, description='Labels of the owned pods.'),
     ),
     selectable={'status.replicas': 'status.replicas'},
 )

@@ -15,7 +15,7 @@ from kapi.kinds.resources import (
     normalize_resources,
     resource_name,
 )
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kcore.features import ungated
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
@@ -119,7 +119,7 @@ def _requirement(requirement: Field) -> None:
         values.invalid("must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector")
 
 
-def _used(limits: bool) -> Col:
+def _used(limits: bool) -> PrinterColumn:
     def cell(obj: Obj, _now: datetime) -> str:
         hard = get_path(obj, 'status.hard') or {}
         used = get_path(obj, 'status.used') or {}
@@ -129,13 +129,13 @@ def _used(limits: bool) -> Col:
             if name.startswith('limits.') == limits
         )
 
-    return Col('Limit' if limits else 'Request', cell, description='Used, of what is allowed.')
+    return PrinterColumn('Limit' if limits else 'Request', cell, description='Used, of what is allowed.')
 
 
 KIND = Kind(
     resource=Resource('', 'v1', 'resourcequotas', 'ResourceQuota'),
     strategy=ResourceQuotaStrategy(),
     short=('quota',),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(_used(limits=False), _used(limits=True), AGE),
 )

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from kapi.kinds.core.configmap import MAX_BYTES, FreezableStrategy, check_data_keys, check_frozen, decoded_size
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, count_of, text
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.meta import gvk
 from kcore.meta.objects import Obj
 
@@ -101,8 +101,8 @@ KIND = Kind(
     resource=gvk.SECRETS,
     strategy=SecretStrategy(),
     columns=(
-        Col('Type', text('type'), description='What the secret is for.'),
-        Col('Data', count_of('data'), 'string', description='Number of entries.'),
+        PrinterColumn('Type', text('type'), description='What the secret is for.'),
+        PrinterColumn('Data', count_of('data'), 'string', description='Number of entries.'),
         AGE,
     ),
     selectable={'type': 'type'},

@@ -22,7 +22,7 @@ from kapi.kinds.core.service_rules import (
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, balancer_addresses, labels_at, text
 from kapi.kinds.rules import balancer_warnings, service_name
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kapi.registry.strategy import Invalid
 from kcore.features import ungated
 from kcore.meta import gvk
@@ -174,14 +174,14 @@ KIND = Kind(
     strategy=ServiceStrategy(),
     short=('svc',),
     categories=('all',),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(
-        Col('Type', text('spec.type'), description='How the service is exposed.'),
-        Col('Cluster-IP', _cluster_ip, description='Its address inside the cluster.'),
-        Col('External-IP', _external_ip, description='Its addresses outside the cluster.'),
-        Col('Port(s)', _ports_text, description='Ports it listens on.'),
+        PrinterColumn('Type', text('spec.type'), description='How the service is exposed.'),
+        PrinterColumn('Cluster-IP', _cluster_ip, description='Its address inside the cluster.'),
+        PrinterColumn('External-IP', _external_ip, description='Its addresses outside the cluster.'),
+        PrinterColumn('Port(s)', _ports_text, description='Ports it listens on.'),
         AGE,
-        Col('Selector', labels_at('spec.selector'), priority=1, description='Labels of the pods behind it.'),
+        PrinterColumn('Selector', labels_at('spec.selector'), priority=1, description='Labels of the pods behind it.'),
     ),
     selectable={'spec.clusterIP': 'spec.clusterIP', 'spec.type': 'spec.type'},
 )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, count_of
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.features import ungated
 from kcore.meta import gvk
 from kcore.meta.objects import Obj
@@ -29,7 +29,7 @@ KIND = Kind(
     strategy=ServiceAccountStrategy(),
     short=('sa',),
     columns=(
-        Col(
+        PrinterColumn(
             'Secrets',
             count_of('secrets'),
             description='Number of secrets it may use.',

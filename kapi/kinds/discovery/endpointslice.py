@@ -11,7 +11,7 @@ from kapi.kinds.field import Field, unique
 from kapi.kinds.localhost import localhost_warnings
 from kapi.kinds.printing import AGE, UNSET, text
 from kapi.kinds.rules import PROTOCOLS, check_ip, check_tagged_immutable, warn_ip
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.ip import family_of, parse_ip
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -125,9 +125,9 @@ KIND = Kind(
     resource=Resource('discovery.k8s.io', 'v1', 'endpointslices', 'EndpointSlice'),
     strategy=EndpointSliceStrategy(),
     columns=(
-        Col('AddressType', text('addressType'), description='IPv4, IPv6 or FQDN.'),
-        Col('Ports', _ports, description='Ports of every endpoint.'),
-        Col('Endpoints', _endpoints, description='Addresses.'),
+        PrinterColumn('AddressType', text('addressType'), description='IPv4, IPv6 or FQDN.'),
+        PrinterColumn('Ports', _ports, description='Ports of every endpoint.'),
+        PrinterColumn('Endpoints', _endpoints, description='Addresses.'),
         AGE,
     ),
 )

@@ -11,7 +11,7 @@ from kapi.kinds.base import PlainStrategy
 from kapi.kinds.core import event
 from kapi.kinds.core.event import INVOLVED, check_event, source_text
 from kapi.kinds.field import IMMUTABLE, Field
-from kapi.registry.kind import Alias, Col, Kind
+from kapi.registry.kind import AliasView, Kind, PrinterColumn
 from kapi.registry.metadata import STANDARD_FINALIZERS
 from kcore.meta import gvk
 from kcore.meta.gvk import Resource
@@ -66,7 +66,7 @@ def _to_stored(obj: Obj) -> Obj:
     return {_RENAMED.get(k, k): v for k, v in obj.items()} | {'apiVersion': 'v1'}
 
 
-def _served_column(column: Col) -> Col:
+def _served_column(column: PrinterColumn) -> PrinterColumn:
     """Adapt a column to objects in their served form, of which a Table is made."""
     cell = column.value
     return replace(column, value=lambda obj, now: cell(_to_stored(obj), now)) if callable(cell) else column
@@ -81,5 +81,5 @@ KIND = Kind(
     selectable={f'regarding.{field}': f'involvedObject.{field}' for field in INVOLVED}
     | {'reason': 'reason', 'reportingController': source_text, 'type': 'type'},
     storage=gvk.EVENTS,
-    alias=Alias(event.KIND, _to_served, _to_stored, replaces_rules=True),
+    alias=AliasView(event.KIND, _to_served, _to_stored, replaces_rules=True),
 )

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 
-from kapi.flow.defaults import MANDATORY, SCHEMAS
+from kapi.flow.defaults import DEFAULT_FLOW_SCHEMAS, MANDATORY_NAMES
 from kapi.kinds.base import BuiltinStrategy, ensure_spec, fill_empty
-from kapi.kinds.compare import without
+from kapi.kinds.compare import without_fields
 from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, NONE, number, text
 from kapi.kinds.rules import check_wildcard
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_condition, name_of, spec_of
@@ -37,9 +37,9 @@ class FlowControlStrategy(BuiltinStrategy):
     def check_mandatory(self, obj: Field, *free: str) -> None:
         """Require that a mandatory object has its default spec, except for the fields `free`."""
         name = name_of(obj.value)
-        if name in MANDATORY:
+        if name in MANDATORY_NAMES:
             fixed = next(default['spec'] for default in self.defaults if name_of(default) == name)
-            if without(obj['spec'].value, *free) != without(fixed, *free):
+            if without_fields(obj['spec'].value, *free) != without_fields(fixed, *free):
                 exceptions = ''.join(f" except the 'spec.{key}' field" for key in free)
                 obj['spec'].invalid(f"spec of '{name}'{exceptions} must equal the fixed value")
 
@@ -50,7 +50,7 @@ class FlowControlStrategy(BuiltinStrategy):
 
 
 class FlowSchemaStrategy(FlowControlStrategy):
-    defaults = SCHEMAS
+    defaults = DEFAULT_FLOW_SCHEMAS
 
     def default(self, obj: Obj) -> None:
         fill_empty(ensure_spec(obj), matchingPrecedence=PRECEDENCE)
@@ -141,13 +141,15 @@ def _missing(obj: Obj, _now: datetime) -> str:
 KIND = Kind(
     resource=Resource(GROUP, 'v1', 'flowschemas', 'FlowSchema', namespaced=False),
     strategy=FlowSchemaStrategy(),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     row_order=lambda obj: (spec_of(obj).get('matchingPrecedence') or 0, name_of(obj)),
     columns=(
-        Col('PriorityLevel', text('spec.priorityLevelConfiguration.name'), description='Level it leads to.'),
-        Col('MatchingPrecedence', number('spec.matchingPrecedence'), description='Lower is tried first.'),
-        Col('DistinguisherMethod', text('spec.distinguisherMethod.type', NONE), description='How flows are split.'),
+        PrinterColumn('PriorityLevel', text('spec.priorityLevelConfiguration.name'), description='Level it leads to.'),
+        PrinterColumn('MatchingPrecedence', number('spec.matchingPrecedence'), description='Lower is tried first.'),
+        PrinterColumn(
+            'DistinguisherMethod', text('spec.distinguisherMethod.type', NONE), description='How flows are split.'
+        ),
         AGE,
-        Col('MissingPL', _missing, description='Whether its level does not exist.'),
+        PrinterColumn('MissingPL', _missing, description='Whether its level does not exist.'),
     ),
 )

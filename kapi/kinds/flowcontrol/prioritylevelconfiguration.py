@@ -5,12 +5,12 @@ from __future__ import annotations
 import math
 from datetime import datetime
 
-from kapi.flow.defaults import LEVELS
+from kapi.flow.defaults import DEFAULT_PRIORITY_LEVELS
 from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.flowcontrol.flowschema import EXEMPT, GROUP, FlowControlStrategy
 from kapi.kinds.printing import AGE, NONE, text
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kcore.features import ungated
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path, name_of
@@ -25,7 +25,7 @@ HASH_BITS = 60
 
 
 class PriorityLevelConfigurationStrategy(FlowControlStrategy):
-    defaults = LEVELS
+    defaults = DEFAULT_PRIORITY_LEVELS
 
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)
@@ -79,20 +79,20 @@ def _response(response: Field) -> None:
             hand.invalid(f'{bits} should not be greater than {HASH_BITS}')
 
 
-def _limit(name: str, field: str, description: str) -> Col:
+def _limit(name: str, field: str, description: str) -> PrinterColumn:
     def cell(obj: Obj, _now: datetime) -> int | str:
         found = get_path(obj, f'spec.limited.{field}')
         return NONE if found is None else int(found)
 
-    return Col(name, cell, description=description)
+    return PrinterColumn(name, cell, description=description)
 
 
 KIND = Kind(
     resource=Resource(GROUP, 'v1', 'prioritylevelconfigurations', 'PriorityLevelConfiguration', namespaced=False),
     strategy=PriorityLevelConfigurationStrategy(),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(
-        Col('Type', text('spec.type'), description='Exempt or Limited.'),
+        PrinterColumn('Type', text('spec.type'), description='Exempt or Limited.'),
         _limit('NominalConcurrencyShares', 'nominalConcurrencyShares', 'Its share of the requests in flight.'),
         _limit('Queues', 'limitResponse.queuing.queues', 'Number of queues.'),
         _limit('HandSize', 'limitResponse.queuing.handSize', 'Queues dealt to a flow.'),

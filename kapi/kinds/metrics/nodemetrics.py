@@ -5,20 +5,20 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import datetime
 
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.features import ungated
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 
 
-def used(name: str) -> Col:
+def used(name: str) -> PrinterColumn:
     def cell(obj: Obj, _now: datetime) -> str:
         return str((obj.get('usage') or {}).get(name) or '0')
 
-    return Col(name, cell, format='quantity')
+    return PrinterColumn(name, cell, format='quantity')
 
 
-WINDOW = Col('Window', 'window', format='duration')
+WINDOW = PrinterColumn('Window', 'window', format='duration')
 KIND = Kind(
     resource=Resource('metrics.k8s.io', 'v1beta1', 'nodes', 'NodeMetrics', namespaced=False),
     verbs=('get', 'list'),

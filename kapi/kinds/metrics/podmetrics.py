@@ -7,19 +7,19 @@ from datetime import datetime
 from functools import reduce
 
 from kapi.kinds.metrics.nodemetrics import WINDOW
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.features import ungated
 from kcore.meta import quantity
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 
 
-def _used(name: str) -> Col:
+def _used(name: str) -> PrinterColumn:
     def cell(obj: Obj, _now: datetime) -> str:
         parts = [str(c['usage'][name]) for c in obj.get('containers') or () if name in c.get('usage', {})]
         return reduce(quantity.add, parts, '0')
 
-    return Col(name, cell, format='quantity')
+    return PrinterColumn(name, cell, format='quantity')
 
 
 KIND = Kind(

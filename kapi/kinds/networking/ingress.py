@@ -9,7 +9,7 @@ from kapi.kinds.base import BuiltinStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, balancer_addresses, text
 from kapi.kinds.rules import balancer_warnings, check_balancer_addresses, check_reference, service_name
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, annotations_of, get_path
@@ -115,12 +115,12 @@ KIND = Kind(
     resource=Resource('networking.k8s.io', 'v1', 'ingresses', 'Ingress'),
     strategy=IngressStrategy(),
     short=('ing',),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(
-        Col('Class', text('spec.ingressClassName', NONE), description='Which controller serves it.'),
-        Col('Hosts', _hosts, description='Host names it matches.'),
-        Col('Address', _address, description='Where it is reached.'),
-        Col('Ports', _ports, description='Ports it is reached at.'),
+        PrinterColumn('Class', text('spec.ingressClassName', NONE), description='Which controller serves it.'),
+        PrinterColumn('Hosts', _hosts, description='Host names it matches.'),
+        PrinterColumn('Address', _address, description='Where it is reached.'),
+        PrinterColumn('Ports', _ports, description='Ports it is reached at.'),
         AGE,
     ),
 )

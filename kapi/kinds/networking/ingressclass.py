@@ -8,8 +8,8 @@ from kapi.kinds.base import BuiltinStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, changed_by, text
 from kapi.kinds.rules import check_reference
-from kapi.registry.kind import Col, Kind
-from kapi.registry.table import NAME
+from kapi.registry.kind import Kind, PrinterColumn
+from kapi.registry.table import NAME_COLUMN
 from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -60,9 +60,9 @@ KIND = Kind(
     strategy=IngressClassStrategy(),
     name_first=False,
     columns=(
-        *changed_by(ungated.DEFAULT_AND_ARCH_COLUMNS, NAME, _name),
-        Col('Controller', text('spec.controller'), description='Name of the controller.'),
-        Col('Parameters', _parameters, description='Object with more settings.'),
+        *changed_by(ungated.DEFAULT_AND_ARCH_COLUMNS, NAME_COLUMN, _name),
+        PrinterColumn('Controller', text('spec.controller'), description='Name of the controller.'),
+        PrinterColumn('Parameters', _parameters, description='Object with more settings.'),
         AGE,
     ),
 )

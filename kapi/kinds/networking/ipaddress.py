@@ -11,7 +11,7 @@ from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE
 from kapi.kinds.rules import check_tagged_immutable
 from kapi.registry.addresses import IP_ADDRESSES
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.ip import parse_ip
 from kcore.meta import names
 from kcore.meta.names import Complaints
@@ -52,5 +52,8 @@ KIND = Kind(
     resource=IP_ADDRESSES,
     strategy=IpAddressStrategy(),
     short=('ip',),
-    columns=(Col('ParentRef', _parent, description='The object that has the address.'), replace(AGE, name='')),
+    columns=(
+        PrinterColumn('ParentRef', _parent, description='The object that has the address.'),
+        replace(AGE, name=''),
+    ),
 )

@@ -6,7 +6,7 @@ from kapi.kinds.base import BuiltinStrategy, ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, selector_at
 from kapi.kinds.rules import check_cidr, check_selector, warn_cidr
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.contracts.peers import NAMED_PAIRS_MAX, named_pairs
 from kcore.features import ungated
 from kcore.ip import parse_cidr
@@ -103,5 +103,5 @@ KIND = Kind(
     resource=NETWORKPOLICIES,
     strategy=NetworkPolicyStrategy(),
     short=('netpol',),
-    columns=(Col('Pod-Selector', selector_at('spec.podSelector'), description='Pods that it is about.'), AGE),
+    columns=(PrinterColumn('Pod-Selector', selector_at('spec.podSelector'), description='Pods that it is about.'), AGE),
 )

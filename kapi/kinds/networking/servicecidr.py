@@ -8,7 +8,7 @@ from kapi.kinds import formats
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kapi.registry.strategy import RESET_FOR_STATUS
 from kcore.features.gates import Gates
 from kcore.ip import family_of, parse_cidr, parse_ip
@@ -65,9 +65,11 @@ class ServiceCidrStrategy(PlainStrategy):
 KIND = Kind(
     resource=SERVICECIDRS,
     strategy=ServiceCidrStrategy(),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(
-        Col('CIDRs', lambda obj, _now: ','.join(spec_of(obj).get('cidrs') or ()), description='Ranges of cluster IPs.'),
+        PrinterColumn(
+            'CIDRs', lambda obj, _now: ','.join(spec_of(obj).get('cidrs') or ()), description='Ranges of cluster IPs.'
+        ),
         AGE,
     ),
 )

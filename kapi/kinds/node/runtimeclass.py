@@ -10,7 +10,7 @@ from kapi.kinds.podspec.warnings import DEPRECATED_NODE_LABELS
 from kapi.kinds.printing import AGE, text
 from kapi.kinds.resources import check_resources
 from kapi.kinds.rules import check_labels, check_tagged_immutable
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -43,5 +43,5 @@ class RuntimeClassStrategy(PlainStrategy):
 KIND = Kind(
     resource=Resource('node.k8s.io', 'v1', 'runtimeclasses', 'RuntimeClass', namespaced=False),
     strategy=RuntimeClassStrategy(),
-    columns=(Col('Handler', text('handler'), description='Name of the runtime.'), AGE),
+    columns=(PrinterColumn('Handler', text('handler'), description='Name of the runtime.'), AGE),
 )

@@ -12,13 +12,13 @@ from kapi.kinds.field import INT32_MAX, Field
 from kapi.kinds.podspec.defaults import CONTAINER_LISTS, containers_of
 from kapi.kinds.podspec.placement import check_tolerations
 from kapi.schemas import schema_for
-from kapi.schemas.decode import DecodeError, conform
+from kapi.schemas.decode import DecodeError, conform_to_schema
 from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, annotations_of, spec_of
 
-MIRROR = 'kubernetes.io/config.mirror'
+MIRROR_ANNOTATION = 'kubernetes.io/config.mirror'
 APPARMOR = 'container.apparmor.security.beta.kubernetes.io/'
 SECCOMP_POD = 'seccomp.security.alpha.kubernetes.io/pod'
 SECCOMP_CONTAINER = 'container.seccomp.security.alpha.kubernetes.io/'
@@ -28,7 +28,7 @@ _DELETION_COST = 'controller.kubernetes.io/pod-deletion-cost'
 _INTEGER = re.compile('0|(-0*|(?!0))[0-9]{1,10}')
 _PROFILE_TYPES = {'runtime/default': 'RuntimeDefault', 'docker/default': 'RuntimeDefault', 'unconfined': 'Unconfined'}
 _INTERPRETED = (
-    MIRROR,
+    MIRROR_ANNOTATION,
     APPARMOR,
     SECCOMP_POD,
     SECCOMP_CONTAINER,
@@ -63,7 +63,7 @@ def _annotation_of(profile: Obj) -> str:
 def check_pod_annotations(notes: Field, spec: Field) -> None:
     containers = {container.get('name') for container in containers_of(spec.value or {})}
     for note in notes.entries():
-        if note.key == MIRROR and not spec['nodeName']:
+        if note.key == MIRROR_ANNOTATION and not spec['nodeName']:
             note.invalid('must set spec.nodeName if mirror pod annotation is set')
         elif note.key == _TOLERATIONS and note:
             _tolerations(notes)
@@ -87,7 +87,7 @@ def _tolerations(notes: Field) -> None:
     """Validate the old tolerations annotation, though no component reads it any more."""
     try:
         spec = {'tolerations': orjson.loads(notes.get(_TOLERATIONS))}
-        pod, _ = conform({'spec': spec}, schema_for(PODS, notes.gates), 'Ignore')
+        pod, _ = conform_to_schema({'spec': spec}, schema_for(PODS, notes.gates), 'Ignore')
     except (orjson.JSONDecodeError, DecodeError) as error:
         notes.holding(_TOLERATIONS).invalid(str(error))
     else:
@@ -129,10 +129,10 @@ def check_annotation_update(pod: Field) -> None:
         return
     notes = pod['metadata']['annotations']
     for key in sorted({*(notes.value or ()), *(notes.old or ())}):
-        if key == MIRROR or key.startswith(APPARMOR):
+        if key == MIRROR_ANNOTATION or key.startswith(APPARMOR):
             note = notes.entry(key)
             if note.changed:
-                what = 'mirror pod annotation' if key == MIRROR else 'AppArmor annotations'
+                what = 'mirror pod annotation' if key == MIRROR_ANNOTATION else 'AppArmor annotations'
                 note.forbidden(f'may not {"add" if note.old is None else "remove or update"} {what}')
 
 

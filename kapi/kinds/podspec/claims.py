@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kapi.kinds.field import Field, repeated, unique
-from kapi.registry.broken import shown
+from kapi.registry.broken import format_value
 from kapi.registry.strategy import Invalid
 from kcore.features import ungated
 from kcore.meta import names
@@ -52,7 +52,7 @@ def check_used_claims(used: Field, spec: Field) -> None:
             claim.holding(f'{name}/{request.text}').duplicate()
         earlier.add(request.text)
         if name not in known:
-            why = f'Not found: {shown(name)}: must be one of the names in pod.spec.resourceClaims{listed}'
+            why = f'Not found: {format_value(name)}: must be one of the names in pod.spec.resourceClaims{listed}'
             claim.report(Invalid(claim.path, why, 'FieldValueNotFound'))
 
 

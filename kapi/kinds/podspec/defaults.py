@@ -17,7 +17,7 @@ from kapi.kinds.resources import normalize_resources
 from kcore.contracts.programs import is_machine_program
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj, annotations_of
-from kcore.meta.quantity import QuantityError, served
+from kcore.meta.quantity import QuantityError, canonical_text
 
 GRACE_PERIOD_S = 30
 SCHEDULER = 'default-scheduler'
@@ -191,7 +191,7 @@ def default_volume(volume: Obj) -> None:
 
 def _size_limit(source: Obj) -> None:
     try:
-        source['sizeLimit'] = served(str(source['sizeLimit']))
+        source['sizeLimit'] = canonical_text(str(source['sizeLimit']))
     except QuantityError:
         return
 

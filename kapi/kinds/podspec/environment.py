@@ -9,7 +9,7 @@ from kapi.kinds.field import Field
 from kapi.kinds.podspec.security import pod_spec_of
 from kapi.kinds.resources import CONTAINER_RESOURCES
 from kcore.meta import names
-from kcore.meta.quantity import served
+from kcore.meta.quantity import canonical_text
 
 _IDENTITY = ('metadata.name', 'metadata.namespace', 'metadata.uid')
 _MAPS: dict[str, names.NameCheck] = {'metadata.labels': names.label_key, 'metadata.annotations': formats.annotation_key}
@@ -116,6 +116,6 @@ def check_resource_ref(ref: Field, *, in_volume: bool) -> None:
         return
     name = 'hugepages' if huge else resource.text.partition('.')[2].replace('ephemeral-', 'local ephemeral ')
     allowed, separator = (('1m', '1'), ' and ') if name == 'cpu' else (_BYTE_DIVISORS, ', ')
-    if served(str(divisor.value)) not in allowed:
+    if canonical_text(str(divisor.value)) not in allowed:
         why = f"only divisor's values {separator.join(allowed)} are supported with the {name} resource"
         divisor.holding(resource.value).invalid(why)

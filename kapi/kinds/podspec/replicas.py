@@ -13,7 +13,7 @@ import orjson
 
 from kapi.admission.plugins.service_account import VOLUME_PREFIX
 from kapi.kinds.field import Field
-from kapi.memo import Memo
+from kapi.memo import BoundedCache
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 
@@ -25,7 +25,7 @@ def once_for_replicas(check: Callable[[Field], None]) -> Callable[[Field], None]
 
     The check may read only the spec and the gates.
     """
-    passed: Memo[str, Gates] = Memo()
+    passed: BoundedCache[str, Gates] = BoundedCache()
 
     def checked(pod: Field) -> None:
         if pod.old is not None or 'generateName' not in pod.value['metadata']:

@@ -6,7 +6,7 @@ from kapi.kinds.base import BuiltinStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, number, text
 from kapi.kinds.rules import check_conditions, check_int_or_percent, check_selector
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 
@@ -36,11 +36,13 @@ KIND = Kind(
     resource=Resource('policy', 'v1', 'poddisruptionbudgets', 'PodDisruptionBudget'),
     strategy=PodDisruptionBudgetStrategy(),
     short=('pdb',),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(
-        Col('Min Available', text('spec.minAvailable', 'N/A'), description='Pods that must stay.'),
-        Col('Max Unavailable', text('spec.maxUnavailable', 'N/A'), description='Pods that may be gone.'),
-        Col('Allowed Disruptions', number('status.disruptionsAllowed'), 'integer', description='Evictions possible.'),
+        PrinterColumn('Min Available', text('spec.minAvailable', 'N/A'), description='Pods that must stay.'),
+        PrinterColumn('Max Unavailable', text('spec.maxUnavailable', 'N/A'), description='Pods that may be gone.'),
+        PrinterColumn(
+            'Allowed Disruptions', number('status.disruptionsAllowed'), 'integer', description='Evictions possible.'
+        ),
         AGE,
     ),
 )

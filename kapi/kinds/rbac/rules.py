@@ -8,7 +8,7 @@ from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field, Root
 from kapi.kinds.printing import AGE, Cell
 from kapi.kinds.rules import check_selector
-from kapi.registry.kind import Col
+from kapi.registry.kind import PrinterColumn
 from kcore.meta import names
 from kcore.meta.objects import Obj
 
@@ -106,9 +106,11 @@ def _role(obj: Obj, _now: datetime) -> str:
 
 
 BINDING_COLUMNS = (
-    Col('Role', _role, description='The role that is granted.'),
+    PrinterColumn('Role', _role, description='The role that is granted.'),
     AGE,
-    Col('Users', _subjects('User'), priority=1, description='Users it is granted to.'),
-    Col('Groups', _subjects('Group'), priority=1, description='Groups it is granted to.'),
-    Col('ServiceAccounts', _subjects('ServiceAccount'), priority=1, description='Service accounts it is granted to.'),
+    PrinterColumn('Users', _subjects('User'), priority=1, description='Users it is granted to.'),
+    PrinterColumn('Groups', _subjects('Group'), priority=1, description='Groups it is granted to.'),
+    PrinterColumn(
+        'ServiceAccounts', _subjects('ServiceAccount'), priority=1, description='Service accounts it is granted to.'
+    ),
 )

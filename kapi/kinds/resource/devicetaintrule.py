@@ -7,7 +7,7 @@ from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, age_at, text
 from kapi.kinds.resource.rules import check_driver, check_pool, check_taint
 from kapi.kinds.rules import check_conditions
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kapi.registry.strategy import RESET_FOR_STATUS, STATUS_OWNS_NO_METADATA
 from kcore.meta import names
 from kcore.meta.devices import DEVICETAINTRULES
@@ -36,12 +36,14 @@ KIND = Kind(
     resource=DEVICETAINTRULES,
     strategy=DeviceTaintRuleStrategy(),
     gate='DRADeviceTaintRules',
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(
-        Col('Key', text('spec.taint.key'), description='The key of the taint.'),
-        Col('Value', text('spec.taint.value'), description='The value of the taint.'),
-        Col('Effect', text('spec.taint.effect'), description='What the taint does to claims that do not tolerate it.'),
-        Col('TimeAdded', age_at('spec.taint.timeAdded', ''), description='Time since the taint took effect.'),
+        PrinterColumn('Key', text('spec.taint.key'), description='The key of the taint.'),
+        PrinterColumn('Value', text('spec.taint.value'), description='The value of the taint.'),
+        PrinterColumn(
+            'Effect', text('spec.taint.effect'), description='What the taint does to claims that do not tolerate it.'
+        ),
+        PrinterColumn('TimeAdded', age_at('spec.taint.timeAdded', ''), description='Time since the taint took effect.'),
         AGE,
     ),
 )

@@ -23,7 +23,7 @@ from kapi.kinds.resource.rules import (
     items,
 )
 from kapi.kinds.rules import check_conditions, check_tagged_immutable
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kapi.registry.strategy import RESET_FOR_STATUS, STATUS_OWNS_NO_METADATA
 from kcore.features import ungated
 from kcore.ip import is_mapped, parse_cidr, parse_ip, unmapped
@@ -160,6 +160,9 @@ KIND = Kind(
     resource=RESOURCECLAIMS,
     strategy=ResourceClaimStrategy(),
     gate='DynamicResourceAllocation',
-    subresources=(Status(),),
-    columns=(Col('State', _state, description='Whether the claim is pending, allocated, reserved or deleted.'), AGE),
+    subresources=(StatusSubresource(),),
+    columns=(
+        PrinterColumn('State', _state, description='Whether the claim is pending, allocated, reserved or deleted.'),
+        AGE,
+    ),
 )

@@ -19,8 +19,8 @@ from kapi.kinds.resource.rules import (
     distinct,
     items,
 )
-from kapi.registry.broken import shown
-from kapi.registry.kind import Col, Kind
+from kapi.registry.broken import format_value
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.features import ungated
 from kcore.meta import names
 from kcore.meta.devices import RESOURCESLICES
@@ -58,7 +58,7 @@ class ResourceSliceStrategy(BuiltinStrategy):
             spec.holding(f'{{{", ".join(places)}}}').invalid(f'{_ONE_PLACE}, but multiple fields are set')
         terms = spec['nodeSelector']['nodeSelectorTerms']
         if spec['nodeSelector'].given and len(terms) != 1:
-            terms.wrong(f'{shown(terms.value)}: must have exactly one node selector term')
+            terms.wrong(f'{format_value(terms.value)}: must have exactly one node selector term')
         if spec['sharedCounters'].given and spec['devices'].given:
             spec.holding('').invalid('only one of `sharedCounters` or `devices` is allowed')
         advanced = any(device.filled('taints', 'consumesCounters') for device in spec['devices'])
@@ -170,9 +170,9 @@ KIND = Kind(
     selectable={path: path for path in ('spec.nodeName', 'spec.driver', 'spec.pool.name')},
     selectable_gates={'spec.pool.name': ungated.SLICES_SELECTED_BY_POOL},
     columns=(
-        Col('Node', text('spec.nodeName'), description='The node that has the devices.'),
-        Col('Driver', text('spec.driver'), description='The driver that publishes them.'),
-        Col('Pool', text('spec.pool.name'), description='The pool that the slice is a part of.'),
+        PrinterColumn('Node', text('spec.nodeName'), description='The node that has the devices.'),
+        PrinterColumn('Driver', text('spec.driver'), description='The driver that publishes them.'),
+        PrinterColumn('Pool', text('spec.pool.name'), description='The pool that the slice is a part of.'),
         AGE,
     ),
 )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kapi.kinds.base import PlainStrategy, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, flag, number, text
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 
@@ -49,9 +49,11 @@ KIND = Kind(
     strategy=PriorityClassStrategy(),
     short=('pc',),
     columns=(
-        Col('Value', number('value'), 'integer', description='The priority.'),
-        Col('Global-Default', flag('globalDefault'), 'boolean', description='Whether it is used when none is named.'),
+        PrinterColumn('Value', number('value'), 'integer', description='The priority.'),
+        PrinterColumn(
+            'Global-Default', flag('globalDefault'), 'boolean', description='Whether it is used when none is named.'
+        ),
         AGE,
-        Col('PreemptionPolicy', text('preemptionPolicy'), description='Whether it may push others out.'),
+        PrinterColumn('PreemptionPolicy', text('preemptionPolicy'), description='Whether it may push others out.'),
     ),
 )

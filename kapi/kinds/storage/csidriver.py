@@ -8,7 +8,7 @@ from kapi.kinds.base import PlainStrategy, ensure_spec, fill_empty, put_defaults
 from kapi.kinds.field import IMMUTABLE, Field, unique
 from kapi.kinds.printing import AGE, NONE, UNSET, flag
 from kapi.kinds.rules import check_token_lifetime
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
 
@@ -79,12 +79,16 @@ KIND = Kind(
     resource=Resource('storage.k8s.io', 'v1', 'csidrivers', 'CSIDriver', namespaced=False),
     strategy=CSIDriverStrategy(),
     columns=(
-        Col('AttachRequired', flag('spec.attachRequired'), 'boolean', description='Volumes must be attached first.'),
-        Col('PodInfoOnMount', flag('spec.podInfoOnMount'), 'boolean', description='Wants to know the pod.'),
-        Col('StorageCapacity', flag('spec.storageCapacity'), 'boolean', description='Reports capacity.'),
-        Col('TokenRequests', _tokens, description='Audiences of the tokens it wants.'),
-        Col('RequiresRepublish', flag('spec.requiresRepublish'), 'boolean', description='Wants to be asked again.'),
-        Col('Modes', _modes, description='Lifecycles of its volumes.'),
+        PrinterColumn(
+            'AttachRequired', flag('spec.attachRequired'), 'boolean', description='Volumes must be attached first.'
+        ),
+        PrinterColumn('PodInfoOnMount', flag('spec.podInfoOnMount'), 'boolean', description='Wants to know the pod.'),
+        PrinterColumn('StorageCapacity', flag('spec.storageCapacity'), 'boolean', description='Reports capacity.'),
+        PrinterColumn('TokenRequests', _tokens, description='Audiences of the tokens it wants.'),
+        PrinterColumn(
+            'RequiresRepublish', flag('spec.requiresRepublish'), 'boolean', description='Wants to be asked again.'
+        ),
+        PrinterColumn('Modes', _modes, description='Lifecycles of its volumes.'),
         AGE,
     ),
 )

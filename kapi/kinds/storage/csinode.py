@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from kapi.kinds.base import PlainStrategy
-from kapi.kinds.compare import without
+from kapi.kinds.compare import without_fields
 from kapi.kinds.core.storage_sources import check_driver_name
 from kapi.kinds.field import IMMUTABLE, Field, unique
 from kapi.kinds.printing import AGE, count_of
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 
@@ -35,12 +35,14 @@ class CSINodeStrategy(PlainStrategy):
         before = {driver.get('name'): driver for driver in drivers.old or ()}
         free = ('allocatable',) if self.gates.is_enabled('MutableCSINodeAllocatableCount') else ()
         for driver in drivers:
-            if without(before.get(driver.get('name'), driver.value), *free) != without(driver.value, *free):
+            if without_fields(before.get(driver.get('name'), driver.value), *free) != without_fields(
+                driver.value, *free
+            ):
                 drivers.holding(driver.value).invalid(IMMUTABLE)
 
 
 KIND = Kind(
     resource=Resource('storage.k8s.io', 'v1', 'csinodes', 'CSINode', namespaced=False),
     strategy=CSINodeStrategy(),
-    columns=(Col('Drivers', count_of('spec.drivers'), 'integer', description='Number of drivers.'), AGE),
+    columns=(PrinterColumn('Drivers', count_of('spec.drivers'), 'integer', description='Number of drivers.'), AGE),
 )

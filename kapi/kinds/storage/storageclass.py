@@ -14,7 +14,7 @@ from kapi.kinds.podspec.warnings import DEPRECATED_NODE_LABELS
 from kapi.kinds.printing import AGE, changed_by, flag, text
 from kapi.kinds.rules import check_tagged_immutable
 from kapi.registry.broken import forbidden
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kapi.registry.strategy import Invalid
 from kcore.features import ungated
 from kcore.meta import names
@@ -85,7 +85,7 @@ def _marked_name(obj: Obj, _now: datetime) -> str:
     return _name(obj, DefaultStorageClass.default_among([obj]))
 
 
-def _list_columns(kind: Kind, classes: Sequence[Obj]) -> tuple[Col, ...]:
+def _list_columns(kind: Kind, classes: Sequence[Obj]) -> tuple[PrinterColumn, ...]:
     """The columns of a list, whose names mark the class that a new claim would get."""
     if not kind.strategy.gates.is_enabled(ungated.ONE_DEFAULT_STORAGE_CLASS):
         return kind.columns
@@ -94,7 +94,9 @@ def _list_columns(kind: Kind, classes: Sequence[Obj]) -> tuple[Col, ...]:
     return replace(name, value=lambda obj, _now: _name(obj, default)), *others
 
 
-_NAME = Col('Name', _marked_name, format='name', description='Name of the class, and whether it is the default.')
+_NAME = PrinterColumn(
+    'Name', _marked_name, format='name', description='Name of the class, and whether it is the default.'
+)
 KIND = Kind(
     resource=Resource('storage.k8s.io', 'v1', 'storageclasses', 'StorageClass', namespaced=False),
     strategy=StorageClassStrategy(),
@@ -103,10 +105,14 @@ KIND = Kind(
     list_columns=_list_columns,
     columns=(
         *changed_by(ungated.ONE_DEFAULT_STORAGE_CLASS, _NAME, text('metadata.name')),
-        Col('Provisioner', text('provisioner'), description='Who makes the volumes.'),
-        Col('ReclaimPolicy', text('reclaimPolicy', 'Delete'), description='What happens when one is released.'),
-        Col('VolumeBindingMode', text('volumeBindingMode', 'Immediate'), description='When claims are bound.'),
-        Col('AllowVolumeExpansion', flag('allowVolumeExpansion'), description='Whether volumes may grow.'),
+        PrinterColumn('Provisioner', text('provisioner'), description='Who makes the volumes.'),
+        PrinterColumn(
+            'ReclaimPolicy', text('reclaimPolicy', 'Delete'), description='What happens when one is released.'
+        ),
+        PrinterColumn(
+            'VolumeBindingMode', text('volumeBindingMode', 'Immediate'), description='When claims are bound.'
+        ),
+        PrinterColumn('AllowVolumeExpansion', flag('allowVolumeExpansion'), description='Whether volumes may grow.'),
         AGE,
     ),
 )

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kapi.kinds.base import PlainStrategy
-from kapi.kinds.compare import without
+from kapi.kinds.compare import without_fields
 from kapi.kinds.core.persistentvolume import check_volume_spec
 from kapi.kinds.core.storage_sources import check_driver_name, default_storage_source
 from kapi.kinds.field import INT32_MAX, Field
 from kapi.kinds.printing import AGE, flag, text
 from kapi.kinds.rules import check_tagged_immutable
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kapi.registry.strategy import RESET_FOR_STATUS, STATUS_OWNS_NO_METADATA, Invalid
 from kcore.features import ungated
 from kcore.meta import names
@@ -67,7 +67,7 @@ class VolumeAttachmentStrategy(PlainStrategy):
 
 
 def _inline(spec: Field) -> None:
-    check_volume_spec(spec.holding(without(spec.value, 'storageClassName', 'volumeMode')), '')
+    check_volume_spec(spec.holding(without_fields(spec.value, 'storageClassName', 'volumeMode')), '')
     if 'csi' not in spec:
         spec['csi'].required(f'has to be specified {_INLINE}')
     for field in (*spec.present('claimRef', 'nodeAffinity'), *spec.filled('capacity', 'storageClassName')):
@@ -80,12 +80,12 @@ def _inline(spec: Field) -> None:
 KIND = Kind(
     resource=Resource('storage.k8s.io', 'v1', 'volumeattachments', 'VolumeAttachment', namespaced=False),
     strategy=VolumeAttachmentStrategy(),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(
-        Col('Attacher', text('spec.attacher'), format='name', description='Driver that attaches it.'),
-        Col('PV', text('spec.source.persistentVolumeName'), description='The volume.'),
-        Col('Node', text('spec.nodeName'), description='The node.'),
-        Col('Attached', flag('status.attached'), 'boolean', description='Whether it is there.'),
+        PrinterColumn('Attacher', text('spec.attacher'), format='name', description='Driver that attaches it.'),
+        PrinterColumn('PV', text('spec.source.persistentVolumeName'), description='The volume.'),
+        PrinterColumn('Node', text('spec.nodeName'), description='The node.'),
+        PrinterColumn('Attached', flag('status.attached'), 'boolean', description='Whether it is there.'),
         AGE,
     ),
 )

@@ -10,7 +10,7 @@ from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, text
 from kapi.kinds.storage.storageclass import check_parameters
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Kind, PrinterColumn
 from kcore.meta.gvk import VOLUMEATTRIBUTESCLASSES
 
 
@@ -32,6 +32,9 @@ KIND = Kind(
     resource=VOLUMEATTRIBUTESCLASSES,
     strategy=VolumeAttributesClassStrategy(),
     short=('vac',),
-    columns=(Col('DriverName', text('driverName'), description='The driver that applies the parameters.'), AGE),
+    columns=(
+        PrinterColumn('DriverName', text('driverName'), description='The driver that applies the parameters.'),
+        AGE,
+    ),
     gate='VolumeAttributesClass',
 )

@@ -11,7 +11,7 @@ from datetime import datetime
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.rules import check_conditions
-from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.kind import Kind, PrinterColumn, StatusSubresource
 from kapi.registry.strategy import RESET_FOR_STATUS, STATUS_OWNS_NO_METADATA
 from kcore.meta import names
 from kcore.meta.gvk import STORAGEVERSIONMIGRATIONS
@@ -72,10 +72,10 @@ def _state(obj: Obj, _now: datetime) -> str:
 KIND = Kind(
     resource=STORAGEVERSIONMIGRATIONS,
     strategy=MigrationStrategy(),
-    subresources=(Status(),),
+    subresources=(StatusSubresource(),),
     columns=(
-        Col('Resource', _resource, description='The resource whose objects are stored again.'),
-        Col('Status', _state, description='How far the migration has come.'),
+        PrinterColumn('Resource', _resource, description='The resource whose objects are stored again.'),
+        PrinterColumn('Status', _state, description='How far the migration has come.'),
     ),
     gate='StorageVersionMigrator',
 )

@@ -16,9 +16,9 @@ from kapi.registry.kind import Kind
 from kapi.registry.normal import normalise
 from kapi.registry.verbs.reservations import Reservations
 from kapi.registry.verbs.steps import Writer, attributes_of, complete, converted, errors_of_empties, mutate, refuse
-from kapi.registry.write import Write
+from kapi.registry.write import WriteContext
 from kapi.storage.base import KeyExists
-from kapi.storage.codec import copies
+from kapi.storage.codec import copies_for_attempts
 from kapi.storage.entries import CacheEntry
 from kcore.meta.objects import Obj
 
@@ -26,10 +26,10 @@ GENERATE_ATTEMPTS_MAX = 8
 """How many names are tried for a `generateName` before the answer is 409."""
 
 
-async def create(writer: Writer, kind: Kind, namespace: str, obj: Obj, write: Write) -> CacheEntry:
+async def create(writer: Writer, kind: Kind, namespace: str, obj: Obj, write: WriteContext) -> CacheEntry:
     """Carry out `Registry.create`."""
     kind = kind.under(writer.gates)
-    metadata.wipe(metadata.place(kind, obj, namespace))
+    metadata.drop_system_fields(metadata.set_namespace(kind, obj, namespace))
     kind.strategy.default(obj)
     await writer.ownership.record(kind, obj, None, write)
     attributes = attributes_of('CREATE', kind, namespace, write, obj=obj, old=None)
@@ -39,7 +39,7 @@ async def create(writer: Writer, kind: Kind, namespace: str, obj: Obj, write: Wr
     if attributes.needs_defaults:
         kind.strategy.default(obj)
     if attributes.is_patched:
-        metadata.place(kind, obj, namespace)
+        metadata.set_namespace(kind, obj, namespace)
         refuse(kind, obj, metadata.wrong_kind(kind, obj))
     if kind.has_status and not kind.strategy.status_on_create:
         obj.pop('status', None)
@@ -47,7 +47,7 @@ async def create(writer: Writer, kind: Kind, namespace: str, obj: Obj, write: Wr
     base = obj['metadata'].get('generateName')
     if obj['metadata'].get('name') or not base:
         return await _create_once(writer, attributes, obj, write)
-    for attempt, named in enumerate(copies(obj), 1):
+    for attempt, named in enumerate(copies_for_attempts(obj), 1):
         named['metadata']['name'] = metadata.generated_name(base, writer.env.rng)
         attributes.obj = named
         try:
@@ -58,7 +58,7 @@ async def create(writer: Writer, kind: Kind, namespace: str, obj: Obj, write: Wr
     raise AssertionError('unreachable')
 
 
-async def _create_once(writer: Writer, attributes: Attributes, obj: Obj, write: Write) -> CacheEntry:
+async def _create_once(writer: Writer, attributes: Attributes, obj: Obj, write: WriteContext) -> CacheEntry:
     kind = attributes.kind
     namespace = attributes.namespace
     strategy = attributes.kind.strategy

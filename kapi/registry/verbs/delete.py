@@ -20,7 +20,7 @@ from kapi.registry.verbs.steps import (
     converted,
     unmoved,
 )
-from kapi.registry.write import Write
+from kapi.registry.write import WriteContext
 from kapi.storage.base import KeyMissing, StorageUnavailable, Versioned
 from kapi.storage.codec import decode, encode
 from kapi.storage.entries import CacheEntry
@@ -31,7 +31,7 @@ DELETE_ATTEMPTS_MAX = 20
 
 
 async def delete(
-    writer: Writer, kind: Kind, place: tuple[str, str], options: DeleteOptions, write: Write
+    writer: Writer, kind: Kind, place: tuple[str, str], options: DeleteOptions, write: WriteContext
 ) -> tuple[CacheEntry, bool]:
     """Carry out `Registry.delete` for the object at `place` (namespace, name)."""
     namespace, name = place
@@ -72,7 +72,7 @@ async def delete(
 
 
 async def _delete_once(
-    writer: Writer, kind: Kind, current: Versioned, options: DeleteOptions, write: Write
+    writer: Writer, kind: Kind, current: Versioned, options: DeleteOptions, write: WriteContext
 ) -> tuple[CacheEntry, bool, Attributes | None]:
     """Delete this version of an object. Returns what `delete` does, and the admission that is still to pass.
 

@@ -7,17 +7,17 @@ from collections.abc import Callable, Iterable, Iterator
 
 import orjson
 
-from kapi.admission.chain import Attributes, Chain, Operation
+from kapi.admission.chain import AdmissionChain, Attributes, Operation
 from kapi.errors import InvalidObject
 from kapi.registry import metadata
 from kapi.registry.catalog import Catalog, key_prefix
 from kapi.registry.kind import Kind
-from kapi.registry.normal import Conform, put_back
+from kapi.registry.normal import SchemaConformer, put_back
 from kapi.registry.ownership import Ownership
 from kapi.registry.strategy import Invalid
 from kapi.registry.verbs.reservations import Hooks
 from kapi.registry.wording import worded
-from kapi.registry.write import Write
+from kapi.registry.write import WriteContext
 from kapi.storage.base import Versioned
 from kapi.storage.cache import Cache
 from kapi.storage.codec import clone, decode
@@ -39,11 +39,11 @@ class Writer:
         self,
         cache: Cache,
         env: Env,
-        admission: Chain,
+        admission: AdmissionChain,
         node_of: Callable[[Resource], Node],
         catalog: Catalog,
         *,
-        conform: Conform,
+        conform: SchemaConformer,
     ) -> None:
         self.cache = cache
         self.env = env
@@ -94,14 +94,14 @@ async def converted(kind: Kind, entry: CacheEntry, *, bypass_cache: bool = True)
     return entry if kind.conversion is None else (await kind.conversion.served([entry], bypass_cache=bypass_cache))[0]
 
 
-async def mutate(admission: Chain, attributes: Attributes, obj: Obj, write: Write) -> None:
+async def mutate(admission: AdmissionChain, attributes: Attributes, obj: Obj, write: WriteContext) -> None:
     entries = obj['metadata'].get('managedFields')
     await admission.mutate(attributes)
     metadata.repair_admitted(obj, entries, write.warnings)
 
 
 def attributes_of(
-    operation: Operation, kind: Kind, namespace: str, write: Write, *, obj: Obj | None, old: Obj | None
+    operation: Operation, kind: Kind, namespace: str, write: WriteContext, *, obj: Obj | None, old: Obj | None
 ) -> Attributes:
     name = (obj or old or {}).get('metadata', {}).get('name', '')
     return Attributes(
@@ -122,7 +122,9 @@ def attributes_of(
     )
 
 
-async def errors_of_empties(writer: Writer, kind: Kind, new: Obj, old: Obj | None, write: Write) -> list[Invalid]:
+async def errors_of_empties(
+    writer: Writer, kind: Kind, new: Obj, old: Obj | None, write: WriteContext
+) -> list[Invalid]:
     """The further errors that a normalised object has with the empty lists and maps of its request.
 
     Both forms are validated as new objects, because no comparison with the stored one counts these values.

@@ -28,7 +28,7 @@ from kapi.registry.verbs.steps import (
     refuse,
     unmoved,
 )
-from kapi.registry.write import Write
+from kapi.registry.write import WriteContext
 from kapi.storage.base import KeyMissing, RevisionConflict, Versioned
 from kapi.storage.codec import clone, encode
 from kapi.storage.entries import CacheEntry
@@ -49,7 +49,9 @@ class _Finished(Exception):
         self.result = result
 
 
-async def update(writer: Writer, kind: Kind, place: tuple[str, str], transform: Transform, write: Write) -> CacheEntry:
+async def update(
+    writer: Writer, kind: Kind, place: tuple[str, str], transform: Transform, write: WriteContext
+) -> CacheEntry:
     """Carry out `Registry.update` for the object at `place` (namespace, name)."""
     namespace, name = place
     key = writer.key(kind, namespace, name)
@@ -107,7 +109,7 @@ async def update(writer: Writer, kind: Kind, place: tuple[str, str], transform: 
 
 
 async def _store_update(
-    writer: Writer, key: str, change: Callable[[Versioned], Awaitable[bytes]], kind: Kind, write: Write
+    writer: Writer, key: str, change: Callable[[Versioned], Awaitable[bytes]], kind: Kind, write: WriteContext
 ) -> CacheEntry:
     if write.options.dry_run:
         current = await writer.cache.get(key)
@@ -117,11 +119,11 @@ async def _store_update(
 
 
 async def _updated(
-    writer: Writer, kind: Kind, place: tuple[str, str], new: Obj, old: Obj, *, write: Write
+    writer: Writer, kind: Kind, place: tuple[str, str], new: Obj, old: Obj, *, write: WriteContext
 ) -> tuple[Obj, Attributes]:
     """Mutate and validate an update at `place` (namespace, name). Returns the object and its attributes."""
     namespace, name = place
-    metadata.place(kind, new, namespace)
+    metadata.set_namespace(kind, new, namespace)
     metadata.check_name(new, name)
     attributes = attributes_of('UPDATE', kind, namespace, write, obj=new, old=old)
     effect = 'none' if write.admitted else writer.admission.mutation_effect(attributes)
@@ -131,7 +133,7 @@ async def _updated(
         await writer.admission.mutate(attributes)
     metadata.check_version(kind, new, old)
     if attributes.is_patched:
-        metadata.place(kind, new, namespace).setdefault('name', '')
+        metadata.set_namespace(kind, new, namespace).setdefault('name', '')
     metadata.carry_over(new, old)
     sent = dict(new)
     new = attributes.obj = write.rules.shape(kind, new, old)
@@ -163,7 +165,7 @@ async def _updated(
     return new, attributes
 
 
-async def _mutated(writer: Writer, attributes: Attributes, sent: Obj, old: Obj, write: Write) -> Obj:
+async def _mutated(writer: Writer, attributes: Attributes, sent: Obj, old: Obj, write: WriteContext) -> Obj:
     """Run mutating admission on the whole object of an update, including the parts that it may not write."""
     kind = attributes.kind
     new = attributes.obj = clone(sent)  # it may share parts with `old`
@@ -184,7 +186,7 @@ async def _mutated(writer: Writer, attributes: Attributes, sent: Obj, old: Obj, 
     return new
 
 
-async def _remove(writer: Writer, kind: Kind, key: str, done: _Finished, write: Write) -> CacheEntry | None:
+async def _remove(writer: Writer, kind: Kind, key: str, done: _Finished, write: WriteContext) -> CacheEntry | None:
     """Remove an object whose deletion an update has completed; None if it has changed, and needs a new attempt."""
     value = encode(done.result)
     if write.options.dry_run:

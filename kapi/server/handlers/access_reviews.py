@@ -5,10 +5,10 @@ from __future__ import annotations
 import orjson
 
 from kapi.authn.user import User
-from kapi.authz.conditions import ATTRIBUTES
+from kapi.authz.conditions import RESOURCE_ATTRIBUTE_NAMES
 from kapi.authz.rules import PolicyRule, list_rules
 from kapi.authz.selectors import Requirement, Selector
-from kapi.authz.union import AccessRequest, aggregate
+from kapi.authz.union import AccessRequest, join_errors
 from kapi.errors import BadRequest
 from kapi.kinds.authorization.rules import ignored_selectors, is_understood
 from kapi.server.context import Context, Reply
@@ -47,7 +47,7 @@ def _question(spec: Obj, user: User) -> AccessRequest:
     if path is not None:
         return AccessRequest(user, path.get('verb') or '', path=path.get('path') or '')
     attributes = spec['resourceAttributes']
-    texts = {field: attributes.get(field) or '' for field in ATTRIBUTES}
+    texts = {field: attributes.get(field) or '' for field in RESOURCE_ATTRIBUTE_NAMES}
     texts['version'] = texts['version'] or '*'
     fields = _selector(attributes, 'fieldSelector')
     labels = _selector(attributes, 'labelSelector')
@@ -75,7 +75,7 @@ async def self_rules(ctx: Context, review: Obj) -> Reply:
         'incomplete': found.incomplete,
     }
     if found.errors:
-        review['status']['evaluationError'] = aggregate(found.errors)
+        review['status']['evaluationError'] = join_errors(found.errors)
     return Reply(orjson.dumps(review), 201)
 
 

@@ -46,7 +46,7 @@ async def mutate_new(ctx: Context, kind: Kind, body: Kind, obj: Obj, options: Wr
 
     The handler then validates it, and passes the result to validating admission.
     """
-    name = metadata.place(body, obj, ctx.info.namespace).get('name', '')
+    name = metadata.set_namespace(body, obj, ctx.info.namespace).get('name', '')
     attributes = attributes_of(ctx, kind, body.resource, obj, name=ctx.info.name or name, options=options)
     if ctx.server.admission.matches_dynamic_plugin(attributes):
         normalise(body.under(ctx.server.gates), obj)

@@ -15,12 +15,12 @@ import structlog
 from aiohttp import web
 from multidict import CIMultiDict
 
-from kapi.aggregation.aggregator import Remote
+from kapi.aggregation.aggregator import AggregatedApi
 from kapi.authn.user import User
 from kapi.backends import EndpointUnknown
 from kapi.server.context import Context
 from kapi.server.relay import end_to_end, forwarded, pass_back
-from kcore.network.http import VERBATIM
+from kcore.network.http import VERBATIM_OPTIONS
 from kcore.network.served_request import send_continue
 
 log = structlog.get_logger('kapi.aggregation')
@@ -45,7 +45,7 @@ def forwarded_headers(given: CIMultiDict[str], user: User) -> CIMultiDict[str]:
     return kept
 
 
-async def proxy(ctx: Context, remote: Remote) -> web.StreamResponse:
+async def proxy(ctx: Context, remote: AggregatedApi) -> web.StreamResponse:
     """Forward the request to the server behind an APIService. The response is 503 if that cannot be reached."""
     if not remote.available:
         return _unavailable(ctx, 'service unavailable')
@@ -60,7 +60,9 @@ async def proxy(ctx: Context, remote: Remote) -> web.StreamResponse:
         body = raw.content if raw.can_read_body else None
         if body is not None and raw.content_length is not None:
             headers['Content-Length'] = str(raw.content_length)
-        async with transport.stream(remote.backend, raw.method, target, headers, data=body, **VERBATIM) as answer:
+        async with transport.stream(
+            remote.backend, raw.method, target, headers, data=body, **VERBATIM_OPTIONS
+        ) as answer:
             if 300 <= answer.status < 400 and answer.headers.get('Location'):
                 # The client would follow it, and show its credentials there.
                 return web.Response(status=502, text=REDIRECTED, headers={'Audit-Id': ctx.audit_id})

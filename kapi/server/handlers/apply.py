@@ -11,7 +11,7 @@ from kapi.registry.alias import stored_kind, to_served, to_stored
 from kapi.registry.kind import Kind
 from kapi.registry.metadata import check_name
 from kapi.registry.options import WriteOptions, write_options
-from kapi.registry.write import WHOLE, Write
+from kapi.registry.write import MAIN_RESOURCE_RULES, WriteContext
 from kapi.server.bodies import parsed, read_body
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import conform
@@ -23,7 +23,7 @@ from kapi.server.respond import entry_reply
 from kapi.storage.codec import clone
 from kcore.features import ungated
 from kcore.meta.objects import Obj
-from kcore.meta.typed import joined, misfits, wrapped
+from kcore.meta.typed import joined, misfits, with_wrapped_numbers
 
 _OPTIONAL_METADATA = frozenset(('labels', 'annotations', 'finalizers', 'ownerReferences', 'generateName'))
 CREATE_RACES_MAX = 5
@@ -126,7 +126,7 @@ def decoded(ctx: Context, kind: Kind, merged: Obj) -> Obj:
     try:
         return conform(ctx, kind, clone(merged), 'Ignore')
     except BadRequest:
-        return conform(ctx, kind, wrapped(merged, ctx.server.schemas.node(kind.resource)), 'Ignore')
+        return conform(ctx, kind, with_wrapped_numbers(merged, ctx.server.schemas.node(kind.resource)), 'Ignore')
 
 
 def _check_fit(ctx: Context, kind: Kind, config: Obj) -> None:
@@ -145,9 +145,9 @@ def creates_missing(ctx: Context, kind: Kind) -> bool:
     return not ctx.info.subresource or (ctx.info.subresource == 'status' and kind.strategy.create_through_status)
 
 
-def as_create(write: Write) -> Write:
+def as_create(write: WriteContext) -> WriteContext:
     """The write without its subresource, so that no create escapes the admission of its resource."""
-    return replace(write, subresource='', rules=WHOLE)
+    return replace(write, subresource='', rules=MAIN_RESOURCE_RULES)
 
 
 async def may_create(ctx: Context) -> None:

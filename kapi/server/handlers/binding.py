@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import orjson
 
-from kapi.errors import MODIFIED, BadRequest, Conflict, InvalidObject
-from kapi.registry.broken import complaints
+from kapi.errors import MODIFIED_MESSAGE, BadRequest, Conflict, InvalidObject
+from kapi.registry.broken import errors_from_complaints
 from kapi.registry.kind import Kind
 from kapi.registry.metadata import check_uid
 from kapi.registry.options import write_options
-from kapi.registry.write import Rules, Write, draft_of
+from kapi.registry.write import UpdateRules, WriteContext, draft_of
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.admit import mutate_new
@@ -21,7 +21,7 @@ from kcore.meta.objects import Obj, get_condition, set_condition, spec_of
 BINDINGS = Kind(Resource('', 'v1', 'bindings', 'Binding'))
 
 
-class _Assignment(Rules):
+class _Assignment(UpdateRules):
     def draft(self, old: Obj) -> Obj:
         return draft_of(old, ('status',)) | {'spec': dict(old['spec'])}
 
@@ -44,7 +44,7 @@ async def bind(ctx: Context, kind: Kind) -> Reply:
         raise InvalidObject.single('Binding', '', 'target.name', 'Required value', 'FieldValueRequired')
     bad_name = names.dns_subdomain(target['name'])
     if bad_name and ctx.server.gates.is_enabled(ungated.BINDING_NODE_NAME_CHECKED):
-        raise InvalidObject('Binding', '', name, complaints('target.name', target['name'], bad_name))
+        raise InvalidObject('Binding', '', name, errors_from_complaints('target.name', target['name'], bad_name))
     await ctx.server.admission.validate(attributes)
     pods = ctx.server.catalog.find('', 'v1', 'pods')
     assert pods is not None
@@ -65,7 +65,7 @@ async def bind(ctx: Context, kind: Kind) -> Reply:
             pod['status'].pop('nominatedNodeName', None)
         return pod
 
-    write = Write(ctx.user, options, ctx.warnings, rules=_Assignment(), recorded=True, admitted=True)
+    write = WriteContext(ctx.user, options, ctx.warnings, rules=_Assignment(), recorded=True, admitted=True)
     await ctx.server.registry.update(pods, ctx.info.namespace, name, transform, write)
     done = {'kind': 'Status', 'apiVersion': 'v1', 'metadata': {}, 'status': 'Success', 'code': 201}
     return Reply(orjson.dumps(done), 201)
@@ -76,7 +76,7 @@ def _check(pod: Obj, binding: Obj, name: str) -> None:
     given = binding['metadata']
     check_uid(PODS, binding, pod)
     if given.get('resourceVersion') not in {None, '', meta['resourceVersion']}:
-        raise Conflict.of(PODS, name, MODIFIED)
+        raise Conflict.of(PODS, name, MODIFIED_MESSAGE)
     if meta.get('deletionTimestamp'):
         raise Conflict.of(
             Resource('', 'v1', 'pods/binding', ''), name, f'pod {name} is being deleted, cannot be assigned to a host'

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from kapi import addons
-from kapi.authn.user import SYSTEM
+from kapi.authn.user import API_SERVER_USER
 from kapi.authz import policy
 from kapi.authz.union import AccessRequest
 from kapi.errors import AlreadyExists
@@ -16,9 +16,9 @@ from kapi.registry.builtins import ReplacementRules
 from kapi.registry.catalog import key_prefix
 from kapi.registry.deletion import check_preconditions
 from kapi.registry.kind import Kind
-from kapi.registry.metadata import check_no_version, place, wipe
+from kapi.registry.metadata import check_no_version, drop_system_fields, set_namespace
 from kapi.registry.options import DeleteOptions, WriteOptions
-from kapi.registry.write import Write
+from kapi.registry.write import WriteContext
 from kapi.server.context import Context
 from kapi.storage.codec import clone, encode
 from kapi.storage.entries import CacheEntry
@@ -35,13 +35,13 @@ async def yields(ctx: Context, kind: Kind, namespace: str, name: str) -> bool:
     return (await ctx.server.authz.decide(question)).verdict == 'allow'
 
 
-async def displace(ctx: Context, kind: Kind, namespace: str, obj: Obj, write: Write) -> CacheEntry:
+async def displace(ctx: Context, kind: Kind, namespace: str, obj: Obj, write: WriteContext) -> CacheEntry:
     """Overwrite a built-in object with a new one. Raises AlreadyExists if a user has changed it meanwhile."""
-    wipe(place(kind, obj, namespace))
+    drop_system_fields(set_namespace(kind, obj, namespace))
     if not write.options.dry_run:
         check_no_version(obj['metadata'])
     await _record(ctx, kind, obj, write)
-    obj['metadata']['annotations'] = {**annotations_of(obj), addons.REPLACES: 'true'}
+    obj['metadata']['annotations'] = {**annotations_of(obj), addons.REPLACES_ANNOTATION: 'true'}
 
     async def transform(old: Obj) -> Obj:
         if not addons.is_untouched(old):
@@ -53,7 +53,7 @@ async def displace(ctx: Context, kind: Kind, namespace: str, obj: Obj, write: Wr
 
 
 async def delete(
-    ctx: Context, kind: Kind, where: tuple[str, str], options: DeleteOptions, write: Write
+    ctx: Context, kind: Kind, where: tuple[str, str], options: DeleteOptions, write: WriteContext
 ) -> tuple[CacheEntry, bool]:
     """Delete an object, or restore the built-in object that it has replaced. `where` is the namespace and the name."""
     registry = ctx.server.registry
@@ -79,7 +79,7 @@ async def _built_in_or_replacement(ctx: Context, kind: Kind, namespace: str, nam
     key = ctx.server.registry.key(kind, namespace, name)
     cached = cache.peek(key)
     if cached is None or not (
-        addons.is_built_in(cached.glance()) or addons.REPLACES in annotations_of(cached.glance())
+        addons.is_built_in(cached.glance()) or addons.REPLACES_ANNOTATION in annotations_of(cached.glance())
     ):
         return None
     await cache.fresh()
@@ -94,7 +94,7 @@ def in_place_of(old: Obj, obj: Obj) -> Obj:
     return new
 
 
-async def _record(ctx: Context, kind: Kind, obj: Obj, write: Write) -> None:
+async def _record(ctx: Context, kind: Kind, obj: Obj, write: WriteContext) -> None:
     """Make the writer the only manager of the object, as a create does."""
     obj.pop('status', None)
     kind.strategy.default(obj)
@@ -104,7 +104,7 @@ async def _record(ctx: Context, kind: Kind, obj: Obj, write: Write) -> None:
 
 def _replaced_by(ctx: Context, kind: Kind, stored: Obj) -> Obj | None:
     """The built-in object that `stored` has replaced. None also for those that a control loop creates again."""
-    mark = annotations_of(stored).get(addons.REPLACES)
+    mark = annotations_of(stored).get(addons.REPLACES_ANNOTATION)
     if not mark:
         return None
     known = [obj for name in ctx.server.config.chosen_addons for obj in addons.objects(name)]
@@ -122,7 +122,7 @@ async def _restore(ctx: Context, kind: Kind, wanted: Obj, options: DeleteOptions
     env = ctx.server.env
     wanted = clone(wanted)
     rules = ReplacementRules((env.new_uid(), env.clock.wall()))
-    write = Write(SYSTEM, WriteOptions(field_manager=addons.MANAGER), rules=rules, admitted=True)
+    write = WriteContext(API_SERVER_USER, WriteOptions(field_manager=addons.ADDON_MANAGER), rules=rules, admitted=True)
     await _record(ctx, kind, wanted, write)
 
     async def transform(old: Obj) -> Obj:

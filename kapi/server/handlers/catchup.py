@@ -7,14 +7,14 @@ import asyncio
 from pydantic_core import ValidationError
 
 from kapi.authz.components import may_speak_for
-from kapi.catchup.messages import ANSWERS
-from kapi.catchup.wait import Wait
+from kapi.catchup.messages import ANSWER_VALIDATOR
+from kapi.catchup.wait import CatchUpWait
 from kapi.errors import BadRequest, Denied, Forbidden, MethodNotAllowed, Unavailable, UnknownPath
 from kapi.registry.options import text
 from kapi.server import bodies
 from kapi.server.context import Context, Reply
 from kcore.contracts import catchup
-from kcore.contracts.pace import KUBERNETES, POLICY, WEBHOOK
+from kcore.contracts.pace import KUBERNETES_PACE, POLICY, WEBHOOK
 from kcore.meta import status
 from kcore.meta.times import parse_duration
 from kcore.mistakes import describe
@@ -29,11 +29,11 @@ async def route(ctx: Context) -> Reply:
     A wait that times out gets 504, which names what lags.
     """
     asked = ctx.raw.method, ctx.info.path
-    if asked == ('GET', catchup.PATH):
+    if asked == ('GET', catchup.CAUGHT_UP_PATH):
         await _wait(ctx)
     elif asked == ('POST', catchup.ANSWER_PATH):
         await _take_answer(ctx)
-    elif ctx.info.path in {catchup.PATH, catchup.ANSWER_PATH}:
+    elif ctx.info.path in {catchup.CAUGHT_UP_PATH, catchup.ANSWER_PATH}:
         raise MethodNotAllowed
     else:
         raise UnknownPath(ctx.info.path)
@@ -55,7 +55,7 @@ def is_connected(ctx: Context) -> bool:
 async def _wait(ctx: Context) -> None:
     server = ctx.server
     timeout_s = _timeout_s(ctx)
-    wait = Wait(server.relay, server.cache, server.env.clock)
+    wait = CatchUpWait(server.relay, server.cache, server.env.clock)
     try:
         async with asyncio.timeout(timeout_s):
             has_caught_up = await wait.run(lambda: is_connected(ctx) and not server.cache.closing)
@@ -67,7 +67,7 @@ async def _wait(ctx: Context) -> None:
         raise Denied(message, reason=status.TIMEOUT, details={}, code=504) from None
     if not has_caught_up:
         raise Unavailable('the API server is stopping', headers={'Retry-After': '1'})
-    if server.config.pace == KUBERNETES:  # each API server renews its delayed copies within this time
+    if server.config.pace == KUBERNETES_PACE:  # each API server renews its delayed copies within this time
         await asyncio.sleep(max(POLICY.seconds, WEBHOOK.seconds))
 
 
@@ -87,7 +87,7 @@ async def _take_answer(ctx: Context) -> None:
     if not component:
         raise Forbidden(f'User "{ctx.user.name}" cannot answer for "{ctx.headers.get(catchup.HEADER, "")}"')
     try:
-        answer = ANSWERS.validate_json(await bodies.read_body(ctx))
+        answer = ANSWER_VALIDATOR.validate_json(await bodies.read_body(ctx))
     except ValidationError as e:
         raise BadRequest(f'invalid answer: {describe(e)}') from None
     if ctx.server.relay.takes_answers:

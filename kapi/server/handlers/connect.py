@@ -7,7 +7,7 @@ from collections.abc import Callable
 from aiohttp import web
 
 from kapi.registry.kind import Kind
-from kapi.registry.options import flag, text
+from kapi.registry.options import query_flag, text
 from kapi.requestinfo import RequestInfo
 from kapi.server.context import Context, Handler, Reply
 from kapi.server.handlers.admit import attributes_of
@@ -56,7 +56,7 @@ def port_options(info: RequestInfo) -> Obj:
 
 def process_options(info: RequestInfo) -> Obj:
     """The options object of an exec or an attach."""
-    found: Obj = {k: True for k in ('stdin', 'stdout', 'stderr', 'tty') if flag(info.query, k)}
+    found: Obj = {k: True for k in ('stdin', 'stdout', 'stderr', 'tty') if query_flag(info.query, k)}
     container = text(info.query, 'container')
     if container:
         found['container'] = container

@@ -18,9 +18,9 @@ from kapi.registry.alias import stored_kind
 from kapi.registry.broken import invalid
 from kapi.registry.kind import Kind
 from kapi.registry.listing import list_objects
-from kapi.registry.options import UNSAFE, DeleteOptions, WriteOptions, delete_options, list_options
-from kapi.registry.selection import select
-from kapi.registry.write import Write
+from kapi.registry.options import UNSAFE_DELETE_OPTION, DeleteOptions, WriteOptions, delete_options, list_options
+from kapi.registry.selection import compile_selection
+from kapi.registry.write import WriteContext
 from kapi.server.bodies import parsed, read_body
 from kapi.server.context import Context, Reply
 from kapi.server.handlers import builtins
@@ -31,7 +31,7 @@ from kapi.server.respond import entry_reply
 from kapi.storage.encryption import EncryptedStorage
 from kapi.storage.entries import CacheEntry
 from kapi.storage.scans import cost_of
-from kapi.storage.watchers import Matches
+from kapi.storage.watchers import EntryPredicate
 from kcore.meta.objects import Obj, uid_of
 from kcore.pacing import Pacer
 
@@ -79,10 +79,10 @@ async def _delete_unreadable(ctx: Context, kind: Kind, namespace: str, options: 
     raise Conflict.of(r, name, 'unsafe deletion is not allowed because the object is decodable from storage')
 
 
-def _write(ctx: Context, kind: Kind, options: DeleteOptions) -> Write:
+def _write(ctx: Context, kind: Kind, options: DeleteOptions) -> WriteContext:
     if kind.strategy.orphan_warning and not options.propagation:
         ctx.warnings.append(kind.strategy.orphan_warning)
-    write = Write(ctx.user, warnings=ctx.warnings, annotations=ctx.annotations, asked=kind)
+    write = WriteContext(ctx.user, warnings=ctx.warnings, annotations=ctx.annotations, asked=kind)
     if options.dry_run:
         write.options = WriteOptions(dry_run=True)
     return write
@@ -103,11 +103,11 @@ async def delete_collection(ctx: Context, kind: Kind) -> Reply:
     options = await read_options(ctx)
     if options.unsafe:
         why = 'is not allowed with DELETECOLLECTION, try again after removing the option'
-        raise InvalidObject('DeleteOptions', 'meta.k8s.io', '', [invalid(UNSAFE, options.unsafe, why)])
+        raise InvalidObject('DeleteOptions', 'meta.k8s.io', '', [invalid(UNSAFE_DELETE_OPTION, options.unsafe, why)])
     wanted = replace(list_options(ctx.info.query), watch=False)
     listed = await list_objects(ctx.server.cache, kind, namespace_of(ctx, kind), wanted)
     write = _write(ctx, kind, options)
-    matches = select(kind, wanted).matches
+    matches = compile_selection(kind, wanted).matches
     pacer = Pacer()
     for entry in listed.entries:
         await pacer.spend(DELETE_ROWS + cost_of(entry))  # a dry run waits for nothing else
@@ -118,7 +118,7 @@ async def delete_collection(ctx: Context, kind: Kind) -> Reply:
     return await list_reply(ctx, kind, listed)
 
 
-def _is_still_selected(listed: CacheEntry, matches: Matches | None, stored: CacheEntry) -> bool:
+def _is_still_selected(listed: CacheEntry, matches: EntryPredicate | None, stored: CacheEntry) -> bool:
     """Whether `stored` is the listed object, and the request's selectors still match it."""
     if stored.rv == listed.rv:
         return True

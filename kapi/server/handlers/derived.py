@@ -8,7 +8,7 @@ from kapi.errors import NotFound
 from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
 from kapi.registry.options import list_options
-from kapi.registry.selection import select
+from kapi.registry.selection import compile_selection
 from kapi.server.context import Context, Reply
 from kapi.server.lists import objects_reply
 from kapi.server.respond import obj_reply
@@ -28,7 +28,7 @@ async def get(ctx: Context, kind: Kind) -> Reply:
 
 
 async def list_(ctx: Context, kind: Kind) -> Reply:
-    matches = select(kind, list_options(ctx.info.query)).matches
+    matches = compile_selection(kind, list_options(ctx.info.query)).matches
     found = [obj for obj in await _objects(ctx, kind) if matches is None or matches(CacheEntry('', encode(obj), 1))]
     return await objects_reply(ctx, kind, sorted(found, key=name_of))
 

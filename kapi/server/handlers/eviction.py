@@ -17,10 +17,10 @@ from kapi.errors import BadRequest, Conflict, Forbidden, InternalError, TooManyR
 from kapi.kinds.policy import poddisruptionbudget
 from kapi.registry.deletion import check_preconditions
 from kapi.registry.kind import Kind
-from kapi.registry.metadata import wipe
+from kapi.registry.metadata import drop_system_fields
 from kapi.registry.options import DeleteOptions, WriteOptions, delete_options, write_options
-from kapi.registry.own import MANAGER
-from kapi.registry.write import STATUS, Write
+from kapi.registry.own import OWN_FIELD_MANAGER
+from kapi.registry.write import STATUS_RULES, WriteContext
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.admit import mutate_new
@@ -64,7 +64,7 @@ async def evict(ctx: Context, kind: Kind) -> Reply:
     eviction = await read_object(ctx, kind, options, what=EVICTIONS, alike='policy/v1beta1')
     name = ctx.info.name
     namespace = ctx.info.namespace
-    wipe(eviction['metadata'])
+    drop_system_fields(eviction['metadata'])
     attributes = await mutate_new(ctx, kind, EVICTIONS, eviction, options)
     if eviction['metadata'].get('name') != name:
         raise BadRequest('name in URL does not match name in Eviction object')
@@ -80,7 +80,9 @@ async def evict(ctx: Context, kind: Kind) -> Reply:
         if budget is not None and free:
             pinned = replace(pinned, resource_version=wanted.resource_version or _version(pod))
         if budget is not None and not free:
-            await _take_permission(ctx, budget, pod, WriteOptions(dry_run=wanted.dry_run, field_manager=MANAGER))
+            await _take_permission(
+                ctx, budget, pod, WriteOptions(dry_run=wanted.dry_run, field_manager=OWN_FIELD_MANAGER)
+            )
         try:
             await _delete(ctx, kind, pinned)
         except Conflict:
@@ -115,7 +117,7 @@ async def _delete(ctx: Context, kind: Kind, options: DeleteOptions) -> None:
     if not options.dry_run:
         marked = await _mark(ctx, kind, options)
         options = replace(options, resource_version=marked if options.resource_version else None)
-    write = Write(ctx.user, WriteOptions(dry_run=options.dry_run), ctx.warnings, ctx.annotations, admitted=True)
+    write = WriteContext(ctx.user, WriteOptions(dry_run=options.dry_run), ctx.warnings, ctx.annotations, admitted=True)
     await ctx.server.registry.delete(kind, ctx.info.namespace, ctx.info.name, options, write)
 
 
@@ -137,8 +139,8 @@ async def _mark(ctx: Context, kind: Kind, options: DeleteOptions) -> str:
         status['conditions'] = [*others, condition]
         return pod
 
-    write = Write(
-        ctx.user, WriteOptions(), ctx.warnings, subresource='status', rules=STATUS, recorded=True, admitted=True
+    write = WriteContext(
+        ctx.user, WriteOptions(), ctx.warnings, subresource='status', rules=STATUS_RULES, recorded=True, admitted=True
     )
     return _version((await ctx.server.registry.update(kind, ctx.info.namespace, ctx.info.name, transform, write)).obj)
 
@@ -190,7 +192,7 @@ async def _take_permission(ctx: Context, budget: Obj, pod: Obj, options: WriteOp
         disrupted[pod_name] = now
         return budget
 
-    write = Write(ctx.user, options, ctx.warnings, subresource='status', rules=STATUS, admitted=True)
+    write = WriteContext(ctx.user, options, ctx.warnings, subresource='status', rules=STATUS_RULES, admitted=True)
     await ctx.server.registry.update(poddisruptionbudget.KIND, namespace, name, transform, write)
 
 

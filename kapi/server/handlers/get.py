@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kapi.errors import BadRequest
 from kapi.registry.kind import Kind
-from kapi.registry.listing import list_objects, settle
+from kapi.registry.listing import await_fresh_cache, list_objects
 from kapi.registry.options import ListOptions, text
 from kapi.server.context import Context, Reply
 from kapi.server.faults import in_the_past
@@ -23,7 +23,7 @@ async def get(ctx: Context, kind: Kind) -> Reply:
     if version:
         if not version.isdecimal():
             raise BadRequest(f'resourceVersion: Invalid value: "{version}": invalid syntax')
-        await settle(ctx.server.cache, ListOptions(resource_version=version))
+        await await_fresh_cache(ctx.server.cache, ListOptions(resource_version=version))
     entry = await ctx.server.registry.get(
         kind, namespace_of(ctx, kind), ctx.info.name, any_version=bool(version), is_cache_fresh=ctx.is_cache_fresh
     )

@@ -14,19 +14,19 @@ from kapi.errors import BadRequest, Expired, MethodNotAllowed, NotFound, Unknown
 from kapi.history import queries
 from kapi.history.changes import Ref
 from kapi.history.reader import Reader
-from kapi.history.records import FOREVER, LEASES, SECOND, TOO_LARGE, UNRECORDED, micros, moment_of, time_text
+from kapi.history.records import FOREVER, LEASE_PREFIX, SECOND, TOO_LARGE, UNRECORDED, micros, moment_of, time_text
 from kapi.registry.alias import stored_kind
 from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
-from kapi.registry.listing import Listed
-from kapi.registry.options import flag, list_options, number, text
-from kapi.registry.selection import select
+from kapi.registry.listing import ListResult
+from kapi.registry.options import list_options, query_flag, query_number, text
+from kapi.registry.selection import compile_selection
 from kapi.server.context import Context, Reply
 from kapi.server.lists import in_chunks, list_reply
 from kapi.server.respond import entry_reply
-from kapi.storage.encryption import PREFIXES as SEALED
+from kapi.storage.encryption import ENCRYPTED_PREFIXES
 from kapi.storage.entries import CacheEntry
-from kapi.storage.scans import mapped
+from kapi.storage.scans import map_entries
 from kcore.meta.gvk import NODES, Resource
 from kcore.meta.objects import Obj
 from kcore.meta.times import parse_duration, parse_time
@@ -121,26 +121,26 @@ def _time(ctx: Context, reader: Reader, name: str, default: int | None = None) -
 
 
 def _count(ctx: Context, name: str, default: int, most: int) -> int:
-    value = number(ctx.info.query, name) or default
+    value = query_number(ctx.info.query, name) or default
     if not 0 <= value <= most:
         raise BadRequest(f'{name}: {value} is not between 0 and the limit of {most}')
     return value
 
 
 def _with_status(ctx: Context) -> bool:
-    return 'status' not in ctx.info.query or flag(ctx.info.query, 'status')
+    return 'status' not in ctx.info.query or query_flag(ctx.info.query, 'status')
 
 
 async def _may_see_content(reader: Reader, ref: Ref) -> None:
     """Require the right to `history` for a Secret's old values, which may have been removed on purpose."""
-    if ref.key.startswith(SEALED):
+    if ref.key.startswith(ENCRYPTED_PREFIXES):
         await reader.require(ref, 'history')
 
 
 async def _history(ctx: Context, path: str) -> Obj:
     reader = _reader(ctx)
     ref = await _object(ctx, reader, path)
-    objects = flag(ctx.info.query, 'objects')
+    objects = query_flag(ctx.info.query, 'objects')
     if objects:
         await _may_see_content(reader, ref)
     await reader.history.settle()
@@ -250,18 +250,18 @@ async def as_of(ctx: Context, kind: Kind) -> Reply:
         raise BadRequest('asOf applies only to a get or a list of objects')
     ref = Ref(_recorded(reader, kind), info.namespace if kind.resource.namespaced else '', info.name)
     at = _time(ctx, reader, 'asOf')
-    matches = select(kind, list_options(info.query)).matches
+    matches = compile_selection(kind, list_options(info.query)).matches
     await _may_see_content(reader, ref)
     await reader.history.settle()
     entries = await _past_entries(ctx, reader, ref, at)
     ctx.as_of = moment_of(at)
     ctx.warnings += [f'{gap.text()}; this is the state at its start' for gap in reader.history.gaps(at, at)]
-    if ref.key.startswith(LEASES):
+    if ref.key.startswith(LEASE_PREFIX):
         ctx.warnings.append('the history records a Lease only when its holder changes')
     served = entries if kind.conversion is None else await kind.conversion.served(entries)
     if info.name:
         if not served:
             raise NotFound(f'{kind.resource.qualified} "{info.name}" did not exist at {time_text(at)}')
         return entry_reply(ctx, kind, served[0])
-    picked = served if matches is None else list(compress(served, await mapped(matches, entries)))
-    return await list_reply(ctx, kind, Listed(picked, max((entry.rv for entry in picked), default=0)))
+    picked = served if matches is None else list(compress(served, await map_entries(matches, entries)))
+    return await list_reply(ctx, kind, ListResult(picked, max((entry.rv for entry in picked), default=0)))

@@ -8,7 +8,7 @@ from aiohttp import web
 from kapi.errors import BadRequest, InternalError, InvalidObject, NotFound, Unavailable
 from kapi.registry.broken import forbidden, invalid
 from kapi.registry.kind import Kind
-from kapi.registry.options import Query, flag, number, text
+from kapi.registry.options import Query, query_flag, query_number, text
 from kapi.server import websockets
 from kapi.server.context import Context, Reply
 from kapi.server.kubelet import url_of
@@ -68,7 +68,7 @@ def _check_options(name: str, query: Query) -> None:
     broken = [
         invalid(key, value, 'must be greater than 0' if least else 'must be greater than or equal to 0')
         for key, least in (('tailLines', 0), ('limitBytes', 1), ('sinceSeconds', 1))
-        if (value := number(query, key)) is not None and value < least
+        if (value := query_number(query, key)) is not None and value < least
     ]
     if text(query, 'sinceSeconds') and text(query, 'sinceTime'):
         broken.append(forbidden('[]', 'at most one of `sinceTime` or `sinceSeconds` may be specified'))
@@ -97,7 +97,7 @@ async def log(ctx: Context, kind: Kind) -> Reply | web.StreamResponse:
     base = await node_url(ctx, pod)
     if base is None:
         return Reply(b'', 204, content_type='text/plain')
-    check_ready(pod, container, previous=flag(query, 'previous'))
+    check_ready(pod, container, previous=query_flag(query, 'previous'))
     url = f'{base}/containerLogs/{ctx.info.namespace}/{ctx.info.name}/{container}'
     params = {k: text(query, k) for k in PASSED if k in query}
     try:

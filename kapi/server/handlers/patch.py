@@ -18,11 +18,11 @@ from kapi.flow.turns import PLACE_BYTES
 from kapi.registry.alias import stored_kind, to_served, to_stored
 from kapi.registry.broken import invalid
 from kapi.registry.kind import Kind
-from kapi.registry.options import Validation, WriteOptions, cannot_unmarshal, write_options
-from kapi.registry.write import WHOLE, draft_of
+from kapi.registry.options import FieldValidation, WriteOptions, cannot_unmarshal, write_options
+from kapi.registry.write import MAIN_RESOURCE_RULES, draft_of
 from kapi.schemas import decode, gojson, structural
 from kapi.schemas.decode import whole_numbers
-from kapi.schemas.schema import STRICT_ERRORS_MAX, Pairs
+from kapi.schemas.schema import STRICT_ERRORS_MAX, ObjectWithPairs
 from kapi.server.bodies import read_body
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import check_type, conform
@@ -33,7 +33,7 @@ from kcore.features import ungated
 from kcore.meta import patch as patches
 from kcore.meta.gvk import SECRETS
 from kcore.meta.objects import Obj, name_of
-from kcore.meta.typed import go_value, wrapped
+from kcore.meta.typed import go_value, with_wrapped_numbers
 
 JSON_PATCH = 'application/json-patch+json'
 MERGE_PATCH = 'application/merge-patch+json'
@@ -53,7 +53,9 @@ async def patch(ctx: Context, kind: Kind) -> Reply:
     change = await read_patch(ctx, kind, options)
     write = ctx.write(options)
     # Sharing the rest with the stored pod saves its copy and every later comparison: a tenth of the request.
-    write.replaces = shares = kind.strategy.spares_equal_parts and write.rules is WHOLE and change.is_of_metadata()
+    write.replaces = shares = (
+        kind.strategy.spares_equal_parts and write.rules is MAIN_RESOURCE_RULES and change.is_of_metadata()
+    )
 
     async def transform(old: Obj) -> Obj:
         return to_stored(kind, change(draft_of(old, ()) if shares else to_served(kind, old)))
@@ -100,7 +102,7 @@ class Patch:
     kind: Kind
     media: str
     data: bytes
-    validation: Validation
+    validation: FieldValidation
     loaded: Any
     """The parsed `data`, for the first attempt. None afterwards, and if orjson refuses the data."""
 
@@ -130,7 +132,7 @@ class Patch:
         if self.media == STRATEGIC:
             with suppress(BadRequest):
                 node = self.ctx.server.schemas.node(self.kind.resource)
-                return self._decoded(old, self._patched(old, wrapped(whole_numbers(body), node)), strict)
+                return self._decoded(old, self._patched(old, with_wrapped_numbers(whole_numbers(body), node)), strict)
         shown = go_value(body) if self.media == STRATEGIC else orjson.dumps(new, option=orjson.OPT_SORT_KEYS).decode()
         is_secret = self.kind.resource == SECRETS  # a Status reaches the audit log and the history
         raise InvalidObject('', '', '', [invalid('patch', '<redacted>' if is_secret else shown, why)])
@@ -206,7 +208,7 @@ def _fields(data: bytes, loaded: Any, media: str) -> tuple[Obj, list[str]]:
         if _parsed(data, dict, 'map[string]interface {}', _UNDECODED if media == MERGE_PATCH else '') is not None:
             raise BadRequest(str(e)) from e
         return {}, []
-    if not isinstance(body, Pairs):
+    if not isinstance(body, ObjectWithPairs):
         return body, []
     return orjson.loads(data), list(islice(structural.duplicates(body), STRICT_ERRORS_MAX))
 

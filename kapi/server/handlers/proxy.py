@@ -39,7 +39,7 @@ from kcore.env.net import Network
 from kcore.features import ungated
 from kcore.ip import join_address
 from kcore.meta.objects import Obj, spec_of, status_of
-from kcore.network.http import VERBATIM, failure_text, session
+from kcore.network.http import VERBATIM_OPTIONS, failure_text, session
 from kcore.network.served_request import send_continue
 from kcore.network.trust import foreign_client
 
@@ -211,7 +211,7 @@ async def proxy(ctx: Context, kind: Kind) -> web.StreamResponse:
             if net is not None:
                 request = (await stack.enter_async_context(session(replace(ctx.server.env, net=net)))).request
             answer = await stack.enter_async_context(
-                request(raw.method, url, headers=headers, data=body, allow_redirects=False, **VERBATIM, **check)
+                request(raw.method, url, headers=headers, data=body, allow_redirects=False, **VERBATIM_OPTIONS, **check)
             )
             hosts = {url.raw_authority, answer.request_info.headers['Host'], headers['X-Forwarded-Host']}
             return await _rewritten(ctx, answer, Links(prefix, frozenset(hosts)))

@@ -8,7 +8,7 @@ from kapi.errors import BadRequest, MethodNotAllowed, UnknownPath
 from kapi.release import apis, check, record
 from kapi.server import bodies
 from kapi.server.context import Context, Reply
-from kcore.features.choice import CHECK_PATH, PATH, RequestedChoice, parse
+from kcore.features.choice import CHECK_PATH, RELEASE_PATH, RequestedChoice, parse
 from kcore.tasks import BadSetting
 
 FINDINGS_MAX = 2_000
@@ -20,10 +20,10 @@ async def route(ctx: Context) -> Reply:
     server = ctx.server
     asked = (ctx.raw.method, ctx.info.path)
     address = server.config.advertise or server.config.listen
-    if asked == ('GET', PATH):
+    if asked == ('GET', RELEASE_PATH):
         return Reply(orjson.dumps(server.choice))
-    if asked not in {('PUT', PATH), ('POST', CHECK_PATH)}:
-        raise MethodNotAllowed if ctx.info.path in {PATH, CHECK_PATH} else UnknownPath(ctx.info.path)
+    if asked not in {('PUT', RELEASE_PATH), ('POST', CHECK_PATH)}:
+        raise MethodNotAllowed if ctx.info.path in {RELEASE_PATH, CHECK_PATH} else UnknownPath(ctx.info.path)
     try:
         requested = parse(RequestedChoice, bodies.parse_object(await bodies.read_body(ctx), 'application/json')[0])
     except ValueError as e:
@@ -42,7 +42,7 @@ async def _check(ctx: Context, requested: RequestedChoice, address: str) -> Repl
     server = ctx.server
     await server.cache.fresh()
     target = await record.allowed(server.cache, server.choice, requested, address)
-    found = [*check.of_clients(server.deprecated_uses, apis.served(target))]
+    found = [*check.of_clients(server.deprecated_uses, apis.served_kinds(target))]
     found += [
         one
         async for one in check.of_objects(

@@ -8,7 +8,7 @@ import orjson
 
 from kapi.authn.identity import BadToken
 from kapi.errors import BadRequest, InvalidObject, NotAcceptable
-from kapi.kinds.authentication.selfsubjectreview import BETA
+from kapi.kinds.authentication.selfsubjectreview import BETA_SELF_SUBJECT_REVIEW
 from kapi.leniency import Leniency, LenientCase
 from kapi.registry import metadata
 from kapi.registry.kind import Kind
@@ -22,7 +22,9 @@ from kcore.meta.times import format_time
 
 
 async def whoami(ctx: Context, review: Obj) -> Reply:
-    if review['apiVersion'] == BETA.resource.api_version and not ctx.server.gates.is_enabled(BETA.gate):
+    if review['apiVersion'] == BETA_SELF_SUBJECT_REVIEW.resource.api_version and not ctx.server.gates.is_enabled(
+        BETA_SELF_SUBJECT_REVIEW.gate
+    ):
         ctx.warnings.append(Leniency(LenientCase.REMOVED_REVIEW))
     review['metadata'] = {'creationTimestamp': format_time(ctx.server.env.clock.wall())}
     review['status'] = {'userInfo': ctx.user.info()}
@@ -62,7 +64,7 @@ async def review(ctx: Context, kind: Kind) -> Reply:
         raise NotAcceptable(f'only the following media types are accepted: {ACCEPTED}')
     options = write_options(ctx.info.query, 'CreateOptions', ctx.user_agent)
     body = await read_object(ctx, kind, options)
-    metadata.wipe(metadata.place(kind, body, ctx.info.namespace))
+    metadata.drop_system_fields(metadata.set_namespace(kind, body, ctx.info.namespace))
     metadata.drop_repeated_owners(body, ctx.warnings)
     errors = list(kind.strategy.validate(body, None))
     if errors:

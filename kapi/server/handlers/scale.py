@@ -8,19 +8,19 @@ from functools import partial
 
 from kapi.errors import Conflict, NotFound
 from kapi.leniency import Leniency, LenientCase
-from kapi.registry.kind import Kind, Scale
-from kapi.registry.metadata import check_name, check_uid, place, repair_admitted
+from kapi.registry.kind import Kind, ScaleSubresource
+from kapi.registry.metadata import check_name, check_uid, repair_admitted, set_namespace
 from kapi.registry.options import write_options
 from kapi.registry.scale import (
     CUSTOM_SCALES,
-    SCALES,
+    SCALE_KIND,
     apply_scale,
     check_readable,
     scale_of,
     take_managers,
     with_managers,
 )
-from kapi.registry.write import Write
+from kapi.registry.write import WriteContext
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.admit import attributes_of
@@ -34,24 +34,24 @@ from kcore.features import ungated
 from kcore.meta.objects import Obj, name_of, uid_of
 
 
-async def serve(scale: Scale, ctx: Context, kind: Kind) -> Reply:
+async def serve(scale: ScaleSubresource, ctx: Context, kind: Kind) -> Reply:
     return await {'get': get, 'update': update, 'patch': patch}[ctx.info.verb](ctx, kind, scale)
 
 
-def _reply(ctx: Context, kind: Kind, scale: Scale, entry: CacheEntry) -> Reply:
+def _reply(ctx: Context, kind: Kind, scale: ScaleSubresource, entry: CacheEntry) -> Reply:
     shown = scale_of(kind, scale, served_obj(kind, entry))
     check_readable(scale, shown)
-    return obj_reply(ctx, CUSTOM_SCALES if kind.edition else SCALES, shown)
+    return obj_reply(ctx, CUSTOM_SCALES if kind.edition else SCALE_KIND, shown)
 
 
-async def get(ctx: Context, kind: Kind, scale: Scale) -> Reply:
+async def get(ctx: Context, kind: Kind, scale: ScaleSubresource) -> Reply:
     entry = await ctx.server.registry.get(kind, namespace_of(ctx, kind), ctx.info.name)
     return _reply(ctx, kind, scale, entry)
 
 
-async def update(ctx: Context, kind: Kind, scale: Scale) -> Reply:
+async def update(ctx: Context, kind: Kind, scale: ScaleSubresource) -> Reply:
     options = write_options(ctx.info.query, 'UpdateOptions', ctx.user_agent)
-    wanted = await read_object(ctx, kind, options, what=SCALES)
+    wanted = await read_object(ctx, kind, options, what=SCALE_KIND)
 
     async def replaced(_: Obj) -> Obj:
         return clone(wanted)
@@ -60,17 +60,17 @@ async def update(ctx: Context, kind: Kind, scale: Scale) -> Reply:
         return await _written(ctx, kind, scale, ctx.write(options), replaced)
     except NotFound:
         if not ctx.server.gates.is_enabled(ungated.MISSING_OBJECT_UID_IGNORED):
-            place(kind, wanted, namespace_of(ctx, kind))
+            set_namespace(kind, wanted, namespace_of(ctx, kind))
             check_name(wanted, ctx.info.name)
             check_uid(kind.resource, wanted, None)
         raise
 
 
-async def patch(ctx: Context, kind: Kind, scale: Scale) -> Reply:
+async def patch(ctx: Context, kind: Kind, scale: ScaleSubresource) -> Reply:
     """Patch the Scale. An apply raises Conflict for replicas that another manager owns."""
     if media_of(ctx) != APPLY:
         options = write_options(ctx.info.query, 'PatchOptions', ctx.user_agent)
-        change = await read_patch(ctx, kind, options, what=SCALES)
+        change = await read_patch(ctx, kind, options, what=SCALE_KIND)
 
         async def patched(before: Obj) -> Obj:
             return change(before)
@@ -79,10 +79,10 @@ async def patch(ctx: Context, kind: Kind, scale: Scale) -> Reply:
     write = ctx.write(apply_options(ctx))
     write.operation = 'Apply'
     write.recorded = True
-    config = await read_part(ctx, kind, write.options, what=SCALES)
+    config = await read_part(ctx, kind, write.options, what=SCALE_KIND)
 
     async def applied(before: Obj) -> Obj:
-        new = decoded(ctx, SCALES, await ctx.server.registry.ownership.apply(SCALES, before, config, write))
+        new = decoded(ctx, SCALE_KIND, await ctx.server.registry.ownership.apply(SCALE_KIND, before, config, write))
         if kind.edition and new.get('spec') != before.get('spec'):  # upstream may accept one that changes nothing
             ctx.warnings.append(Leniency(LenientCase.CUSTOM_SCALE_APPLY))
         return new
@@ -91,7 +91,7 @@ async def patch(ctx: Context, kind: Kind, scale: Scale) -> Reply:
 
 
 async def _written(
-    ctx: Context, kind: Kind, scale: Scale, write: Write, change: Callable[[Obj], Awaitable[Obj]]
+    ctx: Context, kind: Kind, scale: ScaleSubresource, write: WriteContext, change: Callable[[Obj], Awaitable[Obj]]
 ) -> Reply:
     """Apply `change` to the object's Scale and store the result.
 
@@ -99,16 +99,16 @@ async def _written(
     """
     registry = ctx.server.registry
     namespace = namespace_of(ctx, kind)
-    attributes = partial(attributes_of, ctx, kind, SCALES.resource, operation='UPDATE', options=write.options)
+    attributes = partial(attributes_of, ctx, kind, SCALE_KIND.resource, operation='UPDATE', options=write.options)
 
     async def transform(obj: Obj) -> Obj:
         before = with_managers(kind, scale, scale_of(kind, scale, obj), obj)
         wanted = await change(clone(before))
-        place(kind, wanted, namespace)
+        set_namespace(kind, wanted, namespace)
         check_name(wanted, ctx.info.name)
         if ctx.info.verb != 'patch':
             check_uid(kind.resource, wanted, obj)
-        await registry.ownership.record(SCALES, wanted, before, write)
+        await registry.ownership.record(SCALE_KIND, wanted, before, write)
         entries = wanted['metadata'].get('managedFields')
         await registry.admission.mutate(attributes(wanted, old=before))
         repair_admitted(wanted, entries, ctx.warnings)
@@ -120,7 +120,7 @@ async def _written(
     async def review(new: Obj, old: Obj) -> None:
         await registry.admission.validate(attributes(scale_of(kind, scale, new), old=scale_of(kind, scale, old)))
 
-    parent = Write(
+    parent = WriteContext(
         ctx.user, write.options, ctx.warnings, subresource='scale', recorded=True, admitted=True, review=review
     )
     return _reply(ctx, kind, scale, await registry.update(kind, namespace, ctx.info.name, transform, parent))

@@ -13,7 +13,7 @@ from yarl import URL
 
 from kapi.errors import BadRequest, InternalError
 from kapi.registry.kind import Kind
-from kapi.registry.options import Query, flag
+from kapi.registry.options import Query, query_flag
 from kapi.server import tunnel
 from kapi.server.context import Context
 from kapi.server.handlers.log import node_url, pick_container
@@ -60,7 +60,7 @@ async def stream(ctx: Context, kind: Kind) -> web.StreamResponse:
 def _kubelet_query(query: Query) -> list[tuple[str, str]]:
     """The client's options as a kubelet reads them. Source: streamParams in pkg/registry/core/pod/strategy.go."""
     found = [('command', word) for word in query.get('command', ())]
-    found += [(name, '1') for option, name in _STREAMS.items() if flag(query, option)]
+    found += [(name, '1') for option, name in _STREAMS.items() if query_flag(query, option)]
     # Agents up to release 0.3.0 know only `ports`.
     return found + [(name, ports) for name in ('port', 'ports') for ports in query.get('ports', ())]
 

@@ -12,7 +12,7 @@ from kapi.errors import BadRequest, Conflict, InvalidObject
 from kapi.kinds.base import put_defaults
 from kapi.registry.broken import invalid
 from kapi.registry.kind import Kind
-from kapi.registry.metadata import wipe
+from kapi.registry.metadata import drop_system_fields
 from kapi.registry.options import write_options
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
@@ -38,7 +38,7 @@ async def token(ctx: Context, kind: Kind) -> Reply:
     name = ctx.info.name
     checks_uid = ctx.server.gates.is_enabled('TokenRequestServiceAccountUIDValidation')
     if not checks_uid:
-        wipe(request['metadata'])
+        drop_system_fields(request['metadata'])
     put_defaults(request['spec'], expirationSeconds=LIFETIME_S)
     await ctx.server.registry.ownership.record(TOKEN_REQUESTS, request, None, ctx.write(options))
     attributes = await mutate_new(ctx, kind, TOKEN_REQUESTS, request, options)

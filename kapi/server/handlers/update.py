@@ -5,14 +5,14 @@ from __future__ import annotations
 from kapi.errors import NotFound
 from kapi.registry.alias import stored_kind, to_stored
 from kapi.registry.kind import Kind
-from kapi.registry.metadata import check_name, check_uid, place
+from kapi.registry.metadata import check_name, check_uid, set_namespace
 from kapi.registry.options import write_options
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.apply import as_create, creates_missing, may_create
 from kapi.server.handlers.get import namespace_of
 from kapi.server.respond import entry_reply
-from kapi.storage.codec import copies
+from kapi.storage.codec import copies_for_attempts
 from kcore.features import ungated
 from kcore.meta.objects import Obj
 
@@ -23,13 +23,13 @@ async def update(ctx: Context, kind: Kind) -> Reply:
     wanted = await read_object(ctx, kind, options)
     name = ctx.info.name
     namespace = namespace_of(ctx, kind)
-    place(kind, wanted, namespace)
+    set_namespace(kind, wanted, namespace)
     check_name(wanted, name)
     write = ctx.write(options)
     write.replaces = True
     stored = to_stored(kind, wanted)
     rules = stored_kind(kind)
-    versions = copies(stored)
+    versions = copies_for_attempts(stored)
 
     async def transform(old: Obj) -> Obj:
         new = next(versions)

@@ -10,24 +10,24 @@ import orjson
 from kapi.errors import BadRequest, NotFound
 from kapi.registry.kind import Kind
 from kapi.registry.listing import list_objects
-from kapi.registry.options import flag, list_options
-from kapi.registry.selection import select
+from kapi.registry.options import list_options, query_flag
+from kapi.registry.selection import compile_selection
 from kapi.server.context import Context, Reply
 from kapi.server.gap_cases import record_metrics_read
 from kapi.server.lists import objects_reply
 from kapi.server.respond import obj_reply
-from kapi.storage.scans import mapped
+from kapi.storage.scans import map_entries
 from kapi.usage import simulated
-from kapi.usage.objects import of_node, of_pods
-from kapi.usage.trends import Subject
-from kcore.contracts.simulation import PREFIX, is_simulated
+from kapi.usage.objects import node_metrics, pod_metrics
+from kapi.usage.trends import UsageSubject
+from kcore.contracts.simulation import SCRIPT_PREFIX, is_simulated
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, condition_is, name_of, spec_of
 
 NODES = '/registry/nodes/'
 PODS = '/registry/pods/'
 _HISTORY_FIELDS = ('metadata.namespace', 'metadata.name', 'spec.nodeName')
-"""The fields by which the usage history can be selected, in the order of the fields of `Subject`."""
+"""The fields by which the usage history can be selected, in the order of the fields of `UsageSubject`."""
 
 
 async def get(ctx: Context, kind: Kind) -> Reply:
@@ -46,23 +46,23 @@ async def get(ctx: Context, kind: Kind) -> Reply:
 
 
 async def list_(ctx: Context, kind: Kind) -> Reply:
-    if flag(ctx.info.query, 'history'):
+    if query_flag(ctx.info.query, 'history'):
         return _history(ctx, kind)
     record_metrics_read(ctx, kind)
     options = replace(list_options(ctx.info.query), resource_version='0', match='', limit=0, continue_='')
     listed = await list_objects(ctx.server.cache, _measured(ctx, kind), ctx.info.namespace, options)
-    found = await _metrics(ctx, kind, await mapped(lambda entry: entry.obj, listed.entries))
+    found = await _metrics(ctx, kind, await map_entries(lambda entry: entry.obj, listed.entries))
     return await objects_reply(ctx, kind, found)
 
 
 def _history(ctx: Context, kind: Kind) -> Reply:
     """The summed usage of the selected objects over the last minutes. Raises BadRequest."""
-    selection = select(_measured(ctx, kind), list_options(ctx.info.query))
+    selection = compile_selection(_measured(ctx, kind), list_options(ctx.info.query))
     unknown = [r.field for r in selection.fields.requirements if r.field not in _HISTORY_FIELDS]
     if unknown:
         raise BadRequest(f'the usage history cannot be selected by {unknown[0]}')
 
-    def wanted(subject: Subject, labels: Mapping[str, str]) -> bool:
+    def wanted(subject: UsageSubject, labels: Mapping[str, str]) -> bool:
         in_scope = bool(subject.namespace) == kind.resource.namespaced and ctx.info.namespace in {'', subject.namespace}
         fields = dict(zip(_HISTORY_FIELDS, subject, strict=False))
         return in_scope and selection.labels.matches(labels) and selection.fields.matches(fields.__getitem__)
@@ -88,13 +88,13 @@ async def _metrics(ctx: Context, kind: Kind, objects: list[Obj]) -> list[Obj]:
 async def _node_metrics(ctx: Context, nodes: list[Obj]) -> list[Obj]:
     summaries = await _summaries(ctx, nodes, _scripted_pods(ctx))
     now = ctx.server.env.clock.wall()
-    measured = (of_node(n, summaries.get(n['metadata']['name']), now) for n in nodes)
+    measured = (node_metrics(n, summaries.get(n['metadata']['name']), now) for n in nodes)
     return [m for m in measured if m is not None]
 
 
 async def _pod_metrics(ctx: Context, pods: list[Obj]) -> list[Obj]:
     summaries = await _summaries(ctx, list(_nodes_of(ctx, pods)), pods)
-    return of_pods(pods, summaries, ctx.server.env.clock.wall())
+    return pod_metrics(pods, summaries, ctx.server.env.clock.wall())
 
 
 async def _summaries(ctx: Context, nodes: list[Obj], pods: Iterable[Obj]) -> Mapping[str, Obj]:
@@ -105,7 +105,9 @@ async def _summaries(ctx: Context, nodes: list[Obj], pods: Iterable[Obj]) -> Map
 
 
 def _scripted_pods(ctx: Context) -> Iterable[Obj]:
-    yield from (entry.obj for entry in ctx.server.cache.resource(PODS).select(PODS) if PREFIX.encode() in entry.value)
+    yield from (
+        entry.obj for entry in ctx.server.cache.resource(PODS).select(PODS) if SCRIPT_PREFIX.encode() in entry.value
+    )
 
 
 def _nodes_of(ctx: Context, pods: Iterable[Obj]) -> Iterable[Obj]:

@@ -15,14 +15,14 @@ from functools import partial
 
 from aiohttp import web
 
-from kapi.catchup.relay import Question
+from kapi.catchup.relay import CatchUpQuestion
 from kapi.errors import BadRequest, Expired, InternalError, to_status
 from kapi.leniency import LenientCase
 from kapi.registry.conversion import Conversion
 from kapi.registry.kind import Kind
-from kapi.registry.listing import scope_of, settle
+from kapi.registry.listing import await_fresh_cache, scope_of
 from kapi.registry.options import ListOptions
-from kapi.registry.selection import Selection, select
+from kapi.registry.selection import Selection, compile_selection
 from kapi.schemas.builtin import empty_metadata
 from kapi.server import audit, helm, leniencies, websockets
 from kapi.server.context import Context
@@ -39,13 +39,20 @@ from kapi.server.watchviews import WITHOUT_COLUMNS, View, notice, view_of
 from kapi.server.websockets import Lines, Messages, Sink
 from kapi.storage.base import Compacted
 from kapi.storage.entries import CacheEntry
-from kapi.storage.scans import selected
-from kapi.storage.watchers import Deliveries, Delivery, Ended, Matches, Overflow, Watcher, replay
+from kapi.storage.scans import first_matches
+from kapi.storage.watchers import (
+    Deliveries,
+    Delivery,
+    EntryPredicate,
+    WatchEnded,
+    Watcher,
+    WatchOverflow,
+    replay_events,
+)
 from kcore import routine
-from kcore.contracts.catchup import QUESTION
-from kcore.contracts.continuity import FALLBACK_HEADER
-from kcore.contracts.continuity import HEADER as RUNS_HEADER
-from kcore.features.gates import HEADER as RELEASE_HEADER
+from kcore.contracts.catchup import CATCH_UP_ANNOTATION
+from kcore.contracts.continuity import FALLBACK_HEADER, RUNS_HEADER
+from kcore.features.gates import RELEASE_HEADER
 from kcore.meta.objects import Obj
 from kcore.pacing import Pacer
 from kcore.steps import PAUSE, ROW_BYTES
@@ -65,7 +72,7 @@ GO_CLIENTS = (') kubernetes/', helm.AGENT)
 async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
     options = read_options(ctx)
     is_early = options.initial_events is not None and not ctx.server.gates.is_enabled('WatchList')
-    selection = select(kind, options)
+    selection = compile_selection(kind, options)
     is_named_in_path = ctx.info.name and ctx.info.path.rstrip('/').endswith(f'/{ctx.info.name}')
     if is_named_in_path and selection.fields.requirements:
         _check_selected_name(ctx.info.name, selection)
@@ -78,7 +85,7 @@ async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
     if ctx.server.cache.is_stale:
         await ctx.server.cache.fresh()  # which refuses the watch, unless the store is back
     await ctx.server.cache.resource(prefix).prepare(selection.filter)
-    await settle(ctx.server.cache, options)
+    await await_fresh_cache(ctx.server.cache, options)
     watcher, initial, failure = _subscribe(ctx, options, selection, prefix, scope)
     runs = ctx.server.cache.runs.header()  # before any await, during which the cache could be loaded again
     try:
@@ -98,7 +105,7 @@ async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
         except (InternalError, Expired) as e:  # a conversion webhook failed in the middle, or a fault was injected
             await response.write(notice(ctx, 'ERROR', to_status(e)))
             await response.write_eof()
-        except (ConnectionResetError, Overflow):
+        except (ConnectionResetError, WatchOverflow):
             pass  # the client left, or was too slow and starts again
     finally:
         if watcher is not None:
@@ -165,10 +172,10 @@ async def _initial_objects(
     """The selected entries in the watch's version. Some selectors need the converted form, and so come last."""
     matches = selection.matches
     if matches is not None and not selection.asks:
-        entries = await selected(matches, entries)
+        entries = await first_matches(matches, entries)
     if conversion is not None:
         entries = await conversion.served(entries)
-    return await selected(matches, entries) if matches is not None and selection.asks else entries
+    return await first_matches(matches, entries) if matches is not None and selection.asks else entries
 
 
 class _Stream:
@@ -183,7 +190,7 @@ class _Stream:
         view: View,
         watcher: Watcher,
         response: Sink,
-        late: Matches | None = None,
+        late: EntryPredicate | None = None,
     ) -> None:
         self.ctx = ctx
         self.kind = kind
@@ -200,7 +207,7 @@ class _Stream:
         self.bookmark_at = self.loop.time() + BOOKMARK_INTERVAL_S * rng.uniform(0.9, 1.1)
         self.due = min(self.end, self.bookmark_at)
         self._timer: routine.Timer | None = None
-        self._question: Question | None = None
+        self._question: CatchUpQuestion | None = None
         self._owes_columns = view.columns is not None
         self._labels = kind.resource.group, kind.resource.version, kind.resource.kind
         self._webhook = None if kind.conversion is None or kind.conversion.simple else kind.conversion
@@ -228,9 +235,9 @@ class _Stream:
                 self.ctx.server.relay.serving(self, catchup.component_of(self.ctx)),
             ):
                 await self._follow()
-        except Overflow:
+        except WatchOverflow:
             raise
-        except Ended:
+        except WatchEnded:
             pass  # the response is completed, and the client watches again
         finally:
             self.watcher.push = None
@@ -241,7 +248,7 @@ class _Stream:
     def is_connected(self) -> bool:
         return catchup.is_connected(self.ctx)
 
-    def ask(self, question: Question) -> None:
+    def ask(self, question: CatchUpQuestion) -> None:
         """Send a catch-up question to the watching component, after all events up to the question's revision."""
         self._question = question
         self.watcher.wake()
@@ -249,7 +256,7 @@ class _Stream:
     async def _write_question(self) -> None:
         """Write the pending catch-up question as a bookmark, unless earlier events are still buffered."""
         while self._question is not None and self._sent_revision() >= self._question.revision:
-            annotations = {QUESTION: f'{self._question.serial}/{self._question.revision}'}
+            annotations = {CATCH_UP_ANNOTATION: f'{self._question.serial}/{self._question.revision}'}
             self._question = None
             await self._write(self._bookmark(self._sent_revision(), annotations))
 
@@ -371,7 +378,7 @@ class _Stream:
         """Make sure that every event can be rendered in this watch's version."""
         versions = (e for d in taken for e in (d.event.entry, d.event.gone, d.event.prev) if e is not None)
         await conversion.served(list(versions))
-        return taken if self.late is None else replay(self.late, [d.event for d in taken])
+        return taken if self.late is None else replay_events(self.late, [d.event for d in taken])
 
     def _arm(self) -> None:
         # Also without bookmarks: a client that left is noticed when the stream wakes up.

@@ -24,7 +24,7 @@ from kapi.storage.base import (
 )
 from kapi.storage.etcd import messages
 from kapi.storage.etcd.client import LIST_S, Client
-from kapi.storage.etcd.keyspace import Keyspace, State
+from kapi.storage.etcd.keyspace import Keyspace, KeyspaceState
 from kapi.storage.etcd.settings import parse
 from kapi.storage.leases import Leases
 from kapi.storage.replaced import Replaced
@@ -60,7 +60,7 @@ class EtcdStorage:
                     f'etcd has no cluster under {self.settings.prefix}; check the prefix, or restore etcd'
                 )
             with contextlib.suppress(Replaced):  # another API server was first
-                await self.keyspace.declare(State(uid=self._env.new_uid()))
+                await self.keyspace.declare(KeyspaceState(uid=self._env.new_uid()))
         if state.phase in UNUSABLE:
             raise StorageError(f'the objects under {self.settings.prefix} in etcd {UNUSABLE[state.phase]}')
         self._tasks = self._tasks or (

@@ -1,7 +1,7 @@
 """One cluster's keys in an etcd that others may use too. Revisions in this module are etcd's own.
 
     PREFIX/registry.head     written in every transaction, with an id of the write
-    PREFIX/registry.state    a `State`; every transaction requires that it is unchanged
+    PREFIX/registry.state    a `KeyspaceState`; every transaction requires that it is unchanged
     PREFIX/registry/…        the objects
 
 The head's revision is that of the cluster's last write, and the watch always receives an event for it. So reads need
@@ -28,7 +28,7 @@ from kcore.env import Env
 REWATCH_S = 0.05
 
 
-class State(BaseModel, frozen=True):
+class KeyspaceState(BaseModel, frozen=True):
     uid: str
     offset: int = 0
     """The number that is added to etcd's revision to get a resourceVersion.
@@ -47,18 +47,18 @@ class Keyspace:
         self._env = env
         registry = settings.prefix.encode() + b'/registry'
         self._head, self._state, self._objects, self._end = (registry + s for s in (b'.head', b'.state', b'/', b'0'))
-        self.state: State | None = None
+        self.state: KeyspaceState | None = None
         self.floor = 0
         """The revision at which the cluster's state record was written. Earlier history may belong to another copy."""
         self._seen = 0
 
-    async def load(self) -> State | None:
+    async def load(self) -> KeyspaceState | None:
         """Read the cluster's state; None if the prefix is unused. Raises StorageError if another program uses it."""
         found = await self._client.range(self._head, self._end, limit=2)
         self._seen = found.revision
         if found.items:
             try:
-                self.state = State.model_validate_json(found.items[-1].value)
+                self.state = KeyspaceState.model_validate_json(found.items[-1].value)
                 self.floor = found.items[-1].revision
             except ValueError:
                 raise StorageError(
@@ -66,7 +66,7 @@ class Keyspace:
                 ) from None
         return self.state
 
-    async def declare(self, state: State, *, erase: bool = False) -> None:
+    async def declare(self, state: KeyspaceState, *, erase: bool = False) -> None:
         """Replace the cluster's state record in etcd. Other clients cannot write until they have loaded it."""
         erasure = messages.delete(self._objects, self._end) if erase else b''
         revision = await self.commit(erasure + messages.put(self._state, state.model_dump_json().encode()))

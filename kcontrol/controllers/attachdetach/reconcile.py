@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterable
 
-from kclient.confirm import confirm, confirm_absent, read
+from kclient.confirm import confirm_absent, confirm_version, read
 from kclient.errors import AlreadyExists, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.attachdetach.plan import (
@@ -107,7 +107,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         _tell_multi_attach(c, volume(volume_of(one)), pods)
     unsure = [one for one in step.attach if not await attach(c, one, volume(volume_of(one)))]
     if detach:  # the node's `volumesInUse` justifies it
-        await (confirm(c.client, NODES, node) if node is not None else confirm_absent(c.client, NODES, key))
+        await (confirm_version(c.client, NODES, node) if node is not None else confirm_absent(c.client, NODES, key))
     if node is not None:  # before anything is detached: the node must not mount it any more
         status = status_of(node)
         shown = attached(key, [one for one in there if one not in detach], volume)

@@ -9,7 +9,7 @@ from datetime import datetime
 
 from kclient.errors import NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller
-from kcore.contracts.jointoken import SIGNATURE, detached_signature
+from kcore.contracts.jointoken import SIGNATURE_PREFIX, detached_signature
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.meta.objects import Obj, deleting, name_of
 from kcore.meta.times import parse_time
@@ -52,7 +52,7 @@ def signatures(content: str, secrets: Iterable[Obj], now: datetime) -> dict[str,
         left = expires_in_s(secret, now)
         usable = re.fullmatch(r'[a-z0-9]{6}', token_id) and name_of(secret) == f'bootstrap-token-{token_id}'
         if usable and key and field(secret, 'usage-bootstrap-signing') == 'true' and (left is None or left > 0):
-            found[f'{SIGNATURE}{token_id}'] = detached_signature(content, token_id, key)
+            found[f'{SIGNATURE_PREFIX}{token_id}'] = detached_signature(content, token_id, key)
     return found
 
 
@@ -67,7 +67,7 @@ async def sign(c: Ctx, key: str) -> Result | None:
     if info is None or not content:
         return None
     wanted = signatures(content, c.list(SECRETS), c.now())
-    held = {k: v for k, v in info['data'].items() if k.startswith(SIGNATURE)}
+    held = {k: v for k, v in info['data'].items() if k.startswith(SIGNATURE_PREFIX)}
     if wanted != held:
         await c.patch(CONFIGMAPS, info, {'data': {**dict.fromkeys(held), **wanted}})
     return None

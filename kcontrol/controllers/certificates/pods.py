@@ -12,7 +12,7 @@ from contextlib import suppress
 from kclient.errors import AlreadyExists, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.rootca.reconcile import ONLY as ROOT_CA_ONLY
-from kcore.contracts.certificates import BUNDLES, REQUESTS, bundle_prefix
+from kcore.contracts.certificates import POD_CERTIFICATE_REQUESTS, TRUST_BUNDLES, bundle_prefix
 from kcore.meta.gvk import CONFIGMAPS
 from kcore.meta.objects import Obj, name_of, namespace_of, spec_of, uid_of
 from kcore.meta.times import parse_time
@@ -38,7 +38,7 @@ def _of_root_ca(_: Ctx, _old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 @controller(
     'trustbundlepublisher',
-    primary=BUNDLES,
+    primary=TRUST_BUNDLES,
     concerns=_of_bundle,
     watches=[Watching(CONFIGMAPS, _of_root_ca)],
     only=ROOT_CA_ONLY,
@@ -50,22 +50,22 @@ async def publish(c: Ctx, _key: str) -> Result | None:
     anchors = pem.merged([c.client.config.ca_data.decode(errors='replace')])
     name = KEY + hashlib.sha256(anchors.encode()).hexdigest()[:24]
     spec = {'signerName': SIGNER, 'trustBundle': anchors}
-    held = c.get(BUNDLES, name)
+    held = c.get(TRUST_BUNDLES, name)
     if held is None:
         with suppress(AlreadyExists):
-            await c.create(BUNDLES, {'metadata': {'name': name}, 'spec': spec})
+            await c.create(TRUST_BUNDLES, {'metadata': {'name': name}, 'spec': spec})
     elif spec_of(held) != spec:
-        await c.patch(BUNDLES, held, {'spec': spec})
-    for other in [b for b in c.list(BUNDLES) if spec_of(b).get('signerName') == SIGNER and name_of(b) != name]:
+        await c.patch(TRUST_BUNDLES, held, {'spec': spec})
+    for other in [b for b in c.list(TRUST_BUNDLES) if spec_of(b).get('signerName') == SIGNER and name_of(b) != name]:
         with suppress(NotFound):
-            await c.delete(BUNDLES, other)
+            await c.delete(TRUST_BUNDLES, other)
     return None
 
 
-@controller('podcertificatecleaner', primary=REQUESTS)
+@controller('podcertificatecleaner', primary=POD_CERTIFICATE_REQUESTS)
 async def clean(c: Ctx, key: str) -> Result | None:
     """Delete a request by its age, whether or not it was answered. The node has read the answer, or asks again."""
-    request = c.get(REQUESTS, key)
+    request = c.get(POD_CERTIFICATE_REQUESTS, key)
     if request is None:
         return None
     created = parse_time(request['metadata']['creationTimestamp'])
@@ -73,5 +73,5 @@ async def clean(c: Ctx, key: str) -> Result | None:
     if left_s > 0:
         return Result(left_s)
     with suppress(NotFound):
-        await c.delete(REQUESTS, request)
+        await c.delete(POD_CERTIFICATE_REQUESTS, request)
     return None

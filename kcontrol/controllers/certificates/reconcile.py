@@ -11,7 +11,7 @@ from kcontrol.controller import Ctx, Result, controller
 from kcontrol.controllers.certificates import plan as p
 from kcontrol.controllers.certificates.signing import Authority, authority
 from kcontrol.kinds import CERTIFICATESIGNINGREQUESTS
-from kcontrol.paging import pages
+from kcontrol.paging import list_pages
 from kcore.contracts.users import NODE_USER
 from kcore.meta.gvk import ENDPOINTS, NODES, SERVICES, Resource
 from kcore.meta.objects import Obj, status_of
@@ -86,12 +86,12 @@ async def _of_others(c: Ctx, request: x509.CertificateSigningRequest) -> set[str
     """The addresses of other nodes, the API servers and Services, which a node's certificate must not name."""
     name = p.names(request)[0].removeprefix(NODE_USER)
     taken = {'127.0.0.1'}  # clients of a machine's balancer expect the API server there
-    async for page in pages(c.client, NODES):
+    async for page in list_pages(c.client, NODES):
         others = (node for node in page.items if node['metadata']['name'] != name)
         taken |= {a['address'] for node in others for a in status_of(node).get('addresses') or ()}
     api = await c.client.get(ENDPOINTS, 'kubernetes', 'default')
     taken |= {a['ip'] for s in api.get('subsets') or () for a in s.get('addresses') or ()}
-    async for page in pages(c.client, SERVICES):
+    async for page in list_pages(c.client, SERVICES):
         for service in page.items:
             taken |= set(service['spec'].get('clusterIPs') or ()) | set(service['spec'].get('externalIPs') or ())
     return taken

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from kclient.errors import AlreadyExists
 from kcontrol.controller import Ctx, Result, Watching, controller, own_key
 from kcontrol.controllers.clusterdns.plan import LABELS, service, subsets
-from kcore.contracts.addons import MANAGER
+from kcore.contracts.addons import ADDON_MANAGER
 from kcore.contracts.clusterdns import NAMESPACE, SERVICE
 from kcore.contracts.simulation import is_simulated
 from kcore.ip import family_of
@@ -41,7 +41,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     wanted = subsets(nodes, family_of(c.config.cluster_dns))
     try:
         if c.get(SERVICES, key) is None and wanted:
-            await c.client.create(SERVICES, service(c.config.cluster_dns), field_manager=MANAGER)
+            await c.client.create(SERVICES, service(c.config.cluster_dns), field_manager=ADDON_MANAGER)
         held = c.get(ENDPOINTS, key)
         if held is None and wanted:
             meta = {'name': SERVICE, 'namespace': NAMESPACE, 'labels': LABELS}

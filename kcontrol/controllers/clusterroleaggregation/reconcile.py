@@ -8,7 +8,7 @@ import orjson
 
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.kinds import CLUSTERROLES
-from kcontrol.selecting import selected
+from kcontrol.selecting import objects_matching
 from kcore.caches import sized_cache
 from kcore.meta.objects import Obj, labels_of, name_of
 from kcore.meta.selectors import LabelSelector, from_label_selector
@@ -68,7 +68,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     role = c.get(CLUSTERROLES, key)
     if role is None or not role.get('aggregationRule'):
         return None
-    parts = {name_of(part): part for one in _selectors(role) for part in selected(c, CLUSTERROLES, '', one)}
+    parts = {name_of(part): part for one in _selectors(role) for part in objects_matching(c, CLUSTERROLES, '', one)}
     wanted = rules_of(role, parts.values())
     if wanted != (role.get('rules') or []):
         await c.patch(CLUSTERROLES, role, {'rules': wanted})

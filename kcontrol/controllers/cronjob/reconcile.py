@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kclient.confirm import confirm, read
+from kclient.confirm import confirm_version, read
 from kclient.errors import AlreadyExists, ApiError, Conflict, Forbidden, NotFound
 from kcontrol.controller import Ctx, Result, controller
 from kcontrol.controllers.cronjob.plan import SCHEDULED_AT, missing_jobs, plan, with_active
@@ -26,7 +26,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     named = [await read(c.client, JOBS, name, namespace_of(cron)) for name in missing_jobs(cron, jobs)]
     step = plan(cron, jobs, c.now(), [job for job in named if job is not None])
     if step.create is not None or step.delete or step.stop:
-        await confirm(c.client, CRONJOBS, cron)
+        await confirm_version(c.client, CRONJOBS, cron)
     for kind, reason, message in step.notes:
         c.event(cron, 'Normal' if kind == 'Normal' else 'Warning', reason, message)
     if step.create is None:  # before the deletions, which leave the status as the only record of a run

@@ -14,7 +14,7 @@ from functools import partial
 
 from kcontrol.controllers.daemonset.placement import GENERATION_ANNOTATION, GENERATION_LABEL, fits, node_of
 from kcontrol.controllers.replicaset.plan import available_in_s, next_available_s
-from kcontrol.numbers import resolve
+from kcontrol.numbers import resolve_percentage
 from kcontrol.revisions import HASH_LABEL
 from kcore.meta.objects import (
     Obj,
@@ -78,8 +78,8 @@ def group(pods: Iterable[Obj]) -> dict[str, list[Obj]]:
 def bounds(ds: Obj, desired: int) -> tuple[int, int]:
     """The DaemonSet's maxSurge and maxUnavailable as counts. Both are 0 only if no node is desired."""
     rolling = (ds['spec'].get('updateStrategy') or {}).get('rollingUpdate') or {}
-    surge = resolve(rolling.get('maxSurge', 0), desired, up=True)
-    unavailable = resolve(rolling.get('maxUnavailable', 1), desired, up=True)
+    surge = resolve_percentage(rolling.get('maxSurge', 0), desired, up=True)
+    unavailable = resolve_percentage(rolling.get('maxUnavailable', 1), desired, up=True)
     if desired and not surge and not unavailable:
         return 0, 1
     return surge, unavailable

@@ -15,9 +15,9 @@ from kcontrol.controllers.daemonset.plan import plan, plan_status
 from kcontrol.history import forget_old, sync_revisions
 from kcontrol.kinds import CONTROLLERREVISIONS, DAEMONSETS
 from kcontrol.pods import PodWritesFailed, create_pods, delete_pods
-from kcontrol.revisions import HASH_LABEL, data_of, hash_of, holds
+from kcontrol.revisions import HASH_LABEL, data_of, hash_of, revision_has_data
 from kcore.backoff import Backoff
-from kcore.contracts.pace import KUBERNETES
+from kcore.contracts.pace import KUBERNETES_PACE
 from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, deleting, key_of, labels_of, name_of, namespace_of, spec_of, status_of, uid_of
 
@@ -36,7 +36,7 @@ def all_sets(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     """Every DaemonSet, when a node came, went, or changed in what placement looks at."""
     if old is not None and new is not None and _placement(old) == _placement(new):
         return ()
-    if c.config.pace == KUBERNETES:
+    if c.config.pace == KUBERNETES_PACE:
         return (key_of(ds) for ds in c.list(DAEMONSETS) if new is not None and _needs_pod_change(c, ds, new))
     return (key_of(ds) for ds in c.list(DAEMONSETS))
 
@@ -66,7 +66,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         )
         return None
     if not c.caught_up(key, PODS):
-        return Result(PACED_CATCH_UP_S if c.config.pace == KUBERNETES else CATCH_UP_S)
+        return Result(PACED_CATCH_UP_S if c.config.pace == KUBERNETES_PACE else CATCH_UP_S)
     found = await sync_revisions(c, ds, DAEMONSETS)
     if found is None:
         return Result(0)
@@ -74,7 +74,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     candidates = [*c.owned(PODS, ds), *c.orphans(PODS, namespace_of(ds))]
     pods = await adopt_and_release(c, plan_claim(ds, candidates), ds, DAEMONSETS, PODS)
     template = data_of(ds)
-    duplicates = [r for r in revisions if r is not newest and not deleting(r) and holds(r, template)]
+    duplicates = [r for r in revisions if r is not newest and not deleting(r) and revision_has_data(r, template)]
     if duplicates:
         await _merge_revisions(c, ds, newest, duplicates, pods)
         return Result(CATCH_UP_S)

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from kcontrol.numbers import resolve
+from kcontrol.numbers import resolve_percentage
 from kcore.meta.objects import (
     Obj,
     controller_of,
@@ -59,8 +59,8 @@ def count(budget: Obj, pods: Sequence[Obj], scales: Mapping[str, int]) -> Count:
         return Count(0, 0) if spec.get('minAvailable') is None else Count(len(pods), int(spec['minAvailable']))
     expected = sum(scales.values())
     if spec.get('maxUnavailable') is not None:
-        return Count(expected, max(0, expected - resolve(spec['maxUnavailable'], expected, up=True)))
-    return Count(expected, resolve(spec['minAvailable'], expected, up=True))
+        return Count(expected, max(0, expected - resolve_percentage(spec['maxUnavailable'], expected, up=True)))
+    return Count(expected, resolve_percentage(spec['minAvailable'], expected, up=True))
 
 
 def granted(budget: Obj, pods: Sequence[Obj], now: datetime) -> tuple[dict[str, str], float | None]:

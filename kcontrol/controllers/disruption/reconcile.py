@@ -17,8 +17,8 @@ from kcontrol.controllers.disruption.plan import (
 )
 from kcontrol.kinds import PODDISRUPTIONBUDGETS, REPLICATIONCONTROLLERS, STATEFULSETS
 from kcontrol.pods import with_disruption
-from kcontrol.selecting import selected, selecting
-from kcore.contracts.pace import KUBERNETES
+from kcontrol.selecting import keys_selecting, objects_matching
+from kcore.contracts.pace import KUBERNETES_PACE
 from kcore.meta.gvk import DEPLOYMENTS, PODS, REPLICASETS, Resource
 from kcore.meta.objects import (
     Obj,
@@ -43,18 +43,18 @@ class CannotCount(Exception):
 
 def budgets_of(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     """Budgets that cover the pod, before or after."""
-    return selecting(c, PODDISRUPTIONBUDGETS, _selector_of, old, new)
+    return keys_selecting(c, PODDISRUPTIONBUDGETS, _selector_of, old, new)
 
 
 def budgets_of_owner(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     """The budgets that cover an owner's pods, when the owner's size has changed."""
-    if c.config.pace == KUBERNETES:  # upstream watches no owners
+    if c.config.pace == KUBERNETES_PACE:  # upstream watches no owners
         return ()
     obj = new if new is not None else old
     if obj is None or (old is not None and new is not None and _size(old) == _size(new)):
         return ()
     pods = (pod for owner in (obj, *c.owned(REPLICASETS, obj)) for pod in c.owned(PODS, owner))
-    return dict.fromkeys(selecting(c, PODDISRUPTIONBUDGETS, _selector_of, *pods))
+    return dict.fromkeys(keys_selecting(c, PODDISRUPTIONBUDGETS, _selector_of, *pods))
 
 
 def _size(obj: Obj) -> object:
@@ -75,7 +75,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     budget = c.get(PODDISRUPTIONBUDGETS, key)
     if budget is None:
         return None
-    pods = selected(c, PODS, namespace_of(budget), _selector_of(budget))
+    pods = objects_matching(c, PODS, namespace_of(budget), _selector_of(budget))
     c.pace(key_of(budget), len(pods))
     try:
         scales = await _scales(c, pods) if needs_scale(budget) else {}

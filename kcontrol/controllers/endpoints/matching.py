@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kcontrol.controller import Ctx
-from kcontrol.selecting import indexing, selected, selecting
+from kcontrol.selecting import keys_selecting, objects_matching, watch_for_index
 from kcore.meta.gvk import PODS, SERVICES
 from kcore.meta.objects import Obj, namespace_of, spec_of, status_of
 from kcore.meta.selectors import LabelSelector, from_labels
@@ -15,17 +15,17 @@ def _selector_of(service: Obj) -> LabelSelector:
     return from_labels(spec_of(service).get('selector'))
 
 
-SELECTORS = indexing(SERVICES, _selector_of)
+SELECTORS = watch_for_index(SERVICES, _selector_of)
 """The watch that prepares `services_of_pod`."""
 
 
 def pods_of(c: Ctx, service: Obj) -> list[Obj]:
-    return selected(c, PODS, namespace_of(service), _selector_of(service))
+    return objects_matching(c, PODS, namespace_of(service), _selector_of(service))
 
 
 def services_of_pod(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     """Services that select the pod, by its labels before or after."""
-    found = set(selecting(c, SERVICES, _selector_of, old, new))
+    found = set(keys_selecting(c, SERVICES, _selector_of, old, new))
     return () if found and old is not None and new is not None and _shown(old) == _shown(new) else found
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterable
 
-from kclient.confirm import confirm
+from kclient.confirm import confirm_version
 from kclient.errors import ApiError, Conflict, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.endpoints.matching import SELECTORS, pods_of, services_of_pod
@@ -24,11 +24,11 @@ from kcontrol.figures import (
     ENDPOINTS_REMOVED,
     ENDPOINTS_WANTED,
     SLICE_CHANGES,
+    SLICE_COUNT,
     SLICE_SYNCS,
-    SLICES,
     SLICES_WANTED,
 )
-from kcontrol.selecting import LABEL_INDEX, by_label, selected
+from kcontrol.selecting import LABEL_INDEX, by_label, objects_matching
 from kcore.meta.gvk import ENDPOINTSLICES, NODES, PODS, SERVICES
 from kcore.meta.objects import Obj, deleting, labels_of, name_of, namespace_of, spec_of, split_key
 from kcore.meta.selectors import from_labels
@@ -52,7 +52,7 @@ def watching_slices(manager: str) -> Watching:
 def labelled_slices(c: Ctx, key: str, manager: str) -> list[Obj]:
     """The slices whose labels name this Service and manager. Proxies route to them, whoever owns them."""
     namespace, name = split_key(key)
-    return selected(c, ENDPOINTSLICES, namespace, from_labels({SERVICE_LABEL: name, MANAGED_LABEL: manager}))
+    return objects_matching(c, ENDPOINTSLICES, namespace, from_labels({SERVICE_LABEL: name, MANAGED_LABEL: manager}))
 
 
 @controller(
@@ -85,7 +85,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     step = await run_in_slices(plan(service, pods, there, zones))
     if not all(is_owned(piece, service) for piece in step.delete):
         # The cached Service may be gone: such a slice is then an orphan that is to stay, or belongs to a namesake.
-        await confirm(c.client, SERVICES, service)
+        await confirm_version(c.client, SERVICES, service)
     triggered = trigger_time(c, service, pods)
     try:
         for piece in step.create:
@@ -136,7 +136,7 @@ def _tally(c: Ctx, key: str, counts: tuple[int, int, int] | None) -> None:
     before = shares.pop(key, (0, 0, 0))
     if counts:
         shares[key] = counts
-    for at, figure in enumerate((SLICES, SLICES_WANTED, ENDPOINTS_WANTED)):
+    for at, figure in enumerate((SLICE_COUNT, SLICES_WANTED, ENDPOINTS_WANTED)):
         totals[at] += (counts[at] if counts else 0) - before[at]
         c.figures.observe(figure, totals[at])
 

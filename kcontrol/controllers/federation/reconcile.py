@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 
 from kcontrol.controller import Ctx, loop
-from kcontrol.templates import FEDERATION
+from kcontrol.templates import FEDERATION_CONTROLLER
 from kcore.contracts.federation import NAMESPACE
 from kcore.meta.gvk import NAMESPACES
 
 
-@loop(FEDERATION, needs=[NAMESPACES])
+@loop(FEDERATION_CONTROLLER, needs=[NAMESPACES])
 async def run(c: Ctx) -> None:
     is_hub = asyncio.Event()
     c.informer(NAMESPACES).on_change(lambda old, new: is_hub.set() if c.get(NAMESPACES, NAMESPACE) else None)

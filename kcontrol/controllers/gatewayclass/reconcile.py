@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from kcontrol.controller import Ctx, controller
 from kcontrol.controllers.gatewayclass.features import FEATURES
-from kcore.contracts.ingress import CONTROLLER, GATEWAYCLASSES, Verdict, conditions
+from kcore.contracts.ingress import CONTROLLER, GATEWAYCLASSES, ConditionVerdict, build_conditions
 from kcore.meta.objects import spec_of, status_of
 
 
@@ -16,9 +16,9 @@ async def reconcile(c: Ctx, key: str) -> None:
     found = c.get(GATEWAYCLASSES, key)
     if found is None or spec_of(found).get('controllerName') != CONTROLLER:
         return
-    verdict = Verdict()
+    verdict = ConditionVerdict()
     if spec_of(found).get('parametersRef'):
-        verdict = Verdict(False, 'InvalidParameters', 'this controller takes no parametersRef')
-    new = conditions(found, status_of(found).get('conditions'), {'Accepted': verdict}, c.now())
+        verdict = ConditionVerdict(False, 'InvalidParameters', 'this controller takes no parametersRef')
+    new = build_conditions(found, status_of(found).get('conditions'), {'Accepted': verdict}, c.now())
     features = [{'name': name} for name in FEATURES]
     await c.patch_status(GATEWAYCLASSES, found, {'conditions': new, 'supportedFeatures': features})

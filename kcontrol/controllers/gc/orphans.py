@@ -14,7 +14,7 @@ from kclient.errors import ApiError, NotFound
 from kclient.retry import change
 from kcontrol.controller import Ctx
 from kcontrol.controllers.gc import graph as g
-from kcontrol.paging import objects
+from kcontrol.paging import list_in_pages
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 
@@ -46,7 +46,7 @@ class Orphans:
         found: dict[str, list[g.Node]] = {node.uid: [] for node in (owner, *waiting)}
         for resource in (r for r in resources if r.namespaced or not owner.namespace):
             try:
-                async for obj in objects(self._c.client, resource, owner.namespace or None, metadata_only=True):
+                async for obj in list_in_pages(self._c.client, resource, owner.namespace or None, metadata_only=True):
                     node = g.node_of(resource, obj)
                     for uid in found.keys() & g.owner_uids(node):
                         found[uid].append(node)

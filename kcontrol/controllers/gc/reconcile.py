@@ -23,7 +23,7 @@ from kcontrol.controllers.gc.orphans import Orphans
 from kcontrol.figures import GC_SYNC_ERRORS
 from kcore import routine
 from kcore.contracts.gaps import Gap
-from kcore.contracts.pace import KUBERNETES, NEW_KIND
+from kcore.contracts.pace import KUBERNETES_PACE, NEW_KIND
 from kcore.meta.gvk import CRDS, Resource
 from kcore.meta.objects import Obj, uid_of
 from kcore.pacing import Pacer, run_in_slices
@@ -73,7 +73,7 @@ class Collector:
         self._absent: set[tuple[str, ...]] = set()
         self._orphans = Orphans(c, self.graph)
         self._look_again = Wakeup()
-        if c.config.pace != KUBERNETES:  # `caught_up` waits for no timer
+        if c.config.pace != KUBERNETES_PACE:  # `caught_up` waits for no timer
             c.client.progress.track('gc discovery', self._look_again.has_work)
 
     async def run(self) -> NoReturn:
@@ -141,7 +141,7 @@ class Collector:
                     await self._look_again.wait()
             except TimeoutError:
                 pass
-            if self._c.config.pace == KUBERNETES:
+            if self._c.config.pace == KUBERNETES_PACE:
                 await asyncio.sleep(NEW_KIND.until_tick(self._c.env.clock.monotonic()))
             self._look_again.clear()
             await self.sync()

@@ -33,7 +33,7 @@ from kcontrol.controllers.horizontalpodautoscaler.replicas import (
 from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta import quantity
-from kcore.meta.discovery import versions
+from kcore.meta.discovery import parse_versions
 from kcore.meta.objects import Obj, name_of
 from kcore.meta.selectors import from_label_selector, go_selector
 from kcore.meta.times import parse_duration, parse_time
@@ -246,7 +246,7 @@ async def _custom_version(client: Client) -> str:
         served = await _get(client, f'/apis/{CUSTOM_GROUP}', '')
     except NotFound:
         raise NoMetric(f'{_CUSTOM_TROUBLE} metrics API: no custom metrics API ({CUSTOM_GROUP}) registered') from None
-    for version in versions({'groups': [served]}):
+    for version in parse_versions({'groups': [served]}):
         if version.name in CUSTOM_VERSIONS:
             return version.name
     raise NoMetric(f'{_CUSTOM_TROUBLE} metrics API: no known available metric versions found')

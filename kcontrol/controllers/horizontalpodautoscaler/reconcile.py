@@ -21,7 +21,7 @@ from kcontrol.controllers.horizontalpodautoscaler.plan import (
 from kcontrol.controllers.horizontalpodautoscaler.replicas import TOLERANCE, Tolerances
 from kcontrol.figures import HPA_PASS_S, HPA_PASSES
 from kcontrol.kinds import HORIZONTALPODAUTOSCALERS
-from kcontrol.selecting import Selectors, selected
+from kcontrol.selecting import SelectorsByKey, objects_matching
 from kcore.meta import quantity
 from kcore.meta.gvk import PODS, Resource
 from kcore.meta.objects import Obj, key_of, namespace_of, spec_of, status_of
@@ -122,9 +122,9 @@ def _selector_faults(c: Ctx, hpa: Obj, target: Target) -> list[Answer]:
     return [Answer('', None, None, text, AMBIGUOUS)] if len(rivals) > 1 else []
 
 
-def _targets(c: Ctx) -> Selectors:
+def _targets(c: Ctx) -> SelectorsByKey:
     """The selector of each autoscaler's target."""
-    selectors: Selectors = c.state.setdefault('targets', Selectors())
+    selectors: SelectorsByKey = c.state.setdefault('targets', SelectorsByKey())
     return selectors
 
 
@@ -135,7 +135,7 @@ def _count(c: Ctx, began: float, action: str, error: str) -> None:
 
 def _target(c: Ctx, hpa: Obj, scale: Obj) -> Target:
     text = _selector_of(scale)
-    mine = selected(c, PODS, namespace_of(hpa), parse_label_selector(text)) if text else []
+    mine = objects_matching(c, PODS, namespace_of(hpa), parse_label_selector(text)) if text else []
     replicas = int(spec_of(scale).get('replicas') or 0)
     return Target(namespace_of(hpa), replicas, int(status_of(scale).get('replicas') or 0), text, mine, c.gates)
 

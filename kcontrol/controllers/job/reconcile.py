@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from types import MappingProxyType
 
-from kclient.confirm import confirm
+from kclient.confirm import confirm_version
 from kcontrol.adoption import adopt_and_release
 from kcontrol.claim import plan_claim
 from kcontrol.controller import Ctx, Result, controller
@@ -69,7 +69,7 @@ async def _sync(c: Ctx, key: str, job: Obj) -> Result | None:
     # The uids of ended pods must be in the status before their finalizers go.
     is_confirmed = await c.patch_status(JOBS, job, step.status)
     if not is_confirmed and (step.create or step.delete):
-        await confirm(c.client, JOBS, job)
+        await confirm_version(c.client, JOBS, job)
     _count(c, job, step.status)
     if step.note is not None:
         kind, reason, message = step.note

@@ -11,7 +11,15 @@ from collections.abc import Collection
 from datetime import datetime, timedelta
 from typing import Literal
 
-from kcore.contracts.tokensecrets import ACCOUNT_UID, INVALID_SINCE, LAST_USED, SINCE, TYPE, day, parse_day
+from kcore.contracts.tokensecrets import (
+    ACCOUNT_UID,
+    INVALID_SINCE,
+    LAST_USED,
+    TOKEN_SECRET_TYPE,
+    TRACKING_SINCE_KEY,
+    format_day,
+    parse_day,
+)
 from kcore.meta.objects import Obj, annotations_of, deleting, labels_of, name_of, uid_of
 from kcore.meta.times import parse_time
 
@@ -23,7 +31,7 @@ def tracked_long_enough(tracking: Obj | None, now: datetime, period: timedelta) 
 
     The day on which tracking began does not count.
     """
-    since = parse_day((tracking.get('data') or {}).get(SINCE)) if tracking is not None else None
+    since = parse_day((tracking.get('data') or {}).get(TRACKING_SINCE_KEY)) if tracking is not None else None
     return since is not None and now >= since + timedelta(days=1) + period
 
 
@@ -32,9 +40,9 @@ def plan(secret: Obj, account: Obj | None, mounted: Collection[str], now: dateti
 
     `account` is the one that it names, and `mounted` the names of the Secrets that pods use.
     """
-    first_day = day(now - period)
+    first_day = format_day(now - period)
     labels = labels_of(secret)
-    if secret.get('type') != TYPE or deleting(secret):
+    if secret.get('type') != TOKEN_SECRET_TYPE or deleting(secret):
         return 'leave'
     if parse_time(secret['metadata']['creationTimestamp']) >= now - period:
         return 'leave'

@@ -18,7 +18,7 @@ from itertools import chain
 from kcontrol.controllers.loadbalancer import annotations as annotated
 from kcontrol.controllers.loadbalancer.pool import Pool
 from kcore.contracts.balancer import INGRESS_ANNOTATION, PORT_SHIFT, entries_of
-from kcore.contracts.nat64 import in_family, is_translated, untranslated
+from kcore.contracts.nat64 import in_family, is_translated, to_ipv4_if_nat64
 from kcore.ip import IPV6, join_address
 from kcore.meta.addresses import service_families
 from kcore.meta.objects import Obj, annotations_of, key_of
@@ -67,7 +67,7 @@ def assign(services: Iterable[Obj], settings: Settings) -> dict[str, Assignment]
 
 
 def _demanded(service: Obj) -> str:
-    return untranslated(service['spec'].get('loadBalancerIP') or '')
+    return to_ipv4_if_nat64(service['spec'].get('loadBalancerIP') or '')
 
 
 class _Book:

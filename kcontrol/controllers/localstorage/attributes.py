@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from kclient.errors import NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.localstorage.stores import VolumeRefusal
-from kcontrol.volumes import ATTRIBUTES, CURRENT_ATTRIBUTES
+from kcontrol.volumes import ATTRIBUTES_CLASS_FIELD, CURRENT_ATTRIBUTES
 from kcore.contracts.localvolumes import DRIVER, store_of
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, VOLUMEATTRIBUTESCLASSES
 from kcore.meta.objects import Obj, key_of, name_of, spec_of, status_of
@@ -25,7 +25,7 @@ _ERROR = 'ModifyVolumeError'
 
 async def check_class(c: Ctx, claim: Obj) -> None:
     """Raise VolumeRefusal unless a new local volume can have the claim's class."""
-    name = spec_of(claim).get(ATTRIBUTES)
+    name = spec_of(claim).get(ATTRIBUTES_CLASS_FIELD)
     if name:
         try:
             why = _mismatch(await c.client.get(VOLUMEATTRIBUTESCLASSES, name))
@@ -56,7 +56,7 @@ async def modify(c: Ctx, key: str) -> Result | None:
     volume = c.get(PERSISTENTVOLUMES, claim['spec']['volumeName'])
     if volume is None or not store_of(volume):
         return None
-    wanted = claim['spec'].get(ATTRIBUTES)
+    wanted = claim['spec'].get(ATTRIBUTES_CLASS_FIELD)
     old = status_of(claim)
     others = [x for x in old.get('conditions') or () if x['type'] != _ERROR]
     status = {k: v for k, v in old.items() if k not in ('modifyVolumeStatus', 'conditions')}
@@ -71,7 +71,7 @@ async def modify(c: Ctx, key: str) -> Result | None:
     why = _mismatch(found)
     refused = _unfinished(wanted, 'Infeasible')
     if not why:
-        await c.patch(PERSISTENTVOLUMES, volume, {'spec': {ATTRIBUTES: wanted}}, conditional=False)
+        await c.patch(PERSISTENTVOLUMES, volume, {'spec': {ATTRIBUTES_CLASS_FIELD: wanted}}, conditional=False)
         await c.patch_status(PERSISTENTVOLUMECLAIMS, claim, status | {CURRENT_ATTRIBUTES: wanted})
         c.event(claim, 'Normal', 'VolumeModifySuccessful', f'modified volume {name_of(volume)} with vac {wanted}')
     elif not refused.items() <= old.items():

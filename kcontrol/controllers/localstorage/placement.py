@@ -5,8 +5,8 @@ from __future__ import annotations
 from kcontrol.controller import Ctx
 from kcontrol.controllers.localstorage.snapshots import SNAPSHOTS, data_of_claim, data_of_snapshot
 from kcontrol.controllers.localstorage.stores import VolumeRefusal, capacity, usage
-from kcontrol.volumes import allows, asked_of
-from kcore.contracts.localvolumes import shown, store_of_node
+from kcontrol.volumes import class_allows_node, requested_size
+from kcore.contracts.localvolumes import format_size, store_of_node
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import Obj, condition_is, labels_of, name_of, namespace_of, spec_of
 
@@ -34,9 +34,10 @@ def source_of(c: Ctx, claim: Obj) -> Obj | None:
     else:
         raise VolumeRefusal(f'a data source of kind {ref["kind"]} needs a volume populator')
     size = source['spec']['size']
-    if asked_of(claim) < size:
+    if requested_size(claim) < size:
         raise VolumeRefusal(
-            f'the claim requests {shown(int(asked_of(claim)))}, less than the {shown(size)} of {ref["kind"]} {key}'
+            f'the claim requests {format_size(int(requested_size(claim)))}, '
+            f'less than the {format_size(size)} of {ref["kind"]} {key}'
         )
     return source
 
@@ -46,8 +47,8 @@ def check_room(c: Ctx, store: str, name: str, size: int) -> None:
     others = usage(c).others(store, name)
     if others + size > total:
         raise VolumeRefusal(
-            f'{shown(size)} do not fit into the volume store: other volumes have {shown(others)} of its '
-            f"{shown(total)}. The agent's --volume-capacity (KNODE_VOLUME_CAPACITY) sets that limit, "
+            f'{format_size(size)} do not fit into the volume store: other volumes have {format_size(others)} of its '
+            f"{format_size(total)}. The agent's --volume-capacity (KNODE_VOLUME_CAPACITY) sets that limit, "
             'also above the size of the disk'
         )
 
@@ -62,7 +63,7 @@ def choose_node(c: Ctx, name: str, size: int, storage: Obj, *, selected: str, st
         nodes = [node] if node else []
     else:
         counts = usage(c).on_node
-        nodes = [n for n in c.list(NODES) if condition_is(n, 'Ready') and allows(storage, labels_of(n))]
+        nodes = [n for n in c.list(NODES) if condition_is(n, 'Ready') and class_allows_node(storage, labels_of(n))]
         nodes.sort(key=lambda n: (bool(spec_of(n).get('taints')), counts[name_of(n)], name_of(n)))
     what = "the volume store of the claim's data source" if store else 'a volume store'
     refusal = VolumeRefusal(f'node {selected} does not have {what}' if selected else f'no ready node has {what}')

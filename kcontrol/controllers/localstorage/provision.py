@@ -32,18 +32,18 @@ from kcontrol.controllers.localstorage.stores import (
     usage,
 )
 from kcontrol.controllers.volumebinder.plan import PROVISIONED_BY, PROVISIONER, needs_growth
-from kcontrol.derived import derived
+from kcontrol.derived import derived_index
 from kcontrol.freevolumes import FreeVolumes
 from kcontrol.kinds import STORAGECLASSES
-from kcontrol.scheduler.nodeinfo import HOSTNAME
+from kcontrol.scheduler.nodeinfo import HOSTNAME_LABEL
 from kcontrol.volumes import (
-    ATTRIBUTES,
-    DELAYED,
+    ATTRIBUTES_CLASS_FIELD,
     SELECTED_NODE,
-    asked_of,
+    WAIT_FOR_FIRST_CONSUMER,
     by_used_claim,
     claim_ref,
     class_of,
+    requested_size,
     size_of,
 )
 from kcore.contracts.components import STORAGE_NAMESPACE, package_behind
@@ -52,9 +52,9 @@ from kcore.contracts.localvolumes import (
     LOCAL_PATH,
     LOCALVOLUMES,
     SNAPSHOTCONTENTS,
-    STORE,
+    STORE_KEY,
     claim_key,
-    shown,
+    format_size,
     store_of,
     store_of_node,
 )
@@ -129,7 +129,10 @@ async def _provision(c: Ctx, name: str, claim: Obj, local: Obj | None) -> Result
     storage = c.get(STORAGECLASSES, class_of(claim))
     if storage is None or not _is_ours(c, storage.get('provisioner')):
         return None
-    if PROVISIONER not in annotations_of(claim) and derived(c, PERSISTENTVOLUMES, FreeVolumes).search(claim).best():
+    if (
+        PROVISIONER not in annotations_of(claim)
+        and derived_index(c, PERSISTENTVOLUMES, FreeVolumes).search(claim).best()
+    ):
         return None  # it can bind to an existing volume
     try:
         if local is None:
@@ -156,9 +159,9 @@ async def _order(c: Ctx, name: str, claim: Obj, storage: Obj) -> None:
     await attributes.check_class(c, claim)
     source = placement.source_of(c, claim) or {}
     store = get_path(source, 'spec.store') or ''
-    size = math.ceil(asked_of(claim))
+    size = math.ceil(requested_size(claim))
     if store and store != store_of(claim):
-        claim = await c.patch(PERSISTENTVOLUMECLAIMS, claim, {'metadata': {'annotations': {STORE: store}}})
+        claim = await c.patch(PERSISTENTVOLUMECLAIMS, claim, {'metadata': {'annotations': {STORE_KEY: store}}})
     selected = annotations_of(claim).get(SELECTED_NODE, '')
     try:
         node = placement.choose_node(c, name, size, storage, selected=selected, store=store)
@@ -169,7 +172,7 @@ async def _order(c: Ctx, name: str, claim: Obj, storage: Obj) -> None:
         raise
     # The binder sets that annotation when no existing volume fits.
     is_asked = annotations_of(claim).get(PROVISIONER) == storage['provisioner']
-    if is_asked and (selected or storage.get('volumeBindingMode') != DELAYED):
+    if is_asked and (selected or storage.get('volumeBindingMode') != WAIT_FOR_FIRST_CONSUMER):
         store = store_of_node(node)
         await order(c, name, store, name_of(node), new=True, size=size, owner=key_of(claim), source=name_of(source))
         usage(c).promise(name, store, size)
@@ -180,14 +183,14 @@ async def _create_volume(c: Ctx, claim: Obj, storage: Obj, local: Obj) -> None:
     spec = local['spec']
     status = local['status']
     node = c.get(NODES, annotations_of(claim).get(SELECTED_NODE) or spec['nodeName']) or {}
-    reach = {STORE: spec['store']}
+    reach = {STORE_KEY: spec['store']}
     if SHARED_MODES.isdisjoint(claim['spec']['accessModes']) and store_of_node(node) == spec['store']:
-        reach = {HOSTNAME: labels_of(node)[HOSTNAME]} if HOSTNAME in labels_of(node) else reach
+        reach = {HOSTNAME_LABEL: labels_of(node)[HOSTNAME_LABEL]} if HOSTNAME_LABEL in labels_of(node) else reach
     rules = [{'key': key, 'operator': 'In', 'values': [value]} for key, value in reach.items()]
     volume = {
         'metadata': {
             'name': name,
-            'annotations': {PROVISIONED_BY: DRIVER, STORE: spec['store']},
+            'annotations': {PROVISIONED_BY: DRIVER, STORE_KEY: spec['store']},
             'finalizers': [FINALIZER],
         },
         'spec': {
@@ -198,7 +201,7 @@ async def _create_volume(c: Ctx, claim: Obj, storage: Obj, local: Obj) -> None:
             'nodeAffinity': {'required': {'nodeSelectorTerms': [{'matchExpressions': rules}]}},
             'persistentVolumeReclaimPolicy': storage.get('reclaimPolicy') or 'Delete',
             'storageClassName': name_of(storage),
-            ATTRIBUTES: claim['spec'].get(ATTRIBUTES) or None,
+            ATTRIBUTES_CLASS_FIELD: claim['spec'].get(ATTRIBUTES_CLASS_FIELD) or None,
         },
     }
     with contextlib.suppress(AlreadyExists):
@@ -253,14 +256,14 @@ def _report_condition(c: Ctx, claim: Obj, local: Obj) -> None:
     if error:
         c.event(claim, 'Warning', 'VolumeConditionAbnormal', f'node {local["spec"]["nodeName"]}: {error}')
     elif status.get('used', 0) > size:
-        text = f'the volume holds {shown(status["used"])}, more than its capacity of {shown(size)}'
+        text = f'the volume holds {format_size(status["used"])}, more than its capacity of {format_size(size)}'
         c.event(claim, 'Warning', 'VolumeOverCapacity', text)
 
 
 async def _expand(c: Ctx, claim: Obj, volume: Obj, local: Obj) -> Result | None:
     name = name_of(local)
     store = local['spec']['store']
-    size = math.ceil(asked_of(claim))
+    size = math.ceil(requested_size(claim))
     if local['spec']['size'] < size:
         try:
             placement.check_room(c, store, name, size)

@@ -16,11 +16,11 @@ from kcontrol.controllers.localstorage import recycler_pod
 from kcontrol.controllers.localstorage.released import VolumeInUse, confirm_unused
 from kcontrol.controllers.localstorage.stores import RETRY, VolumeRefusal, is_ready, nodes_of, order
 from kcontrol.controllers.volumebinder.plan import recycled_directory
-from kcontrol.volumes import BY_CONTROLLER, admits, by_used_claim
+from kcontrol.volumes import BOUND_BY_CONTROLLER, by_used_claim, is_reachable_from
 from kcore.contracts.localvolumes import (
     LOCALVOLUMES,
     OWN_ROOT,
-    STORE,
+    STORE_KEY,
     claim_key,
     recycling_prefix,
     store_of,
@@ -120,11 +120,13 @@ async def _note_use(c: Ctx, volume: Obj, known: set[str]) -> None:
 
 
 def _only_store(c: Ctx, volume: Obj) -> list[str]:
-    stores = sorted({store_of_node(n) for n in c.list(NODES) if admits(volume, name_of(n), labels_of(n))} - {''})
+    stores = sorted(
+        {store_of_node(n) for n in c.list(NODES) if is_reachable_from(volume, name_of(n), labels_of(n))} - {''}
+    )
     if len(stores) > 1:
         raise VolumeRefusal(
             f'no pod is known to have used it, and {len(stores)} machines may have its directory; '
-            f'set the annotation {USED_IN} to the label {STORE} of the right node'
+            f'set the annotation {USED_IN} to the label {STORE_KEY} of the right node'
         )
     return stores
 
@@ -135,7 +137,7 @@ def _places(c: Ctx, volume: Obj, store: str) -> dict[str, str]:
     An empty node name stands for any node of the store.
     """
     nodes = [] if store_of(volume) else [n for n in nodes_of(c, store) if OWN_ROOT in annotations_of(n)]
-    return {uid_of(n): name_of(n) for n in nodes if admits(volume, name_of(n), labels_of(n))} or {store: ''}
+    return {uid_of(n): name_of(n) for n in nodes if is_reachable_from(volume, name_of(n), labels_of(n))} or {store: ''}
 
 
 async def _recycle(c: Ctx, volume: Obj, prefix: str, stores: list[str]) -> None:
@@ -158,7 +160,7 @@ async def _recycle(c: Ctx, volume: Obj, prefix: str, stores: list[str]) -> None:
 
 async def _make_available(c: Ctx, volume: Obj) -> None:
     # A reservation that a user made stays, for the next claim of that name.
-    ref = None if annotations_of(volume).get(BY_CONTROLLER) else {'uid': None, 'resourceVersion': None}
-    change = {'spec': {'claimRef': ref}, 'metadata': {'annotations': {BY_CONTROLLER: None, USED_IN: None}}}
+    ref = None if annotations_of(volume).get(BOUND_BY_CONTROLLER) else {'uid': None, 'resourceVersion': None}
+    change = {'spec': {'claimRef': ref}, 'metadata': {'annotations': {BOUND_BY_CONTROLLER: None, USED_IN: None}}}
     await c.patch(PERSISTENTVOLUMES, volume, change)
     c.event(volume, 'Normal', 'VolumeRecycled', 'Volume recycled')

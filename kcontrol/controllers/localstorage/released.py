@@ -7,10 +7,10 @@ no pod uses the volume.
 
 from __future__ import annotations
 
-from kclient.confirm import confirm, outdated, read
+from kclient.confirm import confirm_version, outdated_error, read
 from kcontrol.controller import Ctx
 from kcontrol.controllers.localstorage.stores import VolumeRefusal
-from kcontrol.paging import objects
+from kcontrol.paging import list_in_pages
 from kcontrol.volumes import by_used_claim
 from kcore.contracts.localvolumes import claim_key
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
@@ -29,8 +29,8 @@ async def confirm_released(c: Ctx, volume: Obj) -> Obj | None:
     ref = get_path(volume, 'spec.claimRef') or {}
     claim = await read(c.client, PERSISTENTVOLUMECLAIMS, ref.get('name', ''), ref.get('namespace', ''))
     if claim is not None and is_claim_of(volume, claim):
-        raise outdated(PERSISTENTVOLUMECLAIMS, claim)
-    await confirm(c.client, PERSISTENTVOLUMES, volume)
+        raise outdated_error(PERSISTENTVOLUMECLAIMS, claim)
+    await confirm_version(c.client, PERSISTENTVOLUMES, volume)
     return claim
 
 
@@ -47,7 +47,7 @@ async def confirm_unused(c: Ctx, volume: Obj) -> None:
     Source: `isVolumeUsed` in pkg/controller/volume/persistentvolume/pv_controller.go.
     """
     key = claim_key(volume)
-    pods = objects(c.client, PODS, key.partition('/')[0])
+    pods = list_in_pages(c.client, PODS, key.partition('/')[0])
     naming = [pod async for pod in pods if key in by_used_claim(pod) and not is_pod_finished(pod)]
     successor = await confirm_released(c, volume)
     users = [key_of(pod) for pod in naming if successor is None or _precedes(pod, successor)]

@@ -13,7 +13,7 @@ import contextlib
 from collections.abc import Iterable
 from datetime import UTC, datetime
 
-from kclient.confirm import confirm, read
+from kclient.confirm import confirm_version, read
 from kclient.errors import AlreadyExists
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.localstorage.stores import (
@@ -26,7 +26,7 @@ from kcontrol.controllers.localstorage.stores import (
     set_finalizer,
     spare,
 )
-from kcontrol.paging import objects
+from kcontrol.paging import list_in_pages
 from kcore.contracts.localvolumes import DRIVER, LOCALVOLUMES
 from kcore.contracts.localvolumes import SNAPSHOTCONTENTS as CONTENTS
 from kcore.meta import quantity
@@ -194,7 +194,7 @@ async def _follow(c: Ctx, snapshot: Obj, content: Obj) -> None:
 
 async def _release(c: Ctx, snapshot: Obj) -> Result | None:
     wanted = {'apiGroup': GROUP, 'kind': SNAPSHOTS.kind, 'name': name_of(snapshot)}
-    async for claim in objects(c.client, PERSISTENTVOLUMECLAIMS, namespace_of(snapshot)):
+    async for claim in list_in_pages(c.client, PERSISTENTVOLUMECLAIMS, namespace_of(snapshot)):
         if claim['spec'].get('dataSource') == wanted and not claim['spec'].get('volumeName'):
             c.event(
                 snapshot, 'Warning', 'SnapshotDeletePending', f'claim {name_of(claim)} has yet to be restored from it'
@@ -276,7 +276,7 @@ async def _delete_content(c: Ctx, content: Obj) -> Result | None:
         return None
     local = await read(c.client, LOCALVOLUMES, _handle(content))  # it may have been created a moment ago
     if local is not None:
-        await confirm(c.client, CONTENTS, content)
+        await confirm_version(c.client, CONTENTS, content)
         doomed = content['spec']['deletionPolicy'] == 'Delete' and local['spec'].get('snapshot')
         if not doomed:
             await spare(c, local)

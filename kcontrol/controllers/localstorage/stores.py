@@ -9,10 +9,17 @@ from collections.abc import Iterable
 from kclient.errors import AlreadyExists, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.localstorage.usage import Usage
-from kcontrol.derived import derived
+from kcontrol.derived import derived_index
 from kcontrol.kinds import CSISTORAGECAPACITIES, STORAGECLASSES
-from kcontrol.selecting import selected
-from kcore.contracts.localvolumes import CAPACITY, DRIVER, LOCALVOLUMES, SIMULATED, STORE, store_of_node
+from kcontrol.selecting import objects_matching
+from kcore.contracts.localvolumes import (
+    CAPACITY_ANNOTATION,
+    DRIVER,
+    LOCALVOLUMES,
+    SIMULATED_STORE,
+    STORE_KEY,
+    store_of_node,
+)
 from kcore.meta import quantity
 from kcore.meta.gvk import NODES, Resource
 from kcore.meta.objects import (
@@ -40,7 +47,7 @@ def _node_by_store(node: Obj) -> Iterable[str]:
 
 
 def _node_with_capacity(node: Obj) -> Iterable[str]:
-    return _node_by_store(node) if annotations_of(node).get(CAPACITY, '').isdecimal() else ()
+    return _node_by_store(node) if annotations_of(node).get(CAPACITY_ANNOTATION, '').isdecimal() else ()
 
 
 def _by_store(local: Obj) -> Iterable[str]:
@@ -64,12 +71,12 @@ def is_ready(local: Obj) -> bool:
 
 
 def capacity(c: Ctx, store: str) -> int:
-    stated = (int(annotations_of(node)[CAPACITY]) for node in c.indexed(NODES, _node_with_capacity, store))
-    return min(stated, default=SIMULATED_BYTES if store == SIMULATED else 0)
+    stated = (int(annotations_of(node)[CAPACITY_ANNOTATION]) for node in c.indexed(NODES, _node_with_capacity, store))
+    return min(stated, default=SIMULATED_BYTES if store == SIMULATED_STORE else 0)
 
 
 def usage(c: Ctx) -> Usage:
-    return derived(c, LOCALVOLUMES, Usage)
+    return derived_index(c, LOCALVOLUMES, Usage)
 
 
 async def order(c: Ctx, name: str, store: str, node: str = '', **spec: object) -> None:
@@ -119,13 +126,14 @@ async def set_finalizer(c: Ctx, r: Resource, obj: Obj, finalizer: str, *, presen
 
 def _stores_of_node(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     before, after = (
-        (store_of_node(n), annotations_of(n).get(CAPACITY), condition_is(n, 'Ready')) for n in (old or {}, new or {})
+        (store_of_node(n), annotations_of(n).get(CAPACITY_ANNOTATION), condition_is(n, 'Ready'))
+        for n in (old or {}, new or {})
     )
     return () if before == after else filter(None, (before[0], after[0]))
 
 
 def _volumes_of_node(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    stores = {*_stores_of_node(c, old, new)} - {SIMULATED}
+    stores = {*_stores_of_node(c, old, new)} - {SIMULATED_STORE}
     return (name_of(v) for store in stores for v in volumes_in(c, store))
 
 
@@ -136,11 +144,11 @@ async def assign(c: Ctx, key: str) -> Result | None:
     if local is None:
         return None
     spec = local['spec']
-    nodes = nodes_of(c, spec['store']) if spec['store'] != SIMULATED else []
+    nodes = nodes_of(c, spec['store']) if spec['store'] != SIMULATED_STORE else []
     ready = [name_of(node) for node in nodes if condition_is(node, 'Ready')]
     if status_of(local).get('phase') == 'Deleted':
         await c.delete(LOCALVOLUMES, local)
-    elif spec['store'] == SIMULATED:
+    elif spec['store'] == SIMULATED_STORE:
         phase = 'Deleted' if spec.get('deleted') else 'Ready'
         await c.patch_status(LOCALVOLUMES, local, {'phase': phase, 'size': spec['size'], 'path': f'/simulated/{key}'})
     # A recycling stays with its node, which might resume it after the volume is in use again.
@@ -156,23 +164,25 @@ async def assign(c: Ctx, key: str) -> Result | None:
     watches=[
         Watching(LOCALVOLUMES, lambda _, old, new: (v['spec']['store'] for v in (old, new) if v)),
         Watching(STORAGECLASSES, lambda c, _old, _new: filter(None, map(store_of_node, c.list(NODES)))),
-        Watching(CSISTORAGECAPACITIES, lambda _, old, new: filter(None, [labels_of(new or old or {}).get(STORE)])),
+        Watching(CSISTORAGECAPACITIES, lambda _, old, new: filter(None, [labels_of(new or old or {}).get(STORE_KEY)])),
     ],
 )
 async def publish(c: Ctx, store: str) -> Result | None:
     """Publish a volume store's free space to schedulers, as one CSIStorageCapacity for each class."""
     c.pace(store, len(nodes_of(c, store)) + usage(c).in_store[store])
     room = quantity.format(max(capacity(c, store) - usage(c).taken[store], 0), 'BinarySI')
-    held = {name_of(x): x for x in selected(c, CSISTORAGECAPACITIES, NAMESPACE, from_labels({STORE: store}))}
+    held = {
+        name_of(x): x for x in objects_matching(c, CSISTORAGECAPACITIES, NAMESPACE, from_labels({STORE_KEY: store}))
+    }
     classes = [name_of(s) for s in c.list(STORAGECLASSES) if s.get('provisioner') == DRIVER]
     for storage in classes if nodes_of(c, store) else ():
         name = 'local-' + hashlib.sha256(f'{store}/{storage}'.encode()).hexdigest()[:16]
         known = held.pop(name, None)
         if known is None:
             wanted = {
-                'metadata': {'name': name, 'namespace': NAMESPACE, 'labels': {STORE: store}},
+                'metadata': {'name': name, 'namespace': NAMESPACE, 'labels': {STORE_KEY: store}},
                 'storageClassName': storage,
-                'nodeTopology': {'matchLabels': {STORE: store}},
+                'nodeTopology': {'matchLabels': {STORE_KEY: store}},
                 'capacity': room,
             }
             with contextlib.suppress(AlreadyExists):

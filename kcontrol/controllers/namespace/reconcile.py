@@ -110,7 +110,7 @@ async def _present(c: Ctx, resource: Resource, namespace: str) -> list[Obj]:
     """The objects of one resource in a namespace, with only the metadata that their deletion needs."""
     return [
         {'metadata': {'name': name_of(obj), 'uid': uid_of(obj), 'finalizers': finalizers_of(obj)}}
-        async for obj in paging.objects(c.client, resource, namespace, metadata_only=True)
+        async for obj in paging.list_in_pages(c.client, resource, namespace, metadata_only=True)
     ]
 
 

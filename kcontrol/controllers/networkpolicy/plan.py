@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable
 
-from kcore.contracts.peers import LABEL, NAMESPACE, Group, named_ports
+from kcore.contracts.peers import NAMESPACE, PEER_GROUP_LABEL, Group, named_ports
 from kcore.ip import IPV4, Family, family_of
 from kcore.meta.addresses import pod_ips
 from kcore.meta.objects import Obj, is_pod_finished, labels_of, spec_of
@@ -33,7 +33,7 @@ def slices(group: Group, pods: Iterable[Obj]) -> list[Obj]:
 
 def _slice(group: Group, family: Family, number: int, addresses: list[str]) -> Obj:
     suffix = '' if family is IPV4 else '-ipv6'
-    labels = {LABEL: group.name, **MANAGED}
+    labels = {PEER_GROUP_LABEL: group.name, **MANAGED}
     return {
         'metadata': {'name': f'policy-peers-{group.name}-{number}{suffix}', 'namespace': NAMESPACE, 'labels': labels},
         'addressType': family.name,

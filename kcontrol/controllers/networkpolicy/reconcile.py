@@ -9,12 +9,12 @@ from kclient.errors import AlreadyExists
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.networkpolicy.plan import addresses_of, slices
 from kcontrol.scheduler.terms import IN_NAMESPACE, SelectorIndex
-from kcontrol.selecting import selected, selecting
+from kcontrol.selecting import keys_selecting, objects_matching
 from kcore.contracts.peers import (
-    LABEL,
     NAMESPACE,
     NOT_ENFORCED,
     OWN_NETWORK,
+    PEER_GROUP_LABEL,
     Group,
     built_in,
     group_of,
@@ -95,19 +95,19 @@ def _on_slice(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     concerns=_on_namespace,
     workers=4,
     watches=[
-        Watching(NETWORKPOLICIES, _on_policy, {LABEL: lambda policy: {g.name for g in groups_of(policy)}}),
+        Watching(NETWORKPOLICIES, _on_policy, {PEER_GROUP_LABEL: lambda policy: {g.name for g in groups_of(policy)}}),
         Watching(PODS, _on_pod),
-        Watching(ENDPOINTSLICES, _on_slice, {LABEL: group_of}),
+        Watching(ENDPOINTSLICES, _on_slice, {PEER_GROUP_LABEL: group_of}),
     ],
 )
 async def publish(c: Ctx, key: str) -> Result | None:
     """Keep the EndpointSlices of one peer group up to date. `key` is the group's name."""
-    if not c.informer(NETWORKPOLICIES).store.by_index(LABEL, key):
+    if not c.informer(NETWORKPOLICIES).store.by_index(PEER_GROUP_LABEL, key):
         _groups(c).discard(key)
     group = _groups(c).by_pod.get(key)
     pods = [*_candidates(c, group)] if group else []
     c.pace(key, len(pods))
-    held = {name_of(piece): piece for piece in c.informer(ENDPOINTSLICES).store.by_index(LABEL, key)}
+    held = {name_of(piece): piece for piece in c.informer(ENDPOINTSLICES).store.by_index(PEER_GROUP_LABEL, key)}
     for wanted in slices(group, pods) if group else ():
         piece = held.pop(name_of(wanted), None)
         if piece is None:
@@ -121,8 +121,8 @@ async def publish(c: Ctx, key: str) -> Result | None:
 
 
 def _candidates(c: Ctx, group: Group) -> Iterable[Obj]:
-    for namespace in map(name_of, selected(c, NAMESPACES, '', group.namespaces)):
-        yield from selected(c, PODS, namespace, group.pods)
+    for namespace in map(name_of, objects_matching(c, NAMESPACES, '', group.namespaces)):
+        yield from objects_matching(c, PODS, namespace, group.pods)
         if namespace == NAMESPACE:
             yield from built_in(c.config.cluster_dns, aliased=c.config.beside_upstream)
 
@@ -132,7 +132,7 @@ def _shares_network(pod: Obj | None) -> bool:
 
 
 def _on_sharing_pod(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    return selecting(c, NETWORKPOLICIES, selector_of, *filter(_shares_network, (old, new)))
+    return keys_selecting(c, NETWORKPOLICIES, selector_of, *filter(_shares_network, (old, new)))
 
 
 @controller('networkpolicy', primary=NETWORKPOLICIES, watches=[Watching(PODS, _on_sharing_pod)])
@@ -140,7 +140,7 @@ async def report(c: Ctx, key: str) -> Result | None:
     policy = c.get(NETWORKPOLICIES, key)
     if policy is None:
         return None
-    pods = selected(c, PODS, namespace_of(policy), selector_of(policy))
+    pods = objects_matching(c, PODS, namespace_of(policy), selector_of(policy))
     c.pace(key, len(pods))
     names = sorted(map(name_of, filter(_shares_network, pods)))
     more = f' and {len(names) - PODS_NAMED} more' if len(names) > PODS_NAMED else ''

@@ -6,7 +6,7 @@ from typing import NoReturn
 
 import structlog
 
-from kclient.confirm import outdated, read
+from kclient.confirm import outdated_error, read
 from kclient.errors import ApiError, Conflict, NotFound
 from kcontrol.controller import Ctx, loop
 from kcontrol.controllers.podgc.plan import Doomed, is_out_of_service, node_of, plan
@@ -88,7 +88,7 @@ async def _confirm_node(c: Ctx, name: str) -> None:
     """
     node = await read(c.client, NODES, name)
     if node is not None and not is_out_of_service(node):
-        raise outdated(NODES, node)
+        raise outdated_error(NODES, node)
 
 
 def _failed(c: Ctx, doomed: Doomed) -> Obj:

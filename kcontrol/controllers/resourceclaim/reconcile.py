@@ -13,14 +13,14 @@ from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.resourceclaim.plan import from_template, is_done, made_for
 from kcore.features import ungated
 from kcore.meta.devices import (
-    FINALIZER,
+    CLAIM_FINALIZER,
     RESOURCECLAIMS,
     RESOURCECLAIMTEMPLATES,
     claim_name,
     claim_names,
     is_made_for,
     is_reserved_for,
-    reservation,
+    reserved_for_entry,
     uses_claims,
 )
 from kcore.meta.gvk import PODS
@@ -93,7 +93,9 @@ async def provide(c: Ctx, key: str) -> Result | None:
     if spec_of(pod).get('nodeName'):  # a pod that was created with its node has passed no scheduler
         for claim in {name_of(one): one for entry in entries if (one := _claim(c, pod, entry))}.values():
             if 'allocation' in status_of(claim) and not is_reserved_for(claim, pod):
-                patch = {'status': {'reservedFor': [*(status_of(claim).get('reservedFor') or ()), reservation(pod)]}}
+                patch = {
+                    'status': {'reservedFor': [*(status_of(claim).get('reservedFor') or ()), reserved_for_entry(pod)]}
+                }
                 await c.patch(RESOURCECLAIMS, claim, patch, subresource='status', owner=key)
     return None
 
@@ -143,7 +145,7 @@ async def release(c: Ctx, key: str) -> Result | None:
     status = status_of(claim)
     consumers = status.get('reservedFor') or []
     kept = [one for one in consumers if await _may_use(c, namespace_of(claim), one)]
-    protected = FINALIZER in finalizers_of(claim)
+    protected = CLAIM_FINALIZER in finalizers_of(claim)
     frees = not kept and protected and (bool(consumers) or deleting(claim))
     if kept != consumers or (frees and 'allocation' in status):
         patch = {'reservedFor': kept or None} | ({'allocation': None} if frees else {})
@@ -170,7 +172,7 @@ def _unprotected(claim: Obj) -> Obj | None:
     """The patch that removes the finalizer, unless the scheduler has allocated the claim again."""
     if 'allocation' in status_of(claim):
         return None
-    return {'metadata': {'finalizers': finalizers_without(claim, FINALIZER)}}
+    return {'metadata': {'finalizers': finalizers_without(claim, CLAIM_FINALIZER)}}
 
 
 def _has_outlived_its_pod(c: Ctx, claim: Obj) -> bool:

@@ -12,11 +12,11 @@ from kcontrol.controller import NAMESPACE_INDEX, PACED_FROM, Ctx, Result, Watchi
 from kcontrol.controllers.resourcequota.counts import Count
 from kcontrol.controllers.resourcequota.plan import all_stored, resource_of
 from kcontrol.kinds import RESOURCEQUOTAS
-from kcore.contracts.pace import KUBERNETES, NEW_KIND
+from kcore.contracts.pace import KUBERNETES_PACE, NEW_KIND
 from kcore.meta.devices import DEVICECLASSES
 from kcore.meta.gvk import CRDS, PODS
 from kcore.meta.objects import Obj, annotations_of, is_pod_finished, key_of, namespace_of, spec_of
-from kcore.meta.quota import DEVICE_CLAIMS, PENDING, ExtendedDevices, limits_extended
+from kcore.meta.quota import DEVICE_CLAIMS, PENDING_ANNOTATION, ExtendedDevices, limits_extended
 from kcore.meta.times import parse_time
 from kcore.pacing import run_in_slices
 
@@ -90,8 +90,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     # The pass costs the same for any number of objects. The shortest interval merges the writes of a busy namespace.
     c.pace(key, min(len(count.usage), PACED_FROM))
     status = {'hard': dict(hard), 'used': count.usage.used()}
-    if PENDING in annotations_of(quota) and all_stored(quota, count.find):
-        quota = await c.patch(RESOURCEQUOTAS, quota, {'metadata': {'annotations': {PENDING: None}}})
+    if PENDING_ANNOTATION in annotations_of(quota) and all_stored(quota, count.find):
+        quota = await c.patch(RESOURCEQUOTAS, quota, {'metadata': {'annotations': {PENDING_ANNOTATION: None}}})
     await c.patch_status(RESOURCEQUOTAS, quota, status)
     return Result(RECOUNT_S)
 
@@ -120,7 +120,7 @@ async def _informer(c: Ctx, name: str) -> Informer | None:
         del watched[gone]
     served = (await discover(c.client)).with_verbs(*VERBS)
     found = next((r for r in served if r.qualified == name and (r.namespaced or name in WEIGHED)), None)
-    if found is None or (c.config.pace == KUBERNETES and await _is_new_kind(c, name)):
+    if found is None or (c.config.pace == KUBERNETES_PACE and await _is_new_kind(c, name)):
         return None
     informer = c.informers.get(found, indexers={NAMESPACE_INDEX: by_namespace}, metadata_only=name not in WEIGHED)
     await informer.synced()

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from copy import deepcopy
 
 from kcontrol.controller import Ctx, Result, Watching, controller, own_key
-from kcontrol.paging import objects
+from kcontrol.paging import list_in_pages
 from kcore.contracts.serviceranges import networks_of, why_unusable
 from kcore.ip import ip_address
 from kcore.meta.addresses import cluster_ips
@@ -58,8 +58,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         if left_s > 0:
             return Result(left_s)
         if FINALIZER in held:
-            ranges = [one async for one in objects(c.client, SERVICECIDRS)]
-            if _is_needed(c, found, ranges, [one async for one in objects(c.client, SERVICES)]):
+            ranges = [one async for one in list_in_pages(c.client, SERVICECIDRS)]
+            if _is_needed(c, found, ranges, [one async for one in list_in_pages(c.client, SERVICES)]):
                 return Result(GRACE_S)  # the caches are behind
             await c.patch(
                 SERVICECIDRS, found, {'metadata': {'finalizers': [f for f in held if f != FINALIZER] or None}}

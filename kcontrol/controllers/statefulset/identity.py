@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from kcontrol.controllers.replicaset.plan import pod_from_template
 from kcontrol.kinds import STATEFULSETS
-from kcontrol.revisions import HASH_LABEL, restored
+from kcontrol.revisions import HASH_LABEL, with_template_of
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, controller_of, labels_of, name_of, namespace_of, owner_ref, uid_of
 
@@ -49,7 +49,7 @@ def identity_labels(owner: Obj, ordinal: int) -> dict[str, str]:
 
 def pod_for(owner: Obj, revision: Obj, ordinal: int) -> Obj:
     """The pod of an ordinal, from the template that `revision` holds."""
-    template = restored(owner, revision)['spec']['template']
+    template = with_template_of(owner, revision)['spec']['template']
     pod = pod_from_template(owner, owner_ref(owner, STATEFULSETS), template)
     meta = pod['metadata']
     name = f'{name_of(owner)}-{ordinal}'

@@ -14,7 +14,7 @@ from datetime import datetime
 
 from kcontrol.controllers.replicaset.plan import available_in_s, next_available_s
 from kcontrol.controllers.statefulset.identity import ordinal_of, revision_of, start_of, wanted
-from kcontrol.numbers import resolve
+from kcontrol.numbers import resolve_percentage
 from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj, deleting, get_path, is_pod_finished, is_pod_ready, status_of
@@ -174,7 +174,9 @@ def _update_several(view: StatefulSetView) -> list[Obj]:
     ordinals = wanted(view.owner)
     first = first_updated(view.owner)
     most = get_path(view.owner, 'spec.updateStrategy.rollingUpdate.maxUnavailable')
-    spare = max(1, resolve(most, len(ordinals), up=False)) - sum(not view.available(view.pods[o]) for o in ordinals)
+    spare = max(1, resolve_percentage(most, len(ordinals), up=False)) - sum(
+        not view.available(view.pods[o]) for o in ordinals
+    )
     updated = (view.pods[o] for o in reversed(ordinals) if o >= first)
     old = [pod for pod in updated if revision_of(pod) != view.update and not deleting(pod)]
     serving = [pod for pod in old if view.available(pod)]

@@ -37,7 +37,7 @@ from kcontrol.controllers.statefulset.plan import (
 )
 from kcontrol.history import forget_old, sync_revisions
 from kcontrol.kinds import CONTROLLERREVISIONS, STATEFULSETS
-from kcontrol.pods import PodWritesFailed, Words, create_pods, delete_pods
+from kcontrol.pods import PodEventMessages, PodWritesFailed, create_pods, delete_pods
 from kcore.features import ungated
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PODS
 from kcore.meta.objects import Obj, deleting, get_path, key_of, labels_of, name_of, namespace_of, status_of
@@ -113,12 +113,12 @@ def _verb(c: Ctx, verb: str) -> str:
     return verb.capitalize() if c.gates.is_enabled(ungated.STATEFULSET_EVENTS_CAPITALISED) else verb
 
 
-def _words(c: Ctx, owner: Obj) -> Words:
+def _words(c: Ctx, owner: Obj) -> PodEventMessages:
     create = _verb(c, 'create')
     delete = _verb(c, 'delete')
     done = f'in StatefulSet {name_of(owner)} successful'
     wrong = f'in StatefulSet {name_of(owner)} failed error: {{error}}'
-    return Words(
+    return PodEventMessages(
         f'{create} Pod {{name}} {done}',
         f'{create} Pod {{name}} {wrong}',
         f'{delete} Pod {{name}} {done}',

@@ -24,7 +24,7 @@ from kcontrol.controllers.storagemigration.plan import (
     whose_turn,
     with_condition,
 )
-from kcontrol.paging import pages
+from kcontrol.paging import list_pages
 from kcore.meta.gvk import CRDS, STORAGEVERSIONMIGRATIONS, Resource
 from kcore.meta.objects import Obj, condition_is, name_of, namespace_of, status_of, uid_of
 from kcore.meta.times import parse_time
@@ -122,7 +122,7 @@ async def _list(c: Ctx, migration: Obj) -> Result:
             return Result(LOOK_S)
         raise Impossible('resource does not exist in discovery')
     names = []
-    async for page in pages(c.client, resource, metadata_only=True):
+    async for page in list_pages(c.client, resource, metadata_only=True):
         names += [(name_of(obj), namespace_of(obj)) for obj in page.items]
     status = {'resourceVersion': page.resource_version, **status_of(migration)}
     await c.patch_status(STORAGEVERSIONMIGRATIONS, migration, status)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kclient.confirm import confirm
+from kclient.confirm import confirm_version
 from kclient.errors import NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.nodelifecycle.reconcile import by_node
@@ -81,7 +81,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     if wait > 0:
         planned.add(key)
         return Result(wait)
-    await confirm(c.client, NODES, node)
+    await confirm_version(c.client, NODES, node)
     conditions = with_disruption(pod, c.now(), 'True', reason='DeletionByTaintManager', message=MESSAGE)
     try:
         marked = await c.patch(PODS, pod, {'status': {'conditions': conditions}}, subresource='status')

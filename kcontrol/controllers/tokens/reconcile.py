@@ -14,7 +14,7 @@ from collections.abc import Iterable
 from kclient.confirm import read
 from kclient.errors import NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller
-from kcore.contracts.tokensecrets import ACCOUNT, ACCOUNT_UID, TYPE
+from kcore.contracts.tokensecrets import ACCOUNT_ANNOTATION, ACCOUNT_UID, TOKEN_SECRET_TYPE
 from kcore.meta.gvk import SECRETS, SERVICEACCOUNTS
 from kcore.meta.objects import Obj, annotations_of, deleting, key_of, name_of, namespace_of, uid_of
 
@@ -30,20 +30,20 @@ def secrets_of(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def _by_account(secret: Obj) -> Iterable[str]:
-    return (f'{namespace_of(secret)}/{annotations_of(secret).get(ACCOUNT, "")}',)
+    return (f'{namespace_of(secret)}/{annotations_of(secret).get(ACCOUNT_ANNOTATION, "")}',)
 
 
 @controller(
     'serviceaccount-token',
     primary=SECRETS,
     watches=[Watching(SERVICEACCOUNTS, secrets_of)],
-    only={SECRETS: f'type={TYPE}'},
+    only={SECRETS: f'type={TOKEN_SECRET_TYPE}'},
 )
 async def reconcile(c: Ctx, key: str) -> Result | None:
     secret = c.get(SECRETS, key)
     if secret is None or deleting(secret):
         return None
-    name = annotations_of(secret).get(ACCOUNT, '')
+    name = annotations_of(secret).get(ACCOUNT_ANNOTATION, '')
     namespace = namespace_of(secret)
     account = await read(c.client, SERVICEACCOUNTS, name, namespace)
     known = annotations_of(secret).get(ACCOUNT_UID)

@@ -13,19 +13,19 @@ from dataclasses import dataclass, replace
 from typing import Literal
 
 from kcontrol.volumes import (
-    ATTRIBUTES,
-    BY_CONTROLLER,
+    ATTRIBUTES_CLASS_FIELD,
+    BIND_COMPLETED,
+    BOUND_BY_CONTROLLER,
     CLASS_ANNOTATION,
-    COMPLETED,
     CURRENT_ATTRIBUTES,
-    DELAYED,
     SELECTED_NODE,
-    admits,
+    WAIT_FOR_FIRST_CONSUMER,
     class_of,
-    matches,
-    mismatch,
+    fitting_volumes,
+    is_reachable_from,
     refers_to,
     reserved_for,
+    why_unfit,
 )
 from kcore.contracts.localvolumes import directory_of, store_of
 from kcore.meta import quantity
@@ -82,17 +82,17 @@ def plan_claim(
     if deleting(claim) and not get_path(claim, 'spec.volumeName'):
         return ClaimPlan()
     name = str(get_path(claim, 'spec.volumeName') or '')
-    if annotations_of(claim).get(COMPLETED):
+    if annotations_of(claim).get(BIND_COMPLETED):
         return _bound(claim, volumes.get(name))
     if not name:
-        if storage is not None and storage.get('volumeBindingMode') == DELAYED:
+        if storage is not None and storage.get('volumeBindingMode') == WAIT_FOR_FIRST_CONSUMER:
             return _awaiting(claim, volumes, storage, waiting, node)
         return _unbound(claim, reserved_for(claim, volumes.values()) or _best(claim, volumes.values()), storage)
     volume = volumes.get(name)
     if volume is None:
         return ClaimPlan('Pending')
     if get_path(volume, 'spec.claimRef') is None:
-        why = mismatch(volume, claim)
+        why = why_unfit(volume, claim)
         if not why:
             return ClaimPlan('Bound', volume)
         text = f'Cannot bind to requested volume "{name}": {why}'
@@ -126,7 +126,7 @@ def _awaiting(
     found = reserved_for(claim, volumes.values())
     chosen = annotations_of(claim).get(SELECTED_NODE)
     if found is None and node is not None and not chosen:
-        found = _best(claim, (v for v in volumes.values() if admits(v, name_of(node), labels_of(node))))
+        found = _best(claim, (v for v in volumes.values() if is_reachable_from(v, name_of(node), labels_of(node))))
     if found is None and node is None and not chosen:
         return ClaimPlan('Pending', note=_awaited(waiting))
     step = _unbound(claim, found, storage)
@@ -134,7 +134,7 @@ def _awaiting(
 
 
 def _best(claim: Obj, volumes: Iterable[Obj]) -> Obj | None:
-    return next(iter(matches(claim, volumes)), None)
+    return next(iter(fitting_volumes(claim, volumes)), None)
 
 
 def _unbound(claim: Obj, found: Obj | None, storage: Obj | None) -> ClaimPlan:
@@ -187,7 +187,7 @@ def plan_volume(volume: Obj, claim: Obj | None) -> VolumePlan:
         return VolumePlan('Bound')
     if annotations_of(volume).get(PROVISIONED_BY) and _policy(volume) == 'Delete':
         return _released(volume)  # provisioned for this claim, which does not need it
-    if annotations_of(volume).get(BY_CONTROLLER):
+    if annotations_of(volume).get(BOUND_BY_CONTROLLER):
         return VolumePlan('Available', unbind=True)
     return VolumePlan('Available', claim_ref={k: v for k, v in ref.items() if k not in ('uid', 'resourceVersion')})
 
@@ -227,8 +227,8 @@ def claim_status(claim: Obj, volume: Obj | None, phase: Phase) -> Obj:
         }
     capacity = old['capacity'] if old.get('phase') == 'Bound' and old.get('capacity') else volume['spec']['capacity']
     status = {**old, 'phase': 'Bound', 'accessModes': volume['spec'].get('accessModes') or [], 'capacity': capacity}
-    if old.get('phase') != 'Bound' and volume['spec'].get(ATTRIBUTES):
-        status[CURRENT_ATTRIBUTES] = volume['spec'][ATTRIBUTES]
+    if old.get('phase') != 'Bound' and volume['spec'].get(ATTRIBUTES_CLASS_FIELD):
+        status[CURRENT_ATTRIBUTES] = volume['spec'][ATTRIBUTES_CLASS_FIELD]
     return status
 
 

@@ -4,27 +4,27 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kclient.confirm import confirm, read
+from kclient.confirm import confirm_version, read
 from kclient.errors import ApiError
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.volumebinder import plan as p
-from kcontrol.derived import derived
+from kcontrol.derived import derived_index
 from kcontrol.figures import LATE_CLASS_ERRORS, LATE_CLASSES
 from kcontrol.freevolumes import FreeVolumes
 from kcontrol.kinds import STORAGECLASSES
 from kcontrol.volumes import (
-    BY_CONTROLLER,
-    COMPLETED,
-    DELAYED,
+    BIND_COMPLETED,
+    BOUND_BY_CONTROLLER,
     SELECTED_NODE,
+    WAIT_FOR_FIRST_CONSUMER,
     by_reservation,
     by_used_claim,
     class_of,
-    reservation,
+    reservation_patch,
 )
 from kcore.contracts.gaps import Gap
 from kcore.contracts.localvolumes import DRIVER, claim_key
-from kcore.contracts.pace import KUBERNETES, PENDING_CLAIM
+from kcore.contracts.pace import KUBERNETES_PACE, PENDING_CLAIM
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from kcore.meta.objects import (
     Obj,
@@ -49,7 +49,7 @@ def claims_for_volume(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]
     key = claim_key(volume)
     if key:
         yield key
-    elif c.config.pace != KUBERNETES:
+    elif c.config.pace != KUBERNETES_PACE:
         yield from map(key_of, c.indexed(PERSISTENTVOLUMECLAIMS, _unbound, ''))
 
 
@@ -107,7 +107,7 @@ async def bind_claims(c: Ctx, key: str) -> Result | None:
         return None
     if step.phase == 'Lost' != get_path(claim, 'status.phase'):
         for volume in volumes.values():  # the cache may lack the uid that an interrupted pass gave its claimRef
-            await confirm(c.client, PERSISTENTVOLUMES, volume)
+            await confirm_version(c.client, PERSISTENTVOLUMES, volume)
     if step.bind is not None and _returns_to_another(c, step.bind, claim):
         return Result(1.0)
     if step.bind is None and step.phase == 'Pending' and not get_path(claim, 'spec.volumeName'):
@@ -135,21 +135,21 @@ async def bind_claims(c: Ctx, key: str) -> Result | None:
 
 def _resync_s(c: Ctx) -> float:
     """The time until a waiting claim is looked at again. Upstream has one timer for all claims."""
-    if c.config.pace == KUBERNETES:
+    if c.config.pace == KUBERNETES_PACE:
         return PENDING_CLAIM.until_tick(c.env.clock.monotonic())
     return PENDING_CLAIM.seconds
 
 
 def _returns_to_another(c: Ctx, volume: Obj, claim: Obj) -> bool:
     """Whether a volume only looks free: it has lost its `claimRef`, which the pass of its bound claim will restore."""
-    if claim_key(volume) or annotations_of(claim).get(COMPLETED):
+    if claim_key(volume) or annotations_of(claim).get(BIND_COMPLETED):
         return False
     naming = c.indexed(PERSISTENTVOLUMECLAIMS, _by_volume, name_of(volume))
-    return any(annotations_of(other).get(COMPLETED) for other in naming)
+    return any(annotations_of(other).get(BIND_COMPLETED) for other in naming)
 
 
 def _bypasses_scheduler(claim: Obj, storage: Obj | None, volume: Obj) -> bool:
-    delayed = storage is not None and storage.get('volumeBindingMode') == DELAYED
+    delayed = storage is not None and storage.get('volumeBindingMode') == WAIT_FOR_FIRST_CONSUMER
     return delayed and not get_path(claim, 'spec.volumeName') and not get_path(volume, 'spec.claimRef')
 
 
@@ -161,7 +161,7 @@ def _candidates(c: Ctx, claim: Obj, node: Obj | None) -> list[Obj | None]:
     name = get_path(claim, 'spec.volumeName')
     if name:
         return [c.get(PERSISTENTVOLUMES, name)]
-    free = derived(c, PERSISTENTVOLUMES, FreeVolumes).search(claim)
+    free = derived_index(c, PERSISTENTVOLUMES, FreeVolumes).search(claim)
     nearby = free.best(name_of(node), labels_of(node)) if node is not None else None
     return [*c.indexed(PERSISTENTVOLUMES, by_reservation, key_of(claim)), free.best(), nearby]
 
@@ -192,17 +192,17 @@ async def _bind(c: Ctx, claim: Obj, volume: Obj) -> Obj:
 
     Raises Conflict if either has changed.
     """
-    change = reservation(volume, claim)
+    change = reservation_patch(volume, claim)
     if change is not None:
         volume = await c.patch(PERSISTENTVOLUMES, volume, change)
     await c.patch_status(PERSISTENTVOLUMES, volume, {**status_of(volume), 'phase': 'Bound'})
     notes = annotations_of(claim)
-    if get_path(claim, 'spec.volumeName') == name_of(volume) and notes.get(COMPLETED):
+    if get_path(claim, 'spec.volumeName') == name_of(volume) and notes.get(BIND_COMPLETED):
         return claim
-    change = {'metadata': {'annotations': {COMPLETED: 'yes'}}}
+    change = {'metadata': {'annotations': {BIND_COMPLETED: 'yes'}}}
     if not get_path(claim, 'spec.volumeName'):
         change['spec'] = {'volumeName': name_of(volume)}
-        change['metadata']['annotations'][BY_CONTROLLER] = 'yes'
+        change['metadata']['annotations'][BOUND_BY_CONTROLLER] = 'yes'
     return await c.patch(PERSISTENTVOLUMECLAIMS, claim, change)
 
 
@@ -226,7 +226,7 @@ async def keep_volumes(c: Ctx, key: str) -> Result | None:
         gone = dict.fromkeys((get_path(volume, 'spec.claimRef') or {}).keys() - step.claim_ref.keys())
         volume = await c.patch(PERSISTENTVOLUMES, volume, {'spec': {'claimRef': gone}})
     if step.unbind:
-        change = {'spec': {'claimRef': None}, 'metadata': {'annotations': {BY_CONTROLLER: None}}}
+        change = {'spec': {'claimRef': None}, 'metadata': {'annotations': {BOUND_BY_CONTROLLER: None}}}
         volume = await c.patch(PERSISTENTVOLUMES, volume, change)
     status = {k: v for k, v in status_of(volume).items() if k not in ('message', 'reason')}
     status |= {'phase': step.phase} | ({'message': step.note[2]} if step.note is not None else {})

@@ -13,7 +13,7 @@ from kclient.errors import NotFound
 from kclient.retry import change
 from kcontrol.adoption import finalizers_without
 from kcontrol.controller import Ctx, Result, Watching, controller
-from kcontrol.paging import objects
+from kcontrol.paging import list_in_pages
 from kcontrol.volumes import by_used_claim, claims_of
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, VOLUMEATTRIBUTESCLASSES, Resource
 from kcore.meta.objects import (
@@ -110,7 +110,7 @@ async def _in_use_now(c: Ctx, claim: Obj) -> bool:
     unused = _unused(c)
     if unused.get(key_of(claim)) != uid_of(claim):
         free = {key_of(x): x for x in c.indexed(PERSISTENTVOLUMECLAIMS, _by_release, namespace_of(claim))}
-        async for pod in objects(c.client, PODS, namespace_of(claim)):
+        async for pod in list_in_pages(c.client, PODS, namespace_of(claim)):
             for key in by_used_claim(pod):
                 if key in free and in_use(free[key], [pod]):
                     del free[key]
@@ -157,7 +157,7 @@ async def _is_class_used(c: Ctx, name: str) -> bool:
     users = PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
     if any(c.indexed(r, attributes_classes, name) for r in users):
         return True
-    return any([name in attributes_classes(obj) for r in users async for obj in objects(c.client, r)])
+    return any([name in attributes_classes(obj) for r in users async for obj in list_in_pages(c.client, r)])
 
 
 async def _keep(c: Ctx, resource: Resource, obj: Obj, finalizer: str, *, used: bool) -> None:

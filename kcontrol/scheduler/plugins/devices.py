@@ -17,7 +17,7 @@ from operator import or_
 
 from kcontrol.scheduler.cache import Cache
 from kcontrol.scheduler.devices import LOOKS_MAX, DeviceNeeds, Outcome
-from kcontrol.scheduler.framework import MAX_SCORE, Filter, Happening, Hint, Plugin, Rejection, Scores, always
+from kcontrol.scheduler.framework import MAX_SCORE, ClusterEvent, Filter, Hint, Plugin, Rejection, Scores, always
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.nodeset import NodeSet, regroup
 from kcontrol.scheduler.plugins.nodeaffinity import admitted
@@ -96,7 +96,7 @@ def out_of_reach(claim: Obj, cache: Cache) -> NodeSet:
     return table.all ^ admitted(parse_node_rules(None, {REQUIRED: selector}), table)
 
 
-def waits_for(pod: PodInfo, cache: Cache) -> Mapping[Happening, Hint] | None:
+def waits_for(pod: PodInfo, cache: Cache) -> Mapping[ClusterEvent, Hint] | None:
     """The queueing hints for a pod whose claims are not ready for an attempt; None if it can be tried.
 
     A change of the pod itself always wakes it.
@@ -105,11 +105,11 @@ def waits_for(pod: PodInfo, cache: Cache) -> Mapping[Happening, Hint] | None:
     entries = spec_of(pod.obj).get('resourceClaims') or ()
     if devices.load is not None and (entries or cache.gates.is_enabled('DRAExtendedResource')):
         devices.load()
-        return {Happening.DEVICE_CLASS: always}
+        return {ClusterEvent.DEVICE_CLASS: always}
     if devices.claims_of(pod) is not None:
         return None
     is_named = all(claim_name(pod.obj, entry) is not None for entry in entries)
-    return {Happening.DEVICE_CLAIM: _is_own_claim} if is_named else {}
+    return {ClusterEvent.DEVICE_CLAIM: _is_own_claim} if is_named else {}
 
 
 def _is_own_claim(pod: PodInfo, claim: Obj, _cache: Cache) -> bool:
@@ -118,11 +118,11 @@ def _is_own_claim(pod: PodInfo, claim: Obj, _cache: Cache) -> bool:
     )
 
 
-_HINTS: dict[Happening, Hint] = {
-    Happening.NODE_ADD: always,
-    Happening.NODE_LABELS: always,
-    Happening.NODE_ALLOCATABLE: always,
-    Happening.DEVICES: always,
-    Happening.DEVICE_CLASS: always,
-    Happening.DEVICE_CLAIM: _is_own_claim,
+_HINTS: dict[ClusterEvent, Hint] = {
+    ClusterEvent.NODE_ADD: always,
+    ClusterEvent.NODE_LABELS: always,
+    ClusterEvent.NODE_ALLOCATABLE: always,
+    ClusterEvent.DEVICES: always,
+    ClusterEvent.DEVICE_CLASS: always,
+    ClusterEvent.DEVICE_CLAIM: _is_own_claim,
 }

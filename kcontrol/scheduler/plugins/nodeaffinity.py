@@ -6,7 +6,7 @@ from functools import reduce
 from operator import add, or_
 
 from kcontrol.scheduler.cache import Cache
-from kcontrol.scheduler.framework import MAX_SCORE, Filter, Happening, Plugin, Rejection, Scores
+from kcontrol.scheduler.framework import MAX_SCORE, ClusterEvent, Filter, Plugin, Rejection, Scores
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.nodeset import NodeSet, refine, regroup, without
 from kcontrol.scheduler.podinfo import PodInfo
@@ -44,7 +44,11 @@ def plugin(added: NodeRules = ANY_NODE) -> Plugin:
         return pod.node_rules.admit(node.name, node.labels) and added.admit(node.name, node.labels)
 
     return Plugin(
-        'NodeAffinity', check, prefer, weight=2, hints={Happening.NODE_ADD: matches, Happening.NODE_LABELS: matches}
+        'NodeAffinity',
+        check,
+        prefer,
+        weight=2,
+        hints={ClusterEvent.NODE_ADD: matches, ClusterEvent.NODE_LABELS: matches},
     )
 
 

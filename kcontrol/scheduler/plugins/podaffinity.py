@@ -12,7 +12,7 @@ from functools import partial
 from operator import add
 
 from kcontrol.scheduler.cache import Cache
-from kcontrol.scheduler.framework import MAX_SCORE, Filter, Happening, Hint, Plugin, Rejection, Scores, always
+from kcontrol.scheduler.framework import MAX_SCORE, ClusterEvent, Filter, Hint, Plugin, Rejection, Scores, always
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.nodeset import NodeSet, refine, regroup
 from kcontrol.scheduler.podinfo import PodInfo
@@ -156,13 +156,13 @@ def _was_in_the_way(pod: PodInfo, other: PodInfo, cache: Cache) -> bool:
     return bool(_repelling(pod, other, cache) or _repelling(other, pod, cache)) or _meets_affinity(pod, other, cache)
 
 
-_HINTS: dict[Happening, Hint] = {
-    Happening.POD_ADD: _meets_affinity,
-    Happening.POD_DELETE: _was_in_the_way,
-    Happening.NODE_ADD: always,
-    Happening.NODE_LABELS: always,
-    Happening.NODE_DELETE: lambda pod, node, cache: any(_was_in_the_way(pod, p, cache) for p in node.pods.values()),
-    Happening.NAMESPACE: lambda pod, name, _: (
+_HINTS: dict[ClusterEvent, Hint] = {
+    ClusterEvent.POD_ADD: _meets_affinity,
+    ClusterEvent.POD_DELETE: _was_in_the_way,
+    ClusterEvent.NODE_ADD: always,
+    ClusterEvent.NODE_LABELS: always,
+    ClusterEvent.NODE_DELETE: lambda pod, node, cache: any(_was_in_the_way(pod, p, cache) for p in node.pods.values()),
+    ClusterEvent.NAMESPACE: lambda pod, name, _: (
         name == pod.namespace or any(t.selector.namespace_selector for t in pod.terms)
     ),
 }

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from kcontrol.scheduler.cache import Cache
-from kcontrol.scheduler.framework import Filter, Happening, Plugin, Rejection, always
+from kcontrol.scheduler.framework import ClusterEvent, Filter, Plugin, Rejection, always
 from kcontrol.scheduler.podinfo import HostPort, PodInfo
 
 REJECTED = Rejection(("node(s) didn't have free ports for the requested pod ports",))
@@ -44,4 +44,4 @@ def _freed_a_port(pod: PodInfo, other: PodInfo, _cache: Cache) -> bool:
     return bool(other.ports) and _collides(_by_number(pod.ports), other.ports)
 
 
-PLUGIN = Plugin('NodePorts', check_ports, hints={Happening.NODE_ADD: always, Happening.POD_DELETE: _freed_a_port})
+PLUGIN = Plugin('NodePorts', check_ports, hints={ClusterEvent.NODE_ADD: always, ClusterEvent.POD_DELETE: _freed_a_port})

@@ -6,7 +6,7 @@ from collections.abc import Container
 from functools import lru_cache, partial
 
 from kcontrol.scheduler.cache import Cache
-from kcontrol.scheduler.framework import Filter, Happening, Hint, Plugin, Rejection
+from kcontrol.scheduler.framework import ClusterEvent, Filter, Hint, Plugin, Rejection
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.nodeset import refine
 from kcontrol.scheduler.plugins.allocation import LoadScorer, least_allocated
@@ -57,11 +57,11 @@ def plugin(score: LoadScorer | None = None, ignored: frozenset[str] = frozenset(
     def left_room(pod: PodInfo, other: PodInfo, cache: Cache) -> bool:
         return other.node in cache.nodes and has_room(pod, cache.nodes[other.node], cache)
 
-    hints: dict[Happening, Hint] = {
-        Happening.NODE_ADD: has_room,
-        Happening.NODE_ALLOCATABLE: has_room,
-        Happening.POD_DELETE: left_room,
-        Happening.DEVICE_CLASS: lambda pod, _subject, _cache: pod.wants_devices,
+    hints: dict[ClusterEvent, Hint] = {
+        ClusterEvent.NODE_ADD: has_room,
+        ClusterEvent.NODE_ALLOCATABLE: has_room,
+        ClusterEvent.POD_DELETE: left_room,
+        ClusterEvent.DEVICE_CLASS: lambda pod, _subject, _cache: pod.wants_devices,
     }
     return Plugin('NodeResourcesFit', check_room, score_loads=score or least_allocated(), hints=hints)
 

@@ -12,8 +12,8 @@ from collections.abc import Iterable, Sequence
 from operator import add
 
 from kcontrol.scheduler.cache import Cache
-from kcontrol.scheduler.framework import MAX_SCORE, Filter, Happening, Hint, Plugin, Rejection, Scores, always
-from kcontrol.scheduler.nodeinfo import HOSTNAME, ZONE, NodeInfo
+from kcontrol.scheduler.framework import MAX_SCORE, ClusterEvent, Filter, Hint, Plugin, Rejection, Scores, always
+from kcontrol.scheduler.nodeinfo import HOSTNAME_LABEL, ZONE, NodeInfo
 from kcontrol.scheduler.nodeset import NodeSet, refine, regroup, without
 from kcontrol.scheduler.plugins.nodeaffinity import admitted
 from kcontrol.scheduler.plugins.taints import untolerated
@@ -27,7 +27,7 @@ from kcontrol.scheduler.terms import (
 )
 
 SYSTEM_DEFAULTS = tuple(
-    Spread(pod_selector(None, ()), key, skew, hard=False) for key, skew in ((HOSTNAME, 3), (ZONE, 5))
+    Spread(pod_selector(None, ()), key, skew, hard=False) for key, skew in ((HOSTNAME_LABEL, 3), (ZONE, 5))
 )
 UNEVEN = Rejection(("node(s) didn't match pod topology spread constraints",))
 NO_LABEL = Rejection(("node(s) didn't match pod topology spread constraints (missing required label)",), helpless=True)
@@ -64,14 +64,14 @@ def plugin(defaults: Sequence[Spread] = SYSTEM_DEFAULTS) -> Plugin:
     def has_labels(pod: PodInfo, node: NodeInfo, cache: Cache) -> bool:
         return all(rule.topology_key in node.labels for rule in rules(pod, cache, hard=True))
 
-    hints: dict[Happening, Hint] = {
-        Happening.POD_ADD: is_counted,
-        Happening.POD_DELETE: is_counted,
-        Happening.NODE_ADD: has_labels,
-        Happening.NODE_DELETE: has_labels,
-        Happening.NODE_LABELS: always,
-        Happening.NODE_TAINTS: lambda pod, _node, _cache: any(rule.honor_taints for rule in pod.spread or defaults),
-        Happening.WORKLOAD: lambda pod, namespace, _cache: not pod.spread and namespace == pod.namespace,
+    hints: dict[ClusterEvent, Hint] = {
+        ClusterEvent.POD_ADD: is_counted,
+        ClusterEvent.POD_DELETE: is_counted,
+        ClusterEvent.NODE_ADD: has_labels,
+        ClusterEvent.NODE_DELETE: has_labels,
+        ClusterEvent.NODE_LABELS: always,
+        ClusterEvent.NODE_TAINTS: lambda pod, _node, _cache: any(rule.honor_taints for rule in pod.spread or defaults),
+        ClusterEvent.WORKLOAD: lambda pod, namespace, _cache: not pod.spread and namespace == pod.namespace,
     }
     return Plugin('PodTopologySpread', check, prefer, weight=2, hints=hints)
 
@@ -161,7 +161,7 @@ def _scores(rules: Sequence[Spread], pod: PodInfo, cache: Cache, nodes: NodeSet,
         having = nodes & table.labels.having(key)
         if not having:
             continue
-        if key == HOSTNAME:
+        if key == HOSTNAME_LABEL:
             size = nodes.bit_count()
             eligible = table.all
         else:

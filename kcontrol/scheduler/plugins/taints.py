@@ -7,7 +7,7 @@ from functools import partial
 from operator import add
 
 from kcontrol.scheduler.cache import Cache
-from kcontrol.scheduler.framework import MAX_SCORE, Filter, Happening, Plugin, Rejection, Scores
+from kcontrol.scheduler.framework import MAX_SCORE, ClusterEvent, Filter, Plugin, Rejection, Scores
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.nodeset import NodeSet, refine, regroup
 from kcontrol.scheduler.podinfo import PodInfo
@@ -66,5 +66,5 @@ PLUGIN = Plugin(
     check_taints,
     prefer_untainted,
     weight=3,
-    hints={Happening.NODE_ADD: _tolerates, Happening.NODE_TAINTS: _tolerates},
+    hints={ClusterEvent.NODE_ADD: _tolerates, ClusterEvent.NODE_TAINTS: _tolerates},
 )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kcontrol.scheduler.cache import Cache
-from kcontrol.scheduler.framework import Filter, Happening, Plugin, Rejection
+from kcontrol.scheduler.framework import ClusterEvent, Filter, Plugin, Rejection
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.terms import (
@@ -25,5 +25,5 @@ def _is_open(_pod: PodInfo, node: NodeInfo, _cache: Cache) -> bool:
 
 
 PLUGIN = Plugin(
-    'NodeUnschedulable', check_cordon, hints={Happening.NODE_ADD: _is_open, Happening.NODE_TAINTS: _is_open}
+    'NodeUnschedulable', check_cordon, hints={ClusterEvent.NODE_ADD: _is_open, ClusterEvent.NODE_TAINTS: _is_open}
 )

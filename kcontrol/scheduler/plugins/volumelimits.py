@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 
 from kcontrol.scheduler.cache import Cache
-from kcontrol.scheduler.framework import Filter, Happening, Hint, Plugin, Rejection, always
+from kcontrol.scheduler.framework import ClusterEvent, Filter, Hint, Plugin, Rejection, always
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.volumes import Volumes
@@ -74,11 +74,11 @@ def _of_pods(pods: Iterable[PodInfo], known: Volumes) -> Iterator[Handle]:
                 yield storage['provisioner'], f'claim {key_of(claim)}'
 
 
-_HINTS: dict[Happening, Hint] = {
-    Happening.NODE_ADD: always,
-    Happening.STORAGE: always,
-    Happening.CLAIM: always,
-    Happening.POD_ADD: lambda pod, other, _cache: not set(pod.claims).isdisjoint(other.claims),
-    Happening.POD_DELETE: lambda _pod, other, _cache: bool(other.claims),
+_HINTS: dict[ClusterEvent, Hint] = {
+    ClusterEvent.NODE_ADD: always,
+    ClusterEvent.STORAGE: always,
+    ClusterEvent.CLAIM: always,
+    ClusterEvent.POD_ADD: lambda pod, other, _cache: not set(pod.claims).isdisjoint(other.claims),
+    ClusterEvent.POD_DELETE: lambda _pod, other, _cache: bool(other.claims),
 }
 PLUGIN = Plugin('NodeVolumeLimits', check_limits, hints=_HINTS)

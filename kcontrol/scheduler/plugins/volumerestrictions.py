@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kcontrol.scheduler.cache import Cache
-from kcontrol.scheduler.framework import Filter, Happening, Hint, Plugin, Rejection, always
+from kcontrol.scheduler.framework import ClusterEvent, Filter, Hint, Plugin, Rejection, always
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.plugins.volumes import is_own_claim
 from kcontrol.scheduler.podinfo import PodInfo
@@ -81,10 +81,10 @@ def _shared_a_volume(pod: PodInfo, other: PodInfo, _cache: Cache) -> bool:
     return bool(dict(pod.claims).keys() & dict(other.claims) or dict(_disks(pod)).keys() & dict(_disks(other)))
 
 
-_HINTS: dict[Happening, Hint] = {
-    Happening.NODE_ADD: always,
-    Happening.NODE_DELETE: always,
-    Happening.CLAIM: is_own_claim,
-    Happening.POD_DELETE: _shared_a_volume,
+_HINTS: dict[ClusterEvent, Hint] = {
+    ClusterEvent.NODE_ADD: always,
+    ClusterEvent.NODE_DELETE: always,
+    ClusterEvent.CLAIM: is_own_claim,
+    ClusterEvent.POD_DELETE: _shared_a_volume,
 }
 PLUGIN = Plugin('VolumeRestrictions', check_restrictions, hints=_HINTS)

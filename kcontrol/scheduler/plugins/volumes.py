@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kcontrol.scheduler.cache import Cache
-from kcontrol.scheduler.framework import Filter, Happening, Hint, Plugin, Rejection, Scores, always
+from kcontrol.scheduler.framework import ClusterEvent, Filter, Hint, Plugin, Rejection, Scores, always
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.nodeset import NodeSet, members
 from kcontrol.scheduler.plugins.allocation import curve_of
@@ -35,11 +35,11 @@ def is_own_claim(pod: PodInfo, key: str, _cache: Cache) -> bool:
     return any(key == f'{pod.namespace}/{name}' for name, _ in pod.claims)
 
 
-HINTS: dict[Happening, Hint] = {
-    Happening.NODE_ADD: always,
-    Happening.NODE_LABELS: always,
-    Happening.STORAGE: always,
-    Happening.CLAIM: is_own_claim,
+HINTS: dict[ClusterEvent, Hint] = {
+    ClusterEvent.NODE_ADD: always,
+    ClusterEvent.NODE_LABELS: always,
+    ClusterEvent.STORAGE: always,
+    ClusterEvent.CLAIM: is_own_claim,
 }
 
 

@@ -18,7 +18,7 @@ from typing import Any
 from kcore.cel.library import authorizer, conversions, extras, formats, lists, network, operators, strings, times, units
 from kcore.cel.library.table import Table
 from kcore.cel.types import DYN, Type
-from kcore.cel.values import EvalError, NoOverload, Unreadable, type_name
+from kcore.cel.values import EvalError, NoOverload, UnreadableValue, type_name
 
 _SIGNATURE = re.compile(r'(?:(?P<receiver>[\w.|<,>]+)\.)?(?P<name>[^(]+)\((?P<parameters>.*)\) (?P<result>\S+)')
 LIBRARIES: Mapping[str, Table] = {
@@ -97,7 +97,7 @@ FUNCTIONS = _collect()
 def implementation(name: str, *types: type) -> Overload:
     """The function's overload for arguments of the given Python types. Raises EvalError."""
     for given in types:
-        if issubclass(given, Unreadable):
+        if issubclass(given, UnreadableValue):
             raise EvalError(given.error)
     names = [type_name(t) for t in types]
     for overload in FUNCTIONS.get(name, ()):

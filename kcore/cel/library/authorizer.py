@@ -26,10 +26,10 @@ class Decision:
 
 
 @dataclass(frozen=True, slots=True)
-class Check:
+class AuthorizationCheck:
     """An authorization check under construction. The subclasses are its stages."""
 
-    decide: Callable[[Check, str], Decision]
+    decide: Callable[[AuthorizationCheck, str], Decision]
     """Makes the authorization decision for a check and a verb."""
     account: tuple[str, str] | None = None
     """Namespace and name of a service account; None for the requester."""
@@ -43,29 +43,29 @@ class Check:
     label_selector: str = ''
 
 
-class Authorizer(Check):
+class Authorizer(AuthorizationCheck):
     cel_type = _AUTHORIZER
 
 
-class PathCheck(Check):
+class PathCheck(AuthorizationCheck):
     cel_type = _PATH
 
 
-class GroupCheck(Check):
+class GroupCheck(AuthorizationCheck):
     cel_type = _GROUP
 
 
-class ResourceCheck(Check):
+class ResourceCheck(AuthorizationCheck):
     cel_type = _RESOURCE
 
 
-def _path(authorizer: Check, path: str) -> PathCheck:
+def _path(authorizer: AuthorizationCheck, path: str) -> PathCheck:
     if not path.strip():
         raise EvalError('path must not be empty')
     return PathCheck(authorizer.decide, authorizer.account, path=path)
 
 
-def _resource(check: Check, resource: str) -> ResourceCheck:
+def _resource(check: AuthorizationCheck, resource: str) -> ResourceCheck:
     if not resource.strip():
         raise EvalError('resource must not be empty')
     return ResourceCheck(check.decide, check.account, group=check.group, resource=resource)

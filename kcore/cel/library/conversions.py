@@ -56,7 +56,7 @@ _DOUBLE = re.compile(
 )
 
 
-def text(value: Any) -> str:
+def to_string(value: Any) -> str:
     """Implements `string(value)`."""
     match value:
         case bool():
@@ -181,7 +181,7 @@ def _shown(value: Any) -> str:
         case Mapping():
             return f'{{{", ".join(sorted(f"{_literal(k)}:{_literal(v)}" for k, v in value.items()))}}}'
         case _:
-            return text(value)
+            return to_string(value)
 
 
 def _literal(value: Any) -> str:
@@ -194,9 +194,9 @@ def _literal(value: Any) -> str:
         case float():
             return f'{value:.6f}'
         case Timestamp():
-            return f'timestamp("{text(value)}")'
+            return f'timestamp("{to_string(value)}")'
         case Duration():
-            return f'duration("{text(value)}")'
+            return f'duration("{to_string(value)}")'
         case _:
             return _shown(value)
 
@@ -206,7 +206,7 @@ FORMATTING: Table = {
     'strings/quote(string) string': lambda text: f'"{text.translate(_QUOTED)}"',
 }
 STANDARD: Table = {
-    'string(string|bool|int|uint|double|bytes|timestamp|duration) string': text,
+    'string(string|bool|int|uint|double|bytes|timestamp|duration) string': to_string,
     'int(int|uint) int': int64,
     'int(double) int': lambda value: int64(_truncated(value)),
     'int(string) int': lambda value: int64(int(_matching(_INT, value, 'int'))),

@@ -8,7 +8,7 @@ from functools import partial
 
 from kcore.cel.library.network import url
 from kcore.cel.library.table import Table, succeeds
-from kcore.cel.values import NONE, Maybe
+from kcore.cel.values import OPTIONAL_NONE, OptionalValue
 from kcore.meta import names
 from kcore.meta.formats import FORMATS
 
@@ -36,15 +36,15 @@ class Format:
     cel_type = 'kubernetes.NamedFormat'
     name: str
 
-    def validate(self, text: str) -> Maybe:
+    def validate(self, text: str) -> OptionalValue:
         complaints = list(_CHECKS[self.name](text))
-        return Maybe(complaints) if complaints else NONE
+        return OptionalValue(complaints) if complaints else OPTIONAL_NONE
 
 
 FORMATS_BY_NAME: Table = {
     **{f'format/{name}() kubernetes.NamedFormat': partial(Format, name) for name in _CHECKS},
     'format/named(string) optional_type<kubernetes.NamedFormat>': lambda name: (
-        Maybe(Format(name)) if name in _CHECKS else NONE
+        OptionalValue(Format(name)) if name in _CHECKS else OPTIONAL_NONE
     ),
     'kubernetes.NamedFormat.validate(string) optional_type<list<string>>': Format.validate,
 }

@@ -10,7 +10,7 @@ from typing import Any
 from kcore.cel.library.operators import ORDERED
 from kcore.cel.library.table import Table
 from kcore.cel.library.times import Duration
-from kcore.cel.values import EvalError, NoOverload, UInt, equal, identity, int64, type_name, uint64
+from kcore.cel.values import EvalError, NoOverload, UInt, equal, equality_key, int64, type_name, uint64
 
 
 def comparable(items: list[Any]) -> list[Any]:
@@ -49,7 +49,7 @@ def _position(items: list[Any], wanted: Any, order: Iterable[int]) -> int:
 
 
 def _set(items: list[Any]) -> set[Hashable]:
-    return set(map(identity, items))
+    return set(map(equality_key, items))
 
 
 def flatten(items: list[Any], depth: int = 1) -> list[Any]:
@@ -68,7 +68,7 @@ def _slice(items: list[Any], start: int, end: int) -> list[Any]:
 def _distinct(items: list[Any]) -> list[Any]:
     first: dict[Hashable, Any] = {}
     for item in items:
-        first.setdefault(identity(item), item)
+        first.setdefault(equality_key(item), item)
     return list(first.values())
 
 

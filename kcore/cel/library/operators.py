@@ -8,7 +8,18 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from kcore.cel.library.table import Table
-from kcore.cel.values import NONE, EvalError, Maybe, NoOverload, TypeValue, equal, int64, quotient, type_name, uint64
+from kcore.cel.values import (
+    OPTIONAL_NONE,
+    EvalError,
+    NoOverload,
+    OptionalValue,
+    TypeValue,
+    equal,
+    int64,
+    quotient,
+    type_name,
+    uint64,
+)
 
 NUMBER = 'int|uint|double'
 ORDERED = (NUMBER, 'bool', 'string', 'bytes', 'timestamp', 'duration')
@@ -38,14 +49,14 @@ def in_list(item: Any, items: list[Any]) -> bool:
     return item in items and (type(item) is str or any(equal(item, other) for other in items))
 
 
-def _value(maybe: Maybe) -> Any:
+def _value(maybe: OptionalValue) -> Any:
     if not maybe.present:
         raise EvalError('optional.none() dereference')
     return maybe.value
 
 
 def _unwrap(items: list[Any]) -> list[Any]:
-    if not all(isinstance(item, Maybe) for item in items):
+    if not all(isinstance(item, OptionalValue) for item in items):
         raise NoOverload
     return [item.value for item in items if item.present]
 
@@ -81,13 +92,13 @@ STANDARD: Table = {
     '@not_strictly_false(bool) bool': _syntax,
 }
 OPTIONALS: Table = {
-    'optional/of(T) optional_type<T>': Maybe,
-    'optional/ofNonZeroValue(T) optional_type<T>': lambda value: Maybe(value) if value else NONE,
-    'optional/none() optional_type<T>': lambda: NONE,
+    'optional/of(T) optional_type<T>': OptionalValue,
+    'optional/ofNonZeroValue(T) optional_type<T>': lambda value: OptionalValue(value) if value else OPTIONAL_NONE,
+    'optional/none() optional_type<T>': lambda: OPTIONAL_NONE,
     'optional/unwrap(list<optional_type<T>>) list<T>': _unwrap,
     'list<optional_type<T>>.unwrapOpt() list<T>': _unwrap,
-    'list<T>.first() optional_type<T>': lambda items: Maybe(items[0]) if items else NONE,
-    'list<T>.last() optional_type<T>': lambda items: Maybe(items[-1]) if items else NONE,
+    'list<T>.first() optional_type<T>': lambda items: OptionalValue(items[0]) if items else OPTIONAL_NONE,
+    'list<T>.last() optional_type<T>': lambda items: OptionalValue(items[-1]) if items else OPTIONAL_NONE,
     'optional_type<T>.hasValue() bool': lambda maybe: maybe.present,
     'optional_type<T>.value() T': _value,
     'optional_type<T>.or(optional_type<T>) optional_type<T>': _syntax,

@@ -26,7 +26,7 @@ RESOLUTION_S = 1e-9
 """Timers so close to each other are due together."""
 
 
-HOST: ContextVar[str] = ContextVar('HOST', default='')
+CURRENT_HOST: ContextVar[str] = ContextVar('HOST', default='')
 """The simulated host whose code runs; inherited by every task, callback and timer that this code starts."""
 
 
@@ -201,7 +201,7 @@ class SimLoop(asyncio.SelectorEventLoop):
 
 
 def host_of(handle: asyncio.Handle) -> str:
-    return handle._context.get(HOST, '')  # type: ignore[attr-defined,no-any-return]
+    return handle._context.get(CURRENT_HOST, '')  # type: ignore[attr-defined,no-any-return]
 
 
 def is_step(handle: asyncio.Handle) -> bool:

@@ -172,7 +172,7 @@ class Stream:
 
     def __init__(self, output: Output, number: int, length: int | None, *, is_received: bool) -> None:
         self.number = number
-        self.receiver = IGNORED
+        self.receiver = IGNORING_RECEIVER
         self.is_received = is_received
         """Whether the request has ended. It is already set when the receiver gets the data of the last frame."""
         self.is_closed = False
@@ -354,7 +354,7 @@ class Stream:
     def _close(self) -> None:
         self.is_closed = True
         # no cycle is left for the garbage collector
-        self.receiver = IGNORED
+        self.receiver = IGNORING_RECEIVER
         self.on_drained = None
         self._output.on_closed(self)
 
@@ -381,4 +381,4 @@ class _Ignored:
         pass
 
 
-IGNORED: Receiver = _Ignored()
+IGNORING_RECEIVER: Receiver = _Ignored()

@@ -16,7 +16,7 @@ from kcore.meta.objects import Obj
 from kctl.verbs.config.store import Store
 from kctl.verbs.lib import completing, flags, values
 from kctl.verbs.lib.session import Session, Verb, say, with_session
-from kubeling.files import read
+from kubeling.files import read_argument_file
 
 FIELDS = {
     'clusters': (
@@ -52,7 +52,7 @@ def _set_files(body: Obj, files: Obj, kubeconfig: Path, *, embed: bool) -> None:
         path = Path(os.path.abspath(name))
         folder = Path(os.path.abspath(kubeconfig)).parent
         if embed:
-            body[f'{field}-data'] = base64.b64encode(read(Path(name))).decode()
+            body[f'{field}-data'] = base64.b64encode(read_argument_file(Path(name))).decode()
         else:
             body[field] = str(path.relative_to(folder) if path.is_relative_to(folder) else path)
 

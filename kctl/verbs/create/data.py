@@ -18,7 +18,7 @@ from kcore.meta.objects import Obj
 from kctl.verbs.create.form import Request, form
 from kctl.verbs.lib import flags, values
 from kctl.verbs.lib.session import Family
-from kubeling.files import read
+from kubeling.files import read_argument_file
 
 DOCKER_CONFIG = '.dockerconfigjson'
 
@@ -57,7 +57,7 @@ def tls(request: Request) -> Obj:
     key = request.options['key']
     if not (cert and key):
         raise CommandError('key and cert must be specified')
-    pair = {'tls.crt': read(Path(cert)), 'tls.key': read(Path(key))}
+    pair = {'tls.crt': read_argument_file(Path(cert)), 'tls.key': read_argument_file(Path(key))}
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(cert, key, password='')
     except ssl.SSLError as e:

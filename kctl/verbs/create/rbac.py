@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from kclient.blocking.errors import CommandError
-from kclient.blocking.grants import RBAC
+from kclient.blocking.grants import RBAC_GROUP
 from kcore.meta.gvk import SERVICEACCOUNTS, Resource
 from kcore.meta.objects import Obj
 from kctl.verbs.create.form import Request, form
@@ -20,8 +20,8 @@ from kctl.verbs.lib.session import Session, warn
 
 SPECIAL_VERBS = {
     'use': ('podsecuritypolicies.policy', 'podsecuritypolicies.extensions'),
-    'bind': (f'roles.{RBAC}', f'clusterroles.{RBAC}'),
-    'escalate': (f'roles.{RBAC}', f'clusterroles.{RBAC}'),
+    'bind': (f'roles.{RBAC_GROUP}', f'clusterroles.{RBAC_GROUP}'),
+    'escalate': (f'roles.{RBAC_GROUP}', f'clusterroles.{RBAC_GROUP}'),
     'impersonate': ('users', 'serviceaccounts', 'groups', 'userextras.authentication.k8s.io'),
 }
 """The verbs that apply only to these resources, some of which no server lists."""
@@ -44,7 +44,7 @@ def serviceaccount(request: Request) -> Obj:
     return {}
 
 
-@form('role', Resource(RBAC, 'v1', 'roles', 'Role'))
+@form('role', Resource(RBAC_GROUP, 'v1', 'roles', 'Role'))
 @_RULES
 def role(request: Request) -> Obj:
     """Create a Role: `create role reader --verb=get,list --resource=pods`."""
@@ -54,7 +54,7 @@ def role(request: Request) -> Obj:
     return {'rules': _resource_rules(request, verbs)}
 
 
-@form('clusterrole', Resource(RBAC, 'v1', 'clusterroles', 'ClusterRole', namespaced=False))
+@form('clusterrole', Resource(RBAC_GROUP, 'v1', 'clusterroles', 'ClusterRole', namespaced=False))
 @_RULES
 @click.option('--non-resource-url', 'urls', multiple=True, callback=flags.listed, help='A path, such as /logs/*.')
 @click.option('--aggregation-rule', 'labels', multiple=True, help='a=b: take the rules of the ClusterRoles with it.')
@@ -128,11 +128,11 @@ def _url_rule(urls: Sequence[str], verbs: list[str]) -> Obj:
 
 
 def _binding(request: Request, kind: str, name: str) -> Obj:
-    role_ref = {'apiGroup': RBAC, 'kind': kind, 'name': name}
+    role_ref = {'apiGroup': RBAC_GROUP, 'kind': kind, 'name': name}
     return values.given({'roleRef': role_ref, 'subjects': subjects.named(request.options)})
 
 
-@form('rolebinding', Resource(RBAC, 'v1', 'rolebindings', 'RoleBinding'))
+@form('rolebinding', Resource(RBAC_GROUP, 'v1', 'rolebindings', 'RoleBinding'))
 @click.option('--role', default='', help='The Role to grant.')
 @click.option('--clusterrole', default='', help='The ClusterRole to grant in the namespace.')
 @subjects.OPTIONS
@@ -145,7 +145,7 @@ def rolebinding(request: Request) -> Obj:
     return _binding(request, 'Role' if local else 'ClusterRole', local or of_cluster)
 
 
-@form('clusterrolebinding', Resource(RBAC, 'v1', 'clusterrolebindings', 'ClusterRoleBinding', namespaced=False))
+@form('clusterrolebinding', Resource(RBAC_GROUP, 'v1', 'clusterrolebindings', 'ClusterRoleBinding', namespaced=False))
 @click.option('--clusterrole', required=True, help='The ClusterRole to grant.')
 @subjects.OPTIONS
 def clusterrolebinding(request: Request) -> Obj:

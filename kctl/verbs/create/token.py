@@ -14,7 +14,7 @@ from kctl import printers
 from kctl.verbs.create.form import one_name
 from kctl.verbs.lib import values, writing
 from kctl.verbs.lib.session import Session, Verb, with_session
-from kubeling.text.durations import seconds
+from kubeling.text.durations import parse_seconds
 
 
 @click.command('token', cls=Verb)
@@ -41,7 +41,7 @@ def command(session: Session, args: tuple[str, ...], **options: Any) -> None:
 
 
 def _spec(options: dict[str, Any]) -> Obj:
-    duration_s = seconds(options['duration'])
+    duration_s = parse_seconds(options['duration'])
     if duration_s < 0:
         raise CommandError('--duration must be greater than or equal to 0')
     if duration_s % 1:

@@ -12,7 +12,7 @@ from kctl.verbs.create.form import one_name
 from kctl.verbs.lib.session import Session, Verb, with_session
 from kctl.verbs.lib.targets import Target
 from kctl.verbs.lib.watching import states
-from kubeling.text.durations import seconds
+from kubeling.text.durations import parse_seconds
 
 SIGNED_WITHIN_S = 30.0
 """After this time, `create user` reports that the request was not signed."""
@@ -34,10 +34,10 @@ def _create_user(session: Session, name: str, groups: tuple[str, ...], lasts: st
     Raises CommandError, and Refused if the caller may not approve requests.
     """
     from kclient import certificates  # noqa: PLC0415 — takes `cryptography` in
-    from kubeling.cluster.pki.credentials import ALIAS, kubeconfig  # noqa: PLC0415
+    from kubeling.cluster.pki.credentials import CONTEXT_ALIAS, kubeconfig  # noqa: PLC0415
 
     key = certificates.new_key()
-    lasts_s = round(seconds(lasts)) if lasts else None
+    lasts_s = round(parse_seconds(lasts)) if lasts else None
     wanted = certificates.request(key, name, groups, signer=certificates.CLIENT_SIGNER, lasts_s=lasts_s)
     csr = session.http.call('POST', certificates.REQUESTS.path(), None, wanted)
     target = Target(session.catalog.find(certificates.REQUESTS.qualified), csr['metadata']['name'])
@@ -53,7 +53,7 @@ def _create_user(session: Session, name: str, groups: tuple[str, ...], lasts: st
         pem,
         certificates.key_pem(key),
         name,
-        name=re.sub(r'\.\d+$', '', config.cluster) or ALIAS,
+        name=re.sub(r'\.\d+$', '', config.cluster) or CONTEXT_ALIAS,
     )
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import click
 
-from kclient.blocking.errors import CommandError, Failures, Refused
+from kclient.blocking.errors import CommandError, ObjectFailures, Refused
 from kcore.env import Env
 from kcore.meta.selectors import SelectorError, parse_label_selector
 from kctl.verbs import cordon
@@ -21,7 +21,7 @@ from kctl.verbs.drain.removal import Removal
 from kctl.verbs.lib import flags, writing
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import PAGE, Selection
-from kubeling.text.durations import seconds
+from kubeling.text.durations import parse_seconds
 
 
 @click.command('drain', cls=Verb)
@@ -46,7 +46,7 @@ from kubeling.text.durations import seconds
 @writing.DRY_RUN
 def command(session: Session, **options: Any) -> None:
     """Cordon nodes and evict their pods: `drain node-1 --ignore-daemonsets`. `uncordon` takes a node back."""
-    timeout_s = seconds(options['timeout'])
+    timeout_s = parse_seconds(options['timeout'])
     try:
         parse_label_selector(options['pod_selector'])
     except SelectorError:
@@ -66,7 +66,7 @@ def command(session: Session, **options: Any) -> None:
             say(f'node/{node} drained{writing.SUFFIXES[options["dry_run"]]}')
     if failed:
         warn('\n '.join(['There are pending nodes to be drained:', *failed]))
-        raise Failures([problem for problems in failed.values() for problem in problems])
+        raise ObjectFailures([problem for problems in failed.values() for problem in problems])
 
 
 def _drain(session: Session, node: str, options: dict[str, Any], timeout_s: float) -> list[Exception]:

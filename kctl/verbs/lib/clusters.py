@@ -17,8 +17,8 @@ from kcore.env import Env
 from kcore.tasks import causes
 from kctl.verbs.lib import forwarding
 from kctl.verbs.lib.flags import F
-from kctl.verbs.lib.session import Flags
-from kctl.verbs.lib.suggestions import Commands
+from kctl.verbs.lib.session import GlobalFlags
+from kctl.verbs.lib.suggestions import AdvisingGroup
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import SHELL_VARIABLE, Layout
 
@@ -71,7 +71,7 @@ def _usual_data() -> Path:
     return AGENT_DATA if (AGENT_DATA / 'cluster.json').exists() and not (usual / 'cluster.json').exists() else usual
 
 
-def _data_of_kubeconfig(usual: Path, flags: Flags) -> Path | None:
+def _data_of_kubeconfig(usual: Path, flags: GlobalFlags) -> Path | None:
     """The directory of the kubeconfig's cluster, if flags select it or the usual directory has no cluster."""
     with imports.quickly():
         from kubeling.cluster.directory import supervisors  # noqa: PLC0415
@@ -94,7 +94,7 @@ def meant_data(ctx: click.Context, usual: Path, *, only_shows: bool) -> Path:
     inside = forwarding.data_inside()
     if inside:
         return inside
-    flags = ctx.find_object(Flags) or Flags()
+    flags = ctx.find_object(GlobalFlags) or GlobalFlags()
     is_given = ctx.get_parameter_source('data_dir') is click.core.ParameterSource.COMMANDLINE
     if is_given or ctx.resilient_parsing or not (found := _data_of_kubeconfig(usual, flags)):
         return usual
@@ -136,7 +136,7 @@ ALSO = {'create': 'up', 'start': 'up', 'stop': 'down', 'ls': 'list', 'remove': '
 """The names that kind, k3d and minikube have for our verbs."""
 
 
-class Verbs(Commands):
+class Verbs(AdvisingGroup):
     """A command group that also accepts the verbs of other tools."""
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from kclient.blocking.discovery import Catalog
     from kclient.blocking.http import Http
-    from kcore.meta.discovery import Known
+    from kcore.meta.discovery import ServedResource
 
 TIMEOUT = '2s'
 """How long each request may keep the prompt waiting."""
@@ -38,7 +38,7 @@ class CompletionSession(Protocol):
     @property
     def http(self) -> Http: ...
 
-    def namespace_for(self, known: Known) -> str | None: ...
+    def namespace_for(self, known: ServedResource) -> str | None: ...
 
     def kubeconfig_files(self) -> list[Path]: ...
 

@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 import click
 
-from kclient.blocking.errors import Lacking
+from kclient.blocking.errors import UnsupportedUsage
 from kctl.verbs.lib import completing, kubectl_only, overrides
 
 F = TypeVar('F', bound=Callable[..., Any])
@@ -162,7 +162,9 @@ def without_effect(*names: str, switches: Sequence[str] = ()) -> Callable[[F], F
 
 def _no_kustomize(ctx: click.Context, option: click.Parameter, value: str | None) -> None:
     if value:
-        raise Lacking(f'kctl has no kustomize; `kubectl kustomize {value} | kctl {ctx.info_name} -f -` does it')
+        raise UnsupportedUsage(
+            f'kctl has no kustomize; `kubectl kustomize {value} | kctl {ctx.info_name} -f -` does it'
+        )
 
 
 ARGS = click.argument('args', nargs=-1, shell_complete=completing.objects)

@@ -11,7 +11,7 @@ import click
 
 from kcore import imports
 from kcore.env import Env
-from kctl.verbs.lib.session import WORDS, warn
+from kctl.verbs.lib.session import COMMAND_LINE_KEY, warn
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import CONTAINER_FILE, CONTAINER_VARIABLE
 
@@ -42,5 +42,5 @@ def forward(data_dir: Path, files: Sequence[str | Path], variables: Iterable[str
     container = record.load(data_dir.resolve(), env)
     if container is None:
         raise ClusterError(f'the cluster in {data_dir} has been deleted.')
-    command = ['kctl', *click.get_current_context().meta[WORDS]]
+    command = ['kctl', *click.get_current_context().meta[COMMAND_LINE_KEY]]
     raise SystemExit(commands.run(container, command, env, warn, files=files, variables=variables))

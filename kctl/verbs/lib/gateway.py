@@ -27,7 +27,7 @@ from kclient.transport import CONNECT_TIMEOUT_S, Call, HttpTransport
 from kcore import __version__
 from kcore.env import Env
 from kcore.network import upgrade
-from kcore.network.serving import serving
+from kcore.network.serving import serving_app
 
 HOST, USUAL_PORT = '127.0.0.1', 8440
 """The gateway's default address. A fixed port lets the browser keep its settings and its cache between runs."""
@@ -82,7 +82,7 @@ class Gateway:
     def _serving(self, port: int) -> contextlib.AbstractAsyncContextManager[tuple[str, int]]:
         app = web.Application(client_max_size=BODY_BYTES_MAX)
         app.add_routes([web.post('/ui/session', self._redeem), web.route('*', '/{path:.*}', self._handle)])
-        return serving(self._env.net, app, f'{HOST}:{port}', shutdown_timeout=0.1, handler_cancellation=True)
+        return serving_app(self._env.net, app, f'{HOST}:{port}', shutdown_timeout=0.1, handler_cancellation=True)
 
     async def _redeem(self, request: web.Request) -> web.Response:
         code = await request.read()
@@ -146,12 +146,12 @@ class Gateway:
         address = upgrade.Address(server.host or '', server.port or 443, config.ssl_context())
         target = server.raw_path.rstrip('/') + request.rel_url.raw_path_qs
         async with asyncio.timeout(6 * CONNECT_TIMEOUT_S):
-            answer = await upgrade.dial(self._env.net, address, ('GET', target), headers.items())
+            answer = await upgrade.dial_upgrade(self._env.net, address, ('GET', target), headers.items())
         with contextlib.closing(answer.connection):
             if answer.status != 101:
                 return web.Response(status=answer.status)  # a browser does not show the body to the page
             await upgrade.join(await upgrade.take_over(request, answer.headers.items()), answer.connection)
-        return upgrade.Upgraded()
+        return upgrade.UpgradedResponse()
 
 
 def _protocols(headers: MultiMapping[str]) -> list[str]:

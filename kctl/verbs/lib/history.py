@@ -17,8 +17,8 @@ from kcore.meta.times import format_micro
 from kctl import printers
 from kctl.verbs.lib.session import Session, say, warn
 from kctl.verbs.lib.targets import Target, named
-from kubeling.text.durations import seconds
-from kubeling.text.explanations import local
+from kubeling.text.durations import parse_seconds
+from kubeling.text.explanations import local_time
 
 OUTPUT = click.option('-o', '--output', type=click.Choice(['json', 'yaml']), help="Print the server's response.")
 STATUS = click.option('--status', is_flag=True, help='Also show changes of the status.')
@@ -36,7 +36,7 @@ def moment(text: str) -> str:
     try:
         if re.match(r'\d{4}-', text):
             return format_micro(datetime.fromisoformat(text).astimezone())
-        return text and f'{seconds(text):f}s'
+        return text and f'{parse_seconds(text):f}s'
     except (ValueError, OverflowError, CommandError):
         expected = 'an age such as 5m, 1h30m or 1d, or a time such as "2026-01-31 14:00"'
         raise CommandError(f'invalid time "{text}": expected {expected}') from None
@@ -68,7 +68,9 @@ def show(answer: Obj, output: str | None, lines: Iterable[str]) -> None:
     elif text := '\n'.join(lines).rstrip():
         say(_CONTROL.sub(lambda match: repr(match[0])[1:-1], text))
     for gap in answer.get('coverage', {}).get('gaps', ()):
-        warn(f'Warning: the history has a gap from {local(gap["from"])} to {local(gap["to"])}: {gap["reason"]}')
+        warn(
+            f'Warning: the history has a gap from {local_time(gap["from"])} to {local_time(gap["to"])}: {gap["reason"]}'
+        )
 
 
 def field_lines(fields: Iterable[Obj]) -> Iterator[str]:

@@ -5,7 +5,7 @@ Source: the help of kubectl 1.34, and its hidden flag `--record`.
 
 from __future__ import annotations
 
-from kclient.blocking.errors import Lacking
+from kclient.blocking.errors import UnsupportedUsage
 
 VERBS = ('attach', 'autoscale', 'certificate', 'debug', 'kustomize', 'plugin')
 SUBCOMMANDS = {
@@ -74,6 +74,6 @@ def refuse(command_path: str, words: list[str], flag: str = '') -> None:
     """Raise Lacking if kubectl has the subcommand that `words` begin with, or the flag, and `kctl` has not."""
     verb = _verb(command_path)
     if words and words[0] in SUBCOMMANDS.get(command_path.partition(' ')[2], '').split():
-        raise Lacking(f'`{verb} {words[0]}` is for kubectl')
+        raise UnsupportedUsage(f'`{verb} {words[0]}` is for kubectl')
     if verb in FLAGS and flag in f'{GLOBAL_FLAGS} {FLAGS[verb]}'.split():
-        raise Lacking(f'the flag {flag} is for kubectl')
+        raise UnsupportedUsage(f'the flag {flag} is for kubectl')

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
-from kcore.network.upgrade import Duplex
+from kcore.network.upgrade import DuplexStream
 from kcore.tasks import first, start_detached
 from kctl.verbs.lib.session import warn
 from kctl.verbs.lib.tunnel import Connection, Tunnel
@@ -18,7 +18,7 @@ _running: set[asyncio.Task[None]] = set()
 """The tasks of the open connections, which the loop would not keep alive."""
 
 
-class LocalConnection(Duplex):
+class LocalConnection(DuplexStream):
     """The protocol of a local program's connection. It ends with the pod's side, or when the local side fails."""
 
     def __init__(self, tunnel: Tunnel, port: int) -> None:

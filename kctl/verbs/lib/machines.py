@@ -17,7 +17,7 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout, MachineLayout
 
 if TYPE_CHECKING:
-    from kubeling.cluster.lifecycle.operations import Operations
+    from kubeling.cluster.lifecycle.operations import ClusterOperations
 
 
 def secret_from(file: Path, option: str, what: str, env: Env) -> str:
@@ -45,7 +45,7 @@ def machine_in(data_dir: Path, env: Env, *, server: bool = False) -> MachineLayo
     return layout
 
 
-def operations_in(data_dir: Path) -> Operations:
+def operations_in(data_dir: Path) -> ClusterOperations:
     """Return the operations for a data directory: those of a local cluster, or of one machine among several.
 
     Raises ClusterError.

@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from kclient.blocking.errors import CommandError
-from kclient.blocking.jsonpath import compact
+from kclient.blocking.jsonpath import compact_json
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kctl.verbs.lib import flags
@@ -60,5 +60,5 @@ def annotated(obj: Obj) -> Obj:
     given = meta.get('annotations') or {}
     notes = {k: v or '' for k, v in given.items() if k != LAST_APPLIED}  # kubectl reads a null as an empty text
     bare = {**obj, 'metadata': {**meta, 'annotations': notes}}
-    text = compact(bare) + '\n'
+    text = compact_json(bare) + '\n'
     return {**bare, 'metadata': {**meta, 'annotations': {**notes, LAST_APPLIED: text}}}

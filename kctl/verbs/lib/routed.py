@@ -16,7 +16,7 @@ from kcore.env import Env
 from kcore.env.net import Network, ProtocolFactory, RealNetwork
 from kcore.ip import join_address
 from kcore.network import http, upgrade
-from kcore.network.route import Route, open_route
+from kcore.network.route import ServerRoute, open_route
 from kcore.network.socks import add_socks
 from kcore.network.trust import foreign_client
 
@@ -28,7 +28,7 @@ class NotConnected(OSError):
 class _Routed(RealNetwork):
     """Leads each connection to the server of one route."""
 
-    def __init__(self, route: Route, opened: contextlib.ExitStack) -> None:
+    def __init__(self, route: ServerRoute, opened: contextlib.ExitStack) -> None:
         self._route = route
         self._opened = opened
 
@@ -43,7 +43,7 @@ class _Routed(RealNetwork):
         if connection.transport is None or connection.protocol is None:
             raise NotConnected('the server closed the connection')
         duplex = factory()
-        assert isinstance(duplex, upgrade.Duplex)
+        assert isinstance(duplex, upgrade.DuplexStream)
         duplex.adopt(connection.transport, connection.protocol)
         return connection.transport, duplex
 
@@ -65,7 +65,7 @@ class _Tunnelled(RealNetwork):
         way = upgrade.Address(proxy.host or '', proxy.port or 0, foreign_client() if proxy.scheme == 'https' else None)
         try:
             async with asyncio.timeout(http.CONNECT_TIMEOUT_S):
-                answer = await upgrade.dial(RealNetwork(), way, ('CONNECT', target), headers)
+                answer = await upgrade.dial_upgrade(RealNetwork(), way, ('CONNECT', target), headers)
         except OSError as e:
             raise NotConnected(f'proxy {join_address(way.host, way.port)}: {str(e) or "timed out"}') from None
         if answer.status != 200:
@@ -77,7 +77,7 @@ class _Tunnelled(RealNetwork):
 
 @contextlib.asynccontextmanager
 async def network_to(server: str, config: ClientConfig) -> AsyncIterator[Network]:
-    """A network for `upgrade.dial`, to be used within the block. Its `connect` raises NotConnected."""
+    """A network for `dial_upgrade`, to be used within the block. Its `connect` raises NotConnected."""
     env = Env.real()
     proxy = proxy_for(server, config.proxy)
     if server.startswith('http:') and proxy.startswith('http'):

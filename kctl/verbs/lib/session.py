@@ -14,17 +14,17 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from kclient.blocking.errors import CommandError, Failures, Refused
+from kclient.blocking.errors import CommandError, ObjectFailures, Refused
 from kcore.meta.gvk import BadNameError
 from kcore.meta.objects import Obj
 from kctl.verbs.lib import completing, flags, kubectl_only, overrides
-from kctl.verbs.lib.suggestions import Commands
+from kctl.verbs.lib.suggestions import AdvisingGroup
 
 if TYPE_CHECKING:
     from kclient.blocking.discovery import Catalog
     from kclient.blocking.http import Http
     from kclient.kubeconfig import ClientConfig
-    from kcore.meta.discovery import Known
+    from kcore.meta.discovery import ServedResource
 
 
 class Verb(click.Command):
@@ -34,7 +34,7 @@ class Verb(click.Command):
         return super().parse_args(ctx, args if ctx.resilient_parsing else flags.for_click(ctx, args))
 
 
-class Family(Commands):
+class Family(AdvisingGroup):
     """A verb with subcommands, which may stand after a flag: `rollout -n x status`."""
 
     def __init__(self, *args: Any, aliases: Mapping[str, str] | None = None, **options: Any) -> None:
@@ -60,10 +60,10 @@ class Family(Commands):
 
 REQUESTS_LEVEL = 6
 """The value of -v from which kubectl logs each request."""
-WORDS = 'kctl.words'
+COMMAND_LINE_KEY = 'kctl.words'
 """Key of `click.Context.meta`: the whole command line, without the program."""
 GLOBAL = ('kubeconfig', 'context', 'namespace', 'as_user', 'as_group')
-"""The fields of `Flags` that are also the names of options."""
+"""The fields of `GlobalFlags` that are also the names of options."""
 GLOBAL_OPTIONS: Callable[[Any], Any] = flags.together(
     click.option('--kubeconfig', shell_complete=completing.files, help='Path to the kubeconfig file.'),
     click.option('--context', shell_complete=completing.contexts, help='Name of the kubeconfig context to use.'),
@@ -74,7 +74,7 @@ GLOBAL_OPTIONS: Callable[[Any], Any] = flags.together(
 
 
 @dataclass(slots=True)
-class Flags:
+class GlobalFlags:
     """Global flags; None is "not given"."""
 
     kubeconfig: str | None = None
@@ -84,9 +84,9 @@ class Flags:
     as_group: tuple[str, ...] = ()
     overrides: overrides.Given = field(default_factory=dict)
 
-    def over(self, outer: Flags) -> Flags:
+    def over(self, outer: GlobalFlags) -> GlobalFlags:
         """These flags, completed by those given before the verb."""
-        return Flags(
+        return GlobalFlags(
             self.kubeconfig or outer.kubeconfig,
             self.context or outer.context,
             outer.namespace if self.namespace is None else self.namespace,
@@ -117,7 +117,7 @@ def _advice_without_kubeconfig() -> str:
     return 'start a cluster with `kctl cluster up`'
 
 
-def _why_stopped(flags: Flags) -> str:
+def _why_stopped(flags: GlobalFlags) -> str:
     """A sentence that says how to start the kubeconfig's cluster, if it is on this machine and does not serve."""
     from kcore.env import Env  # noqa: PLC0415 — only a refused connection needs these
     from kubeling.cluster.directory import hints, supervisors  # noqa: PLC0415
@@ -141,7 +141,7 @@ def _why_stopped(flags: Flags) -> str:
 class Session:
     """One command's connection to the API server, with its credentials, namespace and discovery."""
 
-    flags: Flags = field(default_factory=Flags)
+    flags: GlobalFlags = field(default_factory=GlobalFlags)
     command: str = 'kctl'
     """The command without its arguments. It is sent as the cause of writes."""
     failures: list[Exception] = field(default_factory=list)
@@ -199,16 +199,16 @@ class Session:
 
     @cached_property
     def http(self) -> Http:
-        from kclient.blocking.http import for_command  # noqa: PLC0415
+        from kclient.blocking.http import http_for_command  # noqa: PLC0415
 
-        http = for_command(self.config, self.command, self.acting_as)
+        http = http_for_command(self.config, self.command, self.acting_as)
         given = self.flags.overrides
         if not given.keys() & {'server', 'cluster'}:
             http.why_refused = partial(_why_stopped, self.flags)
         if 'request-timeout' in given:
-            from kubeling.text.durations import seconds  # noqa: PLC0415
+            from kubeling.text.durations import parse_seconds  # noqa: PLC0415
 
-            http.timeout_s = max(0.0, seconds(given['request-timeout']))
+            http.timeout_s = max(0.0, parse_seconds(given['request-timeout']))
         level = given.get('v', '0')
         if not level.isdecimal():
             raise CommandError(f'invalid argument "{level}" for "-v, --v" flag: a number is expected')
@@ -248,10 +248,12 @@ class Session:
     def namespace(self) -> str:
         return self.flags.namespace or self.config.namespace
 
-    def namespace_for(self, known: Known) -> str | None:
+    def namespace_for(self, known: ServedResource) -> str | None:
         return self.namespace if known.resource.namespaced else None
 
-    def items(self, known: Known, *, all_namespaces: bool = False, labels: str = '', fields: str = '') -> list[Obj]:
+    def items(
+        self, known: ServedResource, *, all_namespaces: bool = False, labels: str = '', fields: str = ''
+    ) -> list[Obj]:
         """A list, with apiVersion and kind in each item."""
         where = None if all_namespaces else self.namespace_for(known)
         body = self.http.get(known.resource.path(where), {'labelSelector': labels, 'fieldSelector': fields})
@@ -266,8 +268,10 @@ def with_session(command: Callable[..., int | None]) -> Callable[..., int | None
     @click.pass_context
     @wraps(command)
     def run(context: click.Context, /, **kwargs: Any) -> int | None:
-        inner = Flags(**{name: kwargs.pop(name) for name in GLOBAL}, overrides=context.meta.get(overrides.KEY, {}))
-        outer = context.obj if isinstance(context.obj, Flags) else Flags()
+        inner = GlobalFlags(
+            **{name: kwargs.pop(name) for name in GLOBAL}, overrides=context.meta.get(overrides.KEY, {})
+        )
+        outer = context.obj if isinstance(context.obj, GlobalFlags) else GlobalFlags()
         session = Session(inner.over(outer), context.command_path)
         try:
             with session.going_on():
@@ -276,7 +280,7 @@ def with_session(command: Callable[..., int | None]) -> Callable[..., int | None
         finally:
             session.close()
         if session.failures:
-            raise session.failures[0] if len(session.failures) == 1 else Failures(session.failures)
+            raise session.failures[0] if len(session.failures) == 1 else ObjectFailures(session.failures)
         return code
 
     decorated: Callable[..., int | None] = run
@@ -285,7 +289,7 @@ def with_session(command: Callable[..., int | None]) -> Callable[..., int | None
 
 def for_completion(ctx: click.Context) -> Session:
     """The session of a half-typed command. It is quiet, and its requests end soon."""
-    outer, inner = (Flags(**{name: each.params[name] for name in GLOBAL}) for each in (ctx.find_root(), ctx))
+    outer, inner = (GlobalFlags(**{name: each.params[name] for name in GLOBAL}) for each in (ctx.find_root(), ctx))
     inner.overrides = {'request-timeout': completing.TIMEOUT}
     return Session(inner.over(outer), is_quiet=True)
 

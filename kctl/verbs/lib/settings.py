@@ -21,7 +21,7 @@ from kubeling.cluster.settings.model import SETTINGS
 from kubeling.cluster.settings.overrides import Overrides, with_user_defaults
 
 if TYPE_CHECKING:
-    from kubeling.cluster.settings.configfile import ConfigFile, Key
+    from kubeling.cluster.settings.configfile import ConfigFile, OptionKey
 
 R = TypeVar('R')
 COMMAND_LINE_ONLY = frozenset({'config', 'data-dir', 'from', 'moved', 'recover', 'trust', 'user-ids'})
@@ -123,11 +123,11 @@ def file_options(parameters: Iterable[click.Parameter]) -> dict[str, click.Param
     return {key: option for key, option in options.items() if key not in COMMAND_LINE_ONLY}
 
 
-def key_of(name: str, option: click.Parameter) -> Key:
+def key_of(name: str, option: click.Parameter) -> OptionKey:
     """Describe an option as a key of kubeling.yaml."""
-    from kubeling.cluster.settings.configfile import Key  # noqa: PLC0415
+    from kubeling.cluster.settings.configfile import OptionKey  # noqa: PLC0415
 
-    return Key(
+    return OptionKey(
         name=name,
         type=option.type.name if option.type in (click.INT, click.BOOL) else 'string',
         is_list=option.multiple,

@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from kclient.blocking.errors import CommandError, Unreachable, refusal
+from kclient.blocking.errors import CommandError, Unreachable, error_of_response
 from kcore import imports, tasks
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
@@ -109,7 +109,7 @@ async def _run(session: Session, path: str, params: list[tuple[str, str]], strea
 async def _check_upgrade(response: aiohttp.ClientResponse) -> None:
     """Raise for a refused upgrade. aiohttp's own error lacks the body, which has the reason."""
     if response.status != 101:
-        raise CommandError(f'unable to upgrade connection: {refusal(response.status, await response.read())}')
+        raise CommandError(f'unable to upgrade connection: {error_of_response(response.status, await response.read())}')
 
 
 async def _talk(ws: aiohttp.ClientWebSocketResponse, streams: Streams) -> int:

@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from kclient.blocking.errors import CommandError
-from kclient.blocking.grants import RBAC
+from kclient.blocking.grants import RBAC_GROUP
 from kcore.meta.objects import Obj
 from kctl.verbs.lib import flags
 
@@ -22,8 +22,8 @@ NAMES = ('users', 'groups', 'accounts')
 
 def named(options: Mapping[str, Sequence[str]], default_namespace: str = '') -> list[Obj]:
     """The subjects of the flags. Raises CommandError."""
-    found = [{'apiGroup': RBAC, 'kind': 'User', 'name': name} for name in options['users']]
-    found += [{'apiGroup': RBAC, 'kind': 'Group', 'name': name} for name in options['groups']]
+    found = [{'apiGroup': RBAC_GROUP, 'kind': 'User', 'name': name} for name in options['users']]
+    found += [{'apiGroup': RBAC_GROUP, 'kind': 'Group', 'name': name} for name in options['groups']]
     for text in options['accounts']:
         namespace, _, name = text.partition(':')
         if not (name and (namespace or default_namespace)) or ':' in name:

@@ -69,7 +69,7 @@ HABITS = {
 """Advice for the first words of commands of kind, k3d, k3s and minikube."""
 
 
-class Commands(SummarizedGroup):
+class AdvisingGroup(SummarizedGroup):
     """A group that answers an unknown word with advice. Click's own would offer `rotate` for `restart`."""
 
     is_suggested = True
@@ -118,7 +118,7 @@ class Commands(SummarizedGroup):
 def _subcommands(root: click.Group, ctx: click.Context) -> Iterator[tuple[str, str]]:
     for name in root.list_commands(ctx):
         group = root.get_command(ctx, name)
-        if isinstance(group, Commands) and group.is_suggested:
+        if isinstance(group, AdvisingGroup) and group.is_suggested:
             yield from ((name, below) for below in group.list_commands(ctx))
 
 

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from kclient.blocking.errors import CommandError, Refused
-from kcore.meta.discovery import Known
-from kcore.meta.gvk import NAMESPACES, Resource, checked
+from kcore.meta.discovery import ServedResource
+from kcore.meta.gvk import NAMESPACES, Resource, checked_segment
 from kcore.meta.objects import Obj
 
 if TYPE_CHECKING:
@@ -28,14 +28,14 @@ NO_NAME = 'resource(s) were provided, but no name was specified'
 class Target:
     """One named object that a command acts on. Its name is never empty, so its path never is that of a collection."""
 
-    known: Known
+    known: ServedResource
     name: str
     namespace: str | None = None
     """The object's namespace; None for a cluster-scoped object."""
     manifest: Manifest | None = field(default=None, compare=False)
 
     def __post_init__(self) -> None:
-        checked(self.name)  # a bad name ends the command before it has acted on the good ones
+        checked_segment(self.name)  # a bad name ends the command before it has acted on the good ones
 
     @property
     def label(self) -> str:
@@ -57,7 +57,7 @@ class Selection:
     It can only be read: a verb changes its objects one by one.
     """
 
-    known: Known
+    known: ServedResource
     namespace: str | None
     """The namespace; None for all namespaces."""
     labels: str = ''
@@ -202,14 +202,14 @@ def _in_files(session: Session, options: Options) -> list[Target]:
     return found
 
 
-def _guessed(manifest: Manifest) -> Known:
+def _guessed(manifest: Manifest) -> ServedResource:
     """A manifest's resource without a server. Its plural is a guess, which serves only in messages."""
     group, _, version = manifest.obj['apiVersion'].rpartition('/')
     kind = manifest.obj['kind']
-    return Known(Resource(group, version, f'{kind.lower()}s', kind), kind.lower())
+    return ServedResource(Resource(group, version, f'{kind.lower()}s', kind), kind.lower())
 
 
-def resolve(session: Session, manifest: Manifest) -> Known:
+def resolve(session: Session, manifest: Manifest) -> ServedResource:
     """The resource that a manifest belongs to. Sets the object's namespace. Raises CommandError."""
     version = manifest.obj['apiVersion']
     kind = manifest.obj['kind']
@@ -232,7 +232,7 @@ def resolve(session: Session, manifest: Manifest) -> Known:
     return known
 
 
-def _slashed(session: Session, arg: str) -> tuple[Known, str]:
+def _slashed(session: Session, arg: str) -> tuple[ServedResource, str]:
     kind, slash, name = arg.partition('/')
     if not slash:
         raise CommandError(
@@ -247,6 +247,6 @@ def _slashed(session: Session, arg: str) -> tuple[Known, str]:
     return session.catalog.find(kind), name
 
 
-def _kinds(session: Session, text: str) -> list[Known]:
+def _kinds(session: Session, text: str) -> list[ServedResource]:
     each = (session.catalog.category(name) or [session.catalog.find(name)] for name in text.split(','))
     return list(dict.fromkeys(known for kinds in each for known in kinds))

@@ -34,7 +34,7 @@ def for_kind(last: Obj, wanted: Obj, live: Obj) -> tuple[str, Obj]:
     from kapi.schemas import builtin  # noqa: PLC0415 — only when there is something to compare
 
     group, _, version = live['apiVersion'].rpartition('/')
-    schema = builtin.find(group, version, live['kind'])
+    schema = builtin.find_builtin_schema(group, version, live['kind'])
     return 'strategic' if schema else 'merge', patch(last, wanted, live, schema.root if schema else None)
 
 

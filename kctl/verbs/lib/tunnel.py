@@ -9,12 +9,12 @@ import struct
 from collections.abc import AsyncIterator, Iterable
 from urllib.parse import urlsplit
 
-from kclient.blocking.errors import CommandError, Unreachable, refusal
+from kclient.blocking.errors import CommandError, Unreachable, error_of_response
 from kclient.kubeconfig import ClientConfig
 from kcore.env import Env
 from kcore.env.net import Network
-from kcore.network.upgrade import Address, Duplex, UpgradeError, dial
-from knode.server.streams.spdy import DATA, RST_STREAM, SYN_STREAM, Spdy, SpdyError, control, data_frame
+from kcore.network.upgrade import Address, DuplexStream, UpgradeError, dial_upgrade
+from knode.server.streams.spdy import DATA, RST_STREAM, SYN_STREAM, Spdy, SpdyError, control_frame, data_frame
 
 PROTOCOL = 'portforward.k8s.io'
 WAITING_FRAMES_MAX = 4
@@ -50,7 +50,7 @@ class Connection:
 
 
 class Tunnel:
-    def __init__(self, duplex: Duplex) -> None:
+    def __init__(self, duplex: DuplexStream) -> None:
         self._duplex = duplex
         self._spdy = Spdy()
         self._ids = itertools.count(1, 2)
@@ -72,14 +72,16 @@ class Tunnel:
         server = urlsplit(url)
         assert server.hostname is not None, 'a kubeconfig names a host'
         port = server.port or (443 if server.scheme == 'https' else 80)
-        sent = [(name, value.encode().decode('latin-1')) for name, value in headers]  # `dial` writes Latin-1
+        sent = [(name, value.encode().decode('latin-1')) for name, value in headers]  # `dial_upgrade` writes Latin-1
         sent += [('Host', server.netloc), ('Connection', 'Upgrade'), ('Upgrade', 'SPDY/3.1')]
         sent += [('X-Stream-Protocol-Version', PROTOCOL), ('Content-Length', '0')]
         try:
             address = Address(server.hostname, port, config.ssl_context())
-            answer = await dial(network or Env.real().net, address, ('POST', server.path.rstrip('/') + path), sent)
+            answer = await dial_upgrade(
+                network or Env.real().net, address, ('POST', server.path.rstrip('/') + path), sent
+            )
             if answer.status != 101:
-                why = refusal(answer.status, await answer.body(REFUSAL_BYTES_MAX))
+                why = error_of_response(answer.status, await answer.body(REFUSAL_BYTES_MAX))
                 answer.connection.close()
                 raise CommandError(f'error upgrading connection: {why}')
         except (OSError, UpgradeError) as e:
@@ -107,7 +109,7 @@ class Tunnel:
             self._streams.pop(error, None)
             if self._streams.pop(data, None) is not None:  # the local program left first
                 with contextlib.suppress(ConnectionError):
-                    await self.send(control(RST_STREAM, 0, struct.pack('>II', data, CANCEL)))
+                    await self.send(control_frame(RST_STREAM, 0, struct.pack('>II', data, CANCEL)))
             while not made.arrived.empty():
                 made.arrived.get_nowait()  # lets go of `run` if it waits for room
             if made.problem:

@@ -19,7 +19,7 @@ from kcore.meta import names, quantity, selectors
 from kcore.meta.objects import Obj
 from kctl.leniency import LenientForm, record_form
 from kctl.verbs.lib import flags
-from kubeling.files import read
+from kubeling.files import read_argument_file
 
 options: Callable[[Any], Any] = flags.together(
     click.option('--from-literal', 'literals', multiple=True, help='key=value; may be repeated.'),
@@ -120,18 +120,20 @@ def _entries(asked: dict[str, Any]) -> Iterator[tuple[str, bytes]]:
             raise CommandError(f'file path for key name {key} missing')
         path = Path(name or text)
         if not path.is_dir():
-            yield key if equals else path.name, read(path)
+            yield key if equals else path.name, read_argument_file(path)
         elif equals:
             raise CommandError('cannot give a key name for a directory path')
         else:
-            yield from ((f.name, read(f)) for f in sorted(path.iterdir()) if f.is_file() and not f.is_symlink())
+            yield from (
+                (f.name, read_argument_file(f)) for f in sorted(path.iterdir()) if f.is_file() and not f.is_symlink()
+            )
     for name in asked['env_files']:
         yield from _variables(name)
 
 
 def _variables(name: str) -> Iterator[tuple[str, bytes]]:
     try:
-        text = read(Path(name)).decode('utf-8-sig')
+        text = read_argument_file(Path(name)).decode('utf-8-sig')
     except UnicodeDecodeError as e:
         raise CommandError(f'env file {name} is not UTF-8: {e.reason} at byte {e.start}') from None
     for line in (line.removesuffix('\r').lstrip() for line in text.split('\n')):

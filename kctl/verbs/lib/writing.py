@@ -103,7 +103,7 @@ def patched(obj: Obj, kind: str, patch: Any) -> Obj:
     try:
         if kind == 'json':
             return patches.json_patch(obj, patch)
-        if kind == 'strategic' and (schema := builtin.find(group, version, obj['kind'])):
+        if kind == 'strategic' and (schema := builtin.find_builtin_schema(group, version, obj['kind'])):
             return patches.strategic_merge_patch(obj, patch, schema.root)
         merged: Obj = patches.merge_patch(obj, patch)
     except patches.PatchError as e:

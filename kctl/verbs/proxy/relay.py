@@ -120,7 +120,7 @@ class ApiRelay:
                 allow_redirects=False,
                 ssl=access.tls or True,
                 server_hostname=access.config.server_name or None,
-                **http.VERBATIM,
+                **http.VERBATIM_OPTIONS,
             )
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as e:
             raise NotConnected(http.failure_text(e)) from None
@@ -143,11 +143,11 @@ class ApiRelay:
         address = upgrade.Address(server.host or '', server.port or 0, access.tls if server.scheme == 'https' else None)
         line = request.method, server.raw_path.rstrip('/') + target
         async with network_to(base, access.config) as network:
-            answer = await upgrade.dial(network, address, line, [*own.items(), *headers.items()])
+            answer = await upgrade.dial_upgrade(network, address, line, [*own.items(), *headers.items()])
             with closing(answer.connection):
                 if answer.status == 101:
                     await upgrade.join(await upgrade.take_over(request, answer.headers.items()), answer.connection)
-                    return upgrade.Upgraded()
+                    return upgrade.UpgradedResponse()
                 # The connection is not handed to the client, whose further requests would pass no filter.
                 if answer.status < 400:
                     raise upgrade.UpgradeError(f'invalid upgrade response: status code {answer.status}')

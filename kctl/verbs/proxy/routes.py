@@ -15,7 +15,7 @@ from urllib.parse import quote, unquote
 from aiohttp import web
 
 from kclient.blocking.errors import CommandError
-from kcore.network.serving import running
+from kcore.network.serving import running_app
 from kctl.verbs.lib.targets import Options
 from kctl.verbs.proxy.filters import RequestFilter, cleaned
 from kctl.verbs.proxy.relay import ApiRelay, plain_answer
@@ -40,7 +40,7 @@ class Routes:
         """Serve until the task is cancelled."""
         app = web.Application()
         app.router.add_route('*', r'/{path:[\s\S]*}', self._handle)
-        serving = running(app, shutdown_timeout=0.1, handler_cancellation=True, auto_decompress=False)
+        serving = running_app(app, shutdown_timeout=0.1, handler_cancellation=True, auto_decompress=False)
         async with self._relay.connections(), serving as new_connection:
             with closing(await asyncio.get_running_loop().create_server(new_connection, sock=listener)):
                 await asyncio.Event().wait()

@@ -10,8 +10,7 @@ from knode.images.layers.apply import Applier, open_new
 from knode.images.layers.changes import DirectoryChanges
 from knode.images.layers.errors import LayerError
 from knode.images.layers.operations import open_root
-from knode.images.layers.overlay import FILES, WORK
-from knode.images.layers.overlay import sync as sync_file_system
+from knode.images.layers.overlay import FILES, WORK, sync_file_system
 from knode.images.layers.plain import PlainRoot
 from knode.images.layers.roots import DirectoryRoot, Owner, Root, failure
 from knode.images.layers.stream import CHUNK_BYTES, LayerStream, zstd

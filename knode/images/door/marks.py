@@ -7,21 +7,21 @@ from knode.images.layers import plain
 from knode.images.layers.checksum import checksum
 from knode.images.layers.overlay import OPAQUE_XATTR
 from knode.images.layers.roots import CAPABILITY, OVERLAY_XATTRS, OWNER
-from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
+from knode.runtime.shim.contract import UNOWNED_FOR_ROOT, UNOWNED_XATTR
 from knode.runtime.tracer.filesystem import layers as plain_notes
-from knode.runtime.tracer.filesystem.layers import NOTES, OPAQUE, WHITEOUT, Note, write_notes
+from knode.runtime.tracer.filesystem.layers import NOTES_FILE, OPAQUE_MARKER, WHITEOUT_PREFIX, OwnerNote, write_notes
 
 __all__ = [
     'CAPABILITY',
-    'NOTES',
-    'OPAQUE',
+    'NOTES_FILE',
+    'OPAQUE_MARKER',
     'OPAQUE_XATTR',
     'OVERLAY_XATTRS',
     'OWNER',
-    'UNOWNED',
     'UNOWNED_FOR_ROOT',
-    'WHITEOUT',
-    'Note',
+    'UNOWNED_XATTR',
+    'WHITEOUT_PREFIX',
+    'OwnerNote',
     'checksum',
     'plain',
     'plain_notes',

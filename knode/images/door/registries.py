@@ -1,6 +1,6 @@
 """Talk to a registry as a node does: with its logins, proxies, retries and time limits. This imports aiohttp."""
 
-from kcore.network.proxies import SOCKS
+from kcore.network.proxies import SOCKS_SCHEMES
 from knode.images.registry.client import CONNECT_S, PULL_DENIED, SILENCE_S, USER_AGENT, RegistrySession, Repository
 from knode.images.registry.download import CHUNK_BYTES, download
 from knode.images.registry.proxies import proxy_of
@@ -14,7 +14,7 @@ __all__ = [
     'DOWNLOADS_MAX',
     'PULL_DENIED',
     'SILENCE_S',
-    'SOCKS',
+    'SOCKS_SCHEMES',
     'USER_AGENT',
     'RegistrySession',
     'Repository',

@@ -12,7 +12,7 @@ from knode.node.linux import callee, userns
 if __name__ == '__main__':
     request = json.load(sys.stdin.buffer)
     sys.path += request.pop('import_path')
-    request['ids'] = userns.Ids(request['ids'])
+    request['ids'] = userns.UserIdMode(request['ids'])
     callee.become_root(request['ids'], sys.stdout.fileno())
     match request.pop('operation'):
         case 'unpack':

@@ -16,7 +16,7 @@ from knode.images.layers import tar
 from knode.images.layers.errors import LayerError
 from knode.images.layers.roots import OWNER, Owner, Root, is_image_attribute
 from knode.node.linux import host
-from knode.runtime.tracer.filesystem.layers import OPAQUE, WHITEOUT
+from knode.runtime.tracer.filesystem.layers import OPAQUE_MARKER, WHITEOUT_PREFIX
 
 AUFS = '.wh..wh.'
 BLOCK_BYTES = 4096
@@ -72,7 +72,7 @@ class Applier:
                 raise LayerError('an entry replaces the root directory')
             if parent != self._parent:
                 self._make_parents(parent)
-            if base.startswith(WHITEOUT):
+            if base.startswith(WHITEOUT_PREFIX):
                 self._remove(parent, base)
             else:
                 self._made.add(path)
@@ -110,12 +110,12 @@ class Applier:
         return missing[::-1]
 
     def _remove(self, parent: str, base: str) -> None:
-        if base == OPAQUE:
+        if base == OPAQUE_MARKER:
             self._empty(parent)
-        elif base.removeprefix(WHITEOUT) in {'', '.', '..'}:
+        elif base.removeprefix(WHITEOUT_PREFIX) in {'', '.', '..'}:
             raise LayerError('a whiteout names no file')
         elif not base.startswith(AUFS):
-            self.root.delete(os.path.join(parent, base.removeprefix(WHITEOUT)))
+            self.root.delete(os.path.join(parent, base.removeprefix(WHITEOUT_PREFIX)))
         self._parent = ''
 
     def _empty(self, directory: str) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 from knode.images.layers.overlay import OPAQUE_XATTR
-from knode.runtime.tracer.filesystem.layers import NOTES, OPAQUE, WHITEOUT
+from knode.runtime.tracer.filesystem.layers import NOTES_FILE, OPAQUE_MARKER, WHITEOUT_PREFIX
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,9 +36,9 @@ def of_overlay(directory: str) -> DirectoryChanges:
 def of_plain(directory: str) -> DirectoryChanges:
     """List a directory of a plain layer."""
     names = set(os.listdir(directory))
-    markers = {name for name in names if name.startswith(WHITEOUT)}
-    removed = {name.removeprefix(WHITEOUT) for name in markers - {NOTES, OPAQUE}}
-    return DirectoryChanges(names - markers, removed, OPAQUE in markers)
+    markers = {name for name in names if name.startswith(WHITEOUT_PREFIX)}
+    removed = {name.removeprefix(WHITEOUT_PREFIX) for name in markers - {NOTES_FILE, OPAQUE_MARKER}}
+    return DirectoryChanges(names - markers, removed, OPAQUE_MARKER in markers)
 
 
 def walk(top: str, list_directory: Callable[[str], DirectoryChanges]) -> Iterator[tuple[str, bool]]:
@@ -56,9 +56,9 @@ def walk(top: str, list_directory: Callable[[str], DirectoryChanges]) -> Iterato
             if base in listing.written:
                 waiting.append((os.path.join(name, base), False))
             if base in listing.removed:
-                waiting.append((os.path.join(name, WHITEOUT + base), True))
+                waiting.append((os.path.join(name, WHITEOUT_PREFIX + base), True))
         if listing.is_opaque and name:
-            waiting.append((f'{name}/{OPAQUE}', True))
+            waiting.append((f'{name}/{OPAQUE_MARKER}', True))
 
 
 def _is_whiteout(entry: os.DirEntry[str]) -> bool:

@@ -14,7 +14,7 @@ from knode.images.layers import changes, tar
 from knode.images.layers.plain import PlainRoot
 from knode.images.layers.roots import OWNER, DirectoryRoot, Owner, attribute_names
 from knode.images.layers.stream import CHUNK_BYTES
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 
 _KINDS = {stat.S_IFREG: tar.FILE, stat.S_IFDIR: tar.DIRECTORY, stat.S_IFLNK: tar.LINK, stat.S_IFIFO: tar.FIFO}
 
@@ -22,16 +22,16 @@ _KINDS = {stat.S_IFREG: tar.FILE, stat.S_IFDIR: tar.DIRECTORY, stat.S_IFLNK: tar
 class UnpackedLayer:
     """The entries of an unpacked layer. They are listed at once, and their content can be read after a chroot."""
 
-    def __init__(self, directory: str, ids: Ids) -> None:
+    def __init__(self, directory: str, ids: UserIdMode) -> None:
         """List the layer in a directory.
 
         ids: the kind of user ids with which the layer was unpacked. Raises OSError.
         """
-        self._files = PlainRoot([directory]) if ids is Ids.TRACED else DirectoryRoot(directory)
+        self._files = PlainRoot([directory]) if ids is UserIdMode.TRACED else DirectoryRoot(directory)
         self._fd = os.open(directory, os.O_PATH)
         self._first_names: dict[int, bytes] = {}
         self._current = b''
-        listing = changes.of_plain if ids is Ids.TRACED else changes.of_overlay
+        listing = changes.of_plain if ids is UserIdMode.TRACED else changes.of_overlay
         self._entries = [
             _marker(name) if is_marker else self._entry(name) for name, is_marker in changes.walk(directory, listing)
         ]

@@ -20,7 +20,7 @@ from knode.images.layers.roots import Root
 from knode.images.layers.stream import LayerStream
 from knode.images.layers.tar import TarReader
 from knode.images.layers.tree import remove
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 
 MEMORY_BYTES_MAX = 512 << 20
 """Limit of the address space while a layer is unpacked. Python itself takes about 50 MiB."""
@@ -29,7 +29,7 @@ MEMORY_BYTES_MAX = 512 << 20
 class Unpacking(NamedTuple):
     """A request to unpack the file `blob` into the directory `draft`."""
 
-    ids: Ids
+    ids: UserIdMode
     blob: str
     diff_id: str
     draft: str
@@ -41,12 +41,12 @@ class Unpacking(NamedTuple):
     entries_max: int
 
 
-def open_root(ids: Ids, draft: str, layers: str, below: Sequence[str]) -> Root:
+def open_root(ids: UserIdMode, draft: str, layers: str, below: Sequence[str]) -> Root:
     """Put a new layer in `draft` on top of others. With namespaces this changes the root directory of the process.
 
     below:  the names of the lower layers in the directory `layers`, topmost first.
     """
-    if ids is Ids.TRACED:
+    if ids is UserIdMode.TRACED:
         os.umask(0)
         os.mkdir(f'{draft}/{overlay.FILES}', 0o755)
         return PlainRoot([f'{layers}/{name}/{overlay.FILES}' for name in below], f'{draft}/{overlay.FILES}')
@@ -70,7 +70,9 @@ def unpack(request: Unpacking) -> dict[str, int]:
     return _complete(draft, applied)
 
 
-def convert(old: str, old_ids: Ids, *, ids: Ids, draft: str, layers: str, below: Sequence[str]) -> dict[str, int]:
+def convert(
+    old: str, old_ids: UserIdMode, *, ids: UserIdMode, draft: str, layers: str, below: Sequence[str]
+) -> dict[str, int]:
     """Like `unpack`, but read the layer from the directory `old`, in which it has the other form."""
     opened = os.open(draft, os.O_RDONLY | os.O_DIRECTORY)
     entries = UnpackedLayer(old, old_ids)
@@ -83,7 +85,7 @@ def convert(old: str, old_ids: Ids, *, ids: Ids, draft: str, layers: str, below:
 def _complete(draft: int, applied: Applied) -> dict[str, int]:
     os.fchdir(draft)
     remove(overlay.WORK)
-    overlay.sync(draft)
+    overlay.sync_file_system(draft)
     return asdict(applied) | {'checksum': checksum(overlay.FILES)}
 
 

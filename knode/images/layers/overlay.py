@@ -54,7 +54,7 @@ def has_attributes(directory: str) -> bool:
     return True
 
 
-def sync(directory: int) -> None:
+def sync_file_system(directory: int) -> None:
     """Write a directory's file system to disk. One call costs far less than an fsync for each file."""
     _check(_libc.syncfs(directory), 'syncfs')
 

@@ -19,7 +19,7 @@ from typing import TypeVar
 from knode.images.layers import tree
 from knode.images.layers.roots import CAPABILITY, DirectoryRoot, Owner, failure
 from knode.runtime.tracer.filesystem import layers
-from knode.runtime.tracer.filesystem.layers import OPAQUE, WHITEOUT, Note
+from knode.runtime.tracer.filesystem.layers import OPAQUE_MARKER, WHITEOUT_PREFIX, OwnerNote
 
 AUFS_LINKS = '.wh..wh.plnk'
 """The directory in which layers that were made with aufs keep the targets of hard links."""
@@ -36,7 +36,7 @@ class _File:
     """The layers that contribute to it, topmost first. Only a directory can have several."""
     is_lower_name: bool = True
     """Whether a lower layer has this name, so that its removal takes a whiteout."""
-    note: Note | None = None
+    note: OwnerNote | None = None
     """Its owner and mode, once it is in the upper layer."""
     inode: _File | None = None
     """For a hard link of the upper layer, the first name, which keeps the note of all."""
@@ -86,19 +86,21 @@ class PlainRoot(DirectoryRoot):
         parent, _, name = resolved.rpartition('/')
         if self._find(resolved):
             raise failure(errno.EEXIST, path)
-        if name.startswith(WHITEOUT) and name != AUFS_LINKS:
-            raise OSError(errno.EINVAL, f'in an image, names that begin with {WHITEOUT} mark removed files', path)
+        if name.startswith(WHITEOUT_PREFIX) and name != AUFS_LINKS:
+            raise OSError(
+                errno.EINVAL, f'in an image, names that begin with {WHITEOUT_PREFIX} mark removed files', path
+            )
         above = self._note(parent, self._copy_up(parent))
         place = self._directory + resolved
         made = make(place)
         mode = os.lstat(place).st_mode
-        whiteout = f'{self._directory}{parent}/{WHITEOUT}{name}'
+        whiteout = f'{self._directory}{parent}/{WHITEOUT_PREFIX}{name}'
         was_removed = os.access(whiteout, os.F_OK)
         if was_removed:
             os.unlink(whiteout)
             if stat.S_ISDIR(mode):
-                mark(f'{place}/{OPAQUE}')
-        note = Note(0, above.gid if above.mode & stat.S_ISGID else 0, stat.S_IMODE(mode))
+                mark(f'{place}/{OPAQUE_MARKER}')
+        note = OwnerNote(0, above.gid if above.mode & stat.S_ISGID else 0, stat.S_IMODE(mode))
         self._listing(parent)[name] = _File(stat.S_IFMT(mode), [self._directory], was_removed, note)
         return made
 
@@ -117,7 +119,7 @@ class PlainRoot(DirectoryRoot):
             remove = tree.remove if file.kind == stat.S_IFDIR else os.unlink
             remove(self._directory + resolved)
         if file.is_lower_name:
-            mark(f'{self._directory}{parent}/{WHITEOUT}{name}')
+            mark(f'{self._directory}{parent}/{WHITEOUT_PREFIX}{name}')
         del self._listing(parent)[name]
         forgotten = [resolved]
         while forgotten:
@@ -132,14 +134,14 @@ class PlainRoot(DirectoryRoot):
     def set_owner(self, path: str, owner: Owner) -> bool:
         resolved = self._resolve_parents(path)
         file = self._copy_up(resolved)
-        file.noted.note = Note(*owner, self._note(resolved, file).mode)
+        file.noted.note = OwnerNote(*owner, self._note(resolved, file).mode)
         return True
 
     def set_mode(self, path: str, mode: int) -> None:
         resolved = self._resolve_parents(path)
         file = self._copy_up(resolved)
         uid, gid, _ = self._note(resolved, file)
-        file.noted.note = Note(uid, gid, stat.S_IMODE(mode))
+        file.noted.note = OwnerNote(uid, gid, stat.S_IMODE(mode))
         os.chmod(self._directory + resolved, layers.disk_mode(file.kind | mode))
 
     def set_attribute(self, path: str, name: str, value: bytes) -> None:
@@ -188,10 +190,10 @@ class PlainRoot(DirectoryRoot):
             self._listings[resolved] = _merge(directory.layers, resolved)
         return self._listings[resolved]
 
-    def _note(self, resolved: str, file: _File) -> Note:
+    def _note(self, resolved: str, file: _File) -> OwnerNote:
         layer = file.layers[0]
         noted = file.noted.note or self._notes(layer).get(resolved or '/')
-        return noted or Note(0, 0, stat.S_IMODE(os.lstat(layer + resolved).st_mode))
+        return noted or OwnerNote(0, 0, stat.S_IMODE(os.lstat(layer + resolved).st_mode))
 
     def _copy_up(self, resolved: str) -> _File:
         """Bring a file and its parents into the upper layer, with all times unchanged."""
@@ -210,7 +212,7 @@ class PlainRoot(DirectoryRoot):
         return file
 
 
-def is_needed(note: Note, kind: int) -> bool:
+def is_needed(note: OwnerNote, kind: int) -> bool:
     """Whether a note says more than the file on disk does."""
     return note != (0, 0, layers.disk_mode(kind | note.mode))
 
@@ -227,7 +229,7 @@ def _merge(stack: Sequence[str], directory: str) -> dict[str, _File]:
     for layer in stack:
         with os.scandir(layer + directory) as found:
             entries = list(found)
-        markers = {entry.name for entry in entries if entry.name.startswith(WHITEOUT)}
+        markers = {entry.name for entry in entries if entry.name.startswith(WHITEOUT_PREFIX)}
         for entry in entries:
             if entry.name in hidden or entry.name in markers:
                 continue
@@ -238,9 +240,9 @@ def _merge(stack: Sequence[str], directory: str) -> dict[str, _File]:
                 listing[entry.name].layers.append(layer)
             if kind != stat.S_IFDIR:
                 hidden.add(entry.name)
-        if OPAQUE in markers:
+        if OPAQUE_MARKER in markers:
             break
-        hidden.update(name.removeprefix(WHITEOUT) for name in markers)
+        hidden.update(name.removeprefix(WHITEOUT_PREFIX) for name in markers)
     return listing
 
 

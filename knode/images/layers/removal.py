@@ -24,7 +24,7 @@ def remove_tree(path: Path) -> None:
         if not os.path.lexists(path):
             return
         try:
-            RootCall(userns.available(), partial(tree.remove, str(path))).run_blocking()
+            RootCall(userns.best_user_id_mode(), partial(tree.remove, str(path))).run_blocking()
         except (OSError, ChildFailed) as failure:
             if os.path.lexists(path):
                 raise OSError(f'{path} cannot be removed: {e}; {failure}') from e

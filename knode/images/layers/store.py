@@ -33,7 +33,7 @@ from knode.images.layers import limits, operations, unpacker
 from knode.images.layers.lock import held
 from knode.images.layers.overlay import FILES
 from knode.node.linux.inheritance import pass_nothing_on
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 
 log = structlog.get_logger('knode.layers')
 
@@ -57,7 +57,7 @@ class Layer:
 class LayerStore:
     """The unpacked layers that the nodes of a machine share. Methods raise ImageError and OSError."""
 
-    def __init__(self, env: Env, root: Path, owner: str, ids: Ids) -> None:
+    def __init__(self, env: Env, root: Path, owner: str, ids: UserIdMode) -> None:
         """Use the layer store in the directory `root`.
 
         owner: name of the node, unique among those that share the store.
@@ -77,7 +77,7 @@ class LayerStore:
             self._env.disk.mkdir(directory)
             pass_nothing_on(directory)
             directory.chmod(0o700)
-        if self._ids is Ids.TRACED:
+        if self._ids is UserIdMode.TRACED:
             return
         async with self.draft() as draft:
             await unpacker.call(self._ids, partial(operations.probe, str(draft)))
@@ -164,8 +164,8 @@ class LayerStore:
 
     async def convert(self, layer: Layer) -> bool:
         """Take a layer over from the store of the other sandbox, if that has it intact. The caller holds its lock."""
-        is_traced = self._ids is Ids.TRACED
-        for ids in (Ids.ROOT, Ids.RANGE, Ids.SINGLE) if is_traced else (Ids.TRACED,):
+        is_traced = self._ids is UserIdMode.TRACED
+        for ids in (UserIdMode.ROOT, UserIdMode.RANGE, UserIdMode.SINGLE) if is_traced else (UserIdMode.TRACED,):
             other = LayerStore(self._env, self.root, self._drafts.name, ids)
             if not await other._is_intact(layer.chain):
                 continue
@@ -202,7 +202,11 @@ class LayerStore:
                     freed += blob.stat().st_size
                     blob.unlink()
             # Layers with a single id remain from the time before the node had `newuidmap`, or had namespaces.
-            for directory in {self._layers, self.root / f'layers-{Ids.SINGLE}', self.root / f'layers-{Ids.TRACED}'}:
+            for directory in {
+                self._layers,
+                self.root / f'layers-{UserIdMode.SINGLE}',
+                self.root / f'layers-{UserIdMode.TRACED}',
+            }:
                 for layer in self._list(directory):
                     if layer.name not in kept:
                         unused.append(self._draft_name())

@@ -12,13 +12,13 @@ from knode.images.layers import operations
 from knode.images.layers.errors import LayerError
 from knode.node.errors import ImageError
 from knode.node.linux.asroot import ChildFailed, RootCall
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 
 PATH_CHARS_SHOWN = 200
 T = TypeVar('T')
 
 
-async def call(ids: Ids, operation: Callable[[], T]) -> T:
+async def call(ids: UserIdMode, operation: Callable[[], T]) -> T:
     """Run an operation on layers. Raises ImageError for a bad layer, and OSError for a failed system call."""
     try:
         result: T = await RootCall(ids, operation, raises=[LayerError]).run()
@@ -32,7 +32,7 @@ async def call(ids: Ids, operation: Callable[[], T]) -> T:
     return result
 
 
-async def remove_trees(ids: Ids, paths: Sequence[Path]) -> int:
+async def remove_trees(ids: UserIdMode, paths: Sequence[Path]) -> int:
     """Remove directories whatever the owners and modes of the image files in them. Returns the bytes freed."""
     existing = [str(path) for path in paths if path.exists()]
     return await call(ids, partial(operations.delete, existing)) if existing else 0

@@ -19,7 +19,7 @@ from yarl import URL
 
 from kcore.env import Env
 from kcore.network.http import TooLarge, failure_text, read_all, read_prefix
-from kcore.network.proxies import SOCKS
+from kcore.network.proxies import SOCKS_SCHEMES
 from knode.images.registry import certificates
 from knode.images.registry.hosts import Endpoint, Hosts, host_of
 from knode.images.registry.keyring import BEARER_USER, TOKEN_USER, Keyring, Login
@@ -27,7 +27,7 @@ from knode.images.registry.manifests import ACCEPTED, MANIFEST_BYTES_MAX
 from knode.images.registry.proxies import proxy_of
 from knode.images.registry.tokens import Challenge, basic, challenges, grant, scopes
 from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
-from knode.node.localhost import is_inner
+from knode.node.localhost import is_machine_local
 
 log = structlog.get_logger('knode.images')
 
@@ -325,8 +325,8 @@ class Repository:
     async def _check_target(self, url: URL) -> None:
         """Check the URL of a redirect or token service: a tenant's registry must not lead to the node's own ports."""
         # 0.0.0.0/0 opens none of these ports.
-        trusted = is_inner(self.endpoint.url.host or '') or self._hosts.is_listed(url)
-        if is_inner(url.host or '') and not trusted:
+        trusted = is_machine_local(self.endpoint.url.host or '') or self._hosts.is_listed(url)
+        if is_machine_local(url.host or '') and not trusted:
             raise RegistryRefused(f'{self.endpoint.url} leads to {url.origin()}, which is an address of the node')
         self._hosts = await self._hosts.resolved(url)
         if url.scheme != 'https' and not (url.scheme == 'http' and self._plain(url)):
@@ -348,7 +348,7 @@ class Repository:
                 data=body,
                 allow_redirects=False,
                 timeout=_TIMEOUT,
-                proxy=proxy if proxy and proxy.scheme not in SOCKS else None,
+                proxy=proxy if proxy and proxy.scheme not in SOCKS_SCHEMES else None,
                 ssl=self._tls(url),
             )
         except (aiohttp.ClientError, TimeoutError) as e:

@@ -22,7 +22,7 @@ from knode.images.reference import DOCKER_HUB
 from knode.images.registry.certificates import config_home
 from knode.images.registry.hosts import HUB_ADDRESS
 from knode.images.registry.keyring import HUB_KEY, Keyring, Login, of_config
-from knode.images.registry.manifests import decode, folded_keys, section
+from knode.images.registry.manifests import decode_document, folded_keys, object_at
 from knode.node.errors import ImageError
 
 log = structlog.get_logger('knode.images')
@@ -48,7 +48,7 @@ def server_of(host: str) -> str:
 def helper_of(config: Obj, host: str) -> str:
     """The program that keeps the login of a registry; empty if the file itself does."""
     config = folded_keys(config)
-    helpers = section(config, 'credhelpers')
+    helpers = object_at(config, 'credhelpers')
     name = helpers.get(server_of(host), helpers.get(host, config.get('credsstore')))
     return f'docker-credential-{name}' if name else ''
 
@@ -90,7 +90,7 @@ def _podman_files() -> list[Path]:
 
 async def _of_file(env: Env, file: Path, hosts: Sequence[str]) -> Keyring:
     try:
-        config = decode(env.disk.read(file), 'file')
+        config = decode_document(env.disk.read(file), 'file')
     except FileNotFoundError:
         return Keyring()
     except (OSError, ImageError) as e:

@@ -80,7 +80,7 @@ def of_config(auths: Any, source: str = '', *, tokens: bool = True) -> Keyring:
     return Keyring(tuple(sorted(found, key=lambda e: e[0], reverse=True)), tuple(skipped))
 
 
-def of_secrets(secrets: Iterable[Mapping[str, Any]], *, marked: bool = False) -> Keyring:
+def keyring_of_secrets(secrets: Iterable[Mapping[str, Any]], *, marked: bool = False) -> Keyring:
     """The logins in a pod's pull secrets."""
     whole = Keyring()
     for secret in secrets:

@@ -16,10 +16,13 @@ import orjson
 from kcore.meta.objects import Obj
 from knode.node.errors import ImageError
 
-INDEXES = ('application/vnd.oci.image.index.v1+json', 'application/vnd.docker.distribution.manifest.list.v2+json')
+INDEX_MEDIA_TYPES = (
+    'application/vnd.oci.image.index.v1+json',
+    'application/vnd.docker.distribution.manifest.list.v2+json',
+)
 MANIFESTS = ('application/vnd.oci.image.manifest.v1+json', 'application/vnd.docker.distribution.manifest.v2+json')
 CONFIGS = ('application/vnd.oci.image.config.v1+json', 'application/vnd.docker.container.image.v1+json')
-ACCEPTED = ', '.join((*INDEXES, *MANIFESTS))
+ACCEPTED = ', '.join((*INDEX_MEDIA_TYPES, *MANIFESTS))
 MANIFEST_BYTES_MAX = 4 << 20
 LAYERS_MAX = 127
 INDEX_DEPTH_MAX = 4
@@ -82,7 +85,7 @@ def digest_of(data: bytes) -> str:
     return f'sha256:{hashlib.sha256(data).hexdigest()}'
 
 
-def decode(data: bytes, what: str) -> Obj:
+def decode_document(data: bytes, what: str) -> Obj:
     """Decode a JSON document. Raises ImageError."""
     try:
         found = orjson.loads(data)
@@ -93,7 +96,7 @@ def decode(data: bytes, what: str) -> Obj:
     return found
 
 
-def section(document: Obj, key: str) -> Obj:
+def object_at(document: Obj, key: str) -> Obj:
     """An object within a document; empty if it is missing or of another type."""
     value = document.get(key)
     return value if isinstance(value, dict) else {}
@@ -103,7 +106,7 @@ def entries(index: Obj) -> list[Obj]:
     """The entries of an index. Lower processor variants come first, because every processor runs them."""
     listed = index.get('manifests')
     objects = [entry for entry in listed if isinstance(entry, dict)] if isinstance(listed, list) else []
-    return sorted(objects, key=lambda entry: str(section(entry, 'platform').get('variant') or ''))
+    return sorted(objects, key=lambda entry: str(object_at(entry, 'platform').get('variant') or ''))
 
 
 def is_index(document: Obj) -> bool:
@@ -111,7 +114,7 @@ def is_index(document: Obj) -> bool:
     return 'manifests' in document and 'layers' not in document
 
 
-def best(candidates: Iterable[tuple[str, T]], architecture: str) -> T:
+def best_for_platform(candidates: Iterable[tuple[str, T]], architecture: str) -> T:
     """Pick the candidate whose platform suits a processor best. One without a platform is last. Raises ImageError."""
     by_platform: dict[str, T] = {}
     for platform, candidate in candidates:
@@ -126,7 +129,7 @@ def best(candidates: Iterable[tuple[str, T]], architecture: str) -> T:
 
 def platform_of_entry(entry: Obj) -> str:
     """The platform that an entry of an index names; empty if it names none."""
-    return _platform(section(entry, 'platform'))
+    return _platform(object_at(entry, 'platform'))
 
 
 def check_runnable(image: ImageConfig, layers: int) -> None:
@@ -154,11 +157,11 @@ def manifest(document: Obj) -> Manifest:
 
 def config(text: bytes) -> ImageConfig:
     """Parse an image configuration. Raises ImageError."""
-    document = folded_keys(decode(text, 'configuration'))
-    diff_ids = section(document, 'rootfs').get('diff_ids')
+    document = folded_keys(decode_document(text, 'configuration'))
+    diff_ids = object_at(document, 'rootfs').get('diff_ids')
     if not isinstance(diff_ids, list) or not all(DIGEST.fullmatch(str(d)) for d in diff_ids):
         raise ImageError('this is not a container image: its configuration names no layers')
-    of = folded_keys(section(document, 'config'))
+    of = folded_keys(object_at(document, 'config'))
     pairs = (pair.partition('=') for pair in _texts(of.get('env')))
     return ImageConfig(
         tuple(diff_ids),
@@ -169,7 +172,7 @@ def config(text: bytes) -> ImageConfig:
         cwd=str(of.get('workingdir') or ''),
         user=str(of.get('user') or ''),
         stop_signal=str(of.get('stopsignal') or ''),
-        volumes=tuple(section(of, 'volumes')),
+        volumes=tuple(object_at(of, 'volumes')),
     )
 
 

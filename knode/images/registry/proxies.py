@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from yarl import URL
 
-from kcore.network.proxies import PORTS, Proxies
+from kcore.network.proxies import PROXY_PORTS, Proxies
 
 
 def proxy_of(url: URL) -> URL | None:
@@ -13,4 +13,4 @@ def proxy_of(url: URL) -> URL | None:
     if not text:
         return None
     proxy = URL(text)
-    return proxy.with_port(proxy.port or PORTS['socks5'])
+    return proxy.with_port(proxy.port or PROXY_PORTS['socks5'])

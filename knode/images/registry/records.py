@@ -16,7 +16,7 @@ import orjson
 import structlog
 
 from kcore.env import Env
-from kcore.statefile import seal, unseal
+from kcore.statefile import add_checksum, verify_checksum
 from knode.images.layers.store import name_of
 from knode.images.reference import Reference
 from knode.images.registry.manifests import DIGEST, ImageConfig, digest_of
@@ -173,7 +173,7 @@ class Records:
 
     def _read(self, file: Path) -> StoredImage:
         try:
-            fields = _with_tuples(unseal(self.env.disk.read(file)))
+            fields = _with_tuples(verify_checksum(self.env.disk.read(file)))
             return StoredImage(**{**fields, 'config': ImageConfig(**_with_tuples(fields['config']))})
         except (ValueError, KeyError, TypeError, AttributeError) as e:
             raise ImageError(f'{file} is not an image record: {e}') from e
@@ -206,7 +206,7 @@ def _allowed(image: StoredImage, name: str, marks: Sequence[str]) -> StoredImage
 
 def _encoded(image: StoredImage) -> bytes:
     """Encode a record. Empty `logins` are left out, since agents of version 0.2 may share the store and refuse them."""
-    return seal(orjson.dumps({key: value for key, value in asdict(image).items() if value or key != 'logins'}))
+    return add_checksum(orjson.dumps({key: value for key, value in asdict(image).items() if value or key != 'logins'}))
 
 
 def _with_tuples(fields: Mapping[str, Any]) -> dict[str, Any]:

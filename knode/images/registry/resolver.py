@@ -38,14 +38,14 @@ async def resolve(repository: Documents, reference: Reference, architecture: str
     for _ in range(manifests.INDEX_DEPTH_MAX):
         if manifests.is_index(document):
             listed = ((manifests.platform_of_entry(entry), entry) for entry in manifests.entries(document))
-            entry = manifests.best(listed, architecture)
+            entry = manifests.best_for_platform(listed, architecture)
             unlabelled = not manifests.platform_of_entry(entry)
             document, _digest = await _document(repository, Descriptor.of(entry).digest)
     manifest = manifests.manifest(document)
     text = await _blob(repository, manifest.config)
     config = manifests.config(text)
     if unlabelled:
-        config = manifests.best([(config.platform, config)], architecture)
+        config = manifests.best_for_platform([(config.platform, config)], architecture)
     manifests.check_runnable(config, len(manifest.layers))
     return Resolved(digest, manifest, config, text)
 
@@ -68,7 +68,7 @@ async def _document(repository: Documents, target: str) -> tuple[Obj, str]:
     digest = manifests.digest_of(text)
     if ':' in target and target != digest:
         raise ImageError(f'the manifest is {digest} instead of {target}')
-    return manifests.decode(text, 'manifest'), digest
+    return manifests.decode_document(text, 'manifest'), digest
 
 
 async def _blob(repository: Documents, blob: Descriptor) -> bytes:

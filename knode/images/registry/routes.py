@@ -11,8 +11,8 @@ import aiohttp
 
 from kcore.env.connector import address_of, new_protocol
 from kcore.ip import join_address
-from kcore.network.proxies import SOCKS
-from kcore.network.socks import through
+from kcore.network.proxies import SOCKS_SCHEMES
+from kcore.network.socks import connect_through_socks
 from knode.images.registry.proxies import proxy_of
 
 if TYPE_CHECKING:
@@ -28,8 +28,8 @@ def add_routes(connector: aiohttp.BaseConnector, node: NodeNetwork | None) -> No
     async def create(req: aiohttp.ClientRequest, traces: Any, timeout: Any) -> ResponseHandler:
         proxy = proxy_of(req.url)
         host, port = address_of(req)
-        if proxy is not None and proxy.scheme in SOCKS:
-            opening = through(proxy, host, port)
+        if proxy is not None and proxy.scheme in SOCKS_SCHEMES:
+            opening = connect_through_socks(proxy, host, port)
         elif proxy is None and node is not None and node.covers(host):
             opening = node.connect(host, port)
         else:

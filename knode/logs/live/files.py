@@ -8,7 +8,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from knode.runtime.shim.logs import BACKLOG_FILES_MAX, FILE_BYTES_MAX, rotated
+from knode.runtime.shim.logs import BACKLOG_FILES_MAX, FILE_BYTES_MAX, rotated_name
 
 READ_BYTES = 1 << 17
 
@@ -21,7 +21,7 @@ class OpenFile:
         self._path = path
         self._age = age
         self._rest = b''
-        self._fd = os.open(rotated(str(path), age), os.O_RDONLY | os.O_CLOEXEC)
+        self._fd = os.open(rotated_name(str(path), age), os.O_RDONLY | os.O_CLOEXEC)
         with contextlib.suppress(BlockingIOError):  # the shim is deleting it, which `deleted` will report
             fcntl.flock(self._fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
 
@@ -50,7 +50,7 @@ class OpenFile:
 
     def _has_age(self, age: int) -> bool:
         try:
-            return os.path.samestat(os.stat(rotated(str(self._path), age)), os.fstat(self._fd))
+            return os.path.samestat(os.stat(rotated_name(str(self._path), age)), os.fstat(self._fd))
         except FileNotFoundError:
             return False
 

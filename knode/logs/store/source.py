@@ -14,7 +14,7 @@ from typing import NamedTuple
 from kcore.logql.model import Labels
 from knode.logs.live.files import OpenFile, create, open_first
 from knode.logs.store.records import STAMP_BYTES, Lines, parse
-from knode.runtime.shim.logs import BACKLOG_FILES_MAX, FILES_MAX, drop_backlog, rotated
+from knode.runtime.shim.logs import BACKLOG_FILES_MAX, FILES_MAX, drop_backlog, rotated_name
 
 READ_BYTES = 512 << 10
 GAP = b'kubeling: log lines may be missing here: their file was deleted before the log store read it'
@@ -130,7 +130,7 @@ class Source:
             self._gap_before = _identity(self._file)
 
     def _exists(self, age: int) -> bool:
-        return Path(rotated(str(self.path), age)).exists()
+        return Path(rotated_name(str(self.path), age)).exists()
 
     def close(self) -> None:
         self._file.close()

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kclient.informer import Store
-from kcore.contracts.clusterset import DOMAIN, SERVICE_LABEL, SOURCE_LABEL
+from kcore.contracts.clusterset import CLUSTERSET_DOMAIN, SERVICE_LABEL, SOURCE_LABEL
 from kcore.meta.objects import Obj, labels_of, namespace_of
-from knode.network.dns.zone import UNKNOWN, Answer, Sources, Zone
+from knode.network.dns.zone import UNKNOWN, Answer, Zone, ZoneSources
 from knode.network.proxy.imported import current
 
 INDEX = 'import'
@@ -36,18 +36,18 @@ def _qualified(piece: Obj) -> Obj:
 class ClusterSetZone(Zone):
     version = '1.0.0'
 
-    def __init__(self, services: Store, slices: Store, local: Sources, server: str) -> None:
+    def __init__(self, services: Store, slices: Store, local: ZoneSources, server: str) -> None:
         """local: the sources of the cluster's own zone."""
         services.add_indexer(INDEX, _import_of)
         slices.add_indexer(INDEX, _import_of)
-        sources = Sources(
+        sources = ZoneSources(
             service=lambda key: next(map(_renamed, services.by_index(INDEX, key)), None),
             service_at=lambda ip: (),
             slices=lambda key: map(_qualified, current(slices.by_index(INDEX, key), local.slices)),
             slices_at=lambda ip: (),
             namespace=local.namespace,
         )
-        super().__init__(sources, DOMAIN, server)
+        super().__init__(sources, CLUSTERSET_DOMAIN, server)
 
     def _answer(self, name: str, labels: list[str], kind: str) -> Answer:
         match labels:

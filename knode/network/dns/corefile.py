@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import PurePath
 
-from kcore.contracts.clusterdns import DOMAIN, PORT
+from kcore.contracts.clusterdns import CLUSTER_DOMAIN, PORT
 from kcore.ip import IPAddress, ip_address
 
 COREFILE = 'Corefile'
@@ -99,7 +99,7 @@ def is_name(text: str) -> bool:
     return len(text) <= 253 and bool(_LABELS.fullmatch(text))
 
 
-def parse(files: Mapping[str, str], own: str = '', domain: str = DOMAIN) -> dict[str, Block]:
+def parse(files: Mapping[str, str], own: str = '', domain: str = CLUSTER_DOMAIN) -> dict[str, Block]:
     """The blocks by their zones. files: the keys of both ConfigMaps. own: the address of cluster DNS.
 
     Raises CorefileError.
@@ -196,7 +196,12 @@ class _Reader:
                     block.forwards.append(self._forward(line, zone, servers))
                 case ['kubernetes', *zones]:
                     # The built-in Corefile names the usual domain, whichever the cluster has.
-                    other = {_name(line, zone) for zone in zones} - {self._domain, DOMAIN, 'in-addr.arpa', 'ip6.arpa'}
+                    other = {_name(line, zone) for zone in zones} - {
+                        self._domain,
+                        CLUSTER_DOMAIN,
+                        'in-addr.arpa',
+                        'ip6.arpa',
+                    }
                     if other:
                         raise line.error(f'the cluster domain is {self._domain}; {min(other)} needs a rewrite')
                     block.has_kubernetes = True

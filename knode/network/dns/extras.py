@@ -12,7 +12,7 @@ from kcore.meta.addresses import pod_ips
 from kcore.meta.objects import Obj, is_pod_finished, spec_of
 from knode.network.dns.names import Extra, Names
 from knode.network.dns.zone import Answer
-from knode.node.linux.loopback import AddressMap, Marks, is_marked
+from knode.node.linux.loopback import AddressMap, AddressMarks, is_marked
 
 ADDRESS_INDEX = 'resolver-address'
 NODE = 'node'
@@ -53,7 +53,7 @@ class Outsiders:
         pods: Informer,
         is_outsider: Callable[[Obj], bool],
         node_addresses: Callable[[], Iterable[str]],
-        traced: tuple[AddressMap, Marks] | None = None,
+        traced: tuple[AddressMap, AddressMarks] | None = None,
     ) -> None:
         """pods: this node's. traced: given on a traced node, whose pods' queries go to any agent of the machine."""
         self._pods = pods

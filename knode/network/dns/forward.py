@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, NoReturn
 
-from kcore.env.net import connected
+from kcore.env.net import connect_or_close
 from kcore.ip import family_of
 from knode.network.dns.corefile import MACHINE
 
@@ -39,7 +39,7 @@ class Unanswered(Exception):
 async def dial(host: str, port: int, kind: socket.SocketKind) -> socket.socket:
     """Connect to a name server from the machine's network. Raises OSError."""
     sock = socket.socket(family_of(host).domain, kind | socket.SOCK_NONBLOCK)
-    return await connected(sock, host, port)
+    return await connect_or_close(sock, host, port)
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,7 @@ class _Upstream:
             return await how(await self.connect(host, int(port or PORT), kind), query)
 
 
-class Forwarder:
+class DnsForwarder:
     """Sends queries to other name servers. It tries them in turn, and those that have failed a probe last."""
 
     def __init__(self, servers: Callable[[], list[str]], connect: Connect = dial) -> None:

@@ -19,7 +19,7 @@ from prometheus_client import CollectorRegistry, Counter, Histogram
 from kcore.env import Env
 from kcore.ip import join_address
 from kcore.tasks import start
-from knode.network.dns.forward import FORWARDS_MAX, Forwarder, Unanswered
+from knode.network.dns.forward import FORWARDS_MAX, DnsForwarder, Unanswered
 from knode.network.dns.names import FAILED, Names, renamed
 from knode.network.dns.zone import ADDRESS_TYPES, Answer, Zone
 from knode.network.proxy.backlog import Backlog, Slicer
@@ -48,7 +48,7 @@ Reply = Callable[[bytes], None]
 
 class DnsServer:
     def __init__(
-        self, env: Env, zone: Zone, forwarder: Forwarder, registry: CollectorRegistry, machine: str = ''
+        self, env: Env, zone: Zone, forwarder: DnsForwarder, registry: CollectorRegistry, machine: str = ''
     ) -> None:
         """machine: the address at which pods reach the programs of this machine."""
         self._env = env

@@ -14,8 +14,7 @@ from kclient.api import Client
 from kclient.events import EventRecorder
 from kclient.informer import Informer, InformerSet, strip_managed_fields
 from kclient.progress import Wakeup
-from kcore.contracts.clusterdns import CONFIGMAPS as SETTINGS
-from kcore.contracts.clusterdns import NAMESPACE, SERVICE
+from kcore.contracts.clusterdns import DNS_CONFIGMAPS, NAMESPACE, SERVICE
 from kcore.contracts.simulation import REAL_NODES
 from kcore.meta.addresses import internal_ips
 from kcore.meta.gvk import CONFIGMAPS, NODES
@@ -45,7 +44,7 @@ def _address(node: Obj) -> str:
     return ','.join(internal_ips(node))
 
 
-class Settings:
+class DnsSettings:
     """Watches the nodes and the CoreDNS ConfigMaps for the name server."""
 
     def __init__(self, config: NodeConfig, client: Client, names: Names, nodes: Informer | None = None) -> None:
@@ -60,7 +59,8 @@ class Settings:
         self._informers = informers = InformerSet(client, transform=_slim)
         self._nodes = nodes or informers.get(NODES, label_selector=REAL_NODES)
         self._maps = [
-            informers.get(CONFIGMAPS, namespace=NAMESPACE, field_selector=f'metadata.name={name}') for name in SETTINGS
+            informers.get(CONFIGMAPS, namespace=NAMESPACE, field_selector=f'metadata.name={name}')
+            for name in DNS_CONFIGMAPS
         ]
         self._changed = Wakeup()
         client.progress.track('DNS settings', self._changed.has_work)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import islice
 
-from kcore.ip import IPV4, IPV6, IPAddress, IPRange, canonical, family_of, parse_ip, within
+from kcore.ip import IPV4, IPV6, IPAddress, IPRange, canonical_address, family_of, parse_ip, within
 from kcore.meta.addresses import cluster_ips
 from kcore.meta.objects import Obj, key_of, labels_of, name_of, namespace_of
 
@@ -60,7 +60,7 @@ NO_DATA = Answer()
 
 
 @dataclass(frozen=True, slots=True)
-class Sources:
+class ZoneSources:
     """The lookups from which the zone builds its answers."""
 
     service: Callable[[str], Obj | None]
@@ -89,10 +89,15 @@ def address_record(name: str, ip: str) -> Record:
 
 def named_addresses(piece: Obj) -> Iterable[str]:
     """Index function of EndpointSlices: addresses that have a name of their own."""
-    return [canonical(a) for e in piece.get('endpoints') or () if e.get('hostname') for a in e.get('addresses') or ()]
+    return [
+        canonical_address(a)
+        for e in piece.get('endpoints') or ()
+        if e.get('hostname')
+        for a in e.get('addresses') or ()
+    ]
 
 
-def backends(sources: Sources, ip: str, port: int, protocol: str) -> Iterator[tuple[str, int]]:
+def ready_backends(sources: ZoneSources, ip: str, port: int, protocol: str) -> Iterator[tuple[str, int]]:
     """The ready endpoints behind a port of a ClusterIP; none for any other address."""
     for service in sources.service_at(ip):
         keys = {_port_key(p) for p in service['spec'].get('ports') or () if p['port'] == port}
@@ -107,7 +112,7 @@ class Zone:
 
     version = VERSION
 
-    def __init__(self, sources: Sources, domain: str, server: str, other: Zone | None = None) -> None:
+    def __init__(self, sources: ZoneSources, domain: str, server: str, other: Zone | None = None) -> None:
         """server: the name server's address, as the zone publishes it. other: a second zone of that server."""
         self._of = sources
         self.domain = domain
@@ -264,7 +269,7 @@ class Zone:
                 named = (
                     e
                     for e in piece.get('endpoints') or ()
-                    if e.get('hostname') and ip in map(canonical, e['addresses']) and _is_ready(e)
+                    if e.get('hostname') and ip in map(canonical_address, e['addresses']) and _is_ready(e)
                 )
                 targets += [f'{e["hostname"]}.{base}' for e in named]
         if not targets:

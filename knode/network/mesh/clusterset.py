@@ -13,7 +13,7 @@ from functools import partial
 
 from kclient.api import Client
 from kclient.informer import Informer
-from kcore.contracts.clusterset import ROSTER_ANNOTATION, Roster, moved
+from kcore.contracts.clusterset import ROSTER_ANNOTATION, AgentRoster, with_prefix
 from kcore.ip import ip_range
 from kcore.meta.objects import Obj, annotations_of, name_of, namespace_of
 from kcore.network.tls import Identity
@@ -24,7 +24,7 @@ from knode.network.mesh.links import Links
 from knode.network.mesh.outbound import Dialler
 from knode.network.mesh.peers import MappedTable, Peer
 from knode.network.proxy.model import Address
-from knode.network.proxy.ports import Ports, reason
+from knode.network.proxy.ports import Ports, explain_listen_error
 from knode.network.proxy.work import Work
 from knode.node.config import NodeConfig
 
@@ -54,7 +54,7 @@ class ClusterSet(Links):
         self._is_pod = is_pod
         self._exports = Exports(config.name, slices)
         self._identity = Identity(client.env, (config.tls_cert, config.tls_key), (), trusted=self._authorities)
-        self._rosters: dict[str, Roster] = {}
+        self._rosters: dict[str, AgentRoster] = {}
         slices.on_change(self._on_slice)
 
     def _on_slice(self, old: Obj | None, new: Obj | None) -> None:
@@ -67,7 +67,7 @@ class ClusterSet(Links):
             self._changed.set()
         if text:
             try:
-                roster = Roster.decode(text)
+                roster = AgentRoster.decode(text)
                 authorities(roster)
                 self._rosters[name] = roster
             except ValueError as e:
@@ -109,14 +109,14 @@ class ClusterSet(Links):
         try:
             await listener.start(listener.work.listeners.tcp(self._address), self._identity.server())
         except OSError as e:
-            self.warn('ExportsNotServed', 'cannot listen at {}:{}: {}'.format(*self._address, reason(e)))
+            self.warn('ExportsNotServed', 'cannot listen at {}:{}: {}'.format(*self._address, explain_listen_error(e)))
             self.dialled.set()
             raise
 
     def _peers(self) -> Iterable[Peer]:
         for member, roster in self._exports.others.items():
             for agent in roster.agents:
-                pods = ip_range(moved(agent.pods, roster.mapped))
+                pods = ip_range(with_prefix(agent.pods, roster.mapped))
                 yield Peer(f'{member}/{agent.node}', pods, agent.address, agent.port, authority=roster.authority)
 
     def _authorities(self) -> str:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kclient.informer import Informer
-from kcore.contracts.clusterset import Roster, moved, prefix_of
+from kcore.contracts.clusterset import AgentRoster, prefix_of, with_prefix
 from kcore.meta.objects import Obj
 from knode.network.mesh import offers
 from knode.network.mesh.frames import Open
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from cryptography.x509 import Certificate
 
 
-def authorities(roster: Roster) -> Sequence[Certificate]:
+def authorities(roster: AgentRoster) -> Sequence[Certificate]:
     """The certificate authorities in a member's roster. Raises ValueError."""
     from cryptography import x509  # noqa: PLC0415 — only in a federation
 
@@ -35,14 +35,14 @@ class Exports:
         self._node = node
         self._slices = slices.store
         self.offers = offers.Offers()
-        self.others: dict[str, Roster] = {}
-        self._own: Roster | None = None
+        self.others: dict[str, AgentRoster] = {}
+        self._own: AgentRoster | None = None
         self._exported: dict[str, set[Frontend]] = {}
         """This node's exported endpoints, by Service."""
         slices.store.add_indexer(EXPORT_INDEX, export_of)
         slices.on_change(self._on_slice)
 
-    def follow(self, rosters: Sequence[Roster]) -> None:
+    def follow(self, rosters: Sequence[AgentRoster]) -> None:
         self._own = next((roster for roster in rosters if roster.own), None)
         self.others = {roster.member: roster for roster in rosters if not roster.own}
         for key in [*self._exported]:
@@ -64,7 +64,9 @@ class Exports:
             if listed:
                 self._exported[key] = found
             own = self._own
-            self.offers.set(key, [Frontend(f.protocol, moved(f.ip, own.mapped), f.port) for f in found] if own else ())
+            self.offers.set(
+                key, [Frontend(f.protocol, with_prefix(f.ip, own.mapped), f.port) for f in found] if own else ()
+            )
 
     def _endpoints(self, index: str, key: str) -> set[Frontend]:
         return {found for piece in self._slices.by_index(index, key) for found in offers.of_slice(self._node, piece)}
@@ -100,8 +102,10 @@ class Exports:
         (address, port) = request.server
         if own is None or other is None or prefix_of(address) != own.mapped:
             return None
-        endpoint = Frontend('UDP' if request.udp else 'TCP', moved(address, own.pods), port)
+        endpoint = Frontend('UDP' if request.udp else 'TCP', with_prefix(address, own.pods), port)
         if not any(endpoint in found for found in self._exported.values()):
             return None
-        client = moved(request.client, other.mapped) if request.client.startswith(other.pods) else f'{other.mapped}0.1'
+        client = (
+            with_prefix(request.client, other.mapped) if request.client.startswith(other.pods) else f'{other.mapped}0.1'
+        )
         return Open(request.udp, (endpoint.ip, port), client)

@@ -10,7 +10,7 @@ import struct
 from dataclasses import dataclass
 from enum import IntEnum
 
-from kcore.ip import IPV4, IPV6, family_of, ip_address, unmapped, unpacked
+from kcore.ip import IPV4, IPV6, family_of, ip_address, unmapped, unpack_address
 from knode.network.proxy.model import Address
 
 HEAD = struct.Struct('>BII')
@@ -70,7 +70,7 @@ class Open:
         udp, server, port, client = _OPEN.unpack_from(payload)
         if not any(server) and len(payload) >= _OPEN.size + _WIDE.size:
             server, client = (unmapped(ip_address(ip)).packed for ip in _WIDE.unpack_from(payload, _OPEN.size))
-        return Open(udp, (unpacked(server), port), unpacked(client))
+        return Open(udp, (unpack_address(server), port), unpack_address(client))
 
 
 class Reader:

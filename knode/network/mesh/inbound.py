@@ -21,7 +21,7 @@ from knode.network.proxy.model import Address, Backend, Frontend
 from knode.network.proxy.relay import Relay
 from knode.network.proxy.udp import Flow
 from knode.network.proxy.work import Work
-from knode.node.callers import subject
+from knode.node.callers import certificate_user
 
 log = structlog.get_logger('knode.mesh')
 
@@ -32,7 +32,7 @@ CONNECT_S = 60.0
 
 def node_of(transport: asyncio.BaseTransport) -> str:
     """The node that the client certificate names; empty for other users."""
-    user = subject(transport)
+    user = certificate_user(transport)
     if user and NODES_GROUP in user.groups and user.name.startswith(NODE_USER):
         return user.name.removeprefix(NODE_USER)
     return ''
@@ -120,7 +120,7 @@ class Inbound(Link):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
-        user = subject(transport)
+        user = certificate_user(transport)
         listener = self._listener
         self.node = listener.identify(transport)
         if listener.leaving or not listener.is_node(self.node):

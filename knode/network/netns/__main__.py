@@ -56,8 +56,8 @@ def _namespaces(given: dict[str, str]) -> tuple[Spaces, Router]:
     """Reuse the namespaces that a process still holds, or create new ones. Raises OSError."""
     spaces = Spaces(int(given['user']), int(given['router'])) if 'router' in given else find(given['network'])
     if spaces is None:
-        userns.enter(userns.Ids(given['ids']))
-        user = NO_USER if given['ids'] == userns.Ids.ROOT else os.open('/proc/self/ns/user', os.O_RDONLY)
+        userns.enter(userns.UserIdMode(given['ids']))
+        user = NO_USER if given['ids'] == userns.UserIdMode.ROOT else os.open('/proc/self/ns/user', os.O_RDONLY)
         spaces = Spaces(user, new_network())
         router = Router(spaces.router)
         router.begin()

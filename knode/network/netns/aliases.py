@@ -15,12 +15,20 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from kcore.ip import IPV4, IPV4_LOOPBACK, IPV4_LOOPBACK_PREFIX, IPV6, Family, IPRange, family_of, packed
+from kcore.ip import IPV4, IPV4_LOOPBACK, IPV4_LOOPBACK_PREFIX, IPV6, Family, IPRange, family_of, pack_address
 from knode.network.netns import nft
 from knode.network.netns.netlink import Message
 from knode.network.netns.router import GATEWAYS
 from knode.node.linux.loopback import UNKNOWN_CLIENT
-from knode.node.linux.permits import NUMBERS, Ranges, clipped, merged, node_of, span_of, without
+from knode.node.linux.permits import (
+    ADDRESS_NUMBERS,
+    Ranges,
+    clip_ranges,
+    merge_ranges,
+    node_of,
+    span_of,
+    subtract_ranges,
+)
 
 ALIASES = {IPV4: IPV4.range('241.0.0.0/8'), IPV6: IPV6.range('f100::/8')}
 PRIVATE = {IPV4: IPV4.range('242.0.0.0/8'), IPV6: IPV6.range('f200::/8')}
@@ -38,7 +46,7 @@ _MEMBERS = nft.source_address(IPV4) + nft.masked(IPV4.pack('255.224.255.255')) +
 
 def alias_of(client: str, family: Family) -> str:
     """The alias of a client among the addresses of a family. Only IPv6 has room for those of the other."""
-    data = packed(client)
+    data = pack_address(client)
     if len(data) < family.size:
         return str(ALIASES[family][int.from_bytes(data)])
     first = _ALIAS_BYTE if client.startswith(IPV4_LOOPBACK_PREFIX) else _PRIVATE_BYTE
@@ -71,14 +79,18 @@ def source_for(client: str, pod: str, *, client_is_pod: bool, private: bool = Fa
 def sources_of(clients: Ranges, pods: IPRange) -> Ranges:
     """The source addresses with which these clients come to these pods: their own, and their aliases."""
     family = family_of(pods)
-    aliased = {ALIASES[family]: span_of(IPV4_LOOPBACK) if family is IPV4 else NUMBERS[IPV4]}
+    aliased = {ALIASES[family]: span_of(IPV4_LOOPBACK) if family is IPV4 else ADDRESS_NUMBERS[IPV4]}
     if not pods.is_loopback:
         aliased[PRIVATE[family]] = span_of(pods.supernet(new_prefix=8))
-    found = [span for plain in without(NUMBERS[family], map(span_of, aliased)) for span in clipped(clients, plain)]
+    found = [
+        span
+        for plain in subtract_ranges(ADDRESS_NUMBERS[family], map(span_of, aliased))
+        for span in clip_ranges(clients, plain)
+    ]
     for aliases, originals in aliased.items():
         shift = int(aliases.network_address) - originals[0]
-        found += ((first + shift, last + shift) for first, last in clipped(clients, originals))
-    return merged(found)
+        found += ((first + shift, last + shift) for first, last in clip_ranges(clients, originals))
+    return merge_ranges(found)
 
 
 def rules(private: Iterable[IPRange] = ()) -> Iterator[Message]:

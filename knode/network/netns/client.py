@@ -19,7 +19,7 @@ from kcore.env.readiness import watch_readable
 from knode.network.netns import wire
 from knode.network.netns.spaces import NO_USER, Spaces
 from knode.node.errors import NetworkError
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 
 log = structlog.get_logger('knode.netns')
 
@@ -110,7 +110,7 @@ def _close_all(future: asyncio.Future[Answer]) -> None:
 class HolderClient:
     """Keeps a connection to the holder of this name, whichever agent started it."""
 
-    def __init__(self, env: Env, name: str, ids: Ids, lost: Callable[[], None]) -> None:
+    def __init__(self, env: Env, name: str, ids: UserIdMode, lost: Callable[[], None]) -> None:
         """lost: called when a holder has ended; the next one may have other namespaces."""
         self._env = env
         self._name = name

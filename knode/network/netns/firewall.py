@@ -15,12 +15,22 @@ import socket
 from collections.abc import Iterator
 from itertools import count
 
-from kcore.ip import IPV6, IPRange, family_of, ip_range, of_family, packed
+from kcore.ip import IPV6, IPRange, family_of, ip_range, of_family, pack_address
 from knode.network.netns import aliases, nft
 from knode.network.netns.features import Features
 from knode.network.netns.links import LOOPBACK
 from knode.network.netns.netlink import Message, Netlink
-from knode.node.linux.permits import API_CLIENT, EGRESS, INGRESS, NUMBERS, PROTOCOLS, Isolated, Permits, Ranges, clipped
+from knode.node.linux.permits import (
+    ADDRESS_NUMBERS,
+    API_CLIENT,
+    EGRESS,
+    INGRESS,
+    PROTOCOLS,
+    Permits,
+    PermitsByPod,
+    Ranges,
+    clip_ranges,
+)
 
 EGRESS_PRIORITY = -95
 """The netfilter priority of egress rules, which run between those of `dnat` and `outlet`."""
@@ -61,12 +71,12 @@ class Firewall:
         """Tables of the node's previous agents. The first update replaces them."""
         candidates = (nft.Table(family, f'{prefix}{n}') for n in count())
         self._table = next(table for table in candidates if table not in self.inherited)
-        self._applied: dict[str, Isolated] = {}
+        self._applied: dict[str, PermitsByPod] = {}
         self._chains: dict[tuple[str, Permits], str] = {}
         self._lists: dict[_List, int] = {}
         self._numbers = count()
 
-    async def update(self, ingress: Isolated, egress: Isolated) -> None:
+    async def update(self, ingress: PermitsByPod, egress: PermitsByPod) -> None:
         """Put these permits in force.
 
         After an OSError complete rules stay in force, and a new Firewall must take over.
@@ -132,7 +142,11 @@ class Firewall:
         if role == PORTS:
             shift = self._family.bits - 16
             return tuple((first << shift, last << shift) for first, last in ranges)
-        return aliases.sources_of(ranges, self._pods) if role == INGRESS else clipped(ranges, NUMBERS[self._family])
+        return (
+            aliases.sources_of(ranges, self._pods)
+            if role == INGRESS
+            else clip_ranges(ranges, ADDRESS_NUMBERS[self._family])
+        )
 
     def _rules(self, direction: str, permits: Permits) -> Iterator[bytes]:
         peer = _PEER[direction](self._family, nft.SECOND_WORD)
@@ -144,12 +158,12 @@ class Firewall:
             yield rule + nft.accept()
         yield nft.drop()
 
-    def _switch(self, wanted: dict[str, Isolated]) -> Iterator[Message]:
+    def _switch(self, wanted: dict[str, PermitsByPod]) -> Iterator[Message]:
         for direction, pods in wanted.items():
             yield nft.no_rules(self._table, direction)
             for address, permits in pods.items():
                 if family_of(address) is self._family:
-                    is_pod = _POD[direction](self._family) + nft.equal(packed(address))
+                    is_pod = _POD[direction](self._family) + nft.equal(pack_address(address))
                     yield nft.rule(self._table, direction, is_pod, nft.goto(self._chains[direction, permits]))
 
     def _removals(self, used: set[tuple[str, Permits]]) -> Iterator[Message]:

@@ -11,7 +11,7 @@ import struct
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from kcore.ip import IPV4, IPV6, family_of, packed, unpacked
+from kcore.ip import IPV4, IPV6, family_of, pack_address, unpack_address
 from knode.network.netns.netlink import CREATE, DUMP, EXCL, REPLACE, Message, attribute, attributes, nest, text, u32
 
 NEWLINK = 16
@@ -71,7 +71,7 @@ _ROUTE = struct.Struct('=BBBBBBBBI')
 _NEIGHBOUR = struct.Struct('=BxxxiHBB')
 
 
-def pair(index: int, name: str, mac: bytes, peer: bytes) -> Message:
+def add_veth_pair(index: int, name: str, mac: bytes, peer: bytes) -> Message:
     """The message that creates a veth pair. `peer_end` builds `peer`."""
     head = _LINK.pack(0, 0, index, 0, 0) + text(IFLA_IFNAME, name) + attribute(IFLA_ADDRESS, mac)
     return device(head, 'veth', attribute(VETH_INFO_PEER, peer))
@@ -99,11 +99,11 @@ def peer_end(index: int, name: str, mac: bytes, namespace: int) -> bytes:
     return head + text(IFLA_IFNAME, name) + attribute(IFLA_ADDRESS, mac) + u32(IFLA_NET_NS_FD, namespace)
 
 
-def up(index: int) -> Message:
+def set_link_up(index: int) -> Message:
     return Message(NEWLINK, _LINK.pack(0, 0, index, IFF_UP, IFF_UP))
 
 
-def configured(index: int, **wanted: int) -> Message:
+def configure_link(index: int, **wanted: int) -> Message:
     """The message that configures a link before it is up, and turns off automatic IPv6 addresses.
 
     The settings have their names in /proc/sys/net/ipv4/conf.
@@ -113,41 +113,45 @@ def configured(index: int, **wanted: int) -> Message:
     return Message(NEWLINK, _LINK.pack(0, 0, index, 0, 0) + nest(IFLA_AF_SPEC, ipv4, ipv6 if HAS_IPV6 else b''))
 
 
-def gone(index: int) -> Message:
+def delete_link(index: int) -> Message:
     return Message(DELLINK, _LINK.pack(0, 0, index, 0, 0))
 
 
-def address(index: int, own: str, prefix: int = 0, *, scope: int = SCOPE_EVERYWHERE) -> Message:
+def add_address(index: int, own: str, prefix: int = 0, *, scope: int = SCOPE_EVERYWHERE) -> Message:
     """The message that adds an address to a link. Without a prefix length it has no network around it."""
     return Message(NEWADDR, _address(index, own, prefix or family_of(own).bits, scope), CREATE | REPLACE)
 
 
-def no_address(index: int, own: str, prefix: int) -> Message:
+def delete_address(index: int, own: str, prefix: int) -> Message:
     return Message(DELADDR, _address(index, own, prefix, 0))
 
 
 def _address(index: int, own: str, prefix: int, scope: int) -> bytes:
     family = family_of(own)
     head = _ADDRESS.pack(family.domain, prefix, IFA_F_NODAD if family is IPV6 else 0, scope, index)
-    return head + attribute(IFA_LOCAL, packed(own)) + attribute(IFA_ADDRESS, packed(own))
+    return head + attribute(IFA_LOCAL, pack_address(own)) + attribute(IFA_ADDRESS, pack_address(own))
 
 
-def neighbour(index: int, other: str, mac: bytes) -> Message:
+def add_neighbour(index: int, other: str, mac: bytes) -> Message:
     """A permanent neighbour entry: it needs no ARP and does not count against the kernel's table limit."""
     head = _NEIGHBOUR.pack(family_of(other).domain, index, NUD_PERMANENT, 0, 0)
-    return Message(NEWNEIGH, head + attribute(NDA_DST, packed(other)) + attribute(NDA_LLADDR, mac), CREATE | REPLACE)
+    return Message(
+        NEWNEIGH, head + attribute(NDA_DST, pack_address(other)) + attribute(NDA_LLADDR, mac), CREATE | REPLACE
+    )
 
 
 def tunnel_end(index: int, other: str, mac: bytes) -> Message:
     """The message that tells a VXLAN device where to send the frames for a MAC address."""
     head = _NEIGHBOUR.pack(AF_BRIDGE, index, NUD_PERMANENT, NTF_SELF, 0)
-    return Message(NEWNEIGH, head + attribute(NDA_DST, packed(other)) + attribute(NDA_LLADDR, mac), CREATE | REPLACE)
+    return Message(
+        NEWNEIGH, head + attribute(NDA_DST, pack_address(other)) + attribute(NDA_LLADDR, mac), CREATE | REPLACE
+    )
 
 
-def no_route(target: str, prefix: int) -> Message:
+def delete_route(target: str, prefix: int) -> Message:
     """The message that deletes the route to a pod, or to the pods of another machine."""
     head = _ROUTE.pack(family_of(target).domain, prefix, 0, 0, TABLE_LOCAL, 0, SCOPE_ANY, UNICAST, 0)
-    return Message(DELROUTE, head + attribute(RTA_DST, packed(target)))
+    return Message(DELROUTE, head + attribute(RTA_DST, pack_address(target)))
 
 
 def all_routes() -> Message:
@@ -165,7 +169,7 @@ def name_of_link(body: bytes) -> str:
 def target_by_gateway(body: bytes) -> tuple[str, int] | None:
     """The address and prefix length of a route in the router; None if the route has no gateway."""
     found = attributes(body[_ROUTE.size :])
-    return (unpacked(found[RTA_DST]), _ROUTE.unpack_from(body)[1]) if RTA_GATEWAY in found else None
+    return (unpack_address(found[RTA_DST]), _ROUTE.unpack_from(body)[1]) if RTA_GATEWAY in found else None
 
 
 def index_of_link(body: bytes) -> int:
@@ -185,7 +189,7 @@ def pod_of_route(body: bytes) -> tuple[str, int] | None:
     found = attributes(body[_ROUTE.size :])
     if prefix != 8 * len(found[RTA_DST]):
         return None
-    return unpacked(found[RTA_DST]), struct.unpack('=I', found[RTA_OIF])[0]
+    return unpack_address(found[RTA_DST]), struct.unpack('=I', found[RTA_OIF])[0]
 
 
 def route(
@@ -202,9 +206,9 @@ def route(
     if kind == LOCAL:
         scope = SCOPE_HOST
     head = _ROUTE.pack(family_of(target).domain, prefix, 0, 0, table, PROTOCOL_STATIC, scope, kind, 0)
-    body = head + attribute(RTA_DST, packed(target)) + u32(RTA_OIF, index)
+    body = head + attribute(RTA_DST, pack_address(target)) + u32(RTA_OIF, index)
     if gateway:
-        body += attribute(RTA_GATEWAY, packed(gateway))
+        body += attribute(RTA_GATEWAY, pack_address(gateway))
     if source:
-        body += attribute(RTA_PREFSRC, packed(source))
+        body += attribute(RTA_PREFSRC, pack_address(source))
     return Message(NEWROUTE, body, CREATE | REPLACE)

@@ -15,17 +15,17 @@ from functools import cache
 
 import structlog
 
-from kcore.ip import FAMILIES, IPV4, IPV6, family_of, packed
+from kcore.ip import FAMILIES, IPV4, IPV6, family_of, pack_address
 from knode.network.netns.netlink import NETLINK_SOCK_DIAG, Message, Netlink, attributes
 
 log = structlog.get_logger('knode.netns')
 
 SOCK_DIAG_BY_FAMILY = 20
-LISTEN = 10
+TCP_LISTEN = 10
 """The kernel's state of a listening TCP socket."""
 UNCONNECTED = 7
 """The kernel's state of a UDP socket that accepts any peer."""
-_TCP = ('TCP', socket.IPPROTO_TCP, LISTEN)
+_TCP = ('TCP', socket.IPPROTO_TCP, TCP_LISTEN)
 _UDP = ('UDP', socket.IPPROTO_UDP, UNCONNECTED)
 KINDS = (_TCP, _UDP)
 SKV6ONLY = 11
@@ -70,7 +70,7 @@ class Listening:
         self._counts = counts
         self._netlink = Netlink(sock)
         self._before: list[list[bytes]] = []
-        own = packed(address)
+        own = pack_address(address)
         self._is_ipv4 = family_of(address) is IPV4
         spellings = (own + bytes(12), bytes(10) + b'\xff\xff' + own) if self._is_ipv4 else (own,)
         self._reached = {bytes(16), *spellings}

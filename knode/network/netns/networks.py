@@ -25,14 +25,14 @@ from knode.network.netns.firewall import source_check
 from knode.network.netns.listening import Listening
 from knode.network.netns.members import Members
 from knode.network.netns.netlink import NETLINK_NETFILTER, NETLINK_ROUTE, Netlink
-from knode.network.netns.node import NodeNamespace, Private
+from knode.network.netns.node import NodeNamespace, PrivateNetworkSettings
 from knode.network.netns.outlet import Outlet
 from knode.network.netns.pool import Then, awaited, pools
 from knode.network.netns.router import PROBE_ADDRESSES
 from knode.network.netns.spaces import NO_USER, Spaces
 from knode.network.netns.uplink import Uplink
 from knode.node.errors import NetworkError
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 
 log = structlog.get_logger('knode.netns')
 
@@ -81,11 +81,13 @@ def _join_ends(server: tuple[str, int], client: tuple[str, int], then: Then, soc
 class PodNetworks:
     """Creates the network namespaces of a node's pods, and opens sockets that reach them."""
 
-    def __init__(self, env: Env, name: str, ids: Ids | None, private: Private | None = None) -> None:
-        """name: agents with the same name share the network. ids: the user ids that `userns.available` has found."""
+    def __init__(
+        self, env: Env, name: str, ids: UserIdMode | None, private: PrivateNetworkSettings | None = None
+    ) -> None:
+        """name: agents with the same name share the network. ids: the result of `userns.best_user_id_mode`."""
         self._name = name
         self.ids = ids
-        self._holder = HolderClient(env, name, ids or Ids.SINGLE, self._lost)
+        self._holder = HolderClient(env, name, ids or UserIdMode.SINGLE, self._lost)
         self.node = NodeNamespace(self._holder, private) if private else None
         """The node's own network; None if it has the machine's."""
         self.families = [*map(family_of, private.pods)] if private else [IPV4]

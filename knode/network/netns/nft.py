@@ -14,7 +14,7 @@ from dataclasses import replace
 from enum import IntEnum
 from typing import NamedTuple
 
-from kcore.ip import IPV4, IPV6, Family, IPRange, family_of, packed
+from kcore.ip import IPV4, IPV6, Family, IPRange, family_of, pack_address
 from knode.network.netns.links import LOCAL, LOOPBACK
 from knode.network.netns.netlink import APPEND, CREATE, Message, Netlink, attribute, attributes, nest, text
 
@@ -206,7 +206,7 @@ def _value(kind: int, size: int, number: int) -> bytes:
 
 
 def _address(kind: int, ip: str, port: int) -> bytes:
-    return nest(kind, attribute(1, packed(ip) + struct.pack('>Hxx', port)))
+    return nest(kind, attribute(1, pack_address(ip) + struct.pack('>Hxx', port)))
 
 
 def _expression(name: str, *attributes: bytes) -> bytes:

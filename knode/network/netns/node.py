@@ -16,14 +16,14 @@ from socket import SOCK_STREAM, SocketKind
 from socket import socket as Socket  # the class has a method of that name
 from typing import NamedTuple, Protocol
 
-from kcore.env.net import connected
+from kcore.env.net import connect_or_close
 from kcore.ip import Family, IPRange, family_of, within
 from knode.network.netns.client import HolderClient, addressed
 from knode.network.netns.pool import Then, awaited, pools
 from knode.node.errors import NetworkError
 
 
-class Private(NamedTuple):
+class PrivateNetworkSettings(NamedTuple):
     """The settings of a node with a network of its own."""
 
     name: str
@@ -46,7 +46,7 @@ class NodeNetwork(Protocol):
 class NodeNamespace:
     """The `NodeNetwork` of a node with namespaces."""
 
-    def __init__(self, holder: HolderClient, settings: Private) -> None:
+    def __init__(self, holder: HolderClient, settings: PrivateNetworkSettings) -> None:
         self._holder = holder
         self._settings = settings
         self.pods = settings.pods
@@ -112,7 +112,7 @@ class NodeNamespace:
             sock = await self.socket(family_of(host), SOCK_STREAM)
         except NetworkError as e:
             raise OSError(errno.ENETUNREACH, str(e)) from e
-        return await connected(sock, host, port)
+        return await connect_or_close(sock, host, port)
 
     async def _fetch(self, family: Family, kind: int, count: int) -> list[int]:
         return await self._holder.sockets(family.domain, kind, count=count, inside=await self.open())

@@ -11,7 +11,7 @@ import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from kcore.ip import IPV4, unpacked
+from kcore.ip import IPV4, unpack_address
 from knode.network.netns.netlink import (
     BURST_BYTES,
     NETLINK_NO_ENOBUFS,
@@ -112,4 +112,4 @@ def _parse(body: bytes) -> Packet:
     else:  # the outlet queues no packet with an extension header
         client, server = struct.unpack_from('8x16s16s', data)
         ports = struct.unpack_from('>HH', data, IPV6_HEADER_BYTES)
-    return Packet(number, (unpacked(client), ports[0]), (unpacked(server), ports[1]))
+    return Packet(number, (unpack_address(client), ports[0]), (unpack_address(server), ports[1]))

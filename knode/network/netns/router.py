@@ -12,7 +12,7 @@ import errno
 import os
 from collections.abc import Iterable, Iterator, Sequence
 
-from kcore.ip import IPV4, IPV6, Family, family_of, packed
+from kcore.ip import IPV4, IPV6, Family, family_of, pack_address
 from knode.network.netns import links
 from knode.network.netns.links import LOOPBACK
 from knode.network.netns.netlink import NETLINK_ROUTE, Message, Netlink
@@ -52,8 +52,8 @@ class Router:
         _set(LOW_PORTS, 0)
         _set(NO_PING, 1)  # it would answer for the whole world
         self._netlink.ask(
-            links.configured(LOOPBACK, forwarding=1, route_localnet=1),
-            links.up(LOOPBACK),
+            links.configure_link(LOOPBACK, forwarding=1, route_localnet=1),
+            links.set_link_up(LOOPBACK),
             _all_local(IPV4),
         )
 
@@ -64,7 +64,7 @@ class Router:
             raise OSError(f'pods cannot have IPv6: {why}')
         for name in ('conf/all/forwarding', 'ip_nonlocal_bind', 'icmp/echo_ignore_all'):
             _set(f'ipv6/{name}', 1)
-        self._netlink.ask(links.address(LOOPBACK, GATEWAYS[IPV6]), _all_local(IPV6))
+        self._netlink.ask(links.add_address(LOOPBACK, GATEWAYS[IPV6]), _all_local(IPV6))
 
     def add(self, addresses: Sequence[str]) -> int:
         """Create a network namespace with an address of each family, and return its descriptor. Raises OSError."""
@@ -74,9 +74,9 @@ class Router:
             _set(PING_GROUPS, f'0 {self._last_group}')
             inside = Netlink.open(NETLINK_ROUTE)
             inside.ask(
-                links.up(LOOPBACK),
-                links.no_address(LOOPBACK, '127.0.0.1', 8),
-                links.address(LOOPBACK, '127.0.0.1', 16, scope=links.SCOPE_HOST),
+                links.set_link_up(LOOPBACK),
+                links.delete_address(LOOPBACK, '127.0.0.1', 8),
+                links.add_address(LOOPBACK, '127.0.0.1', 16, scope=links.SCOPE_HOST),
             )
         finally:
             enter(self._namespace, CLONE_NEWNET)
@@ -118,11 +118,11 @@ class Router:
     def leave(self, addresses: Sequence[str]) -> None:
         """Refuse further connections to this pod. Its link goes with its namespace."""
         with contextlib.suppress(OSError):  # it has gone
-            self._netlink.ask(*(links.no_route(address, family_of(address).bits) for address in addresses))
+            self._netlink.ask(*(links.delete_route(address, family_of(address).bits) for address in addresses))
 
     def _has(self, address: str) -> bool:
         try:
-            self._netlink.ask(links.up(index_of(address)))
+            self._netlink.ask(links.set_link_up(index_of(address)))
         except OSError as e:
             if e.errno != errno.ENODEV:
                 raise
@@ -133,17 +133,17 @@ class Router:
         index = index_of(addresses[0])
         mac = bytes([2, 0]) + _short(addresses[0])
         if self._has(addresses[0]):  # of a pod that ended just now; the kernel takes its time
-            self._netlink.ask(links.gone(index))
+            self._netlink.ask(links.delete_link(index))
         with links.creating('veth'):
             self._netlink.ask(
-                links.pair(index, f'pod{index:x}', GATEWAY_MAC, links.peer_end(POD_LINK, 'eth0', mac, pod)),
-                links.configured(index, forwarding=1, route_localnet=1, rp_filter=1, send_redirects=0),
-                links.up(index),
+                links.add_veth_pair(index, f'pod{index:x}', GATEWAY_MAC, links.peer_end(POD_LINK, 'eth0', mac, pod)),
+                links.configure_link(index, forwarding=1, route_localnet=1, rp_filter=1, send_redirects=0),
+                links.set_link_up(index),
                 *(message for address in addresses for message in _to_pod(address, index, mac)),
             )
         inside.ask(
-            links.configured(POD_LINK, route_localnet=1),
-            links.up(POD_LINK),
+            links.configure_link(POD_LINK, route_localnet=1),
+            links.set_link_up(POD_LINK),
             *(message for address in addresses for message in _to_router(address)),
         )
 
@@ -153,21 +153,21 @@ def _all_local(family: Family) -> Message:
 
 
 def _to_pod(address: str, index: int, mac: bytes) -> Iterator[Message]:
-    yield links.neighbour(index, address, mac)
+    yield links.add_neighbour(index, address, mac)
     yield links.route(address, family_of(address).bits, index, table=links.TABLE_LOCAL)
 
 
 def _to_router(address: str) -> Iterator[Message]:
     family = family_of(address)
-    yield links.address(POD_LINK, address)
-    yield links.neighbour(POD_LINK, GATEWAYS[family], GATEWAY_MAC)
+    yield links.add_address(POD_LINK, address)
+    yield links.add_neighbour(POD_LINK, GATEWAYS[family], GATEWAY_MAC)
     yield links.route(GATEWAYS[family], family.bits, POD_LINK)
     yield links.route(family.wildcard, 0, POD_LINK, gateway=GATEWAYS[family], source=address)
 
 
 def _short(address: str) -> bytes:
     """Four bytes that tell a pod from the cluster's others. For IPv6, they end its node's prefix and its address."""
-    data = packed(address)
+    data = pack_address(address)
     return data if family_of(address) is IPV4 else data[5:8] + data[-1:]
 
 

@@ -54,21 +54,21 @@ class Uplink:
             with closing(Netlink.open(NETLINK_ROUTE)) as machine, links.creating('vxlan' if vxlan else 'macvlan'):
                 machine.ask(device)
         self._netlink.ask(
-            links.configured(UPLINK, forwarding=1, route_localnet=1, rp_filter=1, send_redirects=0, arp_ignore=8),
-            links.up(UPLINK),
+            links.configure_link(UPLINK, forwarding=1, route_localnet=1, rp_filter=1, send_redirects=0, arp_ignore=8),
+            links.set_link_up(UPLINK),
         )
         for network in pods:
             hops = NEXT_HOPS[family_of(network)]
             self._netlink.ask(
                 # The source of "fragmentation needed". A private node has the first address itself.
-                links.address(UPLINK, str(network[1 if network.is_loopback else -1])),
+                links.add_address(UPLINK, str(network[1 if network.is_loopback else -1])),
                 links.route(str(hops[0]), hops.prefixlen, UPLINK, table=TABLE_LOCAL),
             )
 
     def remove(self) -> None:
         """Delete the link, and with it the routes. Raises OSError."""
         try:
-            self._netlink.ask(links.gone(UPLINK))
+            self._netlink.ask(links.delete_link(UPLINK))
         except OSError as e:
             if e.errno != errno.ENODEV:
                 raise
@@ -77,13 +77,13 @@ class Uplink:
         """Route exactly these podCIDRs, each to the address of its node. Raises OSError."""
         for target in filter(None, map(links.target_by_gateway, self._netlink.dump(links.all_routes()))):
             if ip_range(f'{target[0]}/{target[1]}') not in nodes:
-                self._netlink.ask(links.no_route(*target))
+                self._netlink.ask(links.delete_route(*target))
         for pods, address in nodes.items():
             hops = NEXT_HOPS[family_of(pods)]
             hop = str(hops[int(pods[0]) % hops.num_addresses])
             self._netlink.ask(
                 *([links.tunnel_end(UPLINK, address, _mac(address))] if self._vxlan else []),
-                links.neighbour(UPLINK, hop, _mac(address)),
+                links.add_neighbour(UPLINK, hop, _mac(address)),
                 links.route(str(pods[0]), pods.prefixlen, UPLINK, gateway=hop, table=TABLE_LOCAL),
             )
 

@@ -24,7 +24,7 @@ from knode.network.proxy.model import Backend, Frontend, egress_peer
 from knode.network.traced import AnyNetworks, TracedNetwork
 from knode.node.addresses import AddressPool
 from knode.node.errors import NetworkError
-from knode.node.linux.permits import Isolated, Permits, is_permitted
+from knode.node.linux.permits import Permits, PermitsByPod, is_permitted
 
 NAMESPACE_INDEX = 'namespace'
 ADMIT_S = 10.0
@@ -33,7 +33,7 @@ PAUSE_S = 0.02
 """The pause after an update of the rules, so that a burst of changes takes few updates."""
 
 
-class Enforcer:
+class PolicyEnforcer:
     """Puts the NetworkPolicies in force for the pods of one node."""
 
     def __init__(
@@ -60,7 +60,7 @@ class Enforcer:
         self._disk = env.disk
         self._saved = saved
         self._resolved: dict[str, Policy] = {}
-        self._egress: Isolated = {}
+        self._egress: PermitsByPod = {}
         self._known = asyncio.Event()
         self._active = True
         """Whether rules of this node may be in force."""
@@ -69,7 +69,7 @@ class Enforcer:
         """Events that new pods wait for. Each is set by the first complete update that began after it was added."""
         self._trouble = 'the node has not read them from the API server yet'
         policies.store.add_indexer(NAMESPACE_INDEX, by_namespace)
-        slices.store.add_indexer(peers.LABEL, peers.group_of)
+        slices.store.add_indexer(peers.PEER_GROUP_LABEL, peers.group_of)
         policies.on_change(self._on_policy)
         slices.on_change(self._on_slice)
         pods.on_change(self._on_pod)
@@ -137,13 +137,15 @@ class Enforcer:
                 self._egress = egress
                 self._known.set()
 
-    async def _update_firewalls(self, firewalls: list[Firewall], ingress: Isolated, egress: Isolated) -> None:
+    async def _update_firewalls(self, firewalls: list[Firewall], ingress: PermitsByPod, egress: PermitsByPod) -> None:
         if ingress or egress:
             await self._saved.save(egress)  # first, so that it is never older than the kernel's rules
         for firewall in firewalls:
             await firewall.update(ingress, egress)
 
-    async def _follow(self, update: Callable[[Isolated, Isolated], Awaitable[None]], moved: Callable[[], bool]) -> None:
+    async def _follow(
+        self, update: Callable[[PermitsByPod, PermitsByPod], Awaitable[None]], moved: Callable[[], bool]
+    ) -> None:
         """Call `update` with the ingress and egress permits after each change."""
         for informer in (self._policies, self._slices, self._pods):
             await informer.synced()
@@ -161,7 +163,7 @@ class Enforcer:
                 await asyncio.sleep(PAUSE_S)
             await self._wake.wait()
 
-    async def _resolve(self) -> tuple[Isolated, Isolated]:
+    async def _resolve(self) -> tuple[PermitsByPod, PermitsByPod]:
         """Compute the ingress and egress permits. Other tasks run between the policies, and between the pods."""
         pods = self._local_pods()
         slicer = Slicer(self._clock)
@@ -212,7 +214,7 @@ class Enforcer:
     def _policy(self, key: str) -> Policy | None:
         policy = self._policies.store.get(key)
         if key not in self._resolved and policy is not None:
-            slices = partial(self._slices.store.by_index, peers.LABEL)
+            slices = partial(self._slices.store.by_index, peers.PEER_GROUP_LABEL)
             self._resolved[key] = Policy(policy, slices, self._pool.families)
         return self._resolved.get(key)
 

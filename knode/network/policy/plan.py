@@ -11,7 +11,17 @@ from functools import cache
 from kcore.contracts.peers import Group, addresses_in, is_named, named_ports, protocol_of, rules_of, selector_of
 from kcore.ip import IPV4, IPV6, Family, family_of, ip_address
 from kcore.meta.objects import Obj, labels_of, namespace_of, spec_of
-from knode.node.linux.permits import NUMBERS, Permit, Permits, Ranges, clipped, contains, merged, span_of, without
+from knode.node.linux.permits import (
+    ADDRESS_NUMBERS,
+    Permit,
+    Permits,
+    Ranges,
+    clip_ranges,
+    contains,
+    merge_ranges,
+    span_of,
+    subtract_ranges,
+)
 
 Slices = Callable[[str], Iterable[Obj]]
 """EndpointSlices, by the name of their peer group."""
@@ -45,7 +55,7 @@ class Policy:
                 yield Permit(peers, protocol, ((number, number),))
 
     def _rule(self, direction: str, peers: list[Obj], ports: list[Obj]) -> Iterator[Permit]:
-        addresses = merged(span for peer in peers for span in self._addresses(peer))
+        addresses = merge_ranges(span for peer in peers for span in self._addresses(peer))
         if not ports:
             yield Permit(addresses)
         numbered = [port for port in ports if not is_named(port)]
@@ -57,7 +67,7 @@ class Policy:
                 continue
             for group in {Group.of(peer, self._namespace).at(port) for peer in peers}:
                 for piece in self._slices_of(group):
-                    found = merged(span for span in _members(piece) if contains(addresses, span[0]))
+                    found = merge_ranges(span for span in _members(piece) if contains(addresses, span[0]))
                     yield Permit(found, group.protocol, _ports(piece.get('ports') or ()))
 
     def _addresses(self, peer: Obj) -> Iterable[tuple[int, int]]:
@@ -66,7 +76,7 @@ class Policy:
             return _block(block) if family_of(block.get('cidr') or '') in self._families else ()
         group = Group.of(peer, self._namespace)
         if group not in self._members:
-            self._members[group] = merged(span for piece in self._slices_of(group) for span in _members(piece))
+            self._members[group] = merge_ranges(span for piece in self._slices_of(group) for span in _members(piece))
         return self._members[group]
 
     def _slices_of(self, group: Group) -> Iterable[Obj]:
@@ -93,7 +103,7 @@ def isolated(
 
 def _ports(ports: Iterable[Obj]) -> Ranges:
     spans = ((p['port'], p.get('endPort') or p['port']) if 'port' in p else (0, PORT_MAX) for p in ports)
-    return merged((first, last) for first, last in spans if 0 <= first <= last <= PORT_MAX)
+    return merge_ranges((first, last) for first, last in spans if 0 <= first <= last <= PORT_MAX)
 
 
 def _members(piece: Obj) -> Iterator[tuple[int, int]]:
@@ -108,4 +118,4 @@ def _block(block: Obj) -> Ranges:
         whole, *exceptions = (span_of(family.range(text, strict=False)) for text in texts)
     except ValueError:  # stored by a release that did not validate it
         return ()
-    return clipped(without(whole, exceptions), NUMBERS[family])
+    return clip_ranges(subtract_ranges(whole, exceptions), ADDRESS_NUMBERS[family])

@@ -9,7 +9,7 @@ import structlog
 from kcore.env import Disk
 from kcore.ip import IPV4, IPRange
 from kcore.statefile import Damaged, read_state, write_state
-from knode.node.linux.permits import EGRESS, INGRESS, Isolated, Permits, permits_from_json
+from knode.node.linux.permits import EGRESS, INGRESS, Permits, PermitsByPod, permits_from_json
 from knode.node.linux.policies import file_name
 
 log = structlog.get_logger('knode.policy')
@@ -27,9 +27,9 @@ class SavedEgress:
     def __init__(self, disk: Disk, data_dir: Path) -> None:
         self._disk = disk
         self._path = data_dir / FILE
-        self._written: Isolated | None = None
+        self._written: PermitsByPod | None = None
 
-    def load(self) -> Isolated | None:
+    def load(self) -> PermitsByPod | None:
         try:
             state = read_state(self._disk, self._path)
         except FileNotFoundError:
@@ -44,7 +44,7 @@ class SavedEgress:
             egress |= dict.fromkeys(addresses, permits_from_json(listed))
         return egress
 
-    async def save(self, egress: Isolated) -> None:
+    async def save(self, egress: PermitsByPod) -> None:
         if egress != self._written:
             self._written = None
             try:
@@ -54,7 +54,7 @@ class SavedEgress:
                 log.warning('egress rules not saved', err=str(e))
                 self._disk.remove(self._path)  # older rules may permit more
 
-    def _write(self, egress: Isolated) -> None:
+    def _write(self, egress: PermitsByPod) -> None:
         groups: dict[Permits, list[str]] = {}
         for address, permits in egress.items():
             groups.setdefault(permits, []).append(address)
@@ -76,7 +76,7 @@ class PolicyFiles:
             if IPV4.is_address(address) and IPV4.address(address) in pods:
                 self._written[name] = None
 
-    async def update(self, ingress: Isolated, egress: Isolated) -> None:
+    async def update(self, ingress: PermitsByPod, egress: PermitsByPod) -> None:
         """Put these permits in force. Raises OSError."""
         wanted = {file_name(pod, INGRESS): permits for pod, permits in ingress.items()}
         wanted |= {file_name(pod, EGRESS): permits for pod, permits in egress.items()}

@@ -23,7 +23,7 @@ SHARED = "it shares the machine's network"
 OLD_TRACER = 'it still has the tracer of an earlier release; replace the pod'
 
 
-class Unenforced:
+class UnenforcedPolicyWarner:
     """Warns about this node's pods for which NetworkPolicies have no effect."""
 
     def __init__(

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from functools import partial
 
 from kcore.env.readiness import watch_readable
-from kcore.ip import IPV4, IPV6, unpacked
+from kcore.ip import IPV4, IPV6, unpack_address
 from knode.network.proxy.first_datagrams import FirstDatagrams
 from knode.network.proxy.model import Address, Frontend
 from knode.network.proxy.route import Route
@@ -81,7 +81,7 @@ class Datagrams:
             except BlockingIOError:
                 return
             port, ip = self._layout.unpack(beside[0][2])
-            self._dispatch(view[:read], client[:2], (unpacked(ip), port))
+            self._dispatch(view[:read], client[:2], (unpack_address(ip), port))
 
     def _dispatch(self, data: memoryview, client: Address, server: Address) -> None:
         """Pass a datagram to its flow, or begin that."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable
 
-from kcore.env.readiness import ERROR, WRITABLE, Watcher
+from kcore.env.readiness import ERROR, WRITABLE, ReadinessWatcher
 from knode.network.proxy.end import End
 from knode.network.proxy.model import Backend
 from knode.network.proxy.relay import SocketEnd
@@ -84,7 +84,7 @@ class Dial:
             self._fail(sock)
 
         timer = self._work.loop.call_later(self._wait_s, on_timeout)
-        watcher = Watcher(sock, on_events, WRITABLE)
+        watcher = ReadinessWatcher(sock, on_events, WRITABLE)
 
     def _on_error(self, sock: socket.socket) -> None:
         """Tell a refusal from a backend that has accepted, perhaps answered, and reset already."""

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from kcore.contracts.simulation import is_simulated_address
-from kcore.ip import Family, canonical
+from kcore.ip import Family, canonical_address
 from kcore.meta.objects import Obj, name_of
 from knode.network.proxy.model import Backend
 
@@ -82,7 +82,7 @@ def _port_key(port: Obj) -> tuple[str, str]:
 def _endpoints(piece: Obj) -> Iterator[Endpoint]:
     """The endpoints of a slice. Only the first address of each counts: its addresses are interchangeable."""
     for endpoint in piece.get('endpoints') or ():
-        ip = canonical(endpoint['addresses'][0]) if endpoint.get('addresses') else None
+        ip = canonical_address(endpoint['addresses'][0]) if endpoint.get('addresses') else None
         if ip is not None and not is_simulated_address(ip):
             conditions = endpoint.get('conditions') or {}
             ready = conditions.get('ready') is not False

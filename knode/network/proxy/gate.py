@@ -13,7 +13,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from kcore.contracts.nat64 import is_translated, untranslated
+from kcore.contracts.nat64 import is_translated, to_ipv4_if_nat64
 from kcore.env.readiness import watch_readable
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, family_of
 from knode.network.netns.aliases import client_of
@@ -55,7 +55,7 @@ Between = Callable[[Address, Address, Then], None]
 def may_reach(address: str, machine: str = '') -> bool:
     """Whether pods may dial an address. Of the translated ones these are the cluster's own, and that of `machine`."""
     if is_translated(address):
-        address = untranslated(address)
+        address = to_ipv4_if_nat64(address)
         if address != machine and not address.startswith(IPV4_LOOPBACK_PREFIX):
             return False
     family = family_of(address)

@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from kcore.contracts.balancer import entries_of, shifted_ports
 from kcore.contracts.ingress import is_managed
-from kcore.contracts.nat64 import untranslated
+from kcore.contracts.nat64 import to_ipv4_if_nat64
 from kcore.ip import IPV4_LOOPBACK_PREFIX
 from kcore.meta.addresses import cluster_ips
 from kcore.meta.objects import Obj, key_of
@@ -33,7 +33,7 @@ def addresses(service: Obj) -> Iterator[tuple[str, str, int, int]]:
 
 
 def targets(service: Obj, servers: Sequence[str], *, private: bool = False) -> Iterator[tuple[Frontend, Target]]:
-    """The frontends that the agent relays for an ingress Service, with their targets. servers: see `Facts`."""
+    """The frontends that the agent relays for an ingress Service, with their targets. servers: see `NodeFacts`."""
     key = key_of(service)
     for protocol, ip, port, served in addresses(service):
         proxy = _proxy_for(service, ip, private=private), served
@@ -57,7 +57,7 @@ def _proxy_for(service: Obj, ip: str, *, private: bool) -> str:
     cluster_ip = str(service['spec']['clusterIP'])
     if private:
         balancer = next(str(entry['ip']) for entry in entries_of(service) if entry.get('ip'))
-        return balancer if ip in cluster_ips(service) else untranslated(ip)
+        return balancer if ip in cluster_ips(service) else to_ipv4_if_nat64(ip)
     return cluster_ip if ip.startswith(IPV4_LOOPBACK_PREFIX) else ip
 
 

@@ -9,7 +9,7 @@ from kcore.ip import IPV4, IPV6, IPRange, ip_address, join_address
 Address = tuple[str, int]
 LOCALHOST = '127.0.0.1'
 LOCALHOSTS = (LOCALHOST, '::1')
-POD = 'pod '
+POD_KEY_PREFIX = 'pod '
 """The prefix that marks a pod's key in places that otherwise hold a Service's key."""
 MACHINE_IPV6 = IPV6.range('::/16')
 """The IPv6 addresses that may lead to the machine's localhost: `::`, `::1` and the mapped ones."""
@@ -115,7 +115,7 @@ NOTHING = Plan({}, {})
 
 def namespace_in(key: str) -> str:
     """The namespace in the key of a Service, a pod or an offer; empty if the key names none."""
-    return key.removeprefix(POD).rpartition('/')[0]
+    return key.removeprefix(POD_KEY_PREFIX).rpartition('/')[0]
 
 
 def egress_peer(frontend: Frontend, backend: Backend, cluster_dns: str) -> Address:

@@ -15,8 +15,8 @@ from itertools import islice
 
 from kcore.contracts import clusterdns
 from kcore.contracts.balancer import entries_of, shifted_ports
-from kcore.contracts.nat64 import in_family, is_translated, untranslated
-from kcore.contracts.private import NODE_PREFIX, Published
+from kcore.contracts.nat64 import in_family, is_translated, to_ipv4_if_nat64
+from kcore.contracts.private import NODE_PREFIX, PublishedPort
 from kcore.ip import (
     FAMILIES,
     IPV4,
@@ -24,7 +24,7 @@ from kcore.ip import (
     IPV6,
     Family,
     IPRange,
-    canonical,
+    canonical_address,
     family_of,
     ip_range,
     join_address,
@@ -43,7 +43,7 @@ from knode.network.proxy.model import (
     MACHINE,
     MACHINE_IPV6,
     NOTHING,
-    POD,
+    POD_KEY_PREFIX,
     Address,
     Backend,
     Frontend,
@@ -59,7 +59,7 @@ ZONE_LABEL = 'topology.kubernetes.io/zone'
 RANGES_ANNOTATION = 'service.beta.kubernetes.io/load-balancer-source-ranges'
 EXTERNAL = frozenset({'NodePort', 'LoadBalancer'})
 AFFINITY_S = 10_800
-EVERYWHERE = '0.0.0.0'  # noqa: S104 — a host port without an address of its own
+ANY_ADDRESS = '0.0.0.0'  # noqa: S104 — a host port without an address of its own
 API_SERVICE = 'default/kubernetes'
 """The API's Service, which may lead pods to the machine's localhost and to components."""
 SYSTEM = 'kube-system'
@@ -74,7 +74,7 @@ PAIRS_MAX = 50_000
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class NodeFacts:
     """The settings and addresses of a node that the plans of Services depend on."""
 
     node: str
@@ -90,7 +90,7 @@ class Facts:
     """The addresses of the node's own network; empty if it has none."""
     agent_ports: tuple[int, ...] = ()
     """The ports of the agent's API at `address`."""
-    published: tuple[Published, ...] = ()
+    published: tuple[PublishedPort, ...] = ()
     api_address: str = ''
     """The private address that stands for the API servers of localhost; empty if the cluster has no private ones."""
     api_port: int = 0
@@ -112,28 +112,28 @@ class Facts:
         """
         if ip in self.private:
             return port in self.agent_ports
-        ip = untranslated(ip)
+        ip = to_ipv4_if_nat64(ip)
         sibling = ip.startswith(IPV4_LOOPBACK_PREFIX) and ip.split('.')[:2] == self.address.split('.')[:2]
         return (ip, port) in self.reserved or (sibling and (self.address, port) in self.reserved)
 
 
-def published(ports: Iterable[Published], protocol: str, target: int) -> list[Frontend]:
+def published(ports: Iterable[PublishedPort], protocol: str, target: int) -> list[Frontend]:
     """The ports of the machine that `--publish` leads to this port."""
     return [Frontend(protocol, p.ip, p.port) for p in ports if (p.protocol, p.target) == (protocol, target)]
 
 
-def agent_ports(facts: Facts) -> Plan:
+def agent_ports(facts: NodeFacts) -> Plan:
     """Plan the agent's API at the address of a private node, where pods look for it."""
     targets = {f: target for port in facts.agent_ports for f, target in _to_agent(facts, AGENT, port).items()}
     return Plan(targets, {}, SYSTEM, frozenset(targets))
 
 
-def _to_agent(facts: Facts, owner: str, port: int) -> dict[Frontend, Target]:
+def _to_agent(facts: NodeFacts, owner: str, port: int) -> dict[Frontend, Target]:
     target = Target(owner, f'{owner}:{port}', (Backend(facts.address, port),))
     return {facts.frontend('TCP', ip, port): target for ip in facts.private}
 
 
-def plan(service: Obj, slices: Iterable[Obj], facts: Facts) -> Plan:
+def plan(service: Obj, slices: Iterable[Obj], facts: NodeFacts) -> Plan:
     """Plan a Service's frontends from its EndpointSlices, which may come in any order."""
     spec = service['spec']
     address = spec.get('clusterIP')
@@ -149,7 +149,7 @@ def _is_watched(obj: Obj) -> bool:
 class _Planner:
     """Builds the plan of one Service."""
 
-    def __init__(self, service: Obj, slices: list[Obj], facts: Facts) -> None:
+    def __init__(self, service: Obj, slices: list[Obj], facts: NodeFacts) -> None:
         self._service = service
         self._spec = service['spec']
         self._cluster_ips = {family_of(ip): ip for ip in cluster_ips(service)}
@@ -159,10 +159,10 @@ class _Planner:
         self._facts = facts
         self._key = key_of(service)
         spec = service['spec']
-        self._external = [canonical(ip) for ip in spec.get('externalIPs') or () if parse_ip(ip)]
+        self._external = [canonical_address(ip) for ip in spec.get('externalIPs') or () if parse_ip(ip)]
         entries = entries_of(service) if spec.get('type') in EXTERNAL else []
         served = (e for e in entries if parse_ip(e.get('ip') or '') and e.get('ipMode', 'VIP') == 'VIP')
-        self._balancers = {canonical(entry['ip']): shifted_ports(entry) for entry in served}
+        self._balancers = {canonical_address(entry['ip']): shifted_ports(entry) for entry in served}
         ranges = spec.get('loadBalancerSourceRanges') or annotations_of(service).get(RANGES_ANNOTATION, '').split(',')
         self._sources = tuple(_networks(ranges, {IPV4, *self._cluster_ips}))
         self._is_machines = cache(_is_machines)
@@ -248,7 +248,7 @@ class _Planner:
             found += [(f.ip, f.port, shared, False) for f in published(facts.published, protocol, entry['nodePort'])]
         for ip, shifted in self._balancers.items():
             # Clients of a loopback address are pods or run on a node. For those kube-proxy ignores policy Local.
-            target = shared if untranslated(ip).startswith(IPV4_LOOPBACK_PREFIX) else outside
+            target = shared if to_ipv4_if_nat64(ip).startswith(IPV4_LOOPBACK_PREFIX) else outside
             target = replace(target, sources=target.sources or self._sources)
             found += [(ip, number, target, True) for number in sorted({port, shifted.get(port, port)})]
         if self._balancers:
@@ -307,8 +307,8 @@ class _Planner:
 
 def _is_machines(ip: str) -> bool:
     """Whether a connection to this address may end at the machine's localhost, as one to 0.0.0.0 does."""
-    ip = untranslated(ip)
-    return not parse_ip(ip) or ip == EVERYWHERE or within(ip, (MACHINE, MACHINE_IPV6))
+    ip = to_ipv4_if_nat64(ip)
+    return not parse_ip(ip) or ip == ANY_ADDRESS or within(ip, (MACHINE, MACHINE_IPV6))
 
 
 def _reserved(frontend: Frontend) -> str:
@@ -327,7 +327,7 @@ def usable_addresses(port_name: str, slices: Iterable[Obj]) -> list[tuple[str, i
 
 
 def host_ports(
-    pod: Obj, facts: Facts, *, own: bool = False, has_address: Callable[[str], bool] = lambda ip: True
+    pod: Obj, facts: NodeFacts, *, own: bool = False, has_address: Callable[[str], bool] = lambda ip: True
 ) -> Plan:
     """Plan the host ports of a pod of this node.
 
@@ -339,7 +339,7 @@ def host_ports(
     if not addresses or pod['spec'].get('hostNetwork') or not (own or is_pod_ready(pod)) or is_pod_finished(pod):
         return NOTHING
     targets: dict[Frontend, Target] = {}
-    key = f'{POD}{key_of(pod)}'
+    key = f'{POD_KEY_PREFIX}{key_of(pod)}'
     warnings = []
     nodes = facts.private or (facts.address,)
     # Like a kubelet, this maps no host port of a sidecar. Source: kuberuntime_sandbox.go, generatePodSandboxConfig.
@@ -370,15 +370,15 @@ def host_ports(
 
 def _host_ips(port: Obj, nodes: tuple[str, ...]) -> tuple[str, ...]:
     """The addresses of a host port. A wildcard means the node's address of that family, and no `hostIP` means all."""
-    ip = canonical(port.get('hostIP') or '')
+    ip = canonical_address(port.get('hostIP') or '')
     if ip == family_of(ip).wildcard:
         return (of_family(family_of(ip), nodes) or ip,)
     return (ip,) if ip else nodes
 
 
-def published_ports(pod: Obj, facts: Facts) -> Plan:
+def published_ports(pod: Obj, facts: NodeFacts) -> Plan:
     """Plan the ports of the machine that `--publish` leads to the declared ports of a `hostNetwork` pod."""
-    key = f'{POD}{key_of(pod)}'
+    key = f'{POD_KEY_PREFIX}{key_of(pod)}'
     targets = {
         frontend: Target(key, f'{key}:{frontend}', (Backend(facts.private[0], port['containerPort'], facts.node),))
         for container in long_running(pod['spec'])

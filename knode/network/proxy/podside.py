@@ -11,7 +11,7 @@ from typing import NoReturn
 
 import structlog
 
-from kcore.contracts.private import Published
+from kcore.contracts.private import PublishedPort
 from kcore.env import Env
 from kcore.ip import FAMILIES, Family, IPRange, family_of, ip_ranges
 from kcore.tasks import first, start_detached, start_restarting, stop
@@ -43,7 +43,7 @@ class PodSide:
         named: Callable[[str], str],
         egress: Egress | None = None,
         *,
-        publish: Sequence[Published] = (),
+        publish: Sequence[PublishedPort] = (),
     ) -> None:
         """addresses: returns the node's podCIDR once `egress` is ready for use, and the podCIDR is not the given one.
 

@@ -30,7 +30,7 @@ class ListenFailure(NamedTuple):
 
     @staticmethod
     def of(error: OSError) -> ListenFailure:
-        return ListenFailure(reason(error), error.errno)
+        return ListenFailure(explain_listen_error(error), error.errno)
 
 
 ALLOCATED = ListenFailure('the cluster has given this port to another Service')
@@ -217,7 +217,7 @@ def _claims_of(plan: Plan) -> dict[tuple[Frontend, bool], Claim]:
     return claims
 
 
-def reason(e: OSError) -> str:
+def explain_listen_error(e: OSError) -> str:
     """Explain a failure to listen, in terms that the user can act on."""
     match e.errno:
         case errno.EACCES | errno.EPERM:

@@ -34,20 +34,20 @@ from knode.network.proxy.health import HealthPort
 from knode.network.proxy.imported import EXPORT_INDEX, current, export_of
 from knode.network.proxy.listeners import Listeners
 from knode.network.proxy.metrics import ProxyMetrics, TrafficMetrics
-from knode.network.proxy.model import NOTHING, POD, Backend, Frontend, Health, Plan, Target, namespace_in
+from knode.network.proxy.model import NOTHING, POD_KEY_PREFIX, Backend, Frontend, Health, Plan, Target, namespace_in
 from knode.network.proxy.plan import (
     AGENT,
     API_SERVICE,
     DNS_SERVICE,
     SERVICE_LABEL,
-    Facts,
+    NodeFacts,
     agent_ports,
     host_ports,
     plan,
     published_ports,
 )
 from knode.network.proxy.podside import PodSide
-from knode.network.proxy.ports import ALLOCATED, KINDS, ListenFailure, Ports, reason
+from knode.network.proxy.ports import ALLOCATED, KINDS, ListenFailure, Ports, explain_listen_error
 from knode.network.proxy.remote import REMOTE_POD
 from knode.network.proxy.scans import reset_after_look
 from knode.network.proxy.sockets import PRIVILEGED_PORTS, abort, has_address
@@ -99,7 +99,7 @@ class Proxier:
     def __init__(
         self,
         env: Env,
-        facts: Callable[[], Facts],
+        facts: Callable[[], NodeFacts],
         prefix: Callable[[], int],
         *,
         services: Informer,
@@ -143,7 +143,7 @@ class Proxier:
         self._reset: set[str] = set()
         """The ports of Services that were reported for a reset since the last retry."""
         self._warned: dict[str, tuple[str, ...]] = {}
-        self._planned_for: Facts | None = None
+        self._planned_for: NodeFacts | None = None
         self._health: dict[int, HealthPort] = {}
         self._health_of: dict[str, dict[int, Health]] = {}
         services.store.add_indexer(PRIVATE_INDEX, _private_ip)
@@ -164,7 +164,7 @@ class Proxier:
 
     def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
         """Plan a changed pod again if it has host ports. Most pods have none."""
-        self._mark(f'{POD}{key_of(obj)}' for obj in (old, new) if obj is not None and _has_host_ports(obj))
+        self._mark(f'{POD_KEY_PREFIX}{key_of(obj)}' for obj in (old, new) if obj is not None and _has_host_ports(obj))
 
     def _mark(self, keys: Iterable[str]) -> None:
         for key in keys:
@@ -176,7 +176,7 @@ class Proxier:
         return self._wake.has_work() or (self._side is not None and self._side.has_work())
 
     def look(self) -> None:
-        """Wake the proxy, because the node's `Facts` may have changed."""
+        """Wake the proxy, because the node's `NodeFacts` may have changed."""
         self._wake.set()
 
     async def run(self) -> NoReturn:
@@ -273,7 +273,7 @@ class Proxier:
             is_routable = IPV4.is_address(facts.address) and not facts.address.startswith(IPV4_LOOPBACK_PREFIX)
             work.address = facts.address if is_routable else ''
             self._mark([*self._services.store.keys(), *([AGENT] if facts.private else [])])
-            self._mark(f'{POD}{key_of(p)}' for p in self._pods.store.list() if _has_host_ports(p))
+            self._mark(f'{POD_KEY_PREFIX}{key_of(p)}' for p in self._pods.store.list() if _has_host_ports(p))
         waiting = set(self._dirty)
         if not waiting:
             return False
@@ -299,11 +299,11 @@ class Proxier:
             if text not in known:
                 self._emit(key, text)
 
-    def _plan(self, key: str, facts: Facts) -> Plan:
+    def _plan(self, key: str, facts: NodeFacts) -> Plan:
         if key == AGENT:
             return agent_ports(facts)
-        if key.startswith(POD):
-            pod = self._pods.store.get(key.removeprefix(POD))
+        if key.startswith(POD_KEY_PREFIX):
+            pod = self._pods.store.get(key.removeprefix(POD_KEY_PREFIX))
             if pod is None:
                 return NOTHING
             if self._traced is not None and facts.private and pod['spec'].get('hostNetwork'):
@@ -321,7 +321,7 @@ class Proxier:
             return uid_of(pod) in self._traced.pods or self._traced.has(status_of(pod).get('podIP') or '')
         return self._side is not None and self._side.networks.has(status_of(pod).get('podIP') or '')
 
-    async def _keep_health(self, key: str, wanted: dict[int, Health], facts: Facts) -> None:
+    async def _keep_health(self, key: str, wanted: dict[int, Health], facts: NodeFacts) -> None:
         before = self._health_of.pop(key, {})
         if wanted:
             self._health_of[key] = wanted
@@ -337,7 +337,7 @@ class Proxier:
             try:
                 port = HealthPort((facts.address, number), health)
             except OSError as e:
-                text = f'node {facts.node} cannot listen at {number}: {reason(e)}'
+                text = f'node {facts.node} cannot listen at {number}: {explain_listen_error(e)}'
                 self._emit(key, text, kind='FailedToStartServiceHealthcheck')
                 continue
             await port.start()
@@ -383,8 +383,8 @@ class Proxier:
             return ''
         if self._services.store.get(target.service):
             return f'Service {target.service}'
-        is_host_port = target.port_name.startswith(POD)
-        return f'Pod {target.service.removeprefix(POD)}' if is_host_port else ''
+        is_host_port = target.port_name.startswith(POD_KEY_PREFIX)
+        return f'Pod {target.service.removeprefix(POD_KEY_PREFIX)}' if is_host_port else ''
 
     def _warn_of_reset(self, target: Target, backend: Backend) -> None:
         """Report that a Service's port has looked open, which it would not behind kube-proxy."""
@@ -414,6 +414,6 @@ class Proxier:
         if service:
             self._events.event({'apiVersion': 'v1', 'kind': 'Service', **service}, level, kind, text)
             return
-        pod = self._pods.store.get(key.removeprefix(POD)) if key.startswith(POD) else None
+        pod = self._pods.store.get(key.removeprefix(POD_KEY_PREFIX)) if key.startswith(POD_KEY_PREFIX) else None
         if pod:
             self._events.event({'apiVersion': 'v1', 'kind': 'Pod', **pod}, level, 'PodPortNotServed', text)

@@ -17,7 +17,7 @@ import socket
 from collections.abc import Callable
 from typing import ClassVar
 
-from kcore.env.readiness import ERROR, HANG_UP, READABLE, WRITABLE, Watcher
+from kcore.env.readiness import ERROR, HANG_UP, READABLE, WRITABLE, ReadinessWatcher
 from knode.network.proxy import sockets
 from knode.network.proxy.end import End
 from knode.network.proxy.work import CHUNK_BYTES, Work
@@ -94,7 +94,7 @@ class SocketEnd:
         """The other program is gone. This end resets its own when all is delivered."""
         self._is_closed = False
         self._deadline: asyncio.TimerHandle | None = None
-        self._watcher: Watcher | None = None
+        self._watcher: ReadinessWatcher | None = None
         self._on_closed: Callable[[], None] | None = None
         sockets.prepare_to_relay(sock)
 
@@ -165,7 +165,7 @@ class SocketEnd:
         reads = not self._has_read_end and (self._is_resetting or self._other.room)
         wanted = (READABLE if reads else 0) | (WRITABLE if self._held else 0)
         if self._watcher is None:
-            self._watcher = Watcher(self._sock, self._on_events, wanted)
+            self._watcher = ReadinessWatcher(self._sock, self._on_events, wanted)
         else:
             self._watcher.want(wanted)
 

@@ -88,7 +88,7 @@ def gather(sock: socket.socket, *, on: bool) -> None:
     sock.setsockopt(socket.SOL_SOCKET, SO_ATTACH_REUSEPORT_CBPF, bytes(program))
 
 
-def toward(kind: socket.SocketKind, client: str, backend: str) -> socket.socket:
+def socket_for_backend(kind: socket.SocketKind, client: str, backend: str) -> socket.socket:
     """Create a socket for dialling a backend. A loopback backend sees a loopback client, or else UNKNOWN_CLIENT."""
     if not backend.startswith(IPV4_LOOPBACK_PREFIX):
         return from_source(kind, '', family_of(backend))

@@ -27,7 +27,7 @@ class TracedPort:
         kind = socket.SOCK_STREAM if is_tcp else socket.SOCK_DGRAM
         self._refusal = partial(network.map.refusal, kind, address, frontend.port)
         self._mark = loopback.moved_mark(kind, address, frontend.port)
-        refusal = self._refusal() if loopback.owner_of(address) >= loopback.PODS else 0
+        refusal = self._refusal() if loopback.owner_of(address) >= loopback.POD_OCTET else 0
         self.refusal = refusal if address == frontend.ip and not route.target.pods_only else 0
         """The errno for which programs of the machine do not reach the frontend, although they should; else 0."""
         real = address, loopback.substitute(frontend.port) if refusal else frontend.port
@@ -70,7 +70,7 @@ def _is_direct(network: TracedNetwork, frontend: Frontend, target: Target) -> bo
         return False
     if any(backend.via or not IPV4.is_address(backend.ip) for backend in target.backends):
         return False
-    return all(loopback.owner_of(network.map.real(backend.ip)) == loopback.PODS for backend in target.backends)
+    return all(loopback.owner_of(network.map.real(backend.ip)) == loopback.POD_OCTET for backend in target.backends)
 
 
 def publish_route(network: TracedNetwork, work: Work, frontend: Frontend, route: Route | None) -> None:

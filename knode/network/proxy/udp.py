@@ -11,7 +11,7 @@ import socket
 from functools import partial
 from typing import Protocol
 
-from kcore.env.readiness import Watcher, watch_readable
+from kcore.env.readiness import ReadinessWatcher, watch_readable
 from knode.network.netns.aliases import client_of
 from knode.network.proxy.first_datagrams import FirstDatagrams
 from knode.network.proxy.model import Address, Backend
@@ -152,7 +152,7 @@ class Flow:
         self._work = work
         self._first = FirstDatagrams()
         """Kept until there is a socket. If there is another backend to try, they are kept until one is answered."""
-        self._watcher: Watcher | None = None
+        self._watcher: ReadinessWatcher | None = None
         self._sock: socket.socket | RemoteChannel | None = None
         self.closed = False
         work.flowing.add(self, client[0])

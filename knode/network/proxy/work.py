@@ -7,8 +7,8 @@ import socket
 from collections.abc import Callable
 from typing import Protocol
 
-from kcore.contracts.clusterset import MAPPED
-from kcore.contracts.nat64 import is_translated, untranslated
+from kcore.contracts.clusterset import MAPPED_PREFIXES
+from kcore.contracts.nat64 import is_translated, to_ipv4_if_nat64
 from kcore.contracts.private import on_machine
 from kcore.env import Env
 from kcore.env.openfiles import raise_open_files
@@ -19,7 +19,7 @@ from knode.network.proxy.listeners import Listeners
 from knode.network.proxy.model import Address, Backend, Target
 from knode.network.proxy.remote import Nowhere, Remote
 from knode.network.proxy.shares import Shares
-from knode.network.proxy.sockets import Then, abort, from_source, toward
+from knode.network.proxy.sockets import Then, abort, from_source, socket_for_backend
 from knode.network.traced import TracedNetwork, real_endpoint
 
 CONNECTIONS_MAX = 4_000
@@ -39,7 +39,7 @@ def _is_bound(server: Address, kind: socket.SocketKind) -> bool:
         return False
 
 
-class Carried(Protocol):
+class RelayedFlow(Protocol):
     """A relayed TCP connection or UDP flow."""
 
     def abort(self) -> None: ...
@@ -81,9 +81,9 @@ class Work:
         self.imported: Remote = Nowhere()
         """Leads to the pods of other clusters."""
         self.scratch = memoryview(bytearray(CHUNK_BYTES))
-        self.relays = Shares[Carried]()
+        self.relays = Shares[RelayedFlow]()
         """The established TCP connections, by client."""
-        self.flowing = Shares[Carried]()
+        self.flowing = Shares[RelayedFlow]()
         """The open UDP flows, by client."""
         self.connections = 0
         """The number of open connections, including those that are still dialling a backend."""
@@ -125,7 +125,7 @@ class Work:
                 client = self.traced.map.real(client)
             is_loopback = ip.startswith(IPV4_LOOPBACK_PREFIX)
             wildcard = self.address and is_loopback and not _is_bound(server, kind) and not self._is_traced(ip)
-            sock = from_source(kind, self.address) if wildcard else toward(kind, client, ip)
+            sock = from_source(kind, self.address) if wildcard else socket_for_backend(kind, client, ip)
         except OSError:  # no descriptors
             sock = None
         then(sock)
@@ -140,7 +140,7 @@ class Work:
     def real(self, kind: socket.SocketKind, server: Address) -> Address:
         """The address to dial for a backend. It differs for a translated address, and on a traced node."""
         if is_translated(server[0]):
-            return untranslated(server[0]), server[1]
+            return to_ipv4_if_nat64(server[0]), server[1]
         if self.traced is None or not IPV4.is_address(server[0]):
             return server
         try:
@@ -155,8 +155,8 @@ class Work:
     def carrier_to(self, address: str) -> Remote | None:
         """The `Remote` that reaches this address; None if the address is dialled on this machine."""
         if is_translated(address):
-            return Nowhere() if self.is_private(untranslated(address)) else None
-        if address.startswith(MAPPED):
+            return Nowhere() if self.is_private(to_ipv4_if_nat64(address)) else None
+        if address.startswith(MAPPED_PREFIXES):
             return self.imported
         if self.remote is not None and self.remote.has(address):
             return self.remote

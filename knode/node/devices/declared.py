@@ -129,7 +129,7 @@ def is_path(entry: str) -> bool:
     return not _SHORT.fullmatch(entry)
 
 
-def load(entries: Iterable[str | Mapping[str, Any]], env: Env) -> list[Group]:
+def load_device_groups(entries: Iterable[str | Mapping[str, Any]], env: Env) -> list[Group]:
     """Read the groups of a setting. Raises BadSetting."""
     groups = []
     for entry in entries:

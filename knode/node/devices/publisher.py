@@ -32,7 +32,7 @@ def _by_node(part: Obj) -> Iterable[str]:
     return (spec_of(part).get('nodeName', ''),)
 
 
-class Publisher:
+class SlicePublisher:
     """Writes the ResourceSlices of declared devices whenever the API's differ from them."""
 
     def __init__(

@@ -23,7 +23,7 @@ from typing import Any
 
 from kcore.children import communicate
 from knode.node.linux import callee
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 
 COMMAND = (sys.executable, '-I', '-S', callee.__file__)
 READ_BYTES = 1 << 16
@@ -38,7 +38,7 @@ class ChildFailed(Exception):
 class RootCall:
     """One call of a function in a child process. Its methods raise OSError, ChildFailed and the classes in `raises`."""
 
-    ids: Ids | None
+    ids: UserIdMode | None
     """The ids of the user namespace. With None the child enters none."""
     work: Callable[[], object]
     """The function, whose result must fit JSON. Except for `fork`, it must be possible to pickle it."""
@@ -102,7 +102,7 @@ class RootCall:
                 _redirect_streams(output_write)
             for fd in (result_read, output_read, output_write):
                 os.close(fd)
-            callee.serve(self.ids or Ids.ROOT, self.work, result_write)
+            callee.serve(self.ids or UserIdMode.ROOT, self.work, result_write)
         try:
             os.close(result_write)
             os.close(output_write)
@@ -118,7 +118,7 @@ class RootCall:
 
     def _request(self) -> bytes:
         import_path = [str(path) for path in sys.path if os.path.isabs(path)]
-        return json.dumps(import_path).encode() + b'\n' + pickle.dumps((self.ids or Ids.ROOT, self.work))
+        return json.dumps(import_path).encode() + b'\n' + pickle.dumps((self.ids or UserIdMode.ROOT, self.work))
 
     def _result(self, code: int, text: bytes, errors: bytes) -> Any:
         if code:

@@ -22,7 +22,7 @@ from knode.node.linux import host, userns
 _result_fds: list[int] = []
 
 
-def become_root(ids: userns.Ids, result_fd: int) -> None:
+def become_root(ids: userns.UserIdMode, result_fd: int) -> None:
     """Enter the user namespace, and end with the parent, which reads the pipe `result_fd`. Raises OSError."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the terminal sends it to the parent too
     userns.enter(ids)
@@ -33,7 +33,7 @@ def become_root(ids: userns.Ids, result_fd: int) -> None:
         os._exit(1)
 
 
-def serve(ids: userns.Ids, work: Callable[[], object], result_fd: int) -> NoReturn:
+def serve(ids: userns.UserIdMode, work: Callable[[], object], result_fd: int) -> NoReturn:
     """Call a function as root, write its outcome to a pipe, and exit.
 
     The outcome is JSON and no pickle, because the child handles the files and programs of untrusted images.

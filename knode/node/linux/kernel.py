@@ -14,7 +14,7 @@ import struct
 from collections.abc import Iterable
 from typing import Any
 
-from kcore.tracing.syscalls import NUMBERS
+from kcore.tracing.syscalls import SYSCALL_NUMBERS
 from knode.node.linux import walk
 
 CLONE_NEWNS = 0x00020000
@@ -93,7 +93,7 @@ def _done(result: int, what: str = '', *, call: str = '') -> int:
 
 def _call(name: str, *arguments: object, what: str = '') -> int:
     """Make a system call. Raises an OSError that names it, since a seccomp profile may refuse just this one."""
-    return _done(_syscall(NUMBERS[name], *arguments), what, call=name)
+    return _done(_syscall(SYSCALL_NUMBERS[name], *arguments), what, call=name)
 
 
 def _bytes(path: str) -> bytes:
@@ -104,7 +104,7 @@ def _bytes(path: str) -> bytes:
 def fork_into(namespaces: int) -> int:
     """`os.fork` whose child is in new namespaces. Raises OSError."""
     _before()
-    pid = int(_clone(NUMBERS['clone'], namespaces | _SIGCHLD, None, None, None, None))
+    pid = int(_clone(SYSCALL_NUMBERS['clone'], namespaces | _SIGCHLD, None, None, None, None))
     if pid == 0:
         _in_child()
         return 0
@@ -158,7 +158,7 @@ def copy_tree(path: str) -> int:
 
 def has_locked_mounts(path: str) -> bool:
     """Whether a more privileged namespace has mounts below a directory. It cannot be copied without them."""
-    copy = _syscall(NUMBERS['open_tree'], AT_FDCWD, _bytes(path), _OPEN_TREE_CLONE | os.O_CLOEXEC)
+    copy = _syscall(SYSCALL_NUMBERS['open_tree'], AT_FDCWD, _bytes(path), _OPEN_TREE_CLONE | os.O_CLOEXEC)
     if copy < 0:
         return True
     os.close(copy)
@@ -199,7 +199,7 @@ def shift_ids(tree: int, namespace: int) -> int:
 def create_files_as(number: int) -> None:
     """Set the user and the group that own the caller's new files."""
     for call in ('setfsgid', 'setfsuid'):
-        _syscall(NUMBERS[call], number)
+        _syscall(SYSCALL_NUMBERS[call], number)
 
 
 def suspend_capabilities(*numbers: int) -> None:
@@ -247,7 +247,7 @@ def hide_abstract_sockets() -> bool:
     Returns False without Landlock's scopes, which came with Linux 6.12. Source: landlock(7).
     """
     scoped = struct.pack('3Q', 0, 0, _LANDLOCK_SCOPE_ABSTRACT)
-    rules = _syscall(NUMBERS['landlock_create_ruleset'], scoped, ctypes.c_long(len(scoped)), 0)
+    rules = _syscall(SYSCALL_NUMBERS['landlock_create_ruleset'], scoped, ctypes.c_long(len(scoped)), 0)
     if rules < 0:
         return False
     _call('landlock_restrict_self', rules, 0)
@@ -264,10 +264,10 @@ def socket_option(pid: int, fd: int, option: int, size: int) -> bytes:
     process = open_process(pid)
     copy = -1
     try:
-        copy = _done(_syscall(NUMBERS['pidfd_getfd'], process, fd, 0))
+        copy = _done(_syscall(SYSCALL_NUMBERS['pidfd_getfd'], process, fd, 0))
         value = bytearray(size)
         length = ctypes.byref(ctypes.c_int(size))
-        _done(_syscall(NUMBERS['getsockopt'], copy, _SOL_SOCKET, option, _buffer(value), length))
+        _done(_syscall(SYSCALL_NUMBERS['getsockopt'], copy, _SOL_SOCKET, option, _buffer(value), length))
         return bytes(value)
     finally:
         for opened in {process, copy} - {-1}:
@@ -286,7 +286,7 @@ def close_descriptors(*, but: Iterable[int]) -> None:
 def open_path(directory: int, path: str, resolve: int, flags: int | None = None) -> int:
     """Open a path, by default with O_PATH; -1 if it does not exist. Raises OSError."""
     how = _OpenHow(flags=(os.O_PATH if flags is None else flags) | os.O_CLOEXEC, mode=0, resolve=resolve)
-    fd = int(_syscall(NUMBERS['openat2'], directory, _bytes(path), ctypes.byref(how), ctypes.sizeof(how)))
+    fd = int(_syscall(SYSCALL_NUMBERS['openat2'], directory, _bytes(path), ctypes.byref(how), ctypes.sizeof(how)))
     if fd < 0 and ctypes.get_errno() in _UNKNOWN_CALL and resolve & (RESOLVE_BENEATH | RESOLVE_IN_ROOT):
         try:
             return walk.open_below(directory, path, resolve, how.flags)

@@ -21,7 +21,7 @@ from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX
 
 Endpoint = tuple[str, int]
 BLOCKS = 32
-PODS = 64
+POD_OCTET = 64
 SERVICES = 96
 NODES = 128
 BALANCERS = 192
@@ -51,7 +51,7 @@ def block_of(address: str) -> int:
 
 
 def owner_of(address: str) -> int:
-    """What a loopback address is allocated to, such as PODS or NODES; 0 for an address outside 127.0.0.0/8."""
+    """What a loopback address is allocated to, such as POD_OCTET or NODES; 0 for an address outside 127.0.0.0/8."""
     return int(address.split('.')[1]) // BLOCKS * BLOCKS if address.startswith(IPV4_LOOPBACK_PREFIX) else 0
 
 
@@ -71,7 +71,7 @@ class AddressMap:
         self.ranges = tuple(ranges)
         self._spans = [
             (int(private[0]), _LOOPBACK | (owner + block) << 16, min(private.num_addresses, 1 << 16))
-            for private, owner in zip(map(IPV4.range, ranges), (PODS, SERVICES), strict=False)
+            for private, owner in zip(map(IPV4.range, ranges), (POD_OCTET, SERVICES), strict=False)
         ]
 
     def real(self, address: str) -> str:
@@ -94,7 +94,7 @@ class AddressMap:
         """The address of the pod that would have a socket at an address of the machine, also as its localhost."""
         if owner_of(address) in {BALANCERS, NODES}:  # the inverse of `localhosts`
             _, _, third, fourth = IPV4.pack(address)
-            address = f'127.{PODS + block_of(address)}.{255 - third}.{fourth}'
+            address = f'127.{POD_OCTET + block_of(address)}.{255 - third}.{fourth}'
         return self.shown(address) if IPV4.is_address(address) else address
 
     def listeners_of(self, pod: str, of_machine: Sequence[Endpoint]) -> list[Endpoint] | None:
@@ -108,7 +108,7 @@ class AddressMap:
         return [(name, low.get(port, port)) for name, port in own]
 
     def _is_traced(self, address: str) -> bool:
-        return (owner_of(address) == PODS and self.shown(address) != address) or is_marked(address)
+        return (owner_of(address) == POD_OCTET and self.shown(address) != address) or is_marked(address)
 
     def refusal(self, kind: int, address: str, port: int) -> int:
         """The errno for which a real address cannot have a port; 0 if it can. kind: the socket's type. Raises OSError.
@@ -131,7 +131,7 @@ class AddressMap:
         return substitute(port) if owner_of(address) in {SERVICES, BALANCERS} or self._is_traced(address) else port
 
 
-class Marks:
+class AddressMarks:
     """The marks that this process holds. The real address of each traced pod is a mark."""
 
     def __init__(self) -> None:
@@ -205,4 +205,4 @@ def _spare_address() -> str:
 
     Each thread has its own, because the trials of one UDP port at one address would refuse each other.
     """
-    return _text(_LOOPBACK + (1 << 16) + get_native_id() % ((PODS - 1) << 16))
+    return _text(_LOOPBACK + (1 << 16) + get_native_id() % ((POD_OCTET - 1) << 16))

@@ -6,12 +6,12 @@ from bisect import bisect
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from kcore.ip import IPV4, IPV6, IPRange, packed, unpacked
+from kcore.ip import IPV4, IPV6, IPRange, pack_address, unpack_address
 
 Span = tuple[int, int]
 Ranges = tuple[Span, ...]
 """Sorted, inclusive (first, last) pairs with gaps between them."""
-NUMBERS = {IPV4: (0, 2**32 - 1), IPV6: (2**32, 2**128 - 1)}
+ADDRESS_NUMBERS = {IPV4: (0, 2**32 - 1), IPV6: (2**32, 2**128 - 1)}
 """The numbers of each family's addresses. One list holds both, because no packet has an IPv6 address in ::/96."""
 INGRESS = 'ingress'
 EGRESS = 'egress'
@@ -35,7 +35,7 @@ class Permit(NamedTuple):
 
 
 Permits = frozenset[Permit]
-Isolated = Mapping[str, Permits]
+PermitsByPod = Mapping[str, Permits]
 """The permits of one direction, by pod address. A pod without an entry is not restricted."""
 
 
@@ -43,7 +43,7 @@ def is_permitted(permits: Permits | None, peer: str, protocol: str, port: int) -
     """Whether a pod's permits for one direction allow this traffic. They are None if the pod is not isolated."""
     if permits is None:
         return True
-    number = int.from_bytes(packed(peer))
+    number = int.from_bytes(pack_address(peer))
     return any(permit.allows(number, protocol, port) for permit in permits)
 
 
@@ -55,10 +55,10 @@ def permits_from_json(listed: Iterable[Any]) -> Permits:
 
 def node_of(pod: str) -> str:
     """The node's address in the pod's podCIDR. NetworkPolicies always admit it."""
-    return unpacked(packed(pod)[:-1] + b'\1')
+    return unpack_address(pack_address(pod)[:-1] + b'\1')
 
 
-def merged(ranges: Iterable[tuple[int, int]]) -> Ranges:
+def merge_ranges(ranges: Iterable[tuple[int, int]]) -> Ranges:
     found: list[tuple[int, int]] = []
     for first, last in sorted(ranges):
         if found and first <= found[-1][1] + 1:
@@ -77,16 +77,16 @@ def span_of(network: IPRange) -> Span:
     return int(network[0]), int(network[-1])
 
 
-def clipped(ranges: Iterable[Span], bounds: Span) -> Ranges:
+def clip_ranges(ranges: Iterable[Span], bounds: Span) -> Ranges:
     """The parts of the ranges that lie within the bounds."""
     low, high = bounds
     return tuple((max(first, low), min(last, high)) for first, last in ranges if first <= high and last >= low)
 
 
-def without(whole: Span, exceptions: Iterable[Span]) -> Iterator[Span]:
+def subtract_ranges(whole: Span, exceptions: Iterable[Span]) -> Iterator[Span]:
     """The parts of a range that no exception covers."""
     first, last = whole
-    for begin, end in (*clipped(merged(exceptions), whole), (last + 1, last + 1)):
+    for begin, end in (*clip_ranges(merge_ranges(exceptions), whole), (last + 1, last + 1)):
         if first < begin:
             yield first, begin - 1
         first = end + 1

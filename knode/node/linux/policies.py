@@ -11,13 +11,13 @@ import os
 import socket
 
 from kcore.ip import IPV4
-from kcore.statefile import Damaged, unseal
+from kcore.statefile import Damaged, verify_checksum
 from knode.node.linux import host, loopback
 from knode.node.linux.loopback import AddressMap, Endpoint
 from knode.node.linux.permits import API_CLIENT, EGRESS, INGRESS, Permits, is_permitted, node_of, permits_from_json
 
 PROTOCOL_NAMES: dict[int, str] = {socket.SOCK_STREAM: 'TCP', socket.SOCK_DGRAM: 'UDP'}
-UNLISTED = '*'
+UNLISTED_BACKENDS = '*'
 """The text of a relayed frontend's link if it has too many backends to list. The agent alone then checks them."""
 PARSED_MAX = 1_024
 """The most files whose permits one process keeps in memory."""
@@ -82,7 +82,7 @@ class TracedPolicies:
             if parsed is None or parsed[0] != version:
                 if len(self._parsed) >= PARSED_MAX:
                     self._parsed.clear()
-                parsed = version, permits_from_json(unseal(host.read_file(path))['permits'])
+                parsed = version, permits_from_json(verify_checksum(host.read_file(path))['permits'])
                 self._parsed[path] = parsed
         except FileNotFoundError:
             self._parsed.pop(path, None)

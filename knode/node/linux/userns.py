@@ -26,7 +26,7 @@ _DONE = b'done'
 _NOTHING = 'none'
 
 
-class Ids(StrEnum):
+class UserIdMode(StrEnum):
     """The kinds of user ids that containers can get."""
 
     ROOT = 'root'
@@ -39,13 +39,13 @@ class Ids(StrEnum):
     """There is no user namespace. The tracing sandbox emulates the ids, and all files belong to the user."""
 
 
-_kept: list[Ids] = []
-_chosen: list[Ids] = []
+_kept: list[UserIdMode] = []
+_chosen: list[UserIdMode] = []
 
 
 @functools.cache
-def available() -> Ids | None:
-    """The best `Ids` that works, tested by a mount in a child process (20 ms); None if no user namespace is allowed.
+def best_user_id_mode() -> UserIdMode | None:
+    """The best mode that works, tested by a mount in a child process (20 ms); None if no user namespace is allowed.
 
     A successful `unshare` proves nothing: AppArmor may allow the namespace and deny every privilege in it.
     """
@@ -56,28 +56,28 @@ def available() -> Ids | None:
     pid = os.posix_spawn(program[0], program, os.environ, file_actions=[(os.POSIX_SPAWN_DUP2, theirs, 1)])
     os.close(theirs)
     text = _finish(pid, answer).decode()
-    return None if text == _NOTHING else Ids(text)
+    return None if text == _NOTHING else UserIdMode(text)
 
 
-def keep(ids: Ids) -> None:
+def keep(ids: UserIdMode) -> None:
     """Tell this process with which kind of ids the node's data were written."""
     _kept[:] = [ids]
 
 
-def kept() -> Ids | None:
+def kept() -> UserIdMode | None:
     return _kept[0] if _kept else None
 
 
 def use_tracing() -> None:
-    """Tell this process that the node has the tracing sandbox, whatever is `available`."""
-    _chosen[:] = [Ids.TRACED]
+    """Tell this process that the node has the tracing sandbox, whatever `best_user_id_mode` says."""
+    _chosen[:] = [UserIdMode.TRACED]
 
 
-def in_use() -> Ids | None:
+def in_use() -> UserIdMode | None:
     """The kind of ids that containers get: the best available, unless the sandbox or the stored data have one id."""
     if _chosen:
         return _chosen[0]
-    return Ids.SINGLE if kept() is Ids.SINGLE else available()
+    return UserIdMode.SINGLE if kept() is UserIdMode.SINGLE else best_user_id_mode()
 
 
 def has_all_ids() -> bool:
@@ -86,28 +86,31 @@ def has_all_ids() -> bool:
     return whole and os.geteuid() == 0
 
 
-def enter(ids: Ids) -> None:
+def enter(ids: UserIdMode) -> None:
     """Become uid 0 of a new user namespace with that mapping; with ROOT or TRACED change nothing. Raises OSError.
 
     Only for a process with a single thread.
     """
-    if ids in {Ids.ROOT, Ids.TRACED}:
+    if ids in {UserIdMode.ROOT, UserIdMode.TRACED}:
         return
     uid = os.geteuid()
     gid = os.getegid()
-    if ids is Ids.SINGLE:
+    if ids is UserIdMode.SINGLE:
         _check(_libc.unshare(CLONE_NEWUSER), 'unshare')
         for name, text in (('setgroups', 'deny'), ('uid_map', f'0 {uid} 1'), ('gid_map', f'0 {gid} 1')):
             _write(f'/proc/self/{name}', text)
         return
-    maps = (('newuidmap', uid, subordinate('/etc/subuid')), ('newgidmap', gid, subordinate('/etc/subgid')))
+    maps = (
+        ('newuidmap', uid, subordinate_ranges('/etc/subuid')),
+        ('newgidmap', gid, subordinate_ranges('/etc/subgid')),
+    )
     _enter_range([(tool, os.readlink('/proc/self'), '0', str(own), '1', *_lines(ranges)) for tool, own, ranges in maps])
     os.setgroups([])
     os.setresgid(0, 0, 0)
     os.setresuid(0, 0, 0)
 
 
-def subordinate(path: str) -> list[tuple[int, int]]:
+def subordinate_ranges(path: str) -> list[tuple[int, int]]:
     """The user's ranges (first id, count) in `/etc/subuid` or `/etc/subgid`; empty when there are none."""
     owners = {str(os.getuid())}
     with contextlib.suppress(KeyError):
@@ -199,7 +202,7 @@ def _write(path: str, text: str) -> None:
         os.close(fd)
 
 
-def _works(ids: Ids) -> bool:
+def _works(ids: UserIdMode) -> bool:
     """Whether a mount succeeds with these ids. Call it only in a process that exits afterwards."""
     try:
         enter(ids)
@@ -212,11 +215,11 @@ def _works(ids: Ids) -> bool:
 
 
 def _first_that_works() -> str:
-    """The name of the best `Ids` that works. Each is tried in a process of its own."""
-    for ids in (Ids.ROOT, Ids.RANGE, Ids.SINGLE):
-        if ids is Ids.ROOT and os.geteuid() != 0:
+    """The name of the best `UserIdMode` that works. Each is tried in a process of its own."""
+    for ids in (UserIdMode.ROOT, UserIdMode.RANGE, UserIdMode.SINGLE):
+        if ids is UserIdMode.ROOT and os.geteuid() != 0:
             continue
-        if ids is Ids.RANGE and not (subordinate('/etc/subuid') and subordinate('/etc/subgid')):
+        if ids is UserIdMode.RANGE and not (subordinate_ranges('/etc/subuid') and subordinate_ranges('/etc/subgid')):
             continue
         pid = os.fork()
         if pid == 0:
@@ -227,7 +230,7 @@ def _first_that_works() -> str:
 
 
 def main() -> None:
-    """Print the best `Ids` that works."""
+    """Print the best `UserIdMode` that works."""
     answer = _first_that_works()
     with contextlib.suppress(BrokenPipeError):  # the process that reads our output was killed
         os.write(1, answer.encode())

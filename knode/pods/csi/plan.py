@@ -13,10 +13,10 @@ from kcore.contracts.csi import attachment_name
 from kcore.meta.objects import Obj, get_path, name_of, namespace_of, uid_of
 from knode.node.errors import VolumeError
 from knode.pods.csi.protocol import SINGLE_NODE_MULTI_WRITER, VOLUME_MOUNT_GROUP, encode
-from knode.runtime.node_root import KUBELET
+from knode.runtime.node_root import KUBELET_DIR
 
 PREFIX = 'csi.storage.k8s.io'
-DEVICES = f'{KUBELET}/plugins/kubernetes.io/csi/volumeDevices'
+DEVICES = f'{KUBELET_DIR}/plugins/kubernetes.io/csi/volumeDevices'
 ACCESS_MODES = {'ReadWriteOnce': 1, 'ReadWriteOncePod': 1, 'ReadOnlyMany': 3, 'ReadWriteMany': 5}
 FINER_ACCESS_MODES = ACCESS_MODES | {'ReadWriteOncePod': 6, 'ReadWriteOnce': 7}
 """The CSI access modes for a driver that has the capability SINGLE_NODE_MULTI_WRITER."""
@@ -141,11 +141,11 @@ class CsiVolume:
 
 
 def target_path(uid: str, name: str) -> str:
-    return f'{KUBELET}/pods/{uid}/volumes/kubernetes.io~csi/{name}/mount'
+    return f'{KUBELET_DIR}/pods/{uid}/volumes/kubernetes.io~csi/{name}/mount'
 
 
 def staging_path(driver: str, handle: str) -> str:
-    return f'{KUBELET}/plugins/kubernetes.io/csi/{driver}/{_hash(handle)}/globalmount'
+    return f'{KUBELET_DIR}/plugins/kubernetes.io/csi/{driver}/{_hash(handle)}/globalmount'
 
 
 def _hash(text: str) -> str:

@@ -27,11 +27,11 @@ from knode.node.errors import NodeError, VolumeError
 from knode.node.linux.inotify import DirectoryWatch
 from knode.pods.csi import protocol
 from knode.pods.csi.protocol import NODE, REGISTRATION, NodeInfo
-from knode.runtime.node_root import KUBELET, NodeRoot
+from knode.runtime.node_root import KUBELET_DIR, NodeRoot
 
 log = structlog.get_logger('knode.csi')
 
-REGISTRY = f'{KUBELET}/plugins_registry'
+REGISTRY = f'{KUBELET_DIR}/plugins_registry'
 NODE_IDS = 'csi.volume.kubernetes.io/nodeid'
 CALL_TIMEOUT_S = 10.0
 PATIENCE_S = 0.5

@@ -22,14 +22,14 @@ from kcore.meta.objects import Obj
 from knode.node.config import NodeConfig
 from knode.node.errors import ImageGcFailed
 from knode.node.linux import host
-from knode.node.thresholds import CONDITIONS, RESOURCES, Level, Threshold, thresholds
+from knode.node.thresholds import CONDITION_OF_SIGNAL, RESOURCE_OF_SIGNAL, SignalLevel, Threshold, parse_thresholds
 from knode.pods import leftovers
 from knode.pods.eviction import neighbours
 from knode.pods.eviction.plan import EvictionState, EvictionStep, Used, message, over_own_limit, ranked, refusal, step
 from knode.pods.metrics import KubeletMetrics
 from knode.pods.model import EVICTED, PodFailure, containers_of
 from knode.pods.resources import limit
-from knode.pods.stats.collector import Collector
+from knode.pods.stats.collector import StatsCollector
 from knode.pods.stats.model import Snapshot
 from knode.pods.worker import PodWorker
 from knode.runtime import disk
@@ -43,7 +43,7 @@ DISRUPTION = 'TerminationByKubelet'
 
 @dataclass(frozen=True, slots=True)
 class _Seen:
-    levels: Mapping[str, Level]
+    levels: Mapping[str, SignalLevel]
     used: Mapping[str, Used]
     """The usage of each pod, by uid."""
     workers: Mapping[str, PodWorker]
@@ -61,13 +61,13 @@ class EvictionManager:
         config: NodeConfig,
         env: Env,
         workers: Callable[[], Iterable[PodWorker]],
-        collector: Collector,
+        collector: StatsCollector,
         *,
         metrics: KubeletMetrics,
         set_conditions: Callable[[frozenset[str]], None],
         emit: Callable[[str, str], None],
         free_images: Callable[[], Awaitable[int]],
-        disk_level: Callable[[], Level] | None = None,
+        disk_level: Callable[[], SignalLevel] | None = None,
     ) -> None:
         self._disk_level = disk_level
         self._config = config
@@ -78,7 +78,7 @@ class EvictionManager:
         self._set_conditions = set_conditions
         self._emit = emit
         self._free_images = free_images
-        self._thresholds = thresholds(
+        self._thresholds = parse_thresholds(
             config.eviction_hard,
             config.eviction_soft,
             config.eviction_soft_grace_period,
@@ -126,8 +126,8 @@ class EvictionManager:
 
     async def _reclaim(self, due: Threshold) -> bool:
         """Free what no running pod needs, and evict one pod if that is not enough. Returns whether anything changed."""
-        self._emit('EvictionThresholdMet', f'Attempting to reclaim {RESOURCES[due.signal]}')
-        is_disk = CONDITIONS[due.signal] == 'DiskPressure'
+        self._emit('EvictionThresholdMet', f'Attempting to reclaim {RESOURCE_OF_SIGNAL[due.signal]}')
+        is_disk = CONDITION_OF_SIGNAL[due.signal] == 'DiskPressure'
         if is_disk:
             for worker in list(self._workers()):
                 await worker.discard_files()
@@ -154,7 +154,7 @@ class EvictionManager:
         """Whether another node of this machine still has time to end the shortage. It gets that time once."""
         config = self._config
         budgets = {'memory': config.cpu or config.memory, 'ephemeral-storage': config.ephemeral_storage}
-        if self._disk_level is not None or budgets.get(RESOURCES[due.signal]):
+        if self._disk_level is not None or budgets.get(RESOURCE_OF_SIGNAL[due.signal]):
             return False  # a simulated machine and a budget belong to this node alone
         now = self._env.clock.monotonic()
         if self._waits_until is None and await self._env.disk.offload(
@@ -222,16 +222,16 @@ class EvictionManager:
             used[state.uid] = Used(state.pod, memory, written, kept, inodes, processes)
         return _Seen(self._levels(used.values()), used, living)
 
-    def _levels(self, used: Iterable[Used]) -> dict[str, Level]:
-        levels = {'memory.available': Level(self._collector.available_bytes, self._collector.capacity_bytes)}
+    def _levels(self, used: Iterable[Used]) -> dict[str, SignalLevel]:
+        levels = {'memory.available': SignalLevel(self._collector.available_bytes, self._collector.capacity_bytes)}
         if self._disk_level is not None:
             return levels | {'nodefs.available': self._disk_level()}
         files = os.statvfs(self._config.data_dir)
-        nodefs = Level(files.f_bavail * files.f_frsize, files.f_blocks * files.f_frsize)
+        nodefs = SignalLevel(files.f_bavail * files.f_frsize, files.f_blocks * files.f_frsize)
         if self._config.ephemeral_storage:
             budget = quantity.value(self._config.ephemeral_storage)
-            nodefs = Level(budget - sum(u.total('ephemeral-storage') for u in used), budget)
-        inodes = Level(files.f_favail, files.f_files)
+            nodefs = SignalLevel(budget - sum(u.total('ephemeral-storage') for u in used), budget)
+        inodes = SignalLevel(files.f_favail, files.f_files)
         levels |= {f'{fs}.available': nodefs for fs in ('nodefs', 'imagefs')}
         levels |= {f'{fs}.inodesFree': inodes for fs in ('nodefs', 'imagefs')}
         return levels | _pids()
@@ -248,10 +248,10 @@ def _files(pod: Obj, root: Path) -> tuple[dict[str, int], dict[str, int], int]:
     return disk.of_pod(root, names, leftovers.empty_dirs(pod))
 
 
-def _pids() -> dict[str, Level]:
+def _pids() -> dict[str, SignalLevel]:
     try:
         most = int(host.read_file('/proc/sys/kernel/pid_max'))
         now = int(host.read_file('/proc/loadavg').split()[3].partition(b'/')[2])
     except (OSError, ValueError, IndexError):
         return {}
-    return {'pid.available': Level(most - now, most)}
+    return {'pid.available': SignalLevel(most - now, most)}

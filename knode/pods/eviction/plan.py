@@ -16,7 +16,7 @@ from kcore.meta import quantity
 from kcore.meta.objects import Obj, get_path, name_of
 from kcore.meta.podresources import in_integers, pod_total
 from kcore.meta.tolerations import tolerated
-from knode.node.thresholds import CONDITIONS, RESOURCES, Level, Threshold
+from knode.node.thresholds import CONDITION_OF_SIGNAL, RESOURCE_OF_SIGNAL, SignalLevel, Threshold
 from knode.pods.model import containers_of
 from knode.pods.resources import is_critical, limit, qos_class, requests
 
@@ -49,13 +49,13 @@ class EvictionStep:
 def step(
     state: EvictionState,
     thresholds: Iterable[Threshold],
-    levels: Mapping[str, Level],
+    levels: Mapping[str, SignalLevel],
     now: float,
     transition_s: float = TRANSITION_S,
 ) -> EvictionStep:
     met = {t for t in thresholds if _is_met(t, levels, with_reclaim=t in state.met)}
     since = {t: state.since.get(t, now) for t in met}
-    seen = {**state.seen, **{CONDITIONS[t.signal]: now for t in met}}
+    seen = {**state.seen, **{CONDITION_OF_SIGNAL[t.signal]: now for t in met}}
     conditions = frozenset(c for c, at in seen.items() if now == at or now - at < transition_s)
     past = frozenset(t for t in met if now - since[t] >= t.grace_s)
     # Memory first: without it nothing else can be done.
@@ -63,7 +63,7 @@ def step(
     return EvictionStep(EvictionState(past, since, seen), conditions, order[0] if order else None)
 
 
-def _is_met(t: Threshold, levels: Mapping[str, Level], *, with_reclaim: bool) -> bool:
+def _is_met(t: Threshold, levels: Mapping[str, SignalLevel], *, with_reclaim: bool) -> bool:
     level = levels.get(t.signal)
     if level is None or not level.capacity:
         return False
@@ -100,7 +100,7 @@ class Used:
 
 def ranked(pods: Iterable[Used], signal: str) -> list[Used]:
     """The pods in the order of eviction. Critical pods are never evicted."""
-    resource = RESOURCES[signal]
+    resource = RESOURCE_OF_SIGNAL[signal]
 
     def key(used: Used) -> tuple[bool, int, int]:
         asked = requests(used.pod).get(resource, 0)
@@ -111,8 +111,8 @@ def ranked(pods: Iterable[Used], signal: str) -> list[Used]:
     return sorted((u for u in pods if not is_critical(u.pod)), key=key)
 
 
-def message(used: Used, threshold: Threshold, levels: Mapping[str, Level]) -> str:
-    resource = RESOURCES[threshold.signal]
+def message(used: Used, threshold: Threshold, levels: Mapping[str, SignalLevel]) -> str:
+    resource = RESOURCE_OF_SIGNAL[threshold.signal]
     level = levels[threshold.signal]
     least, available = (_shown(n, resource) for n in (threshold.least.of(level.capacity), level.available))
     text = f'The node was low on resource: {resource}. Threshold quantity: {least}, available: {available}. '

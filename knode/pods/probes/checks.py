@@ -72,7 +72,7 @@ async def request(env: Env, get: Obj, host: str, port: int, timeout_s: float | N
     scheme = (get.get('scheme') or 'HTTP').lower()
     url = f'{scheme}://{join_address(host, port)}{request_target(get.get("path") or "")}'
     try:
-        async with http.session(env, idle_s=0, **http.VERBATIM) as session, asyncio.timeout(timeout_s):
+        async with http.session(env, idle_s=0, **http.VERBATIM_OPTIONS) as session, asyncio.timeout(timeout_s):
             return await _follow(session, URL(url, encoded=True), _headers(get, agent))
     except TimeoutError as e:
         why = 'context deadline exceeded (Client.Timeout exceeded while awaiting headers)'

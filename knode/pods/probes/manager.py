@@ -26,14 +26,14 @@ from knode.pods import impossible
 from knode.pods.execute import capture
 from knode.pods.expand import expand_words
 from knode.pods.host import NodeServices
-from knode.pods.model import WHERE, ProbeResults, View, containers_of
+from knode.pods.model import SPEC_FIELD_OF_KIND, PodView, ProbeResults, containers_of
 from knode.pods.noticing import unnoticed
 from knode.pods.ports import port_number
 from knode.pods.probes import schedule
 from knode.pods.probes.checks import Outcome, http_get, tcp_connect
 from knode.pods.probes.network import toward
 from knode.pods.state import PodState
-from knode.runtime.driver import NS, ContainerRecord
+from knode.runtime.driver import NS_PER_SECOND, ContainerRecord
 
 log = structlog.get_logger('knode.probes')
 
@@ -76,7 +76,7 @@ class Prober:
                         )
         return found
 
-    def adjust(self, view: View) -> None:
+    def adjust(self, view: PodView) -> None:
         """Start the probes of running containers, and stop all others."""
         running: dict[str, tuple[Obj, ContainerRecord]] = {}
         for c, kind in containers_of(view.spec):
@@ -157,8 +157,8 @@ class Prober:
         """The time from now to a probe's first run."""
         now = self._host.env.clock.wall().timestamp()
         # Both starts lie in the future if the clock has been set back.
-        origin = min(self._first_start_ns / NS, now)
-        delayed_until = min(r.started_ns / NS, now) + float(probe.get('initialDelaySeconds') or 0)
+        origin = min(self._first_start_ns / NS_PER_SECOND, now)
+        delayed_until = min(r.started_ns / NS_PER_SECOND, now) + float(probe.get('initialDelaySeconds') or 0)
         if not self._keeps_ticks:
             return max(0.0, delayed_until - now)
         if key == 'readinessProbe':
@@ -200,7 +200,10 @@ class Prober:
         return self._pod.ending or bool(state.failed) or (key == 'startupProbe' and state.started)
 
     def _emit(self, c: Obj, message: str, *, reason: str = 'Unhealthy') -> None:
-        where = next((WHERE[kind] for known, kind in containers_of(self._pod.pod['spec']) if known is c), 'containers')
+        where = next(
+            (SPEC_FIELD_OF_KIND[kind] for known, kind in containers_of(self._pod.pod['spec']) if known is c),
+            'containers',
+        )
         self._host.emit(self._pod.pod, 'Warning', reason, message, container=c['name'], where=where)
 
     def _identity(self, r: ContainerRecord) -> tuple[str, str, str, str]:

@@ -23,7 +23,7 @@ from kcore.env import Env
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, key_of, split_key
 from knode.pods.static.manifest import HASH, MIRROR, is_mirror, is_static, mirror_of
-from knode.pods.statuses import Statuses
+from knode.pods.statuses import StatusQueue
 
 log = structlog.get_logger('knode.mirrors')
 
@@ -34,7 +34,7 @@ class Mirrors:
     """Keeps the mirror pods of this node's static pods. node: returns the Node object, or None while it is unknown."""
 
     def __init__(
-        self, client: Client, env: Env, informer: Informer, statuses: Statuses, node: Callable[[], Obj | None]
+        self, client: Client, env: Env, informer: Informer, statuses: StatusQueue, node: Callable[[], Obj | None]
     ) -> None:
         self._client = client
         self._informer = informer

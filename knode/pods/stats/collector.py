@@ -20,11 +20,11 @@ from kcore.meta import quantity
 from kcore.meta.times import format_time
 from knode.node.config import NodeConfig
 from knode.pods.state import PodState
-from knode.pods.stats.model import NS, ContainerUse, Meter, PodUse, Reading, Snapshot, Use, together
+from knode.pods.stats.model import NS, ContainerUse, Meter, PodUse, Snapshot, UsageReading, Use, together
 from knode.runtime import usage
 from knode.runtime.driver import ContainerRecord, Handle, RuntimeDriver, Stats
 
-ReadHost = Callable[[Clock], tuple[Reading, Reading]]
+ReadHost = Callable[[Clock], tuple[UsageReading, UsageReading]]
 """Returns the usage of the machine and of the agent."""
 SETTLE_S = 60.0
 """The time after which the rates fully show a change of usage."""
@@ -47,9 +47,9 @@ class _Target:
 class _Found:
     """The readings of one sampling pass."""
 
-    machine: Reading
-    agent: Reading
-    pods: list[tuple[_Target, dict[str, Reading]]]
+    machine: UsageReading
+    agent: UsageReading
+    pods: list[tuple[_Target, dict[str, UsageReading]]]
 
 
 class _Meters:
@@ -61,7 +61,7 @@ class _Meters:
         self.retired_ns = 0
 
 
-class Collector:
+class StatsCollector:
     """Samples the resource usage of the node and its pods."""
 
     def __init__(
@@ -126,7 +126,7 @@ class Collector:
         """
         return together([agent, *(p.use for p in pods)], machine.at) if self._budget else machine
 
-    def _pod(self, target: _Target, readings: Mapping[str, Reading], now: Reading) -> PodUse:
+    def _pod(self, target: _Target, readings: Mapping[str, UsageReading], now: UsageReading) -> PodUse:
         meters = self._pods.setdefault(target.uid, _Meters())
         for container_id in meters.containers.keys() - readings.keys():
             del meters.containers[container_id]
@@ -163,17 +163,17 @@ def _read(clock: Clock, host: ReadHost, targets: Iterable[_Target]) -> _Found:
     return _Found(*host(clock), pods)
 
 
-def read_host(clock: Clock) -> tuple[Reading, Reading]:
+def read_host(clock: Clock) -> tuple[UsageReading, UsageReading]:
     return _machine(clock), _reading(clock, usage.of_process(os.getpid()) or Stats(0, 0, 0))
 
 
-def _reading(clock: Clock, stats: Stats) -> Reading:
-    return Reading(clock.wall(), clock.monotonic(), stats.cpu_ns, stats.rss_bytes, stats.processes)
+def _reading(clock: Clock, stats: Stats) -> UsageReading:
+    return UsageReading(clock.wall(), clock.monotonic(), stats.cpu_ns, stats.rss_bytes, stats.processes)
 
 
-def _machine(clock: Clock) -> Reading:
+def _machine(clock: Clock) -> UsageReading:
     times = psutil.cpu_times()
     memory = psutil.virtual_memory()
     busy = sum(getattr(times, k, 0.0) for k in ('user', 'nice', 'system', 'irq', 'softirq', 'steal'))
-    reading = Reading(clock.wall(), clock.monotonic(), int(busy * NS), memory.total - memory.available)
+    reading = UsageReading(clock.wall(), clock.monotonic(), int(busy * NS), memory.total - memory.available)
     return replace(reading, processes=len(psutil.pids()))

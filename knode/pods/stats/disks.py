@@ -20,7 +20,7 @@ from knode.pods.state import PodState
 from knode.pods.volumes import claims, held
 from knode.pods.volumes.types.empty_dir import in_memory
 from knode.pods.volumes.types.volume import named_in
-from knode.runtime.disk import usage
+from knode.runtime.disk import disk_usage
 
 KEPT_S = 60.0
 
@@ -89,7 +89,7 @@ def space(path: Path | str) -> Space:
     )
 
 
-class Disks:
+class DiskUsageCache:
     """Measures disk usage, and caches the result."""
 
     def __init__(self, env: Env, data_dir: Path, states: Callable[[], Iterable[PodState]]) -> None:
@@ -156,11 +156,11 @@ def _pod(node: Space, t: _Target) -> PodSpace:
             with contextlib.suppress(OSError):  # it has just ended, or this agent may not look into it
                 volumes[name] = space(f'/proc/{t.shim}/cwd/volumes/{name}')
         else:
-            volumes[name] = node.part(*usage(path))
+            volumes[name] = node.part(*disk_usage(path))
             on_disk.add(name)
     return PodSpace(
-        {n: node.part(*usage(t.root / 'containers' / n)) for n in names},
-        {n: node.part(*usage(t.root / 'logs' / n)) for n in names},
+        {n: node.part(*disk_usage(t.root / 'containers' / n)) for n in names},
+        {n: node.part(*disk_usage(t.root / 'logs' / n)) for n in names},
         volumes,
         frozenset(on_disk),
         claimed,

@@ -222,7 +222,7 @@ STATIC = ('', 'true')
 
 
 @dataclass(frozen=True, slots=True)
-class Counts:
+class NodeCounts:
     """The numbers of sandboxes, containers and pods on the node, for its metrics."""
 
     sandboxes: int
@@ -241,7 +241,7 @@ class Counts:
 class AgentMetrics(Exposed):
     """The kubelet metrics that are computed at scrape time."""
 
-    def __init__(self, node_name: str, counts: Callable[[], Counts]) -> None:
+    def __init__(self, node_name: str, counts: Callable[[], NodeCounts]) -> None:
         self._node_name = node_name
         self._counts = counts
 

@@ -12,7 +12,7 @@ WINDOW_MIN_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
-class Reading:
+class UsageReading:
     """The raw counters of resource usage at one moment."""
 
     at: datetime
@@ -46,7 +46,7 @@ class Meter:
         self._raw_ns = self._lost_ns = 0
         self._rate: tuple[int | None, float] = (None, 0.0)
 
-    def add(self, reading: Reading) -> Use:
+    def add(self, reading: UsageReading) -> Use:
         self._lost_ns += max(0, self._raw_ns - reading.cpu_ns)
         self._raw_ns = reading.cpu_ns
         total = self._lost_ns + reading.cpu_ns

@@ -49,7 +49,7 @@ def of_pod(pid: int) -> list[Interface]:
         return []
 
 
-def listening(pid: int) -> list[tuple[str, int]]:
+def listening_sockets(pid: int) -> list[tuple[str, int]]:
     """The address and port of the listening TCP sockets in the network of a process."""
     found = []
     for rows in _tcp_tables(pid):

@@ -12,7 +12,7 @@ from knode.node.errors import RunError
 from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
-from knode.runtime.driver import ContainerSpec, Mount, Root
+from knode.runtime.driver import ContainerSpec, ImageRoot, Mount
 
 
 class FromImage:
@@ -36,7 +36,7 @@ class FromImage:
         upper, work = state.paths.writable_layer(spec.name)
         if spec.attempt:  # each attempt begins with the image's files
             await self._disk.offload(remove_tree, upper)
-        root = Root(image.layers, str(upper), str(work), image.user, volumes=image.volumes)
+        root = ImageRoot(image.layers, str(upper), str(work), image.user, volumes=image.volumes)
         mounts = tuple(Mount(path, path, read_only=True, recursive=True) for path in image.borrowed)
         env = {'PATH': DEFAULT_PATH, **image.env}
         return replace(spec, root=root, cwd=image.cwd or '/', env=env, mounts=mounts, facts=facts), ()

@@ -7,11 +7,11 @@ from dataclasses import replace
 
 from kcore.meta.objects import Obj
 from knode.node.errors import ContainerConfigError, RunError
-from knode.node.linux.userns import Ids, has_all_ids
+from knode.node.linux.userns import UserIdMode, has_all_ids
 from knode.pods import impossible, security
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
-from knode.runtime.driver import Capabilities, ContainerSpec, Root
+from knode.runtime.driver import Capabilities, ContainerSpec, ImageRoot
 from knode.runtime.shim import accounts
 
 SINGLE_USER = Note(
@@ -66,7 +66,7 @@ def _of_program(state: PodState, c: Obj, context: Obj, spec: ContainerSpec) -> D
     return spec, [Note('SecurityNotEnforced', text) for text in security.announcements(context, can)]
 
 
-def _of_image(state: PodState, c: Obj, context: Obj, spec: ContainerSpec, root: Root) -> Described:
+def _of_image(state: PodState, c: Obj, context: Obj, spec: ContainerSpec, root: ImageRoot) -> Described:
     """Apply the securityContext to a container with an image.
 
     The shim is root in the node's user namespace, even under an ordinary user.
@@ -78,7 +78,7 @@ def _of_image(state: PodState, c: Obj, context: Obj, spec: ContainerSpec, root: 
         context = security.without_relaxations(context, state.checkpoint.level)
     privileged = bool(context.get('privileged'))
     groups = security.groups(context)
-    if can.ids is Ids.RANGE and 'fsGroup' in context:
+    if can.ids is UserIdMode.RANGE and 'fsGroup' in context:
         groups.append(0)  # the agent cannot give volumes another group than its own
     root = replace(
         root,
@@ -97,16 +97,16 @@ def _of_image(state: PodState, c: Obj, context: Obj, spec: ContainerSpec, root: 
         unmasked=own_users and context.get('procMount') == 'Unmasked',
     )
     notes = [Note('SecurityNotEnforced', t) for t in security.announcements({**context, 'seccompProfile': None}, can)]
-    if privileged and can.ids in {Ids.SINGLE, Ids.RANGE}:
+    if privileged and can.ids in {UserIdMode.SINGLE, UserIdMode.RANGE}:
         notes.append(ROOTLESS)
     if can.is_traced and security.needs_kernel(context):
         notes.append(IMITATED)
-    if can.ids is Ids.SINGLE and groups:
+    if can.ids is UserIdMode.SINGLE and groups:
         notes.append(SINGLE_USER)
     return spec, notes
 
 
-def _check_user_name(root: Root) -> None:
+def _check_user_name(root: ImageRoot) -> None:
     """Raise RunError if the image names a user that it lacks. containerd finds that before it creates a container."""
     name = root.user.partition(':')[0]
     if not name or name.isdecimal():
@@ -129,12 +129,12 @@ def _check_user_name(root: Root) -> None:
 def _check_owners(pod: Obj, can: Capabilities) -> None:
     """Keep a container with one id away from data that were written with a range. Raises RunError."""
     lasting = any(LASTING_VOLUMES & volume.keys() for volume in pod['spec'].get('volumes') or ())
-    if lasting and can.is_traced and can.kept_ids is Ids.RANGE:
+    if lasting and can.is_traced and can.kept_ids is UserIdMode.RANGE:
         raise RunError(
             'the volumes of this node were written with a range of user ids, which traced containers lack: get '
             'namespaces back (see `kctl cluster status`), or run `kctl cluster restart --user-ids single`'
         )
-    if lasting and can.ids is Ids.SINGLE and can.kept_ids is Ids.RANGE:
+    if lasting and can.ids is UserIdMode.SINGLE and can.kept_ids is UserIdMode.RANGE:
         raise RunError(
             'the volumes of this node were written with a range of user ids, which it has lost: install uidmap again, '
             'or give up the files of other users than root with `kctl cluster restart --user-ids single`'

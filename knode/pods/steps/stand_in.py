@@ -13,7 +13,7 @@ from knode.node.errors import RunError, os_text
 from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
-from knode.runtime.driver import ContainerSpec, Layer, Mount
+from knode.runtime.driver import ContainerSpec, Mount, WritableLayer
 
 NO_SANDBOX = 'this node has neither namespaces nor tracing (`kctl cluster status` shows how to get them)'
 UNPROTECTED = Note('SharedFiles', f'The stand-in can change and remove files of the machine: {NO_SANDBOX}')
@@ -59,7 +59,7 @@ class StandIn:
         termination_log = container.spec.get('terminationMessagePath') or '/dev/termination-log'
         return replace(
             spec,
-            layer=Layer(str(directory), places),
+            layer=WritableLayer(str(directory), places),
             mounts=(*spec.mounts, *_home_mounts(state.paths.work(spec.name), container, spec)),
             env={**spec.env, 'KUBELING_TERMINATION_LOG': termination_log},
             privileged=bool((container.spec.get('securityContext') or {}).get('privileged')),

@@ -15,7 +15,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from knode.node.linux.host import replace_file
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.pods.host import NodeServices
 from knode.pods.security import merged
 from knode.pods.state import PodState
@@ -44,7 +44,7 @@ class Sysctls:
         inits = [
             c['name'] for c in state.pod['spec'].get('initContainers') or () if merged(state.pod, c).get('privileged')
         ]
-        if not inits or state.driver.capabilities.ids not in {Ids.SINGLE, Ids.RANGE, Ids.TRACED}:
+        if not inits or state.driver.capabilities.ids not in {UserIdMode.SINGLE, UserIdMode.RANGE, UserIdMode.TRACED}:
             return spec, ()
         wanted = {name: value for init in inits for name, value in _written(_directory(state, init))}
         lacking = {name: value for name, value in wanted.items() if not holds(name, value, self._now(name))}

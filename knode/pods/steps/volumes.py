@@ -11,9 +11,9 @@ from pathlib import Path
 import structlog
 
 from kcore.meta.objects import Obj
-from knode.logs.directory import OWN, VAR_LOG
+from knode.logs.directory import OWN_LOG_FOLDERS, VAR_LOG
 from knode.node.errors import ContainerConfigError, os_text
-from knode.pods.expand import expand, names
+from knode.pods.expand import expand_variables, names
 from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.steps.command import variables
@@ -142,12 +142,12 @@ class Mounts:
         if Path(path) != Path(VAR_LOG):
             return []
         mount = replace(mount, source=VAR_LOG, sub_path='')
-        own = [replace(mount, source=f'{root}/{name}', target=f'{mount.target}/{name}') for name in OWN]
+        own = [replace(mount, source=f'{root}/{name}', target=f'{mount.target}/{name}') for name in OWN_LOG_FOLDERS]
         own[0] = replace(own[0], read_only=True, has_data=False)  # the agent and the shims follow the paths in `pods`
         if not mount.read_only and os.access(VAR_LOG, os.W_OK):  # what the pod writes has to reach the machine
-            for name in OWN:
+            for name in OWN_LOG_FOLDERS:
                 Path(VAR_LOG, name).mkdir(0o755, exist_ok=True)
-        if all(os.path.isdir(f'{VAR_LOG}/{name}') for name in OWN):
+        if all(os.path.isdir(f'{VAR_LOG}/{name}') for name in OWN_LOG_FOLDERS):
             return [mount, *own]
         names = logs.stand_in(Path(VAR_LOG))
         others = [replace(mount, source=f'{VAR_LOG}/{name}', target=f'{mount.target}/{name}') for name in names]
@@ -192,7 +192,7 @@ def sub_path(m: Obj, env: Mapping[str, str]) -> str:
         missing = sorted({n for n in names(expression) if not env.get(n)})
         if missing:
             raise ContainerConfigError(f'missing value for {", ".join(missing)}')
-        sub = expand(expression, env, limit=4096)  # PATH_MAX
+        sub = expand_variables(expression, env, limit=4096)  # PATH_MAX
     else:
         sub = m.get('subPath') or ''
     if sub.startswith('/'):

@@ -17,7 +17,7 @@ import structlog
 
 from kclient.errors import ClientError
 from kcore.backoff import Backoff
-from kcore.contracts.certificates import REQUESTS, Place, answer_of, projections
+from kcore.contracts.certificates import POD_CERTIFICATE_REQUESTS, ProjectionPlace, answer_of, certificate_projections
 from kcore.meta.gvk import NODES, SERVICEACCOUNTS
 from kcore.meta.objects import Obj, key_of, name_of, namespace_of, uid_of
 from kcore.meta.times import parse_time
@@ -66,11 +66,11 @@ class PodCertificates:
         """changed:  called when a source has a new certificate."""
         self._host = host
         self._changed = changed
-        self._sources: dict[Place, _Source] = {}
+        self._sources: dict[ProjectionPlace, _Source] = {}
         self._tasks: list[asyncio.Task[None]] = []
         self._patient_until = -math.inf
 
-    async def get(self, pod: Obj, place: Place) -> Credential:
+    async def get(self, pod: Obj, place: ProjectionPlace) -> Credential:
         """The newest key and chain of a source. The first call asks for those of all sources. Raises VolumeError."""
         clock = self._host.env.clock
         if not self._sources:
@@ -92,7 +92,7 @@ class PodCertificates:
         self._tasks = []
 
     def _start(self, pod: Obj) -> None:
-        sources = {place: _Source(spec) for place, spec in projections(pod['spec'])}
+        sources = {place: _Source(spec) for place, spec in certificate_projections(pod['spec'])}
         if len(sources) > CERTIFICATES_MAX:
             raise VolumeError(f'a pod may have at most {CERTIFICATES_MAX} podCertificate sources')
         self._sources = sources
@@ -145,10 +145,12 @@ class PodCertificates:
         while request is None or not answer_of(request):
             try:
                 if request is None:
-                    request = await objects.create(REQUESTS, await self._request(pod, source.spec, stub))
+                    request = await objects.create(
+                        POD_CERTIFICATE_REQUESTS, await self._request(pod, source.spec, stub)
+                    )
                 else:
                     await asyncio.sleep(backoff.next())
-                    request = await objects.read(REQUESTS, name_of(request), namespace_of(pod))
+                    request = await objects.read(POD_CERTIFICATE_REQUESTS, name_of(request), namespace_of(pod))
                 source.trouble = PENDING
             except (ClientError, VolumeError) as e:
                 source.trouble = f'{PENDING}: {e}'

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
-from kcore.contracts.clusterdns import DOMAIN
+from kcore.contracts.clusterdns import CLUSTER_DOMAIN
 from kcore.ip import IPV4, parse_ip
 from kcore.meta.objects import Obj
 
@@ -31,7 +31,7 @@ LOCAL = (
 )
 
 
-def hostname(pod: Obj, *, own_network: bool = False, domain: str = DOMAIN) -> str:
+def hostname(pod: Obj, *, own_network: bool = False, domain: str = CLUSTER_DOMAIN) -> str:
     """A pod's host name; empty if it uses the machine's. In the network of a private node it has the node's name."""
     if pod['spec'].get('hostNetwork'):
         return str(pod['spec'].get('nodeName', ''))[:HOSTNAME_CHARS_MAX] if own_network else ''
@@ -55,7 +55,7 @@ def _shortened(name: str) -> str:
 
 
 def hosts(
-    pod: Obj, addresses: tuple[str, ...], of_machine: str, *, own_network: bool = False, domain: str = DOMAIN
+    pod: Obj, addresses: tuple[str, ...], of_machine: str, *, own_network: bool = False, domain: str = CLUSTER_DOMAIN
 ) -> str:
     """A pod's /etc/hosts. of_machine: the node's own file, on which that of a hostNetwork pod is based."""
     host_network = pod['spec'].get('hostNetwork')
@@ -123,7 +123,7 @@ def parse(text: str) -> Resolver:
     return Resolver(_unique(servers), _unique(searches), options)
 
 
-def resolver(pod: Obj, of_machine: Resolver, cluster: str = '', domain: str = DOMAIN) -> Resolver:
+def resolver(pod: Obj, of_machine: Resolver, cluster: str = '', domain: str = CLUSTER_DOMAIN) -> Resolver:
     """The settings that a pod asks for, before `within_limits`.
 
     cluster: the address of the cluster's name server. If it is empty, the policies that use it mean Default.

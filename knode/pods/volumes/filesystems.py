@@ -9,7 +9,7 @@ from functools import partial
 
 from knode.node.errors import VolumeError
 from knode.node.linux.asroot import ChildFailed, RootCall
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.pods.state import PodState
 
 WHO_CAN = 'only an agent that runs as root with mount namespaces can mount'
@@ -17,7 +17,7 @@ WHO_CAN = 'only an agent that runs as root with mount namespaces can mount'
 
 def can_mount(state: PodState) -> bool:
     can = state.driver.capabilities
-    return can.ids is Ids.ROOT and can.isolates_fs
+    return can.ids is UserIdMode.ROOT and can.isolates_fs
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +42,6 @@ class FileSystem:
 async def as_root(work: Callable[[], None], fds: Sequence[int] = ()) -> None:
     """Call a function of `knode.localvolumes` in a child process. Raises VolumeError, OSError."""
     try:
-        await RootCall(Ids.ROOT, work, raises=[VolumeError], fds=fds).run()
+        await RootCall(UserIdMode.ROOT, work, raises=[VolumeError], fds=fds).run()
     except ChildFailed as e:
         raise VolumeError(str(e)) from e

@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from kcore.meta import quantity
-from knode.pods.cases import Case
+from knode.pods.cases import GapCase
 from knode.pods.host import NodeServices
 from knode.pods.state import PodState
-from knode.runtime.disk import usage
+from knode.runtime.disk import disk_usage
 
 SHM_BYTES = 64 << 20
 """The size of a pod's /dev/shm with containerd."""
@@ -23,16 +23,16 @@ async def record_overfull(host: NodeServices, state: PodState) -> None:
     if not (state.driver.capabilities.is_traced and state.sandbox):
         return
     for case, directory, limit_bytes in _limits(state):
-        used_bytes, _ = await host.env.disk.offload(usage, directory)
+        used_bytes, _ = await host.env.disk.offload(disk_usage, directory)
         if used_bytes > limit_bytes:
             host.record_pod_case(case, state.pod)
 
 
-def _limits(state: PodState) -> Iterator[tuple[Case, Path, int]]:
+def _limits(state: PodState) -> Iterator[tuple[GapCase, Path, int]]:
     if state.shm_directory is not None:
-        yield Case.SHM_OVERFULL, state.shm_directory, SHM_BYTES
+        yield GapCase.SHM_OVERFULL, state.shm_directory, SHM_BYTES
     for volume in state.pod['spec'].get('volumes') or ():
         source = volume.get('emptyDir') or {}
         limit_bytes = quantity.value(source.get('sizeLimit') or '0')
         if source.get('medium') == 'Memory' and limit_bytes:
-            yield Case.MEMORY_VOLUME_OVERFULL, (state.paths.volumes / volume['name']).resolve(), limit_bytes
+            yield GapCase.MEMORY_VOLUME_OVERFULL, (state.paths.volumes / volume['name']).resolve(), limit_bytes

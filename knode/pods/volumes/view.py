@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from kclient.errors import ClientError
-from kcore.contracts.localvolumes import SIMULATED, store_of
+from kcore.contracts.localvolumes import SIMULATED_STORE, store_of
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
 from kcore.meta.objects import Obj, get_path, name_of, namespace_of
 from kcore.tasks import start
@@ -201,7 +201,7 @@ def _is_incomplete(pod: _Pod) -> bool:
 
 def _plugin(volume: Obj, persistent: Obj | None) -> str:
     """The kubelet's plugin for a volume; empty if the node does not mount it in the view."""
-    if persistent and store_of(persistent) == SIMULATED:
+    if persistent and store_of(persistent) == SIMULATED_STORE:
         return PLUGINS['local']
     source = persistent['spec'] if persistent else volume
     return next((plugin for kind, plugin in PLUGINS.items() if kind in source), '')

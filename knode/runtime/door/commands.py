@@ -68,9 +68,9 @@ def run_here(spec: dict[str, Any]) -> Exit:
 def tracing_refusal() -> str:
     """Why this machine lets no process be traced; empty if it does. Children inherit the tracer's modules from here."""
     import knode.runtime.shim.traced  # noqa: F401, PLC0415 — no import works in a container
-    from kcore.tracing.probe import refusal  # noqa: PLC0415 — a cached build needs no tracer
+    from kcore.tracing.probe import why_not_traceable  # noqa: PLC0415 — a cached build needs no tracer
 
-    return refusal()
+    return why_not_traceable()
 
 
 def run_traced(spec: dict[str, Any], directory: str, *, offline: bool = False, guarded: bool = False) -> Exit:

@@ -1,7 +1,7 @@
 """The zygote: a small interpreter that forks the shim of each pod, so that no shim pays for Python's start.
 
 Run by path with `python -I -S` (no site packages). The argument names the user ids that containers get
-(`userns.Ids`): the zygote enters that user namespace once, and each of its forks has the privileges in it.
+(`UserIdMode`): the zygote enters that user namespace once, and each of its forks has the privileges in it.
 With `traced` its shims trace their containers instead, and without an argument containers get no sandbox.
 With further arguments it enters the user namespace of the pods' networks instead, and its shims keep them alive.
 Requests arrive on descriptor 0, a packet each, one JSON object: `{"directory": "…", "memory": {}, "own_pids": true,
@@ -26,7 +26,7 @@ from typing import Any
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))))
 
 from knode.node.linux import host, inheritance, kernel, userns
-from knode.node.linux.passing import receive
+from knode.node.linux.passing import receive_with_fds
 from knode.runtime.shim import interpreter, node_root, pod
 from knode.runtime.shim.children import Children
 from knode.runtime.shim.client import Client
@@ -44,7 +44,7 @@ def main() -> None:
     sys.dont_write_bytecode = True  # later imports happen in other namespaces
     kept = dict(argument.split('=', 1) for argument in sys.argv[2:])
     children = Children
-    if sys.argv[1:2] == [userns.Ids.TRACED]:
+    if sys.argv[1:2] == [userns.UserIdMode.TRACED]:
         from knode.runtime.shim.traced_children import TracedChildren  # noqa: PLC0415 — other shims stay small
 
         children = TracedChildren
@@ -65,7 +65,7 @@ def main() -> None:
     gc.freeze()  # keep the shared pages shared
     while True:
         try:
-            text, fds = receive(control, REQUEST_BYTES_MAX)
+            text, fds = receive_with_fds(control, REQUEST_BYTES_MAX)
         except ConnectionError:  # the agent has left its last questions behind
             return
         if not text:
@@ -88,7 +88,7 @@ def main() -> None:
 def _enter(kept: dict[str, str]) -> None:
     """Enter the containers' user namespace, and start anew from an interpreter that they cannot change."""
     if not kept:
-        userns.enter(userns.Ids(sys.argv[1]))
+        userns.enter(userns.UserIdMode(sys.argv[1]))
     elif int(kept['user']) >= 0:
         kernel.join(int(kept['user']), kernel.CLONE_NEWUSER)
     if not interpreter.IS_READ_ONLY:

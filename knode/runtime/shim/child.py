@@ -19,7 +19,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from knode.node.linux import host
-from knode.node.linux.passing import receive, send
+from knode.node.linux.passing import receive_with_fds, send_with_fds
 from knode.runtime.shim import identity, mounts
 from knode.runtime.shim.client import RECEIVE_BYTES
 from knode.runtime.shim.sandbox import ShimSandbox, Spec, StartError
@@ -69,7 +69,7 @@ def spawn(spec: Spec, stdio: Sequence[int], sandbox: ShimSandbox, *, tty: bool, 
             child_report.close()
         text = b''
         fds = list[int]()
-        while (part := receive(report, RECEIVE_BYTES))[0]:
+        while (part := receive_with_fds(report, RECEIVE_BYTES))[0]:
             text = text + part[0]
             fds = fds + part[1]
     ready, _, problem = text.partition(b'\n')
@@ -112,7 +112,7 @@ def _become(
         resolved, descriptors = _take_identity(spec, sandbox, first=beside < 0)
         if parent != 1:
             _end_with(parent)
-        send(report, json.dumps([host_pid, resolved, [*descriptors]]).encode(), *descriptors.values())
+        send_with_fds(report, json.dumps([host_pid, resolved, [*descriptors]]).encode(), *descriptors.values())
         defaults = (resolved or spec).get('default_env', {}) | ({'TERM': 'xterm'} if tty else {})
         _exec(spec, sandbox, defaults | spec['env'])
     except StartError as e:

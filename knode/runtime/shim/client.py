@@ -8,7 +8,7 @@ import socket
 from collections.abc import Callable
 from typing import Any
 
-from knode.node.linux.passing import receive, send
+from knode.node.linux.passing import receive_with_fds, send_with_fds
 
 REQUEST_BYTES_MAX = 16 * 1024 * 1024
 """Size limit of one request, including a container's environment. A longer one breaks the connection."""
@@ -36,7 +36,7 @@ class Client:
     def receive(self) -> list[tuple[dict[str, Any], list[int]]]:
         """Complete requests with the descriptors that came with each; sets `broken` at the end of the stream."""
         try:
-            data, fds = receive(self._sock, RECEIVE_BYTES)
+            data, fds = receive_with_fds(self._sock, RECEIVE_BYTES)
         except BlockingIOError:
             return []
         except OSError:
@@ -69,7 +69,7 @@ class Client:
             fd = self.send_fd_next
             self.send_fd_next = -1
             try:
-                sent = send(self._sock, data, fd)
+                sent = send_with_fds(self._sock, data, fd)
             except OSError:
                 self.broken = True
                 return

@@ -9,7 +9,7 @@ import select
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from knode.runtime.shim.contract import MARK
+from knode.runtime.shim.contract import CONTAINER_VARIABLE
 from knode.runtime.shim.logs import LineSplitter, LogFile
 
 SURROUNDINGS = (
@@ -70,7 +70,7 @@ class Container:
         return self._log.lost_bytes if self._log else 0
 
     def marks(self, environ: bytes) -> bool:
-        return f'{MARK}={self.record["id"]}\0'.encode() in environ
+        return f'{CONTAINER_VARIABLE}={self.record["id"]}\0'.encode() in environ
 
     def open_streams(self, spec: Mapping[str, Any]) -> tuple[list[int], bool]:
         """Descriptors for the child (the caller closes them after the fork) and whether they are a terminal."""

@@ -31,7 +31,7 @@ from knode.runtime.shim.outputs import Outputs
 from knode.runtime.shim.pids import KILL, kill, kill_group
 from knode.runtime.shim.sandbox import StartError
 from knode.runtime.shim.server import BadRequest, Server
-from knode.runtime.shim.state import STATE_FILE, State, StateLog, latest
+from knode.runtime.shim.state import STATE_FILE, ShimState, StateLog, latest
 
 KEEP_ATTEMPTS = 2
 """Records and logs kept per container name: the current attempt and the one before (`logs --previous`)."""
@@ -98,7 +98,7 @@ class Shim:
                 )
             self._containers[record['id']] = Container(record)
 
-    def _state(self) -> State:
+    def _state(self) -> ShimState:
         return {
             'version': PROTOCOL,
             'pid': self._children.pids.shim,
@@ -215,7 +215,7 @@ class Shim:
             raise BadRequest(f'container {request["container"]} not found')
         return c
 
-    def op_status(self, client: Client, request: dict[str, Any], fds: list[int]) -> State:
+    def op_status(self, client: Client, request: dict[str, Any], fds: list[int]) -> ShimState:
         return self._state()
 
     def op_start(self, client: Client, request: dict[str, Any], fds: list[int]) -> Record:

@@ -14,7 +14,7 @@ import stat
 from collections.abc import Iterator
 
 from knode.node.linux import host, kernel, userns
-from knode.node.linux.dev import USUAL
+from knode.node.linux.dev import DEFAULT_DEVICES
 
 
 def is_node(found: os.stat_result) -> bool:
@@ -23,7 +23,9 @@ def is_node(found: os.stat_result) -> bool:
 
 def is_usual(found: os.stat_result) -> bool:
     """Whether every container has this device anyway. Charts mount /dev/null over a file, and urandom over random."""
-    return stat.S_ISCHR(found.st_mode) and (os.major(found.st_rdev), os.minor(found.st_rdev)) in USUAL.values()
+    return (
+        stat.S_ISCHR(found.st_mode) and (os.major(found.st_rdev), os.minor(found.st_rdev)) in DEFAULT_DEVICES.values()
+    )
 
 
 def nodes_below(directory: str) -> Iterator[str]:
@@ -105,4 +107,4 @@ def _open_null() -> int:
 
 
 def _is_null(found: os.stat_result) -> bool:
-    return stat.S_ISCHR(found.st_mode) and found.st_rdev == os.makedev(*USUAL['null'])
+    return stat.S_ISCHR(found.st_mode) and found.st_rdev == os.makedev(*DEFAULT_DEVICES['null'])

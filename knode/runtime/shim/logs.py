@@ -30,7 +30,7 @@ BACKLOG_SUFFIX = '.unread'
 _SECOND_NS = 1_000_000_000
 
 
-def rotated(path: str, age: int) -> str:
+def rotated_name(path: str, age: int) -> str:
     """The name of the file that was the live one `age` rotations ago."""
     suffix = BACKLOG_SUFFIX if age >= FILES_MAX else ''
     return f'{path}.{age}{suffix}' if age else path
@@ -38,7 +38,7 @@ def rotated(path: str, age: int) -> str:
 
 def drop_backlog(path: str) -> None:
     """Delete the files that were kept for a reader that has left."""
-    if os.path.exists(rotated(path, FILES_MAX)):
+    if os.path.exists(rotated_name(path, FILES_MAX)):
         # The directory is locked or gone: the rotation or the removal that is under way deletes them.
         with contextlib.suppress(BlockingIOError, FileNotFoundError), _locked(os.path.dirname(path)):
             _trim(path, FILES_MAX)
@@ -57,7 +57,7 @@ def _locked(path: str) -> Iterator[None]:
 
 def _oldest_age(path: str) -> int:
     age = 0
-    while os.path.exists(rotated(path, age + 1)):
+    while os.path.exists(rotated_name(path, age + 1)):
         age += 1
     return age
 
@@ -68,8 +68,8 @@ def _trim(path: str, keep: int) -> None:
     most = BACKLOG_FILES_MAX if disk.f_bavail * disk.f_frsize >= BACKLOG_FREE_BYTES_MIN else keep
     with contextlib.suppress(BlockingIOError):
         for age in range(_oldest_age(path), keep - 1, -1):
-            with _locked(rotated(path, age)) if age < most else contextlib.nullcontext():
-                os.unlink(rotated(path, age))
+            with _locked(rotated_name(path, age)) if age < most else contextlib.nullcontext():
+                os.unlink(rotated_name(path, age))
 
 
 class LogFile:
@@ -112,7 +112,7 @@ class LogFile:
             self.close()
             self._size = 0
             for age in range(_oldest_age(self.path), -1, -1):
-                os.replace(rotated(self.path, age), rotated(self.path, age + 1))
+                os.replace(rotated_name(self.path, age), rotated_name(self.path, age + 1))
             self._open()
             _trim(self.path, self._files)
 

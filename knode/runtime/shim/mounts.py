@@ -19,7 +19,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from knode.node.linux import host, kernel
-from knode.node.linux.dev import USUAL
+from knode.node.linux.dev import DEFAULT_DEVICES
 from knode.node.linux.kernel import MS_BIND, MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_PRIVATE, MS_RDONLY, MS_REC, MS_SLAVE
 from knode.runtime.shim import cgroup_view, devices
 from knode.runtime.shim.contract import OF_CSI
@@ -391,7 +391,7 @@ def _show_in_cover(entry: os.DirEntry[str]) -> None:
     elif entry.is_file():
         os.mknod(name, 0o644)
         kernel.mount(under, name, flags=MS_BIND)
-    elif name in USUAL and devices.is_node(os.stat(under)):  # some programs follow no link
+    elif name in DEFAULT_DEVICES and devices.is_node(os.stat(under)):  # some programs follow no link
         if not devices.make_node(name, os.stat(under)):
             os.mknod(name, 0o644)
             kernel.attach_tree(devices.protect(kernel.copy_tree(under)), name)

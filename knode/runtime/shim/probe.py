@@ -8,7 +8,7 @@ import signal
 from collections.abc import Callable
 
 from knode.node.linux import inheritance, kernel
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.runtime.shim import own_ids
 from knode.runtime.shim.users import Users
 
@@ -60,7 +60,7 @@ def _overlay(store: str) -> None:
             kernel.detach('root')
     except OSError as e:
         is_full = e.errno in {errno.ENOSPC, errno.EDQUOT}
-        if not is_full or os.path.isdir(f'{store}/layers-{Ids.TRACED}'):  # a full disk changes no node's sandbox
+        if not is_full or os.path.isdir(f'{store}/layers-{UserIdMode.TRACED}'):  # a full disk changes no node's sandbox
             raise
     finally:
         for directory, _, files in os.walk(draft, topdown=False):

@@ -16,7 +16,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from knode.node.linux import kernel
-from knode.node.linux.dev import LINKS, USUAL
+from knode.node.linux.dev import DEFAULT_DEVICES, DEV_LINKS
 from knode.node.linux.kernel import MS_BIND, MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_RDONLY
 from knode.runtime.shim import cgroup_view, devices, mounts, own_ids
 from knode.runtime.shim.mounts import MountError
@@ -24,7 +24,7 @@ from knode.runtime.shim.mounts import MountError
 INERT = MS_NOSUID | MS_NODEV | MS_NOEXEC
 OVERLAY_OPTIONS = 'userxattr,volatile,index=off'
 """`volatile`: a writable layer ends with its container, and unmounting would otherwise sync the host's whole disk."""
-NOT_OF_HOST = frozenset((*LINKS, 'pts', 'shm', 'mqueue', 'console', 'termination-log'))
+NOT_OF_HOST = frozenset((*DEV_LINKS, 'pts', 'shm', 'mqueue', 'console', 'termination-log'))
 """Entries of /dev that are the container's own even when it is privileged."""
 MASKED = tuple(
     filter(
@@ -118,7 +118,7 @@ def _sysfs(*, writable: bool, own_groups: bool) -> list[tuple[int, str]]:
 
 
 def _devices(nodes: devices.OwnNodes, *, tty: bool, privileged: bool) -> Iterator[Tree]:
-    paths = _all_devices() if privileged else [f'/dev/{name}' for name in USUAL]
+    paths = _all_devices() if privileged else [f'/dev/{name}' for name in DEFAULT_DEVICES]
     for path in paths:
         tree = kernel.copy_tree(path)
         yield Tree(nodes.instead_of(tree) if devices.is_node(os.fstat(tree)) else tree, path)
@@ -204,7 +204,7 @@ def _make_dev(trees: Sequence[Tree], flags: int) -> None:
         if not os.access(tree.target, os.F_OK):
             _make_like(tree.fd, tree.target)
         kernel.attach_tree(*tree)
-    for name, target in LINKS.items():
+    for name, target in DEV_LINKS.items():
         os.symlink(target, f'/dev/{name}')
     os.mkdir('/dev/pts')
     kernel.mount('devpts', '/dev/pts', 'devpts', MS_NOSUID | MS_NOEXEC, 'newinstance,ptmxmode=0666,mode=0620')

@@ -9,7 +9,7 @@ from __future__ import annotations
 import errno
 from collections.abc import Iterable, Sequence
 
-from kcore.tracing.seccomp import ERRNO, NEW_NAMESPACES, answer, answer_if_any, answer_newer, program
+from kcore.tracing.seccomp import ERRNO, NEW_NAMESPACES, answer_if_any, answer_newer, build_filter, filter_rule
 
 NEVER = -1
 SYS_ADMIN = 21
@@ -43,11 +43,11 @@ def default_profile(capabilities: Sequence[int], *, but: Iterable[str] = ()) -> 
     admitted = {call for capability in capabilities for call in NEEDS.get(capability, '').split()}
     rules = [
         answer_newer(NEWEST, missing),
-        answer(set(' '.join(NEEDS.values()).split()) - admitted - set(but), denied),
+        filter_rule(set(' '.join(NEEDS.values()).split()) - admitted - set(but), denied),
     ]
     if SYS_ADMIN not in capabilities:
         rules += [
-            answer(['clone3'], missing),  # a filter cannot read its flags; C libraries fall back to clone
+            filter_rule(['clone3'], missing),  # a filter cannot read its flags; C libraries fall back to clone
             answer_if_any('clone', 0, NEW_NAMESPACES, denied),
         ]
-    return program(*rules, foreign=missing)
+    return build_filter(*rules, foreign=missing)

@@ -14,17 +14,17 @@ import socket
 import struct
 
 from kcore.tracing import seccomp
-from kcore.tracing.syscalls import NAMES
+from kcore.tracing.syscalls import SYSCALL_NAMES
 from kcore.tracing.system import SO_PEERCRED
 from knode.node.linux import credentials, host
 
 APT_CONFIG = '/dev/.apt.conf'
 _DONE = seccomp.ERRNO | 0
 _DENIED = seccomp.ERRNO | errno.EPERM
-_OWNERS = seccomp.answer(('chown', 'fchown', 'lchown', 'fchownat', 'setgroups', 'setfsgid', 'setfsuid'), _DONE)
-_SWITCHES = seccomp.answer(credentials.CALLS, seccomp.NOTIFY)
+_OWNERS = seccomp.filter_rule(('chown', 'fchown', 'lchown', 'fchownat', 'setgroups', 'setfsgid', 'setfsuid'), _DONE)
+_SWITCHES = seccomp.filter_rule(credentials.CALLS, seccomp.NOTIFY)
 _PEERS = seccomp.answer_if('getsockopt', {1: socket.SOL_SOCKET, 2: SO_PEERCRED}, seccomp.NOTIFY)
-_SETNS = seccomp.answer(['setns'], seccomp.NOTIFY)
+_SETNS = seccomp.filter_rule(['setns'], seccomp.NOTIFY)
 _RECEIVE = 0xC0502100
 _SEND = 0xC0182101
 _ADD_DESCRIPTOR = 0x40182103
@@ -41,12 +41,12 @@ def emulate(*, deny_setns: bool) -> int:
     """
     try:
         rules = _OWNERS, _SWITCHES, _SETNS if deny_setns else b'', _PEERS
-        return seccomp.install(seccomp.program(*rules, foreign=seccomp.ALLOW), listen=True)
+        return seccomp.install(seccomp.build_filter(*rules, foreign=seccomp.ALLOW), listen=True)
     except OSError as e:
         if e.errno != errno.EBUSY:
             raise
-    rest = seccomp.answer(credentials.CALLS, _DONE), seccomp.answer(['setns'] if deny_setns else [], _DENIED)
-    return seccomp.install(seccomp.program(_OWNERS, *rest, foreign=seccomp.ALLOW))
+    rest = seccomp.filter_rule(credentials.CALLS, _DONE), seccomp.filter_rule(['setns'] if deny_setns else [], _DENIED)
+    return seccomp.install(seccomp.build_filter(_OWNERS, *rest, foreign=seccomp.ALLOW))
 
 
 def environment() -> dict[str, str]:
@@ -64,7 +64,7 @@ class Notification:
         self._listener = listener
         fcntl.ioctl(listener, _RECEIVE, received := bytearray(_NOTIFICATION.size))
         self._id, self.tid, number, *self.arguments = _NOTIFICATION.unpack(received)
-        self.call = NAMES[number]
+        self.call = SYSCALL_NAMES[number]
 
     def answer(self, value: int = 0, *, error: int = 0) -> None:
         fcntl.ioctl(self._listener, _SEND, _RESPONSE.pack(self._id, value, -error, 0))

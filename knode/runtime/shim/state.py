@@ -11,29 +11,29 @@ import json
 import os
 from typing import Any
 
-from kcore.statefile import Damaged, seal, unseal
+from kcore.statefile import Damaged, add_checksum, verify_checksum
 from knode.node.linux import host
 
 STATE_FILE = 'shim.json'
 STATE_BYTES_MAX = 64 * 1024
 """The size of the state log beyond which the next write replaces the file."""
 
-State = dict[str, Any]
+ShimState = dict[str, Any]
 
 
-def latest(content: bytes) -> State:
+def latest(content: bytes) -> ShimState:
     """The last intact state in the log; a later one may be only partly written. Raises ValueError if there is none."""
     for line in reversed(content.splitlines()):
         try:
-            return unseal(line)
+            return verify_checksum(line)
         except Damaged:
             continue
     raise ValueError('no whole state')
 
 
-def entry(state: State) -> bytes:
+def entry(state: ShimState) -> bytes:
     """A state as the log has it."""
-    return (seal(json.dumps(state).encode()) + b'\n\n') * 2
+    return (add_checksum(json.dumps(state).encode()) + b'\n\n') * 2
 
 
 class StateLog:
@@ -45,7 +45,7 @@ class StateLog:
         self._is_name_synced = False
         """Whether the directory entries that lead to the file are on the disk."""
 
-    def write(self, state: State, *, sync: bool) -> None:
+    def write(self, state: ShimState, *, sync: bool) -> None:
         """Write a state atomically. With `sync` it also survives a power cut. Raises OSError."""
         line = entry(state)
         if self._fd < 0 or self._size + len(line) > STATE_BYTES_MAX:

@@ -12,9 +12,9 @@ from collections.abc import Generator, Sequence
 from typing import NamedTuple
 
 from kcore.tracing import system
-from kcore.tracing.answers import RESTARTS
+from kcore.tracing.answers import RESTART_CODES
 from kcore.tracing.registers import CALL_BYTES, COUNTER, NUMBER, RESULT
-from kcore.tracing.syscalls import AUDIT_ARCH, NUMBERS
+from kcore.tracing.syscalls import AUDIT_ARCH, SYSCALL_NUMBERS
 from kcore.tracing.tracee import Tracee
 
 _PTRACE_GET_SYSCALL_INFO = 0x420E
@@ -59,20 +59,20 @@ class Stepped(Tracee):
         again[COUNTER] -= CALL_BYTES
         again[NUMBER] = entry.value
         self._again = again.tobytes()
-        self.replace_call(NUMBERS['getpid'])
+        self.replace_call(SYSCALL_NUMBERS['getpid'])
         self.store()
         yield
 
     def make_call(self, name: str, *arguments: int) -> Generator[None, Stop, int]:
         """Have the thread make a call. Returns its result, or its negated errno."""
         self.raw[:] = self._again
-        self.registers[NUMBER] = NUMBERS[name]
+        self.registers[NUMBER] = SYSCALL_NUMBERS[name]
         self.set_arguments(arguments)
         while True:
             self.store()
             yield
             result = (yield).value
-            if result not in RESTARTS:
+            if result not in RESTART_CODES:
                 return result
 
     def catch_up(self) -> None:

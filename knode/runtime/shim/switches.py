@@ -20,7 +20,7 @@ import struct
 from collections.abc import Callable, Generator
 
 from kcore.tracing import system, tracee
-from kcore.tracing.syscalls import AARCH64, NAMES
+from kcore.tracing.syscalls import AARCH64, SYSCALL_NAMES
 from kcore.tracing.system import SO_PEERCRED
 from kcore.tracing.tracee import Tracee
 from knode.node.linux import credentials, host, kernel
@@ -231,7 +231,7 @@ class Switches:
                 if not entry.native:
                     why = 'it is a 32-bit program'
                     break
-                call = NAMES.get(entry.value, '')
+                call = SYSCALL_NAMES.get(entry.value, '')
                 confines = call == 'prctl' and entry.arguments[0] == _PR_SET_SECCOMP  # its filter may forbid setns
                 if call not in PART_OF_SWITCH or confines or t.budget.calls == 1:
                     if t.ids == t.shown:

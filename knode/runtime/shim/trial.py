@@ -30,13 +30,13 @@ from knode.runtime.shim.sandbox import StartError
 
 
 def _tracing_refusal() -> str:
-    from knode.runtime.tracer.handle import refusal  # noqa: PLC0415 — most machines never load the tracer
+    from knode.runtime.tracer.handle import why_not_traceable  # noqa: PLC0415 — most machines never load the tracer
 
-    return refusal()
+    return why_not_traceable()
 
 
 def _namespace_refusal(ids: str, store: str, request: str, spec: str) -> ImageRefusal | None:
-    userns.enter(userns.Ids(ids))
+    userns.enter(userns.UserIdMode(ids))
     _hide_mounts()
     try:
         _try_pod(json.loads(request), json.loads(spec))
@@ -48,7 +48,7 @@ def _namespace_refusal(ids: str, store: str, request: str, spec: str) -> ImageRe
 
 def _refusal_for_0_3(ids: str, store: str) -> str:
     """Answer `namespaces IDS STORE` as release 0.3.0 did: a line with the part that fails, and one with the reason."""
-    userns.enter(userns.Ids(ids))
+    userns.enter(userns.UserIdMode(ids))
     _hide_mounts()
     failures = _in_fork({}, probe.look)
     parts = {'mounts': failures['mounts']}

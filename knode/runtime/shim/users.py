@@ -14,7 +14,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from knode.node.linux import host, kernel
-from knode.node.linux.passing import receive, send
+from knode.node.linux.passing import receive_with_fds, send_with_fds
 from knode.runtime.shim.client import RECEIVE_BYTES
 
 NAMESPACES_MAX = 64
@@ -114,12 +114,12 @@ def from_fork(work: Callable[[int], int]) -> int:
             pid = os.fork()
             if pid == 0:
                 try:
-                    send(theirs, b'.', work(theirs.fileno()))
+                    send_with_fds(theirs, b'.', work(theirs.fileno()))
                 except OSError as e:
                     theirs.send(str(e.strerror).encode())
                 finally:
                     os._exit(0)
-        text, fds = receive(ours, RECEIVE_BYTES)
+        text, fds = receive_with_fds(ours, RECEIVE_BYTES)
     os.waitpid(pid, 0)
     if not fds:
         raise OSError(0, text.decode(errors='replace') or 'the helper process was killed')

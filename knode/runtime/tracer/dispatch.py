@@ -45,14 +45,14 @@ class _Plan:
             if row.fails:
                 rules.append(row.fails(number))
             if row.handler is None:
-                rules.append(seccomp.answer([number], _MISSING))
+                rules.append(seccomp.filter_rule([number], _MISSING))
             elif row.of is None:
                 self.functions[number] = row.name, row.handler
                 rules.append(row.stops(number))
             elif row.of not in lacking:
                 self.methods.append((number, row.name, row.handler, row.of))
                 rules.append(row.stops(number))
-        program = seccomp.program(*rules, seccomp.answer_newer(calls.NEWEST, _MISSING), foreign=_MISSING)
+        program = seccomp.build_filter(*rules, seccomp.answer_newer(calls.NEWEST, _MISSING), foreign=_MISSING)
         self.filter = seccomp.untraced_at(program, *(address + CALL_BYTES for address in launcher.FREE_CALLS))
 
 

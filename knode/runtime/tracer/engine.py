@@ -6,10 +6,10 @@ import os
 import shutil
 import sys
 
-from kcore.tracing.engine import Engine, kill
+from kcore.tracing.engine import TracingEngine, kill
 from kcore.tracing.registers import ARGUMENTS, CALL
-from kcore.tracing.stops import Stops, Table
-from kcore.tracing.syscalls import NAMES
+from kcore.tracing.stops import CallStops, HandlerTable
+from kcore.tracing.syscalls import SYSCALL_NAMES
 from knode.runtime.tracer.files.mounting import Mounting
 from knode.runtime.tracer.filesystem.streams import STREAMS
 from knode.runtime.tracer.loader import launcher
@@ -25,11 +25,11 @@ _IMPLIED_FLAGS = {'fork': 0, 'vfork': _CLONE_VM}
 """The flags of clone(2) that its older forms stand for."""
 
 
-class PodEngine(Engine[PodThread]):
+class PodEngine(TracingEngine[PodThread]):
     """Traces all containers of one pod."""
 
-    def __init__(self, pod: Pod, table: Table[PodThread]) -> None:
-        super().__init__(Stops(table, free_call=launcher.FREE_CALL, restoring=launcher.RESTORING), pod.threads)
+    def __init__(self, pod: Pod, table: HandlerTable[PodThread]) -> None:
+        super().__init__(CallStops(table, free_call=launcher.FREE_CALL, restoring=launcher.RESTORING), pod.threads)
         self.failure = ''
         """Why the files of a container could not be completed."""
         self._pod = pod
@@ -82,7 +82,7 @@ class PodEngine(Engine[PodThread]):
 
     def on_birth(self, parent: PodThread, tid: int) -> PodThread:
         parent.load()
-        flags = _IMPLIED_FLAGS.get(NAMES[parent.registers[CALL]], parent.registers[ARGUMENTS[0]])
+        flags = _IMPLIED_FLAGS.get(SYSCALL_NAMES[parent.registers[CALL]], parent.registers[ARGUMENTS[0]])
         process = parent.process
         if not flags & _CLONE_THREAD:
             process = Process(tid, process.umask, process.cwd, process.program)

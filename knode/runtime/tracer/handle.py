@@ -16,7 +16,7 @@ import sys
 from typing import Any
 
 from kcore.tracing import seccomp, system
-from kcore.tracing.probe import refusal
+from kcore.tracing.probe import why_not_traceable
 from knode.node.linux import host, passing
 from knode.runtime.tracer import service
 from knode.runtime.tracer.ipc_objects import remove_recorded
@@ -24,7 +24,7 @@ from knode.runtime.tracer.lending import Held
 from knode.runtime.tracer.loader import launcher
 from knode.runtime.tracer.settings import Settings
 
-__all__ = ['Tracer', 'refusal']
+__all__ = ['Tracer', 'why_not_traceable']
 
 _PR_SET_PTRACER = 0x59616D61
 _WAKE_AGAIN_MS = 2
@@ -114,7 +114,7 @@ class Tracer:
         try:
             with ours:
                 with theirs:
-                    passing.send(self._requests, b'.', theirs.fileno())
+                    passing.send_with_fds(self._requests, b'.', theirs.fileno())
                 poll = select.poll()
                 poll.register(ours, select.POLLIN)
                 os.kill(self.pid, service.WAKE_UP)

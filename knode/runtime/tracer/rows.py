@@ -14,7 +14,7 @@ Rule = Callable[[int], bytes]
 
 
 def always(number: int) -> bytes:
-    return seccomp.answer([number], TRACE)
+    return seccomp.filter_rule([number], TRACE)
 
 
 def if_given(position: int) -> Rule:

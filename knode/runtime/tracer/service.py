@@ -108,7 +108,7 @@ class Service:
 
     def _accept(self) -> None:
         with contextlib.suppress(BlockingIOError, ConnectionError, json.JSONDecodeError):  # no client, or a killed one
-            _, fds = passing.receive(self._requests, 1)
+            _, fds = passing.receive_with_fds(self._requests, 1)
             if not fds:
                 self._close(None)
                 return

@@ -21,7 +21,7 @@ from kcore.tracing.system import (
 )
 from knode.node.linux import host
 from knode.runtime.tracer.filesystem import access_lists, protections
-from knode.runtime.tracer.filesystem.layers import ANYONE, UNKNOWN_OWNER, Note
+from knode.runtime.tracer.filesystem.layers import UNKNOWN_ID, UNKNOWN_OWNER, OwnerNote
 from knode.runtime.tracer.filesystem.nodes import Node
 from knode.runtime.tracer.filesystem.notes import Notes
 from knode.runtime.tracer.filesystem.view import View
@@ -195,7 +195,7 @@ class PodThread(thread.Thread):
         if self.container.owners:
             protections.check(node, self.user.uid)
 
-    def check_mode(self, node: Node, note: Note, wanted: int) -> None:
+    def check_mode(self, node: Node, note: OwnerNote, wanted: int) -> None:
         """Check rights, which are those of access(2), for a thread without CAP_DAC_OVERRIDE."""
         mode = note.mode
         user = self.user
@@ -213,13 +213,13 @@ class PodThread(thread.Thread):
         if not is_allowed:
             raise failure(errno.EACCES)
 
-    def is_owner(self, node: Node, note: Note) -> bool:
+    def is_owner(self, node: Node, note: OwnerNote) -> bool:
         """Whether a file counts as the thread's own. The pod gets a warning if that is only assumed."""
         if note.uid == self.user.uid or not self.container.owners:
             return True
-        if note.uid == ANYONE and node.tree.has_data:
+        if note.uid == UNKNOWN_ID and node.tree.has_data:
             self.container.report(UNKNOWN_OWNER)
-        return note.uid == ANYONE
+        return note.uid == UNKNOWN_ID
 
     def descriptor(self, fd: int) -> bytes:
         """What the machine's /proc says that a descriptor is."""

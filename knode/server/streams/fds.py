@@ -7,7 +7,7 @@ import os
 import struct
 import termios
 
-from kcore.env.readiness import readable, writable
+from kcore.env.readiness import wait_readable, wait_writable
 
 READ_BYTES = 32 * 1024
 
@@ -18,7 +18,7 @@ async def read(fd: int) -> bytes:
         try:
             return os.read(fd, READ_BYTES)
         except BlockingIOError:
-            await readable(fd)
+            await wait_readable(fd)
         except OSError:
             return b''
 
@@ -30,7 +30,7 @@ async def write(fd: int, data: bytes) -> bool:
         try:
             view = view[os.write(fd, view) :]
         except BlockingIOError:
-            await writable(fd)
+            await wait_writable(fd)
         except OSError:
             return False
     return True

@@ -47,11 +47,11 @@ class PodPorts:
         """The text for the client's error stream. Tools look for its first words."""
         return f'error forwarding port {port} to pod {self._state.uid}, uid : {reason}'
 
-    async def connect(self, port: int) -> upgrade.Duplex:
+    async def connect(self, port: int) -> upgrade.DuplexStream:
         """Connect to a port of the pod. Raises OSError with the text for the client."""
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
-                connection = upgrade.Duplex(half_open=True)
+                connection = upgrade.DuplexStream(half_open=True)
                 sock = await self._dial_inside(port)
                 if port not in self._reached:
                     self._judge(sock, port)
@@ -115,7 +115,7 @@ async def relay(
     """Upgrade the request to the connection that `dial` opens. As upstream, the certificate is not verified."""
     try:
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
-            pod = upgrade.Duplex()
+            pod = upgrade.DuplexStream()
             await connect_socket(await dial(), pod, foreign_client(insecure=True) if tls else None, address)
     except OSError as e:
         text = str(e) if isinstance(e, ssl.SSLError) else os_text(e)
@@ -123,4 +123,4 @@ async def relay(
     with contextlib.closing(pod):
         client = await upgrade.take_over(request, [('Connection', 'Upgrade'), ('Upgrade', 'tcp')])
         await upgrade.join(client, pod, passes_resets=True)
-    return upgrade.Upgraded()
+    return upgrade.UpgradedResponse()

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 import structlog
 from aiohttp import web
 
-from kcore.network.upgrade import Duplex, Upgraded
+from kcore.network.upgrade import DuplexStream, UpgradedResponse
 from kcore.tasks import first, start_detached, stop
 from knode.server.streams.channels import next_message, web_socket
 from knode.server.streams.podports import PodPorts
@@ -61,7 +61,7 @@ async def serve(request: web.Request, pod: PodPorts) -> web.StreamResponse:
             await PortForwarder(pod, SpdyConnection(duplex)).run()
         finally:
             duplex.close()
-        return Upgraded()
+        return UpgradedResponse()
     carrier = WebSocketCarrier()
     await carrier.response.prepare(request)
     await PortForwarder(pod, SpdyConnection(carrier)).run()
@@ -119,7 +119,7 @@ class Relay:
             return ''
         return pod.error(port, 'read: connection reset by peer' if connection.ending.is_cut else 'write: broken pipe')
 
-    async def _copy(self, connection: Duplex, send: Callable[[bytes], Awaitable[None]]) -> None:
+    async def _copy(self, connection: DuplexStream, send: Callable[[bytes], Awaitable[None]]) -> None:
         """Copy both directions until the connection is to be closed."""
         forth = start_detached('forward input', self._feed(connection))
         back = start_detached('forward output', first(_pass_back(connection, send), self._is_abandoned.wait()))
@@ -137,7 +137,7 @@ class Relay:
             while not self._waiting.empty():
                 connection.send_nowait(self._waiting.get_nowait())
 
-    async def _feed(self, connection: Duplex) -> None:
+    async def _feed(self, connection: DuplexStream) -> None:
         """Write the client's bytes to the pod, until they end or the pod refuses them."""
         try:
             while data := await self._waiting.get():
@@ -147,7 +147,7 @@ class Relay:
             self.end_input()
 
 
-async def _pass_back(connection: Duplex, send: Callable[[bytes], Awaitable[None]]) -> None:
+async def _pass_back(connection: DuplexStream, send: Callable[[bytes], Awaitable[None]]) -> None:
     """Send the pod's bytes to the client, until they end or the client is gone."""
     with contextlib.suppress(ConnectionError):
         while data := await connection.receive():

@@ -119,7 +119,7 @@ class Spdy:
         block = self._deflate.compress(struct.pack('>I', len(headers)) + pairs)
         block += self._deflate.flush(zlib.Z_SYNC_FLUSH)
         head = struct.pack('>I', stream) + (struct.pack('>IH', 0, 0) if kind == SYN_STREAM else b'')
-        return control(kind, 0, head + block)
+        return control_frame(kind, 0, head + block)
 
 
 def _text(value: str) -> bytes:
@@ -127,7 +127,7 @@ def _text(value: str) -> bytes:
     return struct.pack('>I', len(raw)) + raw
 
 
-def control(kind: int, flags: int, payload: bytes) -> bytes:
+def control_frame(kind: int, flags: int, payload: bytes) -> bytes:
     return struct.pack('>II', 0x80030000 | kind, flags << 24 | len(payload)) + payload
 
 

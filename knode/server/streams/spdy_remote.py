@@ -14,7 +14,7 @@ import orjson
 import structlog
 from aiohttp import web
 
-from kcore.network.upgrade import Duplex, Upgraded
+from kcore.network.upgrade import DuplexStream, UpgradedResponse
 from kcore.tasks import set_within
 from knode.server.streams.remote import ERROR, LINGER_S, RESIZE, STDERR, STDIN, STDOUT, RemoteStreams
 from knode.server.streams.spdy import DATA, RST_STREAM, SYN_STREAM, Frame, SpdyError
@@ -37,12 +37,12 @@ class StreamsMissing(ConnectionError):
 class SpdyStreams(RemoteStreams):
     def __init__(self, wants: Set[str]) -> None:
         super().__init__(wants)
-        self._response = Upgraded()
+        self._response = UpgradedResponse()
         self._protocol = ''
         self._ids: dict[int, int] = {}
         self._by_id: dict[int, int] = {}
         self._frames: AsyncIterator[Frame] | None = None
-        self._duplex: Duplex | None = None
+        self._duplex: DuplexStream | None = None
         self._connection: SpdyConnection | None = None
         self._sizes = b''
 

@@ -14,9 +14,9 @@ from typing import Protocol
 from aiohttp import web
 from multidict import CIMultiDictProxy
 
-from kcore.network.upgrade import Duplex, take_over
+from kcore.network.upgrade import DuplexStream, take_over
 from knode.node.errors import ProtocolRefused
-from knode.server.streams.spdy import PING, RST_STREAM, SYN_REPLY, Frame, Spdy, control, data_frame
+from knode.server.streams.spdy import PING, RST_STREAM, SYN_REPLY, Frame, Spdy, control_frame, data_frame
 
 UPGRADE = 'SPDY/3.1'
 OFFER = 'X-Stream-Protocol-Version'
@@ -45,7 +45,7 @@ def negotiate(headers: CIMultiDictProxy[str], spoken: Sequence[str], header: str
     return found
 
 
-async def accept(request: web.BaseRequest, protocol: str) -> Duplex:
+async def accept(request: web.BaseRequest, protocol: str) -> DuplexStream:
     """Upgrade the connection to SPDY with this protocol. Raises ConnectionResetError."""
     headers = [('Connection', 'Upgrade'), ('Upgrade', UPGRADE)]
     return await take_over(request, [*headers, (OFFER, protocol)] if protocol else headers)
@@ -76,20 +76,20 @@ class SpdyConnection:
                 if frame.kind == PING:
                     if frame.stream % 2:  # the client's; even numbers would be answers to ours
                         with contextlib.suppress(ConnectionError):  # it has left, and its last frames still count
-                            await self._carrier.send(control(PING, 0, struct.pack('>I', frame.stream)))
+                            await self._carrier.send(control_frame(PING, 0, struct.pack('>I', frame.stream)))
                 else:
                     yield frame
 
     async def ping(self) -> None:
         """Send a ping. If the client is gone, this or a later call raises ConnectionError."""
         self._pings += 2
-        await self._carrier.send(control(PING, 0, struct.pack('>I', self._pings)))
+        await self._carrier.send(control_frame(PING, 0, struct.pack('>I', self._pings)))
 
     async def reply(self, stream: int, headers: Mapping[str, str] | None = None) -> None:
         await self._carrier.send(self._spdy.syn(SYN_REPLY, stream, headers or {}))
 
     async def refuse(self, stream: int) -> None:
-        await self._carrier.send(control(RST_STREAM, 0, struct.pack('>II', stream, REFUSED_STREAM)))
+        await self._carrier.send(control_frame(RST_STREAM, 0, struct.pack('>II', stream, REFUSED_STREAM)))
 
     async def send(self, stream: int, data: bytes, *, fin: bool = False) -> None:
         """Send data on a stream. Raises ConnectionResetError."""

@@ -18,7 +18,7 @@ from typing import Any, cast
 import structlog
 
 from kcore.ip import family_of
-from knode.network.netns.listening import LISTEN, SOCK_DIAG_BY_FAMILY
+from knode.network.netns.listening import SOCK_DIAG_BY_FAMILY, TCP_LISTEN
 from knode.network.netns.netlink import NETLINK_SOCK_DIAG, Message, Netlink
 from kubeling.build.registry.errors import Refusal
 
@@ -68,7 +68,7 @@ def client_user(client: Endpoint | None, server: Endpoint) -> int | None:
     except OSError as e:
         log.warning('the user of a connection is unknown', err=str(e))
         return None
-    return found[1] if found and found[0] != LISTEN else None
+    return found[1] if found and found[0] != TCP_LISTEN else None
 
 
 class Guard(asyncio.Protocol):

@@ -14,7 +14,7 @@ from aiohttp.http import HttpProcessingError
 
 from kcore.env import is_full
 from knode.images.reference import NAME_CHARS_MAX, REPOSITORY, TAG
-from knode.images.registry.manifests import DIGEST, INDEXES, MANIFEST_BYTES_MAX
+from knode.images.registry.manifests import DIGEST, INDEX_MEDIA_TYPES, MANIFEST_BYTES_MAX
 from kubeling.build.registry import documents
 from kubeling.build.registry.access import refuse_pages
 from kubeling.build.registry.errors import Refusal
@@ -186,7 +186,9 @@ class Api:
         wanted = request.query.get('artifactType')
         if wanted:
             found = [descriptor for descriptor in found if descriptor.get('artifactType') == wanted]
-        response = _json({'schemaVersion': 2, 'mediaType': INDEXES[0], 'manifests': found}, INDEXES[0])
+        response = _json(
+            {'schemaVersion': 2, 'mediaType': INDEX_MEDIA_TYPES[0], 'manifests': found}, INDEX_MEDIA_TYPES[0]
+        )
         if wanted:
             response.headers['OCI-Filters-Applied'] = 'artifactType'
         return response

@@ -11,7 +11,7 @@ from knode.images.registry.manifests import Descriptor
 from knode.node.errors import ImageError
 from kubeling.build.registry.errors import Refusal
 
-MEDIA_TYPES = (*manifests.MANIFESTS, *manifests.INDEXES)
+MEDIA_TYPES = (*manifests.MANIFESTS, *manifests.INDEX_MEDIA_TYPES)
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ def parse(text: bytes, content_type: str) -> Document:
 
 
 def _parse(text: bytes, content_type: str) -> Document:
-    found = manifests.decode(text, 'manifest')
+    found = manifests.decode_document(text, 'manifest')
     if found.get('schemaVersion') != 2:
         raise ImageError('the manifest must have the schemaVersion 2')
     media_type = found.get('mediaType') or content_type
@@ -52,7 +52,7 @@ def _parse(text: bytes, content_type: str) -> Document:
         raise ImageError(f'the media type must be one of {", ".join(MEDIA_TYPES)}')
     if content_type not in {'', media_type}:
         raise ImageError(f'the Content-Type is {content_type}, but the manifest says {media_type}')
-    is_index = media_type in manifests.INDEXES
+    is_index = media_type in manifests.INDEX_MEDIA_TYPES
     if ('layers' if is_index else 'manifests') in found:
         raise ImageError(f'the fields of the manifest are not those of {media_type}')
     listed: Any = found.get('manifests' if is_index else 'layers') or []

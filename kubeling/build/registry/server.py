@@ -15,7 +15,7 @@ from aiohttp import web
 from kcore.contracts.registry import FOLDER
 from kcore.env import Env
 from kcore.ip import IPV6, split_address
-from kcore.network.serving import running
+from kcore.network.serving import running_app
 from kcore.process import Ready
 from kcore.settings import Config, Field
 from kcore.tasks import BadSetting
@@ -70,7 +70,7 @@ async def serving(env: Env, api: Api, port: int, for_pods: Sequence[tuple[str, i
     app = web.Application()
     app.router.add_route('*', r'/{path:[\s\S]*}', api.handle)
     async with (
-        running(app, auto_decompress=False, shutdown_timeout=SHUTDOWN_S) as new_connection,
+        running_app(app, auto_decompress=False, shutdown_timeout=SHUTDOWN_S) as new_connection,
         AsyncExitStack() as stack,
     ):
         local = [(host, port) for host in (LOCALHOST if _has_ipv6() else LOCALHOST[:1])]

@@ -6,17 +6,17 @@ import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-NAMES = ('KUBECONFIG', 'KUBECACHEDIR', 'KUBERNETES_SERVICE_HOST', 'KUBERNETES_SERVICE_PORT')
+CLUSTER_VARIABLES = ('KUBECONFIG', 'KUBECACHEDIR', 'KUBERNETES_SERVICE_HOST', 'KUBERNETES_SERVICE_PORT')
 """The variables that select a cluster. With the last two, clients in a CI pod would prefer the cluster that runs it."""
 
 
-def variables(kubeconfig: Path, given: Mapping[str, str] = os.environ) -> dict[str, str]:
+def child_environment(kubeconfig: Path, given: Mapping[str, str] = os.environ) -> dict[str, str]:
     """The environment for a child process."""
     own = {'KUBECONFIG': str(kubeconfig), 'KUBECACHEDIR': str(kubeconfig.parent / 'cache')}
-    return {name: value for name, value in given.items() if name not in NAMES} | own
+    return {name: value for name, value in given.items() if name not in CLUSTER_VARIABLES} | own
 
 
-def export(values: Mapping[str, str], names: Iterable[str] = NAMES) -> None:
+def set_variables(values: Mapping[str, str], names: Iterable[str] = CLUSTER_VARIABLES) -> None:
     """Give these variables of this process their values, and remove those that have none."""
     for name in names:
         if name in values:

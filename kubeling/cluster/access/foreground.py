@@ -7,11 +7,11 @@ import signal
 import sys
 from collections.abc import Callable, Mapping, Sequence
 
-from kcore.terminal import SIGNALLED
+from kcore.terminal import SIGNAL_EXIT_BASE
 
 FROM_KEYS = frozenset({signal.SIGINT, signal.SIGQUIT})
-FORWARDED = FROM_KEYS | {signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2}
-AWAITED = FORWARDED | {signal.SIGCHLD}
+FORWARDED_SIGNALS = FROM_KEYS | {signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2}
+AWAITED = FORWARDED_SIGNALS | {signal.SIGCHLD}
 SI_KERNEL = 0x80
 """The `si_code` of a signal from the terminal. Source: sigaction(2) of Linux."""
 
@@ -22,9 +22,9 @@ def exit_on_signals() -> None:
     Ignored signals stay ignored, as `nohup` expects.
     """
     signal.signal(signal.SIGCHLD, lambda *_: None)  # POSIX may discard a blocked signal that has no handler
-    for number in FORWARDED:
+    for number in FORWARDED_SIGNALS:
         if signal.getsignal(number) != signal.SIG_IGN:
-            signal.signal(number, lambda received, _: sys.exit(SIGNALLED + received))
+            signal.signal(number, lambda received, _: sys.exit(SIGNAL_EXIT_BASE + received))
 
 
 def run(argv: Sequence[str], environment: Mapping[str, str], started: Callable[[int], None]) -> int:
@@ -38,10 +38,10 @@ def run(argv: Sequence[str], environment: Mapping[str, str], started: Callable[[
     started(pid)
     while not (ended := os.waitpid(pid, os.WNOHANG))[0]:
         number, from_terminal = _next_signal()
-        if number in FORWARDED and not (number in FROM_KEYS and from_terminal):  # the command got Ctrl-C itself
+        if number in FORWARDED_SIGNALS and not (number in FROM_KEYS and from_terminal):  # the command got Ctrl-C itself
             os.kill(pid, number)
     code = os.waitstatus_to_exitcode(ended[1])
-    return code if code >= 0 else SIGNALLED - code
+    return code if code >= 0 else SIGNAL_EXIT_BASE - code
 
 
 def _next_signal() -> tuple[int, bool]:

@@ -61,7 +61,9 @@ def enter(layout: Layout, node: str | None, env: Env) -> None:
 
 async def _namespaces(layout: Layout, node: str, env: Env) -> tuple[int | None, int]:
     """Descriptors of the cluster's user namespace, which root's cluster lacks, and of the node's network."""
-    with contextlib.closing(PodNetworks(env, short_hash(min(layout.api_urls())), userns.available())) as networks:
+    with contextlib.closing(
+        PodNetworks(env, short_hash(min(layout.api_urls())), userns.best_user_id_mode())
+    ) as networks:
         await networks.prepare()
         network = await networks.node_namespace(node)
         user = networks.user_namespace()

@@ -17,12 +17,12 @@ from kcore.env import Env
 from kcore.meta.objects import Obj, get_path
 from kubeling.cluster.access import merging
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.pki.credentials import ALIAS
+from kubeling.cluster.pki.credentials import CONTEXT_ALIAS
 from kubeling.cluster.plan import ADMIN
 from kubeling.cluster.settings.layout import Layout
 
 CA_FILE = 'ca.crt'
-_SHORT = re.compile(rf'{ALIAS}(-\d+)?')
+_SHORT = re.compile(rf'{CONTEXT_ALIAS}(-\d+)?')
 
 
 def _own_files() -> list[Path]:
@@ -60,7 +60,9 @@ def stale_entries(layout: Layout, env: Env) -> Iterator[str]:
             return
         for entry in document.get('clusters') or ():
             file = Path(str(get_path(entry, 'cluster.certificate-authority')))
-            is_ours = str(entry.get('name')).startswith(f'{ALIAS}-') and file.match(f'{layout.pki.name}/{CA_FILE}')
+            is_ours = str(entry.get('name')).startswith(f'{CONTEXT_ALIAS}-') and file.match(
+                f'{layout.pki.name}/{CA_FILE}'
+            )
             if is_ours and get_path(entry, 'cluster.server') in layout.api_urls() and not os.path.exists(file):
                 yield (
                     f'{path}: {entry["name"]} refers to {file}, which is gone. If this cluster was moved from there, '

@@ -13,7 +13,7 @@ from kcore.env import Env
 
 
 @contextmanager
-def destination(path: str, env: Env) -> Iterator[IO[bytes]]:
+def open_destination(path: str, env: Env) -> Iterator[IO[bytes]]:
     """A stream to a destination. A file replaces an earlier one only when it is finished, and keeps its mode."""
     from kubeling.cluster.archives.backup.file import new_file  # noqa: PLC0415 — a build that writes no file needs none of its imports
 

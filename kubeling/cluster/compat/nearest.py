@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from functools import partial
 
-from kcore.features.choice import Choice, RequestedChoice
+from kcore.features.choice import ReleaseChoice, RequestedChoice
 from kcore.features.gates import removal_warnings
-from kcore.features.table import NEWEST, OLDEST
+from kcore.features.table import NEWEST, OLDEST_RELEASE
 from kcore.tasks import BadSetting
 
 Warn = Callable[[str], None]
@@ -18,9 +18,12 @@ Warn = Callable[[str], None]
 
 def release(minor: int, source: str, warn: Warn) -> str:
     """The served release that is nearest to 1.`minor`, which `source` asks for."""
-    served = min(max(minor, OLDEST), NEWEST)
+    served = min(max(minor, OLDEST_RELEASE), NEWEST)
     if served != minor:
-        warn(f'{source} asks for Kubernetes 1.{minor}; Kubeling serves 1.{OLDEST} to 1.{NEWEST} and takes 1.{served}')
+        warn(
+            f'{source} asks for Kubernetes 1.{minor}; '
+            f'Kubeling serves 1.{OLDEST_RELEASE} to 1.{NEWEST} and takes 1.{served}'
+        )
     return f'1.{served}'
 
 
@@ -29,7 +32,7 @@ def choice(version: str | None, gates: Iterable[str], apis: Iterable[str], warn:
 
     Raises BadSetting for a wrong release.
     """
-    release = Choice.of(RequestedChoice(version)).release
+    release = ReleaseChoice.of(RequestedChoice(version)).release
 
     def accepted(setting: str, check: Callable[[], object]) -> bool:
         try:
@@ -40,11 +43,11 @@ def choice(version: str | None, gates: Iterable[str], apis: Iterable[str], warn:
         return True
 
     def check_api(setting: str) -> None:
-        from kapi.release.apis import served  # noqa: PLC0415 — it imports all kinds
+        from kapi.release.apis import served_kinds  # noqa: PLC0415 — it imports all kinds
 
-        served(Choice.of(RequestedChoice(version, kept, (setting,))))
+        served_kinds(ReleaseChoice.of(RequestedChoice(version, kept, (setting,))))
 
-    kept = tuple(g for g in gates if accepted(g, partial(Choice.of, RequestedChoice(version, (g,)))))
+    kept = tuple(g for g in gates if accepted(g, partial(ReleaseChoice.of, RequestedChoice(version, (g,)))))
     for warning in removal_warnings(release, kept):
         warn(warning)
     return RequestedChoice(version, kept or None, tuple(a for a in apis if accepted(a, partial(check_api, a))) or None)

@@ -7,7 +7,7 @@ import socket
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
-from kcore.contracts.private import Published
+from kcore.contracts.private import PublishedPort
 from kcore.ip import is_loopback, join_address
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
@@ -41,7 +41,7 @@ def of(layout: Layout) -> list[Port]:
     """
     found = [Port(*layout.address('api', 1)), Port(*layout.address('registry', 1))]
     found += [Port(*layout.address('store', n + 1)) for n in range(layout.settings.stores)]
-    for ip, port, _, protocol in map(Published.parse, layout.settings.published):
+    for ip, port, _, protocol in map(PublishedPort.parse, layout.settings.published):
         if not is_loopback(ip):
             raise ClusterError(f'--publish: a cluster in a container publishes ports only on loopback, not on {ip}.')
         found.append(Port(ip, port, protocol.lower()))

@@ -16,9 +16,9 @@ import psutil
 
 from kcore.env import Env
 from kcore.env.openfiles import raise_open_files
-from kcore.env.readiness import Watcher, watch_readable
+from kcore.env.readiness import ReadinessWatcher, watch_readable
 from kcore.ip import IPV4, IPRange, ip_address, ip_range
-from kcore.network.relay import TransparentEnd, carry
+from kcore.network.relay import TransparentEnd, relay_until_closed
 from kcore.tasks import start_detached
 from kubeling.cluster.container.ports import RELAY_PORT_BASE, Port
 
@@ -87,7 +87,7 @@ class _Client(TransparentEnd):
         except OSError:
             self.reset()
         else:
-            await carry(self, server)
+            await relay_until_closed(self, server)
 
 
 class _Datagrams(asyncio.DatagramProtocol):
@@ -96,7 +96,7 @@ class _Datagrams(asyncio.DatagramProtocol):
     def __init__(self, target: Address, neighbours: Neighbours) -> None:
         self._target = target
         self._neighbours = neighbours
-        self._flows: dict[Address, tuple[socket.socket, Watcher]] = {}
+        self._flows: dict[Address, tuple[socket.socket, ReadinessWatcher]] = {}
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast('asyncio.DatagramTransport', transport)
@@ -108,7 +108,7 @@ class _Datagrams(asyncio.DatagramProtocol):
                 flow, _ = self._flows[addr]
                 flow.send(data)
 
-    def _open(self, client: Address) -> tuple[socket.socket, Watcher]:
+    def _open(self, client: Address) -> tuple[socket.socket, ReadinessWatcher]:
         if len(self._flows) >= FLOWS_MAX:
             oldest, its_answers = self._flows.pop(next(iter(self._flows)))
             its_answers.close()

@@ -13,9 +13,9 @@ from collections.abc import AsyncIterator
 
 from kcore.env import Env
 from kubeling.cluster.directory import supervisors
-from kubeling.cluster.directory.processes import running
+from kubeling.cluster.directory.processes import running_process
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.components import all_components
 from kubeling.cluster.settings.layout import Layout, Role
 
 FILE = 'run/pause'
@@ -43,7 +43,7 @@ async def held(layout: Layout, env: Env) -> AsyncIterator[None]:
         for supervisor in supervisors.of(layout, env).values():
             supervisor.send_signal(signal.SIGCHLD)  # only wakes it
         deadline = env.clock.monotonic() + STOP_S
-        while any(running(layout, c.name, env) for c in everyone(layout) if c.role in ROLES):
+        while any(running_process(layout, c.name, env) for c in all_components(layout) if c.role in ROLES):
             if env.clock.monotonic() > deadline:
                 raise ClusterError(f'the API server did not stop within {STOP_S:g} s; stop the cluster and try again.')
             await asyncio.sleep(POLL_S)

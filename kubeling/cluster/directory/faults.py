@@ -78,7 +78,7 @@ class Fault:
 
 
 @dataclass(frozen=True, slots=True)
-class Injected:
+class InjectedFault:
     """A fault, and what ends it."""
 
     uid: str
@@ -102,20 +102,20 @@ class FaultFiles:
         self.folder = layout.data / 'run' / 'faults'
         self._env = env
 
-    def add(self, injected: Injected) -> None:
+    def add(self, injected: InjectedFault) -> None:
         self._env.disk.replace(self._path(injected), orjson.dumps(injected), sync=False)
 
-    def remove(self, injected: Injected) -> None:
+    def remove(self, injected: InjectedFault) -> None:
         self._env.disk.remove(self._path(injected))
 
-    def in_force(self) -> list[Injected]:
+    def in_force(self) -> list[InjectedFault]:
         """Read the faults that have not ended, and remove the files of the others."""
         found = []
         for path in sorted(self.folder.glob('*.json')):
             # The file may have been removed just now, or torn by a power cut. Neither is a fault in force.
             with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
                 fields = orjson.loads(self._env.disk.read(path))
-                injected = Injected(**fields | {'fault': Fault(**fields['fault'])})
+                injected = InjectedFault(**fields | {'fault': Fault(**fields['fault'])})
                 if injected.has_ended(self._env):
                     self.remove(injected)
                 else:
@@ -130,14 +130,14 @@ class FaultFiles:
             for one in self.in_force()
         ]
 
-    def confirm(self, member: str, applied: Iterable[Injected]) -> None:
+    def confirm(self, member: str, applied: Iterable[InjectedFault]) -> None:
         self._env.disk.replace(self.folder / member, _receipt(applied), sync=False)
 
-    def has_confirmed(self, member: str, faults: Iterable[Injected]) -> bool:
+    def has_confirmed(self, member: str, faults: Iterable[InjectedFault]) -> bool:
         path = self.folder / member
         return self._env.disk.exists(path) and self._env.disk.read(path) == _receipt(faults)
 
-    def _path(self, injected: Injected) -> Path:
+    def _path(self, injected: InjectedFault) -> Path:
         return self.folder / f'{injected.uid}.json'
 
 
@@ -154,9 +154,9 @@ def _format_rate(bits_per_s: float) -> str:
     return f'{bits_per_s / RATE_UNITS[unit]:g}{unit}'
 
 
-def victims(faults: Iterable[Injected], kind: Kind) -> set[str]:
+def victims(faults: Iterable[InjectedFault], kind: Kind) -> set[str]:
     return {one.fault.victim for one in faults if one.fault.kind == kind}
 
 
-def _receipt(faults: Iterable[Injected]) -> bytes:
+def _receipt(faults: Iterable[InjectedFault]) -> bytes:
     return ' '.join(one.uid for one in faults).encode()

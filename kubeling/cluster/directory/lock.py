@@ -13,7 +13,7 @@ from kubeling.cluster.settings.layout import Layout
 
 
 @contextlib.contextmanager
-def exclusive(
+def exclusive_lock(
     layout: Layout, env: Env, say: Callable[[str], None] = lambda text: None, *, wait: bool = True
 ) -> Iterator[int]:
     """Take the lock for starting or changing a cluster, and yield it. A fork may keep it for longer.

@@ -34,7 +34,7 @@ STOPPING = 'stopping'
 """The name of a supervisor's process once it has begun to stop. A name needs neither the data directory nor a disk."""
 
 
-def identity(pid: int, pid_file: Path | None = None, **more: object) -> bytes:
+def pid_file_content(pid: int, pid_file: Path | None = None, **more: object) -> bytes:
     """The content of a process's pid file. Raises OSError if the folder of `pid_file` is missing.
 
     `ticks`, the start time in clock ticks since boot, tells the process from a later one with its number, whatever the
@@ -62,7 +62,7 @@ def _names_of(folder: Path) -> list[str]:
     return [f'{found.st_dev}:{found.st_ino}', folder.resolve().as_uri()]
 
 
-def running(layout: Layout, component: str, env: Env) -> psutil.Process | None:
+def running_process(layout: Layout, component: str, env: Env) -> psutil.Process | None:
     """The live process of a component."""
     return named_in(layout.pid_file(component), env)
 
@@ -96,7 +96,7 @@ def _open_pid_files(process: psutil.Process) -> list[Path]:
 
 
 def identified(text: bytes) -> psutil.Process | None:
-    """The live process that has this `identity`."""
+    """The live process that has this `pid_file_content`."""
     try:
         known = orjson.loads(text)
         found = psutil.Process(known['pid'])
@@ -115,7 +115,7 @@ def _is(process: psutil.Process, known: dict[str, Any]) -> bool:
     return abs(process.create_time() - float(known['created'])) < 1.0
 
 
-def survivors(processes: Iterable[psutil.Process], timeout_s: float) -> list[psutil.Process]:
+def wait_for_exit(processes: Iterable[psutil.Process], timeout_s: float) -> list[psutil.Process]:
     """Wait for the processes to end; returns those that still run after `timeout_s`.
 
     A zombie has ended. `psutil.wait_procs` would wait for it, and PID 1 of a CI container reaps late or never.

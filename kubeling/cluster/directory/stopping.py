@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 import psutil
 
 from kcore.env import Env
-from kubeling.cluster.directory.processes import running, survivors
+from kubeling.cluster.directory.processes import running_process, wait_for_exit
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import PROGRAMS, Layout, Role
 
@@ -29,7 +29,7 @@ STOP_GRACE_S: Mapping[Role, float] = {
 
 def stop_leftovers(layout: Layout, names: Iterable[str], env: Env) -> int:
     """End components that outlived a killed supervisor; how many there were."""
-    left = [process for name in names if (process := running(layout, name, env)) is not None]
+    left = [process for name in names if (process := running_process(layout, name, env)) is not None]
     stop(left, max(STOP_GRACE_S.values()), lambda text: None)
     return len(left)
 
@@ -49,11 +49,11 @@ def stop(
             for process in processes:
                 with contextlib.suppress(psutil.NoSuchProcess):
                     process.send_signal(number)
-        slow = survivors(processes, timeout_s)
-        for process in survivors(slow, more_s()) if slow else ():
+        slow = wait_for_exit(processes, timeout_s)
+        for process in wait_for_exit(slow, more_s()) if slow else ():
             say(f'process {process.pid} did not stop in time and is killed')
             with contextlib.suppress(psutil.NoSuchProcess):
                 process.kill()
-                survivors([process], timeout_s)
+                wait_for_exit([process], timeout_s)
     except psutil.AccessDenied as e:
         raise ClusterError(f'process {e.pid} belongs to another user, who has to stop it.') from None

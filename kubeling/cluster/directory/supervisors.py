@@ -22,10 +22,10 @@ from kubeling.cluster.directory.claims import Claim, claim_of, claims
 from kubeling.cluster.directory.processes import (
     STOPPING,
     SUPERVISOR_PID_FILE,
-    identity,
     name_oneself,
     named_in,
-    running,
+    pid_file_content,
+    running_process,
 )
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import override
@@ -71,12 +71,12 @@ def post(layout: Layout, name: str, env: Env) -> Iterator[None]:
     if sys.platform != 'linux':
         known.add(layout.data, env)
     path = layout.pid_file(name)
-    env.disk.replace(path, identity(os.getpid(), path, installation=installation.LOADED._asdict()))
+    env.disk.replace(path, pid_file_content(os.getpid(), path, installation=installation.LOADED._asdict()))
     fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         yield
     finally:
-        if running(layout, name, env) == psutil.Process():
+        if running_process(layout, name, env) == psutil.Process():
             env.disk.remove(path)
         os.close(fd)
 
@@ -90,7 +90,7 @@ def announce_stop(layout: Layout, env: Env) -> None:
             if process.pid == os.getpid():
                 with contextlib.suppress(OSError):  # on a full disk, a new start is refused instead of waiting
                     note = _stop_note(layout.data, name)
-                    env.disk.replace(note, identity(process.pid, note), sync=False)
+                    env.disk.replace(note, pid_file_content(process.pid, note), sync=False)
 
 
 def _stop_note(data: Path, name: str) -> Path:
@@ -143,7 +143,9 @@ def _with_pid_files(layout: Layout, env: Env) -> dict[str, psutil.Process]:
     found = {}
     for file in env.disk.listdir(layout.data / 'run'):
         name = file.removesuffix('.pid')
-        if (name == SUPERVISOR or name.startswith('server-')) and (process := running(layout, name, env)) is not None:
+        if (name == SUPERVISOR or name.startswith('server-')) and (
+            process := running_process(layout, name, env)
+        ) is not None:
             found[name] = process
     return found
 

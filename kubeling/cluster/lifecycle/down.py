@@ -7,7 +7,7 @@ from pathlib import Path
 
 from kcore.env import Env
 from kubeling.cluster.directory import supervisors
-from kubeling.cluster.directory.lock import exclusive
+from kubeling.cluster.directory.lock import exclusive_lock
 from kubeling.cluster.directory.stopping import STOP_GRACE_S, stop, stop_leftovers
 from kubeling.cluster.settings.layout import Layout
 
@@ -23,7 +23,7 @@ def down(layout: Layout, env: Env, say: Callable[[str], None]) -> bool:
         say(f'{name} stopped')
     if not env.disk.exists(layout.data):
         return bool(active)
-    with exclusive(layout, env, say):
+    with exclusive_lock(layout, env, say):
         names = [file.removesuffix('.pid') for file in env.disk.listdir(layout.data / 'run')]
         return stop_leftovers(layout, names, env) + _stop_pods(layout.data, env) > 0 or bool(active)
 

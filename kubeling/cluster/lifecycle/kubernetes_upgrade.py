@@ -14,7 +14,7 @@ from kclient.api import Client
 from kclient.errors import ClientError
 from kclient.kubeconfig import load
 from kcore.env import Env
-from kcore.features.choice import CHECK_PATH, PATH, Choice, RequestedChoice, parse
+from kcore.features.choice import CHECK_PATH, RELEASE_PATH, ReleaseChoice, RequestedChoice, parse
 from kcore.features.gates import removal_warnings
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import Obj, condition_is, get_path, name_of
@@ -46,7 +46,7 @@ class Mover:
     async def check(self, requested: RequestedChoice) -> bool:
         """Print what the request would deprecate or refuse. Returns whether it refuses nothing. Raises ClusterError."""
         reports = [await _call(client, 'POST', CHECK_PATH, requested) for client in self._clients]
-        before, after = (parse(Choice, reports[0][end]) for end in ('from', 'to'))
+        before, after = (parse(ReleaseChoice, reports[0][end]) for end in ('from', 'to'))
         rows = dict.fromkeys(_row(finding) for report in reports for finding in report['findings'])
         print(f'The cluster serves {before}.')
         if rows:
@@ -64,7 +64,7 @@ class Mover:
         """Fulfil the request, and wait for the API servers and the nodes. Raises ClusterError."""
         if not force and not await self.check(requested):
             raise ClusterError('nothing has changed. Fix what is refused, or add --force: stored objects stay.')
-        choice = parse(Choice, await _call(self._clients[0], 'PUT', PATH, requested))
+        choice = parse(ReleaseChoice, await _call(self._clients[0], 'PUT', RELEASE_PATH, requested))
         try:
             async with asyncio.timeout(MOVE_S):
                 for client in self._clients:
@@ -78,14 +78,14 @@ class Mover:
         if late:
             print(f'! {len(late)} nodes still report another release, such as {late[0]}.')
 
-    async def _until_served(self, client: Client, choice: Choice) -> None:
+    async def _until_served(self, client: Client, choice: ReleaseChoice) -> None:
         while True:
             with contextlib.suppress(ClusterError, ClientError, aiohttp.ClientError):
-                if parse(Choice, await _call(client, 'GET', PATH)) == choice:
+                if parse(ReleaseChoice, await _call(client, 'GET', RELEASE_PATH)) == choice:
                     return
             await asyncio.sleep(POLL_S)
 
-    async def _late_nodes(self, choice: Choice) -> list[str]:
+    async def _late_nodes(self, choice: ReleaseChoice) -> list[str]:
         nodes = (node for node in (await self._clients[0].list(NODES)).items if condition_is(node, 'Ready'))
         versions = {name_of(node): get_path(node, 'status.nodeInfo.kubeletVersion') or '' for node in nodes}
         return [

@@ -21,7 +21,7 @@ from kcore.env import Env
 from knode.node.linux.host import close_all_but
 from kubeling.cluster import release
 from kubeling.cluster.directory import claims, supervisors
-from kubeling.cluster.directory.lock import exclusive
+from kubeling.cluster.directory.lock import exclusive_lock
 from kubeling.cluster.directory.processes import call_oneself, redirect
 from kubeling.cluster.directory.supervisors import SUPERVISOR
 from kubeling.cluster.errors import ClusterError, LeftRunning
@@ -49,7 +49,7 @@ def supervise(data: Path, given: Overrides, machine: int, env: Env) -> None:
     release.checked(layout, requested, env, new=Layout.load(layout.data, env) is None)
     finish_stop(layout.data, env, say)
     with contextlib.ExitStack() as locked:
-        locked.enter_context(exclusive(layout, env, say))
+        locked.enter_context(exclusive_lock(layout, env, say))
         layout = layout_for(data, given, env, in_terminals=True)  # another terminal may have created it
         if requested:  # else the request of another terminal stands
             release.leave(layout, requested, env, new=Layout.load(layout.data, env) is None)
@@ -129,7 +129,7 @@ def launched(
 ) -> Iterator[tuple[Layout, int]]:
     """Start the cluster; it goes on after the block unless that raises another error than LeftRunning.
 
-    lock:     of `exclusive`, held until the cluster serves or has ended.
+    lock:     of `exclusive_lock`, held until the cluster serves or has ended.
     owner:    the cluster ends when this descriptor, a pidfd or a pipe, becomes readable.
     movable:  as of `ports.choose`.
 

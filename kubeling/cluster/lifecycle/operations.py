@@ -16,13 +16,13 @@ from kcore.features.gates import DEFAULT
 from kubeling.cluster.directory import hints, supervisors
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import kubernetes_upgrade, repair, rotation
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.reports import status
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.settings.layout import Layout
 
 
-class Operations(Protocol):
+class ClusterOperations(Protocol):
     """The commands that depend on the kind of data directory. Each raises ClusterError if it cannot be done there."""
 
     def show_status(self) -> None: ...
@@ -78,4 +78,4 @@ class LocalOperations:
         )
 
     def personal_kubeconfig(self, user: str) -> bytes:
-        return Plan(self.layout, self.env).personal_kubeconfig(user)
+        return ClusterPlan(self.layout, self.env).personal_kubeconfig(user)

@@ -9,7 +9,7 @@ from kcore.env import Env
 from kubeling.cluster.directory import claims
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.preparation import check_ports
-from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.components import all_components
 from kubeling.cluster.settings.layout import ADDRESS_BLOCKS, AGENT_PORTS, OWN_AGENT_PORTS, Layout
 from kubeling.cluster.settings.model import PORT_BASE_MAX
 from kubeling.cluster.settings.overrides import override
@@ -35,7 +35,7 @@ def choose(layout: Layout, env: Env, *, movable: bool) -> Layout:
             return found  # other conflicts are reported later, with the advice to choose another base
         try:
             claims.check(found, env)
-            check_ports(found, everyone(found))
+            check_ports(found, all_components(found))
         except ClusterError as e:
             problem = problem or e
         else:

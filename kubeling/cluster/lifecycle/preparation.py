@@ -20,8 +20,8 @@ from kubeling.cluster.directory.stopping import stop_leftovers
 from kubeling.cluster.directory.supervisors import SUPERVISOR
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings import configfile, network, systems
-from kubeling.cluster.settings.components import Component, everyone
-from kubeling.cluster.settings.layout import CONTAINER_FILE, DNS_PORT, HEALTHZ_PORT, Layout, join
+from kubeling.cluster.settings.components import Component, all_components
+from kubeling.cluster.settings.layout import CONTAINER_FILE, DNS_PORT, HEALTHZ_PORT, Layout, host_and_port
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.settings.overrides import Overrides, override, with_implied
 from kubeling.cluster.supervisor.upkeep import local_plan
@@ -145,12 +145,12 @@ def _check_registry(wanted: Layout, before: Layout | None) -> None:
         return
     check_registry_port(wanted)
     if before or wanted.settings.registry_port:  # else the whole cluster may still move to free ports
-        check_ports(wanted, (c for c in everyone(wanted) if c.role == 'registry'))
+        check_ports(wanted, (c for c in all_components(wanted) if c.role == 'registry'))
 
 
 def ask_for_user_ids(kind: str) -> None:
     """Have the node agents that this process starts convert their data. They record the result. Raises ClusterError."""
-    if kind == userns.Ids.RANGE and userns.available() in {None, userns.Ids.SINGLE}:
+    if kind == userns.UserIdMode.RANGE and userns.best_user_id_mode() in {None, userns.UserIdMode.SINGLE}:
         raise ClusterError('--user-ids range needs the package uidmap, and a range in /etc/subuid and /etc/subgid.')
     os.environ['KNODE_USER_IDS'] = kind
 
@@ -190,14 +190,14 @@ def check_ports(layout: Layout, components: Iterable[Component]) -> None:
 
 def _port_trouble(layout: Layout, component: Component, address: tuple[str, int], e: OSError) -> str:
     if e.errno != errno.EADDRINUSE:
-        return f'{component.name} cannot listen on {join(address)}: {e.strerror}.'
+        return f'{component.name} cannot listen on {host_and_port(address)}: {e.strerror}.'
     holder = holder_of(address[1])
     remedy = 'stop that program first' if layout.has_peers else 'name other ports with --port-base'
     if component.role == 'registry':
         remedy = 'name another port with --registry-port'
     if layout.in_terminals and address == layout.common_api and component.number > 1:
         remedy = f'if terminal 1 runs an earlier release, restart it first, or else {remedy}'
-    return f'{component.name} needs {join(address)}, which is taken{holder}; {remedy}.'
+    return f'{component.name} needs {host_and_port(address)}, which is taken{holder}; {remedy}.'
 
 
 def holder_of(port: int) -> str:

@@ -30,7 +30,7 @@ from kubeling.cluster.reports.capabilities import tables
 from kubeling.cluster.reports.crashes import Crashes
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.reports.waiting import START_TIMEOUT_S, STORE_START_S, UPSTREAM_START_S, Watcher, holds
-from kubeling.cluster.settings.components import everyone, name_of
+from kubeling.cluster.settings.components import all_components, name_of
 from kubeling.cluster.settings.layout import API_SERVER, CONTROLLER_MANAGER, PROGRAMS, SCHEDULER, Layout, Role
 from kubeling.text.counts import counted
 
@@ -292,7 +292,7 @@ async def _components(layout: Layout, reports: Reports, progress: Progress) -> N
     )
     longer_s = {'store': STORE_START_S, API_SERVER: UPSTREAM_START_S, 'simulator': START_TIMEOUT_S * layout.simulators}
     for role, need, what in parts:
-        names = {component.name for component in everyone(layout) if component.role == role}
+        names = {component.name for component in all_components(layout) if component.role == role}
         if not names:
             continue
         timeout_s = longer_s.get(role, START_TIMEOUT_S)

@@ -22,13 +22,13 @@ from kcore.env import Env
 from kstore.client import StoreClient
 from kstore.errors import Refused, StoreError
 from kubeling.cluster.directory import intact, supervisors
-from kubeling.cluster.directory.lock import exclusive
-from kubeling.cluster.directory.processes import running
+from kubeling.cluster.directory.lock import exclusive_lock
+from kubeling.cluster.directory.processes import running_process
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.settings.components import name_of
-from kubeling.cluster.settings.layout import Layout, join
+from kubeling.cluster.settings.layout import Layout, host_and_port
 
 ASK_TIMEOUT_S = 10.0
 CATCH_UP_TIMEOUT_S = 300.0
@@ -42,7 +42,7 @@ async def replace_member(layout: Layout, who: str, env: Env, progress: Progress)
     if not supervisors.of(layout, env):
         raise ClusterError('the cluster does not run; start it first: the other members bring the new one up to date.')
     others = [layout.address('store', n) for n in range(1, layout.settings.stores + 1) if n != number]
-    tls = Plan(layout, env).store_identity().client
+    tls = ClusterPlan(layout, env).store_identity().client
     async with StoreClient(others, env, tls=tls, deadline_s=ASK_TIMEOUT_S) as client:
         try:
             await client.revision()
@@ -78,11 +78,11 @@ async def _exchange(client: StoreClient, layout: Layout, number: int, env: Env) 
     learners = set(status['learners'])
     mine = layout.member(number)
     if mine in voters or mine == number:  # else an earlier replacement was interrupted, and goes on
-        with exclusive(layout, env):
+        with exclusive_lock(layout, env):
             layout = layout.with_member(number, 1 + max(*voters, *learners, *layout.members, layout.settings.stores))
             intact.mark_new(layout, number, env)
             layout.save(env)
-    address = join(layout.address('store', number))
+    address = host_and_port(layout.address('store', number))
     for member in voters | learners:
         if status['members'][member] == address and member != layout.member(number):
             await agreed(client.member_remove, member)
@@ -107,7 +107,7 @@ async def agreed(change: Callable[..., Awaitable[None]], *words: int | str) -> N
 
 def restart(layout: Layout, who: str, env: Env) -> None:
     """Kill a component if it runs, so that its supervisor starts it anew."""
-    process = running(layout, who, env)
+    process = running_process(layout, who, env)
     if process is not None:
         with contextlib.suppress(psutil.Error):
             process.kill()

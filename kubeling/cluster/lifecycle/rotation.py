@@ -10,19 +10,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kclient.blocking.errors import Refused, Unreachable
-from kclient.blocking.http import for_command
-from kclient.blocking.jointokens import PUBLIC, publish, token_secrets
+from kclient.blocking.http import http_for_command
+from kclient.blocking.jointokens import CLUSTER_INFO_PATH, publish_cluster_info, token_secrets
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kubeling.cluster.directory import supervisors
-from kubeling.cluster.directory.lock import exclusive
+from kubeling.cluster.directory.lock import exclusive_lock
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.supervisor.upkeep import local_plan
 
 
 def rotate(layout: Layout, env: Env, *, authorities: bool, forget_old: bool) -> Iterator[str]:
     """Rotate the keys and certificates, and yield sentences about what was done."""
-    with exclusive(layout, env):
+    with exclusive_lock(layout, env):
         if supervisors.of(layout, env):  # kube-apiserver reads most keys only at its start
             layout.settings.require_own_control_plane('a rotation while the cluster runs')
         plan = local_plan(layout, env)
@@ -40,10 +40,10 @@ def rotate(layout: Layout, env: Env, *, authorities: bool, forget_old: bool) -> 
 
 def _tell_nodes(layout: Layout, env: Env) -> Iterator[str]:
     """Publish the new authority in cluster-info, where nodes that joined by a token learn of it."""
-    http = for_command(load([layout.kubeconfig], env), 'kctl')
+    http = http_for_command(load([layout.kubeconfig], env), 'kctl')
     try:
-        http.get(f'{PUBLIC}/cluster-info')
-        publish(http, token_secrets(http))
+        http.get(f'{CLUSTER_INFO_PATH}/cluster-info')
+        publish_cluster_info(http, token_secrets(http))
         yield 'Nodes that joined by a token follow within 10 minutes.'
     except Unreachable:
         yield 'The cluster does not run; after its start, `kctl token create` tells joined nodes of the new CA.'

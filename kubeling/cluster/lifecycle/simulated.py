@@ -10,7 +10,7 @@ import contextlib
 
 from kclient.api import Client
 from kclient.errors import ClientError, NotFound
-from kcore.contracts.simulation import SIMULATOR, node_number, simulator_of
+from kcore.contracts.simulation import SIMULATOR_LABEL, node_number, simulator_of
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import name_of
 from kubeling.cluster.errors import LeftRunning
@@ -28,7 +28,7 @@ async def delete_surplus(client: Client, wanted: int, progress: Progress) -> Non
         with contextlib.suppress(NotFound):
             await client.delete(NODES, name)
 
-    later = f'{SIMULATOR}>{simulator_of(wanted + 1) - 1}'
+    later = f'{SIMULATOR_LABEL}>{simulator_of(wanted + 1) - 1}'
     try:
         nodes = (await client.list(NODES, label_selector=later, metadata_only=True)).items
         surplus = [name for name in map(name_of, nodes) if node_number(name) > wanted]

@@ -18,9 +18,9 @@ from typing import NoReturn
 import structlog
 
 from kcore.env import Env
-from kcore.network.relay import End
+from kcore.network.relay import RelayEnd
 from kcore.tasks import start
-from kubeling.cluster.settings.layout import join
+from kubeling.cluster.settings.layout import host_and_port
 
 log = structlog.get_logger('kctl.balancer')
 
@@ -35,7 +35,7 @@ TESTS_MAX = 25
 """Most tests of a server for one unanswered request. The input of an `exec` may never get an answer."""
 
 
-class _ServerEnd(End):
+class _ServerEnd(RelayEnd):
     def __init__(self, balancer: Balancer, address: Address) -> None:
         super().__init__()
         self._balancer = balancer
@@ -54,7 +54,7 @@ class _ServerEnd(End):
         super().connection_lost(exc)
 
 
-class _ClientEnd(End):
+class _ClientEnd(RelayEnd):
     def __init__(self, balancer: Balancer) -> None:
         super().__init__()
         self._balancer = balancer
@@ -168,6 +168,6 @@ class Balancer:
         """Close the connections to dead servers, unless no server is healthy: then a new connection would not help."""
         healthy = set(self._servers) - self._down
         if healthy and (dead := [end for end in self.open if end.address not in healthy]):
-            log.warning('API servers were abandoned', servers=sorted({join(end.address) for end in dead}))
+            log.warning('API servers were abandoned', servers=sorted({host_and_port(end.address) for end in dead}))
             for end in dead:
                 end.transport.abort()

@@ -8,7 +8,7 @@ import structlog
 
 from kclient.api import Client
 from kclient.blocking.grants import ROSTER_READERS
-from kclient.certificates import validity
+from kclient.certificates import validity_period
 from kclient.errors import AlreadyExists, ClientError
 from kcore.env.disk import read_text
 from kcore.meta.gvk import SECRETS
@@ -127,8 +127,8 @@ class ServerDuties:
 
         The choice does not depend on the time, so servers with different clocks agree on it.
         """
-        period = validity(published.encode())
-        own = validity(self._env.disk.read(self._layout.pki / 'ca.crt'))
+        period = validity_period(published.encode())
+        own = validity_period(self._env.disk.read(self._layout.pki / 'ca.crt'))
         if span(period, own) == period:
             return published
         authority = Authority(self._layout.pki, self._env)

@@ -35,11 +35,11 @@ from kubeling.cluster.machines.plan import ServerPlan, entry
 from kubeling.cluster.machines.roster import FILE as ROSTER_FILE
 from kubeling.cluster.machines.roster import Roster
 from kubeling.cluster.machines.settings import new_machine, own_addresses
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.reports.waiting import STORE_START_S
 from kubeling.cluster.settings import network
-from kubeling.cluster.settings.components import everyone
-from kubeling.cluster.settings.layout import Layout, MachineLayout, join
+from kubeling.cluster.settings.components import all_components
+from kubeling.cluster.settings.layout import Layout, MachineLayout, host_and_port
 from kubeling.cluster.settings.overrides import Overrides, machine_defaults, override
 
 REVISION_BUMP = 1_000_000_000
@@ -56,7 +56,7 @@ def new_cluster(data: Path, given: Overrides, env: Env) -> MachineLayout:
     check_storage(layout, env, new=True)
     if env.disk.exists(data / ROSTER_FILE) and env.disk.exists(layout.pki):
         remove_tree(layout.pki)  # a failed join has left the keys of another cluster
-    Plan(layout, env).prepare()
+    ClusterPlan(layout, env).prepare()
     begin_epoch(layout, env)
     layout.save(env)
     return layout
@@ -97,7 +97,7 @@ async def recover(old: MachineLayout, given: Overrides, env: Env) -> MachineLayo
         await recovery.check_others(old, env, moves=given.values.address not in ('', old.ip))
     layout = new_machine(old, override(address=old.ip) | given, env, server=True)
     shutil.copytree(old.store_data(1), layout.store_data(1), ignore=shutil.ignore_patterns('wal.before-recover'))
-    address = join(layout.address('store', 1))
+    address = host_and_port(layout.address('store', 1))
     await backup.recover(layout.store_data(1), layout.member(1), address, env, bump=REVISION_BUMP)
     begin_epoch(layout, env, roster)
     layout.save(env)
@@ -117,12 +117,12 @@ async def take_over(old: Layout, given: Overrides, env: Env) -> MachineLayout:
     if given.values.storage:
         raise has_own_store(old)
     intact.require_majority(old, env)
-    check_ports(old, (c for c in everyone(old) if c.role == 'store'))
+    check_ports(old, (c for c in all_components(old) if c.role == 'store'))
     layout = new_machine(old, override(machine=old.node_name(1)) | given, env, server=True)
     snapshot = old.data / 'run' / 'take-over.snapshot'
     env.disk.mkdir(snapshot.parent)
     env.disk.remove(snapshot)
-    async with running_store(old, Plan(old, env), env) as store:
+    async with running_store(old, ClusterPlan(old, env), env) as store:
         await backup.save(store.snapshot(), snapshot, env)
     await backup.restore(snapshot, layout.store_data(1), layout.members, env)
     env.disk.remove(snapshot)
@@ -140,7 +140,7 @@ async def take_over(old: Layout, given: Overrides, env: Env) -> MachineLayout:
 
 
 @contextlib.asynccontextmanager
-async def running_store(layout: Layout, plan: Plan, env: Env) -> AsyncIterator[StoreClient]:
+async def running_store(layout: Layout, plan: ClusterPlan, env: Env) -> AsyncIterator[StoreClient]:
     """Run a layout's store members in this process."""
     members = [c for c in plan.components() if c.role == 'store']
     async with asyncio.TaskGroup() as group:

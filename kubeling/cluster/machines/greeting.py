@@ -7,7 +7,7 @@ import contextlib
 import os
 
 from kclient.api import Client
-from kclient.blocking.jointokens import TTLS
+from kclient.blocking.jointokens import TOKEN_TTLS
 from kclient.errors import ClientError, Unauthorized
 from kcore.env import Env
 from kcore.meta.gvk import LEASES, NODES
@@ -21,8 +21,8 @@ from kubeling.cluster.machines import overview, tokens, trust
 from kubeling.cluster.machines.plan import api_client, load_machine
 from kubeling.cluster.machines.roster import KEYS_ANNOTATION, Roster
 from kubeling.cluster.reports import admission, space
-from kubeling.cluster.settings.layout import MachineLayout, join
-from kubeling.text.durations import seconds
+from kubeling.cluster.settings.layout import MachineLayout, host_and_port
+from kubeling.text.durations import parse_seconds
 
 POLL_S = 0.25
 PATIENCE_S = 20.0
@@ -129,7 +129,7 @@ class Greeting:
             return f'The API server does not answer yet; see {lay.log("api-1")}.'
         if lay.machine in found.silent:
             return f'The store member does not answer yet; see {lay.log("store-1")}.'
-        address = join(lay.address('store', 1))
+        address = host_and_port(lay.address('store', 1))
         return f'The store member has not caught up yet. If that lasts, check that all servers reach {address}.'
 
     def _warn(self, text: str) -> None:
@@ -140,9 +140,11 @@ class Greeting:
     async def _invite(self, client: Client) -> None:
         lay = self._layout
         for role, what in (('server', 'a server'), ('agent', 'a machine that only runs pods')):
-            token = await tokens.create(client, seconds(TTLS[role]), f'for {role}s', lay if role == 'server' else None)
+            token = await tokens.create(
+                client, parse_seconds(TOKEN_TTLS[role]), f'for {role}s', lay if role == 'server' else None
+            )
             command = tokens.join_command(lay.api_urls()[0], token)
-            say(f'\nTo add {what}, run this there and enter the token (valid for {TTLS[role]}):')
+            say(f'\nTo add {what}, run this there and enter the token (valid for {TOKEN_TTLS[role]}):')
             say(f'  {command} --token-file -\n  {token.text}')
         try:
             await cluster_info((lay.api_urls()[0],), self._env)

@@ -54,7 +54,7 @@ class Move(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Identity:
+class MachineIdentity:
     """What a data directory knows about the machine on which it has run."""
 
     uid: str
@@ -65,17 +65,17 @@ class Identity:
     """Why this directory counts as a copy. It lasts, or the copy would take over while the original reboots."""
 
     @staticmethod
-    def load(layout: MachineLayout, env: Env) -> Identity:
+    def load(layout: MachineLayout, env: Env) -> MachineIdentity:
         """The saved identity. A missing or damaged file, or one from before the last join, tells nothing."""
         with contextlib.suppress(FileNotFoundError, ValueError, KeyError):
             saved = read_state(env.disk, layout.data / FILE)
             if saved.get('uid') == layout.uid:
-                return Identity(layout.uid, saved['machine_id'], saved['moves'], saved['objection'])
-        return Identity(layout.uid)
+                return MachineIdentity(layout.uid, saved['machine_id'], saved['moves'], saved['objection'])
+        return MachineIdentity(layout.uid)
 
     def save(self, layout: MachineLayout, env: Env) -> None:
         try:
-            if self != Identity.load(layout, env):
+            if self != MachineIdentity.load(layout, env):
                 write_state(env.disk, layout.data / FILE, asdict(self))
         except OSError as e:
             if not is_full(e):  # a machine with a full disk must still start
@@ -95,7 +95,7 @@ class Signs:
     """The addresses that this machine has now."""
 
 
-def objection(layout: MachineLayout, known: Identity, signs: Signs, *, moved: bool) -> str:
+def objection(layout: MachineLayout, known: MachineIdentity, signs: Signs, *, moved: bool) -> str:
     """Why the directory must not run as its machine; empty if it may. Pure. moved: the owner has given --moved."""
     name = layout.machine
     if signs.runs_elsewhere:
@@ -133,21 +133,23 @@ def refusal(layout: MachineLayout, why: str) -> Retired:
     )
 
 
-def require_original(layout: MachineLayout, signs: Signs, env: Env, *, moved: bool) -> Identity:
+def require_original(layout: MachineLayout, signs: Signs, env: Env, *, moved: bool) -> MachineIdentity:
     """Return the identity with which the machine may start. Raises Retired for a copy."""
-    known = Identity.load(layout, env)
+    known = MachineIdentity.load(layout, env)
     why = objection(layout, known, signs, moved=moved)
     if why:
         replace(known, objection=why).save(layout, env)
         raise refusal(layout, why)
     last = signs.last_move or Move(0, '')
     takes_over = signs.has_new_address or last > Move(known.moves, layout.ip)
-    return Identity(layout.uid, signs.machine_id, max(known.moves, last.number) + 1 if takes_over else known.moves)
+    return MachineIdentity(
+        layout.uid, signs.machine_id, max(known.moves, last.number) + 1 if takes_over else known.moves
+    )
 
 
 def record_machine(layout: MachineLayout, env: Env) -> None:
     """Note on which machine the directory runs."""
-    replace(Identity.load(layout, env), machine_id=machine_id(env)).save(layout, env)
+    replace(MachineIdentity.load(layout, env), machine_id=machine_id(env)).save(layout, env)
 
 
 def machine_id(env: Env) -> str:
@@ -197,7 +199,7 @@ async def _is_lease_renewed(client: Client, layout: MachineLayout, node: Obj, si
     """Watch the node's Lease for two heartbeats, unless this machine has written it last or it is too old."""
     env = client.env
     is_in_place = not signs.has_new_address and signs.node_address == layout.ip
-    has_same_id = Identity.load(layout, env).machine_id in ('', signs.machine_id)
+    has_same_id = MachineIdentity.load(layout, env).machine_id in ('', signs.machine_id)
     if is_in_place and has_same_id and get_path(node, 'status.nodeInfo.bootID') == _line(BOOT_ID, env):
         return False
     before = (await client.get(LEASES, layout.machine, LEASE_NAMESPACE))['spec']
@@ -222,7 +224,7 @@ def last_move(layout: MachineLayout, node: Obj) -> Move | None:
 
 async def defend(client: Client, layout: MachineLayout, node: Obj) -> None:
     """On a running machine: publish its last move, or record that a copy has made a later one. Raises ClientError."""
-    known = Identity.load(layout, client.env)
+    known = MachineIdentity.load(layout, client.env)
     own = Move(known.moves, layout.ip)
     published = last_move(layout, node)
     if published and published > own:

@@ -9,8 +9,8 @@ from kcore.contracts.localvolumes import store_of_node
 from kcore.contracts.private import machine_address
 from kcore.env import Env
 from kcore.meta.gvk import NODES, SECRETS
-from knode.agent.discovery import Discovery
-from knode.localvolumes.store import AGENTS, Store
+from knode.agent.discovery import DiscoveredCluster
+from knode.localvolumes.store import AGENTS_FOLDER, VolumeStore
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.preparation import check_storage
 from kubeling.cluster.machines import keys, members, registry, retirement, split
@@ -27,7 +27,7 @@ from kubeling.cluster.settings.overrides import Overrides, override
 NEW_TOKEN = '`kctl token create --role server` on a server prints a new one'  # noqa: S105 — a hint
 
 
-async def join(base: Layout, given: Overrides, found: Discovery, env: Env, *, server: bool) -> MachineLayout:
+async def join(base: Layout, given: Overrides, found: DiscoveredCluster, env: Env, *, server: bool) -> MachineLayout:
     """Join this machine to a cluster. Raises ClusterError, JoinError, ClientError."""
     roster = verified(found.data, found.authority.decode())
     if roster is None:
@@ -78,7 +78,7 @@ def check_version(layout: MachineLayout, roster: Roster) -> None:
         raise ClusterError(f'{why}.')
 
 
-async def _shared_keys(client: Client, found: Discovery, roster: Roster) -> keys.SharedKeys:
+async def _shared_keys(client: Client, found: DiscoveredCluster, roster: Roster) -> keys.SharedKeys:
     token = found.token
     if not token.key:
         raise ClusterError(f'this token is for agents only; {NEW_TOKEN}.')
@@ -111,8 +111,8 @@ async def _check_name(client: Client, layout: MachineLayout, roster: Roster) -> 
 
 async def _check_volumes(client: Client, layout: MachineLayout) -> None:
     """Refuse a copy of another machine's volume store. Its id would bring that machine's pods to outdated data."""
-    store = Store(layout.volumes)
-    for name in client.env.disk.listdir(store.root / AGENTS):
+    store = VolumeStore(layout.volumes)
+    for name in client.env.disk.listdir(store.root / AGENTS_FOLDER):
         try:
             node = await client.get(NODES, name)
         except NotFound:
@@ -121,5 +121,5 @@ async def _check_volumes(client: Client, layout: MachineLayout) -> None:
             raise ClusterError(
                 f'{store.root} has the volumes of the machine {name}. If this is a clone, move that directory away. '
                 f'If it is {name} itself, run `kctl machines remove {name} --force` on a server first. '
-                f'If both machines mount that directory, delete the link {AGENTS}/{name} in it.'
+                f'If both machines mount that directory, delete the link {AGENTS_FOLDER}/{name} in it.'
             )

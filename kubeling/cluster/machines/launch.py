@@ -10,10 +10,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from kcore.env import Env
-from knode.agent.discovery import Invitation, discover
+from knode.agent.discovery import Invitation, discover_cluster
 from kubeling.cluster import release
 from kubeling.cluster.directory import claims, hints, intact, supervisors
-from kubeling.cluster.directory.lock import exclusive
+from kubeling.cluster.directory.lock import exclusive_lock
 from kubeling.cluster.directory.stopping import stop_leftovers
 from kubeling.cluster.directory.supervisors import SUPERVISOR
 from kubeling.cluster.errors import ClusterError
@@ -62,7 +62,7 @@ from kubeling.cluster.machines.settings import (
 from kubeling.cluster.machines.supervisor import LISTENER_VARIABLE, MachineSupervisor
 from kubeling.cluster.machines.upkeep import MachineUpkeep
 from kubeling.cluster.settings import backups, configfile
-from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.components import all_components
 from kubeling.cluster.settings.layout import Layout, MachineLayout
 from kubeling.cluster.settings.overrides import Overrides, machine_defaults
 from kubeling.cluster.supervisor.pod_ends import stop_pods
@@ -89,7 +89,7 @@ def run(start: Start, env: Env) -> None:
         if inherited:
             layout = load_machine(start.data, env)
         else:
-            locked.enter_context(exclusive(Layout(start.data), env, say))
+            locked.enter_context(exclusive_lock(Layout(start.data), env, say))
             require_stopped(start.data, env)
             is_new = Layout.load(start.data, env) is None and not start.urls
             if not start.urls:
@@ -115,7 +115,7 @@ def run(start: Start, env: Env) -> None:
         say(retirement.finish(layout, env))
     elif retirement.reason(layout, env):
         raise retirement.Retired(retirement.finish(layout, env))
-    elif why := identity.Identity.load(layout, env).objection:
+    elif why := identity.MachineIdentity.load(layout, env).objection:
         raise identity.refusal(layout, why)
 
 
@@ -124,7 +124,7 @@ def require_stopped(data: Path, env: Env) -> None:
     layout = Layout.load_or_default(data, env)
     for process in supervisors.of(layout, env).values():
         raise ClusterError(f'{data} is in use by process {process.pid}; `{hints.cluster(layout, "down")}` stops it.')
-    stop_leftovers(layout, (c.name for c in everyone(layout)), env)
+    stop_leftovers(layout, (c.name for c in all_components(layout)), env)
 
 
 def _look(data: Path, env: Env, heard: Heard | None) -> Found:
@@ -150,7 +150,7 @@ def _prepare(start: Start, env: Env, heard: Heard | None = None) -> MachineLayou
             return asyncio.run(_join(join, start, env))
         case TakeOver(old):
             old.settings.require_own_control_plane('`kctl server`')
-            stop_pods(old.data, (c.name for c in everyone(old) if c.role == 'node'), env)
+            stop_pods(old.data, (c.name for c in all_components(old) if c.role == 'node'), env)
             layout = asyncio.run(founding.take_over(old, start.given, env))
             say(f'✓ took over the cluster in {old.data}; its pods and volumes are now on the node {layout.machine}')
             return layout
@@ -169,7 +169,7 @@ def _prepare(start: Start, env: Env, heard: Heard | None = None) -> MachineLayou
 
 
 async def _join(join: Join, start: Start, env: Env) -> MachineLayout:
-    found = await discover(Invitation(start.urls, start.token()), env)
+    found = await discover_cluster(Invitation(start.urls, start.token()), env)
     old = join.defaults
     uid = old.uid if isinstance(old, MachineLayout) else ''
     if join.only_its_own and not trust.is_own_cluster(Roster.load(old, env), uid, found.data):

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from kstore.member.disputes import Dispute, LogEnd
 from kubeling.cluster.machines.members import Status
 from kubeling.cluster.machines.roster import Roster
-from kubeling.cluster.settings.layout import join
+from kubeling.cluster.settings.layout import host_and_port
 
 
 @dataclass(slots=True)
@@ -28,7 +28,7 @@ class StoreLogs:
     def compare(roster: Roster, stores: Mapping[str, Status]) -> StoreLogs:
         """Put together the statuses of the members that answer, by server. Releases up to 0.7.0 report no disputes."""
         logs = StoreLogs()
-        names = {join(roster.store(server)): name for name, server in roster.servers.items()}
+        names = {host_and_port(roster.store(server)): name for name, server in roster.servers.items()}
         removed = {member for status in stores.values() for member in status.get('removed', ())}
         logs.replaced = {name for name, status in stores.items() if status['member'] in removed}
         logs.replaced &= roster.servers.keys()  # a server that was just removed runs for a moment longer

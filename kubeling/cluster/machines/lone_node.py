@@ -15,7 +15,7 @@ from kcore.env import Env
 from kcore.env.disk import read_text
 from kcore.ip import IPV4, ip_address, join_address
 from knode.agent import main as agent
-from knode.agent.discovery import Discovery
+from knode.agent.discovery import DiscoveredCluster
 from knode.agent.join import Credentials
 from knode.node.config import NodeConfig
 from kubeling.cluster.errors import ClusterError
@@ -39,7 +39,7 @@ class LoneNode:
     """HOST[:PORT] of the kubelet API; empty for the address that reaches the server."""
     cluster_dns: str
 
-    def run(self, found: Discovery | None, env: Env) -> int:
+    def run(self, found: DiscoveredCluster | None, env: Env) -> int:
         """Run the agent, and return its exit code. found: None if the node has its credentials.
 
         Raises ClusterError, CommandError.

@@ -8,15 +8,15 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from kcore.env import Env
-from knode.agent.discovery import unreachable
+from knode.agent.discovery import explain_unreachable
 from kstore.client import StoreClient
 from kstore.errors import StoreError
 from kubeling.cluster.directory import intact
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.repair import ASK_TIMEOUT_S, POLL_S, agreed
 from kubeling.cluster.machines.roster import Roster
-from kubeling.cluster.plan import Plan
-from kubeling.cluster.settings.layout import Layout, MachineLayout, join
+from kubeling.cluster.plan import ClusterPlan
+from kubeling.cluster.settings.layout import Layout, MachineLayout, host_and_port
 
 VOTERS_MAX = 5
 """The most voting members of the store. The members of further servers stay learners."""
@@ -34,7 +34,7 @@ def store_client(
     layout: Layout, addresses: Iterable[tuple[str, int]], env: Env, deadline_s: float = ASK_TIMEOUT_S
 ) -> StoreClient:
     """A client of this epoch's store. It refuses a server that was recovered alone, despite equal keys and address."""
-    tls = Plan(layout, env).store_identity().client
+    tls = ClusterPlan(layout, env).store_identity().client
     roster = Roster.of(layout, env)
     cluster = roster.cluster if roster else ''
     return StoreClient(list(addresses), env, tls=tls, deadline_s=deadline_s, cluster=cluster)
@@ -54,7 +54,7 @@ async def closed(address: tuple[str, int], env: Env) -> str:
         async with asyncio.timeout(CONNECT_S):
             transport, _ = await env.net.connect(asyncio.Protocol, *address)
     except OSError as e:
-        return unreachable(join(address), e)
+        return explain_unreachable(host_and_port(address), e)
     transport.close()
     return ''
 
@@ -62,7 +62,7 @@ async def closed(address: tuple[str, int], env: Env) -> str:
 async def enrol(layout: MachineLayout, env: Env) -> MachineLayout:
     """Add this server as a new, empty learner, in place of any member at its address. Raises ClusterError."""
     roster = Roster.load(layout, env)
-    own = join(layout.address('store', 1))
+    own = host_and_port(layout.address('store', 1))
     others = [roster.store(server) for name, server in roster.servers.items() if name != layout.machine]
     if not others:
         raise ClusterError(f'no other server has a copy of {layout.store_data(1)}; put it back, or {intact.RESTORE}.')

@@ -1,4 +1,4 @@
-"""The form of `kubeling.cluster.lifecycle.operations.Operations` for one machine of a cluster of several."""
+"""The form of `kubeling.cluster.lifecycle.operations.ClusterOperations` for one machine of a cluster of several."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from dataclasses import dataclass
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
 from kubeling.cluster.directory import supervisors
-from kubeling.cluster.directory.lock import exclusive
+from kubeling.cluster.directory.lock import exclusive_lock
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.repair import CATCH_UP_TIMEOUT_S, restart
 from kubeling.cluster.machines import members, narrator, overview, report, rotation, upgrade
 from kubeling.cluster.machines.plan import api_client, plan_of, require_server
 from kubeling.cluster.machines.roster import change
 from kubeling.cluster.reports import status
-from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.components import all_components
 from kubeling.cluster.settings.layout import MachineLayout
 from kubeling.text.columns import aligned
 
@@ -54,7 +54,7 @@ class MachineOperations:
 
 
 async def _show(layout: MachineLayout, env: Env) -> None:
-    print(aligned([status.COLUMNS, *(status.row(layout, component, env) for component in everyone(layout))]))
+    print(aligned([status.COLUMNS, *(status.row(layout, component, env) for component in all_components(layout))]))
     if supervisors.of(layout, env):
         await status.show_health(narrator.parts(layout, env), layout, env)
     status.show_damage(layout, env)
@@ -77,7 +77,7 @@ async def _kill(layout: MachineLayout, who: str, signal: str, env: Env) -> str:
     require_server(layout)
     number = status.signal_named(signal)
     found = await overview.servers(layout, env)
-    names = [c.name for c in everyone(layout)]
+    names = [c.name for c in all_components(layout)]
     if component not in names:
         raise ClusterError(f'there is no component {component}; a server has {", ".join(names)}.')
     if machine not in {*found.apis, *found.stores}:
@@ -109,7 +109,7 @@ async def _replace_member(layout: MachineLayout, who: str, env: Env) -> str:
         raise ClusterError('run `kctl cluster replace store-1` on the server whose store member is damaged.')
     if not supervisors.of(layout, env):
         raise ClusterError('this server does not run; start it first with `kctl server`.')
-    with exclusive(layout, env):
+    with exclusive_lock(layout, env):
         new = await members.enrol(layout, env)
     for component in ('store-1', 'coordinator-1'):
         restart(layout, component, env)

@@ -16,7 +16,7 @@ from kcore.env import Env
 from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, get_path, is_pod_finished, name_of
 from kstore.client import StoreClient
-from kstore.datadir import damage
+from kstore.datadir import damage_note
 from kstore.errors import StoreError
 from kubeling.cluster.directory import intact
 from kubeling.cluster.machines import split, ways_back
@@ -27,7 +27,7 @@ from kubeling.cluster.machines.plan import api_client
 from kubeling.cluster.machines.probe import Contact, is_stranger, probe
 from kubeling.cluster.machines.roster import Roster, newest, survey
 from kubeling.cluster.machines.versions import Release
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.reports.status import LEASE_OF, lease_holder
 from kubeling.cluster.settings.layout import MachineLayout
 
@@ -261,7 +261,7 @@ async def _ask_member(found: Overview, name: str, layout: MachineLayout, env: En
         async with store_client(layout, [address], env, CONNECT_S) as store:
             found.stores[name] = await store.status()
         return
-    damaged = damage(layout.store_data(1), env.disk) if name == layout.machine else ''
+    damaged = damage_note(layout.store_data(1), env.disk) if name == layout.machine else ''
     if damaged:
         found.is_damaged = True
         found.silent[name] = Contact(damaged.removesuffix(intact.remedy(layout, 1)).rstrip('. '))
@@ -276,7 +276,7 @@ async def _ask_member(found: Overview, name: str, layout: MachineLayout, env: En
 
 async def _difference(address: tuple[str, int], roster: Roster, layout: MachineLayout, env: Env) -> str:
     """Why the member that runs at an address is not one of this roster's store; empty if nothing says so."""
-    tls = Plan(layout, env).store_identity().client
+    tls = ClusterPlan(layout, env).store_identity().client
     if await is_stranger(address, tls(), env):
         return ways_back.UNKNOWN_AUTHORITY
     with contextlib.suppress(StoreError):  # it is reported as silent

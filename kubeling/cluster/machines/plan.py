@@ -19,9 +19,9 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import keys, registry
 from kubeling.cluster.machines.roster import Roster, Server
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import Leaf
-from kubeling.cluster.plan import Plan
-from kubeling.cluster.settings.layout import HEALTHZ_PORT, LOCALHOST, Layout, MachineLayout, join
+from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.plan import ClusterPlan
+from kubeling.cluster.settings.layout import HEALTHZ_PORT, LOCALHOST, Layout, MachineLayout, host_and_port
 from kubeling.cluster.settings.sandbox import has_sandbox
 
 
@@ -61,20 +61,20 @@ def require_server(layout: Layout) -> None:
         raise ClusterError(f'{layout.node_name(1)} is an agent; run this command on a server.')
 
 
-def plan_of(layout: Layout, env: Env) -> Plan:
+def plan_of(layout: Layout, env: Env) -> ClusterPlan:
     if not layout.has_peers:
-        return Plan(layout, env)
+        return ClusterPlan(layout, env)
     return (ServerPlan if layout.is_server else AgentPlan)(layout, env)
 
 
-class _MachinePlan(Plan):
+class _MachinePlan(ClusterPlan):
     _layout: MachineLayout
 
     def _node_flags(self, n: int) -> dict[str, str]:
         lay = self._layout
         flags = super()._node_flags(n) | {
-            'healthz-listen': join((LOCALHOST, lay.agent_port(HEALTHZ_PORT))),
-            'api-balancer': join(lay.address('coordinator', 1)),
+            'healthz-listen': host_and_port((LOCALHOST, lay.agent_port(HEALTHZ_PORT))),
+            'api-balancer': host_and_port(lay.address('coordinator', 1)),
             'take-over': '',
             'labels': f'{lay.settings.labels},{UID_LABEL}={lay.uid}',
         }
@@ -144,7 +144,7 @@ class ServerPlan(_MachinePlan):
     def _manager_flags(self, n: int) -> dict[str, str]:
         return super()._manager_flags(n) | {'identity': self._layout.machine}
 
-    def _api(self, n: int) -> Leaf:
+    def _api(self, n: int) -> LeafCertificate:
         lay = self._layout
         leaf = super()._api(n)
         endpoints = dict.fromkeys((lay.ip, in_family(lay.settings.families[0], lay.ip)))

@@ -18,7 +18,7 @@ from cryptography import x509
 
 from kcore.env import Env
 from kubeling.cluster.machines.members import CONNECT_S
-from kubeling.cluster.settings.layout import join
+from kubeling.cluster.settings.layout import host_and_port
 
 REQUEST = b'HEAD /healthz HTTP/1.1\r\nHost: kubeling\r\nConnection: close\r\n\r\n'
 FAILURES: dict[int | None, str] = {
@@ -59,7 +59,7 @@ async def probe(address: tuple[str, int], env: Env) -> Contact:
         async with asyncio.timeout(CONNECT_S):
             transport, _ = await env.net.connect(lambda: asyncio.StreamReaderProtocol(reader), *address, tls=tls)
     except OSError as e:
-        return Contact(FAILURES.get(e.errno, '{} does not answer').format(join(address)))
+        return Contact(FAILURES.get(e.errno, '{} does not answer').format(host_and_port(address)))
     try:
         secured = transport.get_extra_info('ssl_object')
         offset = None

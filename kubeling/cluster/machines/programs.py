@@ -10,8 +10,8 @@ import contextlib
 from pathlib import Path
 
 from kcore.env import Env
-from kubeling.cluster.directory.lock import exclusive
-from kubeling.cluster.directory.processes import running
+from kubeling.cluster.directory.lock import exclusive_lock
+from kubeling.cluster.directory.processes import running_process
 from kubeling.cluster.machines.plan import load_machine
 from kubeling.cluster.machines.roster import Roster
 from kubeling.cluster.settings.layout import MachineLayout
@@ -43,7 +43,7 @@ def follow(layout: MachineLayout, roster: Roster, env: Env) -> None:
     """Apply the roster's value in a running machine. Pods keep running."""
     if is_pending(layout, env) or load_machine(layout.data, env).settings.machine_programs == roster.machine_programs:
         return
-    with contextlib.suppress(BlockingIOError), exclusive(layout, env, wait=False):  # else at the next call
+    with contextlib.suppress(BlockingIOError), exclusive_lock(layout, env, wait=False):  # else at the next call
         load_machine(layout.data, env).changed(override(machine_programs=roster.machine_programs)).save(env)
         for name in ('api-1', 'node-1'):
             restart(layout, name, env)
@@ -51,6 +51,6 @@ def follow(layout: MachineLayout, roster: Roster, env: Env) -> None:
 
 def restart(layout: MachineLayout, component: str, env: Env) -> None:
     """End a component, so that the supervisor starts it with new flags."""
-    process = running(layout, component, env)
+    process = running_process(layout, component, env)
     if process:
         process.terminate()

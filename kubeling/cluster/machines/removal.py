@@ -38,7 +38,7 @@ from kubeling.cluster.machines import members, overview
 from kubeling.cluster.machines.greeting import say
 from kubeling.cluster.machines.report import agent_of
 from kubeling.cluster.machines.roster import REMOVED_MAX, Roster, change
-from kubeling.cluster.settings.layout import MachineLayout, join
+from kubeling.cluster.settings.layout import MachineLayout, host_and_port
 
 POLL_S = 0.5
 STOP_S = 15.0
@@ -73,7 +73,7 @@ async def remove(layout: MachineLayout, name: str, env: Env, *, force: bool, tim
         if server and server.member:
             others = (roster.store(roster.servers[other]) for other in found.stores if other != name)
             async with members.store_client(layout, others, env) as store:
-                await members.leave(store, join(roster.store(server)))
+                await members.leave(store, host_and_port(roster.store(server)))
             say(f'✓ {name} has left the store')
         await change(client, layout, lambda latest: _strike(latest, name, uid))
         stopped = alive and await _stopped(agent, env)

@@ -30,7 +30,7 @@ from kubeling.cluster.machines.members import closed
 from kubeling.cluster.machines.probe import Contact, probe
 from kubeling.cluster.machines.upgrade import unit_warnings
 from kubeling.cluster.machines.versions import Release
-from kubeling.cluster.settings.layout import MachineLayout, join
+from kubeling.cluster.settings.layout import MachineLayout, host_and_port
 from kubeling.text.columns import aligned
 
 COLUMNS = ('MACHINE', 'ADDRESS', 'STORE', 'API', 'MANAGER', 'NODE', 'PODS', 'NETWORK', 'VERSION', 'AGE')
@@ -141,7 +141,7 @@ async def _closed_agents(found: overview.Overview, env: Env) -> list[str]:
     ]
     reasons = await asyncio.gather(*(closed(address, env) for address in ports))
     shut = (address for address, why in zip(ports, reasons, strict=True) if why)
-    return [f'The node agent at {join(address)} cannot be reached from here.' for address in shut]
+    return [f'The node agent at {host_and_port(address)} cannot be reached from here.' for address in shut]
 
 
 def agent_of(node: Obj) -> tuple[str, int]:

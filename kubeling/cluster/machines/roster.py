@@ -17,16 +17,16 @@ from datetime import datetime
 from pydantic import BaseModel
 
 from kclient.api import Client
-from kclient.blocking.jointokens import ROSTER_ENTRY, description
-from kclient.certificates import validity
+from kclient.blocking.jointokens import ROSTER_ENTRY, public_kubeconfig
+from kclient.certificates import validity_period
 from kclient.errors import ConfigError, NotFound
 from kclient.kubeconfig import ClientConfig, load
 from kclient.retry import retry_on_conflict
-from kcore.contracts.jointoken import SIGNATURE, detached_signature
+from kcore.contracts.jointoken import SIGNATURE_PREFIX, detached_signature
 from kcore.env import Env
 from kcore.ip import join_address
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
-from kcore.statefile import seal, unseal
+from kcore.statefile import add_checksum, verify_checksum
 from knode.agent.discovery import JoinError, NotAdmitted, cluster_info, read_cluster_info
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority, signed_by
@@ -120,13 +120,13 @@ class Roster(BaseModel, extra='allow'):
         return [self.url(server) for name, server in self.servers.items() if name != without]
 
     def save(self, layout: Layout, env: Env) -> None:
-        env.disk.replace(layout.data / FILE, seal(self.model_dump_json(indent=2).encode()))
+        env.disk.replace(layout.data / FILE, add_checksum(self.model_dump_json(indent=2).encode()))
 
     @staticmethod
     def load(layout: Layout, env: Env) -> Roster:
         """The roster that this machine has saved. Raises ClusterError."""
         try:
-            return Roster.model_validate(unseal(env.disk.read(layout.data / FILE)))
+            return Roster.model_validate(verify_checksum(env.disk.read(layout.data / FILE)))
         except (FileNotFoundError, ValueError) as e:
             raise ClusterError(
                 f'{layout.data / FILE} is missing or damaged; copy it from another machine of the cluster. '
@@ -174,7 +174,7 @@ async def change(client: Client, layout: Layout, edit: Callable[[Roster], object
         if roster != published:
             roster.serial += 1
             text = roster.model_dump_json()
-            content = description(roster.urls(), roster.authority.encode())
+            content = public_kubeconfig(roster.urls(), roster.authority.encode())
             signature = base64.b64encode(Authority(layout.pki, env).sign(text.encode())).decode()
             data |= {ROSTER_ENTRY: f'{signature}\n{text}', 'kubeconfig': content}
             await client.update(CONFIGMAPS, info | {'data': data | await _token_signatures(client, data)})
@@ -189,11 +189,11 @@ async def _token_signatures(client: Client, data: Mapping[str, str]) -> dict[str
     Waiting for the bootstrap signer would make a joining machine reject it.
     """
     found = {}
-    for token_id in (key.removeprefix(SIGNATURE) for key in data if key.startswith(SIGNATURE)):
+    for token_id in (key.removeprefix(SIGNATURE_PREFIX) for key in data if key.startswith(SIGNATURE_PREFIX)):
         with contextlib.suppress(NotFound):
             token = await client.get(SECRETS, f'bootstrap-token-{token_id}', 'kube-system')
             secret = base64.b64decode(token['data']['token-secret']).decode()
-            found[SIGNATURE + token_id] = detached_signature(data['kubeconfig'], token_id, secret)
+            found[SIGNATURE_PREFIX + token_id] = detached_signature(data['kubeconfig'], token_id, secret)
     return found
 
 
@@ -268,7 +268,7 @@ async def usable_authority(known: Roster, env: Env) -> str:
     Release 0.4.0 published such a one when a clock was years ahead. Its repaired form is then taken from a newer
     roster. No server can be verified for that request, but the roster's signature can.
     """
-    begins, _ = validity(known.authority.encode())
+    begins, _ = validity_period(known.authority.encode())
     if begins > env.clock.wall():
         for url in known.urls():
             with contextlib.suppress(JoinError, TimeoutError):  # the next server may answer

@@ -21,7 +21,7 @@ from kubeling.cluster.machines.greeting import say
 from kubeling.cluster.machines.keys import NAMESPACE, TRANSFER_KEY, SharedKeys, secret_name
 from kubeling.cluster.machines.plan import api_client
 from kubeling.cluster.machines.roster import KEYS_ANNOTATION, Roster, change
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.settings.layout import Layout, MachineLayout
 from kubeling.cluster.settings.model import ClusterSettings
 
@@ -40,7 +40,7 @@ def steps(
         scratch = Layout(Path(folder), ClusterSettings(stores=0, nodes=0))
         old.install(scratch.pki, env)
         if authorities or not forget_old:
-            Plan(scratch, env).rotate(authorities=authorities)
+            ClusterPlan(scratch, env).rotate(authorities=authorities)
             new = SharedKeys.read(scratch.pki, env)
             # A rotation prepends to the files that are lists. An entry is trusted anywhere, but used only at the top.
             lists = {
@@ -51,7 +51,7 @@ def steps(
             yield SharedKeys(old.files | lists), 'every machine trusts the new keys'
             yield new, 'every machine uses the new keys and has new certificates'
         if forget_old:
-            Plan(scratch, env).forget_old()
+            ClusterPlan(scratch, env).forget_old()
             yield SharedKeys.read(scratch.pki, env), 'no machine trusts earlier CA certificates and token keys'
 
 

@@ -16,7 +16,7 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.preparation import check_ports, check_registry_port, has_own_store, holder_of
 from kubeling.cluster.machines.members import new_id
 from kubeling.cluster.settings import backups, network
-from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.components import all_components
 from kubeling.cluster.settings.layout import Layout, MachineLayout
 from kubeling.cluster.settings.overrides import Overrides, override, with_implied
 
@@ -119,7 +119,7 @@ def check_addresses(layout: MachineLayout) -> None:
     network.check(layout)
     check_registry_port(layout)
     network.require_namespaces(layout)
-    check_ports(layout, everyone(layout))
+    check_ports(layout, all_components(layout))
     network.require_published_ports(layout, holder_of)
 
 

@@ -15,7 +15,7 @@ from pathlib import Path
 import orjson
 import psutil
 
-from kubeling.cluster.directory.processes import running
+from kubeling.cluster.directory.processes import running_process
 from kubeling.cluster.directory.stopping import STOP_GRACE_S
 from kubeling.cluster.machines import clocks
 from kubeling.cluster.settings.layout import Layout
@@ -65,7 +65,7 @@ class MachineSupervisor(Supervisor):
             return
         for component in self.components:
             child = self._enlist(component)
-            process = running(self.layout, component.name, self.env)
+            process = running_process(self.layout, component.name, self.env)
             if process:
                 child.pid = process.pid
                 self._outdated.append(child)

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 
 from kclient.api import Client
-from kclient.blocking.grants import grant
+from kclient.blocking.grants import role_with_binding
 from kclient.blocking.jointokens import new_token
 from kclient.kubeconfig import ClientConfig
-from kcore.contracts.jointoken import SIGNATURE, JoinToken
+from kcore.contracts.jointoken import SIGNATURE_PREFIX, JoinToken
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.meta.objects import name_of, owner_ref
@@ -32,10 +32,10 @@ async def create(client: Client, lasts_s: float, description: str, server: Machi
     if server is not None:
         copy = keys.SharedKeys.read(server.pki, client.env, server.settings.storage).to_secret(token.id, token.key)
         name = name_of(copy)
-        access = grant(name, f'User/system:bootstrap:{token.id}', 'secrets', f'{keys.NAMESPACE}/{name}')
+        access = role_with_binding(name, f'User/system:bootstrap:{token.id}', 'secrets', f'{keys.NAMESPACE}/{name}')
         for resource, obj in ((SECRETS, copy), *access):
             await client.create(resource, obj | {'metadata': obj['metadata'] | owner})
-    signature = SIGNATURE + token.id
+    signature = SIGNATURE_PREFIX + token.id
     try:
         async with asyncio.timeout(START_TIMEOUT_S):
             await seen(

@@ -15,8 +15,8 @@ from kcore.features.gates import DEFAULT
 from kcore.meta.gvk import NODES
 from kubeling.cluster import release
 from kubeling.cluster.directory import supervisors
-from kubeling.cluster.directory.lock import exclusive
-from kubeling.cluster.directory.processes import survivors
+from kubeling.cluster.directory.lock import exclusive_lock
+from kubeling.cluster.directory.processes import wait_for_exit
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import kubernetes_upgrade
 from kubeling.cluster.machines import overview, service
@@ -106,7 +106,7 @@ def hindrance(found: overview.Overview, machine: Release) -> str:
 
 def upgrade(layout: MachineLayout, env: Env, *, force: bool) -> None:
     """Move this machine to the running release. Raises ClusterError."""
-    with exclusive(layout, env, say):
+    with exclusive_lock(layout, env, say):
         supervisor = supervisors.of(layout, env).get(supervisors.SUPERVISOR)
         if supervisor is None:
             raise ClusterError('this machine does not run; start it with the new release.')
@@ -128,7 +128,7 @@ def upgrade(layout: MachineLayout, env: Env, *, force: bool) -> None:
                 say(f'· restarting {now}')
                 step = now
                 deadline = env.clock.monotonic() + STEP_S
-            if not survivors([supervisor], POLL_S) or env.clock.monotonic() > deadline:
+            if not wait_for_exit([supervisor], POLL_S) or env.clock.monotonic() > deadline:
                 raise ClusterError(
                     f'{step} did not come back; see {layout.data / "logs"}. '
                     'The previous release may not read the data any more; see `kctl help upgrade#the-way-back`.'

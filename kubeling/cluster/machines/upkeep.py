@@ -62,5 +62,5 @@ class MachineUpkeep(Upkeep):
         if lockout and lockout != self._lockout:
             say(f'! {lockout}')
         self._lockout = lockout
-        objection = identity.Identity.load(self._layout, self._env).objection
+        objection = identity.MachineIdentity.load(self._layout, self._env).objection
         return self._loss() or retirement.reason(self._layout, self._env) or objection or self._backups.tick()

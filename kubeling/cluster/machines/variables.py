@@ -11,7 +11,7 @@ import ssl
 
 from kcore.settings import Config
 from kingress.config import IngressConfig
-from kubeling.cluster.settings.components import ENTRIES
+from kubeling.cluster.settings.components import ENTRY_POINTS
 
 NAMES = frozenset(
     {'DOCKER_CONFIG', 'REGISTRY_AUTH_FILE', 'LANG', 'LC_ALL', 'TZ', 'TMPDIR', 'REQUESTS_CA_BUNDLE', 'CURL_CA_BUNDLE'}
@@ -24,7 +24,7 @@ def kept() -> dict[str, str]:
 
     Settings and proxies count in any case. See `kcore.settings` and urllib's `getproxies`.
     """
-    configs: list[type[Config]] = [IngressConfig, *(entry.load()[1] for entry in ENTRIES.values())]
+    configs: list[type[Config]] = [IngressConfig, *(entry.load()[1] for entry in ENTRY_POINTS.values())]
     prefixes = ('PIP_', *(config.env_prefix for config in configs))
     openssl = ssl.get_default_verify_paths()
     names = NAMES | {openssl.openssl_cafile_env, openssl.openssl_capath_env}

@@ -19,12 +19,12 @@ from kcore.env import Env
 
 RENEW_BEFORE_DAYS = 30
 """A leaf is renewed this many days before it expires, and an authority when a new leaf might outlast it."""
-ALIAS = 'kubeling'
+CONTEXT_ALIAS = 'kubeling'
 """The short name of the default context in every kubeconfig. The second API server's context is `kubeling-2`."""
 
 
 @dataclass(frozen=True, slots=True)
-class Leaf:
+class LeafCertificate:
     """A certificate to issue: its file name, user and groups, and the names and addresses that it serves under."""
 
     name: str
@@ -40,7 +40,7 @@ def kubeconfig(
     key_pem: bytes,
     user: str,
     *,
-    name: str = ALIAS,
+    name: str = CONTEXT_ALIAS,
     first_alone: str = '',
     common: str = '',
     namespaces: Mapping[str, str] | None = None,
@@ -62,7 +62,7 @@ def kubeconfig(
     numbered.update(enumerate(servers[1:], start=2))
     urls = [servers[0], *numbered.values()]
     names = [name, *(f'{name}.{n}' for n in numbered)]
-    aliases = [ALIAS, *(f'{ALIAS}-{n}' for n in numbered)]
+    aliases = [CONTEXT_ALIAS, *(f'{CONTEXT_ALIAS}-{n}' for n in numbered)]
     contexts = dict(zip(names, names, strict=True)) | dict(zip(aliases, names, strict=True))
     user = f'{user}@{name}'
     shared = {'certificate-authority-data': encode(authority_pem), 'extensions': extensions(servers, common)}

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 import orjson
 
-from kcore.contracts.capabilities import ANNOTATION
+from kcore.contracts.capabilities import CAPABILITIES_ANNOTATION
 from kcore.meta.objects import Obj
 from kubeling.cluster.settings.layout import CONTAINER_VARIABLE
 from kubeling.text.columns import aligned
@@ -21,7 +21,7 @@ def tables(nodes: Iterable[Obj]) -> list[str]:
     """One capability table for all nodes that report the same. If there are several, each names its nodes."""
     said: dict[str, list[str]] = {}
     for node in nodes:
-        text = (node['metadata'].get('annotations') or {}).get(ANNOTATION)
+        text = (node['metadata'].get('annotations') or {}).get(CAPABILITIES_ANNOTATION)
         if text:
             said.setdefault(text, []).append(node['metadata']['name'])
     return [_table(text, names if len(said) > 1 else ()) for text, names in said.items()]

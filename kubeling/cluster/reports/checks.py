@@ -17,11 +17,11 @@ from kcore.network import http
 from kcore.network.tls import BadCertificate, Identity, trouble
 from kstore.client import StoreClient
 from kstore.errors import StoreError
-from kubeling.cluster.directory.processes import running
-from kubeling.cluster.plan import ADMIN, Plan
+from kubeling.cluster.directory.processes import running_process
+from kubeling.cluster.plan import ADMIN, ClusterPlan
 from kubeling.cluster.reports.health import Finding, Health, Member, Part, State
-from kubeling.cluster.settings.components import everyone, title_of
-from kubeling.cluster.settings.layout import Layout, Role, join
+from kubeling.cluster.settings.components import all_components, title_of
+from kubeling.cluster.settings.layout import Layout, Role, host_and_port
 from kubeling.cluster.settings.systems import IS_LINUX
 
 QUICK_S = 1.0
@@ -35,7 +35,7 @@ ANSWER_BYTES_MAX = 16 * 1024
 def local_parts(layout: Layout) -> list[Part]:
     """The parts that run in this data directory."""
     parts = []
-    for component in everyone(layout):
+    for component in all_components(layout):
         address = layout.address(component.role, component.number) if _can_be_asked(layout, component.role) else None
         parts.append(Part(title_of(component, layout), component.role, address, component.name))
     return parts
@@ -118,7 +118,7 @@ class Check(ABC):
     async def _is_gone(self) -> bool:
         """Whether the part does not run. The kernel accepts connections for a process that is only frozen."""
         if self._part.address is None:
-            return running(self._layout, self._part.component, self._env) is None
+            return running_process(self._layout, self._part.component, self._env) is None
         try:
             transport, _ = await self._env.net.connect(asyncio.Protocol, *self._part.address)
         except OSError as e:
@@ -129,7 +129,7 @@ class Check(ABC):
 
 class _ProcessCheck(Check):
     async def _ask(self) -> Finding:
-        process = running(self._layout, self._part.component, self._env)
+        process = running_process(self._layout, self._part.component, self._env)
         with contextlib.suppress(psutil.NoSuchProcess):
             if process:
                 return Finding(State.SILENT if process.status() == psutil.STATUS_STOPPED else State.WELL)
@@ -147,7 +147,7 @@ class _MemberCheck(Check):
     async def _ask(self) -> Finding:
         if self._client is None:
             assert self._part.address
-            tls = Plan(self._layout, self._env).store_identity().client
+            tls = ClusterPlan(self._layout, self._env).store_identity().client
             self._client = StoreClient([self._part.address], self._env, tls=tls, deadline_s=PATIENCE_S)
             await self._client.start()
         try:
@@ -169,7 +169,7 @@ class _HttpCheck(Check):
         super().__init__(part, layout, env)
         assert part.address
         scheme = 'http' if part.role == 'manager' else 'https'
-        self._url = f'{scheme}://{join(part.address)}'
+        self._url = f'{scheme}://{host_and_port(part.address)}'
         self._tls = Identity(env, None, (layout.pki / 'ca.crt',)).client
         self._is_anonymous = True
         self._pool = http.Pool(env, connections=1)

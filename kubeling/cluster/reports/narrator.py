@@ -15,7 +15,7 @@ from kcore.contracts.simulation import REAL_NODES
 from kcore.env import Env
 from kcore.meta.gvk import LEASES, NODES, PODS
 from kcore.tasks import start_restarting, stop
-from kubeling.cluster.pki.credentials import ALIAS
+from kubeling.cluster.pki.credentials import CONTEXT_ALIAS
 from kubeling.cluster.reports.checks import check_of
 from kubeling.cluster.reports.health import Part
 from kubeling.cluster.reports.narration import ClusterStory, HealthStory, Say
@@ -44,7 +44,7 @@ async def narrate(layout: Layout, parts: Parts, env: Env, say: Say) -> None:
 
 async def _follow_objects(layout: Layout, story: ClusterStory, env: Env) -> None:
     # At the common port, a frozen API server would keep these watches for much longer.
-    config = load(layout.kubeconfig, env, f'{ALIAS}-1' if layout.in_terminals else None)
+    config = load(layout.kubeconfig, env, f'{CONTEXT_ALIAS}-1' if layout.in_terminals else None)
     async with Client(config, env, user_agent='kctl') as client, asyncio.TaskGroup() as group:
         election = f'metadata.name={LEASE_OF["manager-leader"]}'
         followed = [

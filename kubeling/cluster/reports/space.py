@@ -12,7 +12,7 @@ from kstore.client import StoreClient
 from kstore.errors import StoreError
 from kstore.member.space import CLEAR_SHARE
 from kubeling.cluster.directory import hints
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.settings.layout import Layout, MachineLayout
 
 ASK_TIMEOUT_S = 3.0
@@ -35,7 +35,7 @@ async def shortages(layout: Layout, env: Env) -> list[str]:
 
 
 async def _status(layout: Layout, env: Env, number: int) -> Mapping[str, Any]:
-    tls = Plan(layout, env).store_identity().client
+    tls = ClusterPlan(layout, env).store_identity().client
     try:
         async with StoreClient([layout.address('store', number)], env, tls=tls, deadline_s=ASK_TIMEOUT_S) as client:
             return await client.status()

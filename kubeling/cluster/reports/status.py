@@ -19,23 +19,23 @@ from kcore.env import Env, aiohttp_internals
 from kcore.meta.gvk import LEASES, NODES
 from kcore.meta.times import human_duration
 from kstore.client import StoreClient
-from kstore.datadir import damage
+from kstore.datadir import damage_note
 from kstore.errors import StoreError
 from kubeling.cluster import release
 from kubeling.cluster.directory import hints, supervisors
 from kubeling.cluster.directory.backup_journal import Journal
 from kubeling.cluster.directory.faults import FaultFiles
-from kubeling.cluster.directory.processes import running
+from kubeling.cluster.directory.processes import running_process
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.reports import admission, space
 from kubeling.cluster.reports.capabilities import tables
 from kubeling.cluster.reports.checks import check_all, local_parts
 from kubeling.cluster.reports.health import Part
 from kubeling.cluster.reports.narration import holder_of
-from kubeling.cluster.settings.components import SHARED_PROCESS, Component, everyone, name_of, title_of
-from kubeling.cluster.settings.layout import Layout, join
+from kubeling.cluster.settings.components import SHARED_PROCESS, Component, all_components, name_of, title_of
+from kubeling.cluster.settings.layout import Layout, host_and_port
 from kubeling.gaps import GapReport
 from kubeling.text.columns import aligned
 
@@ -47,7 +47,7 @@ LEASE_OF = {'manager-leader': 'kube-controller-manager', 'scheduler-leader': 'ku
 
 async def store_leader(layout: Layout, env: Env) -> str | None:
     """The name of the store's leader, such as `store-2`; None when no member knows of one."""
-    tls = Plan(layout, env).store_identity().client
+    tls = ClusterPlan(layout, env).store_identity().client
     for n in range(1, layout.settings.stores + 1):
         try:
             async with (
@@ -100,7 +100,9 @@ async def show(layout: Layout, env: Env) -> None:
     for n in range(1, layout.simulators + 1):
         numbers = nodes_of(n, layout.settings.simulated_nodes)
         roles[name_of('simulator', n)] = [f'{node_name(numbers[0])} to {node_name(numbers[-1])}']
-    rows = [(*row(layout, component, env), ', '.join(roles.get(component.name, []))) for component in everyone(layout)]
+    rows = [
+        (*row(layout, component, env), ', '.join(roles.get(component.name, []))) for component in all_components(layout)
+    ]
     print(aligned([(*COLUMNS, 'ROLE'), *rows]))
     if layout.settings.single_process:
         print('The components share one process, and RSS is that of them all.')
@@ -118,7 +120,7 @@ async def show(layout: Layout, env: Env) -> None:
     show_gaps(layout, env, since=min(starts, default=0.0))
     for name, process in supervisors.of(layout, env).items():
         print(f'\n{name} is process {process.pid}; logs are in {layout.data / "logs"}')
-    _, end = Plan(layout, env).certified()
+    _, end = ClusterPlan(layout, env).certified()
     print(f'certificates are good until {end:%Y-%m-%d}; a running cluster renews them {RENEW_BEFORE_DAYS} days before')
     backups = Journal.load(layout, env).summary(env.clock.wall())
     if backups:
@@ -153,12 +155,12 @@ def show_release(layout: Layout, env: Env) -> None:
     if layout.settings.is_upstream:
         print(f"Its control plane is upstream's, from {layout.settings.control_plane_dir}.")
     if not aiohttp_internals.ALLOWED:
-        print(aiohttp_internals.notice())
+        print(aiohttp_internals.fallback_notice())
 
 
 def show_damage(layout: Layout, env: Env) -> None:
     for n in range(1, layout.settings.stores + 1):
-        text = damage(layout.store_data(n), env.disk)
+        text = damage_note(layout.store_data(n), env.disk)
         if text:
             print(f'! {name_of("store", n)}: {text}')
 
@@ -171,8 +173,8 @@ async def show_etcd(layout: Layout, env: Env) -> None:
 
 
 def row(layout: Layout, component: Component, env: Env) -> tuple[str, str, str, str, str, str]:
-    address = join(layout.address(component.role, component.number)) if layout.listens(component.role) else ''
-    process = running(layout, component.name, env)
+    address = host_and_port(layout.address(component.role, component.number)) if layout.listens(component.role) else ''
+    process = running_process(layout, component.name, env)
     if process is None:
         return title_of(component, layout), 'down', '', '', '', address
     with process.oneshot():
@@ -213,8 +215,8 @@ async def component_named(layout: Layout, who: str, env: Env) -> tuple[str, psut
         target = await lease_holder(layout, LEASE_OF[who], env)
     if target is None:
         raise ClusterError(f'no component is {who} at the moment.')
-    by_title = {title_of(c, layout): c.name for c in everyone(layout)}
-    process = running(layout, by_title.get(target, target), env)
+    by_title = {title_of(c, layout): c.name for c in all_components(layout)}
+    process = running_process(layout, by_title.get(target, target), env)
     if process is None:
         names = ', '.join(by_title)
         raise ClusterError(f'{target} does not run; there are {names}, store-leader, {", ".join(LEASE_OF)}.')
@@ -227,7 +229,7 @@ def _kill_shared(layout: Layout, who: str, number: signal.Signals, env: Env) -> 
             f'this cluster runs in a single process, so {who} cannot get a signal alone; '
             f'`{hints.cluster(layout, f"kill {SHARED_PROCESS}")}` signals that process.'
         )
-    process = next(filter(None, (running(layout, c.name, env) for c in everyone(layout))), None)
+    process = next(filter(None, (running_process(layout, c.name, env) for c in all_components(layout))), None)
     if process is None:
         raise ClusterError('the components do not run.')
     process.send_signal(number)

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class EntryPoint:
     """Where a package's component lives: `run` in one module, its settings in another."""
 
     package: str
@@ -34,21 +34,23 @@ class Entry:
         return module.run, getattr(importlib.import_module(settings), name)
 
 
-ENTRIES: dict[Role, Entry] = {
-    'store': Entry('kstore', 'kstore.server', 'kstore.config:StoreConfig'),
-    'api': Entry('kapi', 'kapi.app', 'kapi.config:ApiConfig'),
-    'manager': Entry('kcontrol', 'kcontrol.manager', 'kcontrol.config:ControlConfig'),
-    'node': Entry('knode', 'knode.agent.main' if IS_LINUX else 'knode.agent.simulated', 'knode.node.config:NodeConfig'),
-    'simulator': Entry('knode.fleet', 'knode.fleet.simulator', 'knode.fleet.config:FleetConfig'),
-    'coordinator': Entry(
+ENTRY_POINTS: dict[Role, EntryPoint] = {
+    'store': EntryPoint('kstore', 'kstore.server', 'kstore.config:StoreConfig'),
+    'api': EntryPoint('kapi', 'kapi.app', 'kapi.config:ApiConfig'),
+    'manager': EntryPoint('kcontrol', 'kcontrol.manager', 'kcontrol.config:ControlConfig'),
+    'node': EntryPoint(
+        'knode', 'knode.agent.main' if IS_LINUX else 'knode.agent.simulated', 'knode.node.config:NodeConfig'
+    ),
+    'simulator': EntryPoint('knode.fleet', 'knode.fleet.simulator', 'knode.fleet.config:FleetConfig'),
+    'coordinator': EntryPoint(
         'kubeling.cluster.machines',
         'kubeling.cluster.machines.coordinator',
         'kubeling.cluster.machines.coordinator:CoordinatorConfig',
     ),
-    'registry': Entry(
+    'registry': EntryPoint(
         'kubeling.build.registry', 'kubeling.build.registry.server', 'kubeling.build.registry.server:RegistryConfig'
     ),
-    'bridge': Entry(
+    'bridge': EntryPoint(
         'kubeling.cluster.upstream.bridge',
         'kubeling.cluster.upstream.bridge.server',
         'kubeling.cluster.upstream.bridge.server:BridgeConfig',
@@ -81,13 +83,13 @@ class Component:
 
     @property
     def command(self) -> str:
-        program = f'python -m {self.package}' if self.role in ENTRIES else self.role
+        program = f'python -m {self.package}' if self.role in ENTRY_POINTS else self.role
         return f'{program} {shlex.join(self.flags)}'
 
     @property
     def package(self) -> str:
         """The component's Python package, or the name of upstream's program."""
-        return ENTRIES[self.role].package if self.role in ENTRIES else self.role
+        return ENTRY_POINTS[self.role].package if self.role in ENTRY_POINTS else self.role
 
     def flag(self, name: str) -> str:
         return self.flags[self.flags.index(f'--{name}') + 1]
@@ -103,7 +105,7 @@ def title_of(component: Component, layout: Layout) -> str:
     return layout.node_name(component.number) if is_named else component.name
 
 
-def everyone(layout: Layout) -> list[Component]:
+def all_components(layout: Layout) -> list[Component]:
     """The components of a layout, without their flags."""
     is_upstream = layout.settings.is_upstream
     shape: Iterable[tuple[Role, int]] = (

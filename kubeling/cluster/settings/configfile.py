@@ -25,7 +25,7 @@ from kcore import goyaml
 from kcore.env import Env
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings import configpaths
-from kubeling.cluster.settings.components import ENTRIES, Component
+from kubeling.cluster.settings.components import ENTRY_POINTS, Component
 from kubeling.cluster.settings.layout import API_SERVER, CONFIG_FILE, Role
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ PASSED_ON = frozenset({'volume-dir'})
 _TEXT_SETTINGS = (str, Path, Path | None, tuple[str, ...], tuple[Path, ...], dict[str, str])
 
 
-class Key(NamedTuple):
+class OptionKey(NamedTuple):
     """An option of a command, as a key of the file."""
 
     name: str
@@ -61,7 +61,7 @@ class ConfigFile(NamedTuple):
         """The keys that are no sections of components."""
         return [key for key in self.texts if key not in SECTIONS]
 
-    def argument(self, key: Key) -> str | list[str]:
+    def argument(self, key: OptionKey) -> str | list[str]:
         """A key's value as the command line would have it, with absolute paths. Raises ClusterError."""
         value = self.texts[key.name] if key.type == 'string' else self.values[key.name]
         values = value if key.is_list and isinstance(value, list) else [value]
@@ -199,6 +199,6 @@ def _text(value: Any) -> str:
 
 
 def config_class(role: Role) -> type[Config]:
-    module, _, name = ENTRIES[role].config.partition(':')
+    module, _, name = ENTRY_POINTS[role].config.partition(':')
     settings: type[Config] = getattr(importlib.import_module(module), name)
     return settings

@@ -38,7 +38,7 @@ from kcore.contracts.machines import NO_PODS_TAINT
 from kcore.contracts.simulation import simulator_of
 from kcore.env import Env
 from kcore.ip import IPV4, ip_ranges, join_address
-from kcore.statefile import seal, unseal
+from kcore.statefile import add_checksum, verify_checksum
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings import stored
 from kubeling.cluster.settings.model import REMEMBERED, ClusterSettings
@@ -268,7 +268,7 @@ class Layout:
         addresses = [self.address('api', n) for n in range(1, self.settings.apis + 1)]
         if self.in_terminals:
             addresses.append(self.common_api)
-        return [f'https://{join(address)}' for address in dict.fromkeys(addresses)]
+        return [f'https://{host_and_port(address)}' for address in dict.fromkeys(addresses)]
 
     def user_urls(self) -> list[str]:
         """The servers of a user's kubeconfig. In terminals, the common address takes the place of the first."""
@@ -306,7 +306,7 @@ class Layout:
     def save(self, env: Env) -> None:
         own = {name: getattr(self, name) for name in _OWN_KEYS if hasattr(self, name)}
         content = stored.to_json(self.settings, is_machine=self.has_peers) | own
-        env.disk.replace(self.data / 'cluster.json', seal(orjson.dumps(content, option=orjson.OPT_INDENT_2)))
+        env.disk.replace(self.data / 'cluster.json', add_checksum(orjson.dumps(content, option=orjson.OPT_INDENT_2)))
 
     @staticmethod
     def load(data: Path, env: Env) -> Layout | None:
@@ -337,7 +337,7 @@ class Layout:
     @staticmethod
     def parse(data: Path, text: bytes) -> Layout:
         """Parse the text of cluster.json. Raises ValueError or TypeError, and ClusterError for unknown keys."""
-        content = unseal(text)
+        content = verify_checksum(text)
         if 'data' in content:
             raise ValueError('no release writes the path of the directory')
         unknown = ', '.join(sorted(content.keys() - REMEMBERED.keys() - _OWN_KEYS.keys()))
@@ -384,8 +384,8 @@ class MachineLayout(Layout):
 
     def api_urls(self) -> list[str]:
         """Its own API server, then its balancer over all of them."""
-        return [*Layout.api_urls(self), f'https://{join(self.address("coordinator", 1))}']
+        return [*Layout.api_urls(self), f'https://{host_and_port(self.address("coordinator", 1))}']
 
 
-def join(address: tuple[str, int]) -> str:
+def host_and_port(address: tuple[str, int]) -> str:
     return join_address(*address)

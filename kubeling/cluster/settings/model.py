@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Final, Literal
 
 from kcore.contracts import simulation
-from kcore.contracts.clusterdns import DOMAIN
+from kcore.contracts.clusterdns import CLUSTER_DOMAIN
 from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR
 from kcore.features.gates import DEFAULT
 from kcore.ip import IPV4, IPV6, Family, families_of
@@ -57,7 +57,7 @@ class _KindSettings:
         (), 'Further flags of a role or of one component, such as api=event-ttl-s=60.', commands=Command.NONE
     )
     cluster_domain: str = setting(
-        DOMAIN, 'The domain of Services and pods.', commands=Command.NONE, fixed=True, travels=True
+        CLUSTER_DOMAIN, 'The domain of Services and pods.', commands=Command.NONE, fixed=True, travels=True
     )
     node_mounts: tuple[str, ...] = setting(
         (), 'The mounts of single nodes, such as node-2=/data:/mnt.', commands=Command.NONE, restored=False

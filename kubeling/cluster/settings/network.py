@@ -16,7 +16,7 @@ from kcore.contracts.private import (
     NODE_PREFIX,
     SERVICE_CIDR,
     SERVICE_CIDRS,
-    Published,
+    PublishedPort,
     check_ranges,
     node_capacity,
 )
@@ -193,7 +193,7 @@ def check(layout: Layout) -> None:
         if why:
             raise ClusterError(f'--mount: {why}.')
     targets: dict[tuple[str, int, str], int] = {}
-    for ip, port, target, protocol in map(Published.parse, layout.settings.published):
+    for ip, port, target, protocol in map(PublishedPort.parse, layout.settings.published):
         if targets.setdefault((ip, port, protocol), target) != target:
             raise ClusterError(f'--publish names the port {port} twice.')
 
@@ -216,8 +216,8 @@ def require_namespaces(layout: Layout) -> None:
 
 def require_published_ports(layout: Layout, holder_of: Callable[[int], str], but: Iterable[str] = ()) -> None:
     """Raise ClusterError if the agents could not listen at a published port. but: those that they may have now."""
-    held = {(one.port, one.protocol) for one in map(Published.parse, but)}
-    for ip, port, _, protocol in map(Published.parse, layout.settings.published):
+    held = {(one.port, one.protocol) for one in map(PublishedPort.parse, but)}
+    for ip, port, _, protocol in map(PublishedPort.parse, layout.settings.published):
         if (port, protocol) in held:
             continue
         with socket.socket(type=socket.SOCK_DGRAM if protocol == 'UDP' else socket.SOCK_STREAM) as probe:

@@ -7,7 +7,7 @@ from typing import cast
 from kcore.ip import IPV6
 from kcore.tasks import BadSetting
 from knode.node.linux import userns
-from knode.runtime.choice import SandboxKind, SandboxSetting, choose, choose_for_node
+from knode.runtime.choice import SandboxKind, SandboxSetting, choose_for_node, choose_sandbox
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings, family_option
@@ -16,10 +16,10 @@ from kubeling.cluster.settings.overrides import Overrides, override
 
 def has_sandbox(settings: ClusterSettings) -> bool:
     """Whether the nodes will have namespaces or tracing. Raises ClusterError if tracing is demanded and refused."""
-    if settings.sandbox != SandboxKind.TRACING and userns.available() is not None:
+    if settings.sandbox != SandboxKind.TRACING and userns.best_user_id_mode() is not None:
         return True
     try:
-        return choose(cast('SandboxSetting', settings.sandbox), None).kind is SandboxKind.TRACING
+        return choose_sandbox(cast('SandboxSetting', settings.sandbox), None).kind is SandboxKind.TRACING
     except BadSetting as e:
         raise ClusterError(f'{e}.') from e
 
@@ -36,10 +36,10 @@ def with_file_permissions(given: Overrides) -> Overrides:
     wanted = given.values
     has_ipv6 = wanted.ip_family not in {'', 'ipv4'} or IPV6 in wanted.families
     needs_namespaces = has_ipv6 or wanted.machine_programs == 'refuse'
-    if wanted.sandbox != 'auto' or needs_namespaces or userns.available() is not userns.Ids.SINGLE:
+    if wanted.sandbox != 'auto' or needs_namespaces or userns.best_user_id_mode() is not userns.UserIdMode.SINGLE:
         return given
     try:
-        return given | override(sandbox=choose('tracing', None).kind.value)
+        return given | override(sandbox=choose_sandbox('tracing', None).kind.value)
     except BadSetting:  # the run will name the gap
         return given
 
@@ -48,7 +48,7 @@ def require_ipv6(layout: Layout) -> None:
     """Raise ClusterError if pods cannot have IPv6 on this machine. The agents check the kernel's packet rules."""
     from knode.network.netns.router import why_no_ipv6  # noqa: PLC0415 — few clusters have IPv6
 
-    if userns.available() is None:
+    if userns.best_user_id_mode() is None:
         why = 'this machine refuses the namespaces for it, and `kctl help containers` shows how to allow them'
     elif layout.settings.sandbox == SandboxKind.TRACING or is_traced(layout):
         why = 'traced pods have no network namespace, and --sandbox namespaces gives them one'

@@ -10,7 +10,7 @@ from pydantic_core import to_jsonable_python
 from kcore.meta.objects import Obj
 from kcore.settings import Setting
 from kcore.validation import schema_of
-from kubeling.cluster.settings.configfile import SECTIONS, Key, config_class
+from kubeling.cluster.settings.configfile import SECTIONS, OptionKey, config_class
 from kubeling.cluster.settings.declaration import UNLIMITED
 from kubeling.cluster.settings.layout import CONFIG_FILE, Role
 
@@ -18,7 +18,7 @@ _TEXT = ['string', 'number', 'boolean']
 """The JSON types that are accepted for a text. A text is read as it is written, so `1.35` needs no quotes."""
 
 
-def schema(keys: Iterable[Key]) -> Obj:
+def schema(keys: Iterable[OptionKey]) -> Obj:
     """The schema of a file with these options. Keys of the same name are those of different commands."""
     properties: Obj = {}
     for key in dict.fromkeys(keys):
@@ -35,7 +35,7 @@ def schema(keys: Iterable[Key]) -> Obj:
     }
 
 
-def _of_option(key: Key) -> Obj:
+def _of_option(key: OptionKey) -> Obj:
     one: Obj = {'type': _TEXT if key.type == 'string' else key.type}
     if key.choices:
         one = {'enum': key.choices}

@@ -10,7 +10,7 @@ import re
 
 from kcore.contracts import nodemounts
 from kcore.contracts.machines import TAINT_EFFECTS, taint_of
-from kcore.contracts.private import Published
+from kcore.contracts.private import PublishedPort
 from kcore.env import Env
 from kcore.meta import names
 from kcore.tasks import BadSetting
@@ -72,7 +72,7 @@ def _require_form(text: str, pattern: str, form: str) -> None:
 def published_ports(texts: Texts) -> Texts:
     found = tuple(dict.fromkeys(text.removesuffix('@loadbalancer') for text in texts))  # k3d's form
     for text in found:
-        Published.parse(text)
+        PublishedPort.parse(text)
     return found
 
 
@@ -92,11 +92,11 @@ def _mount(text: str) -> str:
 
 def devices(texts: Texts) -> Texts:
     """Each entry as `NAME=COUNT`, or as the absolute path of a file."""
-    from knode.node.devices.declared import is_path, load  # noqa: PLC0415 — few commands have devices
+    from knode.node.devices.declared import is_path, load_device_groups  # noqa: PLC0415 — few commands have devices
 
     entries = tuple(absolute(one) if is_path(one) else one for one in comma_lists(texts))
     try:
-        load(entries, Env.real())
+        load_device_groups(entries, Env.real())
     except BadSetting as e:
         raise ValueError(str(e).removeprefix('--devices: ')) from None
     return entries

@@ -15,7 +15,7 @@ from kubeling.cluster.directory.logs import STDERR, LogFile
 from kubeling.cluster.directory.processes import call_oneself, die_with_parent
 from kubeling.cluster.settings.components import Component
 from kubeling.cluster.settings.layout import Layout
-from kubeling.cluster.supervisor.warm import Warm
+from kubeling.cluster.supervisor.warm import PreloadedComponents
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 """The signals at which the supervisor stops all components in order."""
@@ -63,7 +63,7 @@ def leave_supervisor(log: Path, *kept: int) -> LogFile:
     return file
 
 
-def become(component: Component, warm: Warm, layout: Layout, ready: int, kept: Iterable[int]) -> int:
+def become(component: Component, warm: PreloadedComponents, layout: Layout, ready: int, kept: Iterable[int]) -> int:
     """In the forked child: leave the supervisor behind and be the component. Returns the exit code.
 
     kept:  descriptors of the supervisor that live as long as the last of its children.
@@ -72,7 +72,7 @@ def become(component: Component, warm: Warm, layout: Layout, ready: int, kept: I
     return serve(component, warm, ready, layout)
 
 
-def serve(component: Component, warm: Warm, ready: int, layout: Layout | None = None) -> int:
+def serve(component: Component, warm: PreloadedComponents, ready: int, layout: Layout | None = None) -> int:
     """Run a component, and write to the descriptor `ready` once it serves. Returns the exit code.
 
     layout:  the cluster whose faults a store member follows.
@@ -85,7 +85,7 @@ def serve(component: Component, warm: Warm, ready: int, layout: Layout | None = 
     try:
         run, config = warm.entry(component)
         if component.role == 'store' and layout and not layout.has_peers:
-            from kubeling.cluster.supervisor.member_faults import with_faults  # noqa: PLC0415 — see `Warm.load`
+            from kubeling.cluster.supervisor.member_faults import with_faults  # noqa: PLC0415 — see `PreloadedComponents.load`
 
             run = with_faults(run, component.name, layout)
         return process.main(component.name, run, config, ready=say)

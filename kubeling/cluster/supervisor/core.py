@@ -26,7 +26,7 @@ from kcore.tasks import EXIT_DAMAGED
 from knode.node.linux.host import watch_removals
 from kubeling.cluster.directory import api_pause, faults, intact
 from kubeling.cluster.directory.logs import last_error
-from kubeling.cluster.directory.processes import identity
+from kubeling.cluster.directory.processes import pid_file_content
 from kubeling.cluster.directory.runs import Recorder
 from kubeling.cluster.directory.stopping import STOP_GRACE_S
 from kubeling.cluster.directory.supervisors import announce_stop
@@ -36,7 +36,7 @@ from kubeling.cluster.supervisor import fresh
 from kubeling.cluster.supervisor.child import STOP_SIGNALS, become, fork
 from kubeling.cluster.supervisor.faults import ProcessFaults
 from kubeling.cluster.supervisor.upkeep import Report, Upkeep
-from kubeling.cluster.supervisor.warm import Warm, shared
+from kubeling.cluster.supervisor.warm import PreloadedComponents, shared
 
 RESTART_FIRST_S, RESTART_CAP_S = 0.2, 10.0
 """The first and the longest pause before a component is restarted."""
@@ -78,7 +78,7 @@ class Supervisor:
     """
     kept: tuple[int, ...] = ()
     """Descriptors that the components inherit: they live as long as the last of them."""
-    _warm: Warm = field(default_factory=Warm)
+    _warm: PreloadedComponents = field(default_factory=PreloadedComponents)
     _paused: bool = False
     _children: dict[str, Child] = field(default_factory=dict)
     _selector: selectors.BaseSelector = field(default_factory=selectors.DefaultSelector)
@@ -230,7 +230,7 @@ class Supervisor:
         """Write the child's pid file, so that another `kctl` can tell it from a later process with the same number."""
         try:
             pid_file = self.layout.pid_file(child.component.name)
-            self.env.disk.replace(pid_file, identity(child.pid, pid_file), sync=False)
+            self.env.disk.replace(pid_file, pid_file_content(child.pid, pid_file), sync=False)
         except OSError as e:  # a full disk: the component matters more than what `status` shows
             self.report('unrecorded', child.component.name, str(e))
 

@@ -11,7 +11,7 @@ import signal
 from collections.abc import Callable, Mapping
 
 from kcore.env import Env
-from kubeling.cluster.directory.faults import FaultFiles, Injected, victims
+from kubeling.cluster.directory.faults import FaultFiles, InjectedFault, victims
 from kubeling.cluster.settings.layout import Layout
 
 
@@ -22,7 +22,7 @@ class ProcessFaults:
         self._files = FaultFiles(layout, env)
         self._report = report
         self._frozen: set[int] = set()
-        self.in_force: list[Injected] = []
+        self.in_force: list[InjectedFault] = []
         with contextlib.suppress(OSError):  # on a full disk the cluster still starts, and `kctl chaos` refuses
             env.disk.mkdir(self._files.folder)
 

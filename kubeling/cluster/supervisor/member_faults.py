@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING
 
 from kcore import process
 from kcore.env import Env
-from kcore.env.faulty import FaultyNetwork, Link, Quality, SlowDisk, Wire
-from kubeling.cluster.directory.faults import POLL_S, WAKE_MEMBER, Fault, FaultFiles, Injected
-from kubeling.cluster.settings.components import everyone
+from kcore.env.faulty import FaultyLink, FaultyNetwork, SlowDisk, Wire, WireQuality
+from kubeling.cluster.directory.faults import POLL_S, WAKE_MEMBER, Fault, FaultFiles, InjectedFault
+from kubeling.cluster.settings.components import all_components
 from kubeling.cluster.settings.layout import Layout
 
 if TYPE_CHECKING:
@@ -29,9 +29,9 @@ class _MemberFaults:
     def __init__(self, name: str, layout: Layout, env: Env) -> None:
         self._name = name
         self._files = FaultFiles(layout, env)
-        peers = [c for c in everyone(layout) if c.role == 'store' and c.name != name]
-        self._links = {peer.name: Link(Wire(), Wire()) for peer in peers}
-        self._applied: list[Injected] | None = None
+        peers = [c for c in all_components(layout) if c.role == 'store' and c.name != name]
+        self._links = {peer.name: FaultyLink(Wire(), Wire()) for peer in peers}
+        self._applied: list[InjectedFault] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self.disk = SlowDisk()
         self.net = FaultyNetwork({layout.address('store', peer.number): self._links[peer.name] for peer in peers})
@@ -55,10 +55,10 @@ class _MemberFaults:
             link.incoming.set(quality_of(peer, self._name, faults))
 
 
-def quality_of(sender: str, receiver: str, faults: Sequence[Fault]) -> Quality:
+def quality_of(sender: str, receiver: str, faults: Sequence[Fault]) -> WireQuality:
     """The quality of the wire between two members. Where faults overlap, the worst counts."""
     hits = [fault for fault in faults if fault.hits_wire(sender, receiver)]
-    return Quality(
+    return WireQuality(
         is_cut=any(fault.kind == 'cut' for fault in hits),
         delay_s=max((fault.delay_s for fault in hits), default=0.0),
         bits_per_s=min((fault.bits_per_s for fault in hits if fault.bits_per_s), default=math.inf),

@@ -22,13 +22,13 @@ if kcore.__version__ == '0.4.0':
     replaced_files.restart_stale_fork()
 
 from kcore.env import Env
-from knode.agent.termination import Termination, needs_order
+from knode.agent.termination import PodTermination, needs_order
 from knode.localvolumes.pause import resume_abandoned
 from knode.pods import memory_volumes
-from knode.pods.checkpoint import FILE, Checkpoint, Checkpoints
+from knode.pods.checkpoint import CHECKPOINT_FILE, Checkpoint, Checkpoints
 from knode.pods.model import SIGNAL_GRACE_S
 from knode.runtime.door.shims import ask_to_close, discard_control_groups, end_all, is_running, read_state
-from kubeling.cluster.directory.processes import survivors
+from kubeling.cluster.directory.processes import wait_for_exit
 
 MARGIN_S = 3.0
 """Time in addition to a pod's grace period, before its shim is killed."""
@@ -62,7 +62,7 @@ def stop_pods(data: Path, nodes: Iterable[str], env: Env) -> int:
     async def close_all() -> float:
         return max(await asyncio.gather(*(_close(pod, shim, env) for shim, pod in shims.items())), default=0.0)
 
-    survivors(shims, asyncio.run(close_all()) + MARGIN_S)
+    wait_for_exit(shims, asyncio.run(close_all()) + MARGIN_S)
     end_all([pod.state for pod in pods], [pod.directory for pod in pods])
     for node in nodes:
         memory_volumes.discard(data / node, [pod.directory.name for pod in shims.values()])
@@ -97,7 +97,7 @@ async def _close(pod: Pod, shim: psutil.Process, env: Env) -> float:
     """Stop a pod's containers in their order, and then its shim. Returns how long that may still take."""
     grace_s = pod.grace_s
     if pod.checkpoint and pod.checkpoint.handle and needs_order(pod.checkpoint.pod):
-        await Termination(env, pod.directory, pod.checkpoint, grace_s).run()
+        await PodTermination(env, pod.directory, pod.checkpoint, grace_s).run()
         grace_s = SIGNAL_GRACE_S
     return ask_to_close(pod.directory, shim, grace_s)
 
@@ -112,6 +112,6 @@ def _pods(node: Path, env: Env) -> Iterator[Pod]:
 
 def _checkpoint(directory: Path, env: Env) -> Checkpoint | None:
     try:
-        return Checkpoint.from_json(env.disk.read(directory / FILE))
+        return Checkpoint.from_json(env.disk.read(directory / CHECKPOINT_FILE))
     except (OSError, ValueError, KeyError, TypeError):
         return None

@@ -31,7 +31,7 @@ from kubeling.cluster.directory.logs import NEW, LogFile
 from kubeling.cluster.settings.components import SHARED_PROCESS, STOP_ORDER, Component
 from kubeling.cluster.settings.layout import Layout, Role
 from kubeling.cluster.supervisor.hosting import ComponentTask, stop_in_stages
-from kubeling.cluster.supervisor.warm import Warm
+from kubeling.cluster.supervisor.warm import PreloadedComponents
 
 if TYPE_CHECKING:
     from kcore.settings import Config
@@ -47,7 +47,7 @@ def main(layout: Layout, components: Sequence[Component], line: socket.socket, o
     """
     restart_stale_fork()  # before any import
     linux.prefer_memory_to_speed()  # saves 11 MB of an idle cluster
-    warm = Warm()
+    warm = PreloadedComponents()
     warm.load(components)  # a later import would stall the components that run
     from kcore.settings import Config  # noqa: PLC0415 — the supervisor imports this module, and needs no pydantic
 
@@ -71,19 +71,24 @@ class Logs(io.TextIOBase):
         file = LogFile(self._layout.log(name), self._descriptors.get(name, NEW))
         self._files[file.fileno()] = file
         self._descriptors[name] = file.fileno()
-        log.DESCRIPTOR.set(file.fileno())
+        log.LOG_DESCRIPTOR.set(file.fileno())
         structlog.contextvars.bind_contextvars(component=name)
 
     def write(self, text: str) -> int:
         return self._files[self.fileno()].write(text)
 
     def fileno(self) -> int:
-        return log.DESCRIPTOR.get()
+        return log.LOG_DESCRIPTOR.get()
 
 
 class Host:
     def __init__(
-        self, layout: Layout, components: Sequence[Component], warm: Warm, line: socket.socket, logs: Logs
+        self,
+        layout: Layout,
+        components: Sequence[Component],
+        warm: PreloadedComponents,
+        line: socket.socket,
+        logs: Logs,
     ) -> None:
         self._layout = layout
         self._warm = warm

@@ -15,8 +15,8 @@ from kcore import imports, log, output
 from kcore.env import Env
 from kcore.tasks import until_signalled
 from kubeling.cluster.directory import hints, supervisors
-from kubeling.cluster.directory.lock import exclusive
-from kubeling.cluster.directory.processes import running, survivors
+from kubeling.cluster.directory.lock import exclusive_lock
+from kubeling.cluster.directory.processes import running_process, wait_for_exit
 from kubeling.cluster.directory.stopping import STOP_GRACE_S
 from kubeling.cluster.settings.components import Component, name_of
 from kubeling.cluster.settings.layout import Layout, Role
@@ -111,26 +111,26 @@ async def _tell(layout: Layout, env: Env) -> None:
 
 def _lacks_majority(layout: Layout, env: Env) -> bool:
     """Whether too few members of the built-in store run. An external store is taken to serve."""
-    alive = [n for n in range(1, layout.settings.stores + 1) if running(layout, name_of('store', n), env)]
+    alive = [n for n in range(1, layout.settings.stores + 1) if running_process(layout, name_of('store', n), env)]
     return layout.settings.stores > 0 and len(alive) <= layout.settings.stores // 2
 
 
 def _end_orphans(layout: Layout, components: list[Component], env: Env) -> None:
     """End the components of a killed supervisor, which have got SIGTERM at its death, and then their pods."""
-    found = (running(layout, component.name, env) for component in components)
+    found = (running_process(layout, component.name, env) for component in components)
     orphans = [process for process in found if process]
     for process in orphans:
         with contextlib.suppress(psutil.NoSuchProcess):
             process.resume()
     longest_s = max(STOP_GRACE_S.values())
-    for process in survivors(orphans, 0 if _lacks_majority(layout, env) else longest_s):
+    for process in wait_for_exit(orphans, 0 if _lacks_majority(layout, env) else longest_s):
         with contextlib.suppress(psutil.NoSuchProcess):
             process.kill()
-    survivors(orphans, longest_s)
+    wait_for_exit(orphans, longest_s)
     if not env.disk.exists(layout.data):
         return
     machine = components[0].number
-    with exclusive(layout, env):
+    with exclusive_lock(layout, env):
         successors = supervisors.of(layout, env).keys() & {supervisors.SUPERVISOR, f'server-{machine}'}
         if not successors:  # a new agent adopts the pods
             stop_pods(layout.data, [name_of('node', machine)], env)

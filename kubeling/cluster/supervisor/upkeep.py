@@ -11,10 +11,10 @@ from datetime import datetime
 from pathlib import Path
 
 from kcore.env import Env
-from kubeling.cluster.directory.lock import exclusive
+from kubeling.cluster.directory.lock import exclusive_lock
 from kubeling.cluster.directory.processes import in_a_fork
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.settings.components import Component
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.supervisor.pods import stop_pods
@@ -23,10 +23,10 @@ Report = Callable[[str, str, str], None]
 """Called with (what happened, component, detail); what happened is started, ready, died, stopped or unrecorded."""
 
 
-def local_plan(layout: Layout, env: Env) -> Plan:
+def local_plan(layout: Layout, env: Env) -> ClusterPlan:
     """The plan of a local cluster with either control plane."""
     if not layout.settings.is_upstream:
-        return Plan(layout, env)
+        return ClusterPlan(layout, env)
     from kubeling.cluster.upstream.plan import UpstreamPlan  # noqa: PLC0415 — other clusters' forks would inherit it
 
     return UpstreamPlan(layout, env)
@@ -95,7 +95,7 @@ class LocalUpkeep(Upkeep):
             return False
         return self._fresh[0] <= self._env.clock.wall() < self._fresh[1]
 
-    def _plan(self) -> Plan:
+    def _plan(self) -> ClusterPlan:
         return local_plan(Layout.load(self._layout.data, self._env) or self._layout, self._env)
 
     def components(self) -> list[Component]:
@@ -118,7 +118,10 @@ class LocalUpkeep(Upkeep):
         if loss:
             return loss
         if not self._is_fresh():
-            with contextlib.suppress(BlockingIOError, ClusterError), exclusive(self._layout, self._env, wait=False):
+            with (
+                contextlib.suppress(BlockingIOError, ClusterError),
+                exclusive_lock(self._layout, self._env, wait=False),
+            ):
                 self._renew()
         return self._backups.tick() if self._backups else ''
 

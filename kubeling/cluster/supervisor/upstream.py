@@ -16,7 +16,7 @@ import psutil
 
 from kcore.network.trust import foreign_client
 from kubeling.cluster.directory.logs import LOG_BYTES_MAX
-from kubeling.cluster.directory.processes import survivors
+from kubeling.cluster.directory.processes import wait_for_exit
 from kubeling.cluster.plan import ADMIN
 from kubeling.cluster.reports.waiting import UPSTREAM_START_S
 from kubeling.cluster.settings.components import Component
@@ -87,7 +87,7 @@ def _report_readiness(role: Role, program: psutil.Process, layout: Layout, ready
     tls = foreign_client(cafile=str(layout.pki / 'ca.crt'))
     tls.load_cert_chain(layout.pki / f'{ADMIN.name}.crt', layout.pki / f'{ADMIN.name}.key')
     path = '/healthz' if role == CONTROLLER_MANAGER else '/readyz'  # that program has no other
-    while survivors([program], PROBE_PERIOD_S):
+    while wait_for_exit([program], PROBE_PERIOD_S):
         connection = http.client.HTTPSConnection(*layout.address(role, 1), timeout=PROBE_TIMEOUT_S, context=tls)
         with contextlib.closing(connection), contextlib.suppress(OSError, http.client.HTTPException):
             connection.request('GET', path)

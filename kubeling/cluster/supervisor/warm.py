@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from kcore import imports, process
 from kcore.replaced_files import restart_stale_fork
-from kubeling.cluster.settings.components import ENTRIES, Component
+from kubeling.cluster.settings.components import ENTRY_POINTS, Component
 from kubeling.cluster.settings.model import PRIVATE
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ def shared(components: Sequence[Component]) -> list[Component]:
     return [c for c in components if c.role not in ('store', 'api') or count[c.role] > 1]
 
 
-class Warm:
+class PreloadedComponents:
     def __init__(self) -> None:
         self._entries: dict[Component, tuple[process.Run[Config], Config]] = {}
 
@@ -73,5 +73,5 @@ class Warm:
         if component in self._entries:
             return self._entries[component]
         restart_stale_fork()
-        run, config = ENTRIES[component.role].load()
+        run, config = ENTRY_POINTS[component.role].load()
         return run, config.load(list(component.flags), prog=component.name)

@@ -9,11 +9,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from kcore.contracts.clusterdns import DOMAIN
+from kcore.contracts.clusterdns import CLUSTER_DOMAIN
 from kubeling.cluster.settings.layout import LOCALHOST
 
 Flags = dict[str, str | int | Path]
-ISSUER = f'https://kubernetes.default.svc.{DOMAIN}'
+ISSUER = f'https://kubernetes.default.svc.{CLUSTER_DOMAIN}'
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,9 +14,9 @@ from pathlib import Path
 from kcore.env import Env
 from knode.images.door.directories import remove_tree
 from knode.images.door.layers import LayerError, LayerStream, TarReader, limits
-from knode.images.reference import parse
+from knode.images.reference import parse_reference
 from knode.node.errors import ImageError, os_text
-from kubeling.build.cache import Cache
+from kubeling.build.cache import BuildCache
 from kubeling.build.errors import BuildError
 from kubeling.build.platforms import Platform
 from kubeling.build.progress import Progress
@@ -36,7 +36,7 @@ def download(version: str, folder: Path, settings: ClusterSettings, env: Env) ->
         with (folder / '.lock').open('ab') as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)  # tests start several clusters at once
             # The layers are of no use afterwards, so they do not go to the builder's own cache.
-            layers = Cache(env, folder / '.layers', lock.fileno())
+            layers = BuildCache(env, folder / '.layers', lock.fileno())
             env.disk.mkdir(layers.root / 'blobs')
             env.disk.mkdir(layers.drafts)
             try:
@@ -51,12 +51,12 @@ def download(version: str, folder: Path, settings: ClusterSettings, env: Env) ->
         raise ClusterError(os_text(e)) from e
 
 
-def _pull(image: str, program: Path, registries: Registries, layers: Cache) -> None:
+def _pull(image: str, program: Path, registries: Registries, layers: BuildCache) -> None:
     progress = Progress(layers.env.clock, quiet=False)
     inside = f'/usr/local/bin/{program.name}'
     draft = layers.draft() / program.name
     with progress.step(f'Pulling {image}'):
-        pulled = asyncio.run(registries.client(layers, progress).pull(parse(image), Platform.own()))
+        pulled = asyncio.run(registries.client(layers, progress).pull(parse_reference(image), Platform.own()))
         if not any(_extract(layers.blob(layer.digest), inside, draft) for layer in reversed(pulled.layers)):
             raise ImageError(f'{image} has no {inside}')
     draft.chmod(0o755)

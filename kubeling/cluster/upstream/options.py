@@ -8,7 +8,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 from kcore.env import Env
 from kcore.features.gates import DEFAULT, minor_of
-from kcore.features.table import NEWEST, OLDEST, RELEASES
+from kcore.features.table import NEWEST, OLDEST_RELEASE, RELEASES
 from kcore.tasks import BadSetting
 from kubeling.cluster.directory.processes import in_a_fork
 from kubeling.cluster.errors import ClusterError
@@ -78,7 +78,9 @@ def _check_move(before: str, after: str) -> None:
     try:
         minor = minor_of(after)
     except BadSetting:
-        raise ClusterError(f"Kubeling's nodes work with Kubernetes 1.{OLDEST} to 1.{NEWEST}, not {after}.") from None
+        raise ClusterError(
+            f"Kubeling's nodes work with Kubernetes 1.{OLDEST_RELEASE} to 1.{NEWEST}, not {after}."
+        ) from None
     if before and minor - minor_of(before) not in {0, 1}:
         raise ClusterError(f'the cluster is at {before} and can only move up by one minor release, not to {after}.')
 

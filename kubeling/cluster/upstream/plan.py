@@ -17,17 +17,17 @@ from kcore.meta.objects import Obj
 from kcore.meta.patch.merge import merge_patch
 from kubeling.cluster import plan
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.pki.credentials import Leaf
-from kubeling.cluster.settings.layout import LOCALHOST, Role, join
+from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.settings.layout import LOCALHOST, Role, host_and_port
 from kubeling.cluster.upstream.bridge import EGRESS_SOCKET
 from kubeling.cluster.upstream.commands import ControlPlaneFlags, Flags, arguments, listening
 
 if TYPE_CHECKING:
     from kubeling.cluster.pki.certificates import Authority
 
-ADD_ONS = Leaf('add-ons', 'kubeling:add-ons', (plan.SYSTEM_MASTERS,))
+ADD_ONS = LeafCertificate('add-ons', 'kubeling:add-ons', (plan.SYSTEM_MASTERS,))
 """The user of the bridge and of our manager. Upstream gives the manager's usual user almost no rights."""
-SERVING = Leaf('control-plane', 'kubeling:control-plane', serves=('localhost', LOCALHOST))
+SERVING = LeafCertificate('control-plane', 'kubeling:control-plane', serves=('localhost', LOCALHOST))
 """The certificate with which the controller manager, the scheduler and the bridge serve."""
 OWN_CONTROLLERS = (
     *('volumeprovisioner', 'localvolume', 'storagecapacity', 'volumemodifier'),
@@ -40,7 +40,7 @@ ENCRYPTION_FILE = 'encryption.json'
 SCHEDULER_FILE = 'scheduler.json'
 
 
-class UpstreamPlan(plan.Plan):
+class UpstreamPlan(plan.ClusterPlan):
     """The plan with upstream's programs. Our components have no ports for health, as those need no credentials."""
 
     def prepare(self) -> None:
@@ -69,17 +69,17 @@ class UpstreamPlan(plan.Plan):
         own: Obj = merge_patch(document, {'clientConnection': {'kubeconfig': str(self._kubeconfig(plan.SCHEDULER))}})
         return own
 
-    def _clients(self) -> tuple[Leaf, ...]:
+    def _clients(self) -> tuple[LeafCertificate, ...]:
         return ADD_ONS, *super()._clients()
 
-    def _leaves(self) -> Iterator[tuple[Authority, Leaf]]:
+    def _leaves(self) -> Iterator[tuple[Authority, LeafCertificate]]:
         yield from super()._leaves()
         yield self._authority, SERVING
 
-    def _kubeconfig(self, user: Leaf) -> Path:
+    def _kubeconfig(self, user: LeafCertificate) -> Path:
         return self._pki / f'{user.name}.kubeconfig'
 
-    def _kubeconfig_with_paths(self, user: Leaf) -> Obj:
+    def _kubeconfig_with_paths(self, user: LeafCertificate) -> Obj:
         """A kubeconfig that names the files of its certificate. Only then does client-go notice a renewal."""
         certificate, key = self._authority.ensure(user)
         cluster = {'server': self._layout.api_urls()[0], 'certificate-authority': self._ca}
@@ -150,7 +150,7 @@ class UpstreamPlan(plan.Plan):
         """The URLs of the store's members or of the user's etcd, and the other flags for that storage."""
         names = ('etcd-cafile', 'etcd-certfile', 'etcd-keyfile')
         if not self._layout.settings.storage:
-            urls = ','.join(f'https://{join(address)}' for address in self.members().values())
+            urls = ','.join(f'https://{host_and_port(address)}' for address in self.members().values())
             return urls, dict(zip(names, self.store_credentials(), strict=True))
         from kapi.storage.etcd.settings import parse  # noqa: PLC0415 — the supervisor needs nothing of `kapi`
 
@@ -160,7 +160,7 @@ class UpstreamPlan(plan.Plan):
         if etcd.compact != 'always':
             flags['etcd-compaction-interval'] = 0
         scheme = 'https' if etcd.ca else 'http'
-        return ','.join(f'{scheme}://{join(address)}' for address in etcd.endpoints), flags
+        return ','.join(f'{scheme}://{host_and_port(address)}' for address in etcd.endpoints), flags
 
     def _controller_manager_flags(self, common: ControlPlaneFlags) -> Flags:
         return {
@@ -173,7 +173,7 @@ class UpstreamPlan(plan.Plan):
             'use-service-account-credentials': 'true',
         }
 
-    def _client_flags(self, role: Role, user: Leaf) -> Flags:
+    def _client_flags(self, role: Role, user: LeafCertificate) -> Flags:
         """The flags that the controller manager and the scheduler share."""
         return listening(self._layout.address(role, 1)[1], self._authority.ensure(SERVING)) | {
             'authentication-kubeconfig': self._kubeconfig(user),

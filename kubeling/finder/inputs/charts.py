@@ -18,7 +18,7 @@ from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.features.gates import DEFAULT
 from kcore.meta.objects import annotations_of
-from kubeling.finder.options import Options
+from kubeling.finder.options import SearchOptions
 from kubeling.testing import Cluster, SyncCluster, UsageError
 
 RELEASE = 'test'
@@ -60,7 +60,7 @@ def is_helm_3() -> bool:
     return False
 
 
-def render_all(sources: Sequence[Manifest | Path], options: Options, remarks: list[str]) -> list[Manifest]:
+def render_all(sources: Sequence[Manifest | Path], options: SearchOptions, remarks: list[str]) -> list[Manifest]:
     """Replace each chart by its objects, with the default values. Raises CommandError and UsageError.
 
     A chart is rendered as if the CRDs of all other sources were installed, since it may ask `.Capabilities` for them.
@@ -108,7 +108,7 @@ def _crds(manifests: Sequence[Manifest]) -> dict[str, Manifest]:
     return {manifest.name: manifest for manifest in manifests if manifest.obj['kind'] == _CRD}
 
 
-def _render(release: _Release, crds: Sequence[Manifest], options: Options, remarks: list[str]) -> list[Manifest]:
+def _render(release: _Release, crds: Sequence[Manifest], options: SearchOptions, remarks: list[str]) -> list[Manifest]:
     path = release.path
     advice = f'pass the output of `helm template --include-crds {path}`'
     if not shutil.which('helm'):
@@ -129,7 +129,9 @@ def _render(release: _Release, crds: Sequence[Manifest], options: Options, remar
         raise UsageError(f'helm cannot render {path}: {e}\n{remedy}') from None
 
 
-def _render_against(cluster: SyncCluster, release: _Release, options: Options, remarks: list[str]) -> list[Manifest]:
+def _render_against(
+    cluster: SyncCluster, release: _Release, options: SearchOptions, remarks: list[str]
+) -> list[Manifest]:
     """Let Helm ask a cluster for its kinds. By itself it assumes every version that Kubernetes has ever had."""
     path = release.path
     namespace = options.namespace or 'default'

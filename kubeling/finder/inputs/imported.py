@@ -67,7 +67,9 @@ def _kuttl_objects(file: Path, namespace: str) -> list[Obj]:
     if not file.name.endswith('.gotmpl.yaml'):
         return objects_in(file.parent, file.name) if read_documents(file) else []
     try:
-        text = gotemplate.render(files.read(file).decode(errors='replace'), {'Namespace': namespace, 'Vars': {}})
+        text = gotemplate.render(
+            files.read_argument_file(file).decode(errors='replace'), {'Namespace': namespace, 'Vars': {}}
+        )
     except CommandError as e:
         raise UsageError(f'{file}: {e}; a template has .Namespace here, but no .Vars and no sprig functions') from None
     return [manifest.obj for manifest in manifests.parse(text.encode(), str(file))]

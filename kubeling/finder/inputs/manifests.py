@@ -9,13 +9,13 @@ from pathlib import Path
 from typing import Any
 
 from kclient.blocking.errors import CommandError
-from kclient.blocking.manifests import SUFFIXES, Manifest
+from kclient.blocking.manifests import MANIFEST_SUFFIXES, Manifest
 from kcore import goyaml
 from kcore.meta.objects import Obj, get_path, name_of, namespace_of
 from kubeling import files
 from kubeling.finder.inputs import certificates, charts, templates, unserved
 from kubeling.finder.model import Installation, group_of, short, target_of
-from kubeling.finder.options import Options
+from kubeling.finder.options import SearchOptions
 from kubeling.testing.errors import UsageError, as_usage
 from kubeling.testing.objects import KUSTOMIZATIONS, read_source
 
@@ -42,7 +42,7 @@ class Project:
     """The objects with the names of their files."""
 
 
-def read_project(options: Options) -> Project:
+def read_project(options: SearchOptions) -> Project:
     """Read the manifests of a search. Raises UsageError."""
     remarks: list[str] = []
     with as_usage():
@@ -73,7 +73,7 @@ def read_project(options: Options) -> Project:
 def read_documents(path: Path) -> list[Any]:
     """The YAML documents of a file, which need not be objects. Raises CommandError and UsageError."""
     try:
-        return [document for document in goyaml.load_all(files.read(path)) if document is not None]
+        return [document for document in goyaml.load_all(files.read_argument_file(path)) if document is not None]
     except goyaml.ERRORS as e:
         raise UsageError(templates.with_advice(goyaml.complaint(e, path), path)) from None
 
@@ -101,7 +101,7 @@ def _read(path: Path, remarks: list[str]) -> Iterator[Manifest | Path]:
     for file in sorted(file for folder in plain for file in folder.rglob('*')):
         if any(map(file.is_relative_to, inner_charts)):
             continue
-        if file.suffix in SUFFIXES and file.name not in KUSTOMIZATIONS and file.is_file():
+        if file.suffix in MANIFEST_SUFFIXES and file.name not in KUSTOMIZATIONS and file.is_file():
             read_documents(file)  # broken YAML is an error, while a file of another purpose is not
             try:
                 yield from read_source(str(file))

@@ -86,7 +86,7 @@ def _imported(path: Path, chainsaw_tests: list[Any], namespace: str) -> Scenario
 
 def _own(path: Path) -> Scenario:
     try:
-        document = goyaml.load_settings(files.read(path))  # it refuses a repeated key
+        document = goyaml.load_settings(files.read_argument_file(path))  # it refuses a repeated key
     except goyaml.ERRORS as e:
         raise UsageError(goyaml.complaint(e, path)) from None
     _refuse_misplaced(document.get('pods'), f'{path}: `pods`')

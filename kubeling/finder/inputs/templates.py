@@ -24,7 +24,7 @@ def source_of(obj: Obj, manifests: Sequence[Manifest]) -> Path | None:
 
 def with_advice(complaint: str, source: Path) -> str:
     """A complaint about a file, with advice if the file looks like a template."""
-    markup = _MARKUP.search(files.read(source)) if source.is_file() else None
+    markup = _MARKUP.search(files.read_argument_file(source)) if source.is_file() else None
     if markup is None:
         return complaint
     advice = 'If it is one, render it first, and pass the result.'

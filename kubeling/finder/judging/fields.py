@@ -12,7 +12,7 @@ from typing import Any
 import orjson
 
 from kcore.caches import sized_cache
-from kcore.contracts.simulation import PREFIX as SCRIPT_PREFIX
+from kcore.contracts.simulation import SCRIPT_PREFIX
 from kcore.meta.objects import Obj
 from kubeling.finder.model import without_padding
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from kclient.blocking.errors import CommandError
 from kubeling.finder import find, replay
-from kubeling.finder.options import Options
+from kubeling.finder.options import SearchOptions
 from kubeling.finder.report import accepted, junit, outputs, page, text
 from kubeling.finder.report.progress import Display
 from kubeling.finder.report.summary import Report
@@ -16,7 +16,7 @@ from kubeling.testing.errors import ClusterFailed, UsageError
 
 
 def run(
-    options: Options, *, finding: str, accepted_file: Path | None, junit_file: Path | None, html_file: Path | None
+    options: SearchOptions, *, finding: str, accepted_file: Path | None, junit_file: Path | None, html_file: Path | None
 ) -> int:
     """Search, or replay `finding` if it is given. Returns the exit code. Raises CommandError."""
     reasons = accepted.read(accepted_file) if accepted_file else {}

@@ -12,7 +12,7 @@ from kubeling import files
 
 def check(path: Path) -> None:
     """Check before a long search that a report can be written here without a loss. Raises CommandError."""
-    if os.path.exists(path) and not (path.is_file() and files.read(path)[:1] in {b'', b'<'}):
+    if os.path.exists(path) and not (path.is_file() and files.read_argument_file(path)[:1] in {b'', b'<'}):
         raise CommandError(f'{path} exists and is no report; name another file')
     folder = next(filter(os.path.exists, Path(os.path.realpath(path)).parents))
     if not (folder.is_dir() and os.access(folder, os.W_OK | os.X_OK)):

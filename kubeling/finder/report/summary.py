@@ -10,7 +10,7 @@ from enum import IntEnum
 from pathlib import Path
 
 from kcore.meta.times import human_duration
-from kubeling.finder.options import DIRECTORY, FaultKind
+from kubeling.finder.options import FINDINGS_DIRECTORY, FaultKind
 from kubeling.finder.results import Finding, Result, Severity, Trial, Verdict
 from kubeling.text.counts import counted
 
@@ -45,7 +45,7 @@ class Report:
     command: Sequence[str] = ()
     accepted: Mapping[str, str] = field(default_factory=dict)
     """The reason for each accepted finding, by its id."""
-    directory: Path = DIRECTORY
+    directory: Path = FINDINGS_DIRECTORY
     is_replay: bool = False
 
     @property
@@ -168,7 +168,7 @@ class Report:
 
     def replay_command(self, finding: Finding) -> str:
         words = ['kctl', 'test-operator', '--replay', finding.id]
-        if self.directory != DIRECTORY:
+        if self.directory != FINDINGS_DIRECTORY:
             words += ['--dir', str(self.directory)]
         if self.command:
             words += ['--', *self.command]

@@ -7,7 +7,7 @@ from contextlib import suppress
 from http import HTTPStatus
 
 from kclient.errors import ApiError, NotFound
-from kcore.contracts.simulation import PREFIX
+from kcore.contracts.simulation import SCRIPT_PREFIX
 from kcore.meta.objects import Obj, annotations_of, deleting, name_of, namespace_of, status_of
 from kubeling.finder.judging.records import Effect
 from kubeling.finder.model import NO_POD, Action, Assertion, padded, short, target_of
@@ -18,7 +18,7 @@ from kubeling.testing import UsageError
 NAME_CHARS_MAX = 253
 OWNERS_MAX = 6
 """The longest chain of owners from a pod to its sample."""
-_READY = f'{PREFIX}ready'
+_READY = f'{SCRIPT_PREFIX}ready'
 
 
 class StepRefused(Exception):

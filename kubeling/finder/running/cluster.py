@@ -6,15 +6,15 @@ from collections.abc import Callable, Mapping, Sequence
 
 import orjson
 
-from kapi.faults.rule import Request
+from kapi.faults.rule import MatchedRequest
 from kclient.errors import ApiError
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, name_of, namespace_of
-from knode.runtime.driver import DEFAULT as DEFAULT_HANDLER
+from knode.runtime.driver import DEFAULT_DRIVER
 from kubeling.finder.inputs.manifests import containers_of
 from kubeling.finder.model import Setup, group_of, short, target_of
 from kubeling.testing import Call, Cluster, UsageError, Write
-from kubeling.testing.objects import FIRST
+from kubeling.testing.objects import KINDS_TO_CREATE_FIRST
 
 POD_DEFAULTS = {'start-delay': '2', 'stop-for': '2'}
 """Real pods never start or stop in no time."""
@@ -38,7 +38,7 @@ class FinderCluster(Cluster):
         """Call a function when a request of the code under test arrives. The API server is never replaced here."""
         journal = self._journal
 
-        def note(request: Request) -> None:
+        def note(request: MatchedRequest) -> None:
             known = len(journal.calls)
             journal.note_request(request)
             if len(journal.calls) > known:
@@ -77,7 +77,7 @@ class FinderCluster(Cluster):
     async def install(self, setup: Setup) -> list[str]:
         """Apply the manifests, and let the operator's pod start. Returns remarks. Raises UsageError."""
         installation = setup.installation
-        objects = sorted(installation.objects, key=lambda obj: obj['kind'] not in FIRST)
+        objects = sorted(installation.objects, key=lambda obj: obj['kind'] not in KINDS_TO_CREATE_FIRST)
         for container in containers_of(installation.workload):
             self.image(container.get('image', ''))  # the scripts are not for the operator's own pod
         if any(group_of(obj) == 'cert-manager.io' for obj in objects):
@@ -100,11 +100,11 @@ class FinderCluster(Cluster):
         remarks = []
         for obj in objects:
             name = short(target_of(obj))
-            if obj['kind'] not in FIRST and not await self.serves(obj):
+            if obj['kind'] not in KINDS_TO_CREATE_FIRST and not await self.serves(obj):
                 remarks.append(f'Left out {name}, because the cluster does not serve {obj["apiVersion"]}.')
                 continue
             # Simulated pods run no program, so the nodes' one runtime can stand in for any other.
-            runtime = {'handler': DEFAULT_HANDLER} if obj['kind'] == 'RuntimeClass' else {}
+            runtime = {'handler': DEFAULT_DRIVER} if obj['kind'] == 'RuntimeClass' else {}
             try:
                 remarks += await self._put(obj | runtime, namespace, may_create=obj in of_helm_3)
             except (ApiError, UsageError, AssertionError) as e:
@@ -120,7 +120,7 @@ class FinderCluster(Cluster):
                 raise
             resource, name, scope = await self._locate(target_of(obj), namespace_of(obj) or namespace)
             await self._tester.create(resource, obj | {'metadata': obj['metadata'] | {'namespace': scope}})
-            if name and resource.kind in FIRST[:2]:
+            if name and resource.kind in KINDS_TO_CREATE_FIRST[:2]:
                 await self._until_usable(resource, name)
             return [f'Helm 3 installs {short(target_of(obj))}, but Helm 4 would not: {refusal}']
         return []

@@ -6,7 +6,7 @@ from collections import Counter
 from dataclasses import replace
 from typing import Literal
 
-from kapi.history.fields import summary
+from kapi.history.fields import summarise_change
 from kapi.registry.metadata import GENERATED_BASE_CHARS_MAX, SUFFIX_LENGTH
 from kcore.meta.objects import (
     Obj,
@@ -23,7 +23,7 @@ from kubeling.finder.judging.fields import Fields, changed_paths, flatten, witho
 from kubeling.finder.judging.records import Actor, Event, Item, Key, State
 from kubeling.finder.model import short
 from kubeling.testing import Write
-from kubeling.testing.journal import CHATTER
+from kubeling.testing.journal import NOISY_RESOURCES
 
 FOLLOWED = frozenset({'pods', 'persistentvolumeclaims', 'jobs.batch'})
 """The resources that count even if a built-in controller created the object."""
@@ -52,7 +52,7 @@ class Tracker:
 
     def follow(self, write: Write, actor: Actor) -> Event | None:
         """Apply a write to the state. Returns its event, unless it is of no interest."""
-        if write.resource in CHATTER or is_election(write):
+        if write.resource in NOISY_RESOURCES or is_election(write):
             return None
         before = write.before
         after = write.after
@@ -83,7 +83,7 @@ class Tracker:
             write.time.timestamp(),
             actor,
             f'{verb} {short(write.resource)}/{write.name}',
-            summary([{'path': path, 'old': old.get(path), 'new': new.get(path)} for path in edited])
+            summarise_change([{'path': path, 'old': old.get(path), 'new': new.get(path)} for path in edited])
             or _author(write, actor),
             item.key,
             change,

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from kclient.errors import NotFound, ServerFailed
-from kcore.contracts.simulation import PREFIX
+from kcore.contracts.simulation import SCRIPT_PREFIX
 from kcore.meta.objects import Obj, name_of, namespace_of
 from knode.runtime import scripts
 from kubeling.finder.judging.panics import exit_of
@@ -197,11 +197,13 @@ class OperatorRun:
             recorder.note_news()
 
     def _is_scripted_to_end(self, pod: Obj) -> bool:
-        ending = {image: scripts.Program(script) for image, script in self._setup.pods.items() if 'run-for' in script}
+        ending = {
+            image: scripts.SimulatedProgram(script) for image, script in self._setup.pods.items() if 'run-for' in script
+        }
         return any(scripts.program_of(ending, container['image']).script for container in pod['spec']['containers'])
 
     async def _script(self, pod: Obj, key: str, value: str) -> None:
-        patch = {'metadata': {'annotations': {PREFIX + key: value}}}
+        patch = {'metadata': {'annotations': {SCRIPT_PREFIX + key: value}}}
         with suppress(NotFound, ServerFailed):  # the pod is gone, or its webhook is down until a later tick
             await self.cluster.patch(f'pod/{name_of(pod)}', patch, namespace=namespace_of(pod), subresource='status')
 

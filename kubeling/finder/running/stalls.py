@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from kclient.errors import NotFound
 from kcore.contracts.localvolumes import DRIVER
-from kcore.contracts.simulation import PREFIX
+from kcore.contracts.simulation import SCRIPT_PREFIX
 from kcore.meta.objects import Obj, annotations_of, name_of, status_of, uid_of
 from knode.runtime import scripts
 from kubeling.finder.judging.records import Key, Record, Stall
@@ -58,9 +58,13 @@ def _evidence(finding: Obj) -> list[str]:
 
 def _script_keys(setup: Setup, pod: Obj) -> dict[str, str]:
     """What the user has scripted for the containers of a pod, by their images or by annotations."""
-    programs = {image: scripts.Program(script) for image, script in setup.pods.items()}
+    programs = {image: scripts.SimulatedProgram(script) for image, script in setup.pods.items()}
     keys = dict(setup.pods.get('*', {}))
     for container in pod['spec']['containers']:
         keys |= scripts.program_of(programs, container['image']).script
-    own = {key.removeprefix(PREFIX): value for key, value in annotations_of(pod).items() if key.startswith(PREFIX)}
+    own = {
+        key.removeprefix(SCRIPT_PREFIX): value
+        for key, value in annotations_of(pod).items()
+        if key.startswith(SCRIPT_PREFIX)
+    }
     return keys | {key.partition('.')[0]: value for key, value in own.items()}

@@ -19,7 +19,7 @@ import psutil
 
 from kcore.env import Env
 from knode.images.door.directories import temporary_directory
-from kubeling.cluster.directory.processes import die_with_parent, survivors
+from kubeling.cluster.directory.processes import die_with_parent, wait_for_exit
 from kubeling.finder.running.limits import RUN_S
 
 J = TypeVar('J')
@@ -125,5 +125,5 @@ class Workers(Generic[J, R]):
                 child.kill()
         os.kill(pid, signal.SIGKILL)
         os.waitpid(pid, 0)
-        survivors(children, END_S)
+        wait_for_exit(children, END_S)
         pipe.close()

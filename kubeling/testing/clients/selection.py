@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from kubeling.cluster.access.environment import NAMES, export, variables
+from kubeling.cluster.access.environment import CLUSTER_VARIABLES, child_environment, set_variables
 from kubeling.testing.clients import kr8s, kubernetes, kubernetes_asyncio, lightkube, trial
 from kubeling.testing.clients.library import UNTESTED, Point
 
@@ -30,7 +30,7 @@ def pointing_at(kubeconfig: Path) -> Iterator[None]:
     """
     with _lock:
         if not _kubeconfigs:
-            _undo.callback(export, {name: os.environ[name] for name in NAMES if name in os.environ})
+            _undo.callback(set_variables, {name: os.environ[name] for name in CLUSTER_VARIABLES if name in os.environ})
             _points[:] = (_undo.enter_context(adaptation.adapted()) for adaptation in ADAPTATIONS)
         _kubeconfigs[key := object()] = kubeconfig
     try:
@@ -75,6 +75,6 @@ def _activate() -> None:
 
 
 def _point_at(kubeconfig: Path) -> None:
-    export(variables(kubeconfig))
+    set_variables(child_environment(kubeconfig))
     for point in _points:
         point(kubeconfig)

@@ -19,7 +19,7 @@ from kcore import linux
 from kcore.env.readiness import watch_readable
 from kcore.sim.live import LiveLoop
 from kubeling.guard.own import Endpoint, normal_host
-from kubeling.lockstep.contract import MEMORY_BYTES, WAKE, Plan, SharedMemory
+from kubeling.lockstep.contract import MEMORY_BYTES, WAKE_SIGNAL, MonitorPlan, SharedMemory
 from kubeling.testing.clock import Clock
 from kubeling.testing.processes.lookups import name_server
 from kubeling.testing.processes.pacing import Pacer
@@ -80,7 +80,7 @@ class _Lines:
 class Execution:
     """A command under its monitor. The constructor starts it, and raises OSError."""
 
-    def __init__(self, plan: Plan, cwd: str | None, clock: Clock, slack_s: float, listeners: Listeners) -> None:
+    def __init__(self, plan: MonitorPlan, cwd: str | None, clock: Clock, slack_s: float, listeners: Listeners) -> None:
         self.pid = 0
         self.traced = True
         self.lost_monitor = False
@@ -141,7 +141,7 @@ class Execution:
             loop.outside.add_job(running, still_s)
 
     def _wake(self) -> None:
-        os.kill(self._monitor.pid, WAKE)
+        os.kill(self._monitor.pid, WAKE_SIGNAL)
 
     def _finish(self) -> None:
         """Clean up after the monitor, which closes its channel only as it exits."""
@@ -198,7 +198,7 @@ class Execution:
             self._count_as_job(lambda: not self.ended.is_set())
 
 
-def _shared_file(plan: Plan, cleanup: ExitStack) -> int:
+def _shared_file(plan: MonitorPlan, cleanup: ExitStack) -> int:
     """The descriptor of a new file for the shared memory. The plan follows that, at the file's position."""
     if sys.platform == 'linux':
         file = cleanup.enter_context(open(linux.memory_file('kubeling-clock'), 'r+b', buffering=0))  # noqa: SIM115

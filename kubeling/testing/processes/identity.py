@@ -10,11 +10,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from kcore.meta.objects import Obj
-from knode.pods.expand import expand
+from knode.pods.expand import expand_variables
 from knode.runtime.driver import ContainerSpec
 from kubeling.cluster.settings.layout import LOCALHOST
 from kubeling.guard.discovery import API_NAMES
-from kubeling.lockstep.contract import API_HOST, Plan
+from kubeling.lockstep.contract import API_HOST, MonitorPlan
 
 ACCOUNT = '/var/run/secrets/kubernetes.io/serviceaccount'
 _TMP = '/tmp'  # noqa: S108 — the pod's
@@ -26,10 +26,15 @@ _IN_CLUSTER = ('KUBERNETES_SERVICE_HOST', 'KUBERNETES_SERVICE_PORT')
 
 def arguments(container: Obj, spec: ContainerSpec) -> list[str]:
     """The arguments that a container gives to its program."""
-    return [expand(word, spec.env) for word in (*(container.get('command') or ())[1:], *(container.get('args') or ()))]
+    return [
+        expand_variables(word, spec.env)
+        for word in (*(container.get('command') or ())[1:], *(container.get('args') or ()))
+    ]
 
 
-def in_pod(plan: Plan, spec: ContainerSpec, folder: Path, account: Mapping[str, bytes], needed: Iterable[str]) -> Plan:
+def in_pod(
+    plan: MonitorPlan, spec: ContainerSpec, folder: Path, account: Mapping[str, bytes], needed: Iterable[str]
+) -> MonitorPlan:
     """Give a plan the name, variables and mounts of a container.
 
     folder:   a new directory in that of the cluster, for the files of this start.

@@ -14,10 +14,10 @@ from kcore.meta.objects import Obj, annotations_of, controller_of, is_pod_ready,
 from kcore.meta.selectors import from_labels
 from kcore.meta.times import parse_time
 from knode.runtime.driver import ContainerSpec
-from kubeling.cluster.access.environment import variables
+from kubeling.cluster.access.environment import child_environment
 from kubeling.guard.discovery import API_NAMES
-from kubeling.guard.own import ALLOW, VARIABLE
-from kubeling.lockstep.contract import Plan
+from kubeling.guard.own import ALLOW_VARIABLE, GUARD_VARIABLE
+from kubeling.lockstep.contract import MonitorPlan
 from kubeling.testing import guarding
 from kubeling.testing.assertions import Assertions
 from kubeling.testing.errors import UsageError
@@ -168,10 +168,10 @@ class Launch:
             raise UsageError('as_pod needs simulated pods; a process pod runs its own command')
         return _Pods(self.cluster, await self.cluster.get(options.as_pod, namespace=options.namespace), options)
 
-    def _guarded(self, plan: Plan) -> Plan:
+    def _guarded(self, plan: MonitorPlan) -> MonitorPlan:
         """Keep the command away from the user's own cluster. Raises OwnClusterRefused."""
         own = guarding.own_cluster()
-        if own is None or plan.env.get(ALLOW):
+        if own is None or plan.env.get(ALLOW_VARIABLE):
             return plan
         home = plan.env.get('HOME', '')
         has_mounted_home = any(Path(target).is_relative_to(home) for target in plan.paths) if home else False
@@ -180,19 +180,19 @@ class Launch:
         traced_env = plan.traced_env
         if plan.hostname:  # the names of the API server lead to the test's
             of_pod = own._replace(servers={one: name for one, name in own.servers.items() if one.host not in API_NAMES})
-            traced_env = traced_env | {VARIABLE: of_pod.to_json()}
+            traced_env = traced_env | {GUARD_VARIABLE: of_pod.to_json()}
         return plan._replace(env=env, traced_env=traced_env, own_servers=list(own.servers))
 
     @property
     def _kubeconfig(self) -> Path:
         return self.world.site.folder / f'kubeconfig-{self.name}'
 
-    def _plan(self, namespace: str, token: str) -> Plan:
+    def _plan(self, namespace: str, token: str) -> MonitorPlan:
         site = self.world.site
         kubeconfig = site.write_kubeconfig(self._kubeconfig.name, namespace, token)
-        return Plan(
+        return MonitorPlan(
             argv=list(self.argv),
-            env={'PYTHONUNBUFFERED': '1'} | variables(kubeconfig),  # so that the log has the right times
+            env={'PYTHONUNBUFFERED': '1'} | child_environment(kubeconfig),  # so that the log has the right times
             traced_env={},
             virtual=self.options.time == 'virtual' and self.cluster.clock.virtual,
             hostname='',

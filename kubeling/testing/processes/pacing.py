@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 
 from knode.node.linux import host
-from kubeling.lockstep.contract import DEADLINE, NEVER, NOW, NS, WALL_OFFSET, SharedMemory
+from kubeling.lockstep.contract import DEADLINE_SLOT, NEVER, NOW_SLOT, NS_PER_SECOND, WALL_OFFSET, SharedMemory
 from kubeling.testing.clock import Clock, live_loop
 
 UPTIME_S = 1_000.0
@@ -19,7 +19,7 @@ SLACK_S = 0.002
 """How late a timer fires at least. Runtimes round their timeouts to milliseconds, and would otherwise wake twice."""
 SLACK_SHARE = 0.1
 """With `timer_slack`, a timer is late by at most this share of the time since the start or the last change."""
-WORK_NS = NS // 10
+WORK_NS = NS_PER_SECOND // 10
 WORK_S = 0.01
 """For each WORK_NS of CPU time without a rest, WORK_S pass. Runtimes need timers to preempt a busy thread."""
 RESTLESS_STEPS = 100
@@ -115,7 +115,7 @@ class Pacer:
         self._cleanup = ExitStack()
         self._cleanup.enter_context(clock.observed(self._publish))
         self._cleanup.enter_context(self._loop.outside.following(self))
-        self._shared[DEADLINE] = NEVER
+        self._shared[DEADLINE_SLOT] = NEVER
         self._publish()
 
     def close(self) -> None:
@@ -152,12 +152,12 @@ class Pacer:
         return self._steps >= RESTLESS_STEPS
 
     def _publish(self) -> None:
-        self._shared[NOW] = round((UPTIME_S + self._loop.time()) * NS)
-        self._shared[WALL_OFFSET] = round((self._clock.offset() - UPTIME_S) * NS)
+        self._shared[NOW_SLOT] = round((UPTIME_S + self._loop.time()) * NS_PER_SECOND)
+        self._shared[WALL_OFFSET] = round((self._clock.offset() - UPTIME_S) * NS_PER_SECOND)
 
     def _set_timer(self) -> None:
-        deadline = self._shared[DEADLINE]
-        due = deadline / NS - UPTIME_S
+        deadline = self._shared[DEADLINE_SLOT]
+        due = deadline / NS_PER_SECOND - UPTIME_S
         quiet_s = due - max(self._started_at, self._clock.activity.changed_at)
         when = due + max(SLACK_S, min(self._slack_s, SLACK_SHARE * quiet_s))
         if self._timer and self._timer.when() == when:

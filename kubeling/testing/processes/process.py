@@ -29,7 +29,7 @@ from kubeling.testing.mistakes import Ledger, awaited
 from kubeling.testing.processes.tail import Tail
 
 if TYPE_CHECKING:
-    from kubeling.lockstep.contract import Plan
+    from kubeling.lockstep.contract import MonitorPlan
     from kubeling.testing.processes.execution import Execution
 
 STOP_S = 10.0
@@ -64,7 +64,7 @@ class Options:
 class Start(NamedTuple):
     """What a process is started with."""
 
-    plan: Plan
+    plan: MonitorPlan
     user: str
     pod: Obj | None = None
 

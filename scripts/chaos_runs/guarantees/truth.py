@@ -15,7 +15,7 @@ from kcore.env import Env
 from kcore.meta.objects import Obj
 from kubeling.chaos.churn import Change
 from kubeling.cluster.plan import STORE_CLIENT
-from kubeling.cluster.settings.layout import Layout, join
+from kubeling.cluster.settings.layout import Layout, host_and_port
 from scripts.chaos_runs.guarantees.patience import until
 
 NAMESPACE = 'operations'
@@ -36,7 +36,7 @@ class Truth:
     @staticmethod
     @contextlib.asynccontextmanager
     async def opened(layout: Layout, env: Env) -> AsyncIterator[Truth]:
-        members = ','.join(join(layout.address('store', n + 1)) for n in range(layout.settings.stores))
+        members = ','.join(host_and_port(layout.address('store', n + 1)) for n in range(layout.settings.stores))
         own = layout.pki / STORE_CLIENT.name
         files = {'ca': layout.pki / 'store-ca.crt', 'cert': f'{own}.crt', 'key': f'{own}.key'}
         storage = open_storage(f'kstore://{members}?{urlencode(files)}', env)

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from kclient.blocking.errors import Lacking
+from kclient.blocking.errors import UnsupportedUsage
 from kclient.blocking.http import Http
 from kclient.kubeconfig import load
 from kcore.env import Env
@@ -97,10 +97,10 @@ def _judge() -> Iterator[Callable[[Path, list[str]], Line]]:
             code, out, err = run([*words], manifest, rig.environment(home, home, server, 'default') | programs)
             text = err.decode(errors='replace')
             is_answer = code == 0 or out.startswith(b'no') or _ABOUT_THE_CLUSTER.search(text)  # `auth can-i` says no
-            if is_answer and code != Lacking.EXIT_CODE:
+            if is_answer and code != UnsupportedUsage.EXIT_CODE:
                 return ''
             errors = [line for line in text.splitlines() if line.lower().startswith('error')]
-            return [*errors, text.strip() or f'exit code {code}'][0].removesuffix(f'. {Lacking.ADVICE}')
+            return [*errors, text.strip() or f'exit code {code}'][0].removesuffix(f'. {UnsupportedUsage.ADVICE}')
 
         def judge(file: Path, words: list[str]) -> Line:
             verb = verb_of(words)

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from kclient.blocking.errors import Lacking
+from kclient.blocking.errors import UnsupportedUsage
 from scripts.comparison.kctl.differences import Difference, compared, looked_up
 from scripts.comparison.kctl.stage import Stage
 from scripts.comparison.kctl.variations import Variation
@@ -30,7 +30,7 @@ def of_row(stage: Stage, row: Row) -> Difference | None:
     excepted = {'err'} if 'says' in row.differs else row.differs
     differing = {aspect for aspect in ASPECTS if getattr(theirs, aspect) != getattr(ours, aspect)}
     if row.differs & {'refused', 'lacks'}:
-        code = Lacking.EXIT_CODE if 'lacks' in row.differs else 1
+        code = UnsupportedUsage.EXIT_CODE if 'lacks' in row.differs else 1
         is_as_marked = bool(differing) and _refuses(ours, code)
     elif 'says' in row.differs:
         is_as_marked = differing == excepted and row.reason in ours.err[-1] and bool(theirs.err[-1])
@@ -68,7 +68,7 @@ def _smallest(stage: Stage, variation: Variation, difference: Difference) -> Dif
 def _of_generated(stage: Stage, row: Row) -> Difference | None:
     theirs, ours = stage.run(row)
     title = f'[{row.state}] {row.line}'
-    if any(_refuses(ours, Lacking.EXIT_CODE, step) for step in range(len(row.steps))):
+    if any(_refuses(ours, UnsupportedUsage.EXIT_CODE, step) for step in range(len(row.steps))):
         return Difference(title, LACKS)
     writes = [r.path for side in (theirs, ours) for step in side.requests for r in step if r.method != 'GET']
     collections = {found[0] for path in writes if (found := _COLLECTION.match(path))}

@@ -13,7 +13,7 @@ from yarl import URL
 
 from kclient.api import Client
 from kcore.env import Env
-from kcore.network.upgrade import Address, dial
+from kcore.network.upgrade import Address, dial_upgrade
 from knode.server.streams.spdy import DATA, RST_STREAM, SYN_REPLY, SYN_STREAM, Spdy
 from knode.server.streams.upgraded import Carrier, SpdyConnection
 
@@ -151,7 +151,7 @@ async def connect(client: Client, url: URL, protocol: str, streams: SpdyStreams)
             headers |= {'Host': url.authority, 'Connection': 'Upgrade', 'Upgrade': 'SPDY/3.1', 'Content-Length': '0'}
             headers['X-Stream-Protocol-Version'] = inner
             address = Address(url.host, url.port, config.ssl_context())
-            response = await dial(Env.real().net, address, ('POST', url.raw_path_qs), headers.items())
+            response = await dial_upgrade(Env.real().net, address, ('POST', url.raw_path_qs), headers.items())
             carrier = stack.enter_context(contextlib.closing(response.connection))
             if response.status != 101:
                 raise UpgradeRefused(response.status)

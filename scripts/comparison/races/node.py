@@ -7,7 +7,7 @@ import contextlib
 import random
 import time
 
-from kcore.contracts.simulation import PREFIX
+from kcore.contracts.simulation import SCRIPT_PREFIX
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, PODS, SECRETS, SERVICES, Resource
 from kcore.meta.objects import Obj, get_path, is_pod_finished, is_pod_ready, status_of
 from scripts.comparison.races.attempt import Attempt, Race
@@ -55,7 +55,7 @@ async def missing_volume(a: Attempt) -> float:
 
 async def restart(a: Attempt) -> float:
     """From the second restart of a crashing container until the third. The back-off is 20 s."""
-    script = {f'{PREFIX}run-for': '0s', f'{PREFIX}exit-code': '1'}
+    script = {f'{SCRIPT_PREFIX}run-for': '0s', f'{SCRIPT_PREFIX}exit-code': '1'}
     await a.create(PODS, {'metadata': {'annotations': script}, 'spec': {'containers': [a.container('exit 1')]}})
     await a.require(a.shows(PODS, lambda pod: _last(pod).get('restartCount') == 2))
     return await a.time(a.shows(PODS, lambda pod: _last(pod).get('restartCount') == 3))
@@ -79,7 +79,7 @@ async def address(a: Attempt) -> float:
 async def _run_to_exit(a: Attempt) -> None:
     run_s = round(random.Random(a.name).uniform(2, 3), 2)
     spec = {'containers': [a.container(f'sleep {run_s}; {NOTE_TIME}')], 'restartPolicy': 'Never'}
-    await a.create(PODS, {'metadata': {'annotations': {f'{PREFIX}run-for': f'{run_s}s'}}, 'spec': spec})
+    await a.create(PODS, {'metadata': {'annotations': {f'{SCRIPT_PREFIX}run-for': f'{run_s}s'}}, 'spec': spec})
     await a.require(a.shows(PODS, is_pod_ready))
     await a.require(a.shows(PODS, _has_exited))
 

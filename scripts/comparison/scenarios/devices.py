@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from kcore.meta.devices import FINALIZER
+from kcore.meta.devices import CLAIM_FINALIZER
 from kcore.meta.objects import Obj, get_path
 from scripts.comparison.scenarios.kubelet import HOST, ZONE
 from scripts.comparison.scenarios.play import Play, scenario
@@ -375,7 +375,9 @@ async def devices_of_a_shared_claim_draw_its_other_pods(p: Play) -> None:
 async def devices_of_an_unused_claim_are_allocated_anew(p: Play) -> None:
     await publish(p, gpus(1), 'b', on=1)
     await offer(p, gpus(1))
-    await p.create('ResourceClaim/moved', spec_of_claim({'r': device_request(p)}), meta={'finalizers': [FINALIZER]})
+    await p.create(
+        'ResourceClaim/moved', spec_of_claim({'r': device_request(p)}), meta={'finalizers': [CLAIM_FINALIZER]}
+    )
     results = [{'request': 'r', 'driver': driver(p), 'pool': 'a', 'device': 'gpu-0'}]
     there = {'nodeSelectorTerms': [having(HOST, p.nodes[0])]}
     await p.patch(

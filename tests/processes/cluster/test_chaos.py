@@ -13,7 +13,7 @@ from kclient.errors import ApiError
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES
-from kubeling.chaos.injector import Injector
+from kubeling.chaos.injector import FaultInjector
 from kubeling.cluster.settings.layout import Layout
 from kubeling.testing import CommandFailed, local_cluster
 from scripts.lab.localcluster import OFFLINE
@@ -35,7 +35,7 @@ def broken(shared):
 
 @pytest.fixture
 def injector(shared):
-    return Injector(Layout.load(shared.data, Env.real()), Env.real())
+    return FaultInjector(Layout.load(shared.data, Env.real()), Env.real())
 
 
 def chaos_run(cluster, folder, *words):

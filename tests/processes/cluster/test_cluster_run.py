@@ -14,11 +14,11 @@ from pathlib import Path
 import psutil
 import pytest
 
-from kcore.contracts.capabilities import TRACED
+from kcore.contracts.capabilities import TRACED_ROW_START
 from kcore.env import Env
 from kctl.verbs import cluster_run
 from knode.runtime import cgroups
-from kubeling.cluster.directory.processes import survivors
+from kubeling.cluster.directory.processes import wait_for_exit
 from kubeling.gaps import UNCHECKED
 from tests.support.clusters import command_line
 from tests.support.containers.fixtures import ORDINARY
@@ -62,7 +62,7 @@ def test_the_documented_fault_rule_works_and_the_exit_code_is_passed_on(start, t
     out, err = process.communicate('7\n')
     assert process.returncode == 7, err
     assert re.search(r'(?s)first attempt failed.*demo created.*flaky +Exhausted +[12] +1 .*\[true,\]', out)
-    assert survivors(processes, 0) == []
+    assert wait_for_exit(processes, 0) == []
     assert 'a fault rule is in effect' in (tmp_path / 'logs/api-1.log').read_text()
 
 
@@ -84,7 +84,7 @@ def test_sigkill_leaves_no_command_and_no_pod(start):
     for group in groups:  # as for a container of an image with limits
         (group / 'pod1' / 'c').mkdir(parents=True, exist_ok=True)
     process.kill()
-    assert survivors(processes, 60) == []
+    assert wait_for_exit(processes, 60) == []
     assert not any(group.exists() for group in groups)
 
 
@@ -95,7 +95,7 @@ def test_the_command_can_use_the_cluster_after_a_signal(start):
     process.terminate()
     assert process.communicate() == ('node/node-1\nnode/node-2\n', '')
     assert process.returncode == 128 + signal.SIGUSR1
-    assert survivors(processes, 0) == []
+    assert wait_for_exit(processes, 0) == []
 
 
 def test_signals_to_the_keeper_do_not_disturb_the_cleanup(start):
@@ -106,7 +106,7 @@ def test_signals_to_the_keeper_do_not_disturb_the_cleanup(start):
         keeper.send_signal(number)
     assert process.communicate('7\n') == ('', '')
     assert process.returncode == 7
-    assert survivors(processes, 0) == []
+    assert wait_for_exit(processes, 0) == []
 
 
 def test_a_directory_that_cannot_be_removed_is_reported_in_one_line(tmp_path):
@@ -227,7 +227,7 @@ def test_a_strict_shell_judges_its_clusters_since_the_last_setup_and_the_run_aro
 def test_a_strict_run_traces_where_namespaces_would_check_no_file_permissions(start):
     process = start('--nodes=1', '--strict', '--', 'kubectl', 'get', 'nodes', '-o=json', prefix=ORDINARY)
     out, err = process.communicate()
-    assert TRACED in out, err
+    assert TRACED_ROW_START in out, err
 
 
 def test_without_strict_a_gap_changes_neither_the_output_nor_the_exit_code(start):

@@ -16,7 +16,7 @@ import pytest
 
 from kcore.env import Env
 from knode.pods.checkpoint import Checkpoints
-from kubeling.cluster.directory.processes import survivors
+from kubeling.cluster.directory.processes import wait_for_exit
 from scripts.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
 from tests.support.paths import ROOT
@@ -184,7 +184,7 @@ def test_up_replaces_a_cluster_that_has_not_noticed_the_loss_of_its_directory(
     if event == 'moved here':
         cluster.data = elsewhere
     assert 'The cluster is up' in cluster.up(*SMALL).stderr
-    assert survivors([old], 0) == []
+    assert wait_for_exit([old], 0) == []
     assert ('earlier' in cluster.kctl('get', 'configmaps').stdout) == (event == 'moved here')
 
 

@@ -6,7 +6,7 @@ import json
 
 import psutil
 
-from kubeling.cluster.directory.processes import survivors
+from kubeling.cluster.directory.processes import wait_for_exit
 
 
 def test_pods_outlive_the_single_process_and_separate_processes_adopt_them(new_cluster):
@@ -32,7 +32,7 @@ def test_pods_outlive_the_single_process_and_separate_processes_adopt_them(new_c
     supervisor.suspend()
     assert f'(process {shared}) got SIGKILL' in cluster.kill('components')
     supervisor.kill()
-    assert survivors([supervisor, components], 60) == []
+    assert wait_for_exit([supervisor, components], 60) == []
     cluster.up('--no-single-process')
     assert len({pid_of(name) for name in ('store-1', 'api-1', 'node-1', 'node-2')}) == 4
     assert containers() == before

@@ -31,7 +31,7 @@ from kcontrol.kinds import RESOURCEQUOTAS
 from kcore.env import Env
 from kcore.meta.gvk import SECRETS
 from kcore.meta.objects import condition_is, is_pod_ready, name_of
-from kubeling.cluster.directory.processes import STOPPING, running, survivors
+from kubeling.cluster.directory.processes import STOPPING, running_process, wait_for_exit
 from kubeling.cluster.settings.layout import Layout
 from scripts.lab.live_files import paths_matching
 from scripts.lab.waiting import WITHIN_S, until_sync
@@ -132,7 +132,7 @@ def longest_write_s(cluster: LocalCluster, command: psutil.Process) -> float:
 
     waits_s = []
     deadline = time.monotonic() + WITHIN_S
-    while survivors([command], 0.5):
+    while wait_for_exit([command], 0.5):
         assert time.monotonic() < deadline, f'{command} has outlived its terminal'
         waits_s.append(write_s())
     return max([*waits_s, write_s()])
@@ -169,7 +169,7 @@ def freeze_and_check(machines: Machines) -> None:
     """Freeze the components of one terminal, and see that another terminal and the status name each."""
     cluster = machines.cluster
     names = ('store-3', 'api-3', 'manager-3', 'node-3')
-    processes = [running(Layout(cluster.data), name, Env.real()) for name in names]
+    processes = [running_process(Layout(cluster.data), name, Env.real()) for name in names]
     shown = len(machines.windows[1].text())
     with contextlib.ExitStack() as thaw:
         for process in processes:
@@ -207,7 +207,7 @@ def test_any_terminal_can_be_closed_and_nothing_is_left_after_the_last(
     last.shows('the majority is lost', after=shown)
     began = time.monotonic()
     last.close()
-    assert survivors(started, WITHIN_S) == []
+    assert wait_for_exit(started, WITHIN_S) == []
     print(f', nothing left {time.monotonic() - began:.1f} s after the last ', end='')
     assert cluster.processes() == []
 
@@ -235,7 +235,7 @@ def test_a_machine_runs_only_once_and_a_new_start_waits_for_its_stop(new_cluster
         assert (twice.returncode, twice.stdout) == (1, '')
         assert f'server-1 of {cluster.data} already runs' in twice.stderr
         [command] = first.processes()
-        store = running(Layout(cluster.data), 'store-1', Env.real())
+        store = running_process(Layout(cluster.data), 'store-1', Env.real())
         store.suspend()  # which holds up the stop
     until_sync(command.name, lambda name: name == STOPPING)
     command.suspend()  # until the new start wakes it
@@ -260,10 +260,10 @@ def test_a_machine_under_nohup_outlives_a_hangup_and_leaves_nothing_after_sigkil
         command.send_signal(signal.SIGHUP)
         window.shows('waiting for a second terminal')
         until_sync(lambda: paths_matching(cluster.data, 'node-1/pods/*/*.sock'), every_s=0.1)
-        running(layout, 'store-1', Env.real()).suspend()
+        running_process(layout, 'store-1', Env.real()).suspend()
         started = all_processes(cluster)
         command.kill()
-        assert survivors(started, WITHIN_S) == []
+        assert wait_for_exit(started, WITHIN_S) == []
     assert cluster.processes() == []
 
 

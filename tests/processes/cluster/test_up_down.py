@@ -14,7 +14,7 @@ import psutil
 
 from kclient.kubeconfig import load
 from kcore.env import Env
-from kubeling.cluster.directory.processes import running
+from kubeling.cluster.directory.processes import running_process
 from kubeling.cluster.settings.layout import Layout
 from tests.support.clusters import LocalCluster
 
@@ -77,7 +77,7 @@ def test_api_processes_share_connections_and_objects_and_outlive_each_other(new_
     cluster.up('--stores', '1', '--nodes', '0', '--api-processes', '2')
     port = cluster.port_base + 3
     tls = load(cluster.data / 'kubeconfig', Env.real()).ssl_context()
-    servers = [running(Layout(cluster.data), f'api-{n}', Env.real()) for n in (1, 2)]
+    servers = [running_process(Layout(cluster.data), f'api-{n}', Env.real()) for n in (1, 2)]
     path = '/api/v1/namespaces/default/configmaps'
     with contextlib.ExitStack() as stack:
         clients = set()

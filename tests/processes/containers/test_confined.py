@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcore.contracts.programs import ENFORCE
+from kcore.contracts.programs import ENFORCE_LABEL
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES, SECRETS
 from kubeling.cluster.pki import certificates as pki
@@ -29,8 +29,8 @@ while True:
 
 
 async def test_stand_in_images_serve_without_seeing_the_files_of_the_machine(pods, tmp_path):
-    await pods.client.patch(NAMESPACES, pods.namespace, {'metadata': {'labels': {ENFORCE: 'restricted'}}})
-    leaf = pki.Authority(tmp_path / 'pki', Env.real()).ensure(credentials.Leaf('pod', 'pod'))
+    await pods.client.patch(NAMESPACES, pods.namespace, {'metadata': {'labels': {ENFORCE_LABEL: 'restricted'}}})
+    leaf = pki.Authority(tmp_path / 'pki', Env.real()).ensure(credentials.LeafCertificate('pod', 'pod'))
     pair = ''.join(file.read_text() for file in leaf)
     await pods.make(SECRETS, 'files', stringData={'index.html': hushed('mine'), 'pair': pair})
     volumes = [{'name': 'v', 'secret': {'secretName': 'files'}}]

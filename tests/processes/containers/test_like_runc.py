@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from kcore.contracts.programs import ENFORCE
+from kcore.contracts.programs import ENFORCE_LABEL
 from kcore.meta.gvk import CONFIGMAPS, NAMESPACES, SECRETS
 from knode.pods.steps.sysctls import holds
 from tests.support.conformance.pods import ended
@@ -107,7 +107,7 @@ async def test_a_secret_at_run_secrets_fails_only_the_stand_ins_whose_images_lin
     files = ['/run/secrets/key', '/var/run/secrets/kubernetes.io/serviceaccount/token']
     levels = ['privileged'] if pods.is_traced else ['privileged', 'baseline']  # the second confines stand-ins
     for level in levels:
-        await pods.client.patch(NAMESPACES, pods.namespace, {'metadata': {'labels': {ENFORCE: level}}})
+        await pods.client.patch(NAMESPACES, pods.namespace, {'metadata': {'labels': {ENFORCE_LABEL: level}}})
         assert await pods.script(f'ls {" ".join(files)}', level, image='docker.io/library/busybox', **secret) == files
         await pods.create(f'alpine-{level}', 'false', image='docker.io/library/alpine', **secret)
         assert 'read-only file system' in ended(await pods.phase(f'alpine-{level}', 'Failed'))['message']

@@ -8,7 +8,7 @@ from ipaddress import IPv4Address, IPv4Network
 
 from kclient.catchup import caught_up
 from kcore.contracts.balancer import entries_of, served_port
-from kcore.contracts.capabilities import TRACED
+from kcore.contracts.capabilities import TRACED_ROW_START
 from kcore.contracts.ingress import INGRESSES
 from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR, machine_address
 from kcore.meta.gvk import ENDPOINTS, NODES, SERVICES
@@ -46,7 +46,7 @@ async def test_pods_have_private_addresses_and_take_no_port_of_the_machine(priva
     targets = f'{status["podIP"]}:80', f'plain:{port}', f'{node}:30080', f'{node}:18090', f'{entry["ip"]}:81'
     answers = await from_pod(pods, 'client', *targets, nodeName='node-2')
     assert answers == [f'web {(await pods.until("client", bool))["status"]["podIP"]}'] * len(targets)
-    if TRACED in pods.machine.printed:  # its sockets are the machine's
+    if TRACED_ROW_START in pods.machine.printed:  # its sockets are the machine's
         return
     for free in (port, 18090):
         socket.create_server(('', free)).close()
@@ -55,7 +55,7 @@ async def test_pods_have_private_addresses_and_take_no_port_of_the_machine(priva
 async def test_each_node_has_its_own_ports_name_and_localhost_for_pods_with_host_network(private_pods):
     pods = private_pods
     probe = {'host': '127.0.0.1'}
-    declared = {'ports': [{'containerPort': 9100}]} if TRACED in pods.machine.printed else {}  # for --publish
+    declared = {'ports': [{'containerPort': 9100}]} if TRACED_ROW_START in pods.machine.printed else {}  # for --publish
     one, two = await asyncio.gather(
         serve(pods, 'a', 80, 9100, container=declared, probe=probe, hostNetwork=True, nodeName='node-1'),
         serve(pods, 'b', 80, probe=probe, hostNetwork=True, nodeName='node-2'),

@@ -8,7 +8,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from kcore.contracts.programs import ENFORCE
+from kcore.contracts.programs import ENFORCE_LABEL
 from kcore.meta.gvk import EVENTS, NAMESPACES, PERSISTENTVOLUMECLAIMS, SECRETS
 from knode.pods.memory_volumes import LINK
 from knode.runtime.shim.state import STATE_FILE, latest
@@ -43,7 +43,7 @@ async def test_the_status_and_an_event_of_the_node_say_that_pods_run_without_iso
 
 
 async def test_no_container_starts_in_a_namespace_that_enforces_baseline(pods):
-    await pods.client.patch(NAMESPACES, pods.namespace, {'metadata': {'labels': {ENFORCE: 'baseline'}}})
+    await pods.client.patch(NAMESPACES, pods.namespace, {'metadata': {'labels': {ENFORCE_LABEL: 'baseline'}}})
     await pods.create('p', 'true')
     assert 'level "baseline"' in await pods.event('Failed', saying='traced and not isolated')
 

@@ -12,7 +12,7 @@ import pytest
 from kclient.api import Client
 from kclient.blocking.errors import CommandError
 from kcore.contracts.federation import ACCOUNT, EXPORTS, NAMESPACE, POLICIES
-from kcore.contracts.programs import ENFORCE
+from kcore.contracts.programs import ENFORCE_LABEL
 from kcore.meta.objects import annotations_of, get_condition, labels_of, name_of
 from kubeling.cluster.federation import joining
 from kubeling.cluster.federation.definitions import definition
@@ -159,7 +159,7 @@ async def test_custom_resources_are_held_back_on_request_and_outlive_an_unserved
 
 async def test_a_namespace_reaches_a_member_with_its_labels_before_its_workloads(cluster):
     async with members(cluster, 'a') as (a,):
-        await cluster.apply(obj('Namespace', 'shop', metadata={'labels': {ENFORCE: 'baseline', 'team': 'red'}}))
+        await cluster.apply(obj('Namespace', 'shop', metadata={'labels': {ENFORCE_LABEL: 'baseline', 'team': 'red'}}))
         cluster.namespace = a.namespace = 'shop'
         prying = deployment(1)
         prying['spec']['template']['spec']['volumes'] = [{'name': 'root', 'hostPath': {'path': '/'}}]
@@ -168,18 +168,18 @@ async def test_a_namespace_reaches_a_member_with_its_labels_before_its_workloads
         assert not await a.list('pods')
 
         await a.patch('ns/shop', {'metadata': {'labels': {'own': 'yes'}}})
-        await cluster.patch('ns/shop', {'metadata': {'labels': {ENFORCE: 'restricted', 'team': None}}})
-        found = await a.eventually('ns/shop', lambda found: labels_of(found)[ENFORCE] == 'restricted')
+        await cluster.patch('ns/shop', {'metadata': {'labels': {ENFORCE_LABEL: 'restricted', 'team': None}}})
+        found = await a.eventually('ns/shop', lambda found: labels_of(found)[ENFORCE_LABEL] == 'restricted')
         assert labels_of(found).keys() & {'own', 'team'} == {'own'}
-        await a.patch('ns/shop', {'metadata': {'labels': {ENFORCE: None}}})
-        await a.eventually('ns/shop', lambda found: ENFORCE in labels_of(found))
+        await a.patch('ns/shop', {'metadata': {'labels': {ENFORCE_LABEL: None}}})
+        await a.eventually('ns/shop', lambda found: ENFORCE_LABEL in labels_of(found))
 
         cluster.namespace = a.namespace = 'default'
-        await cluster.patch('ns/default', {'metadata': {'labels': {ENFORCE: 'baseline'}}})
+        await cluster.patch('ns/default', {'metadata': {'labels': {ENFORCE_LABEL: 'baseline'}}})
         await cluster.apply(deployment(1))
         await cluster.eventually(BINDING, says('FullyApplied', 'namespace default enforces privileged there'))
         assert not await a.list('deploy')
-        await a.patch('ns/default', {'metadata': {'labels': {ENFORCE: 'baseline'}}})
+        await a.patch('ns/default', {'metadata': {'labels': {ENFORCE_LABEL: 'baseline'}}})
         await a.eventually('deploy/web')
 
 

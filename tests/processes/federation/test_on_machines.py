@@ -12,7 +12,7 @@ import dns.message
 import dns.query
 import pytest
 
-from kcore.contracts.clusterset import moved, prefix_of
+from kcore.contracts.clusterset import prefix_of, with_prefix
 from scripts.lab.cluster import LabCluster, until
 from scripts.lab.machines import Lab
 from tests.support.containers import prober
@@ -94,9 +94,9 @@ async def check_services(hub, sites, sockets):
     async def mismatches(attempt):
         wrong = []
         for name, addresses in targets.items():
-            client = moved(ip[name], mapped[name]) if name in admitted else ''
+            client = with_prefix(ip[name], mapped[name]) if name in admitted else ''
             probes = [((address, 80, protocol), client) for address in addresses for protocol in PROTOCOLS]
-            unexported = (addresses[1], 81), (moved(ip[name], mapped['b']), 80)
+            unexported = (addresses[1], 81), (with_prefix(ip[name], mapped['b']), 80)
             probes += [((*server, protocol), '') for server in unexported for protocol in PROTOCOLS]
             seen = ask(f'{sockets}/{name}', probes, attempt)
             wrong += [(name, probe, got) for (probe, wanted), got in zip(probes, seen, strict=True) if got != wanted]

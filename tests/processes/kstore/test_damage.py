@@ -57,12 +57,12 @@ async def test_a_corrupted_value_prevents_the_start_until_the_file_is_restored(s
     assert ended.returncode == EXIT_DAMAGED
     (line,) = ended.stderr.decode().splitlines()
     assert 'data are damaged' in line
-    assert datadir.damage(directory, env.disk) in line
-    assert datadir.damage(directory, env.disk).endswith('its checksum. Run `mend 1`')
+    assert datadir.damage_note(directory, env.disk) in line
+    assert datadir.damage_note(directory, env.disk).endswith('its checksum. Run `mend 1`')
     overwrite(directory / 'state' / 'data.mdb', b'CANARY-9000', b'CANARY-1000')
     await store.start(1)
     assert (await (await store.client()).get(b'/canary')).kv.value == b'CANARY-1000'
-    assert not datadir.damage(directory, env.disk)
+    assert not datadir.damage_note(directory, env.disk)
 
 
 @pytest.mark.parametrize('change', [(b'CANARY-1000', b'CANARY-9000'), (b'/canary', b'/canarx')], ids=['value', 'key'])
@@ -271,7 +271,7 @@ async def test_lost_tables_are_refilled_by_a_whole_log_and_refused_after_a_short
 def test_a_directory_of_a_later_format_is_refused(tmp_path: Path, env: Env, monkeypatch: pytest.MonkeyPatch):
     with monkeypatch.context() as later:
         later.setattr(datadir, 'VERSION', datadir.VERSION + 1)
-        datadir.claim(tmp_path, env.disk, 1)
+        datadir.claim_directory(tmp_path, env.disk, 1)
     with pytest.raises(Refused, match='a newer release wrote'):
         datadir.check_owner(tmp_path, env.disk, 1)
 

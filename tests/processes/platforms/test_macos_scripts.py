@@ -13,7 +13,7 @@ import sys
 import pytest
 
 from bench.catalogue import BENCHMARKS, NEEDS_LINUX
-from kubeling.cluster.directory.processes import survivors
+from kubeling.cluster.directory.processes import wait_for_exit
 from scripts.lab.waiting import WITHIN_S, until_sync
 from tests.support.commands import started
 from tests.support.paths import ROOT
@@ -79,7 +79,7 @@ def test_the_pods_of_a_closed_terminal_move_and_a_killed_one_leaves_nothing(mac)
         children = command.children()
         assert {child.cmdline()[3] for child in children} == {'kubeling.cluster.supervisor.fresh'}
         command.kill()
-        assert survivors(children, WITHIN_S) == []
+        assert wait_for_exit(children, WITHIN_S) == []
         assert 'server-2 stopped' in mac.kctl('cluster down --all')
     said = [*(window.text() for window in windows), *(log.read_text() for log in data.glob('logs/*'))]
     assert [text for text in said if any(sign in text for sign in PYTHON_ERRORS)] == []

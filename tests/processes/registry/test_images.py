@@ -17,7 +17,7 @@ import pytest
 
 from kcore.env import Env
 from knode.images.collector import GcPolicy, ImageCollector
-from knode.images.reference import parse
+from knode.images.reference import parse_reference
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.images import ImageSettings, RegistryImages
 from knode.images.registry.keyring import Keyring, Login
@@ -59,9 +59,9 @@ async def test_a_pulled_image_has_the_settings_that_a_container_needs(open_image
     assert image.id == f'{served.address}/app@{made["digest"]}'
     assert [os.listdir(layer) for layer in image.layers] == [['own'], ['base']]
     again = await open_images()
-    assert again.find(parse(f'{served.address}/app:1')) == image
-    assert again.find(parse(image.id)).layers == image.layers
-    assert again.find(parse(f'{served.address}/app:2')) is None
+    assert again.find(parse_reference(f'{served.address}/app:1')) == image
+    assert again.find(parse_reference(image.id)).layers == image.layers
+    assert again.find(parse_reference(f'{served.address}/app:2')) is None
     [listed] = ImageStore(Env.real(), again.place.root / 'own', registry=again, sources=('registry',)).listed()
     assert listed['names'] == [image.id, f'{served.address}/app:1']
     assert listed['sizeBytes'] > 500_000
@@ -73,8 +73,8 @@ async def test_a_tag_moves_to_the_image_that_was_pulled_last(open_images, served
     old = await pull(images, served, 'app:1')
     served.content.image('app', '1', [BASE, OWN])
     new = await pull(images, served, 'app:1')
-    assert images.find(parse(f'{served.address}/app:1')) == new
-    assert images.find(parse(old.id)).layers == old.layers
+    assert images.find(parse_reference(f'{served.address}/app:1')) == new
+    assert images.find(parse_reference(old.id)).layers == old.layers
 
 
 async def test_a_layer_is_removed_with_the_last_image_of_any_node_that_uses_it(open_images, served):
@@ -89,7 +89,7 @@ async def test_a_layer_is_removed_with_the_last_image_of_any_node_that_uses_it(o
     )
     assert 200_000 < await a.remove(app.id) < 300_000
     assert await a.remove(small.id) == 0, 'the other node has it, too'
-    assert b.find(parse(f'{served.address}/small:1')) is not None
+    assert b.find(parse_reference(f'{served.address}/small:1')) is not None
     assert await b.remove(small.id) > 300_000
 
 
@@ -98,16 +98,16 @@ async def test_a_stand_in_may_run_only_if_the_node_never_had_the_real_image(open
     mirror = await open_images(hosts=Hosts.of({'docker.io': f'http://{served.address}'}, []))
     away = Hosts.of({'ghcr.io': 'http://127.0.0.1:9'}, ['127.0.0.1:9'])
     silent = await open_images(hosts=away)
-    assert await mirror.why_not(parse('nginx')) == ''
-    assert 'registry 127.0.0.1:9 cannot be reached' in await silent.why_not(parse('127.0.0.1:9/x'))
+    assert await mirror.why_not(parse_reference('nginx')) == ''
+    assert 'registry 127.0.0.1:9 cannot be reached' in await silent.why_not(parse_reference('127.0.0.1:9/x'))
     silent.refusal = ImageRefusal(RefusalCause.NO_OWN_ROOT, 'no')
-    assert await silent.why_not(parse('nginx')) == 'a container cannot have its own root: no'
-    await mirror.pull(parse('nginx:1'), Keyring(), Progress())
-    assert await silent.why_not(parse('nginx:2')) == ''
+    assert await silent.why_not(parse_reference('nginx')) == 'a container cannot have its own root: no'
+    await mirror.pull(parse_reference('nginx:1'), Keyring(), Progress())
+    assert await silent.why_not(parse_reference('nginx:2')) == ''
 
 
 async def test_a_pull_without_user_namespaces_fails_with_a_clear_error(open_images, served, monkeypatch):
-    monkeypatch.setattr('knode.node.linux.userns.available', lambda: None)
+    monkeypatch.setattr('knode.node.linux.userns.best_user_id_mode', lambda: None)
     images = await open_images()
     with pytest.raises(ImageError, match=r'the kernel gives user \d+ no user namespace'):
         await pull(images, served, 'app:1')
@@ -176,8 +176,8 @@ async def test_no_stand_in_runs_after_a_refusal_even_if_the_registry_then_goes_a
         registry.manners.answers = [(status, {'Retry-After': '3600'})]
         with pytest.raises(ImageError):
             await pull(images, registry, 'app:1')
-    assert await images.why_not(parse(f'{registry.address}/app:1')) == ''
-    assert 'cannot be reached' in await images.why_not(parse(f'{registry.address}/other:1'))
+    assert await images.why_not(parse_reference(f'{registry.address}/app:1')) == ''
+    assert 'cannot be reached' in await images.why_not(parse_reference(f'{registry.address}/other:1'))
 
 
 async def test_collection_spares_used_and_loaded_images_after_a_moved_tag_and_a_restart(open_images, served, tmp_path):
@@ -276,8 +276,8 @@ async def test_an_image_is_private_until_a_pull_needs_no_login_of_a_pod(open_ima
     served.manners.login = ('me', 'pw')
     served.manners.auth = 'basic'
     images = await open_images()
-    app = parse(f'{served.address}/app:1')
-    old = parse(f'{served.address}/old:1')
+    app = parse_reference(f'{served.address}/app:1')
+    old = parse_reference(f'{served.address}/old:1')
 
     async def marks(reference, *marks):
         keyring = Keyring(((served.address, Login('me', 'pw', marks)),))

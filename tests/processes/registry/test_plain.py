@@ -12,7 +12,7 @@ import pytest
 
 from knode.node.linux import asroot
 from knode.node.linux.asroot import RootCall
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from tests.support.containers.refusals import WITHOUT_FILE_FEATURES
 from tests.support.registry.content import Entry, directory, link, tar
 from tests.support.registry.node import KINDS, Node
@@ -46,7 +46,8 @@ def test_random_layers_give_the_same_files_and_errors_as_with_overlayfs(tmp_path
     stacks = [[[random_entry(chance) for _ in range(4)] for _ in range(4)] for _ in range(STACKS)]
     archives = [[tar(layer) for layer in stack] for stack in stacks]
     expected, found = (
-        RootCall(ids, partial(views, ids, tmp_path / ids, archives)).run_blocking() for ids in (Ids.ROOT, Ids.TRACED)
+        RootCall(ids, partial(views, ids, tmp_path / ids, archives)).run_blocking()
+        for ids in (UserIdMode.ROOT, UserIdMode.TRACED)
     )
     for stack, of_kernel, of_plain in zip(stacks, expected, found, strict=True):
         assert of_plain == of_kernel, stack
@@ -54,7 +55,7 @@ def test_random_layers_give_the_same_files_and_errors_as_with_overlayfs(tmp_path
 
 
 @pytest.mark.needs('root', 'userns')
-@pytest.mark.parametrize('ids', [Ids.ROOT, Ids.TRACED])
+@pytest.mark.parametrize('ids', [UserIdMode.ROOT, UserIdMode.TRACED])
 def test_the_owner_and_mode_of_a_hard_link_apply_to_its_file_but_not_through_a_symbolic_link(tmp_path, ids):
     hard = partial(Entry, kind=tarfile.LNKTYPE, mode=0o700, uid=7)
     layer = [Entry('a', mode=0o644), hard('b', link='a'), Entry('c', mode=0o644), link('d', 'c'), hard('e', link='d')]
@@ -63,14 +64,14 @@ def test_the_owner_and_mode_of_a_hard_link_apply_to_its_file_but_not_through_a_s
 
 
 @pytest.mark.needs('userns')
-@pytest.mark.parametrize('ids', [kind for kind in KINDS if kind is not Ids.TRACED])
+@pytest.mark.parametrize('ids', [kind for kind in KINDS if kind is not UserIdMode.TRACED])
 @pytest.mark.parametrize('to_tracing', [True, False])
 @pytest.mark.repetition('ids')
 async def test_a_loaded_image_outlives_a_change_of_the_sandbox(tmp_path, served, ids, to_tracing):
     lower = [Entry('gone'), directory('home', mode=0o500, uid=7), Entry('home/su', b'program', mode=0o4511, gid=8)]
     upper = [Entry('.wh.gone'), Entry('same', kind=tarfile.LNKTYPE, link='home/su'), link('link', 'same')]
     served.content.image('x', '1', [lower, upper])
-    old, new = (ids, Ids.TRACED) if to_tracing else (Ids.TRACED, ids)
+    old, new = (ids, UserIdMode.TRACED) if to_tracing else (UserIdMode.TRACED, ids)
     async with Node(tmp_path / 'changed', old) as node:
         image = await node.pull(f'{served.address}/x:1')
         node.records.put(replace(image, loaded=True), [], '')
@@ -97,10 +98,10 @@ async def test_layers_are_unpacked_checked_and_removed_without_chroot_devices_or
     monkeypatch.setattr(asroot, 'COMMAND', (*WITHOUT_FILE_FEATURES, *asroot.COMMAND))
     lower = [Entry('d/gone'), Entry('d/f', b'good', uid=7, pax={'SCHILY.xattr.user.word': 'yes'})]
     served.content.image('x', '1', [lower, [Entry('d/.wh.gone')]])
-    async with Node(tmp_path, Ids.TRACED) as node:
+    async with Node(tmp_path, UserIdMode.TRACED) as node:
         image = await node.pull(f'{served.address}/x:1')
     (node.store.path(image.chain[0]) / 'd/f').write_text('evil')
-    async with Node(tmp_path, Ids.TRACED) as node:
+    async with Node(tmp_path, UserIdMode.TRACED) as node:
         assert await node.store.verify(image.chain) == [image.chain[0]]
         await node.store.sweep(set)
     assert os.listdir(tmp_path / 'layers-traced') == []

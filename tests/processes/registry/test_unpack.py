@@ -17,8 +17,8 @@ from knode.images.layers.roots import DirectoryRoot
 from knode.images.layers.store import Layer
 from knode.images.layers.tree import remove
 from knode.node.errors import ImageError
-from knode.node.linux.userns import Ids
-from knode.runtime.tracer.filesystem.layers import NOTES
+from knode.node.linux.userns import UserIdMode
+from knode.runtime.tracer.filesystem.layers import NOTES_FILE
 from tests.support.registry.content import Entry, digest_of, directory, header, link, tar, zstd
 from tests.support.registry.node import KINDS
 
@@ -37,13 +37,13 @@ async def unpacked(node, served, *layers, **more):
 
 def kinds(root):
     """Whether each name of a layer is a whiteout: a character device, or in a plain layer a file with `.wh.`."""
-    paths = [path for path in root.rglob('*') if path.name != NOTES]
+    paths = [path for path in root.rglob('*') if path.name != NOTES_FILE]
     return {str(p.relative_to(root)).replace('.wh.', ''): p.is_char_device() or '.wh.' in p.name for p in paths}
 
 
 def view(node, layer):
     """One layer with the owners, modes and attributes that containers see."""
-    return PlainRoot([str(layer)]) if node.ids is Ids.TRACED else DirectoryRoot(str(layer))
+    return PlainRoot([str(layer)]) if node.ids is UserIdMode.TRACED else DirectoryRoot(str(layer))
 
 
 async def test_a_layer_is_unpacked_on_top_of_the_layers_below_it(any_node, served):
@@ -107,7 +107,7 @@ async def test_owners_modes_times_and_long_names_are_kept(any_node, served):
     assert (root / 'ü\udcff').read_bytes() == b'bytes'
     s = view(any_node, root).status('/s')
     assert stat.S_IMODE(s.st_mode) == 0o4755
-    if any_node.ids is not Ids.SINGLE:
+    if any_node.ids is not UserIdMode.SINGLE:
         assert (s.st_uid, s.st_gid) == (7, 8)
         assert stat.S_IMODE(view(any_node, root).status('/closed').st_mode) == 0o500
     assert stat.S_ISFIFO((root / 'pipe').lstat().st_mode)
@@ -201,7 +201,7 @@ async def test_a_hostile_layer_is_refused_and_leaves_nothing(any_node, served, n
     assert any_node.records.all() == ()
 
 
-@pytest.mark.parametrize('any_node', [kind for kind in KINDS if kind is not Ids.TRACED], indirect=True)
+@pytest.mark.parametrize('any_node', [kind for kind in KINDS if kind is not UserIdMode.TRACED], indirect=True)
 async def test_trees_deeper_than_the_longest_path_are_removed(any_node, served):
     deep = '/'.join(['d' * 100] * 35)
     entries = [directory(deep), link('a', deep), directory(f'a/{deep}'), link('b', f'a/{deep}'), directory(f'b/{deep}')]

@@ -7,7 +7,7 @@ import sys
 import psutil
 import pytest
 
-from kubeling.cluster.directory.processes import survivors
+from kubeling.cluster.directory.processes import wait_for_exit
 from scripts.lab.machines import ROOT, Lab
 
 pytestmark = pytest.mark.needs('lab')
@@ -56,4 +56,4 @@ def test_a_lab_ends_when_its_owner_is_killed(tmp_path):
         assert owner.stdout.readline()
         processes = psutil.Process(owner.pid).children(recursive=True)
         owner.kill()
-    assert survivors(processes, 30) == []
+    assert wait_for_exit(processes, 30) == []

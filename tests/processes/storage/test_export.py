@@ -14,7 +14,7 @@ from knode.localvolumes.cloning import create_from_one_moment
 from knode.localvolumes.export import Export
 from knode.localvolumes.pause import RECORD
 from knode.localvolumes.pauser import Pauser
-from knode.localvolumes.store import Store, converse
+from knode.localvolumes.store import VolumeStore, stream_operation
 from scripts.lab.waiting import until, until_sync
 from tests.support.pods import pod_directory
 
@@ -32,7 +32,7 @@ class Unpacker:
         async def receive(data):
             received.write(data)
 
-        result = await converse(call, nothing(), receive=receive)
+        result = await stream_operation(call, nothing(), receive=receive)
         if 'error' not in result:
             archive.unpack(io.BytesIO(received.getvalue()), str(self.folder / name))
         return result
@@ -49,7 +49,7 @@ async def nothing():
 @pytest.fixture
 def store(tmp_path):
     """A store whose second agent has a pod that appends to the volumes `a` and `b` in turn."""
-    store = Store(tmp_path / 'store')
+    store = VolumeStore(tmp_path / 'store')
     for name in 'ab':
         os.makedirs(store.data(name))
     for name in ('node-1', 'node-2'):

@@ -8,11 +8,11 @@ import pytest
 
 from kcore.env import Env
 from knode.localvolumes import ownership
-from knode.localvolumes.store import Store
+from knode.localvolumes.store import VolumeStore
 from knode.node.config import NodeConfig
 from knode.node.linux import userns
-from knode.node.linux.userns import Ids
-from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
+from knode.node.linux.userns import UserIdMode
+from knode.runtime.shim.contract import UNOWNED_FOR_ROOT, UNOWNED_XATTR
 from knode.runtime.shim.state import STATE_FILE
 
 
@@ -28,7 +28,7 @@ def start(config, monkeypatch):
     async def start(available, *, traced, **settings):
         monkeypatch.setattr(userns, '_chosen', [])
         monkeypatch.setattr(userns, '_kept', [])
-        monkeypatch.setattr(userns, 'available', lambda: available)
+        monkeypatch.setattr(userns, 'best_user_id_mode', lambda: available)
         await ownership.settle(config.model_copy(update=settings), Env.real(), traced=traced)
         return userns.in_use()
 
@@ -36,31 +36,31 @@ def start(config, monkeypatch):
 
 
 async def test_data_that_were_traced_keep_one_id_where_a_range_is_available(start):
-    assert await start(Ids.RANGE, traced=True) is Ids.TRACED
-    assert await start(Ids.RANGE, traced=False) is Ids.SINGLE
+    assert await start(UserIdMode.RANGE, traced=True) is UserIdMode.TRACED
+    assert await start(UserIdMode.RANGE, traced=False) is UserIdMode.SINGLE
 
 
 async def test_data_of_a_range_keep_it_across_a_time_of_tracing(start):
-    await start(Ids.RANGE, traced=False)
-    assert await start(None, traced=True) is Ids.TRACED
-    assert userns.kept() is Ids.RANGE
-    assert await start(Ids.RANGE, traced=False) is Ids.RANGE
+    await start(UserIdMode.RANGE, traced=False)
+    assert await start(None, traced=True) is UserIdMode.TRACED
+    assert userns.kept() is UserIdMode.RANGE
+    assert await start(UserIdMode.RANGE, traced=False) is UserIdMode.RANGE
 
 
 @pytest.mark.needs('root', 'userns')
 async def test_containers_adopt_the_volumes_that_root_has_written_while_tracing(start, config):
-    await start(Ids.ROOT, traced=True)
+    await start(UserIdMode.ROOT, traced=True)
     data = config.volume_store / 'a/data'
     data.mkdir(parents=True)
-    assert await start(Ids.ROOT, traced=False) is Ids.ROOT
-    assert {UNOWNED, UNOWNED_FOR_ROOT} & {*os.listxattr(data)}
+    assert await start(UserIdMode.ROOT, traced=False) is UserIdMode.ROOT
+    assert {UNOWNED_XATTR, UNOWNED_FOR_ROOT} & {*os.listxattr(data)}
     assert ownership.recorded(config.volume_store) is None
 
 
 async def test_owners_do_not_change_while_another_node_of_the_store_may_run_a_pod(start, config, tmp_path):
-    await start(Ids.SINGLE, traced=False)
+    await start(UserIdMode.SINGLE, traced=False)
     pod = tmp_path / 'other/pods/uid'
     pod.mkdir(parents=True)
     (pod / STATE_FILE).write_text('damage')
-    Store(config.volume_store).add_agent('other', tmp_path / 'other')
-    assert await start(Ids.RANGE, traced=False, user_ids='range') is Ids.SINGLE
+    VolumeStore(config.volume_store).add_agent('other', tmp_path / 'other')
+    assert await start(UserIdMode.RANGE, traced=False, user_ids='range') is UserIdMode.SINGLE

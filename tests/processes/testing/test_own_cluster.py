@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from kubeling.guard.own import ALLOW
+from kubeling.guard.own import ALLOW_VARIABLE
 from tests.support.paths import ROOT
 from tests.support.testing.own_cluster import project, recording, write_kubeconfig
 
@@ -207,7 +207,7 @@ def test_each_other_client_is_kept_from_the_users_cluster(project, client):
 @pytest.mark.parametrize('client', list(each_client()))
 def test_without_the_guard_each_way_reaches_the_users_cluster(project, client):
     project.write({'mine.py': CLIENTS[client], 'sender.py': SENDER, 'test_ways.py': WAYS, 'conftest.py': CONFTEST})
-    outcome = project.pytest(**{ALLOW: '1'})
+    outcome = project.pytest(**{ALLOW_VARIABLE: '1'})
     assert (reached(project, 'way-'), outcome.code) == (ALL_WAYS, 0), outcome.text
 
 
@@ -402,7 +402,7 @@ def test_the_command_of_kctl_cluster_run_is_guarded_too(project):
     done = project.kctl(*run, python, 'sender.py', 'way-run', '~/.kube/config')
     assert (done.returncode, project.own.requests) == (122, []), done.stdout
     assert 'by the process sender.py' in done.stdout
-    done = project.kctl(*run, python, 'sender.py', 'meant-run', '~/.kube/config', **{ALLOW: '1'})
+    done = project.kctl(*run, python, 'sender.py', 'meant-run', '~/.kube/config', **{ALLOW_VARIABLE: '1'})
     assert (done.returncode, reached(project, 'meant-')) == (0, {'run'}), done.stdout
     done = project.kctl(*run, 'echo', '--kubeconfig', str(project.kubeconfig))
     assert done.returncode == 125

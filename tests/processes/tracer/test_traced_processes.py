@@ -21,8 +21,8 @@ import pytest
 
 from kcore import linux
 from kcore.tracing import system
-from kcore.tracing.stops import Stops
-from kcore.tracing.syscalls import NUMBERS
+from kcore.tracing.stops import CallStops
+from kcore.tracing.syscalls import SYSCALL_NUMBERS
 from knode.node.linux import host, kernel
 from knode.runtime.tracer.handle import Tracer
 from knode.runtime.tracer.loader import launcher
@@ -160,7 +160,7 @@ def test_a_child_whose_parent_is_killed_in_the_fork_does_not_stay_stopped(inside
 
 def test_processes_that_stop_all_the_time_do_not_starve_an_older_one(inside, monkeypatch):
     rounds = 100_000
-    at_filter = Stops.at_filter
+    at_filter = CallStops.at_filter
 
     def slower_than_its_threads(stops, t):
         at_filter(stops, t)
@@ -186,7 +186,7 @@ def test_processes_that_stop_all_the_time_do_not_starve_an_older_one(inside, mon
         served[0] = 1
         return younger.result()
 
-    monkeypatch.setattr(Stops, 'at_filter', slower_than_its_threads)
+    monkeypatch.setattr(CallStops, 'at_filter', slower_than_its_threads)
     assert inside(run)
 
 
@@ -225,7 +225,7 @@ def test_root_finds_no_audit_log_that_would_refuse_the_records_of_sshd(inside):
 
 def test_calls_that_would_pass_the_tracer_are_missing(inside):
     def run():
-        numbers = (NUMBERS['io_uring_setup'], 469)  # the last is file_setattr
+        numbers = (SYSCALL_NUMBERS['io_uring_setup'], 469)  # the last is file_setattr
         return {(system.syscall(number, -1, None, None, None), ctypes.get_errno()) for number in numbers}
 
     assert inside(run) == {(-1, errno.ENOSYS)}

@@ -10,14 +10,14 @@ from aiohttp import web
 
 from kapi import app
 from kapi.config import ApiConfig
-from kapi.server.kubelet import Kubelets
+from kapi.server.kubelet import KubeletClient
 from kclient.api import Client
 from kclient.errors import Forbidden
 from kclient.kubeconfig import ClientConfig
 from kcore import tasks
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS
-from kcore.network.serving import serving
+from kcore.network.serving import serving_app
 from kcore.sim import World
 from tests.support.wire import awkward_json
 
@@ -73,7 +73,7 @@ async def test_client_server_and_webhook_talk_over_a_substituted_network(config,
     }
     ready = asyncio.Event()
     client = Client(ClientConfig((f'https://{API}:6443',), token='t', insecure=True), on(USER), user_agent='test')
-    async with asyncio.TaskGroup() as group, serving(on(HOOK).net, webhook, f'{HOOK}:443'), client:
+    async with asyncio.TaskGroup() as group, serving_app(on(HOOK).net, webhook, f'{HOOK}:443'), client:
         running = group.create_task(app.run(config, on(API), ready.set))
         await ready.wait()
         await client.create(HOOKS, {'metadata': {'name': 'h'}, 'webhooks': [hook]})
@@ -92,7 +92,7 @@ async def test_the_summary_of_a_full_node_is_read_whole(config, on):
 
     agent = web.Application()
     agent.router.add_get('/stats/summary', handle)
-    kubelets = Kubelets(config, on(API))
-    async with serving(on(HOOK).net, agent, f'{HOOK}:10250'):
+    kubelets = KubeletClient(config, on(API))
+    async with serving_app(on(HOOK).net, agent, f'{HOOK}:10250'):
         assert await kubelets.summary({'status': {'addresses': [{'type': 'InternalIP', 'address': HOOK}]}}) == summary
         await kubelets.close()

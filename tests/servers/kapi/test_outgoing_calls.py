@@ -15,7 +15,7 @@ from kapi.authn.webhook import WebhookTokens
 from kapi.cluster_hosts import in_cluster
 from kcore.features.gates import DEFAULT
 from kcore.network.proxy_choice import ProxyChoice
-from kcore.network.serving import serving
+from kcore.network.serving import serving_app
 from kcore.sim import World
 from tests.support.kapi.admission.webhooks import CORE, Hook, configuration, install
 from tests.support.kapi.logins import Provider, bearer, kubeconfig, remote_client, service, who
@@ -146,7 +146,7 @@ def with_webhook(handle, ask, **options):
         app.router.add_post('/', handle)
         env = world.host('10.0.0.1').env
         began = env.clock.monotonic()
-        async with serving(env.net, app, '10.0.0.1:80'):
+        async with serving_app(env.net, app, '10.0.0.1:80'):
             remote = RemoteClient('http://10.0.0.1', lambda: credentials, env, ProxyChoice(env.clock), **options)
             try:
                 return await ask(remote), round(env.clock.monotonic() - began)

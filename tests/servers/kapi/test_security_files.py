@@ -9,7 +9,7 @@ from structlog.testing import capture_logs
 from kapi.admission.configuration import load_settings
 from kapi.config import ApiConfig
 from kapi.server.service import ApiServer
-from kapi.storage.encryption import encrypted
+from kapi.storage.encryption import with_encryption
 from kapi.storage.urls import open_storage
 from kcore.tasks import BadSetting
 
@@ -118,7 +118,7 @@ def start(tmp_path, authority, env):
         config = ApiConfig(
             tls_cert=certificate, tls_key=certificate, client_ca=certificate, audit_log_path='-', **settings
         )
-        storage = encrypted(open_storage('memory://', env), config.encryption_key_file, env)
+        storage = with_encryption(open_storage('memory://', env), config.encryption_key_file, env)
         await ApiServer(config, env, storage).close()
 
     return build

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kapi import addons
-from kapi.loops.addons import Addons
+from kapi.loops.addons import AddonInstaller
 from kapi.registry.own import OwnWrites
 from kcontrol.config import ControlConfig
 from kcontrol.controller import controller
@@ -52,8 +52,8 @@ def play(monkeypatch):
     async def given(plane, scenario):
         async def start(manifest: str) -> None:
             monkeypatch.setattr(addons, 'manifest', lambda _: manifest.encode())
-            own = OwnWrites(plane.server.registry, plane.env.clock, addons.MANAGER)
-            plane.start(Addons(own, plane.server.catalog, plane.server.custom, ['toys']).run())
+            own = OwnWrites(plane.server.registry, plane.env.clock, addons.ADDON_MANAGER)
+            plane.start(AddonInstaller(own, plane.server.catalog, plane.server.custom, ['toys']).run())
             await asyncio.sleep(1)
 
         await scenario(plane, start)

@@ -11,7 +11,7 @@ from aiohttp import web
 from kcontrol.kinds import HORIZONTALPODAUTOSCALERS, RESOURCEQUOTAS
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, ENDPOINTS, NAMESPACES, PODS, SERVICES, Resource
 from kcore.meta.objects import get_condition, get_path, name_of
-from kcore.network.serving import serving
+from kcore.network.serving import serving_app
 
 APISERVICES = Resource('apiregistration.k8s.io', 'v1', 'apiservices', 'APIService', namespaced=False)
 HOST = '127.255.0.99'
@@ -37,7 +37,7 @@ async def aggregated(plane, group: str, versions: dict[str, int], resources: lis
 
     app = web.Application()
     app.router.add_route('*', '/{path:.*}', handle)
-    async with serving(plane.host(HOST).env.net, app, f'{HOST}:443'):
+    async with serving_app(plane.host(HOST).env.net, app, f'{HOST}:443'):
         named = {'name': 'adapter', 'namespace': 'default'}
         ports = [{'port': 443}]
         await plane.admin.create(SERVICES, {'metadata': named, 'spec': {'ports': ports}})

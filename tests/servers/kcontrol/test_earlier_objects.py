@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from kapi import kinds
-from kapi.crd.registrar import PREFIX as DEFINITIONS
+from kapi.crd.registrar import CRD_PREFIX
 from kapi.registry.earlier import EarlierObjects
 from kapi.storage.urls import open_storage
 from kcore.env import Env
@@ -147,7 +147,7 @@ async def test_a_write_keeps_the_fields_that_an_earlier_definition_allowed():
     }
     box = {'apiVersion': 'example.com/v1', 'kind': 'Box', 'metadata': {'name': 'a'}, 'spec': {'a': {'b': 1}}}
     async with Cluster(nodes=0) as cluster:
-        await cluster._parts.api.server.cache.create(f'{DEFINITIONS}boxes.example.com', orjson.dumps(definition))
+        await cluster._parts.api.server.cache.create(f'{CRD_PREFIX}boxes.example.com', orjson.dumps(definition))
         await cluster.eventually('crd/boxes.example.com', 'Established')
         await cluster.apply(box)
         await cluster.patch('box/a', {'spec': {'other': 1}})

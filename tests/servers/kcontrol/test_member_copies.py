@@ -10,7 +10,7 @@ from kcontrol.federation import copies
 from kcontrol.federation.member import FOREIGN, Member
 from kcontrol.federation.model import Ref
 from kcore.contracts.federation import HUB_LABEL
-from kcore.contracts.programs import ENFORCE
+from kcore.contracts.programs import ENFORCE_LABEL
 from kcore.meta.gvk import CONFIGMAPS, NAMESPACES, Resource
 from kcore.meta.objects import labels_of
 
@@ -38,20 +38,22 @@ async def want(member, ref, **data):
 
 
 async def test_a_copy_is_created_with_its_namespace_changed_and_deleted_without_it(member, admin, exists):
-    member.labels = {ENFORCE: 'baseline'}
+    member.labels = {ENFORCE_LABEL: 'baseline'}
     await want(member, OURS, k='1', old='1')
-    assert labels_of(await admin.get(NAMESPACES, 'shop')).items() >= {ENFORCE: 'baseline', HUB_LABEL: 'hub'}.items()
+    assert (
+        labels_of(await admin.get(NAMESPACES, 'shop')).items() >= {ENFORCE_LABEL: 'baseline', HUB_LABEL: 'hub'}.items()
+    )
     await admin.patch(CONFIGMAPS, 'ours', {'data': {'added': '1'}}, 'shop')
-    member.labels = {ENFORCE: 'restricted'}
+    member.labels = {ENFORCE_LABEL: 'restricted'}
     member.want(OURS, OURS.new(data={'k': '2'}))
     assert not member.is_current(OURS)
     await asyncio.sleep(20)
     assert (member.is_current(OURS), member.copy(OURS)['data']) == (True, {'k': '2', 'added': '1'})
-    assert labels_of(await admin.get(NAMESPACES, 'shop'))[ENFORCE] == 'restricted'
+    assert labels_of(await admin.get(NAMESPACES, 'shop'))[ENFORCE_LABEL] == 'restricted'
 
-    await admin.patch(NAMESPACES, 'shop', {'metadata': {'labels': {ENFORCE: 'privileged'}}})
+    await admin.patch(NAMESPACES, 'shop', {'metadata': {'labels': {ENFORCE_LABEL: 'privileged'}}})
     await asyncio.sleep(1)
-    assert labels_of(await admin.get(NAMESPACES, 'shop'))[ENFORCE] == 'restricted'
+    assert labels_of(await admin.get(NAMESPACES, 'shop'))[ENFORCE_LABEL] == 'restricted'
 
     member.answers.clear()
     await want(member, OURS)
@@ -72,7 +74,7 @@ async def test_an_object_of_the_member_is_neither_changed_nor_deleted_even_with_
 
 
 async def test_a_copy_waits_for_a_strict_namespace_and_for_its_kind_and_says_so(member, admin):
-    member.labels = {ENFORCE: 'baseline'}
+    member.labels = {ENFORCE_LABEL: 'baseline'}
     widget = Ref(Resource('example.com', 'v1', 'widgets', 'Widget'), 'default', 'w')
     await want(member, THEIRS, k='1')
     assert 'enforces privileged there, but baseline on the hub' in member.errors[THEIRS]

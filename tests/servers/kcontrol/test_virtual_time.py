@@ -14,7 +14,7 @@ from structlog.testing import capture_logs
 from kcontrol.controllers.cronjob.plan import SCHEDULED_AT
 from kcontrol.controllers.horizontalpodautoscaler import metrics
 from kcontrol.kinds import CRONJOBS, HORIZONTALPODAUTOSCALERS, JOBS, STATEFULSETS
-from kcore.contracts.tokensecrets import ACCOUNT, INVALID_SINCE, LAST_USED, TYPE
+from kcore.contracts.tokensecrets import ACCOUNT_ANNOTATION, INVALID_SINCE, LAST_USED, TOKEN_SECRET_TYPE
 from kcore.meta.gvk import (
     DEPLOYMENTS,
     NAMESPACES,
@@ -419,8 +419,8 @@ def test_an_unused_legacy_token_is_invalid_after_a_year_and_deleted_after_two(vi
     async def scenario(plane: Plane) -> None:
         secrets = ('unused', 'mounted', 'of-hand', 'used')
         for name in secrets:
-            meta = {'name': name, 'namespace': 'default', 'annotations': {ACCOUNT: 'app'}}
-            await plane.admin.create(SECRETS, {'metadata': meta, 'type': TYPE})
+            meta = {'name': name, 'namespace': 'default', 'annotations': {ACCOUNT_ANNOTATION: 'app'}}
+            await plane.admin.create(SECRETS, {'metadata': meta, 'type': TOKEN_SECRET_TYPE})
         listed = [{'name': name} for name in secrets if name != 'of-hand']
         await plane.admin.create(
             SERVICEACCOUNTS, {'metadata': {'name': 'app', 'namespace': 'default'}, 'secrets': listed}

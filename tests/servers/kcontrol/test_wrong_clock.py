@@ -8,7 +8,7 @@ from datetime import timedelta
 
 import pytest
 
-from kcore.contracts.tokensecrets import ACCOUNT, INVALID_SINCE, TYPE
+from kcore.contracts.tokensecrets import ACCOUNT_ANNOTATION, INVALID_SINCE, TOKEN_SECRET_TYPE
 from kcore.meta.objects import labels_of
 from kcore.meta.times import format_time
 from kubeling.testing import Cluster
@@ -74,7 +74,7 @@ async def test_a_wrong_clock_does_not_shorten_a_pods_toleration_of_a_taint(error
 @pytest.mark.kubeling
 async def test_a_wrong_clock_does_not_invalidate_a_legacy_token():
     async with Cluster(nodes=1) as cluster:
-        secret = obj('Secret', 'old', metadata={'annotations': {ACCOUNT: 'app'}}, type=TYPE)
+        secret = obj('Secret', 'old', metadata={'annotations': {ACCOUNT_ANNOTATION: 'app'}}, type=TOKEN_SECRET_TYPE)
         await cluster.apply(obj('ServiceAccount', 'app', secrets=[{'name': 'old'}]), secret)
         await start_manager(cluster, 2 * YEAR_S)
         assert INVALID_SINCE not in labels_of(await cluster.get('secret/old'))

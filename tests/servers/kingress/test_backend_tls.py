@@ -12,7 +12,7 @@ from cryptography import x509
 from kcore.contracts.ingress import BACKENDTLSPOLICIES, STREAMROUTES
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS
-from kcore.network.serving import serving
+from kcore.network.serving import serving_app
 from kingress.routing import certificates
 from tests.support.kingress.authorities import ANN, CA, CA_REF, OTHER_CA, Certificate
 from tests.support.kingress.gateways import backends, gateway, https, problems, route, rule, verdict
@@ -35,7 +35,7 @@ def get(lab: Lab):
     app = web.Application()
     app.router.add_get('/', name_client)
     stack = AsyncExitStack()
-    server = serving(Env.real().net, app, f'{PODS}:0', tls, shutdown_timeout=0.1)
+    server = serving_app(Env.real().net, app, f'{PODS}:0', tls, shutdown_timeout=0.1)
     lab.service('pod', lab.call(stack.enter_async_context(server))[1])
     lab.put(CONFIGMAPS, 'ca', data={'ca.crt': CA.pem.decode(), 'other': 'x' * 10_000})
     route(lab, rule('pod'))

@@ -15,8 +15,8 @@ from kcore.contracts.ingress import (
     GROUP,
     HTTPROUTES,
     REFERENCEGRANTS,
-    Verdict,
-    conditions,
+    ConditionVerdict,
+    build_conditions,
 )
 from kcore.meta.gvk import NAMESPACES, SERVICES
 from kingress.plan.routes import ignored_fields
@@ -262,7 +262,9 @@ def test_https_listeners_have_their_own_certificates_and_connections(lab: Lab):
 def test_the_route_status_of_other_controllers_is_kept_and_ours_is_removed_with_the_gateway(lab: Lab):
     route(lab, rule('a'))
     assert lab.warned('UnknownParent', 'Gateway default/gw does not exist')
-    accepted = conditions(lab.get(HTTPROUTES, 'r'), None, {'Accepted': Verdict()}, datetime(2026, 1, 1, tzinfo=UTC))
+    accepted = build_conditions(
+        lab.get(HTTPROUTES, 'r'), None, {'Accepted': ConditionVerdict()}, datetime(2026, 1, 1, tzinfo=UTC)
+    )
     parent = {'group': GROUP, 'kind': 'Gateway', 'name': 'theirs'}
     foreign = {'controllerName': 'example.com/other', 'parentRef': parent, 'conditions': accepted}
     lab.call(lab.admin.patch(HTTPROUTES, 'r', {'status': {'parents': [foreign]}}, 'default', subresource='status'))

@@ -12,11 +12,11 @@ import re2
 
 from kcore.contracts.ingress import INGRESSES
 from kcore.meta.gvk import SERVICES
-from kingress.plan.model import Plan
+from kingress.plan.model import RoutingPlan
 from kingress.plan.shares import LIMITS
 from kingress.routing import certificates, filters, passwords
 from kingress.routing.messages import Request
-from kingress.routing.patterns import outline, regex
+from kingress.routing.patterns import covering_pattern, regex
 from scripts.lab.waiting import until_sync
 from tests.support.kingress.gateways import WEB, gateway, https, listeners, route, rule
 from tests.support.kingress.lab import NGINX, PATIENCE_S, Lab, fetch, rules
@@ -77,7 +77,7 @@ def test_a_rule_is_built_once_for_all_matches_listeners_and_parents(lab: Lab, mo
     async def work() -> tuple[int, int]:
         with monkeypatch.context() as patch:
             patch.setattr(filters, 'other_prefix', built := Mock())
-            patch.setattr('kingress.routing.table.Paths.add', attached := Mock())
+            patch.setattr('kingress.routing.table.HostRules.add', attached := Mock())
             await lab.controller._new_plan()
         lab.controller._stale.set()
         return built.call_count, attached.call_count
@@ -94,7 +94,7 @@ def test_a_route_has_at_most_128_matches(lab: Lab):
 
 
 def test_an_unexpected_error_breaks_only_its_own_object(lab: Lab, monkeypatch):
-    monkeypatch.setattr(Plan, 'certificate', Mock(side_effect=RuntimeError('unforeseen')))
+    monkeypatch.setattr(RoutingPlan, 'certificate', Mock(side_effect=RuntimeError('unforeseen')))
     lab.ingress('/odd b', name='odd', tls=[{'secretName': 'any'}])
     lab.ingress('/ a')
     assert (fetch().outcome, fetch('/odd').outcome) == ('a', 503)
@@ -127,13 +127,13 @@ def test_the_proxy_keeps_serving_while_patterns_are_compiled_and_compiles_each_o
 
 def test_a_change_during_a_plan_is_not_missed(lab: Lab, monkeypatch):
     lab.ingress('/ a')
-    pause = Plan.pause
+    pause = RoutingPlan.pause
     resume = asyncio.Event()
 
-    async def held(plan: Plan) -> None:
+    async def held(plan: RoutingPlan) -> None:
         await (resume.wait() if (SERVICES, 'default/late') in plan.read else pause(plan))
 
-    monkeypatch.setattr(Plan, 'pause', held)
+    monkeypatch.setattr(RoutingPlan, 'pause', held)
     lab.put(INGRESSES, 'second', {'rules': rules('/late late', '/next b')})
     until_sync(lambda: (SERVICES, 'default/late') in lab.controller._next.read)
     lab.service('late', lab.ports['c'])
@@ -175,7 +175,7 @@ def test_the_prefix_derived_from_a_regular_expression_covers_all_paths_that_it_m
         text = ('/a'[: rng.randrange(3)] + ''.join(rng.choices(parts, k=rng.randrange(6)))).encode()
         with contextlib.suppress(re2.error):
             compiled = re2.compile(text, options)
-            start = outline(text).start
+            start = covering_pattern(text).start
             assert not [path for path in paths if not path.lower().startswith(start) and compiled.match(path)], text
 
 

@@ -16,7 +16,7 @@ from kstore.command import Action, Command
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.draft import Draft
 from kstore.engine.layers import Engine, Table
-from kstore.engine.memory import Image, MemoryBackend
+from kstore.engine.memory import MemoryBackend, SimulatedDisk
 from kstore.model import NO_END, Do, RangeQuery, Relation, Target
 from kstore.raft.messages import Entry, EntryKind
 from kstore.state.fsm import StoreFsm
@@ -56,7 +56,7 @@ def draw(rng: random.Random, revision: int) -> tuple[Action, list[Any]]:
     return rng.choice(choices)
 
 
-def start(image: Image, rows_per_iteration: int | None) -> StoreFsm:
+def start(image: SimulatedDisk, rows_per_iteration: int | None) -> StoreFsm:
     fsm = StoreFsm(Engine(MemoryBackend(image)))
     fsm.raise_level()
     fsm.rows_per_iteration = rows_per_iteration
@@ -65,8 +65,8 @@ def start(image: Image, rows_per_iteration: int | None) -> StoreFsm:
 
 async def test_flushes_sweeps_and_crashes_in_the_pauses_change_nothing():
     rng = random.Random(1)
-    image = Image()
-    steady = start(Image(), None)
+    image = SimulatedDisk()
+    steady = start(SimulatedDisk(), None)
     paused = start(image, 9)
     pauses = 0
     for index in range(1, 80):

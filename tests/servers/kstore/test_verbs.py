@@ -8,7 +8,7 @@ import json
 import pytest
 
 from kcore import log
-from kstore.datadir import IDENTITY
+from kstore.datadir import IDENTITY_FILE
 from kstore.ops.cli import main
 
 
@@ -78,7 +78,7 @@ async def test_a_restore_makes_a_directory_for_the_kind_of_flags_that_it_is_give
     for number, (flags, like_etcd, bump, has_identity) in enumerate(cases):
         restored = await run(f'{restore} --data-dir {tmp_path}/new{number} {flags}', like_etcd=like_etcd)
         assert column(restored, 'revision') == [revision + bump]
-        assert (tmp_path / f'new{number}' / IDENTITY).exists() == has_identity
+        assert (tmp_path / f'new{number}' / IDENTITY_FILE).exists() == has_identity
     for flags, words in (
         ('--name a --members 1', 'not go together'),
         ('--mark-compacted', 'needs'),

@@ -13,7 +13,7 @@ import pytest
 from kapi.authn import remote
 from kapi.authn.configuration import Issuer, JwtRules
 from kapi.authn.oidc import IdTokens
-from kapi.backends import Backend, Transport
+from kapi.backends import Backend, BackendTransport
 from kclient import api
 from kclient.blocking import manifests
 from kclient.blocking.http import Http
@@ -22,17 +22,17 @@ from kcore.env import Env
 from kcore.env.loop import Loop
 from kcore.meta.gvk import CONFIGMAPS
 from kcore.network import download, http, system_authorities
-from kcore.network.calls import Client, call
+from kcore.network.calls import CallClient, call_with_retries
 from kcore.network.proxy_choice import ProxyChoice
 from kingress.dial import from_host
-from knode.images.reference import parse
+from knode.images.reference import parse_reference
 from knode.images.registry import client as registry_client
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.keyring import Keyring
 from knode.images.registry.routes import add_routes
 from knode.logs.store.forward import LogForwarder
 from knode.node.config import NodeConfig
-from kubeling.build.cache import Cache
+from kubeling.build.cache import BuildCache
 from kubeling.build.progress import Progress
 from kubeling.build.remote import Remote
 from tests.support.certificates import Authority
@@ -55,7 +55,7 @@ async def manifest_of_kctl(host, _folder):
 
 
 def builder(folder):
-    return Remote(Cache(ENV, folder, -1), Hosts.of({}, ()), Progress(ENV.clock, quiet=True))
+    return Remote(BuildCache(ENV, folder, -1), Hosts.of({}, ()), Progress(ENV.clock, quiet=True))
 
 
 async def add_of_a_build(host, folder):
@@ -66,7 +66,7 @@ async def add_of_a_build(host, folder):
 
 
 async def base_image_of_a_build(host, folder):
-    return await builder(folder).manifest(parse(f'{host}/app:1'))
+    return await builder(folder).manifest(parse_reference(f'{host}/app:1'))
 
 
 async def pull_of_a_node(host, _folder):
@@ -79,10 +79,10 @@ async def pull_of_a_node(host, _folder):
 
 
 async def admission_webhook(host, _folder):
-    backends = Transport(None, ENV, ENV.net, (), proxies=ProxyChoice(ENV.clock))
+    backends = BackendTransport(None, ENV, ENV.net, (), proxies=ProxyChoice(ENV.clock))
     send = partial(backends.send, Backend(f'https://{host}'), 'POST', '/', {}, bytes_max=1000)
     try:
-        return (await call(send, 20)).body
+        return (await call_with_retries(send, 20)).body
     finally:
         await backends.close()
 
@@ -110,7 +110,7 @@ async def log_store(host, _folder):
     forwarder = LogForwarder(
         NodeConfig(name='n', kubeconfig='k', data_dir='d', log_forward_loki=url), ENV, None, 'loki'
     )
-    async with Client(ENV, 1, ProxyChoice(ENV.clock)) as client:
+    async with CallClient(ENV, 1, ProxyChoice(ENV.clock)) as client:
         return (await forwarder.post(client, b'')).body
 
 

@@ -17,7 +17,7 @@ from kcontrol.controllers import CONTROLLERS
 from kcontrol.controllers.localstorage.snapshots import SNAPSHOTS
 from kcontrol.kinds import STORAGECLASSES
 from kcontrol.scheduler.cycle import run_scheduler
-from kcore.contracts.localvolumes import DRIVER, LOCALVOLUMES, SIMULATED, SNAPSHOTCONTENTS, STORE
+from kcore.contracts.localvolumes import DRIVER, LOCALVOLUMES, SIMULATED_STORE, SNAPSHOTCONTENTS, STORE_KEY
 from kcore.meta.gvk import EVENTS, NODES, PODS, SERVICEACCOUNTS
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS as CLAIMS
 from kcore.meta.gvk import PERSISTENTVOLUMES as VOLUMES
@@ -25,7 +25,7 @@ from kcore.meta.gvk import VOLUMEATTRIBUTESCLASSES as CLASSES
 from kcore.meta.objects import condition_is, name_of
 from kcore.tasks import stop
 from knode.localvolumes import keeper, operations, trees
-from knode.localvolumes.store import Store
+from knode.localvolumes.store import VolumeStore
 from knode.node.config import NodeConfig
 from knode.runtime.shim.state import STATE_FILE
 from scripts.lab.live_files import paths_matching
@@ -139,8 +139,8 @@ def play(tmp_path, monkeypatch):
     async def in_process(*calls):
         return operations.perform_all(calls)
 
-    monkeypatch.setattr(keeper, 'perform', in_process)
-    monkeypatch.setattr(operations, 'sync', lambda _: None)
+    monkeypatch.setattr(keeper, 'run_operations', in_process)
+    monkeypatch.setattr(operations, 'sync_file_system', lambda _: None)
 
     async def given(plane, scenario):
         site = Site(plane, tmp_path)
@@ -238,7 +238,7 @@ def test_the_files_stay_while_a_pod_that_the_api_has_forgotten_may_still_have_th
         (pod / 'volumes').mkdir(parents=True)
         (pod / 'volumes/v').symlink_to(file.parent)
         (pod / STATE_FILE).write_text('a state that cannot be read')
-        Store(tmp_path / 'a').add_agent('a2', tmp_path / '.a2')
+        VolumeStore(tmp_path / 'a').add_agent('a2', tmp_path / '.a2')
         await site.delete(CLAIMS, 'c')
         assert 'the pod with the uid forgotten has the volume' in await site.events(f'VolumeFailed{policy}')
         assert file.read_text() == 'first'
@@ -448,7 +448,7 @@ def test_a_moved_store_is_served_by_the_node_that_has_it(play):
 def test_simulated_nodes_get_volumes_and_snapshots_without_directories(play):
     @play
     async def _(site):
-        await site.node('sim', **{STORE: SIMULATED})
+        await site.node('sim', **{STORE_KEY: SIMULATED_STORE})
         await site.claim('c', '1Ti')
         assert await site.use('c') == 'sim'
         assert (await site.snapshot())['readyToUse']

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from kapi.catchup.messages import NAME
+from kapi.catchup.messages import CATCH_UP_LEASE
 from kapi.catchup.wait import NO_ANSWER, SILENT_S
 from kclient.api import expect_success
 from kclient.catchup import answer_questions
@@ -157,7 +157,9 @@ async def test_waits_run_together_on_a_frozen_clock_and_leave_no_trace(cluster):
 async def test_an_edit_of_the_lease_does_no_harm(cluster):
     await cluster.caught_up()
     for text in ('nonsense', '{"question": 999999999}'):
-        await cluster.client.patch(LEASES, NAME, {'metadata': {'annotations': {catchup.QUESTION: text}}}, 'kube-system')
+        await cluster.client.patch(
+            LEASES, CATCH_UP_LEASE, {'metadata': {'annotations': {catchup.CATCH_UP_ANNOTATION: text}}}, 'kube-system'
+        )
         await cluster.caught_up(within='0.1s')
 
 
@@ -174,8 +176,8 @@ async def test_only_administrators_wait_and_components_answer_only_for_themselve
     with pytest.raises(BadRequest, match='invalid answer'):
         await send(*answer, *node, 'node/node-1', lags=['x'] * 100)
     for refused in (
-        ('GET', catchup.PATH, 'tenant', 'tenants'),
-        ('GET', catchup.PATH, *node),
+        ('GET', catchup.CAUGHT_UP_PATH, 'tenant', 'tenants'),
+        ('GET', catchup.CAUGHT_UP_PATH, *node),
         (*answer, 'tenant', 'tenants', 'scheduler'),
         (*answer, *node, 'node/node-2'),
         (*answer, 'system:kube-scheduler', 'none', 'controllers'),
@@ -191,7 +193,7 @@ async def test_a_bad_timeout_is_refused(cluster):
         await caught_up(cluster.client, timeout_s=-1)
     for text in ('soon', '0s', '9' * 30 + 'h'):
         with pytest.raises(BadRequest, match='timeout'):
-            await expect_success(await cluster.client.request('GET', catchup.PATH, params={'timeout': text}))
+            await expect_success(await cluster.client.request('GET', catchup.CAUGHT_UP_PATH, params={'timeout': text}))
 
 
 def test_the_blocking_form_waits_too(cluster):

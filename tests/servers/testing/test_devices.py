@@ -6,7 +6,7 @@ import pytest
 
 from kcontrol.controllers.devicetaint.plan import tolerated_s
 from kcontrol.controllers.resourceclaim.plan import from_template
-from kcore.meta.devices import FINALIZER, GROUP
+from kcore.meta.devices import CLAIM_FINALIZER, RESOURCE_GROUP
 from kcore.meta.objects import get_condition, get_path, name_of
 
 DRIVER = 'gpu.kubeling.dev'
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.kubeling(nodes=1, devices=[{'name': 'gpu', 'count': 3, 
 
 
 def of_group(kind, name, **fields):
-    return {'apiVersion': f'{GROUP}/v1', 'kind': kind, 'metadata': {'name': name}, **fields}
+    return {'apiVersion': f'{RESOURCE_GROUP}/v1', 'kind': kind, 'metadata': {'name': name}, **fields}
 
 
 def pod(name, source, *references, **spec):
@@ -36,7 +36,7 @@ async def allocate(cluster, name, *numbers, **more):
         {'request': request, 'driver': DRIVER, 'pool': 'node-1', 'device': f'gpu-{n}', **more}
         for request, n in zip('abb', numbers, strict=False)
     ]
-    await cluster.patch(f'resourceclaim/{name}', {'metadata': {'finalizers': [FINALIZER]}})
+    await cluster.patch(f'resourceclaim/{name}', {'metadata': {'finalizers': [CLAIM_FINALIZER]}})
     status = {'status': {'allocation': {'devices': {'results': results}}}}
     await cluster.patch(f'resourceclaim/{name}', status, subresource='status')
 
@@ -72,7 +72,10 @@ async def test_a_pod_waits_for_its_generated_claim_and_each_container_gets_the_d
 
 
 async def test_a_shared_claim_is_deallocated_when_its_last_pod_has_gone_and_counts_in_a_quota(cluster):
-    hard = {f'{DRIVER}.deviceclass.{GROUP}/devices': '5', f'requests.deviceclass.resource.kubernetes.io/{DRIVER}': '5'}
+    hard = {
+        f'{DRIVER}.deviceclass.{RESOURCE_GROUP}/devices': '5',
+        f'requests.deviceclass.resource.kubernetes.io/{DRIVER}': '5',
+    }
     quota = {'apiVersion': 'v1', 'kind': 'ResourceQuota', 'metadata': {'name': 'q'}, 'spec': {'hard': hard}}
     await cluster.apply(of_group('ResourceClaim', 'c', spec=SPEC), quota)
     await cluster.eventually('resourcequota/q', lambda found: found['status']['used'] == dict.fromkeys(hard, '2'))

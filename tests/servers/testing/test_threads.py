@@ -13,7 +13,7 @@ from contextlib import closing
 
 import pytest
 
-from kcore.env.simulated.loop import HOST
+from kcore.env.simulated.loop import CURRENT_HOST
 from kubeling.testing import Cluster, core, run
 from kubeling.testing.runner import Runner
 from tests.support.testing.objects import obj
@@ -47,7 +47,7 @@ def test_no_callback_from_a_thread_is_lost_while_its_host_resumes():
     async def main():
         loop = asyncio.get_running_loop()
         context = contextvars.copy_context()
-        context.run(HOST.set, 'node')
+        context.run(CURRENT_HOST.set, 'node')
 
         def call():
             for number in range(calls):

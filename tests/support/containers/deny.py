@@ -13,7 +13,7 @@ from knode.node.linux import host
 
 if __name__ == '__main__':
     error, calls, *command = sys.argv[1:]
-    rule = seccomp.answer(calls.split(','), seccomp.ERRNO | getattr(errno, error))
+    rule = seccomp.filter_rule(calls.split(','), seccomp.ERRNO | getattr(errno, error))
     host.prctl(host.PR_SET_NO_NEW_PRIVS, 1)
-    seccomp.install(seccomp.program(rule, foreign=seccomp.ALLOW))
+    seccomp.install(seccomp.build_filter(rule, foreign=seccomp.ALLOW))
     os.execvp(command[0], command)

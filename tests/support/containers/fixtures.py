@@ -10,7 +10,7 @@ import tempfile
 
 import pytest
 
-from kcore.contracts.capabilities import TRACED
+from kcore.contracts.capabilities import TRACED_ROW_START
 from kcore.meta.gvk import EVENTS
 from tests.support.clusters import MODE, PRIVATE, LocalCluster
 from tests.support.conformance.pods import WITHIN_S, World, condition, open_world
@@ -78,7 +78,7 @@ class Pods(World):
         super().__init__(world.client, world.namespace)
         self.machine = machine
         self.registry = registry
-        self.is_traced = TRACED in machine.printed
+        self.is_traced = TRACED_ROW_START in machine.printed
         self.single_user = 'one for each container' in machine.printed and not self.is_traced
 
     async def create(self, name, *command, image='shell', **spec):

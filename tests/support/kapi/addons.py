@@ -1,6 +1,6 @@
 """Upgrades the add-ons of a running API server."""
 
-from kapi.loops.addons import Addons
+from kapi.loops.addons import AddonInstaller
 from kcore.meta.gvk import CONFIGMAPS
 
 
@@ -9,5 +9,7 @@ async def start_again(plane):
     server = plane.server
     record = await plane.admin.get(CONFIGMAPS, 'kubeling-addons', 'kube-system')
     await plane.admin.update(CONFIGMAPS, record | {'data': {k: f'old{v}' for k, v in record['data'].items()}})
-    await Addons(server.own.of_additions(), server.catalog, server.custom, ['gateway', 'ingress', 'storage']).install()
+    await AddonInstaller(
+        server.own.of_additions(), server.catalog, server.custom, ['gateway', 'ingress', 'storage']
+    ).install()
     await server.bootstrap()

@@ -5,12 +5,12 @@ from dataclasses import replace
 
 import pytest
 
-from kapi.admission.chain import OPERATIONS, Chain, DynamicPlugin
+from kapi.admission.chain import OPERATIONS, AdmissionChain, DynamicPlugin
 from kapi.authn.user import User
 from kapi.registry.catalog import Catalog
 from kapi.registry.options import DeleteOptions, WriteOptions
 from kapi.registry.store import Registry
-from kapi.registry.write import STATUS, Write
+from kapi.registry.write import STATUS_RULES, WriteContext
 from kapi.server.schemas import Schemas
 from tests.support.kapi.kinds.valid import STORED, VALID
 
@@ -62,11 +62,11 @@ class Reviewer(DynamicPlugin):
 
 
 def write(*, dry_run=False, patches=False, manager='editor', **fields):
-    return Write(User('ada'), WriteOptions(dry_run, manager, patches=patches), **fields)
+    return WriteContext(User('ada'), WriteOptions(dry_run, manager, patches=patches), **fields)
 
 
 def status_write(**fields):
-    return write(subresource='status', rules=STATUS, **fields)
+    return write(subresource='status', rules=STATUS_RULES, **fields)
 
 
 class Objects:
@@ -115,7 +115,7 @@ def reviewer():
 @pytest.fixture
 def registry(cache, env, reviewer):
     schemas = Schemas()
-    return Registry(cache, env, Chain([reviewer]), schemas.node, Catalog(()), conform=schemas.conform)
+    return Registry(cache, env, AdmissionChain([reviewer]), schemas.node, Catalog(()), conform=schemas.conform)
 
 
 @pytest.fixture

@@ -66,7 +66,7 @@ async def live_and_end(api, name, propagation):
 
 def counts_after_each_batch():
     collector.ABSENT_MAX = 1  # this cache is full at once
-    cycle.WRITERS = 1  # each idle writer still has its last pod
+    cycle.CONCURRENT_WRITES_MAX = 1  # each idle writer still has its last pod
     counts = []
 
     @with_fleet(everything=True)

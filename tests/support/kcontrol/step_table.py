@@ -165,11 +165,12 @@ PODS_AND_DEVICES = {
         unless=[made(NODES, 'n')]),
 }  # fmt: skip
 
-TOKEN_OF_APP = {'annotations': {tokensecrets.ACCOUNT: 'app'}}
+TOKEN_OF_APP = {'annotations': {tokensecrets.ACCOUNT_ANNOTATION: 'app'}}
 SLICE_OF_S = {'labels': {slices.SERVICE_LABEL: 's', slices.MANAGED_LABEL: slices.MANAGER}}
 LONG_AGO = '2001-01-01'
 TRACKED_FOR_LONG = Change('edited', CONFIGMAPS, lambda user: user.api.patch(
-    CONFIGMAPS, tokensecrets.TRACKING, {'data': {tokensecrets.SINCE: LONG_AGO}}, 'kube-system'))  # fmt: skip
+    CONFIGMAPS, tokensecrets.TRACKING_CONFIGMAP,
+    {'data': {tokensecrets.TRACKING_SINCE_KEY: LONG_AGO}}, 'kube-system'))  # fmt: skip
 
 OTHERS = {
     'collect a dependent': Step(
@@ -181,13 +182,13 @@ OTHERS = {
         given=[made(CONFIGMAPS, 'owner'), deleted(CONFIGMAPS, 'owner', propagation='Orphan')]),
     'delete the token of a missing account': Step(
         'serviceaccount-token', deletion(SECRETS, 't'),
-        given=[made(SECRETS, 't', TOKEN_OF_APP, type=tokensecrets.TYPE)],
+        given=[made(SECRETS, 't', TOKEN_OF_APP, type=tokensecrets.TOKEN_SECRET_TYPE)],
         unless=[made(SERVICEACCOUNTS, 'app')]),
     'delete an unused token': Step(
         'legacy-serviceaccount-token-cleaner', deletion(SECRETS, 't'),
         given=[TRACKED_FOR_LONG, made(SERVICEACCOUNTS, 'app', secrets=[{'name': 't'}]),
                made(SECRETS, 't', TOKEN_OF_APP | {'labels': {tokensecrets.INVALID_SINCE: LONG_AGO}},
-                    type=tokensecrets.TYPE)],
+                    type=tokensecrets.TOKEN_SECRET_TYPE)],
         unless=[edited(SERVICEACCOUNTS, 'app', secrets=None),
                 made(PODS, 'p', spec=ON_NODE | {'volumes': [{'name': 'v', 'secret': {'secretName': 't'}}]})]),
     'let a range go that another covers': Step(
@@ -221,7 +222,7 @@ OF_GONE_CLAIM = DISK | {'claimRef': {'namespace': 'default', 'name': 'c', 'uid':
 FILES = {'store': 'shelf', 'nodeName': 'n', 'size': 1024}
 RELEASED = [
     made(LOCALVOLUMES, 'v', spec=FILES),
-    made(VOLUMES, 'v', {'annotations': {localvolumes.STORE: 'shelf'}},
+    made(VOLUMES, 'v', {'annotations': {localvolumes.STORE_KEY: 'shelf'}},
          spec=OF_GONE_CLAIM | {'persistentVolumeReclaimPolicy': 'Delete'}),
     edited(VOLUMES, 'v', status={'phase': 'Released'}),
 ]  # fmt: skip

@@ -37,7 +37,7 @@ from kcore.env import Env
 from kcore.meta.gvk import ENDPOINTSLICES, EVENTS, NAMESPACES, NODES, SECRETS, SERVICES
 from kcore.meta.objects import get_condition, key_of, uid_of
 from kcore.network.pem_files import as_file
-from kcore.network.serving import serving
+from kcore.network.serving import serving_app
 from kingress.controller import Controller
 from kingress.dial import from_host
 from kingress.routing import certificates
@@ -195,7 +195,7 @@ class Lab:
         app = web.Application()
         tls = certificates.load(certificates.self_signed(name, [name]))
         app.router.add_route('*', r'/{path:[\s\S]*}', echo)
-        server = serving(self._env.net, app, f'{PODS}:0', tls if name == 'secure' else None, shutdown_timeout=0.1)
+        server = serving_app(self._env.net, app, f'{PODS}:0', tls if name == 'secure' else None, shutdown_timeout=0.1)
         return (await self._stack.enter_async_context(server))[1]
 
     def furnish(self) -> None:

@@ -13,13 +13,13 @@ import pytest
 
 from kcore.env import Env
 from knode.pods.checkpoint import Checkpoint
-from knode.pods.model import View
-from knode.pods.paths import Paths
+from knode.pods.model import PodView
+from knode.pods.paths import PodPaths
 from knode.pods.state import PodState
-from knode.runtime.driver import NS, Capabilities, ContainerRecord, ContainerSpec, Handle, Sandbox
-from knode.runtime.facts import Facts
+from knode.runtime.driver import NS_PER_SECOND, Capabilities, ContainerRecord, ContainerSpec, Handle, SandboxSpec
+from knode.runtime.facts import AttemptFacts
 from knode.runtime.process import ProcessDriver
-from knode.runtime.shim.contract import MARK
+from knode.runtime.shim.contract import CONTAINER_VARIABLE
 from scripts.lab.waiting import until
 
 NOW = 1_800_000_000.0
@@ -49,8 +49,8 @@ def make_record() -> Callable[..., ContainerRecord]:
         ran = given.pop('ran', 1.0)
         code = given.pop('ended', None)
         facts = {'sandbox': 's', 'backoff_s': given.pop('backoff_s', 0.0), 'image': 'busybox'} | given.pop('facts', {})
-        end = int((NOW - age) * NS) if code is not None else 0
-        start = end - int(ran * NS) if end else int((NOW - ran) * NS)
+        end = int((NOW - age) * NS_PER_SECOND) if code is not None else 0
+        start = end - int(ran * NS_PER_SECOND) if end else int((NOW - ran) * NS_PER_SECOND)
         return ContainerRecord(
             f'{name}{attempt}',
             name,
@@ -60,7 +60,7 @@ def make_record() -> Callable[..., ContainerRecord]:
             finished_ns=end,
             exit_code=code or 0,
             reason='' if code is None else 'Error' if code else 'Completed',
-            facts=Facts(**facts),
+            facts=AttemptFacts(**facts),
             **given,
         )
 
@@ -68,12 +68,12 @@ def make_record() -> Callable[..., ContainerRecord]:
 
 
 @pytest.fixture
-def make_view() -> Callable[..., View]:
-    def make(pod: dict[str, Any], *records: ContainerRecord, **given: Any) -> View:
+def make_view() -> Callable[..., PodView]:
+    def make(pod: dict[str, Any], *records: ContainerRecord, **given: Any) -> PodView:
         by_name: dict[str, list[ContainerRecord]] = {}
         for r in records:
             by_name.setdefault(r.name, []).append(r)
-        return View(pod, by_name, given.pop('now', NOW), given.pop('sandbox', 's'), **given)
+        return PodView(pod, by_name, given.pop('now', NOW), given.pop('sandbox', 's'), **given)
 
     return make
 
@@ -90,7 +90,7 @@ def make_state(tmp_path: Path, make_pod: Callable[..., dict[str, Any]]) -> Calla
         known = {'observe': lambda handle: records, 'alive': lambda handle: True, 'stats': lambda handle: {}}
         stub = SimpleNamespace(capabilities=can or Capabilities(), **{**known, **driver})
         checkpoint = Checkpoint(pod, '127.0.0.1', '2026-01-02T00:00:00Z', handle, level='privileged')
-        return PodState(checkpoint, Paths(Path(handle.directory)), stub, desired=pod)  # type: ignore[arg-type]
+        return PodState(checkpoint, PodPaths(Path(handle.directory)), stub, desired=pod)  # type: ignore[arg-type]
 
     return make
 
@@ -111,7 +111,7 @@ class Rig:
     async def open(self, uid: str = 'u1') -> Handle:
         directory = self.root / uid
         directory.mkdir(parents=True, exist_ok=True)
-        return await self.driver.open(Sandbox(uid, 'default', 'p', str(directory)), self.changed)
+        return await self.driver.open(SandboxSpec(uid, 'default', 'p', str(directory)), self.changed)
 
     async def start(self, handle: Handle, *argv: str, **more: Any) -> ContainerRecord:
         self.serial += 1
@@ -123,7 +123,7 @@ class Rig:
             name=more.pop('name', 'c'),
             attempt=number,
             argv=argv,
-            env={'PATH': os.environ['PATH'], MARK: container_id, **more.pop('env', {})},
+            env={'PATH': os.environ['PATH'], CONTAINER_VARIABLE: container_id, **more.pop('env', {})},
             cwd=more.pop('cwd', handle.directory),
             log=f'{handle.directory}/logs/{number}.log',
             **more,

@@ -37,7 +37,7 @@ from knode.node.machine import short_hash
 from knode.pods.memory_volumes import LINK, discard
 from knode.runtime import cgroups
 from knode.runtime.remains import end_all
-from knode.runtime.shim.contract import MARK
+from knode.runtime.shim.contract import CONTAINER_VARIABLE
 from knode.runtime.shim.state import latest
 from scripts.lab.live_files import paths_below, paths_matching
 from scripts.lab.waiting import until
@@ -132,9 +132,9 @@ class Storm:
         for process in psutil.process_iter():
             try:
                 environ = process.environ()
-                ours = MARK in environ and environ.get(OURS) == str(self.world.root)
+                ours = CONTAINER_VARIABLE in environ and environ.get(OURS) == str(self.world.root)
                 if ours and process.status() != psutil.STATUS_ZOMBIE:
-                    found.setdefault(environ[MARK], []).append(process.pid)
+                    found.setdefault(environ[CONTAINER_VARIABLE], []).append(process.pid)
             except psutil.Error:
                 continue
         return found

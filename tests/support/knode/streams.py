@@ -12,13 +12,13 @@ from unittest import mock
 import pytest
 
 from kcore.metrics import CollectorRegistry
-from kcore.network.upgrade import Address, Answer, dial
+from kcore.network.upgrade import Address, Answer, dial_upgrade
 from knode.node.config import NodeConfig
 from knode.pods.checkpoint import Checkpoint
-from knode.pods.paths import Paths
+from knode.pods.paths import PodPaths
 from knode.pods.state import PodState
 from knode.pods.workers import Workers
-from knode.server.access import Access
+from knode.server.access import AccessControl
 from knode.server.api import NodeServer
 from knode.server.streams.spdy import DATA, PING, RST_STREAM, SYN_REPLY, SYN_STREAM, Frame, Spdy
 from scripts.lab.waiting import WITHIN_S
@@ -82,12 +82,12 @@ async def node(rig: Any, make_pod: Any) -> AsyncIterator[SimpleNamespace]:
     checkpoint = Checkpoint(
         pod, '127.0.0.1', '2026-01-02T00:00:00Z', replace(handle, address='127.0.0.1'), level='privileged'
     )
-    state = PodState(checkpoint, Paths(rig.root / handle.uid), rig.driver, desired=pod)
+    state = PodState(checkpoint, PodPaths(rig.root / handle.uid), rig.driver, desired=pod)
     workers = Workers(u1=SimpleNamespace(state=state))
     config = NodeConfig(name='n', kubeconfig='/dev/null', data_dir='/', listen='127.0.0.1:0')
     routes = {'add_routes': lambda router: None, 'configz': mock.AsyncMock()}
     stats = SimpleNamespace(**routes, registry=CollectorRegistry())
-    access = Access(config, rig.env, SimpleNamespace())  # type: ignore[arg-type]
+    access = AccessControl(config, rig.env, SimpleNamespace())  # type: ignore[arg-type]
     server = NodeServer(config, rig.env, workers, stats, access)  # type: ignore[arg-type]
     await server.start()
 
@@ -96,7 +96,9 @@ async def node(rig: Any, make_pod: Any) -> AsyncIterator[SimpleNamespace]:
     async def ask(target: str, *protocols: str) -> Client:
         headers = [('Host', 'n'), ('Connection', 'Upgrade'), ('Upgrade', 'SPDY/3.1'), ('Content-Length', '0')]
         headers += [('X-Stream-Protocol-Version', p) for p in protocols]
-        clients.append(Client(await dial(rig.env.net, Address('127.0.0.1', server.port), ('POST', target), headers)))
+        clients.append(
+            Client(await dial_upgrade(rig.env.net, Address('127.0.0.1', server.port), ('POST', target), headers))
+        )
         return clients[-1]
 
     yield SimpleNamespace(dial=ask, url=f'http://127.0.0.1:{server.port}', port=server.port, state=state)

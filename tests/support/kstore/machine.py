@@ -6,7 +6,7 @@ from typing import Any
 
 from kstore.command import Command
 from kstore.engine.layers import Engine, Table
-from kstore.engine.memory import Image, MemoryBackend
+from kstore.engine.memory import MemoryBackend, SimulatedDisk
 from kstore.raft.messages import Entry, EntryKind
 from kstore.state.fsm import StoreFsm
 from kstore.wire import split_result
@@ -15,8 +15,8 @@ from kstore.wire import split_result
 class Machine:
     """A state machine and the index it is fed at."""
 
-    def __init__(self, image: Image | None = None) -> None:
-        self.image = image or Image()
+    def __init__(self, image: SimulatedDisk | None = None) -> None:
+        self.image = image or SimulatedDisk()
         self.fsm = StoreFsm(Engine(MemoryBackend(self.image)))
 
     def do(self, *command: Any, client: int = 0, sequence: int = 1, acked: int = 0, retry: bool = False) -> Any:

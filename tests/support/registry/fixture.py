@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
-from knode.images.reference import parse
+from knode.images.reference import parse_reference
 from tests.support.registry.recipes import RECIPES
 from tests.support.registry.server import RegistryServer
 
@@ -26,7 +26,7 @@ class LocalRegistry(RegistryServer):
 
         It is the proxy, too, and refuses to be one: a name that it lacks does not lead to the public registry.
         """
-        references = {parse(name): recipe for name, recipe in recipes.items()}
+        references = {parse_reference(name): recipe for name, recipe in recipes.items()}
         for reference, recipe in references.items():
             layers, config = RECIPES[recipe]()
             self.content.image(reference.name.partition('/')[2], reference.tag, layers, config=config, packing='zstd')

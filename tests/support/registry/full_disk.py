@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from kcore.env import Env
-from knode.images.reference import parse
+from knode.images.reference import parse_reference
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.images import ImageSettings, RegistryImages
 from knode.images.registry.keyring import Keyring
@@ -25,7 +25,7 @@ async def main(disk: Path, registry: RegistryServer) -> None:
     async def pull(*sizes: int) -> None:
         registry.content.image('app', '1', [[Entry('file', bytes(size))] for size in sizes])
         try:
-            await images.pull(parse(f'{registry.address}/app:1'), Keyring(), Progress())
+            await images.pull(parse_reference(f'{registry.address}/app:1'), Keyring(), Progress())
             print('pulled')
         except ImageError as e:
             print(str(e).rpartition(': ')[2])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcore.env import Env
-from knode.images.reference import parse
+from knode.images.reference import parse_reference
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.images import ImageSettings, RegistryImages
 from knode.images.registry.keyring import Keyring
@@ -31,4 +31,4 @@ async def open_images(tmp_path):
 
 
 async def pull(images, registry, name):
-    return await images.pull(parse(f'{registry.address}/{name}'), Keyring(), Progress())
+    return await images.pull(parse_reference(f'{registry.address}/{name}'), Keyring(), Progress())

@@ -10,7 +10,7 @@ import pytest
 
 from kcore.env import Env
 from knode.images.layers.store import LayerStore
-from knode.images.reference import parse
+from knode.images.reference import parse_reference
 from knode.images.registry.client import RegistrySession
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.installer import Installer
@@ -18,11 +18,11 @@ from knode.images.registry.keyring import Keyring
 from knode.images.registry.progress import Progress
 from knode.images.registry.puller import Puller
 from knode.images.registry.records import Records
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from tests.support.registry.content import Content
 from tests.support.registry.server import RegistryServer
 
-KINDS = (Ids.SINGLE, Ids.TRACED, pytest.param(Ids.ROOT, marks=pytest.mark.needs('root')))
+KINDS = (UserIdMode.SINGLE, UserIdMode.TRACED, pytest.param(UserIdMode.ROOT, marks=pytest.mark.needs('root')))
 
 
 @pytest.fixture
@@ -35,7 +35,7 @@ def served():
 @dataclass
 class Node:
     root: object
-    ids: Ids = Ids.ROOT if os.geteuid() == 0 else Ids.SINGLE
+    ids: UserIdMode = UserIdMode.ROOT if os.geteuid() == 0 else UserIdMode.SINGLE
     name: str = 'node-1'
     hosts: Hosts = field(default_factory=Hosts)
 
@@ -53,7 +53,7 @@ class Node:
         await self.http.close()
 
     async def pull(self, reference, keyring=None, progress=None):
-        return await self.puller.pull(parse(reference), keyring or Keyring(), progress or Progress())
+        return await self.puller.pull(parse_reference(reference), keyring or Keyring(), progress or Progress())
 
     def files(self, image):
         """What a container would see of plain files: name → content. The topmost layer wins, removed ones are gone."""

@@ -12,7 +12,7 @@ from knode.localvolumes import operations
 @pytest.fixture
 def data(tmp_path, monkeypatch):
     """A volume with links that lead out of it. Their target must stay as it is."""
-    monkeypatch.setattr(operations, 'sync', lambda _: None)
+    monkeypatch.setattr(operations, 'sync_file_system', lambda _: None)
     path = Path(operations.create(f'{tmp_path}/source', 1, '')['path'])
     outside = tmp_path / 'outside'
     outside.mkdir(0o700)

@@ -13,7 +13,7 @@ import aiohttp
 from kclient.errors import Forbidden
 from kcore.contracts.federation import EXPORTS, POLICIES
 from kcore.contracts.localvolumes import LOCALVOLUMES
-from kcore.contracts.programs import HELLO, NETWORK
+from kcore.contracts.programs import HELLO, POD_NETWORK_ANNOTATION
 from kcore.meta.gvk import CONFIGMAPS, ENDPOINTS, EVENTS, NAMESPACES, PODS, SERVICES, Resource
 from scripts.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, World
@@ -137,7 +137,9 @@ async def cached_image(t):
 
 @trial('the annotation `kubeling.dev/network: host`')
 async def network_annotation(t):
-    return await t.run('network', fetch('127.0.0.1', t.site.on_localhost.server_port), annotations={NETWORK: 'host'})
+    return await t.run(
+        'network', fetch('127.0.0.1', t.site.on_localhost.server_port), annotations={POD_NETWORK_ANNOTATION: 'host'}
+    )
 
 
 @trial('the annotation of static pods')

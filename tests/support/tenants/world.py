@@ -13,7 +13,7 @@ import aiohttp
 
 from kclient.api import Client
 from kclient.kubeconfig import load
-from kcore.contracts.programs import ENFORCE, NETWORK
+from kcore.contracts.programs import ENFORCE_LABEL, POD_NETWORK_ANNOTATION
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES, PODS, SERVICEACCOUNTS, Resource
 from scripts.lab.waiting import until
@@ -118,7 +118,7 @@ class Tenant(World):
             return stuck or pod['status'].get('phase') in {'Succeeded', 'Failed'}
 
         status = (await self.until(name, is_settled))['status']
-        if f'have the namespace labelled {ENFORCE}=privileged' in str(status):
+        if f'have the namespace labelled {ENFORCE_LABEL}=privileged' in str(status):
             raise Refused(str(status))
         assert 'StartError' not in str(status), status
         return f'{status} {await self.logs(name) if status["phase"] != "Pending" else ""}'
@@ -147,7 +147,7 @@ class Tenant(World):
         if not self.is_control:
             return 'web'
         self._open_pod = self._open_pod or asyncio.ensure_future(
-            self.start('open', 'sleep 600', annotations={NETWORK: 'host'})
+            self.start('open', 'sleep 600', annotations={POD_NETWORK_ANNOTATION: 'host'})
         )
         await self._open_pod
         await self.running('open')
@@ -179,7 +179,7 @@ class Tenant(World):
         return (await self.admin.create(SERVICEACCOUNTS, request, subresource='token', name=account))['status']['token']
 
     async def enforce(self):
-        await self.admin.patch(NAMESPACES, self.namespace, {'metadata': {'labels': {ENFORCE: self.level}}})
+        await self.admin.patch(NAMESPACES, self.namespace, {'metadata': {'labels': {ENFORCE_LABEL: self.level}}})
 
 
 @contextlib.asynccontextmanager

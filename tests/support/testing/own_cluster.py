@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 
-from kubeling.cluster.access.environment import NAMES
+from kubeling.cluster.access.environment import CLUSTER_VARIABLES
 from kubeling.guard.children import without_guard
 from scripts.lab.localcluster import OFFLINE
 from tests.support.paths import ROOT
@@ -94,7 +94,7 @@ class Project:
         self.temporary.mkdir()
         self.kubeconfig = write_kubeconfig(self.home / '.kube/config', own.url)
         # A shared cluster of this worker has set the variables that select a cluster.
-        inherited = {name: value for name, value in without_guard(os.environ).items() if name not in NAMES}
+        inherited = {name: value for name, value in without_guard(os.environ).items() if name not in CLUSTER_VARIABLES}
         self.env = {name: value for name, value in inherited.items() if not name.startswith('PYTEST_')} | OFFLINE
         self.env |= {'PYTEST_DISABLE_PLUGIN_AUTOLOAD': '1', 'PYTHONPATH': str(ROOT)}
         self.env |= {'HOME': str(self.home), 'TMPDIR': str(self.temporary)}

@@ -12,7 +12,7 @@ from knode.node.errors import RunError, ShimError
 from knode.pods import isolation, security
 from knode.pods.steps.image import signal_number
 from knode.runtime import shim_v1
-from knode.runtime.driver import ContainerSpec, Root
+from knode.runtime.driver import ContainerSpec, ImageRoot
 from knode.runtime.shim import accounts, seccomp_profile
 
 
@@ -47,7 +47,7 @@ def test_stop_signals_are_read_as_dockerfiles_write_them():
 
 
 def pod(*images, network=None):
-    meta = {'annotations': {isolation.NETWORK: network} if network else {}}
+    meta = {'annotations': {isolation.POD_NETWORK_ANNOTATION: network} if network else {}}
     return {'metadata': meta, 'spec': {'containers': [{'name': 'c', 'image': image} for image in images]}}
 
 
@@ -63,6 +63,6 @@ def test_programs_of_the_machine_use_its_network_unless_the_pod_or_the_node_asks
 
 
 def test_a_shim_of_the_first_release_is_never_given_an_image():
-    spec = ContainerSpec('i', 'c', 0, ['true'], {}, '/', 'log', root=Root(['/layer'], '/upper', '/work'))
+    spec = ContainerSpec('i', 'c', 0, ['true'], {}, '/', 'log', root=ImageRoot(['/layer'], '/upper', '/work'))
     with pytest.raises(RunError, match='recreate the pod'):
         shim_v1.start_spec(spec, ())

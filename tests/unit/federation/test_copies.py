@@ -10,7 +10,7 @@ from kcontrol.federation import bindings, copies, namespaces, policies, statuses
 from kcontrol.federation.model import Ref, pod_spec_of
 from kcontrol.federation.overrides import override
 from kcore.contracts.federation import HUB_LABEL, NAMESPACE, POLICIES, POLICY_ANNOTATION
-from kcore.contracts.programs import ENFORCE
+from kcore.contracts.programs import ENFORCE_LABEL
 from kcore.meta.gvk import DEPLOYMENTS, NAMESPACES
 from kcore.meta.objects import name_of
 from kcore.meta.patch import PatchError
@@ -220,7 +220,8 @@ def test_an_override_policy_without_selectors_applies_to_everything():
 )
 def test_a_members_namespace_must_be_as_strict_as_the_hubs(live, wanted, level):
     pair = [
-        namespaces.portable(obj('Namespace', 'shop', metadata={'labels': {ENFORCE: one}})) for one in (live, wanted)
+        namespaces.portable(obj('Namespace', 'shop', metadata={'labels': {ENFORCE_LABEL: one}}))
+        for one in (live, wanted)
     ]
     why = namespaces.weakness(*pair)
     assert f'enforces {live} there, but {level} on the hub' in why if level else why == ''

@@ -13,7 +13,7 @@ from kclient.informer import Store
 from kcontrol.federation.hub import Hub
 from kcontrol.federation.imports import ROSTERS, Imports
 from kcontrol.federation.model import Ref
-from kcore.contracts.clusterset import CARRIER_ANNOTATION, ROSTER_ANNOTATION, SOURCE_LABEL, Roster
+from kcore.contracts.clusterset import CARRIER_ANNOTATION, ROSTER_ANNOTATION, SOURCE_LABEL, AgentRoster
 from kcore.contracts.federation import EXPORTS, IMPORTS
 from kcore.contracts.private import MACHINE_ANNOTATION
 from kcore.env import Env
@@ -85,7 +85,7 @@ class Member:
 
     def rosters(self):
         notes = (s['metadata']['annotations'].get(ROSTER_ANNOTATION) for s in self.of_kind(ENDPOINTSLICES))
-        return {roster.member: roster.own for roster in map(Roster.decode, filter(None, notes))}
+        return {roster.member: roster.own for roster in map(AgentRoster.decode, filter(None, notes))}
 
 
 def informer_of(objects):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from kapi.memo import EXPIRY_S, Memo, expire_memos
+from kapi.memo import EXPIRY_S, BoundedCache, expire_memos
 from kcore.sim import World
 from kcore.tasks import start_detached, stop
 
@@ -12,7 +12,7 @@ from kcore.tasks import start_detached, stop
 def test_a_memo_is_emptied_in_every_period():
     async def main():
         expiry = start_detached('expiry', expire_memos())
-        memo = Memo[str, int]()
+        memo = BoundedCache[str, int]()
         await asyncio.sleep(1)
         for namespace in 'ab':
             memo.keep(namespace, 1)

@@ -13,7 +13,7 @@ from kclient.errors import Timeout, Unavailable
 from kclient.kubeconfig import ClientConfig, load
 from kcore.env import Env
 from kcore.meta.gvk import NODES
-from kcore.network.serving import serving
+from kcore.network.serving import serving_app
 from kcore.sim import World
 from kubeling.cluster.pki.credentials import kubeconfig
 
@@ -31,7 +31,7 @@ class Server:
     async def run(self):
         app = web.Application()
         app.router.add_route('*', '/{path:.*}', self.answer)
-        async with serving(self.host.env.net, app, f'{self.host.name}:80'):
+        async with serving_app(self.host.env.net, app, f'{self.host.name}:80'):
             await asyncio.Event().wait()
 
     async def answer(self, request):

@@ -15,7 +15,7 @@ from kclient.reflector import Begin, Commit, Delete, Put
 from kclient.shared_events import share_events
 from kcore import steps, tasks
 from kcore.meta.gvk import CONFIGMAPS, PODS
-from kcore.steps import Job
+from kcore.steps import SteppedJob
 from kcore.tasks import stop
 from scripts.lab.waiting import until
 
@@ -228,7 +228,7 @@ def test_a_handler_that_subscribes_in_steps_gets_a_consistent_history(client):
     informer = Informer(client, CONFIGMAPS)
     informer.apply([Put(numbered(name, 1)) for name in 'abc'])
     heard = []
-    job = Job(informer.subscribing(lambda old, new: heard.append((old, new))))
+    job = SteppedJob(informer.subscribing(lambda old, new: heard.append((old, new))))
     assert not job.advance(1)
     informer.apply([Put(numbered('a', 2)), Put(numbered('b', 3)), Delete(numbered('c', 4)), Put(numbered('d', 5))])
     assert job.advance()

@@ -9,7 +9,7 @@ import pytest
 
 from kclient.informer import RELIST_CAP_S, Informer, InformerSet
 from kcore import tasks
-from kcore.contracts.catchup import QUESTION
+from kcore.contracts.catchup import CATCH_UP_ANNOTATION
 from kcore.meta.gvk import CONFIGMAPS
 from kcore.sim import World
 from tests.support.kcontrol.memory_api import MemoryApi
@@ -74,7 +74,7 @@ def test_an_object_cannot_pose_as_a_bookmark_with_a_question():
     async def _(api):
         informer = await started(api)
         await asyncio.sleep(1)
-        api.add('second', annotations={QUESTION: 'server/99'})
+        api.add('second', annotations={CATCH_UP_ANNOTATION: 'server/99'})
         await asyncio.sleep(1)
         assert (len(informer.store), api.progress.target_revision) == (2, 0)
 

@@ -18,7 +18,7 @@ from kclient.metrics import RequestMetrics
 from kclient.transport import CONNECTIONS_MAX, Answer, Call
 from kcore.contracts.causes import Cause
 from kcore.meta.gvk import CONFIGMAPS
-from kcore.network.serving import serving
+from kcore.network.serving import serving_app
 from kcore.sim import World
 
 SERVER = 'http://api:80'
@@ -43,7 +43,7 @@ def requests_of(scenario, servers=(SERVER,), **config):
         app = web.Application()
         app.router.add_route('*', '/{path:.*}', answer)
         async with (
-            serving(world.host('api').env.net, app, 'api:80'),
+            serving_app(world.host('api').env.net, app, 'api:80'),
             Client(ClientConfig(servers, **config), world.host('client').env, user_agent='test') as client,
         ):
             await scenario(client)

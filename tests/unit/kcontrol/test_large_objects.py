@@ -13,10 +13,10 @@ from kcontrol.controllers.endpointslice import plan as slices
 from kcontrol.controllers.job import plan as jobs
 from kcontrol.controllers.job.indexes import INDEX
 from kcontrol.controllers.statefulset import plan as sets
-from kcontrol.scheduler.framework import Happening
+from kcontrol.scheduler.framework import ClusterEvent
 from kcontrol.scheduler.plugins import ports
 from kcontrol.scheduler.podinfo import HostPort
-from kcore.steps import Job, at_once
+from kcore.steps import SteppedJob, at_once
 from tests.support.cost import steps
 from tests.support.memory import allocations
 
@@ -65,7 +65,7 @@ def test_endpoints_cost_the_sum_of_ports_and_pods_not_their_product(plan, named)
 @pytest.mark.parametrize('plan', ENDPOINT_PLANS)
 def test_the_endpoints_of_a_large_service_are_planned_with_a_pause(plan):
     pods = [{'metadata': META | {'uid': str(n)}, 'spec': {}, 'status': {'podIP': '127.64.0.1'}} for n in range(500)]
-    job = Job(plan({'metadata': META, 'spec': {}}, pods))
+    job = SteppedJob(plan({'metadata': META, 'spec': {}}, pods))
     assert [job.advance(), job.advance()] == [False, True]
     assert str(job.result).count('127.64.0.1') == 500
 
@@ -73,7 +73,7 @@ def test_the_endpoints_of_a_large_service_are_planned_with_a_pause(plan):
 def test_host_ports_of_two_pods_are_compared_in_linear_time():
     def cost(count):
         pods = [SimpleNamespace(ports=[HostPort('', kind, n) for n in range(count)]) for kind in ('TCP', 'UDP')]
-        return steps(partial(ports.PLUGIN.hints[Happening.POD_DELETE], *pods, None))
+        return steps(partial(ports.PLUGIN.hints[ClusterEvent.POD_DELETE], *pods, None))
 
     assert cost(200) < 5 * cost(50)
 

@@ -14,7 +14,15 @@ from kclient.kubeconfig import ClientConfig
 from kcontrol import aliases
 from kcontrol.config import ControlConfig
 from kcontrol.controllers import CONTROLLERS
-from kcontrol.manager import BLIND_S_MAX, MANAGER_LEASE, SCHEDULER_LEASE, Manager, UnknownController, choose, run
+from kcontrol.manager import (
+    BLIND_S_MAX,
+    MANAGER_LEASE,
+    SCHEDULER_LEASE,
+    Manager,
+    UnknownController,
+    choose_controllers,
+    run,
+)
 from kcontrol.runner import Runner, served_only
 from kcore.meta.gvk import NODES, PODS
 
@@ -49,10 +57,10 @@ def test_a_controller_whose_kind_is_not_served_is_left_out():
 
 
 def test_controllers_are_chosen_by_name(settings):
-    assert [d.name for d in choose(settings(controllers=('gc', 'podgc')), CONTROLLERS)] == ['podgc', 'gc']
-    assert 'gc' not in {d.name for d in choose(settings(controllers=('*', '-gc')), CONTROLLERS)}
+    assert [d.name for d in choose_controllers(settings(controllers=('gc', 'podgc')), CONTROLLERS)] == ['podgc', 'gc']
+    assert 'gc' not in {d.name for d in choose_controllers(settings(controllers=('*', '-gc')), CONTROLLERS)}
     with pytest.raises(UnknownController, match="no controller 'nope'"):
-        choose(settings(controllers=('nope',)), CONTROLLERS)
+        choose_controllers(settings(controllers=('nope',)), CONTROLLERS)
 
 
 @pytest.mark.parametrize(
@@ -85,7 +93,7 @@ def test_the_list_of_controllers_has_no_duplicates():
 def test_controllers_may_have_the_names_of_kube_controller_manager():
     def names(*asked):
         config = ControlConfig(kubeconfig=Path('k'), identity='a', controllers=asked)
-        return {one.name for one in choose(config, CONTROLLERS)}
+        return {one.name for one in choose_controllers(config, CONTROLLERS)}
 
     assert names('garbagecollector', 'deployment-controller', 'job-controller') == {
         'gc',

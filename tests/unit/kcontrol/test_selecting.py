@@ -11,7 +11,7 @@ from kclient.informer import InformerSet
 from kclient.reflector import Delete, Put
 from kcontrol.controller import Ctx
 from kcontrol.kinds import PODDISRUPTIONBUDGETS as BUDGETS
-from kcontrol.selecting import selected, selecting
+from kcontrol.selecting import keys_selecting, objects_matching
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import key_of, labels_of, namespace_of
 from kcore.meta.selectors import LabelSelector, from_label_selector
@@ -60,8 +60,10 @@ def test_both_selector_indexes_agree_with_a_full_scan_after_every_change(changes
             for pod in pods
             if namespace_of(budget) == namespace_of(pod) and selector_of(budget).matches(labels_of(pod))
         }
-        assert {(key, key_of(pod)) for pod in pods for key in selecting(c, BUDGETS, selector_of, pod)} == walked
-        found = {(key_of(b), key_of(p)) for b in budgets for p in selected(c, PODS, namespace_of(b), selector_of(b))}
+        assert {(key, key_of(pod)) for pod in pods for key in keys_selecting(c, BUDGETS, selector_of, pod)} == walked
+        found = {
+            (key_of(b), key_of(p)) for b in budgets for p in objects_matching(c, PODS, namespace_of(b), selector_of(b))
+        }
         assert found == walked
 
 
@@ -77,6 +79,6 @@ def test_other_applications_of_a_namespace_are_not_examined(monkeypatch):
     monkeypatch.setattr(LabelSelector, 'matches', lambda *args: looked.append(args) or matches(*args))
     pod = c.get(PODS, 'default/app-7')
     budget = c.get(BUDGETS, 'default/app-7')
-    assert selected(c, PODS, 'default', selector_of(budget)) == [pod]
-    assert [*selecting(c, BUDGETS, selector_of, pod)] == ['default/app-7']
+    assert objects_matching(c, PODS, 'default', selector_of(budget)) == [pod]
+    assert [*keys_selecting(c, BUDGETS, selector_of, pod)] == ['default/app-7']
     assert len(looked) <= 3

@@ -10,7 +10,7 @@ import pytest
 
 from kcontrol.controllers.localstorage.usage import Usage
 from kcontrol.freevolumes import FreeVolumes
-from kcontrol.volumes import admits, matches, size_of
+from kcontrol.volumes import fitting_volumes, is_reachable_from, size_of
 from kcore.meta.objects import name_of
 
 MODES = ['ReadWriteOnce', 'ReadOnlyMany', 'ReadWriteMany']
@@ -64,12 +64,12 @@ def test_the_index_of_free_volumes_finds_what_a_full_scan_finds_after_every_chan
         index.put(name, volumes[name])
         wanted = {'resources': {'requests': {'storage': rng.choice(['1Gi', '2G'])}}, 'selector': rng.choice(SELECTORS)}
         claim = {'spec': random_spec(rng, 2) | wanted}
-        fitting = matches(claim, filter(None, volumes.values()))
+        fitting = fitting_volumes(claim, filter(None, volumes.values()))
         search = index.search(claim)
         assert search.best() is next(iter(fitting), None)
         fitting.sort(key=lambda volume: (size_of(volume), name_of(volume)))  # the scheduler's order
         for node, labels in NODES.items():
-            first, second, *_ = *(v for v in fitting if admits(v, node, labels)), None, None
+            first, second, *_ = *(v for v in fitting if is_reachable_from(v, node, labels)), None, None
             assert search.best(node, labels) is first
             assert search.best(node, labels, but={name_of(first or {})}) is second
             found += second is not None

@@ -7,10 +7,10 @@ import pytest
 
 from kcore.allocator.capacity import consumption
 from kcore.allocator.extended import claim_for, classes_by_resource
-from kcore.allocator.inventory import Inventory, Usage
-from kcore.allocator.requests import Effort, OutOfSteps, requests_of
-from kcore.allocator.results import allocation
-from kcore.allocator.search import AllocationError, Search
+from kcore.allocator.inventory import DeviceInventory, DeviceUsage
+from kcore.allocator.requests import OutOfSteps, StepLimit, requests_of
+from kcore.allocator.results import build_allocation
+from kcore.allocator.search import AllocationError, DeviceSearch
 from kcore.features.gates import gates_of
 from tests.support.devices import (
     ALL,
@@ -39,15 +39,15 @@ def held(name, pool='n', **more):
 
 def allocate(objects, wanted, taken=(), release='', looks=2_000):
     """The allocation of a claim on the node `n` in zone `a`; None if there is none."""
-    inventory = Inventory()
-    usage = Usage()
+    inventory = DeviceInventory()
+    usage = DeviceUsage()
     gates = gates_of(release)
     for obj in objects:
         (inventory.slice_changed if obj['kind'] == 'ResourceSlice' else inventory.rule_changed)(None, obj)
     usage.count(taken, 1)
-    search = Search(inventory.on('n', {'zone': 'a'}), usage, gates, Effort(), Effort(looks))
+    search = DeviceSearch(inventory.on('n', {'zone': 'a'}), usage, gates, StepLimit(), StepLimit(looks))
     picks = search.run(requests_of(wanted, CLASSES.get))
-    return None if picks is None else allocation(wanted, picks, 'n', gates, lambda: 'share')
+    return None if picks is None else build_allocation(wanted, picks, 'n', gates, lambda: 'share')
 
 
 def names(*given, **options):

@@ -8,10 +8,10 @@ import time
 import pytest
 
 from kcore.env import Env, RealNetwork
-from kcore.env.faulty import SOUND, FaultyNetwork, Link, Quality, SlowDisk, Wire
+from kcore.env.faulty import SOUND, FaultyLink, FaultyNetwork, SlowDisk, Wire, WireQuality
 from kcore.sim import World
 
-CUT = Quality(is_cut=True)
+CUT = WireQuality(is_cut=True)
 ADDRESS = ('127.0.0.1', 80)
 
 
@@ -41,7 +41,7 @@ def on_a_link(monkeypatch):
     async def main(test):
         net = Env.sim(1).net
         monkeypatch.setattr(RealNetwork, 'connect', lambda _, *args, **options: net.connect(*args, **options))
-        link = Link(Wire(), Wire())
+        link = FaultyLink(Wire(), Wire())
         accepted = asyncio.Queue()
 
         def accept():
@@ -108,7 +108,7 @@ def test_a_delay_applies_to_all_messages_at_once_and_to_the_end(on_a_link):
     @on_a_link
     async def _(link, connect):
         near, far = await connect()
-        link.incoming.set(Quality(delay_s=1))
+        link.incoming.set(WireQuality(delay_s=1))
         far.transport.write(b'1')
         far.transport.write(b'2')
         far.transport.close()
@@ -124,7 +124,7 @@ def test_connections_share_a_bandwidth_and_get_their_bytes_steadily(on_a_link):
     @on_a_link
     async def _(link, connect):
         pairs = [await connect(), await connect()]
-        link.incoming.set(Quality(bits_per_s=8e6))
+        link.incoming.set(WireQuality(bits_per_s=8e6))
         message = bytes(range(250)) * 4000
         for _, far in pairs:
             far.transport.write(message)

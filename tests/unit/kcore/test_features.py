@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kcore.features.choice import INHERITED, Choice, RequestedChoice, parse
-from kcore.features.gates import DEFAULT, announced, gates_of
+from kcore.features.choice import INHERITED_RELEASE, ReleaseChoice, RequestedChoice, parse
+from kcore.features.gates import DEFAULT, gates_of, parse_announced_gates
 from kcore.tasks import BadSetting
 from kubeling.cluster.compat import nearest
 
@@ -23,7 +23,7 @@ from kubeling.cluster.compat import nearest
 def test_a_gate_has_the_default_of_its_release_unless_the_flag_changes_it(release, settings, is_open):
     gates = gates_of(release, settings)
     assert gates.is_enabled('PodLevelResources') is is_open
-    assert announced(gates.text) is gates
+    assert parse_announced_gates(gates.text) is gates
 
 
 @pytest.mark.parametrize(
@@ -44,23 +44,23 @@ def test_what_is_not_implemented_is_refused_by_name(release, setting, why):
 
 
 def test_a_component_takes_what_it_knows_of_a_later_or_an_earlier_servers_gates():
-    assert announced('') is announced('nonsense,,=') is gates_of('1.33')
-    assert announced('1.99,Teleport=true') is DEFAULT
-    assert announced('1.34,Teleport=true,PodLevelResources=false').changed == {'PodLevelResources'}
+    assert parse_announced_gates('') is parse_announced_gates('nonsense,,=') is gates_of('1.33')
+    assert parse_announced_gates('1.99,Teleport=true') is DEFAULT
+    assert parse_announced_gates('1.34,Teleport=true,PodLevelResources=false').changed == {'PodLevelResources'}
 
 
 def test_a_request_changes_only_what_it_names():
-    chosen = Choice.of(RequestedChoice('v1.33.4', ('PodLevelResources=false',), ('batch/v1=false',)))
+    chosen = ReleaseChoice.of(RequestedChoice('v1.33.4', ('PodLevelResources=false',), ('batch/v1=false',)))
     moved = chosen.after(RequestedChoice('1.35'))
-    assert moved == Choice('1.35', ('PodLevelResources=false',), ('batch/v1=false',))
+    assert moved == ReleaseChoice('1.35', ('PodLevelResources=false',), ('batch/v1=false',))
     assert not moved.gates.is_enabled('PodLevelResources')
-    assert moved.after(RequestedChoice(feature_gates=())) == Choice('1.35', (), ('batch/v1=false',))
-    assert Choice.of(RequestedChoice()).gates is DEFAULT
-    assert INHERITED.after(RequestedChoice('1.34')).is_inherited
+    assert moved.after(RequestedChoice(feature_gates=())) == ReleaseChoice('1.35', (), ('batch/v1=false',))
+    assert ReleaseChoice.of(RequestedChoice()).gates is DEFAULT
+    assert INHERITED_RELEASE.after(RequestedChoice('1.34')).is_inherited
 
 
 def test_a_move_down_and_a_move_to_a_release_that_locks_a_chosen_gate_are_refused():
-    chosen = Choice('1.35', ('HPAConfigurableTolerance=false',))
+    chosen = ReleaseChoice('1.35', ('HPAConfigurableTolerance=false',))
     with pytest.raises(BadSetting, match=r'at 1\.35 and cannot move down to 1\.34'):
         chosen.after(RequestedChoice('1.34'))
     with pytest.raises(BadSetting, match='The cluster has HPAConfigurableTolerance=false'):

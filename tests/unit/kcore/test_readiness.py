@@ -10,7 +10,16 @@ import socket
 
 import pytest
 
-from kcore.env.readiness import ERROR, HANG_UP, READABLE, WRITABLE, Watcher, readable, watch_readable, writable
+from kcore.env.readiness import (
+    ERROR,
+    HANG_UP,
+    READABLE,
+    WRITABLE,
+    ReadinessWatcher,
+    wait_readable,
+    wait_writable,
+    watch_readable,
+)
 from tests.support.tcp_steps import direct_connection, reset
 
 pytestmark = pytest.mark.both_loops
@@ -77,7 +86,7 @@ async def test_a_reader_of_datagrams_goes_on_after_a_refusal():
 async def test_a_watcher_that_wants_nothing_hears_of_a_reset_once(pair):
     near, far = pair
     seen = asyncio.Queue()
-    watcher = Watcher(near, seen.put_nowait, 0)
+    watcher = ReadinessWatcher(near, seen.put_nowait, 0)
     far.send(b'a')
     await turns()
     reset(far)
@@ -93,9 +102,9 @@ async def test_a_watcher_is_called_for_what_it_wants_until_it_is_closed(pair, mo
     if not has_epoll:
         monkeypatch.delattr(select, 'epoll', raising=False)
     far.send(b'a')
-    await readable(near)
+    await wait_readable(near)
     seen = set()
-    watcher = Watcher(near, seen.add, READABLE)
+    watcher = ReadinessWatcher(near, seen.add, READABLE)
     for wanted in (READABLE, WRITABLE, 0, READABLE):
         watcher.want(wanted)
         await turns()
@@ -145,15 +154,15 @@ async def test_a_failing_callback_is_reported_and_each_runs_in_its_own_context(p
     watchers = {}
     for name, sock in zip(('near', 'far'), pair, strict=True):
         owner.set(name)
-        watchers[name] = Watcher(sock, fail, WRITABLE)
+        watchers[name] = ReadinessWatcher(sock, fail, WRITABLE)
     assert sorted(await next_events(seen, 2)) == ['far', 'near']
 
 
 async def test_the_waits_end_after_a_reset(pair):
     near, far = pair
-    waiting = asyncio.ensure_future(readable(near))
+    waiting = asyncio.ensure_future(wait_readable(near))
     await turns()
     assert not waiting.done()
     reset(far)
     await waiting
-    await writable(near)
+    await wait_writable(near)

@@ -8,19 +8,19 @@ from unittest.mock import Mock, call
 
 from kingress.proxy.exchange import ListenerState, Session
 from kingress.proxy.http1_client import Http1Client
-from kingress.proxy.pool import Pool
-from kingress.routing.table import Backend, Paths, Rule, Site
+from kingress.proxy.pool import BackendPool
+from kingress.routing.table import Backend, HostRules, PortSite, RoutingRule
 
 GET = b'GET %b HTTP/1.1\r\nHost: x\r\n\r\n'
 
 
-def connected() -> tuple[Http1Client, Mock, Pool]:
+def connected() -> tuple[Http1Client, Mock, BackendPool]:
     """A client for which `/a` has a backend, and its transport."""
-    pool = Pool(lambda service, port: [('backend', 80)], None)
-    paths = Paths()
+    pool = BackendPool(lambda service, port: [('backend', 80)], None)
+    paths = HostRules()
     transport = Mock(is_closing=bool)
-    paths.add('prefix', b'/a', Rule((Backend('s'),)))
-    listener = ListenerState(Site({b'': {b'': paths}}), pool, random.Random(0))
+    paths.add('prefix', b'/a', RoutingRule((Backend('s'),)))
+    listener = ListenerState(PortSite({b'': {b'': paths}}), pool, random.Random(0))
     return Http1Client(Session(listener, '', False, b'', b''), transport), transport, pool
 
 

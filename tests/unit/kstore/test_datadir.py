@@ -14,7 +14,16 @@ import pytest
 from kcore.sim import SimDisk
 from kstore import server
 from kstore.config import StoreConfig
-from kstore.datadir import ANYONE, OWNER, VERSION, check_owner, claim, damage, hold, note_damage
+from kstore.datadir import (
+    NO_OWNER,
+    OWNER,
+    VERSION,
+    check_owner,
+    claim_directory,
+    damage_note,
+    lock_directory,
+    note_damage,
+)
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine, Table
 from kstore.errors import Corrupt, Refused
@@ -22,20 +31,20 @@ from tests.support.ports import free_port
 
 
 def test_a_data_directory_is_locked_by_one_process_at_a_time(tmp_path: Path):
-    with hold(tmp_path), pytest.raises(Refused, match=f'process {os.getpid()}'), hold(tmp_path):
+    with lock_directory(tmp_path), pytest.raises(Refused, match=f'process {os.getpid()}'), lock_directory(tmp_path):
         pass
-    with hold(tmp_path):
+    with lock_directory(tmp_path):
         pass
 
 
 def test_the_owner_of_a_data_directory_can_claim_it_on_a_full_disk(tmp_path: Path):
     disk = SimDisk(random.Random(1))
     disk.capacity = 0
-    claim(tmp_path, disk, 3)
+    claim_directory(tmp_path, disk, 3)
     disk.capacity = None
-    claim(tmp_path, disk, 3)
+    claim_directory(tmp_path, disk, 3)
     disk.capacity = disk.used
-    claim(tmp_path, disk, 3)
+    claim_directory(tmp_path, disk, 3)
     with pytest.raises(Refused, match='member 3'):
         check_owner(tmp_path, disk, 4)
 
@@ -62,7 +71,7 @@ async def test_a_member_that_has_run_before_does_not_start_without_its_log(tmp_p
         raise AssertionError('the member serves')
 
     if evidence == 'owner':
-        claim(tmp_path, env.disk, 1)
+        claim_directory(tmp_path, env.disk, 1)
     elif evidence == 'tables':
         (tmp_path / 'state').mkdir()
     config = StoreConfig(data_dir=tmp_path, listen=f'127.0.0.1:{free_port()}', existing=evidence == 'flag')
@@ -90,7 +99,7 @@ def owner_file(member: int, version: int = VERSION) -> bytes:
     ('text', 'refusal'),
     [
         (owner_file(3), ''),
-        (owner_file(ANYONE), ''),
+        (owner_file(NO_OWNER), ''),
         (owner_file(4), 'holds the data of member 4, not of 3'),
         (owner_file(3, VERSION + 1), 'a newer release wrote'),
         (b'3\n', ''),
@@ -110,7 +119,7 @@ def test_only_an_undamaged_owner_file_keeps_a_member_out(tmp_path: Path, text: b
 
 def test_the_last_note_of_damage_is_kept(tmp_path: Path):
     disk = SimDisk(random.Random(1))
-    assert damage(tmp_path, disk) == ''
+    assert damage_note(tmp_path, disk) == ''
     for text in ('the log is damaged', 'the tables are damaged'):
         note_damage(tmp_path, disk, text)
-        assert damage(tmp_path, disk) == text
+        assert damage_note(tmp_path, disk) == text

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcore.steps import Job, at_once
+from kcore.steps import SteppedJob, at_once
 from kstore.mvcc.lease import LeaseDeadlines, LeaseTable
 
 
@@ -71,10 +71,10 @@ def test_many_renewals_do_not_grow_the_heap():
 
 def test_passes_over_many_leases_pause():
     _, clock = clock_with(*[100] * 10_000)
-    assert not Job(clock.scan(101.0)).advance()
+    assert not SteppedJob(clock.scan(101.0)).advance()
     for lease_id in range(2, 10_001):
         clock.renew(lease_id, 150.0)
-    assert not Job(clock.collect_expired(200.0)).advance()
+    assert not SteppedJob(clock.collect_expired(200.0)).advance()
     assert clock.expired(200.0) == [1]
 
 

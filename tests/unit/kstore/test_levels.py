@@ -30,7 +30,7 @@ from kstore.errors import (
 from kstore.member.space import Space
 from kstore.member.verify import content_hash
 from kstore.model import NO_END, Do, KeyValue, PutFlag, RangeQuery, Relation, Target
-from kstore.mvcc.ranges import Ranges
+from kstore.mvcc.ranges import KeyRanges
 from kstore.ops import backup
 from kstore.raft.messages import ConfState, SnapshotMeta
 from kstore.state import transfer
@@ -158,7 +158,7 @@ def test_ranges_cover_exactly_the_keys_that_were_added():
         )
 
     for _ in range(300):
-        union = Ranges()
+        union = KeyRanges()
         wanted = set()
         for _ in range(rng.randrange(5)):
             added = rng.choice(keys[::2]), rng.choice([None, NO_END, *keys])
@@ -255,9 +255,9 @@ async def test_contents_that_are_read_out_and_built_again_are_the_same_store():
     wanted = await seen(machine.fsm)
     with transfer.read_out(machine.fsm) as contents:
         machine.do(Action.PUT, LONG, b'later')
-        await transfer.build(engine, contents, 9)
+        await transfer.fill_engine(engine, contents, 9)
         with pytest.raises(Corrupt, match='out of order'):
-            await transfer.build(Engine(MemoryBackend()), replace(contents, versions=[*contents.versions] * 2), 9)
+            await transfer.fill_engine(Engine(MemoryBackend()), replace(contents, versions=[*contents.versions] * 2), 9)
     built = StoreFsm(Engine(engine.backend))
     assert (await seen(built), built.auth.accounts, built.applied_index) == (wanted, machine.fsm.auth.accounts, 9)
     assert KeyValue(*unpack(built.store.current(LONG + b'b'))).version == 2

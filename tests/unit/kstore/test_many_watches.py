@@ -5,7 +5,7 @@ import random
 import pytest
 
 from kstore.engine.layers import Engine
-from kstore.engine.memory import Image, MemoryBackend
+from kstore.engine.memory import MemoryBackend, SimulatedDisk
 from kstore.model import NO_END
 from kstore.mvcc.encoding import Scope, encode_event
 from kstore.mvcc.store import Store
@@ -14,7 +14,7 @@ from kstore.mvcc.watch import HistoryCursor, WatchHub
 
 @pytest.fixture
 def store():
-    return Store(Engine(MemoryBackend(Image())))
+    return Store(Engine(MemoryBackend(SimulatedDisk())))
 
 
 class Listener:

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from kcore.steps import at_once
 from kstore.engine.layers import Engine, Table
-from kstore.engine.memory import Image, MemoryBackend
+from kstore.engine.memory import MemoryBackend, SimulatedDisk
 from kstore.errors import BadRequest, Compacted, FutureRevision, KeyNotFound, LeaseNotFound, TooLarge
 from kstore.model import NO_END, KeyValue, PutFlag, RangeFlag, RangeQuery, Relation, SortOrder, SortTarget, Target
 from kstore.mvcc import operations, txn
@@ -90,7 +90,7 @@ class Model:
 @settings(max_examples=150, deadline=None)
 @given(steps)
 async def test_any_history_reads_like_the_model_at_every_retained_revision(history: list[tuple[str, Any, Any]]):
-    image = Image()
+    image = SimulatedDisk()
     store = Store(Engine(MemoryBackend(image)))
     model = Model()
     for what, one, two in history:

@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from kcore.steps import Job
+from kcore.steps import SteppedJob
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.draft import Draft
 from kstore.engine.layers import Engine
@@ -69,7 +69,7 @@ async def test_writes_between_the_steps_do_not_change_a_count(store: Store):
         await change(store, rng)
         await store.engine.flush(1)
         count = len(store.keys(b'0', NO_END))
-        job = Job(store.reading(RangeQuery(b'0', NO_END, limit=1)))
+        job = SteppedJob(store.reading(RangeQuery(b'0', NO_END, limit=1)))
         while not job.advance(1):
             await change(store, rng)
         assert job.result.total == count
@@ -90,7 +90,7 @@ async def test_writes_flushes_and_compactions_between_the_steps_do_not_change_th
             min_mod=rng.choice([0, store.revision - 9]),
         )
         room = rng.choice([AnswerLimits(), AnswerLimits(bytes=50), AnswerLimits(keys=2)])
-        job = Job(store.reading(query, room))
+        job = SteppedJob(store.reading(query, room))
         while not job.advance():
             await change(store, rng)
         listed = [KeyValue(*unpack(kv)) for kv in job.result.kvs]
@@ -125,7 +125,7 @@ def test_an_old_version_of_a_busy_key_is_found_in_steps(store: Store):
     for revision in range(2, 102):
         store.put(b'a', b'%d' % revision, 0, revision, 0)
     store.revision = 101
-    job = Job(store.reading(RangeQuery(b'a', revision=2)))
+    job = SteppedJob(store.reading(RangeQuery(b'a', revision=2)))
     turns = 1
     while not job.advance():
         turns += 1
@@ -137,7 +137,7 @@ def test_a_read_ends_when_a_snapshot_replaces_the_tables(store: Store):
     for sub, key in enumerate(KEYS):
         store.put(key, b'', 0, 2, sub)
     store.revision = 2
-    job = Job(store.reading(RangeQuery(b'0', NO_END)))
+    job = SteppedJob(store.reading(RangeQuery(b'0', NO_END)))
     assert not job.advance()
     store.revision = store.compacted = 9
     store.save()

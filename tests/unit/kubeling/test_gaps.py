@@ -6,28 +6,28 @@ from kcore.contracts.components import BUILT_IN_IMAGE
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import FILE, Gap
 from kcore.env import Env
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.pods.gaps import gaps_of
 from knode.runtime.driver import Capabilities, Limits
-from knode.runtime.facts import Facts
+from knode.runtime.facts import AttemptFacts
 from kubeling.gaps import EXPLANATIONS, GapPolicy, GapReport, parse_names
 from tests.support.paths import ROOT
 
 ENV = Env.real()
 LIMITED = Limits(cpu_milli=100, memory_bytes=1 << 20)
-IMAGE = Facts(own_root=True, cgroups=('a group',))
-ROOTS = Capabilities(ids=Ids.ROOT, controllers=('cpu', 'memory'))
+IMAGE = AttemptFacts(own_root=True, cgroups=('a group',))
+ROOTS = Capabilities(ids=UserIdMode.ROOT, controllers=('cpu', 'memory'))
 
 
 @pytest.mark.parametrize(
     ('facts', 'limits', 'can', 'names'),
     [
         (IMAGE, LIMITED, ROOTS, ''),
-        (IMAGE, Limits(cpu_request_milli=100), Capabilities(ids=Ids.RANGE), ''),
-        (IMAGE, LIMITED, Capabilities(ids=Ids.RANGE, controllers=('memory',)), 'cpu-limits'),
-        (IMAGE, Limits(), Capabilities(ids=Ids.SINGLE), 'file-permissions'),
-        (IMAGE, LIMITED, Capabilities(ids=Ids.TRACED), 'cpu-limits memory-limits'),
-        (Facts(image_id='catalogue://nginx'), LIMITED, ROOTS, 'stand-ins cpu-limits memory-limits'),
+        (IMAGE, Limits(cpu_request_milli=100), Capabilities(ids=UserIdMode.RANGE), ''),
+        (IMAGE, LIMITED, Capabilities(ids=UserIdMode.RANGE, controllers=('memory',)), 'cpu-limits'),
+        (IMAGE, Limits(), Capabilities(ids=UserIdMode.SINGLE), 'file-permissions'),
+        (IMAGE, LIMITED, Capabilities(ids=UserIdMode.TRACED), 'cpu-limits memory-limits'),
+        (AttemptFacts(image_id='catalogue://nginx'), LIMITED, ROOTS, 'stand-ins cpu-limits memory-limits'),
         (IMAGE, LIMITED, Capabilities(simulated=True), 'simulated-pods'),
     ],
 )

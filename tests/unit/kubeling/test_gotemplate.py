@@ -10,9 +10,9 @@ import pytest
 from kclient.blocking.errors import CommandError
 from kubeling.text import formats
 from kubeling.text.gotemplate import render
-from kubeling.text.govalues import FUNCTIONS, Map
+from kubeling.text.govalues import FUNCTIONS, GoMap
 
-VALUE = {'Id': 'abc', 'Up': True, 'Tags': ['a:1', 'b'], 'Nets': [{'Net': 'x'}], 'Labels': Map({'z': '1', 'a.b': '2'})}
+VALUE = {'Id': 'abc', 'Up': True, 'Tags': ['a:1', 'b'], 'Nets': [{'Net': 'x'}], 'Labels': GoMap({'z': '1', 'a.b': '2'})}
 
 
 @pytest.mark.parametrize(

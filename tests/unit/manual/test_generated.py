@@ -7,12 +7,12 @@ import click
 from kcore.features.table import GATES
 from kctl.main import cli
 from kctl.manual import commands
-from kubeling.cluster.settings.components import ENTRIES
+from kubeling.cluster.settings.components import ENTRY_POINTS
 from tests.support.manual.pages import DOCS, text_of
 
 
 def test_every_flag_has_a_description() -> None:
-    fields = [field for entry in ENTRIES.values() for field in entry.load()[1].model_fields.items()]
+    fields = [field for entry in ENTRY_POINTS.values() for field in entry.load()[1].model_fields.items()]
     assert [name for name, field in fields if not field.description] == []
 
 

@@ -18,7 +18,7 @@ from knode.images.reference import DOCKER_HUB
 from knode.images.registry.client import RegistrySession, Repository
 from knode.images.registry.dockerconfig import docker_logins
 from knode.images.registry.hosts import HUB_ADDRESS, Hosts
-from knode.images.registry.keyring import Keyring, Login, of_config, of_secrets
+from knode.images.registry.keyring import Keyring, Login, keyring_of_secrets, of_config
 from knode.images.registry.tokens import basic
 from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
 from tests.support.certificates import Authority
@@ -182,7 +182,7 @@ def secret(content, kind='dockerconfigjson'):
 async def test_the_keys_of_a_login_have_any_case_as_in_go(home, entry):
     config = {'Auths': {'r.test': entry}}
     write(home / '.docker' / 'config.json', config)
-    assert await stored(home, 'r.test/app') == of_secrets([secret(config)]).logins('r.test/app') == (VALID,)
+    assert await stored(home, 'r.test/app') == keyring_of_secrets([secret(config)]).logins('r.test/app') == (VALID,)
 
 
 async def test_a_login_for_the_hubs_own_address_serves_both_of_its_names(home):
@@ -203,7 +203,7 @@ async def test_a_login_for_the_hubs_own_address_serves_both_of_its_names(home):
     ],
 )
 def test_a_pull_secret_that_a_kubelet_cannot_use_is_named_without_its_content(given, why):
-    keyring = of_secrets([given])
+    keyring = keyring_of_secrets([given])
     [said] = keyring.skipped
     assert not keyring.entries
     assert why in said

@@ -8,9 +8,9 @@ import random
 
 import pytest
 
-from knode.images.reference import parse
+from knode.images.reference import parse_reference
 from knode.images.registry.hosts import Hosts
-from knode.images.registry.keyring import Login, of_config, of_secrets
+from knode.images.registry.keyring import Login, keyring_of_secrets, of_config
 from knode.images.registry.manifests import check_runnable, config
 from knode.images.registry.tokens import Challenge, challenges
 from knode.node.errors import ImageError, InvalidImageName
@@ -35,8 +35,8 @@ SHA = 'sha256:' + '1' * 64
     ],
 )
 def test_a_short_name_is_completed(text, whole):
-    assert str(parse(text)) == whole
-    assert parse(whole) == parse(text)
+    assert str(parse_reference(text)) == whole
+    assert parse_reference(whole) == parse_reference(text)
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def test_a_short_name_is_completed(text, whole):
 )
 def test_an_invalid_reference_is_refused_in_the_words_of_kubernetes(text, why):
     with pytest.raises(InvalidImageName) as e:
-        parse(text)
+        parse_reference(text)
     assert str(e.value) == f'Failed to apply default image tag "{text}": couldn\'t parse image name "{text}": {why}'
 
 
@@ -103,7 +103,7 @@ def test_both_kinds_of_pull_secrets_count_and_damaged_ones_do_not():
         {'metadata': {'name': 's'}, 'type': 'kubernetes.io/dockercfg', 'data': {'.dockercfg': 'bm8='}},
         secret('opaque', '.dockercfg', {'a.io': auth('opaque', 'p')}),
     ]
-    assert of_secrets(secrets).logins('a.io/x') == (Login('old', 'p'), Login('new', 'p'))
+    assert keyring_of_secrets(secrets).logins('a.io/x') == (Login('old', 'p'), Login('new', 'p'))
 
 
 def test_mirrors_come_first_and_only_local_and_named_hosts_do_without_tls():

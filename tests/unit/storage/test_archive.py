@@ -70,7 +70,7 @@ def test_a_large_file_is_copied_during_the_pause_only_if_it_has_changed(data, tm
     ahead.EarlyCopies(f'{tmp_path}/ahead').fill(str(data))
     with (data / 'written').open('ab') as file:
         file.write(b'more')
-    trees.copy(str(data), f'{tmp_path}/copy', ahead.EarlyCopies(f'{tmp_path}/ahead').copy_content)
+    trees.copy_tree(str(data), f'{tmp_path}/copy', ahead.EarlyCopies(f'{tmp_path}/ahead').copy_content)
     assert listing(tmp_path / 'copy').keys() == listing(data).keys()
     assert (tmp_path / 'copy/written').read_bytes() == (data / 'written').read_bytes()
     (early,) = (tmp_path / 'ahead').iterdir()
@@ -88,7 +88,7 @@ def test_an_early_copy_that_was_cut_short_is_not_used(data, tmp_path, monkeypatc
         helper.setattr(trees, 'copy_content', dies)
         with pytest.raises(SystemExit):
             ahead.EarlyCopies(f'{tmp_path}/ahead').fill(str(data))
-    trees.copy(str(data), f'{tmp_path}/copy', ahead.EarlyCopies(f'{tmp_path}/ahead').copy_content)
+    trees.copy_tree(str(data), f'{tmp_path}/copy', ahead.EarlyCopies(f'{tmp_path}/ahead').copy_content)
     assert (tmp_path / 'copy/large').stat().st_size == ahead.LARGE_BYTES
 
 

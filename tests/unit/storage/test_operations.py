@@ -34,7 +34,7 @@ def test_a_copy_keeps_attributes_links_and_holes_and_replaces_a_draft_left_by_a_
 
 @pytest.mark.parametrize(('writes', 'torn'), [(2, False), (3, True)])
 def test_a_copy_is_repeated_while_its_source_changes(data, tmp_path, monkeypatch, writes, torn):
-    copy = trees.copy
+    copy = trees.copy_tree
     names = [*'abc'[:writes]]
 
     def disturbed(*paths):
@@ -42,7 +42,7 @@ def test_a_copy_is_repeated_while_its_source_changes(data, tmp_path, monkeypatch
         if names:
             (data / names.pop()).touch()
 
-    monkeypatch.setattr(trees, 'copy', disturbed)
+    monkeypatch.setattr(trees, 'copy_tree', disturbed)
     status = operations.create(f'{tmp_path}/copy', 1, str(data.parent))
     assert status.get('torn', False) == torn == (listing(Path(status['path'])) != listing(data))
 

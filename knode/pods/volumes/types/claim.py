@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from kcore.contracts.localvolumes import SIMULATED, store_of
+from kcore.contracts.localvolumes import SIMULATED_STORE, store_of
 from kcore.meta.objects import Obj, get_path, labels_of, name_of, namespace_of
 from kcore.meta.selectors import selects_node
 from knode.node.errors import ClaimError, VolumeAffinityError, VolumeError
-from knode.pods.cases import Case
+from knode.pods.cases import GapCase
 from knode.pods.state import PodState
 from knode.pods.volumes import claims
 from knode.pods.volumes.types.csi import csi
@@ -32,7 +32,7 @@ async def claim(volume: Volume) -> None:
     await _set_up(volume, persistent)
     if volume.is_used:
         if store_of(persistent) and 'ReadWriteMany' in persistent['spec'].get('accessModes', ()):
-            volume.host.record_pod_case(Case.SHARED_CLAIM, volume.pod)
+            volume.host.record_pod_case(GapCase.SHARED_CLAIM, volume.pod)
         _note_group(volume.state, claims.group_of(persistent))
         await volume.expansions.after_mount(volume.pod, volume.spec, persistent)
 
@@ -80,7 +80,7 @@ async def _set_up(volume: Volume, persistent: Obj) -> None:
     spec = persistent['spec']
     if volume.host.root is not None and 'hostPath' not in spec:  # a simulated machine mounts every kind
         await mount(volume, {'path': f'/.volumes/{name}'})
-    elif store_of(persistent) == SIMULATED:
+    elif store_of(persistent) == SIMULATED_STORE:
         await empty_dir(volume)
     elif 'csi' in spec:
         await csi(volume, persistent)

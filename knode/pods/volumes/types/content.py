@@ -11,7 +11,7 @@ from typing import Any
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.meta.objects import Obj
 from knode.node.errors import VolumeError
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.pods import security
 from knode.pods.environment import decode_secret, field_value, resource_value
 from knode.pods.model import containers_of
@@ -122,14 +122,14 @@ def _downward(volume: Volume, source: Obj, mode: int) -> dict[str, File]:
     return found
 
 
-def _credential_file(pod: Obj, content: bytes, mode: int, ids: Ids | None) -> File:
+def _credential_file(pod: Obj, content: bytes, mode: int, ids: UserIdMode | None) -> File:
     """The file of a token, key or certificate, readable only by the pod's user or group if it names one.
 
     Source: pkg/volume/projected/projected.go.
     """
-    user = _only_user(pod) if ids is not Ids.RANGE else None  # there the file stays root's
+    user = _only_user(pod) if ids is not UserIdMode.RANGE else None  # there the file stays root's
     grouped = 'fsGroup' in (pod['spec'].get('securityContext') or {})
-    owner = user if os.geteuid() == 0 and ids is not Ids.TRACED else None
+    owner = user if os.geteuid() == 0 and ids is not UserIdMode.TRACED else None
     return File(content, 0o600 if grouped or user is not None else mode, owner)
 
 

@@ -15,25 +15,25 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kcore.meta.objects import get_path, namespace_of
-from knode.localvolumes.store import perform
+from knode.localvolumes.store import run_operations
 from knode.node.errors import VolumeError
 from knode.pods.state import PodState
 from knode.pods.volumes import claims
 from knode.pods.volumes.types.volume import Volume, named_in
 
 if TYPE_CHECKING:
-    from knode.runtime.node_root import Opened
+    from knode.runtime.node_root import OpenedPath
 
 _locks: weakref.WeakValueDictionary[Path, asyncio.Lock] = weakref.WeakValueDictionary()
 """The lock of each directory or device that is being set up as a `local` volume."""
 
 
-async def apply_group(volume: Volume, path: str, opened: Opened | None = None) -> None:
+async def apply_group(volume: Volume, path: str, opened: OpenedPath | None = None) -> None:
     """Apply `fsGroup` to a directory. opened: that directory's descriptor, if it lies in the node's root."""
     if volume.fs_group is None or volume.source.get('readOnly'):
         return
     call = 'give_to_group', opened.pinned if opened else path, volume.fs_group, checks_every_file(volume)
-    (result,) = await perform(call, fds=[opened.fd] if opened else [])
+    (result,) = await run_operations(call, fds=[opened.fd] if opened else [])
     if 'error' in result:
         raise VolumeError(f'applyFSGroup failed: {result["error"]}')
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kcore.meta.objects import Obj
-from knode.logs.directory import OWN, VAR_LOG
+from knode.logs.directory import OWN_LOG_FOLDERS, VAR_LOG
 from knode.node.errors import VolumeError, os_text
 from knode.pods.model import containers_of
 from knode.pods.volumes.local import MISSING
@@ -21,7 +21,7 @@ from knode.pods.volumes.types.volume import Volume
 from knode.runtime.tracer.filesystem import stored
 
 if TYPE_CHECKING:
-    from knode.runtime.node_root import Missing, NodeRoot
+    from knode.runtime.node_root import CreateIfMissing, NodeRoot
 
 HOST_KINDS: Mapping[str, tuple[Callable[[int], bool], str]] = {
     **dict.fromkeys(('Directory', 'DirectoryOrCreate'), (stat.S_ISDIR, 'a directory')),
@@ -31,7 +31,7 @@ HOST_KINDS: Mapping[str, tuple[Callable[[int], bool], str]] = {
     'BlockDevice': (stat.S_ISBLK, 'a block device'),
 }
 """For each `hostPath.type`: the test of the file's mode, and the words for that kind of file."""
-CREATED: Mapping[str, Missing] = {'': 'directory', 'DirectoryOrCreate': 'directory', 'FileOrCreate': 'file'}
+CREATED: Mapping[str, CreateIfMissing] = {'': 'directory', 'DirectoryOrCreate': 'directory', 'FileOrCreate': 'file'}
 REFUSED = (
     "A hostPath is a path of the machine, used with the agent's permissions. Prepare it there, "
     'use a PersistentVolumeClaim, or give each node a root directory of its own with --pod-network private'
@@ -73,7 +73,9 @@ async def mount(volume: Volume, source: Obj) -> None:
 def below_logs(path: str) -> str:
     """The rest of a path after /var/log if it lies in the pods' log directories; else empty."""
     names = [name for name in path.split('/') if name not in {'', '.'}]
-    return '/'.join(names[2:]) if '/'.join(('', *names[:2])) == VAR_LOG and set(names[2:3]) & set(OWN) else ''
+    return (
+        '/'.join(names[2:]) if '/'.join(('', *names[:2])) == VAR_LOG and set(names[2:3]) & set(OWN_LOG_FOLDERS) else ''
+    )
 
 
 async def _of_node(root: NodeRoot, path: str, kind: str) -> Path:

@@ -16,7 +16,7 @@ from knode.localvolumes import mounting, nfs_mounts
 from knode.localvolumes.nfs_mounts import NfsExport
 from knode.network.netns.node import NodeNamespace
 from knode.node.errors import VolumeError
-from knode.node.localhost import is_inner
+from knode.node.localhost import is_machine_local
 from knode.pods.volumes.filesystems import WHO_CAN, FileSystem, as_root, can_mount
 from knode.pods.volumes.types import host_path
 from knode.pods.volumes.types.volume import Volume
@@ -31,7 +31,7 @@ async def nfs(volume: Volume, persistent: Obj | None = None) -> None:
     if not volume.is_used:  # a kubelet does not mount it
         return
     addresses = await _addresses_of(source['server'])
-    if persistent is None and volume.state.confined and any(map(is_inner, addresses)):
+    if persistent is None and volume.state.confined and any(map(is_machine_local, addresses)):
         raise VolumeError(
             f"the NFS server {source['server']} is the machine's localhost, which a namespace with a Pod Security "
             'level may not reach. Use a claim of a PersistentVolume'

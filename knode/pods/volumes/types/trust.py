@@ -5,7 +5,7 @@ Source: pkg/volume/projected/projected.go, pkg/kubelet/clustertrustbundle.
 
 from __future__ import annotations
 
-from kcore.contracts.certificates import BUNDLES
+from kcore.contracts.certificates import TRUST_BUNDLES
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.selectors import from_label_selector
 from kcore.network import pem
@@ -17,13 +17,13 @@ async def trust_bundle(volume: Volume, ref: Obj) -> dict[str, bytes]:
     """The certificates of the bundle with a name, or of those with a signer and labels. No selector selects none."""
     found: list[Obj] = []
     if 'name' in ref:
-        found = await volume.select(BUNDLES, f'metadata.name={ref["name"]}', '')
+        found = await volume.select(TRUST_BUNDLES, f'metadata.name={ref["name"]}', '')
         missing = f'ClusterTrustBundle "{ref["name"]}" not found'
     else:
         labels = ref.get('labelSelector')
         if labels is not None:
             found = await volume.select(
-                BUNDLES, f'spec.signerName={ref["signerName"]}', str(from_label_selector(labels))
+                TRUST_BUNDLES, f'spec.signerName={ref["signerName"]}', str(from_label_selector(labels))
             )
         missing = 'combination of signerName and labelSelector matched zero ClusterTrustBundles'
     if not found and not ref.get('optional'):

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.pods.host import NodeServices
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
@@ -88,4 +88,4 @@ class Volume:
             return None
         if wanted is None or os.geteuid() == 0:
             return wanted
-        return os.getegid() if self.state.driver.capabilities.ids is Ids.RANGE else None
+        return os.getegid() if self.state.driver.capabilities.ids is UserIdMode.RANGE else None

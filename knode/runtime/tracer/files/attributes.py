@@ -15,10 +15,10 @@ import struct
 from kcore.tracing import system
 from kcore.tracing.answers import Answer
 from kcore.tracing.system import AT_EMPTY_PATH, AT_FDCWD, AT_SYMLINK_NOFOLLOW, failure
-from knode.node.linux.credentials import UNCHANGED
+from knode.node.linux.credentials import UNCHANGED_ID
 from knode.runtime.tracer.files import rights
 from knode.runtime.tracer.filesystem import access_lists, layers, stored
-from knode.runtime.tracer.filesystem.layers import ANYONE, Note
+from knode.runtime.tracer.filesystem.layers import UNKNOWN_ID, OwnerNote
 from knode.runtime.tracer.filesystem.nodes import Node
 from knode.runtime.tracer.threads import PodThread
 from knode.runtime.tracer.user import CAP_CHOWN, CAP_SETFCAP
@@ -86,7 +86,7 @@ def _chown(t: PodThread, node: Node, at: int) -> int:
     if not t.container.owners:
         return 0
     old = rights.note_of(t, node)
-    uid, gid = (argument & UNCHANGED for argument in t.arguments[at : at + 2])
+    uid, gid = (argument & UNCHANGED_ID for argument in t.arguments[at : at + 2])
     if not (t.user.effective & CAP_CHOWN or _keeps_own(t, node, old, uid, gid)):
         return -errno.EPERM
     mode = old.mode if node.kind == stat.S_IFDIR else rights.without_set_ids(t, old)
@@ -95,18 +95,22 @@ def _chown(t: PodThread, node: Node, at: int) -> int:
     os.chown(node.tree.own(node), -1, -1, follow_symlinks=node.kind != stat.S_IFLNK)  # for its time of change
     if node.kind == stat.S_IFREG and node.attribute(layers.CAPABILITY):
         os.removexattr(node.host, layers.CAPABILITY)
-    if uid != UNCHANGED and old.gid == ANYONE:  # a file with a known owner needs a group too
+    if uid != UNCHANGED_ID and old.gid == UNKNOWN_ID:  # a file with a known owner needs a group too
         old = old._replace(gid=t.user.gid)
-    rights.set_note(t, node, Note(old.uid if uid == UNCHANGED else uid, old.gid if gid == UNCHANGED else gid, mode))
+    rights.set_note(
+        t, node, OwnerNote(old.uid if uid == UNCHANGED_ID else uid, old.gid if gid == UNCHANGED_ID else gid, mode)
+    )
     return 0
 
 
-def _keeps_own(t: PodThread, node: Node, old: Note, uid: int, gid: int) -> bool:
+def _keeps_own(t: PodThread, node: Node, old: OwnerNote, uid: int, gid: int) -> bool:
     """Whether a chown needs no capability, because it at most gives the thread's own file to one of its groups."""
-    if uid == gid == UNCHANGED:
+    if uid == gid == UNCHANGED_ID:
         return True
     return (
-        uid in {UNCHANGED, t.user.uid} and (gid in {UNCHANGED, old.gid} or t.user.is_in(gid)) and t.is_owner(node, old)
+        uid in {UNCHANGED_ID, t.user.uid}
+        and (gid in {UNCHANGED_ID, old.gid} or t.user.is_in(gid))
+        and t.is_owner(node, old)
     )
 
 

@@ -16,7 +16,7 @@ import struct
 import zlib
 from stat import S_IFDIR
 
-from kcore.tracing.answers import PROCEED, Answer, Injected, Steps
+from kcore.tracing.answers import PROCEED, Answer, InjectedCall, Steps
 from knode.runtime.tracer.filesystem.nodes import Node
 from knode.runtime.tracer.threads import PodThread
 
@@ -46,7 +46,7 @@ def _offset(t: PodThread, fd: int) -> Steps:
         os.close(info)
     if words[0] == b'pos:':
         return int(words[1])
-    return (yield Injected('lseek', fd, 0, os.SEEK_CUR))  # gVisor does not show it
+    return (yield InjectedCall('lseek', fd, 0, os.SEEK_CUR))  # gVisor does not show it
 
 
 def _list(t: PodThread, fd: int, directory: Node) -> Steps:
@@ -70,7 +70,7 @@ def _list(t: PodThread, fd: int, directory: Node) -> Steps:
     else:
         offset = _END
     t.write(t.arguments[1], data)
-    result = yield Injected('lseek', fd, offset, os.SEEK_SET)
+    result = yield InjectedCall('lseek', fd, offset, os.SEEK_SET)
     return result if result < 0 else len(data)
 
 

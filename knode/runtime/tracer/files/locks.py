@@ -14,7 +14,7 @@ import socket
 import struct
 from typing import NamedTuple
 
-from kcore.tracing.answers import Injected, Steps
+from kcore.tracing.answers import InjectedCall, Steps
 from kcore.tracing.system import failure
 from knode.runtime.tracer.lending import Held
 from knode.runtime.tracer.threads import PodThread
@@ -70,15 +70,15 @@ def hand_over(t: PodThread, held: Held) -> Steps:
         if not length:  # the kernel drops a descriptor for which the process has no room
             raise failure(errno.EMFILE)
     except OSError:  # no `finally`, because the steps of a thread that has died must not yield
-        yield Injected('close', receiver)
+        yield InjectedCall('close', receiver)
         raise
-    yield Injected('close', receiver)
+    yield InjectedCall('close', receiver)
     return int(fd)
 
 
 def call(name: str, *arguments: int) -> Steps:
     """Let the thread make a call, and return its result. Raises OSError."""
-    result = yield Injected(name, *arguments)
+    result = yield InjectedCall(name, *arguments)
     if result < 0:
         raise failure(-result)
     return result

@@ -12,8 +12,8 @@ import os
 from collections.abc import Iterator, Sequence
 from stat import S_IFDIR, S_IFLNK
 
-from kcore.tracing.system import KIND, failure
-from knode.node.linux.dev import LINKS, USUAL
+from kcore.tracing.system import FILE_TYPE_MASK, failure
+from knode.node.linux.dev import DEFAULT_DEVICES, DEV_LINKS
 from knode.runtime.tracer.files import rights
 from knode.runtime.tracer.files.generated import INTERFACES, Generated
 from knode.runtime.tracer.files.procfs import Proc
@@ -106,12 +106,12 @@ class Mounting:
 
     def _system(self) -> Iterator[Mount]:
         dev = os.fsdecode(self._new_directory())
-        for name, target in LINKS.items():
+        for name, target in DEV_LINKS.items():
             if name != 'ptmx':
                 os.symlink(target, f'{dev}/{name}')
         yield Mount(dev, '/dev')
         yield Mount(os.fsdecode(self._container.pod.directory + b'/shm'), '/dev/shm', no_exec=True)  # noqa: S108
-        for path in ('/sys', *(f'/dev/{name}' for name in (*USUAL, 'pts', 'ptmx'))):
+        for path in ('/sys', *(f'/dev/{name}' for name in (*DEFAULT_DEVICES, 'pts', 'ptmx'))):
             if os.path.exists(path):
                 yield Mount(path, path, read_only=os.path.isdir(path))
 
@@ -140,7 +140,7 @@ class Mounting:
             tree = NotedTree(self._container.notes, read_only=mount.read_only)
         else:
             tree = Volume(mount, self._container.pod.volume_notes, found)
-        return Node(tree, None, b'', host, found.st_mode & KIND)
+        return Node(tree, None, b'', host, found.st_mode & FILE_TYPE_MASK)
 
     def _image_volume(self, mount: Mount) -> Node:
         overlay = self._overlay(mount.layers, self._new_directory())

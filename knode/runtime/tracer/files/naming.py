@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from kcore.tracing import system
 from kcore.tracing.answers import Answer
-from kcore.tracing.system import AT_EMPTY_PATH, AT_FDCWD, AT_SYMLINK_NOFOLLOW, KIND, failure
+from kcore.tracing.system import AT_EMPTY_PATH, AT_FDCWD, AT_SYMLINK_NOFOLLOW, FILE_TYPE_MASK, failure
 from knode.runtime.tracer.files import rights
 from knode.runtime.tracer.filesystem.layers import disk_mode
 from knode.runtime.tracer.filesystem.nodes import Nameless, Node, Tree
@@ -67,7 +67,7 @@ def _mkdir(t: PodThread, at: int) -> int:
 def _mknod(t: PodThread, at: int) -> int:
     node = _free(t, at)
     rights.check_entry(t, node)
-    kind = t.arguments[at + 1] & KIND
+    kind = t.arguments[at + 1] & FILE_TYPE_MASK
     if kind in {stat.S_IFCHR, stat.S_IFBLK}:
         t.container.report('mknod')
         return -errno.EPERM

@@ -9,7 +9,7 @@ import struct
 from stat import S_IFDIR, S_IFIFO, S_IFLNK, S_IFREG
 
 from kcore import linux
-from kcore.tracing.answers import AGAIN, PROCEED, Answer, Injected, Steps, WithPath
+from kcore.tracing.answers import PROCEED, RESTART_CALL, Answer, InjectedCall, Steps, WithPath
 from kcore.tracing.system import AT_FDCWD, failure
 from knode.node.linux import host
 from knode.runtime.tracer.files import readers, rights
@@ -119,7 +119,7 @@ def _proceed(t: PodThread, at: int, path: bytes, flags: int, mode: int = 0) -> A
 
 
 def _inject(t: PodThread, path: bytes, flags: int, mode: int = 0) -> Steps:
-    return (yield Injected('openat', AT_FDCWD, t.put(path + b'\0'), flags, mode))
+    return (yield InjectedCall('openat', AT_FDCWD, t.put(path + b'\0'), flags, mode))
 
 
 def _open_to_change(t: PodThread, at: int, node: Node, flags: int, mode: int) -> Answer:
@@ -176,7 +176,7 @@ def _open_created(t: PodThread, node: Node, flags: int) -> Steps:
     path = node.host
     result = yield from _inject(t, path, flags & ~_NEW)
     gone = not node.kind or node.host != path or not node.tree.remembers
-    return AGAIN if result == -errno.ENOENT and gone else result
+    return RESTART_CALL if result == -errno.ENOENT and gone else result
 
 
 def _open_unnamed(t: PodThread, directory: Node, flags: int, mode: int) -> Steps:

@@ -15,7 +15,7 @@ from kcore.tracing.system import failure
 from knode.node.linux import host
 from knode.runtime.tracer.files import process_status
 from knode.runtime.tracer.filesystem import overlay
-from knode.runtime.tracer.filesystem.layers import Note
+from knode.runtime.tracer.filesystem.layers import OwnerNote
 from knode.runtime.tracer.filesystem.nodes import Caller, Entry, Nameless, Node, Tree
 from knode.runtime.tracer.threads import PodThread
 
@@ -68,16 +68,16 @@ class Proc(Tree):
         general = [entry for entry in listed if not entry[0].isdigit()]
         return general + [(b'%d' % container.pids.shown(pid), S_IFDIR, pid) for pid in pids]
 
-    def note(self, host: bytes, found: os.stat_result) -> Note:
+    def note(self, host: bytes, found: os.stat_result) -> OwnerNote:
         """The files of a process belong to its user. That is how ps and start-stop-daemon learn it."""
         pid = host.removeprefix(b'/proc/').partition(b'/')[0]
         if not pid.isdigit():
-            return Note(0, 0, S_IMODE(found.st_mode))
+            return OwnerNote(0, 0, S_IMODE(found.st_mode))
         owner = self._threads.get(int(pid))
         if not owner:
             return super().note(host, found)
         uids, gids = owner.user.ids
-        return Note(uids.effective, gids.effective, S_IMODE(found.st_mode))
+        return OwnerNote(uids.effective, gids.effective, S_IMODE(found.st_mode))
 
     def check_writable(self, node: Node) -> None:
         if not _OF_PROCESS.match(node.host):

@@ -12,9 +12,9 @@ import os
 from collections import defaultdict
 from stat import S_IFREG
 
-from kcore.tracing.answers import Injected, Steps
+from kcore.tracing.answers import InjectedCall, Steps
 from kcore.tracing.system import AT_FDCWD, failure
-from kcore.tracing.thread import Errand
+from kcore.tracing.thread import InjectedSequence
 from knode.runtime.tracer.files import locks
 from knode.runtime.tracer.filesystem.nodes import Node
 from knode.runtime.tracer.lending import Held
@@ -55,7 +55,7 @@ class _Mover:
 
 def _mover_of(threads: list[PodThread]) -> _Mover:
     """The steps of the errand that is due for the threads of a process, or of a new one."""
-    errand = next((t.errand for t in threads if t.errand), None) or Errand(_Mover())
+    errand = next((t.errand for t in threads if t.errand), None) or InjectedSequence(_Mover())
     for t in threads:
         if not t.errand:
             errand.add(t)
@@ -87,7 +87,9 @@ def _move_all(t: PodThread, locked: dict[locks.Lock, Held]) -> Steps:
                 yield from _move(t, fd, locked)
             except OSError as e:
                 t.container.report(f'read of a changed file of the image ({e.strerror})')
-        yield Injected('close', -1)  # gVisor repeats the call that was interrupted only if the latest one has failed
+        yield InjectedCall(
+            'close', -1
+        )  # gVisor repeats the call that was interrupted only if the latest one has failed
     return 0
 
 
@@ -107,10 +109,10 @@ def _move(t: PodThread, fd: int, locked: dict[locks.Lock, Held]) -> Steps:
         new = yield from locks.hand_over(t, locked[lock])
     else:
         new = yield from locks.call('openat', AT_FDCWD, t.put(copy.path + b'\0'), flags & ~os.O_NOFOLLOW)
-    result = yield Injected('lseek', new, offset, os.SEEK_SET)
+    result = yield InjectedCall('lseek', new, offset, os.SEEK_SET)
     if result >= 0:
-        result = yield Injected('dup3', new, fd, os.O_CLOEXEC if closes_at_exec else 0)
-    yield Injected('close', new)
+        result = yield InjectedCall('dup3', new, fd, os.O_CLOEXEC if closes_at_exec else 0)
+    yield InjectedCall('close', new)
     if result < 0:
         raise failure(-result)
     return 0

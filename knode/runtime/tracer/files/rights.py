@@ -11,9 +11,9 @@ import functools
 import os
 import stat
 
-from kcore.tracing.system import KIND, failure
+from kcore.tracing.system import FILE_TYPE_MASK, failure
 from knode.runtime.tracer.filesystem import access_lists, layers
-from knode.runtime.tracer.filesystem.layers import ANYONE, Note
+from knode.runtime.tracer.filesystem.layers import UNKNOWN_ID, OwnerNote
 from knode.runtime.tracer.filesystem.nodes import Nameless, Node, Tree
 from knode.runtime.tracer.threads import PodThread
 from knode.runtime.tracer.user import CAP_DAC_OVERRIDE, CAP_FOWNER, CAP_FSETID, FileCapabilities, User
@@ -31,14 +31,14 @@ def keeper(t: PodThread, node: Node) -> Tree:
     return t.view.tree_at(node.name) if isinstance(node.tree, Nameless) else node.tree
 
 
-def note_of(t: PodThread, node: Node) -> Note:
-    """The owner and mode of an existing file. Its ids can be `ANYONE`."""
+def note_of(t: PodThread, node: Node) -> OwnerNote:
+    """The owner and mode of an existing file. Its ids can be `UNKNOWN_ID`."""
     if isinstance(node.tree, Nameless):
         return keeper(t, node).note(node.host, node.status())
     return node.note or node.read_note()
 
 
-def set_note(t: PodThread, node: Node, note: Note) -> None:
+def set_note(t: PodThread, node: Node, note: OwnerNote) -> None:
     """Change the owner and mode of a file, after `Tree.own`."""
     keeper(t, node).set_note(node.host, node.status(), note)
     node.note = None
@@ -70,7 +70,7 @@ def prepare_change(t: PodThread, node: Node, wanted: int, *, content: bool) -> N
             set_note(t, node, note._replace(mode=mode))
 
 
-def without_set_ids(t: PodThread, note: Note) -> int:
+def without_set_ids(t: PodThread, note: OwnerNote) -> int:
     """The mode of a file after the thread has changed its content or its owner."""
     if note.mode & stat.S_IXGRP or not may_set_group(t, note.gid):
         return note.mode & ~(stat.S_ISUID | stat.S_ISGID)
@@ -79,7 +79,7 @@ def without_set_ids(t: PodThread, note: Note) -> int:
 
 def may_set_group(t: PodThread, gid: int) -> bool:
     """Whether the thread can give the set-group-id bit to a file of this group."""
-    return gid == ANYONE or t.user.is_in(gid) or bool(t.user.effective & CAP_FSETID) or not t.container.owners
+    return gid == UNKNOWN_ID or t.user.is_in(gid) or bool(t.user.effective & CAP_FSETID) or not t.container.owners
 
 
 def owns(t: PodThread, node: Node) -> bool:
@@ -110,12 +110,12 @@ def note_new(t: PodThread, directory: Node, host: bytes, found: os.stat_result, 
     above = note_of(t, directory)
     gid = t.user.gid
     if above.mode & stat.S_ISGID:
-        gid = gid if above.gid == ANYONE else above.gid
+        gid = gid if above.gid == UNKNOWN_ID else above.gid
         if stat.S_ISDIR(found.st_mode):
             mode |= stat.S_ISGID
         elif mode & SETS_GROUP == SETS_GROUP and not may_set_group(t, gid):
             mode &= ~stat.S_ISGID
-    note = Note(t.user.uid, gid, mode) if t.container.owners else Note(ANYONE, ANYONE, mode)
+    note = OwnerNote(t.user.uid, gid, mode) if t.container.owners else OwnerNote(UNKNOWN_ID, UNKNOWN_ID, mode)
     t.container.notes.forget(found)  # its inode may have been that of a copy
     directory.tree.set_note(host, found, note)
 
@@ -124,7 +124,7 @@ def created(t: PodThread, node: Node, mode: int, found: os.stat_result | None = 
     """Record a file that has been created for a missing name."""
     found = found or os.lstat(node.host)
     note_new(t, node.parent, node.host, found, mode)
-    node.kind = found.st_mode & KIND
+    node.kind = found.st_mode & FILE_TYPE_MASK
     node.tree.added(node, found)
 
 
@@ -133,6 +133,6 @@ def user_after_exec(t: PodThread, program: Node) -> User:
     if not t.container.owners:
         return _after_exec(t.user, None, None, None)
     uid, gid, mode = note_of(t, program)
-    set_uid = uid if mode & stat.S_ISUID and uid != ANYONE else None
-    set_gid = gid if mode & SETS_GROUP == SETS_GROUP and gid != ANYONE else None
+    set_uid = uid if mode & stat.S_ISUID and uid != UNKNOWN_ID else None
+    set_gid = gid if mode & SETS_GROUP == SETS_GROUP and gid != UNKNOWN_ID else None
     return _after_exec(t.user, set_uid, set_gid, FileCapabilities.parse(program.attribute(layers.CAPABILITY)))

@@ -13,11 +13,11 @@ from stat import S_IFDIR, S_IFLNK, S_IFREG
 
 from kcore.tracing import system
 from kcore.tracing.answers import PROCEED, Answer
-from kcore.tracing.syscalls import AARCH64, NUMBERS
-from kcore.tracing.system import AT_EMPTY_PATH, AT_FDCWD, AT_SYMLINK_NOFOLLOW, KIND, failure, syscall
+from kcore.tracing.syscalls import AARCH64, SYSCALL_NUMBERS
+from kcore.tracing.system import AT_EMPTY_PATH, AT_FDCWD, AT_SYMLINK_NOFOLLOW, FILE_TYPE_MASK, failure, syscall
 from knode.runtime.tracer.files import rights
 from knode.runtime.tracer.filesystem import overlay
-from knode.runtime.tracer.filesystem.layers import ANYONE, Note
+from knode.runtime.tracer.filesystem.layers import UNKNOWN_ID, OwnerNote
 from knode.runtime.tracer.filesystem.nodes import Node, Tree
 from knode.runtime.tracer.filesystem.notes import Key, NotedTree
 from knode.runtime.tracer.threads import PodThread
@@ -33,8 +33,8 @@ _STX_MASK = 0
 _STX_DEV_MAJOR = 34
 _STX_DEV_MINOR = 35
 _STX_INO = 4
-_FSTATAT = NUMBERS['newfstatat']
-_STATX = NUMBERS['statx']
+_FSTATAT = SYSCALL_NUMBERS['newfstatat']
+_STATX = SYSCALL_NUMBERS['statx']
 _STATFS = struct.Struct('80sq32s')
 """struct statfs around its f_flags."""
 
@@ -84,7 +84,7 @@ _PLAIN = _Stat()
 _EXTENDED = _Statx()
 
 
-def _note(t: PodThread, result: _Stat, key: Key, tree: Tree, host: bytes) -> Note | None:
+def _note(t: PodThread, result: _Stat, key: Key, tree: Tree, host: bytes) -> OwnerNote | None:
     """The note of the file that a result describes; None if it is root's, with the mode that it has on disk."""
     if isinstance(tree, NotedTree):
         return t.container.notes.known.get(key)
@@ -96,18 +96,18 @@ def _note(t: PodThread, result: _Stat, key: Key, tree: Tree, host: bytes) -> Not
     return tree.note(host, found)
 
 
-def _deliver(t: PodThread, result: _Stat, key: Key, note: Note | None, address: int, *, device: int = 0) -> int:
+def _deliver(t: PodThread, result: _Stat, key: Key, note: OwnerNote | None, address: int, *, device: int = 0) -> int:
     """Give the thread a result, with the noted mode and owner. A copy keeps the inode that it had in the image."""
     notes = t.container.notes
     words = result.words
     uid = gid = 0
     if note:
         uid, gid, mode = note
-        words[result.mode] = words[result.mode] & KIND | mode
+        words[result.mode] = words[result.mode] & FILE_TYPE_MASK | mode
     if not t.container.owners:
-        uid = gid = ANYONE
-    words[result.owner] = t.user.uid if uid == ANYONE else uid
-    words[result.owner + 1] = t.user.gid if gid == ANYONE else gid
+        uid = gid = UNKNOWN_ID
+    words[result.owner] = t.user.uid if uid == UNKNOWN_ID else uid
+    words[result.owner + 1] = t.user.gid if gid == UNKNOWN_ID else gid
     if device or key in notes.origins:
         first_device, inode = notes.origins.get(key, key)
         result.set_key((device or first_device, inode))
@@ -144,7 +144,7 @@ def _of_descriptor(t: PodThread, result: _Stat, fd: int, address: int) -> Answer
     except OSError:
         return PROCEED  # the kernel names the fault
     overlays = t.view.overlays
-    kind = result.words[result.mode] & KIND
+    kind = result.words[result.mode] & FILE_TYPE_MASK
     if kind == S_IFDIR or (overlays and key in overlays[0].outdated):
         return _of_node(t, result, t.view.opened(t, fd), address)
     tree = t.view.tree_at(host)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import struct
 
-from knode.runtime.tracer.filesystem.layers import Note
+from knode.runtime.tracer.filesystem.layers import OwnerNote
 from knode.runtime.tracer.filesystem.nodes import Node
 from knode.runtime.tracer.user import User
 
@@ -33,7 +33,7 @@ def inherited_mode(directory: Node) -> int | None:
     return int(given[_OWNER] << 6 | given.get(_MASK, given[_OWNING_GROUP]) << 3 | given[_OTHERS])
 
 
-def grants(node: Node, note: Note, user: User, wanted: int) -> bool:
+def grants(node: Node, note: OwnerNote, user: User, wanted: int) -> bool:
     """Whether a file's list gives these rights to a user who is not its owner."""
     mask = note.mode >> 3  # with a list, the bits of the group limit all of its entries
     by_group = False

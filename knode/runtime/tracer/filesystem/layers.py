@@ -15,18 +15,18 @@ from typing import NamedTuple
 
 from knode.node.linux import host
 
-WHITEOUT = '.wh.'
-OPAQUE = '.wh..wh..opq'
-NOTES = '.wh..wh.notes'
+WHITEOUT_PREFIX = '.wh.'
+OPAQUE_MARKER = '.wh..wh..opq'
+NOTES_FILE = '.wh..wh.notes'
 CAPABILITY = 'user.kubeling.capability'
 """The extended attribute that stands for `security.capability`, which only root can set."""
-ANYONE = -1
+UNKNOWN_ID = -1
 """The user or group of a file whose owner is unknown. Such a file seems to belong to the process that asks."""
 UNKNOWN_OWNER = 'unknown owner'
 """What the tracer reports, in place of a refused call, when a container has relied on that in a volume."""
 
 
-class Note(NamedTuple):
+class OwnerNote(NamedTuple):
     """The owner and the permission bits that a file has for a container."""
 
     uid: int
@@ -41,15 +41,15 @@ def disk_mode(mode: int) -> int:
     return mode & 0o1777 | stat.S_IRUSR | stat.S_IWUSR
 
 
-def read_notes(layer: str) -> dict[str, Note]:
+def read_notes(layer: str) -> dict[str, OwnerNote]:
     """The notes of a layer, by absolute path in the image."""
     try:
-        listed = json.loads(host.read_file(f'{layer}/{NOTES}'))
+        listed = json.loads(host.read_file(f'{layer}/{NOTES_FILE}'))
     except FileNotFoundError:
         return {}
-    return {path: Note(*note) for path, note in listed.items()}
+    return {path: OwnerNote(*note) for path, note in listed.items()}
 
 
-def write_notes(layer: str, notes: Mapping[str, Note]) -> None:
-    if notes or os.path.lexists(f'{layer}/{NOTES}'):
-        host.replace_file(f'{layer}/{NOTES}', json.dumps(notes, sort_keys=True).encode(), mode=0o644, sync=False)
+def write_notes(layer: str, notes: Mapping[str, OwnerNote]) -> None:
+    if notes or os.path.lexists(f'{layer}/{NOTES_FILE}'):
+        host.replace_file(f'{layer}/{NOTES_FILE}', json.dumps(notes, sort_keys=True).encode(), mode=0o644, sync=False)

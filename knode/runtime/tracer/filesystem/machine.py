@@ -12,7 +12,7 @@ import weakref
 from collections.abc import Sequence
 from stat import S_IFDIR
 
-from kcore.tracing.system import KIND, NAME_MAX, failure
+from kcore.tracing.system import FILE_TYPE_MASK, NAME_MAX, failure
 from knode.runtime.tracer.filesystem.nodes import Caller, Entry, Node, kind_of
 from knode.runtime.tracer.filesystem.notes import Notes
 from knode.runtime.tracer.filesystem.overlay import Overlay
@@ -51,7 +51,7 @@ class MachineOverlay(Overlay):
         node = self._in_use.get(host) or Node(self, directory, name, host, 0)
         self._in_use[host] = node
         node.shared = True
-        node.kind = found.st_mode & KIND
+        node.kind = found.st_mode & FILE_TYPE_MASK
         node.inode = found.st_ino
         node.layers = (host,) if node.kind == S_IFDIR else ()
         node.link = b''

@@ -7,8 +7,8 @@ import os
 from stat import S_IFDIR, S_IFLNK, S_IFREG, S_IMODE
 from typing import Protocol
 
-from kcore.tracing.system import KIND, failure
-from knode.runtime.tracer.filesystem.layers import ANYONE, Note
+from kcore.tracing.system import FILE_TYPE_MASK, failure
+from knode.runtime.tracer.filesystem.layers import UNKNOWN_ID, OwnerNote
 
 Entry = tuple[bytes, int, int]
 """A name in a directory, its type and its inode."""
@@ -75,7 +75,7 @@ class Node:
         self.link = b''
         self.answer: tuple[object, object, bytes] | None = None
         """For a shared file: the latest result of stat, after its format and the user who got it."""
-        self.note: Note | None = None
+        self.note: OwnerNote | None = None
         """Its owner and mode, if they have been read and can change only through this node."""
         self.searchable = False
         """Whether it is known to be a directory that every user may search."""
@@ -96,7 +96,7 @@ class Node:
     def status(self) -> os.stat_result:
         return os.stat(self.host, follow_symlinks=self.kind != S_IFLNK)
 
-    def read_note(self) -> Note:
+    def read_note(self) -> OwnerNote:
         """Look up its owner and mode, and keep them as `note` where possible. Raises OSError."""
         tree = self.tree
         note = tree.note(self.host, self.status())
@@ -125,7 +125,7 @@ def kind_of(entry: os.DirEntry[bytes]) -> int:
 
 def kind_at(host: bytes) -> int:
     try:
-        return os.lstat(host).st_mode & KIND
+        return os.lstat(host).st_mode & FILE_TYPE_MASK
     except FileNotFoundError:
         return 0
 
@@ -169,11 +169,11 @@ class Tree:
         """Whether the kernel lists the directory correctly."""
         return not directory.children
 
-    def note(self, host: bytes, found: os.stat_result) -> Note:
+    def note(self, host: bytes, found: os.stat_result) -> OwnerNote:
         """The owner and mode of the file with this path on the machine and this status. Raises OSError."""
-        return Note(ANYONE, ANYONE, S_IMODE(found.st_mode))
+        return OwnerNote(UNKNOWN_ID, UNKNOWN_ID, S_IMODE(found.st_mode))
 
-    def set_note(self, host: bytes, found: os.stat_result, note: Note) -> None:
+    def set_note(self, host: bytes, found: os.stat_result, note: OwnerNote) -> None:
         """Record the owner and mode of a file. Raises OSError."""
 
     def drop_name(self, host: bytes, found: os.stat_result, *, is_last: bool) -> None:

@@ -9,7 +9,7 @@ from collections import OrderedDict
 from collections.abc import Iterator
 
 from knode.runtime.tracer.filesystem import copies, layers
-from knode.runtime.tracer.filesystem.layers import Note
+from knode.runtime.tracer.filesystem.layers import OwnerNote
 from knode.runtime.tracer.filesystem.nodes import Tree
 
 Key = tuple[int, int]
@@ -25,7 +25,7 @@ def key(found: os.stat_result) -> Key:
 class Removals:
     """Drops the notes of removed files from a table, each after `REMOVED_MAX` further removals."""
 
-    def __init__(self, notes: dict[Key, Note]) -> None:
+    def __init__(self, notes: dict[Key, OwnerNote]) -> None:
         self._notes = notes
         self._removed = OrderedDict[Key, None]()
 
@@ -47,7 +47,7 @@ class Notes:
     """The notes of the files that only one container changes, by inode. A file without one is root's."""
 
     def __init__(self) -> None:
-        self.known: dict[Key, Note] = {}
+        self.known: dict[Key, OwnerNote] = {}
         self.removals = Removals(self.known)
         self.origins: dict[Key, Key] = {}
         """For a copy in a writable layer, the file of the image. Programs such as rm notice if an inode changes."""
@@ -55,10 +55,10 @@ class Notes:
     def set_origin(self, copy: os.stat_result, original: os.stat_result) -> None:
         self.origins[key(copy)] = key(original)
 
-    def of(self, found: os.stat_result) -> Note:
+    def of(self, found: os.stat_result) -> OwnerNote:
         return self.known.get(key(found)) or _of_root(stat.S_IMODE(found.st_mode))
 
-    def set(self, found: os.stat_result, note: Note) -> None:
+    def set(self, found: os.stat_result, note: OwnerNote) -> None:
         self.removals.update(found)
         if note == (0, 0, layers.disk_mode(stat.S_IFMT(found.st_mode) | note.mode)):
             self.known.pop(key(found), None)
@@ -75,7 +75,7 @@ class Notes:
         listed = layers.read_notes(directory)
         if not listed:
             return
-        saved_ns = os.lstat(f'{directory}/{layers.NOTES}').st_ctime_ns
+        saved_ns = os.lstat(f'{directory}/{layers.NOTES_FILE}').st_ctime_ns
         for path in _paths(directory):
             found = os.lstat(path)
             note = listed.get(path[len(directory) :])
@@ -83,7 +83,7 @@ class Notes:
                 self.set(found, note)
             elif found.st_ctime_ns > saved_ns:
                 parent = self.of(os.lstat(os.path.dirname(path)))
-                self.set(found, Note(parent.uid, parent.gid, stat.S_IMODE(found.st_mode)))
+                self.set(found, OwnerNote(parent.uid, parent.gid, stat.S_IMODE(found.st_mode)))
 
     def save(self, directory: str) -> None:
         keys = ((path[len(directory) :] or '/', key(os.lstat(path))) for path in _paths(directory))
@@ -98,10 +98,10 @@ class NotedTree(Tree):
         super().__init__(read_only=read_only)
         self._notes = notes
 
-    def note(self, host: bytes, found: os.stat_result) -> Note:
+    def note(self, host: bytes, found: os.stat_result) -> OwnerNote:
         return self._notes.of(found)
 
-    def set_note(self, host: bytes, found: os.stat_result, note: Note) -> None:
+    def set_note(self, host: bytes, found: os.stat_result, note: OwnerNote) -> None:
         self._notes.set(found, note)
 
     def drop_name(self, host: bytes, found: os.stat_result, *, is_last: bool) -> None:
@@ -110,8 +110,8 @@ class NotedTree(Tree):
 
 
 @functools.cache
-def _of_root(mode: int) -> Note:
-    return Note(0, 0, mode)
+def _of_root(mode: int) -> OwnerNote:
+    return OwnerNote(0, 0, mode)
 
 
 def _paths(top: str) -> Iterator[str]:

@@ -24,8 +24,8 @@ DEVICE = os.makedev(0, 0xFFFFF)
 
 Programs such as MinIO recognise a volume by a device other than that of /. As in overlayfs, files show their layer's.
 """
-_WHITEOUT = layers.WHITEOUT.encode()
-_OPAQUE = layers.OPAQUE.encode()
+_WHITEOUT = layers.WHITEOUT_PREFIX.encode()
+_OPAQUE = layers.OPAQUE_MARKER.encode()
 _DRAFTS = b'/.wh..wh.drafts'
 """A directory in the writable layer that the container does not see, and so cannot watch."""
 

@@ -11,7 +11,7 @@ from stat import S_IFIFO, S_IFLNK, S_IFREG, S_ISVTX, S_IWGRP, S_IWOTH
 
 from kcore.tracing.system import failure
 from knode.node.linux import host
-from knode.runtime.tracer.filesystem.layers import ANYONE
+from knode.runtime.tracer.filesystem.layers import UNKNOWN_ID
 from knode.runtime.tracer.filesystem.nodes import Node
 
 _SYSCTLS = {S_IFLNK: 'protected_symlinks', S_IFREG: 'protected_regular', S_IFIFO: 'protected_fifos'}
@@ -34,7 +34,7 @@ def check(node: Node, uid: int) -> None:
     if not writers or node.is_mount:
         return
     directory = node.parent.note or node.parent.read_note()
-    if directory.mode & S_ISVTX and directory.mode & writers and directory.uid != ANYONE:
+    if directory.mode & S_ISVTX and directory.mode & writers and directory.uid != UNKNOWN_ID:
         owner = (node.note or node.read_note()).uid
-        if owner not in {uid, directory.uid, ANYONE}:
+        if owner not in {uid, directory.uid, UNKNOWN_ID}:
             raise failure(errno.EACCES)

@@ -4,7 +4,7 @@ A regular file or a directory carries its own note. Linux allows no such attribu
 special files belong to the owner of their directory, which carries a note for each exception.
 
 A file without a note was written where files have no owners: by an earlier release, a stand-in, a container with one
-user id, or a program of the machine. Nothing tells whose it would be, so it belongs to `ANYONE`.
+user id, or a program of the machine. Nothing tells whose it would be, so it belongs to `UNKNOWN_ID`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import os
 import stat
 import zlib
 
-from knode.runtime.tracer.filesystem.layers import ANYONE, Note, disk_mode
+from knode.runtime.tracer.filesystem.layers import UNKNOWN_ID, OwnerNote, disk_mode
 
 ATTRIBUTE = 'user.kubeling.note'
 """The attribute of a file's own note, such as `999:999:700`. The names of the other notes begin with it."""
@@ -32,21 +32,21 @@ def is_special(mode: int) -> bool:
     return not (stat.S_ISREG(mode) or stat.S_ISDIR(mode))
 
 
-def without_note(found: os.stat_result) -> Note:
+def without_note(found: os.stat_result) -> OwnerNote:
     """The owner and mode of a file that has no note. A file of another user of the machine keeps its real owner."""
     if found.st_uid == os.geteuid():
-        return Note(ANYONE, ANYONE, stat.S_IMODE(found.st_mode))
-    return Note(found.st_uid, found.st_gid, stat.S_IMODE(found.st_mode))
+        return OwnerNote(UNKNOWN_ID, UNKNOWN_ID, stat.S_IMODE(found.st_mode))
+    return OwnerNote(found.st_uid, found.st_gid, stat.S_IMODE(found.st_mode))
 
 
 class StoredNotes:
     """Reads and writes notes. Each method takes a file's path and its status, and raises OSError."""
 
     def __init__(self) -> None:
-        self.unstored: dict[tuple[int, int], Note] = {}
+        self.unstored: dict[tuple[int, int], OwnerNote] = {}
         """The notes that the file system cannot keep, by device and inode. They last as long as this object."""
 
-    def read(self, path: bytes, found: os.stat_result) -> Note | None:
+    def read(self, path: bytes, found: os.stat_result) -> OwnerNote | None:
         note = self.unstored.get((found.st_dev, found.st_ino))
         if note is None and is_special(found.st_mode):
             directory, name = os.path.split(path)
@@ -57,7 +57,7 @@ class StoredNotes:
             return note._replace(mode=stat.S_IMODE(found.st_mode))  # a program that is not traced has changed the mode
         return note
 
-    def write(self, path: bytes, found: os.stat_result, note: Note) -> None:
+    def write(self, path: bytes, found: os.stat_result, note: OwnerNote) -> None:
         """Store a note. The caller gives the file the `disk_mode` of it."""
         if is_special(found.st_mode):
             is_stored = _set_special(path, found, note) and found.st_nlink == 1  # its other names are unknown
@@ -77,7 +77,7 @@ class StoredNotes:
             directory, name = os.path.split(path)
             _remove(directory, _attribute_of_entry(name))
 
-    def _heirs(self, directory: bytes, new: Note) -> list[tuple[bytes, os.stat_result, Note]]:
+    def _heirs(self, directory: bytes, new: OwnerNote) -> list[tuple[bytes, os.stat_result, OwnerNote]]:
         """The special files that would change their owner along with a directory, and the notes that they have now."""
         old = _get(directory, ATTRIBUTE)
         if old and (old.uid, old.gid) == (new.uid, new.gid):
@@ -97,7 +97,7 @@ def give_to_root(path: str | os.PathLike[str], gid: int = 0) -> None:
     notes = StoredNotes()
     found = os.stat(path)
     if not notes.read(os.fsencode(path), found):
-        notes.write(os.fsencode(path), found, Note(0, gid, stat.S_IMODE(found.st_mode)))
+        notes.write(os.fsencode(path), found, OwnerNote(0, gid, stat.S_IMODE(found.st_mode)))
 
 
 def copy_note(source: bytes, target: bytes) -> None:
@@ -121,12 +121,12 @@ def _attribute_of_entry(name: bytes) -> str:
     return f'{ATTRIBUTE}.{zlib.crc32(name):08x}'  # the name itself may be too long
 
 
-def _inherited(directory: bytes, found: os.stat_result) -> Note | None:
+def _inherited(directory: bytes, found: os.stat_result) -> OwnerNote | None:
     above = _get(directory, ATTRIBUTE)
     return above._replace(mode=stat.S_IMODE(found.st_mode)) if above else None
 
 
-def _set_special(path: bytes, found: os.stat_result, note: Note) -> bool:
+def _set_special(path: bytes, found: os.stat_result, note: OwnerNote) -> bool:
     directory, name = os.path.split(path)
     attribute = _attribute_of_entry(name)
     if note == _inherited(directory, found):
@@ -136,23 +136,23 @@ def _set_special(path: bytes, found: os.stat_result, note: Note) -> bool:
     return (attribute in present or len(present) <= EXCEPTIONS_MAX) and _set(directory, attribute, note)
 
 
-def encode(note: Note) -> bytes:
+def encode(note: OwnerNote) -> bytes:
     return b'%d:%d:%o' % note
 
 
 @functools.lru_cache(256)
-def _decode(value: bytes) -> Note | None:
+def _decode(value: bytes) -> OwnerNote | None:
     """The note in an attribute; None if it is garbled."""
     try:
         uid, gid, mode = value.split(b':')
-        note = Note(int(uid), int(gid), int(mode, 8))
+        note = OwnerNote(int(uid), int(gid), int(mode, 8))
     except ValueError:
         return None
-    is_valid = ANYONE <= note.uid <= _ID_MAX and ANYONE <= note.gid <= _ID_MAX and 0 <= note.mode <= 0o7777
+    is_valid = UNKNOWN_ID <= note.uid <= _ID_MAX and UNKNOWN_ID <= note.gid <= _ID_MAX and 0 <= note.mode <= 0o7777
     return note if is_valid else None
 
 
-def _get(path: bytes, attribute: str) -> Note | None:
+def _get(path: bytes, attribute: str) -> OwnerNote | None:
     try:
         return _decode(os.getxattr(path, attribute))
     except OSError as e:
@@ -161,7 +161,7 @@ def _get(path: bytes, attribute: str) -> Note | None:
         return None
 
 
-def _set(path: bytes, attribute: str, note: Note) -> bool:
+def _set(path: bytes, attribute: str, note: OwnerNote) -> bool:
     """Store a note, and return whether that is possible."""
     try:
         os.setxattr(path, attribute, encode(note))

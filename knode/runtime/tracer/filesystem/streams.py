@@ -10,7 +10,7 @@ import os
 from collections import deque
 from stat import S_IMODE, S_ISFIFO
 
-from knode.runtime.tracer.filesystem.layers import Note
+from knode.runtime.tracer.filesystem.layers import OwnerNote
 from knode.runtime.tracer.filesystem.nodes import Nameless
 
 COMMAND_STREAMS_MAX = 768
@@ -22,7 +22,7 @@ class Streams(Nameless):
 
     def __init__(self) -> None:
         super().__init__(read_only=False)
-        self._notes: dict[int, Note] = {}
+        self._notes: dict[int, OwnerNote] = {}
         """By the inode of a pipe."""
         self._of_commands: deque[int] = deque()
 
@@ -32,16 +32,16 @@ class Streams(Nameless):
             with contextlib.suppress(FileNotFoundError):  # the stream is closed
                 found = os.stat(f'/proc/{pid}/fd/{fd}')
                 if S_ISFIFO(found.st_mode):
-                    self._notes[found.st_ino] = Note(0, 0, S_IMODE(found.st_mode))
+                    self._notes[found.st_ino] = OwnerNote(0, 0, S_IMODE(found.st_mode))
                     if is_command:
                         self._of_commands.append(found.st_ino)
         while len(self._of_commands) > COMMAND_STREAMS_MAX:
             self._notes.pop(self._of_commands.popleft(), None)
 
-    def note(self, host: bytes, found: os.stat_result) -> Note:
+    def note(self, host: bytes, found: os.stat_result) -> OwnerNote:
         return self._notes[found.st_ino] if self._has(found) else super().note(host, found)
 
-    def set_note(self, host: bytes, found: os.stat_result, note: Note) -> None:
+    def set_note(self, host: bytes, found: os.stat_result, note: OwnerNote) -> None:
         if self._has(found):
             self._notes[found.st_ino] = note
 

@@ -10,7 +10,7 @@ import errno
 import os
 from stat import S_IFDIR, S_IFLNK, S_IFREG
 
-from kcore.tracing.system import AT_FDCWD, KIND, failure
+from kcore.tracing.system import AT_FDCWD, FILE_TYPE_MASK, failure
 from knode.runtime.tracer.filesystem.anchors import WAYPOINT, Source
 from knode.runtime.tracer.filesystem.nodes import Caller, Nameless, Node, Tree
 from knode.runtime.tracer.filesystem.overlay import Overlay
@@ -165,7 +165,7 @@ class View:
         if node and node.kind:
             return node
         shared = any(host in overlay.copied for overlay in self.overlays)
-        kind = os.stat(link).st_mode & KIND
+        kind = os.stat(link).st_mode & FILE_TYPE_MASK
         if kind in {0, S_IFLNK}:  # `link` has to be followed
             kind = S_IFREG
         return Node(_NAMELESS_SHARED if shared else STREAMS, None, host, link, kind)

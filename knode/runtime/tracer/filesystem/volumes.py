@@ -6,7 +6,7 @@ import os
 import re
 import stat
 
-from knode.runtime.tracer.filesystem.layers import ANYONE, Note
+from knode.runtime.tracer.filesystem.layers import UNKNOWN_ID, OwnerNote
 from knode.runtime.tracer.filesystem.nodes import Tree
 from knode.runtime.tracer.filesystem.notes import Removals, key
 from knode.runtime.tracer.filesystem.stored import StoredNotes, without_note
@@ -37,32 +37,32 @@ class Volume(Tree):
         self._group = mount.group
         self._users = {os.fsencode(path): uid for path, uid in mount.users}
 
-    def note(self, host: bytes, found: os.stat_result) -> Note:
+    def note(self, host: bytes, found: os.stat_result) -> OwnerNote:
         mode = found.st_mode
         if stat.S_ISCHR(mode) or stat.S_ISBLK(mode):
             # One that is not open to all is a terminal or an allocated device, which the container's user gets.
-            return Note(0, 0, stat.S_IMODE(mode)) if mode & stat.S_IWOTH else super().note(host, found)
+            return OwnerNote(0, 0, stat.S_IMODE(mode)) if mode & stat.S_IWOTH else super().note(host, found)
         if self.has_data:
             return self._of_data(host, found)
         stored = None if self.read_only else self._notes.read(host, found)
         return stored or self._of_node(host, mode)
 
-    def _of_data(self, host: bytes, found: os.stat_result) -> Note:
+    def _of_data(self, host: bytes, found: os.stat_result) -> OwnerNote:
         note = self._notes.read(host, found) or without_note(found)
-        if note.uid == ANYONE and key(found) == self._top and found.st_mode & ~0o7000 == _OPEN_DIRECTORY:
+        if note.uid == UNKNOWN_ID and key(found) == self._top and found.st_mode & ~0o7000 == _OPEN_DIRECTORY:
             # The top is as the node has made it, and no pod needs to own it in order to use it.
-            return Note(0, (self._group or 0) if note.gid == ANYONE else note.gid, note.mode)
+            return OwnerNote(0, (self._group or 0) if note.gid == UNKNOWN_ID else note.gid, note.mode)
         return note
 
-    def _of_node(self, host: bytes, mode: int) -> Note:
+    def _of_node(self, host: bytes, mode: int) -> OwnerNote:
         """The note of a file that the node has written. Source: pkg/volume/volume_linux.go."""
         uid = self._users.get(_VERSION.sub(b'', host.removeprefix(self._source)), 0) if self._users else 0
         if self._group is None:
-            return Note(uid, 0, stat.S_IMODE(mode))
+            return OwnerNote(uid, 0, stat.S_IMODE(mode))
         for_group = stat.S_ISGID | 0o550 if stat.S_ISDIR(mode) else 0o440
-        return Note(uid, self._group, stat.S_IMODE(mode) | for_group)
+        return OwnerNote(uid, self._group, stat.S_IMODE(mode) | for_group)
 
-    def set_note(self, host: bytes, found: os.stat_result, note: Note) -> None:
+    def set_note(self, host: bytes, found: os.stat_result, note: OwnerNote) -> None:
         self._notes.removals.update(found)
         if note != without_note(found) or self._notes.read(host, found):
             self._notes.write(host, found, note)

@@ -12,8 +12,8 @@ import os
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from kcore.tracing.executables import HEADER, Header
-from kcore.tracing.syscalls import NUMBERS
+from kcore.tracing.executables import ELF_HEADER, ElfHeader
+from kcore.tracing.syscalls import SYSCALL_NUMBERS
 from kcore.tracing.system import MAP_FIXED, PATH_MAX, failure
 from knode.runtime.tracer.loader.launcher import (
     ET_EXEC,
@@ -71,7 +71,7 @@ class _Segment(NamedTuple):
 
 @functools.lru_cache(256)
 def row(call: str, *arguments: int) -> bytes:
-    return ROW.pack(NUMBERS[call], *arguments, *[0] * (6 - len(arguments)))
+    return ROW.pack(SYSCALL_NUMBERS[call], *arguments, *[0] * (6 - len(arguments)))
 
 
 def read(fd: int, base: int) -> Script | Binary:
@@ -79,9 +79,9 @@ def read(fd: int, base: int) -> Script | Binary:
     start = os.pread(fd, _FIRST_LINE_BYTES, 0)
     if start.startswith(b'#!'):
         return _script(start[2:].partition(b'\n')[0].partition(b'\0')[0].strip(b' \t'))
-    if not start.startswith(MAGIC) or len(start) < HEADER.size:
+    if not start.startswith(MAGIC) or len(start) < ELF_HEADER.size:
         raise failure(errno.ENOEXEC)
-    header = Header(*HEADER.unpack_from(start))
+    header = ElfHeader(*ELF_HEADER.unpack_from(start))
     entry = header.e_entry
     table = header.e_phoff
     size = header.e_phentsize

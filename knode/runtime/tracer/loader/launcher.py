@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import struct
 
-from kcore.tracing.executables import HEADER, Header, machine_code
+from kcore.tracing.executables import ELF_HEADER, ElfHeader, machine_code
 from kcore.tracing.stops import SERIES_CALL, X86_RESTORE, X86_SERIES
 from kcore.tracing.syscalls import AARCH64
 
@@ -125,14 +125,14 @@ def content() -> bytes:
         SEGMENT.pack(PT_LOAD, PF_R | PF_W, 0, DATA, DATA, 0, DATA_BYTES, DATA - CODE),
         SEGMENT.pack(PT_GNU_STACK, PF_R | PF_W, 0, 0, 0, 0, 0, 16),
     )
-    header = Header(
+    header = ElfHeader(
         e_ident=MAGIC + bytes([_EV_CURRENT]),
         e_type=ET_EXEC,
         e_machine=MACHINE,
         e_version=_EV_CURRENT,
         e_entry=_ENTRY,
-        e_phoff=HEADER.size,
+        e_phoff=ELF_HEADER.size,
         e_phentsize=SEGMENT.size,
         e_phnum=len(segments),
     )
-    return b''.join((HEADER.pack(*header), *segments)).ljust(_HEADERS_BYTES, b'\0') + _CODE
+    return b''.join((ELF_HEADER.pack(*header), *segments)).ljust(_HEADERS_BYTES, b'\0') + _CODE

@@ -11,7 +11,7 @@ import struct
 from kcore.tracing.answers import PROCEED, Answer
 from kcore.tracing.system import failure
 from knode.node.linux import credentials, host
-from knode.node.linux.credentials import UNCHANGED
+from knode.node.linux.credentials import UNCHANGED_ID
 from knode.runtime.tracer.processes import programs
 from knode.runtime.tracer.threads import Handler, PodThread
 from knode.runtime.tracer.user import ALL, CAP_SETGID, CAP_SETPCAP, CAPABILITIES_V3, KEEP_CAPABILITIES, User
@@ -50,12 +50,12 @@ def get_three(t: PodThread) -> int:
 def set_for_files(t: PodThread) -> int:
     """Set the id that counts for files. These calls return the former id even if they are refused."""
     old = t.user
-    wanted = t.arguments[0] & UNCHANGED
+    wanted = t.arguments[0] & UNCHANGED_ID
     if t.call == 'setfsuid':
-        if wanted != UNCHANGED:
+        if wanted != UNCHANGED_ID:
             _become(t, old.with_user_for_files(wanted), 0 if wanted in old.ids.uids else 1 << credentials.CAP_SETUID)
         return old.uid
-    if wanted != UNCHANGED:
+    if wanted != UNCHANGED_ID:
         _become(t, old._replace(gid=wanted), 0 if wanted in old.ids.gids else CAP_SETGID)
     return old.gid
 

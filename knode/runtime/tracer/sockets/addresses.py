@@ -12,7 +12,7 @@ from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, family_of
 from kcore.tracing.system import failure
 from knode.node.linux import loopback
 from knode.node.linux.host import monotonic
-from knode.node.linux.loopback import AddressMap, Endpoint, Marks
+from knode.node.linux.loopback import AddressMap, AddressMarks, Endpoint
 
 ANY = '0.0.0.0'  # noqa: S104
 LOCALHOST = '127.0.0.1'
@@ -55,7 +55,7 @@ class PodView:
         self.localhosts = loopback.localhosts(self.real)
         self.is_node = settings.get('is_node', False)
         self._names = {real: name for name, real in self.localhosts.items()}
-        self._marks = Marks()
+        self._marks = AddressMarks()
         self._bound: dict[tuple[int, Endpoint], str] = {}
         """The address that the pod has asked for, by the kind and the real endpoint of the last socket bound there."""
         self._forwarded: set[str] = set()

@@ -10,7 +10,7 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
 from kcore.ip import IPV4, IPV6, Family, family_of
-from kcore.tracing.answers import AGAIN, PROCEED, Answer, Injected, Preceded
+from kcore.tracing.answers import PROCEED, RESTART_CALL, Answer, InjectedCall, PrecededCall
 from kcore.tracing.system import failure
 from knode.node.linux import sockaddr
 from knode.node.linux.loopback import Endpoint
@@ -169,7 +169,7 @@ class Connections:
         if only_ipv6:  # every real address is an IPv4 address
             yield set_option(thread, socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         address = sockaddr.encode(sock.family, real)
-        result = yield Injected('bind', thread.integer(0), thread.put(address), len(address))
+        result = yield InjectedCall('bind', thread.integer(0), thread.put(address), len(address))
         if result == 0:
             if not real[1]:
                 real = (yield from real_name(thread, 'getsockname')) or real
@@ -223,7 +223,7 @@ class Connections:
             sock.dialled = _as_peer(dialled)
         return result
 
-    def _connect_to(self, thread: PodThread, sock: Socket, host: str, real: bytes) -> Preceded:
+    def _connect_to(self, thread: PodThread, sock: Socket, host: str, real: bytes) -> PrecededCall:
         """The calls that connect a socket to the real socket address for a host.
 
         They first give it the pod's address, because the kernel would choose 127.0.0.1. A bound socket refuses that.
@@ -234,14 +234,16 @@ class Connections:
         thread.change(1, source_at + len(source))
         thread.change(2, len(real))
         if not sock.has_ports:
-            return Preceded()
+            return PrecededCall()
         fd = thread.arguments[0]
         options = []
         if family_of(host) is IPV6:
             options.append(set_option(thread, socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0))
         if sock.kind == socket.SOCK_STREAM:  # or each closed connection would hold its port for a minute
-            options.append(Injected('setsockopt', fd, socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, true_at, INT.size))
-        return Preceded(*options, Injected('bind', fd, source_at, len(source)))
+            options.append(
+                InjectedCall('setsockopt', fd, socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, true_at, INT.size)
+            )
+        return PrecededCall(*options, InjectedCall('bind', fd, source_at, len(source)))
 
     def accept(self, thread: PodThread) -> Calls[int]:
         _, name, size_pointer, *_ = thread.arguments
@@ -250,11 +252,11 @@ class Connections:
         if fd < 0:
             return fd
         if self.router.restricts_clients() and not (yield from self._is_admitted(thread, fd, size)):
-            yield Injected('setsockopt', fd, socket.SOL_SOCKET, socket.SO_LINGER, thread.put(_RESET), len(_RESET))
-            yield Injected('close', fd)
+            yield InjectedCall('setsockopt', fd, socket.SOL_SOCKET, socket.SO_LINGER, thread.put(_RESET), len(_RESET))
+            yield InjectedCall('close', fd)
             if name:
                 thread.write(size_pointer, INT.pack(size))
-            return AGAIN
+            return RESTART_CALL
         _rewrite(thread, name, size, self.view.peer)
         return fd
 
@@ -340,7 +342,7 @@ class Messages:
 
     def sendto(self, thread: PodThread) -> Calls[int]:
         pointer, size = yield from self._receiver(thread, thread.arguments[4], thread.integer(5), thread.integer(3))
-        return (yield Injected('sendto', *thread.arguments[:4], pointer, size))
+        return (yield InjectedCall('sendto', *thread.arguments[:4], pointer, size))
 
     def sendmsg(self, thread: PodThread) -> Answer:
         return self._send_message(thread, thread.integer(2)) if _has_name(thread) else PROCEED
@@ -351,7 +353,7 @@ class Messages:
         header = _MSGHDR.pack(*name, *rest)
         if ipv6_headers.is_ipv6(thread, pointer, size):
             header = control.translated(thread, header, ipv6_headers.as_ipv4)
-        return (yield Injected('sendmsg', thread.integer(0), thread.put(header), flags))
+        return (yield InjectedCall('sendmsg', thread.integer(0), thread.put(header), flags))
 
     def sendmmsg(self, thread: PodThread) -> Answer:
         return self._send_first(thread) if thread.integer(2) and _has_name(thread) else PROCEED
@@ -390,8 +392,8 @@ class Messages:
         result = yield PROCEED
         if result >= 0 and self._is_denied(thread, sock, name, size):
             if flags & socket.MSG_PEEK:  # the datagram is still waiting
-                yield Injected('recvfrom', thread.integer(0), 0, 0, socket.MSG_DONTWAIT)
-            return AGAIN
+                yield InjectedCall('recvfrom', thread.integer(0), 0, 0, socket.MSG_DONTWAIT)
+            return RESTART_CALL
         if result >= 0 and sock.kind in {socket.SOCK_DGRAM, socket.SOCK_RAW}:
             _rewrite(thread, name, size, partial(self._sender, sock))
         return result

@@ -14,7 +14,7 @@ from collections.abc import Generator, Iterator
 from typing import Generic, TypeVar
 
 from kcore.ip import IPV4, IPV6, Family
-from kcore.tracing.answers import Injected, Step
+from kcore.tracing.answers import InjectedCall, Step
 from kcore.tracing.system import failure
 from knode.node.linux import host, sockaddr
 from knode.node.linux.loopback import Endpoint
@@ -164,21 +164,21 @@ def identify(thread: PodThread) -> Calls[Socket]:
 def option(thread: PodThread, level: int, name: int) -> Calls[int]:
     """Read an integer option of the stopped call's socket. Raises OSError."""
     value = thread.put(INT.pack(0) + INT.pack(INT.size))
-    result = yield Injected('getsockopt', thread.integer(0), level, name, value, value + INT.size)
+    result = yield InjectedCall('getsockopt', thread.integer(0), level, name, value, value + INT.size)
     if result < 0:
         raise failure(-result)
     return read_int(thread, value)
 
 
-def set_option(thread: PodThread, level: int, name: int, value: int) -> Injected:
+def set_option(thread: PodThread, level: int, name: int, value: int) -> InjectedCall:
     """The call that sets an integer option of the stopped call's socket."""
-    return Injected('setsockopt', thread.integer(0), level, name, thread.put(INT.pack(value)), INT.size)
+    return InjectedCall('setsockopt', thread.integer(0), level, name, thread.put(INT.pack(value)), INT.size)
 
 
 def real_name(thread: PodThread, call: str, fd: int | None = None) -> Calls[Endpoint | None]:
     """What getsockname or getpeername says about a socket, by default the stopped call's; None if it fails."""
     size = thread.put(INT.pack(sockaddr.BYTES_MAX) + bytes(sockaddr.BYTES_MAX))
-    yield Injected(call, thread.integer(0) if fd is None else fd, size + INT.size, size)
+    yield InjectedCall(call, thread.integer(0) if fd is None else fd, size + INT.size, size)
     found = read_address(thread, size + INT.size, sockaddr.BYTES_MAX)
     return found[1] if found else None
 

@@ -9,8 +9,8 @@ import os
 import socket
 
 from kcore.ip import IPV6, family_of, join_address, split_address
-from knode.node.linux.loopback import PODS, UNKNOWN_CLIENT, Endpoint, owner_of
-from knode.node.linux.policies import PROTOCOL_NAMES, UNLISTED, TracedPolicies, relayed_link
+from knode.node.linux.loopback import POD_OCTET, UNKNOWN_CLIENT, Endpoint, owner_of
+from knode.node.linux.policies import PROTOCOL_NAMES, UNLISTED_BACKENDS, TracedPolicies, relayed_link
 from knode.runtime.tracer.sockets.addresses import PodView, localhost_for
 
 
@@ -34,14 +34,14 @@ class Router:
             return server
         protocol = PROTOCOL_NAMES[kind]
         relayed = [] if direct else self._backends(relayed_link(protocol, dialled))
-        if relayed == [UNLISTED]:
+        if relayed == [UNLISTED_BACKENDS]:
             return server
         candidates = map(split_address, relayed) if relayed else [server]
         return server if any(self._allows(protocol, candidate) for candidate in candidates) else None
 
     def _is_pod(self, host: str) -> bool:
         """Whether an address is a pod's, and so no frontend's. The first address of a podCIDR is the node's."""
-        return owner_of(self._view.map.real(host)) == PODS and not host.endswith('.1')
+        return owner_of(self._view.map.real(host)) == POD_OCTET and not host.endswith('.1')
 
     def _backends(self, link: str) -> list[str]:
         try:

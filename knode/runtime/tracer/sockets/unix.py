@@ -14,7 +14,7 @@ import struct
 import zlib
 from collections.abc import Mapping
 
-from kcore.tracing.answers import PROCEED, Answer, Injected, Preceded, Steps, WithPath
+from kcore.tracing.answers import PROCEED, Answer, InjectedCall, PrecededCall, Steps, WithPath
 from kcore.tracing.system import AT_FDCWD, failure
 from knode.runtime.tracer.files import rights
 from knode.runtime.tracer.filesystem.nodes import Node
@@ -134,7 +134,7 @@ class Unix:
         fd, address, length = t.arguments[:3]
         [capacity] = _INT.unpack(t.read(length, 4))
         answer = self._other(t)
-        assert not isinstance(answer, WithPath | Preceded)
+        assert not isinstance(answer, WithPath | PrecededCall)
         if isinstance(answer, int):
             return answer
         result = (yield from answer) if answer else (yield PROCEED)
@@ -144,7 +144,7 @@ class Unix:
         whole = address
         if size > capacity:  # the real name was cut, but the one to show may fit
             whole = t.put(bytes(size))
-            yield Injected(t.call, fd, whole, length)
+            yield InjectedCall(t.call, fd, whole, length)
         name = self.shown.get(_read_name(t, whole, size))
         if name:
             shown = _FAMILY + name + (b'' if name.startswith(b'\0') else b'\0')

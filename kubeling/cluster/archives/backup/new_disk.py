@@ -12,7 +12,7 @@ import orjson
 
 from kclient.blocking.errors import Refused, Unreachable
 from kclient.blocking.http import Http
-from kcore.contracts.localvolumes import LOCALVOLUMES, SIMULATED, STORE, store_of_node
+from kcore.contracts.localvolumes import LOCALVOLUMES, SIMULATED_STORE, STORE_KEY, store_of_node
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMES
 from kcore.meta.objects import Obj, get_path, labels_of, name_of, uid_of
 from kubeling.cluster.archives.backup.relocation import HOSTNAME
@@ -28,7 +28,7 @@ def destination(http: Http, volume: Volume) -> Volume:
     names = pinned or [http.get(LOCALVOLUMES.path(name=volume.name))['spec']['nodeName']]
     for node in http.get(NODES.path())['items']:
         name = labels_of(node).get(HOSTNAME) if pinned else name_of(node)
-        if name in names and store_of_node(node) not in ('', SIMULATED):
+        if name in names and store_of_node(node) not in ('', SIMULATED_STORE):
             return volume.model_copy(update={'store': store_of_node(node), 'nodes': [name_of(node)]})
     raise ClusterError(
         f'{volume} belongs on {names[0]}, which is not in the cluster; join a machine with `--name {names[0]}` first. '
@@ -39,10 +39,10 @@ def destination(http: Http, volume: Volume) -> Volume:
 def rebind(http: Http, volume: Volume) -> None:
     """Make a volume's objects name its new store. The LocalVolume is last, so that a restore can be repeated."""
     persistent = _persistent(http, volume)
-    if any(rule['values'] != [volume.store] for rule in _rules(persistent, STORE)):
+    if any(rule['values'] != [volume.store] for rule in _rules(persistent, STORE_KEY)):
         _recreate(http, persistent, volume.store)
     elif persistent:
-        patch = {'metadata': {'uid': uid_of(persistent), 'annotations': {STORE: volume.store}}}
+        patch = {'metadata': {'uid': uid_of(persistent), 'annotations': {STORE_KEY: volume.store}}}
         http.call('PATCH', PERSISTENTVOLUMES.path(name=volume.name), body=patch, headers=MERGE)
     spec = {'store': volume.store, 'nodeName': volume.nodes[0]}
     http.call('PATCH', LOCALVOLUMES.path(name=volume.name), body={'spec': spec}, headers=MERGE)
@@ -55,9 +55,9 @@ def _recreate(http: Http, old: Obj, store: str) -> None:
     """
     path = PERSISTENTVOLUMES.path(name=name_of(old))
     metadata = {key: value for key, value in old['metadata'].items() if key in ('name', 'labels', 'finalizers')}
-    metadata['annotations'] = old['metadata']['annotations'] | {STORE: store}
+    metadata['annotations'] = old['metadata']['annotations'] | {STORE_KEY: store}
     new = {'apiVersion': 'v1', 'kind': 'PersistentVolume', 'metadata': metadata, 'spec': copy.deepcopy(old['spec'])}
-    for rule in _rules(new, STORE):
+    for rule in _rules(new, STORE_KEY):
         rule['values'] = [store]
     http.call('DELETE', path, body={'preconditions': {'uid': uid_of(old)}})
     try:

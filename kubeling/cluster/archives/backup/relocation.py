@@ -11,7 +11,7 @@ from pathlib import Path
 
 import orjson
 
-from kcore.contracts.localvolumes import LOCALVOLUMES, STORE, claim_key
+from kcore.contracts.localvolumes import LOCALVOLUMES, STORE_KEY, claim_key
 from kcore.meta.objects import Obj, controller_of, get_path, is_pod_finished, name_of, namespace_of
 from kstore import wire
 from kstore.engine.disk import LmdbBackend
@@ -47,7 +47,7 @@ class Relocation:
             moved = name_of(volume) in self.volumes
             if moved:
                 claims[claim_key(volume)] = name_of(volume)
-                volume['metadata'].setdefault('annotations', {})[STORE] = self.store
+                volume['metadata'].setdefault('annotations', {})[STORE_KEY] = self.store
             if self._pin(volume, moved=moved) or moved:
                 yield key, volume
         for key, local in listed(f'{LOCALVOLUMES.group}/{LOCALVOLUMES.plural}'):
@@ -78,7 +78,7 @@ class Relocation:
                 values = rule['values']
                 if rule['key'] == HOSTNAME:
                     rule['values'] = [self._here(node) if moved or node in self.gone else node for node in values]
-                elif rule['key'] == STORE and moved:
+                elif rule['key'] == STORE_KEY and moved:
                     rule['values'] = [self.store]
                 changed |= rule['values'] != values
         return changed

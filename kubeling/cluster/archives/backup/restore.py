@@ -17,8 +17,8 @@ from kcore.meta.objects import Obj, key_of
 from kcore.tasks import BadSetting
 from knode.images.door.directories import remove_tree
 from knode.localvolumes import operations, ownership
-from knode.localvolumes.store import Store, converse
-from knode.node.linux.userns import Ids
+from knode.localvolumes.store import VolumeStore, stream_operation
+from knode.node.linux.userns import UserIdMode
 from kstore.ops import backup
 from kubeling.cluster import release
 from kubeling.cluster.archives.backup.file import Part, contents, reading
@@ -33,7 +33,7 @@ from kubeling.cluster.machines.roster import FILE as ROSTER_FILE
 from kubeling.cluster.machines.roster import Roster
 from kubeling.cluster.machines.sealing import Unreadable
 from kubeling.cluster.machines.settings import new_machine
-from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.components import all_components
 from kubeling.cluster.settings.layout import Layout, MachineLayout
 from kubeling.cluster.settings.model import NODES_MAX, STORES_MAX, ClusterSettings
 from kubeling.cluster.settings.overrides import Overrides, override
@@ -84,7 +84,7 @@ async def restore(file: Path, passphrase: str, data: Path, options: RestoreOptio
         waiting = _HeldPods(layout, env)
         relocation = replace(unpacked.destination(saved, done), hold=waiting.hold)
         await _make_members(layout, unpacked.snapshot, relocation, env)
-        agents = [c.name for c in everyone(here or layout) if c.role == 'node']
+        agents = [c.name for c in all_components(here or layout) if c.role == 'node']
         await env.disk.offload(stop_pods, data, agents, env)  # they outlive a killed supervisor, and would write on
         unpacked.put_in_place(done, relocation.store)
     done.notes += _set_aside(layout, here, env)
@@ -173,11 +173,11 @@ class _Unpacked:
     def __init__(self, data: Path, options: RestoreOptions, env: Env) -> None:
         self._options = options
         self._env = env
-        self._store = Store(Layout(data).volumes)
-        self._waiting = Store(self._store.root / '.restoring')
+        self._store = VolumeStore(Layout(data).volumes)
+        self._waiting = VolumeStore(self._store.root / '.restoring')
         self._had_store = env.disk.exists(self._store.root)
         self._volumes: dict[str, Volume] = {}
-        self._ids: Ids | None = None
+        self._ids: UserIdMode | None = None
         self.snapshot = data / 'run' / 'restore.snapshot'
         self.notes: list[str] = []
         env.disk.mkdir(self.snapshot.parent)
@@ -212,7 +212,7 @@ class _Unpacked:
         self._env.disk.mkdir(self._waiting.root)
         home = self._waiting.home(volume.name)
         self._ids = await self._env.disk.offload(self._ids_for, layout)
-        outcome = await converse(('unpack', home, volume.size), _stream(part.data), ids=self._ids)
+        outcome = await stream_operation(('unpack', home, volume.size), _stream(part.data), ids=self._ids)
         if 'error' in part.outcome:
             remove_tree(Path(home))
         elif 'error' in outcome:
@@ -224,12 +224,12 @@ class _Unpacked:
             self._volumes[volume.name] = volume
             self.notes += disowned(volume, outcome)
 
-    def _ids_for(self, layout: Layout) -> Ids | None:
-        """`Ids.TRACED` if the nodes will need their files' owners as notes; None for the real ids of this user."""
-        if ownership.recorded(self._store.root) is Ids.RANGE:
+    def _ids_for(self, layout: Layout) -> UserIdMode | None:
+        """`UserIdMode.TRACED` if the nodes will need their files' owners as notes; None for this user's real ids."""
+        if ownership.recorded(self._store.root) is UserIdMode.RANGE:
             return None
         try:
-            return Ids.TRACED if is_traced(layout) else None
+            return UserIdMode.TRACED if is_traced(layout) else None
         except BadSetting:  # this machine cannot trace, so the cluster will have to start with another sandbox
             return None
 
@@ -256,7 +256,7 @@ class _Unpacked:
     def put_in_place(self, done: Restored, store: str) -> None:
         if done.volumes:
             self._store.open(store)
-            if self._ids is Ids.TRACED:
+            if self._ids is UserIdMode.TRACED:
                 ownership.record_tracing(self._store.root)
         for volume in done.volumes:
             name = volume.name

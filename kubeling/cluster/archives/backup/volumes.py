@@ -10,10 +10,10 @@ from pydantic import BaseModel, Field, NonNegativeInt, ValidationError
 
 from kclient.blocking.errors import Refused, Unreachable
 from kclient.blocking.http import Http
-from kcore.contracts.localvolumes import LOCALVOLUMES, SIMULATED, claim_key, directory_of, store_of, store_of_node
+from kcore.contracts.localvolumes import LOCALVOLUMES, SIMULATED_STORE, claim_key, directory_of, store_of, store_of_node
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMES, Resource
 from kcore.meta.objects import Obj, condition_is, deleting, name_of, status_of
-from knode.localvolumes.handlers import BEAT_S, FRAME, NAME, RESULT, VOLUME
+from knode.localvolumes.handlers import BEAT_S, FRAME_HEADER, RESULT_FRAME, VOLUME_FRAME, VOLUME_NAME_PATTERN
 from kubeling.cluster.archives.backup.file import Part
 from kubeling.cluster.errors import ClusterError
 
@@ -27,7 +27,7 @@ Frames = Iterator[tuple[bytes, bytes]]
 class Volume(BaseModel):
     """What a backup knows of a volume or snapshot."""
 
-    name: str = Field(pattern=f'^{NAME}$', max_length=253)
+    name: str = Field(pattern=f'^{VOLUME_NAME_PATTERN}$', max_length=253)
     owner: str
     """Namespace and name of its claim or VolumeSnapshot."""
     store: str = Field(pattern=r'^[\w.-]{1,63}$')
@@ -79,7 +79,7 @@ class Fleet:
         self.unlisted = [
             name
             for name, volume in persistent.items()
-            if store_of(volume) not in {'', SIMULATED} and not deleting(volume) and name not in listed
+            if store_of(volume) not in {'', SIMULATED_STORE} and not deleting(volume) and name not in listed
         ]
         """The provisioned PersistentVolumes whose LocalVolume the API has not listed. Their data cannot be found."""
         self.volumes: dict[str, Volume] = {}
@@ -163,7 +163,11 @@ class Fleet:
         """The images that were loaded from archives, which no registry may have, as far as the nodes answer."""
         names = set[str]()
         for name, node in self._nodes.items():
-            if name not in self._silent and store_of_node(node) not in ('', SIMULATED) and condition_is(node, 'Ready'):
+            if (
+                name not in self._silent
+                and store_of_node(node) not in ('', SIMULATED_STORE)
+                and condition_is(node, 'Ready')
+            ):
                 try:
                     images = self._http.get(f'{NODES.path(name=name)}/proxy/images')['items']
                 except (Refused, Unreachable):
@@ -186,7 +190,7 @@ def has_data(local: Obj) -> bool:
     """Whether a LocalVolume has a directory that is to be kept."""
     spec = local['spec']
     unmade = spec.get('new') and status_of(local).get('phase') != 'Ready'
-    return not (unmade or spec.get('deleted') or spec.get('recycle') or spec['store'] == SIMULATED)
+    return not (unmade or spec.get('deleted') or spec.get('recycle') or spec['store'] == SIMULATED_STORE)
 
 
 def _frames(chunks: Iterable[bytes]) -> Frames:
@@ -194,27 +198,27 @@ def _frames(chunks: Iterable[bytes]) -> Frames:
     rest = bytearray()
     for chunk in chunks:
         rest += chunk
-        while len(rest) >= FRAME.size:
-            kind, size = FRAME.unpack_from(rest)
+        while len(rest) >= FRAME_HEADER.size:
+            kind, size = FRAME_HEADER.unpack_from(rest)
             if size > FRAME_BYTES_MAX:
                 raise Unreachable('its response is malformed')
-            end = FRAME.size + size
+            end = FRAME_HEADER.size + size
             if len(rest) < end:
                 break
-            yield kind, bytes(rest[FRAME.size : end])
+            yield kind, bytes(rest[FRAME_HEADER.size : end])
             del rest[:end]
     raise Unreachable('it closed the connection')
 
 
 def _next_name(frames: Frames) -> str:
-    return next(data for kind, data in frames if kind == VOLUME).decode(errors='replace')
+    return next(data for kind, data in frames if kind == VOLUME_FRAME).decode(errors='replace')
 
 
 def _until_result(frames: Frames, take: Callable[[bytes], object]) -> Obj:
     """Pass the data of the next frames to `take`, and return the result that follows them."""
     while True:
         kind, data = next(frames)
-        if kind == RESULT:
+        if kind == RESULT_FRAME:
             return _result(data)
         take(data)
 

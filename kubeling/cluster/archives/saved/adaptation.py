@@ -9,7 +9,7 @@ from pathlib import Path
 
 import orjson
 
-from kcore.contracts.localvolumes import LOCALVOLUMES, SIMULATED, STORE, store_of, store_of_node
+from kcore.contracts.localvolumes import LOCALVOLUMES, SIMULATED_STORE, STORE_KEY, store_of, store_of_node
 from kcore.contracts.simulation import is_simulated, node_number
 from kcore.env import Env
 from kcore.ip import IPRange, family_of, ip_address, join_ranges, within
@@ -31,7 +31,7 @@ from kubeling.cluster.archives.backup.relocation import Relocation
 from kubeling.cluster.archives.saved import consent, objects
 from kubeling.cluster.archives.saved.credentials import Earlier
 from kubeling.cluster.archives.saved.file import SavedFile, refusing
-from kubeling.cluster.archives.saved.index import Ranges
+from kubeling.cluster.archives.saved.index import AddressRanges
 from kubeling.cluster.archives.saved.parts import Damaged
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority
@@ -48,10 +48,10 @@ _MALFORMED = (ValueError, TypeError, LookupError, AttributeError, ArithmeticErro
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class TargetCluster:
     """The addresses, nodes, volume store and certificate authority of the new cluster."""
 
-    ranges: Ranges
+    ranges: AddressRanges
     nodes: list[str]
     simulated_nodes: int
     store: str
@@ -61,10 +61,10 @@ class Place:
     authority: Authority
 
 
-class Copy:
+class AdaptedObjects:
     """The objects of a file, as the new cluster stores them. Raises ClusterError, OSError."""
 
-    def __init__(self, file: SavedFile, place: Place, inspector: consent.Inspector | None, env: Env) -> None:
+    def __init__(self, file: SavedFile, place: TargetCluster, inspector: consent.Inspector | None, env: Env) -> None:
         """Read and adapt the file's objects. `inspector` is None if the user trusts the file."""
         self._file = file
         self._place = place
@@ -133,7 +133,7 @@ class Copy:
         elif plural == 'persistentvolumes' and store_of(obj) and 'local' in obj['spec']:
             obj['spec']['local']['path'] = str(self._place.volumes / name_of(obj) / 'data')
         elif plural == 'persistentvolumeclaims' and store_of(obj) == self._file.index.store != '':
-            annotations_of(obj)[STORE] = self._place.store
+            annotations_of(obj)[STORE_KEY] = self._place.store
 
     def _node(self, node: Obj) -> None:
         """Adapt a Node to the new cluster, or note that it is gone.
@@ -152,7 +152,7 @@ class Copy:
             if not all(spec['podCIDRs']):
                 del spec['podCIDR'], spec['podCIDRs']
         if name not in self._place.nodes:
-            self._gone |= {name} if store_of_node(node) not in {'', SIMULATED} else set()
+            self._gone |= {name} if store_of_node(node) not in {'', SIMULATED_STORE} else set()
             return
         metadata['creationTimestamp'] = format_time(self._env.clock.wall())
         metadata['annotations'] = {k: v for k, v in annotations_of(node).items() if 'kubeling.dev/' not in k}
@@ -204,7 +204,7 @@ class Copy:
 class _Addresses:
     """Maps the addresses of one cluster to those of another. Each keeps its place in its range, if it fits."""
 
-    def __init__(self, old: Ranges, new: Ranges) -> None:
+    def __init__(self, old: AddressRanges, new: AddressRanges) -> None:
         """Raises ClusterError."""
         for before, after in ((old.pods, new.pods), (old.services, new.services)):
             if [*map(family_of, before)] != [*map(family_of, after)]:

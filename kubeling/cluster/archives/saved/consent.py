@@ -18,7 +18,7 @@ from kcore import imports
 from kcore.contracts.federation import NAMESPACE as HUB
 from kcore.contracts.localvolumes import LOCALVOLUMES, directory_of, store_of
 from kcore.contracts.programs import needs_machine
-from kcore.features.choice import Choice
+from kcore.features.choice import ReleaseChoice
 from kcore.meta.objects import Obj, get_path, key_of, name_of, spec_of
 from kcore.tasks import BadSetting
 from knode.images.door.layers import limits
@@ -93,7 +93,7 @@ class Inspector:
     They go to the store directly, so no API server has checked them.
     """
 
-    choice: Choice
+    choice: ReleaseChoice
     has_processes: bool
     """Whether pods run on this machine. Simulated ones reach nothing."""
     is_private: bool
@@ -119,10 +119,12 @@ class Inspector:
     @cached_property
     def _kinds(self) -> dict[str, Kind]:
         with imports.quickly():
-            from kapi.release.apis import served  # noqa: PLC0415 — a trusted file does not need the kinds
+            from kapi.release.apis import served_kinds  # noqa: PLC0415 — a trusted file does not need the kinds
 
         try:
-            stored = [kind.under(self.choice.gates) for kind in served(self.choice) if not (kind.alias or kind.storage)]
+            stored = [
+                kind.under(self.choice.gates) for kind in served_kinds(self.choice) if not (kind.alias or kind.storage)
+            ]
         except BadSetting as e:
             raise Damaged(str(e)) from e
         return {f'{kind.resource.group}/{kind.resource.plural}'.lstrip('/'): kind for kind in stored}
@@ -141,11 +143,11 @@ class Inspector:
         return next((f'{error.field}: {error.message}' for error in errors), '')
 
     def _reach(self, plural: str, obj: Obj) -> Iterator[str]:
-        from kapi.admission.podsecurity.templates import TEMPLATES, template_of  # noqa: PLC0415
+        from kapi.admission.podsecurity.templates import RESOURCES_WITH_TEMPLATES, template_of  # noqa: PLC0415
 
         spec = spec_of(obj)
         (group, _, name) = plural.rpartition('/')
-        if plural == 'pods' or (group, name) in TEMPLATES:
+        if plural == 'pods' or (group, name) in RESOURCES_WITH_TEMPLATES:
             yield from self._of_pod(obj if plural == 'pods' else template_of(obj))
         elif plural == 'persistentvolumes' and directory_of(obj) and not (store_of(obj) and 'hostPath' not in spec):
             yield f'is the host path {directory_of(obj)}'

@@ -20,8 +20,8 @@ from knode.images.door.marks import (
     OPAQUE_XATTR,
     OVERLAY_XATTRS,
     OWNER,
-    UNOWNED,
     UNOWNED_FOR_ROOT,
+    UNOWNED_XATTR,
     checksum,
     write_notes,
 )
@@ -62,13 +62,13 @@ class Job:
 class TreeCopier:
     """Moves trees into and out of the open file `fd`, and translates their owners for one kind of user ids."""
 
-    def __init__(self, fd: int, ids: userns.Ids, *, durable: bool) -> None:
+    def __init__(self, fd: int, ids: userns.UserIdMode, *, durable: bool) -> None:
         self._fd = fd
         self._durable = durable
         self._ids = ids
-        self._is_traced = ids is userns.Ids.TRACED
-        self._one_id = ids is userns.Ids.SINGLE or self._is_traced or os.geteuid() != 0
-        self._unowned = UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED
+        self._is_traced = ids is userns.UserIdMode.TRACED
+        self._one_id = ids is userns.UserIdMode.SINGLE or self._is_traced or os.geteuid() != 0
+        self._unowned = UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED_XATTR
 
     def pack(self, jobs: Sequence[Job]) -> dict[str, Any]:
         """Append the trees to the file. `changed` names each tree that was written to while any was packed."""
@@ -94,7 +94,7 @@ class TreeCopier:
                 uid, gid = _noted(found) or (0, 0 if self._one_id else found.gid)
                 found = found._replace(uid=uid, gid=gid)
             unowned = kind == 'volume' and entry.is_directory and (self._one_id or self._unowned in found.extended)
-            return found._replace(extended=_kept(found, kind) | ({UNOWNED: b''} if unowned else {}))
+            return found._replace(extended=_kept(found, kind) | ({UNOWNED_XATTR: b''} if unowned else {}))
 
         return parts.write(self._fd, lambda out: archive.pack(tree, out, attributes_of, whiteouts=kind == 'layer'))
 
@@ -103,7 +103,7 @@ class TreeCopier:
 
         def attributes_of(entry: trees.Entry) -> trees.Attributes:
             found = reader.attributes_of(entry)
-            unowned = {UNOWNED: b''} if entry.path in reader.unowned else {}
+            unowned = {UNOWNED_XATTR: b''} if entry.path in reader.unowned else {}
             if not noted.has_owner(found):  # it may have come from a saved cluster while the node had one id
                 uid, gid = _noted(found) or (0, found.gid)
                 found = found._replace(uid=uid, gid=gid)
@@ -156,7 +156,7 @@ class TreeCopier:
             if self._is_traced:
                 return writer.set_attributes(new, wanted._replace(extended=extended))
             owner = b'%d:%d' % (wanted.uid, wanted.gid)
-            if kind == 'volume' and UNOWNED in wanted.extended and not self._one_id:
+            if kind == 'volume' and UNOWNED_XATTR in wanted.extended and not self._one_id:
                 extended[self._unowned] = b''
             if self._one_id:
                 extended |= {OWNER: owner} if wanted.uid or wanted.gid else {}
@@ -203,18 +203,18 @@ def _noted(found: trees.Attributes) -> tuple[int, int] | None:
 
 
 def _kept(attributes: trees.Attributes, kind: str) -> dict[str, bytes]:
-    kept = {k: v for k, v in attributes.extended.items() if k.startswith(KEPT) and k not in {OWNER, UNOWNED}}
+    kept = {k: v for k, v in attributes.extended.items() if k.startswith(KEPT) and k not in {OWNER, UNOWNED_XATTR}}
     if kind != 'layer':
         return kept
     return {k: v for k, v in kept.items() if not k.startswith(OVERLAY_XATTRS) or (k, v) == OPAQUE}
 
 
-def pack(fd: int, jobs: Sequence[Job], ids: userns.Ids) -> dict[str, Any]:
+def pack(fd: int, jobs: Sequence[Job], ids: userns.UserIdMode) -> dict[str, Any]:
     """Append trees to a file. Returns their `parts`, and the names of the trees that `changed` meanwhile."""
     return TreeCopier(fd, ids, durable=False).pack(jobs)
 
 
-def unpack(fd: int, jobs: Sequence[Job], ids: userns.Ids, synced: Sequence[Path]) -> None:
+def unpack(fd: int, jobs: Sequence[Job], ids: userns.UserIdMode, synced: Sequence[Path]) -> None:
     """Create trees from a file, and sync the file systems of the directories `synced`. Raises Damaged, OSError."""
     TreeCopier(fd, ids, durable=bool(synced)).unpack(jobs)
     for directory in synced:

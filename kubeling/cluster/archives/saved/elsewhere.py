@@ -10,12 +10,12 @@ from pathlib import Path
 import orjson
 
 from kapi.storage.cache import REGISTRY
-from kcore.contracts.localvolumes import LOCALVOLUMES, SIMULATED, STORE, store_of, store_of_node
+from kcore.contracts.localvolumes import LOCALVOLUMES, SIMULATED_STORE, STORE_KEY, store_of, store_of_node
 from kcore.meta.objects import Obj, annotations_of, name_of
 from knode.localvolumes import operations
-from knode.localvolumes.store import Store
+from knode.localvolumes.store import VolumeStore
 from knode.node.linux.asroot import ChildFailed, RootCall
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from kubeling.cluster.archives.backup.relocation import Relocation
 from kubeling.cluster.archives.backup.volumes import Fleet, Volume, disowned, torn
 from kubeling.cluster.archives.saved import objects
@@ -33,12 +33,12 @@ def _listed(stored: Stored, plural: str) -> Iterator[tuple[bytes, Obj]]:
 
 def real_nodes(stored: Stored) -> list[str]:
     """The names of the Nodes that have an agent."""
-    return [name_of(node) for _, node in _listed(stored, 'nodes') if store_of_node(node) not in ('', SIMULATED)]
+    return [name_of(node) for _, node in _listed(stored, 'nodes') if store_of_node(node) not in ('', SIMULATED_STORE)]
 
 
 def move_to_store(stored: Stored, store: str) -> set[str]:
     """Rewrite the objects as if all volumes were in one volume store. Returns the names of those that are not."""
-    staying = ('', store, SIMULATED)
+    staying = ('', store, SIMULATED_STORE)
     moved = {
         name_of(volume)
         for _, volume in _listed(stored, f'{LOCALVOLUMES.group}/{LOCALVOLUMES.plural}')
@@ -48,7 +48,7 @@ def move_to_store(stored: Stored, store: str) -> set[str]:
     changes = list(relocation.changes(partial(_listed, stored))) if moved else []
     for key, claim in _listed(stored, 'persistentvolumeclaims'):
         if store_of(claim) not in staying:
-            annotations_of(claim)[STORE] = store
+            annotations_of(claim)[STORE_KEY] = store
             changes.append((key, claim))
     for key, changed in changes:
         if changed is None:
@@ -58,7 +58,7 @@ def move_to_store(stored: Stored, store: str) -> set[str]:
     return moved
 
 
-def fetch(fleet: Fleet, names: Collection[str], scratch: Store, ids: Ids | None) -> list[str]:
+def fetch(fleet: Fleet, names: Collection[str], scratch: VolumeStore, ids: UserIdMode | None) -> list[str]:
     """Copy volumes from their nodes as a backup does, and return warnings. Raises Changed, ClusterError, OSError."""
     for name in names:
         if name not in fleet.volumes:
@@ -78,8 +78,8 @@ def fetch(fleet: Fleet, names: Collection[str], scratch: Store, ids: Ids | None)
 class _Receiver:
     """Unpacks each volume that has arrived whole. It is a `volumes.Sink`."""
 
-    scratch: Store
-    ids: Ids | None
+    scratch: VolumeStore
+    ids: UserIdMode | None
     notes: list[str] = field(default_factory=list)
     _volume: Volume = field(init=False)
 

@@ -23,7 +23,7 @@ from typing import BinaryIO
 
 from pydantic import ValidationError
 
-from kcore.features.choice import Choice
+from kcore.features.choice import ReleaseChoice
 from kcore.features.gates import minor_of
 from kcore.mistakes import Mistake, mistakes
 from kcore.tasks import BadSetting
@@ -151,7 +151,7 @@ def _problem(invalid: ValidationError) -> str:
     return str(Mistake(('index', *path), problem))
 
 
-def _check_release(path: Path, choice: Choice) -> None:
+def _check_release(path: Path, choice: ReleaseChoice) -> None:
     with refusing(path):
         if not all(text.isprintable() for text in (choice.release, *choice.feature_gates, *choice.runtime_config)):
             raise Damaged('its release has control characters')

@@ -14,12 +14,12 @@ from kcore.env import Env
 from kcore.statefile import write_state
 from knode.images.door.layers import FILES
 from knode.images.door.stored import METADATA, Layer, Records, StoredImage, add_former_port, name_of
-from knode.images.reference import parse
+from knode.images.reference import parse_reference
 from knode.images.registry.manifests import ImageConfig
-from knode.localvolumes.operations import DATA
+from knode.localvolumes.operations import DATA_FOLDER
 from knode.node.errors import NodeError
 from knode.node.linux import userns
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.runtime.choice import SandboxKind, SandboxSetting, choose_for_node
 from kubeling.cluster.archives.saved import consent, trees
 from kubeling.cluster.archives.saved.copier import Job
@@ -33,19 +33,23 @@ def names_of_nodes(layout: Layout) -> list[str]:
     return [layout.node_name(n) for n in range(1, layout.settings.nodes + 1)]
 
 
-def ids_of_new_nodes(sandbox: str, machine_programs: str, directory: Path) -> Ids | None:
+def ids_of_new_nodes(sandbox: str, machine_programs: str, directory: Path) -> UserIdMode | None:
     """The user ids that new nodes with these settings will give their containers. Raises BadSetting.
 
     directory:  a directory on the file system that will hold their images.
     """
     if choose_for_node(cast('SandboxSetting', sandbox), directory, machine_programs).kind is SandboxKind.TRACING:
-        return Ids.TRACED
-    best = userns.available()
-    return Ids.SINGLE if best is Ids.RANGE and os.environ.get('KNODE_USER_IDS') == Ids.SINGLE else best
+        return UserIdMode.TRACED
+    best = userns.best_user_id_mode()
+    return (
+        UserIdMode.SINGLE
+        if best is UserIdMode.RANGE and os.environ.get('KNODE_USER_IDS') == UserIdMode.SINGLE
+        else best
+    )
 
 
 @dataclass(frozen=True, slots=True)
-class Files:
+class SavedFiles:
     file: SavedFile
     volumes: Path
     images: Path
@@ -54,14 +58,14 @@ class Files:
     env: Env
 
     @contextlib.contextmanager
-    def unpacking(self, ids: Ids | None, *, sync: bool) -> Iterator[None]:
+    def unpacking(self, ids: UserIdMode | None, *, sync: bool) -> Iterator[None]:
         """Unpack the volumes, layers and image registry in child processes during the block.
 
         Raises ClusterError, OSError.
         """
         index = self.file.index
         volumes = [
-            Job(f'volume {name}', 'volume', self.volumes / name / DATA, part=volume.part, size=volume.size)
+            Job(f'volume {name}', 'volume', self.volumes / name / DATA_FOLDER, part=volume.part, size=volume.size)
             for name, volume in index.volumes.items()
         ]
         images = [
@@ -83,10 +87,10 @@ class Files:
         if index.registry:
             add_former_port(self.env.disk, self.images, index.registry_port)
 
-    def _layer(self, chain: str, ids: Ids | None) -> Path:
+    def _layer(self, chain: str, ids: UserIdMode | None) -> Path:
         return self.images / f'layers-{ids}' / name_of(chain)
 
-    def _record(self, image: Image, ids: Ids | None) -> None:
+    def _record(self, image: Image, ids: UserIdMode | None) -> None:
         """Write the records of an image and its layers. An agent adds a layer's checksum when it first reads it."""
         for number, (chain, diff_id) in enumerate(zip(image.chain, image.config.diff_ids, strict=True)):
             layer = Layer(chain, diff_id, image.chain[:number][::-1])
@@ -94,7 +98,7 @@ class Files:
         fields = image.model_dump(exclude={'nodes'})
         stored = StoredImage(**fields | {'config': ImageConfig(**fields['config'])})
         try:
-            references = [parse(name) for name in (*image.tags, *image.digests)]
+            references = [parse_reference(name) for name in (*image.tags, *image.digests)]
         except NodeError as e:
             raise Damaged(f'an image has a wrong name: {e}') from e
         saved = Layout(Path(), self.file.index.settings)

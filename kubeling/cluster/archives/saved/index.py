@@ -12,7 +12,7 @@ from typing import Annotated, Any, Self
 
 from pydantic import AwareDatetime, BaseModel, Field, PlainSerializer, PlainValidator, create_model, model_validator
 
-from kcore.features.choice import Choice
+from kcore.features.choice import ReleaseChoice
 from kcore.ip import IPV4, Family, IPRange, family_of, ip_ranges, join_ranges
 from kubeling.cluster.archives.saved.parts import Part
 from kubeling.cluster.settings import stored
@@ -56,7 +56,7 @@ Settings = Annotated[
 """The settings that a saved cluster passes on to its copies. The others have their defaults."""
 
 
-class Ranges(BaseModel):
+class AddressRanges(BaseModel):
     """The addresses of a cluster."""
 
     pods: RangeByFamily
@@ -114,11 +114,11 @@ class Index(BaseModel):
     time: AwareDatetime = Field(gt=datetime(1970, 1, 2, tzinfo=UTC), lt=datetime(9000, 1, 1, tzinfo=UTC))
     architecture: Line
     revision: Count
-    choice: Choice
+    choice: ReleaseChoice
     settings: Settings
     options: list[Line] = Field(max_length=1000)
     """The original's options that refer to its machine, such as ports and paths. They are only shown."""
-    ranges: Ranges
+    ranges: AddressRanges
     authority: str = Field(max_length=1 << 16)
     """The certificates of the cluster's authority, as PEM. They tell what it has signed."""
     store: str = Field(pattern=r'^[A-Za-z0-9][-A-Za-z0-9]{0,62}$|^$')

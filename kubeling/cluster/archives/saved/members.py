@@ -9,8 +9,8 @@ from pathlib import Path
 
 import orjson
 
-from kapi.storage.cache import RELEASE
-from kapi.storage.encryption import PREFIXES, KeyFile
+from kapi.storage.cache import RELEASE_PREFIX
+from kapi.storage.encryption import ENCRYPTED_PREFIXES, KeyFile
 from kcore.env import Env
 from kstore.command import Action, Command
 from kstore.engine.layers import Engine
@@ -18,13 +18,13 @@ from kstore.engine.memory import MemoryBackend
 from kstore.ops import backup
 from kstore.raft.messages import Entry, EntryKind
 from kstore.state.fsm import StoreFsm
-from kubeling.cluster.archives.saved.adaptation import Copy, Place
+from kubeling.cluster.archives.saved.adaptation import AdaptedObjects, TargetCluster
 from kubeling.cluster.archives.saved.consent import Inspector
 from kubeling.cluster.archives.saved.file import SavedFile
 from kubeling.cluster.archives.saved.files import names_of_nodes
-from kubeling.cluster.archives.saved.index import Ranges
+from kubeling.cluster.archives.saved.index import AddressRanges
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.plan import SECRET_KEYS, Plan
+from kubeling.cluster.plan import SECRET_KEYS, ClusterPlan
 from kubeling.cluster.settings.layout import Layout
 
 
@@ -35,18 +35,25 @@ def create(
 
     store: the id and the directory of the volume store. Raises ClusterError, OSError.
     """
-    place = Place(
-        Ranges.of(layout), names_of_nodes(layout), layout.settings.simulated_nodes, *store, Authority(layout.pki, env)
+    place = TargetCluster(
+        AddressRanges.of(layout),
+        names_of_nodes(layout),
+        layout.settings.simulated_nodes,
+        *store,
+        Authority(layout.pki, env),
     )
-    copy = Copy(file, place, inspector, env)
-    Plan(layout, env).prepare()
+    copy = AdaptedObjects(file, place, inspector, env)
+    ClusterPlan(layout, env).prepare()
     sealer = KeyFile(layout.pki / SECRET_KEYS, env).sealer()
 
     def puts() -> Iterator[tuple[bytes, bytes]]:
-        yield f'{RELEASE}choice'.encode(), orjson.dumps({'metadata': {'name': 'choice'}, **asdict(file.index.choice)})
+        yield (
+            f'{RELEASE_PREFIX}choice'.encode(),
+            orjson.dumps({'metadata': {'name': 'choice'}, **asdict(file.index.choice)}),
+        )
         while copy.values:
             key, value = copy.values.popitem()
-            yield key.encode(), sealer.seal(key, value) if key.startswith(PREFIXES) else value
+            yield key.encode(), sealer.seal(key, value) if key.startswith(ENCRYPTED_PREFIXES) else value
 
     asyncio.run(_make_members(layout, puts(), file.index.revision, folder, env))
     return copy.ready

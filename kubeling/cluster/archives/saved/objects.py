@@ -13,10 +13,10 @@ from typing import BinaryIO
 import orjson
 
 from kapi.storage.cache import REGISTRY, resource_prefix
-from kapi.storage.codec import escaped
+from kapi.storage.codec import with_go_escapes
 from kcore.contracts import revocation
 from kcore.contracts.clusterset import ROSTER_ANNOTATION
-from kcore.contracts.tokensecrets import TYPE as TOKEN_SECRET
+from kcore.contracts.tokensecrets import TOKEN_SECRET_TYPE
 from kcore.meta.objects import Obj, annotations_of, controller_of, key_of, labels_of, namespace_of, spec_of
 from kstore.mvcc.operations import KEY_BYTES_MAX, VALUE_BYTES_MAX
 from kubeling.cluster.archives.saved.parts import Damaged
@@ -67,7 +67,7 @@ def scrub(key: str, obj: Obj) -> bool:
     plural = plural_of(key)
     if plural in _TRANSIENT or key in _OWN or _is_own(plural, obj):
         return False
-    if plural == 'secrets' and obj.get('type') == TOKEN_SECRET:  # the token controller fills it again
+    if plural == 'secrets' and obj.get('type') == TOKEN_SECRET_TYPE:  # the token controller fills it again
         obj['data'] = {name: text for name, text in (obj.get('data') or {}).items() if name not in {'token', 'ca.crt'}}
     elif plural == 'coordination.k8s.io/leases':  # the next leader need not wait until it expires
         spec_of(obj).pop('holderIdentity', None)
@@ -98,7 +98,7 @@ def _is_own(plural: str, obj: Obj) -> bool:
 def encode(obj: Obj) -> bytes:
     """The stored form of an object. Its keys keep their order, which tells the API server the release that wrote it."""
     value = orjson.dumps(obj)
-    return escaped(value) if obj.get('kind') == 'ControllerRevision' else value
+    return with_go_escapes(value) if obj.get('kind') == 'ControllerRevision' else value
 
 
 def write(objects: Iterable[tuple[str, bytes]], out: BinaryIO) -> int:

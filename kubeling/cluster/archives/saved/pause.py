@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NoReturn, TypeVar
 
 from kcore.env import Env
-from knode.localvolumes.pause import POLL_S, Pause, PauseFailed, resume_abandoned, users_of
+from knode.localvolumes.pause import POLL_S, PauseFailed, PodPause, resume_abandoned, users_of
 from kubeling.cluster.directory.processes import in_a_fork
 from kubeling.cluster.errors import ClusterError
 
@@ -31,7 +31,7 @@ def while_paused(nodes: Collection[Path], volumes: Collection[str], work: Callab
             signal.signal(number, _leave)
         signal.signal(signal.SIGALRM, lambda *_: None)
         signal.setitimer(signal.ITIMER_REAL, WAKE_S, WAKE_S)
-        pause = Pause(nodes, volumes, env)
+        pause = PodPause(nodes, volumes, env)
         try:
             for _ in pause.begin():
                 select.select([], [], [], POLL_S)

@@ -16,7 +16,7 @@ import orjson
 from kapi.release import record
 from kapi.storage.base import Storage
 from kapi.storage.cache import REGISTRY
-from kapi.storage.encryption import encrypted
+from kapi.storage.encryption import with_encryption
 from kclient.blocking.errors import Refused, Unreachable
 from kclient.blocking.http import Http
 from kclient.kubeconfig import load
@@ -26,16 +26,16 @@ from kcore.contracts.localvolumes import LOCALVOLUMES, directory_of, store_of
 from kcore.contracts.registry import FOLDER
 from kcore.env import Env
 from kcore.env.disk import read_text
-from kcore.features.choice import INHERITED, Choice
+from kcore.features.choice import INHERITED_RELEASE, ReleaseChoice
 from kcore.meta.objects import Obj, key_of, name_of
 from kcore.statefile import read_state
 from knode.images.door.directories import remove_tree
 from knode.images.door.stored import METADATA, RECORDS, LayerStore, Records
 from knode.localvolumes import ownership
-from knode.localvolumes.store import Store
-from knode.localvolumes.trees import copy
+from knode.localvolumes.store import VolumeStore
+from knode.localvolumes.trees import copy_tree
 from knode.node.linux import userns
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.node.machine import architecture
 from kubeling.cluster import external_store
 from kubeling.cluster.archives.backup.file import new_file
@@ -44,7 +44,7 @@ from kubeling.cluster.archives.saved import elsewhere, file, hosted, objects, pa
 from kubeling.cluster.archives.saved.copier import Job
 from kubeling.cluster.archives.saved.file import SavedFile
 from kubeling.cluster.archives.saved.files import names_of_nodes
-from kubeling.cluster.archives.saved.index import Ranges
+from kubeling.cluster.archives.saved.index import AddressRanges
 from kubeling.cluster.archives.saved.leaks import Found, Search
 from kubeling.cluster.archives.saved.start import contents, machine_options, served_by
 from kubeling.cluster.archives.saved.trees import Changed
@@ -55,7 +55,7 @@ from kubeling.cluster.lifecycle import ports
 from kubeling.cluster.machines.roster import FILE as ROSTER_FILE
 from kubeling.cluster.machines.roster import Roster
 from kubeling.cluster.plan import SECRET_KEYS
-from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.components import all_components
 from kubeling.cluster.settings.layout import CONFIG_FILE, Layout
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.settings.overrides import override
@@ -90,7 +90,7 @@ def save(layout: Layout, path: Path, env: Env, say: Callable[[str], None]) -> li
             for _ in objects.read(source, saved.index.objects.room):
                 pass
 
-    with lock.exclusive(layout, env, say), new_file(Path(os.path.realpath(path)), env, verify) as stream:
+    with lock.exclusive_lock(layout, env, say), new_file(Path(os.path.realpath(path)), env, verify) as stream:
         for attempt in range(1, ATTEMPTS + 1):
             try:
                 saving = _Saving(layout, stream.fileno(), env)
@@ -125,8 +125,8 @@ class _Saving:
     """The capacity of each volume that has data."""
 
     @property
-    def _store(self) -> Store:
-        return Store(self.layout.volumes)
+    def _store(self) -> VolumeStore:
+        return VolumeStore(self.layout.volumes)
 
     def write(self) -> None:
         layout = self.layout
@@ -151,7 +151,7 @@ class _Saving:
             'choice': choice,
             'settings': travelling(settings).by_name,
             'options': machine_options(layout),
-            'ranges': Ranges.of(layout),
+            'ranges': AddressRanges.of(layout),
             'authority': self._authority(),
             'store': self._store.id(),
             'objects': part,
@@ -196,20 +196,20 @@ class _Saving:
         except (Refused, Unreachable) as e:
             raise ClusterError(f'the API does not list the volumes of the other machines: {e}.') from e
 
-    def _ids(self) -> Ids | None:
+    def _ids(self) -> UserIdMode | None:
         """The user ids with which the nodes have written their files."""
         recorded = ownership.recorded(self._store.root)
-        if recorded is Ids.TRACED:
+        if recorded is UserIdMode.TRACED:
             return recorded
-        best = userns.available()
-        if recorded is Ids.RANGE and best is not Ids.RANGE:
+        best = userns.best_user_id_mode()
+        if recorded is UserIdMode.RANGE and best is not UserIdMode.RANGE:
             raise ClusterError('the files of this cluster belong to a range of user ids, which this user has lost.')
-        return Ids.SINGLE if best is Ids.RANGE and recorded is Ids.SINGLE else best
+        return UserIdMode.SINGLE if best is UserIdMode.RANGE and recorded is UserIdMode.SINGLE else best
 
     def _authority(self) -> str:
         return read_text(self.env.disk, self.layout.pki / 'ca.crt')
 
-    async def _read_store(self) -> tuple[int, Choice, elsewhere.Stored]:
+    async def _read_store(self) -> tuple[int, ReleaseChoice, elsewhere.Stored]:
         """All objects at one revision. A stopped cluster's members run in this process, on ports that are free."""
         layout = self.layout
         env = self.env
@@ -223,14 +223,14 @@ class _Saving:
                 if layout.settings.storage
                 else stack.enter_async_context(builtin.opened(layout, env, running=running))
             )
-            storage = encrypted(driver, layout.pki / SECRET_KEYS, env)
+            storage = with_encryption(driver, layout.pki / SECRET_KEYS, env)
             page = await storage.list(REGISTRY, limit=PAGE_KEYS)
             items = [*page.items]
             revision = page.rv
             while page.remaining:
                 page = await storage.list(REGISTRY, rv=revision, limit=PAGE_KEYS, after=items[-1].key)
                 items += page.items
-        choice = next((record.decode(item.value) for item in items if item.key == record.KEY), INHERITED)
+        choice = next((record.decode(item.value) for item in items if item.key == record.KEY), INHERITED_RELEASE)
         return revision, choice, {item.key: item.value for item in items}
 
     def _copy_of_store(self, folder: Path) -> Layout:
@@ -247,7 +247,7 @@ class _Saving:
         self.env.disk.mkdir(folder / 'run')
         for path in (layout.data / 'cluster.json', layout.data / ROSTER_FILE, layout.pki, *members, *markers):
             if path.exists():
-                copy(os.path.realpath(path), str(folder / path.relative_to(layout.data)))
+                copy_tree(os.path.realpath(path), str(folder / path.relative_to(layout.data)))
         if roster:  # it fixes the ports
             return replace(layout, data=folder)
         alone = replace(layout, data=folder).changed(override(nodes=0, apis=0, managers=0, registry=False))
@@ -288,28 +288,28 @@ class _Saving:
         elif plural == 'namespaces' and name_of(obj) == HUB:
             raise ClusterError('this cluster is the hub of a federation, and each copy would control its members.')
 
-    def _write_volumes(self, remote: set[str], ids: Ids | None) -> dict[str, Any]:
+    def _write_volumes(self, remote: set[str], ids: UserIdMode | None) -> dict[str, Any]:
         """Write the volumes. remote: those that other machines have. Those of one machine are from one moment."""
         here = [name for name in self._volumes if name not in remote]
-        nodes = [self.layout.data / one.name for one in everyone(self.layout) if one.role == 'node']
+        nodes = [self.layout.data / one.name for one in all_components(self.layout) if one.role == 'node']
         paths = [self._store.data(name) for name in here]
         written = pause.while_paused(nodes, paths, partial(self._pack, self._store, here, ids), self.env)
         fetched = [name for name in self._volumes if name in remote]
         if fetched:
             with self._scratch() as folder, self._fleet() as fleet:
-                self.notes += elsewhere.fetch(fleet, fetched, Store(folder), ids)
-                written |= self._pack(Store(folder), fetched, ids)
+                self.notes += elsewhere.fetch(fleet, fetched, VolumeStore(folder), ids)
+                written |= self._pack(VolumeStore(folder), fetched, ids)
         return written
 
-    def _pack(self, store: Store, names: list[str], ids: Ids | None) -> dict[str, Any]:
+    def _pack(self, store: VolumeStore, names: list[str], ids: UserIdMode | None) -> dict[str, Any]:
         jobs = [Job(f'volume {name}', 'volume', Path(store.data(name))) for name in names]
         packed = zip(names, trees.pack(self.fd, jobs, ids), strict=True)
         return {name: {'part': part, 'size': self._volumes[name]} for name, part in packed}
 
-    async def _write_images(self, ids: Ids | None) -> dict[str, Any]:
+    async def _write_images(self, ids: UserIdMode | None) -> dict[str, Any]:
         """Write the layers and the registry. No node records an image or removes a layer meanwhile."""
         root = self.layout.data / 'images'
-        layers = LayerStore(self.env, root, '', ids or Ids.ROOT)
+        layers = LayerStore(self.env, root, '', ids or UserIdMode.ROOT)
         self.env.disk.mkdir(root)
         async with layers.lock(RECORDS):
             images: dict[bytes, Obj] = {}
@@ -324,7 +324,7 @@ class _Saving:
             packed = dict(zip(chains, trees.pack(self.fd, jobs, ids), strict=True))
         return {'images': [*images.values()], 'layers': packed, 'registry': self._write_registry(root / FOLDER, ids)}
 
-    def _write_registry(self, root: Path, ids: Ids | None) -> parts.Part | None:
+    def _write_registry(self, root: Path, ids: UserIdMode | None) -> parts.Part | None:
         if not self.env.disk.exists(root):
             return None
         with self._scratch() as folder:

@@ -25,14 +25,14 @@ from kcore.meta.gvk import ENDPOINTSLICES, PODS, Resource
 from kcore.meta.objects import Obj, get_path, is_pod_finished, is_pod_ready, key_of, labels_of, namespace_of
 from kcore.tasks import BadSetting
 from knode.images.door.directories import remove_tree
-from knode.localvolumes.store import Store
+from knode.localvolumes.store import VolumeStore
 from knode.node.linux.inheritance import pass_nothing_on
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.node.machine import architecture
 from kubeling.cluster import release
 from kubeling.cluster.archives.saved import consent
 from kubeling.cluster.archives.saved.file import SavedFile, shown
-from kubeling.cluster.archives.saved.files import Files, ids_of_new_nodes, names_of_nodes
+from kubeling.cluster.archives.saved.files import SavedFiles, ids_of_new_nodes, names_of_nodes
 from kubeling.cluster.directory import claims
 from kubeling.cluster.directory.processes import in_a_fork
 from kubeling.cluster.errors import ClusterError
@@ -41,7 +41,7 @@ from kubeling.cluster.lifecycle.preparation import check_ports
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.reports.waiting import START_TIMEOUT_S, seen
 from kubeling.cluster.settings import network, stored
-from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.components import all_components
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import family_option
 from kubeling.cluster.settings.overrides import Overrides, override
@@ -110,7 +110,7 @@ class Origin:
                 with claims.turn():  # the objects get the addresses, so no other cluster may take them meanwhile
                     layout = ports.choose(layout, env, movable=movable)
                     stack.enter_context(claims.held(layout, env))
-                check_ports(layout, everyone(layout))
+                check_ports(layout, all_components(layout))
                 network.require_namespaces(layout)
                 began = self._progress.elapsed_s
                 ready = self._create(layout)
@@ -126,7 +126,7 @@ class Origin:
         file = self.file
         env = self.env
         stage = layout.data / 'run' / STAGE
-        store = Store(layout.volumes)
+        store = VolumeStore(layout.volumes)
         members = [layout.store_data(n) for n in range(1, layout.settings.stores + 1)]
         moves = {stage / path.name: path for path in (layout.data / 'images', *members)}
         moves |= {store.root / STAGE / name: store.root / name for name in file.index.volumes}
@@ -147,7 +147,7 @@ class Origin:
         with _emptied(stage, env), _emptied(store.root / STAGE, env):
             env.disk.mkdir(stage / 'images')
             consent.require_room(file, (stage, file.index.objects.room * (layout.settings.stores + 1)))
-            with Files(file, store.root / STAGE, stage / 'images', nodes, env).unpacking(
+            with SavedFiles(file, store.root / STAGE, stage / 'images', nodes, env).unpacking(
                 _ids(layout), sync=self.durable
             ):
                 ready = in_a_fork(fill)
@@ -203,7 +203,7 @@ class Origin:
             yield f'The images of the file are for {index.architecture}, and this machine is {architecture()}.'
 
 
-def _ids(layout: Layout) -> Ids | None:
+def _ids(layout: Layout) -> UserIdMode | None:
     return ids_of_new_nodes(layout.settings.sandbox, layout.settings.machine_programs, layout.data)
 
 
@@ -213,7 +213,7 @@ def inspector_of(file: SavedFile, layout: Layout) -> consent.Inspector:
         has_processes=True,
         is_private=layout.settings.is_private,
         allows_programs=layout.settings.machine_programs == 'allow',
-        has_namespaces=_ids(layout) not in {None, Ids.TRACED},
+        has_namespaces=_ids(layout) not in {None, UserIdMode.TRACED},
     )
 
 

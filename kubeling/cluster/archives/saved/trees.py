@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from knode.node.linux.asroot import ChildFailed, RootCall
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from kubeling.cluster.archives.saved import copier
 from kubeling.cluster.archives.saved.copier import Job
 from kubeling.cluster.archives.saved.file import SavedFile, refusing, shown
@@ -23,13 +23,13 @@ class Changed(Exception):
     """A tree was written to or deleted while it was packed."""
 
 
-def pack(fd: int, jobs: Sequence[Job], ids: Ids | None) -> list[Part]:
+def pack(fd: int, jobs: Sequence[Job], ids: UserIdMode | None) -> list[Part]:
     """Append the trees to a file. Raises Changed, ClusterError, OSError."""
     if not jobs:
         return []
     try:
         with _worded_failures():
-            result = RootCall(ids, partial(copier.pack, fd, jobs, ids or Ids.ROOT), fds=[fd]).run_blocking()
+            result = RootCall(ids, partial(copier.pack, fd, jobs, ids or UserIdMode.ROOT), fds=[fd]).run_blocking()
     except FileNotFoundError as e:
         raise Changed(f'{e.filename} was missing') from e
     if result['changed']:
@@ -38,7 +38,7 @@ def pack(fd: int, jobs: Sequence[Job], ids: Ids | None) -> list[Part]:
 
 
 @contextlib.contextmanager
-def unpacking(file: SavedFile, jobs: Sequence[Job], ids: Ids | None, sync: Sequence[Path]) -> Iterator[None]:
+def unpacking(file: SavedFile, jobs: Sequence[Job], ids: UserIdMode | None, sync: Sequence[Path]) -> Iterator[None]:
     """Create the trees during the block, and wait for them at its end. Raises ClusterError, OSError.
 
     sync: directories whose file systems are written to disk afterwards.
@@ -52,7 +52,7 @@ def unpacking(file: SavedFile, jobs: Sequence[Job], ids: Ids | None, sync: Seque
     with contextlib.ExitStack() as stack:
         results = []
         for share in shares:
-            work = partial(copier.unpack, file.fd, share, ids or Ids.ROOT, sync)
+            work = partial(copier.unpack, file.fd, share, ids or UserIdMode.ROOT, sync)
             results.append(stack.enter_context(RootCall(ids, work, raises=[Damaged], fds=[file.fd]).started()))
         yield
         with refusing(file.path), _worded_failures():

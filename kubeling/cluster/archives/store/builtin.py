@@ -14,7 +14,7 @@ from kstore.ops import backup
 from kubeling.cluster.lifecycle.preparation import check_ports
 from kubeling.cluster.machines.founding import running_store
 from kubeling.cluster.machines.plan import plan_of
-from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.components import all_components
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 
@@ -27,7 +27,7 @@ async def opened(layout: Layout, env: Env, *, running: bool) -> AsyncIterator[Ks
     plan = plan_of(layout, env)
     async with contextlib.AsyncExitStack() as stack:
         if not running:
-            check_ports(layout, (c for c in everyone(layout) if c.role == 'store'))
+            check_ports(layout, (c for c in all_components(layout) if c.role == 'store'))
             await stack.enter_async_context(running_store(layout, plan, env))
         storage = KstoreStorage(urlsplit(f'{plan.store_url()}&deadline_s={DEADLINE_S}'), env)
         stack.push_async_callback(storage.close)

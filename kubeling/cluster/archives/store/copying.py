@@ -6,7 +6,7 @@ import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Collection, Sequence
 
-from kapi.history.records import NOTES
+from kapi.history.records import NOTE_PREFIX
 from kapi.storage.base import Storage, StorageError, Versioned
 from kapi.storage.cache import MASTER_LEASES, REGISTRY
 from kcore import tasks
@@ -69,7 +69,7 @@ async def _pages(storage: Storage) -> AsyncIterator[Sequence[Versioned]]:
     """
     after = ''
     while items := (await storage.list(REGISTRY, limit=PAGE_KEYS, after=after)).items:
-        yield [item for item in items if not item.key.startswith((MASTER_LEASES, NOTES))]
+        yield [item for item in items if not item.key.startswith((MASTER_LEASES, NOTE_PREFIX))]
         after = items[-1].key
 
 

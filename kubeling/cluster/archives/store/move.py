@@ -22,7 +22,7 @@ from kapi.config import ApiConfig
 from kapi.storage.base import Storage, StorageError
 from kapi.storage.cache import REGISTRY
 from kapi.storage.etcd.driver import EtcdStorage
-from kapi.storage.etcd.keyspace import State
+from kapi.storage.etcd.keyspace import KeyspaceState
 from kclient.api import Client
 from kclient.errors import ClientError
 from kclient.kubeconfig import load
@@ -38,12 +38,12 @@ from kubeling.cluster.machines.launch import require_stopped
 from kubeling.cluster.machines.members import new_id
 from kubeling.cluster.machines.roster import Roster
 from kubeling.cluster.reports.waiting import START_TIMEOUT_S
-from kubeling.cluster.settings.layout import Layout, join
+from kubeling.cluster.settings.layout import Layout, host_and_port
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.settings.overrides import override
 
 
-def destination(old: Layout, url: str, env: Env) -> Layout:
+def layout_after_move(old: Layout, url: str, env: Env) -> Layout:
     """The layout after a move to `url`, which is empty for the built-in store. Raises ClusterError."""
     old.settings.require_own_control_plane('`kctl store move`')
     if old.settings.storage and not old.settings.storage.startswith(external_store.SCHEME):
@@ -60,7 +60,7 @@ def destination(old: Layout, url: str, env: Env) -> Layout:
 
 
 @dataclass(frozen=True)
-class Move:
+class StoreMove:
     """One move of a cluster's objects to another store. The caller holds the lock of the data directory."""
 
     old: Layout
@@ -114,7 +114,7 @@ class Move:
         await self._require_unused(target, self.new)
 
     async def _require_unused(self, storage: Storage, layout: Layout) -> None:
-        own = [join(layout.address('api', n)) for n in range(1, layout.settings.apis + 1)]
+        own = [host_and_port(layout.address('api', n)) for n in range(1, layout.settings.apis + 1)]
         await copying.require_unused(storage, shown(layout.settings.storage), own)
 
     def _identity(self) -> str:
@@ -136,7 +136,7 @@ class Move:
             await storage.keyspace.declare(state.model_copy(update=changes))
 
     async def _to_etcd(self, source: Storage, target: EtcdStorage, rv: int) -> None:
-        state = State(uid=self.env.new_uid(), offset=rv, mover=self._identity())
+        state = KeyspaceState(uid=self.env.new_uid(), offset=rv, mover=self._identity())
         await target.keyspace.declare(state.model_copy(update={'phase': 'copying'}), erase=True)
         await self._transfer(source, target, rv)
         await target.keyspace.declare(state)

@@ -10,7 +10,7 @@ from pathlib import Path
 from kcore import process
 from kcore.env import Env
 from kubeling.build.registry.server import RegistryConfig, run
-from kubeling.cluster.directory.processes import identity
+from kubeling.cluster.directory.processes import pid_file_content
 
 
 def _report() -> None:
@@ -23,7 +23,7 @@ def main() -> int:
     if os.fork():
         return 0
     pid_file = Path(sys.argv[1])
-    Env.real().disk.replace(pid_file, identity(os.getpid(), pid_file))
+    Env.real().disk.replace(pid_file, pid_file_content(os.getpid(), pid_file))
     os.setsid()
     os.chdir('/')
     return process.main('registry', run, config, ready=_report)

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from kclient.blocking.errors import CommandError
-from kcore.contracts.private import Published
+from kcore.contracts.private import PublishedPort
 from kcore.env import Env
 from kcore.ip import join_address
 from kcore.meta.objects import Obj
@@ -22,7 +22,7 @@ from kubeling.cluster.compat.docker.registries import NETWORK, Registry, id_of
 from kubeling.cluster.compat.kind import clusters
 from kubeling.cluster.directory import supervisors
 from kubeling.cluster.settings.layout import ADDRESSES, LOCALHOST, Layout
-from kubeling.text.govalues import Map
+from kubeling.text.govalues import GoMap
 
 HEADINGS = {'ID': 'CONTAINER ID', 'Image': 'IMAGE', 'Status': 'STATUS', 'Ports': 'PORTS', 'Names': 'NAMES'}
 NETWORK_HEADINGS = {'ID': 'NETWORK ID', 'Name': 'NAME', 'Driver': 'DRIVER', 'Scope': 'SCOPE'}
@@ -56,17 +56,17 @@ class Container:
         return 'running' if self.is_running else 'exited'
 
     def inspection(self) -> Obj:
-        ports = Map({inner: [{'HostIp': ip, 'HostPort': str(port)}] for inner, (ip, port) in self.ports.items()})
+        ports = GoMap({inner: [{'HostIp': ip, 'HostPort': str(port)}] for inner, (ip, port) in self.ports.items()})
         endpoint = {'NetworkID': id_of(NETWORK), 'IPAddress': self.address, 'GlobalIPv6Address': ''}
         return {
             'Id': id_of(self.name),
             'Name': f'/{self.name}',
             'State': {'Status': self.state, 'Running': self.is_running},
-            'Config': {'Hostname': self.name, 'Image': self.image, 'Labels': Map(self.labels)},
+            'Config': {'Hostname': self.name, 'Image': self.image, 'Labels': GoMap(self.labels)},
             'NetworkSettings': {
                 'IPAddress': self.subject.address if isinstance(self.subject, Registry) else '',
                 'Ports': ports,
-                'Networks': Map({NETWORK: endpoint} if self.address else {}),
+                'Networks': GoMap({NETWORK: endpoint} if self.address else {}),
             },
         }
 
@@ -93,7 +93,7 @@ def every(env: Env) -> Iterator[Container]:
 
 def _nodes(layout: Layout, env: Env) -> Iterator[Container]:
     is_running = not clusters.why_stopped(layout, env)
-    published = map(Published.parse, layout.settings.published)
+    published = map(PublishedPort.parse, layout.settings.published)
     ports = {f'{one.target}/{one.protocol.lower()}': (one.ip, one.port) for one in published}
     ports['6443/tcp'] = layout.address('api', 1)
     for number in range(1, layout.settings.nodes + 1):
@@ -201,5 +201,7 @@ def network(text: str, kubeconfigs: Sequence[Path], env: Env) -> Obj:
         'Driver': 'bridge',
         'EnableIPv6': False,
         'IPAM': {'Driver': 'default', 'Config': [addresses]},
-        'Containers': Map({id_of(one.name): {'Name': one.name, 'IPv4Address': f'{one.address}/8'} for one in members}),
+        'Containers': GoMap(
+            {id_of(one.name): {'Name': one.name, 'IPv4Address': f'{one.address}/8'} for one in members}
+        ),
     }

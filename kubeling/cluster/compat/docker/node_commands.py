@@ -17,7 +17,7 @@ from kcore.env import Env
 from kcore.meta.objects import Obj
 from knode.images.door.registry_settings import hostfiles
 from kubeling.build.descriptions import NONE, size_text
-from kubeling.build.local import reference
+from kubeling.build.local import parse_image_name
 from kubeling.cluster.compat.docker.containers import KindNode
 from kubeling.cluster.compat.docker.refusals import ON_NODE, Unsupported
 from kubeling.text.columns import Columns
@@ -154,7 +154,7 @@ def listing(command: ImageCommand, images: Sequence[Obj]) -> list[str]:
 
 
 def _has_name(image: Obj, text: str) -> bool:
-    wanted = reference(text)
+    wanted = parse_image_name(text)
     if ':' in text.rpartition('/')[2]:
         return wanted.key in (*image['tags'], *image['digests'])
     return any(tag.rpartition(':')[0] == wanted.name for tag in image['tags'])

@@ -25,7 +25,7 @@ from kclient.blocking.errors import CommandError
 from kcore.env import Env
 from kcore.ip import join_address
 from kcore.statefile import Damaged, read_state, write_state
-from knode.node.registry_names import NAME
+from knode.node.registry_names import NAME_PATTERN
 from kubeling.cluster.compat import launchers
 from kubeling.cluster.compat.kind import clusters
 from kubeling.cluster.directory import processes
@@ -88,8 +88,8 @@ class Registry:
 
     def create(self, env: Env) -> None:
         """Record and start a new registry. One that fails to start leaves nothing."""
-        if not NAME.fullmatch(self.name):
-            raise CommandError(f'Invalid container name ({self.name}), only {NAME.pattern} is allowed')
+        if not NAME_PATTERN.fullmatch(self.name):
+            raise CommandError(f'Invalid container name ({self.name}), only {NAME_PATTERN.pattern} is allowed')
         if (self.folder / FILE).exists():
             if self.process(env) or _read(self.folder / FILE, env) != self:
                 raise CommandError(f'Conflict. The container name "/{self.name}" is already in use.')
@@ -129,9 +129,9 @@ class Registry:
             return
         with suppress(psutil.NoSuchProcess):
             process.terminate()
-            if processes.survivors([process], STOP_S):
+            if processes.wait_for_exit([process], STOP_S):
                 process.kill()
-                processes.survivors([process], STOP_S)
+                processes.wait_for_exit([process], STOP_S)
 
     def remove(self, env: Env) -> None:
         self.stop(env)

@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from kubeling.build.local import reference
+from kubeling.build.local import parse_image_name
 from kubeling.cluster.compat.docker.refusals import AS_POD, ONE_NETWORK, Unsupported
 from kubeling.cluster.compat.docker.registries import NETWORK, Registry
 
@@ -35,7 +35,7 @@ def registry_of(flags: RunFlags, warn: Callable[[str], None]) -> Registry:
     image = flags.words[0]
     if image.startswith('-'):
         raise Unsupported(f'`docker run {image.partition("=")[0]}`, and starts only registries', AS_POD)
-    if reference(image).repository.rpartition('/')[2] != 'registry':
+    if parse_image_name(image).repository.rpartition('/')[2] != 'registry':
         raise Unsupported(f'`docker run {image}`, and starts only registries', AS_POD)
     if len(flags.words) > 1 or not flags.detach:
         raise Unsupported('a registry with arguments or in the foreground', 'use `docker run -d -p PORT:5000 registry`')

@@ -10,7 +10,7 @@ from kapi import app
 from kapi.config import ApiConfig
 from kcore import imports, process
 from kcore.env import Env
-from kcore.features.choice import Choice, RequestedChoice
+from kcore.features.choice import ReleaseChoice, RequestedChoice
 from kcore.ip import join_address
 from kcore.tasks import BadSetting
 from kubeling.cluster.compat import apiserver, nearest
@@ -31,7 +31,7 @@ UPSTREAM_DEFAULTS = {
 
 def main(flags: Flags, warn: nearest.Warn) -> int:
     if flags.one('version', 'false') != 'false':
-        choice = Choice.of(RequestedChoice(flags.one('kubernetes-version', '') or None))
+        choice = ReleaseChoice.of(RequestedChoice(flags.one('kubernetes-version', '') or None))
         print(f'Kubernetes v{choice.gates.version}')
         return 0
     switch = highest(flags.many('with'))

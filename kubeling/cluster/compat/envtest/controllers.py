@@ -12,7 +12,7 @@ from kapi.config import ApiConfig
 from kcontrol import manager
 from kcontrol.config import ControlConfig
 from kcore import tasks
-from kcore.contracts.pace import KUBERNETES, NAMESPACE
+from kcore.contracts.pace import KUBERNETES_PACE, NAMESPACE
 from kcore.contracts.private import CLUSTER_CIDRS, default_ranges
 from kcore.env import Env
 from kcore.ip import families_of
@@ -20,7 +20,7 @@ from kcore.process import Ready
 from knode.fleet import simulator
 from knode.fleet.config import FleetConfig
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import Leaf, kubeconfig
+from kubeling.cluster.pki.credentials import LeafCertificate, kubeconfig
 from kubeling.cluster.plan import MANAGER, SCHEDULER, SIMULATOR
 from kubeling.cluster.supervisor.hosting import ComponentTask, stop_in_stages
 
@@ -43,7 +43,7 @@ class Controllers:
         pods = switch == 'pods'
         env.disk.replace(trusted, env.disk.read(api.client_ca) + b'\n' + authority.certificate_pem, sync=False)
 
-        def credentials(leaf: Leaf) -> Path:
+        def credentials(leaf: LeafCertificate) -> Path:
             path = folder / f'{leaf.name}.kubeconfig'
             server = f'https://{api.listen}'
             text = kubeconfig([server], env.disk.read(api.tls_cert), *authority.issue(leaf), leaf.user)
@@ -64,7 +64,7 @@ class Controllers:
             'scheduler': pods,
             'pace': api.pace,
             # Gomega's `Eventually` waits for only 1 s by default.
-            'namespace_deletion_delay_s': NAMESPACE.seconds if api.pace == KUBERNETES else 0,
+            'namespace_deletion_delay_s': NAMESPACE.seconds if api.pace == KUBERNETES_PACE else 0,
             'cluster_cidr': default_ranges(CLUSTER_CIDRS, families),
             'cluster_signing_cert_file': authority.file,
             'cluster_signing_key_file': folder / 'ca.key',

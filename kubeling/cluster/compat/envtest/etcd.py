@@ -15,7 +15,7 @@ HARMLESS = ('advertise-client-urls', 'listen-peer-urls', 'unsafe-no-fsync')
 
 def main(flags: Flags, warn: Warn) -> int:
     if flags.one('version', 'false') != 'false':
-        print(f'etcd Version: {etcd.VERSION}\nKubeling Version: {__version__}')
+        print(f'etcd Version: {etcd.ETCD_VERSION}\nKubeling Version: {__version__}')
         return 0
     listen, *others = flags.addresses('listen-client-urls')
     for address in others:

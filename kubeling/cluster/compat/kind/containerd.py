@@ -100,7 +100,7 @@ class Registries:
 
     def _read_hosts(self, host: str, file: Path) -> None:
         try:
-            servers = servers_in(files.read(file).decode(), host)
+            servers = servers_in(files.read_argument_file(file).decode(), host)
         except ValueError as e:
             raise ClusterError(f'{file}: {e}.') from None
         for url, entry in servers.items():
@@ -110,7 +110,7 @@ class Registries:
 
     def _read_logins(self, file: Path) -> None:
         try:
-            self._logins |= json.loads(files.read(file)).get('auths', {})
+            self._logins |= json.loads(files.read_argument_file(file)).get('auths', {})
         except (ValueError, AttributeError, TypeError):
             raise ClusterError(f"extraMounts: {file} does not have the form of Docker's config.json.") from None
 

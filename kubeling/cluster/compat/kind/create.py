@@ -15,7 +15,7 @@ from kclient.api import Client
 from kclient.errors import ClientError, Conflict
 from kclient.kubeconfig import load
 from kcore.contracts.balancer import PORT_SHIFT
-from kcore.contracts.private import Published
+from kcore.contracts.private import PublishedPort
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
 from kcore.ip import join_address
@@ -92,7 +92,7 @@ def combined(options: Overrides, planned: Overrides) -> Overrides:
 
 def _allowed_port(text: str, warn: Warn) -> str:
     """A published port that this user may bind. Docker binds low ports for any user; here they move up."""
-    ip, port, target, protocol = Published.parse(text)
+    ip, port, target, protocol = PublishedPort.parse(text)
     with socket.socket(type=socket.SOCK_DGRAM) as probe:
         try:
             probe.bind((ip, port))
@@ -112,7 +112,7 @@ def create(
 
     Raises ClusterError, OSError.
     """
-    with lock.exclusive(Layout(data), env, progress.say) as held, contextlib.ExitStack() as cleanup:
+    with lock.exclusive_lock(Layout(data), env, progress.say) as held, contextlib.ExitStack() as cleanup:
         _require_new(data, env)
         if not retain:
             cleanup.callback(removal.remove, data, env)

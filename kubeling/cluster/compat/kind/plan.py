@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from kcore.contracts.private import Published
+from kcore.contracts.private import PublishedPort
 from kcore.ip import IPV6
 from kcore.meta import names
 from kubeling.cluster.compat.kind import clusters, kubeadm
@@ -119,7 +119,7 @@ def _published(nodes: Sequence[Node], warn: Warn) -> tuple[str, ...]:
             continue
         text = f'{port.listen_address or LOCALHOST}:{port.host_port}:{port.container_port}/{port.protocol.lower()}'
         try:
-            Published.parse(text)
+            PublishedPort.parse(text)
         except ValueError:
             raise ClusterError(f'extraPortMappings: listenAddress {port.listen_address} is no IP address.') from None
         found.append(text)

@@ -11,13 +11,13 @@ from typing import NamedTuple
 
 from kclient.api import Client
 from kclient.blocking.grants import PUBLIC_INFO
-from kclient.blocking.jointokens import description
+from kclient.blocking.jointokens import public_kubeconfig
 from kclient.errors import NotFound
 from kcontrol.kinds import DAEMONSETS, STORAGECLASSES
-from kcore.contracts.clusterdns import DOMAIN
+from kcore.contracts.clusterdns import CLUSTER_DOMAIN
 from kcore.contracts.components import BUILT_IN_IMAGE, STORAGE_NAMESPACE
 from kcore.contracts.localvolumes import LOCAL_PATH
-from kcore.contracts.programs import ENFORCE
+from kcore.contracts.programs import ENFORCE_LABEL
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, NAMESPACES, SERVICEACCOUNTS, Resource
 from kcore.meta.objects import Obj, annotations_of, name_of, status_of
 from kubeling.cluster.compat.kind.kubeconfig import internal_url
@@ -47,7 +47,7 @@ async def install(watcher: Watcher, layout: Layout, without: Collection[str]) ->
     """Create the objects, and wait for their pods. Raises ClusterError, ClientError."""
     client = watcher.client
     # Unlike kind's provisioner, ours has the host's network, which a cluster-wide Pod Security level would refuse.
-    await client.create(NAMESPACES, {'metadata': {'name': STORAGE_NAMESPACE, 'labels': {ENFORCE: 'privileged'}}})
+    await client.create(NAMESPACES, {'metadata': {'name': STORAGE_NAMESPACE, 'labels': {ENFORCE_LABEL: 'privileged'}}})
     await _publish_cluster_info(client, layout)
     await _rename_provisioner(client)
     await _name_domain(client, layout.settings.cluster_domain)
@@ -87,7 +87,7 @@ def _manifest(name: str, workload: Workload, first_node: str) -> Obj:
 
 
 async def _publish_cluster_info(client: Client, layout: Layout) -> None:
-    data = {'kubeconfig': description([internal_url(layout)], client.config.ca_data)}
+    data = {'kubeconfig': public_kubeconfig([internal_url(layout)], client.config.ca_data)}
     await client.create(CONFIGMAPS, {'metadata': {'name': 'cluster-info', 'namespace': 'kube-public'}, 'data': data})
     for resource, obj in PUBLIC_INFO:
         await client.create(resource, obj)
@@ -106,8 +106,8 @@ async def _rename_provisioner(client: Client) -> None:
 
 async def _name_domain(client: Client, domain: str) -> None:
     """Put the cluster's domain into the Corefile, where scripts look for it."""
-    if domain == DOMAIN:
+    if domain == CLUSTER_DOMAIN:
         return
     for found in (await client.list(CONFIGMAPS, SYSTEM, field_selector='metadata.name=coredns')).items:
-        found['data']['Corefile'] = found['data']['Corefile'].replace(DOMAIN, domain)
+        found['data']['Corefile'] = found['data']['Corefile'].replace(CLUSTER_DOMAIN, domain)
         await client.update(CONFIGMAPS, found)

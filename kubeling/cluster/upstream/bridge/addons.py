@@ -71,7 +71,7 @@ async def _was_installed(client: Client) -> bool:
 async def _create(client: Client, objects: list[Obj]) -> None:
     for obj in objects:
         with contextlib.suppress(AlreadyExists):  # from an attempt that was cut short
-            await client.create(_resource(obj), obj, field_manager=addons.MANAGER)
+            await client.create(_resource(obj), obj, field_manager=addons.ADDON_MANAGER)
 
 
 async def _update(client: Client, objects: list[Obj]) -> None:
@@ -82,7 +82,13 @@ async def _update(client: Client, objects: list[Obj]) -> None:
             continue
         try:
             await client.patch(
-                resource, name_of(obj), obj, namespace_of(obj), kind='apply', field_manager=addons.MANAGER, force=True
+                resource,
+                name_of(obj),
+                obj,
+                namespace_of(obj),
+                kind='apply',
+                field_manager=addons.ADDON_MANAGER,
+                force=True,
             )
         except ClientError as e:
             log.warning('an add-on was not updated', object=name_of(obj), err=str(e))

@@ -11,7 +11,7 @@ import contextlib
 import re
 from dataclasses import dataclass
 
-from kapi.server.kubelet import Kubelets, has_real_kubelet
+from kapi.server.kubelet import KubeletClient, has_real_kubelet
 from kapi.server.podnetwork import PodNetwork, agent_of, node_for
 from kclient.informer import Informer
 from kcore.contracts.private import PrivateRanges
@@ -19,7 +19,7 @@ from kcore.env.net import Network
 from kcore.ip import ip_address, split_address
 from kcore.meta.addresses import internal_ips
 from kcore.network import upgrade
-from kcore.network.upgrade import Duplex
+from kcore.network.upgrade import DuplexStream
 from kcore.tasks import start
 from kubeling.cluster.upstream.bridge import METRICS_HOST
 
@@ -31,15 +31,15 @@ OPEN_TIMEOUT_S = 30.0
 class Egress:
     net: Network
     nodes: Informer
-    kubelets: Kubelets
+    kubelets: KubeletClient
     private: PrivateRanges
     metrics_socket: str
 
     async def serve(self, path: str) -> None:
         """Serve at a Unix socket until cancelled."""
 
-        def accept() -> Duplex:
-            client = Duplex()
+        def accept() -> DuplexStream:
+            client = DuplexStream()
             start(group, 'tunnel', self._tunnel(client))
             return client
 
@@ -47,7 +47,7 @@ class Egress:
             with contextlib.closing(await asyncio.get_running_loop().create_unix_server(accept, path)):
                 await asyncio.Event().wait()
 
-    async def _tunnel(self, client: Duplex) -> None:
+    async def _tunnel(self, client: DuplexStream) -> None:
         with contextlib.closing(client), contextlib.suppress(ConnectionError):  # the API server may give up first
             try:
                 async with asyncio.timeout(OPEN_TIMEOUT_S):
@@ -63,9 +63,9 @@ class Egress:
                 client.unreceive(await client.receive())
                 await upgrade.join(client, target)
 
-    async def _dial(self, host: str, port: int) -> Duplex:
+    async def _dial(self, host: str, port: int) -> DuplexStream:
         """Open a connection for the API server. Raises OSError."""
-        connection = Duplex()
+        connection = DuplexStream()
         if host == METRICS_HOST:
             await asyncio.get_running_loop().create_unix_connection(lambda: connection, self.metrics_socket)
             return connection
@@ -81,7 +81,7 @@ class Egress:
         return connection
 
 
-async def _read_request(client: Duplex) -> tuple[str, int]:
+async def _read_request(client: DuplexStream) -> tuple[str, int]:
     """Read a CONNECT request, and return its host and port. Raises ValueError."""
     head = b''
     while b'\r\n\r\n' not in head:

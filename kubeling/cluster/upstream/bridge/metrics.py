@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from aiohttp import web
 
 from kapi.kinds.metrics import nodemetrics, podmetrics
-from kapi.registry.table import table
-from kapi.usage.figures import Figures
-from kapi.usage.objects import of_node, of_pods
+from kapi.registry.table import build_table
+from kapi.usage.figures import NodeUsageCache
+from kapi.usage.objects import node_metrics, pod_metrics
 from kclient.api import Client
 from kclient.errors import ApiError, ClientError, failure
 from kclient.informer import Informer
@@ -27,7 +27,7 @@ VERSION = nodemetrics.KIND.resource.api_version
 class MetricsApi:
     client: Client
     nodes: Informer
-    figures: Figures
+    figures: NodeUsageCache
 
     def application(self) -> web.Application:
         app = web.Application()
@@ -53,7 +53,7 @@ class MetricsApi:
             return _refusal(failure(404, 'NotFound', f'{kind.resource.qualified} "{name}" not found'))
         if 'as=Table' in request.headers.get('Accept', ''):
             now = self.client.env.clock.wall()
-            return web.json_response(table(kind, found, now, include='Metadata', meta={}, version='v1'))
+            return web.json_response(build_table(kind, found, now, include='Metadata', meta={}, version='v1'))
         listed = {'apiVersion': VERSION, 'kind': f'{kind.resource.kind}List', 'metadata': {}, 'items': found}
         return web.json_response(found[0] if name else listed)
 
@@ -73,9 +73,9 @@ class MetricsApi:
         if are_pods:
             names = {spec_of(pod).get('nodeName') for pod in objects}
             nodes = [node for node in self.nodes.store.list() if name_of(node) in names]
-            return of_pods(objects, await self.figures.of(nodes), now)
+            return pod_metrics(objects, await self.figures.of(nodes), now)
         summaries = await self.figures.of(objects)
-        return [*filter(None, (of_node(node, summaries.get(name_of(node)), now) for node in objects))]
+        return [*filter(None, (node_metrics(node, summaries.get(name_of(node)), now) for node in objects))]
 
 
 async def _discovery(request: web.Request) -> web.Response:

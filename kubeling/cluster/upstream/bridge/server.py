@@ -7,8 +7,8 @@ import contextlib
 import os
 from pathlib import Path
 
-from kapi.server.kubelet import Kubelets
-from kapi.usage.figures import Figures
+from kapi.server.kubelet import KubeletClient
+from kapi.usage.figures import NodeUsageCache
 from kclient.api import Client
 from kclient.informer import Informer, strip_managed_fields
 from kclient.kubeconfig import load
@@ -16,7 +16,7 @@ from kcore.contracts.private import PrivateRanges, api_address
 from kcore.env import Env
 from kcore.ip import ip_range
 from kcore.meta.gvk import NODES
-from kcore.network.serving import running
+from kcore.network.serving import running_app
 from kcore.network.tls import Identity
 from kcore.process import Ready
 from kcore.settings import Config, Field, IpAddress, Networks
@@ -53,14 +53,14 @@ async def run(config: BridgeConfig, env: Env, ready: Ready) -> None:
         client = await stack.enter_async_context(
             Client(load(config.kubeconfig, env), env, user_agent='kubeling-bridge')
         )
-        kubelets = Kubelets(config, env)
+        kubelets = KubeletClient(config, env)
         stack.push_async_callback(kubelets.close)
-        figures = Figures(kubelets.summary, env.clock)
+        figures = NodeUsageCache(kubelets.summary, env.clock)
         stack.push_async_callback(figures.close)
         nodes = Informer(client, NODES, transform=strip_managed_fields)
 
         app = MetricsApi(client, nodes, figures).application()
-        metrics = await stack.enter_async_context(running(app, shutdown_timeout=SHUTDOWN_S))
+        metrics = await stack.enter_async_context(running_app(app, shutdown_timeout=SHUTDOWN_S))
         tls = Identity(env, (config.tls_cert, config.tls_key), (config.client_ca,)).server()
         stack.callback((await loop.create_unix_server(metrics, f'{sockets}/{METRICS_SOCKET}', ssl=tls)).close)
 

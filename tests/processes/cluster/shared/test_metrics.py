@@ -11,7 +11,7 @@ import psutil
 import pytest
 
 from kcore.meta import quantity
-from knode.runtime.shim.contract import MARK
+from knode.runtime.shim.contract import CONTAINER_VARIABLE
 from tests.support.clusters import LocalCluster
 
 Run = Callable[..., 'subprocess.CompletedProcess[str]']
@@ -102,7 +102,7 @@ def resident() -> dict[str, int]:
     for process in psutil.process_iter():
         try:
             if BURN in process.cmdline():
-                found[process.environ()[MARK]] = process.memory_info().rss
+                found[process.environ()[CONTAINER_VARIABLE]] = process.memory_info().rss
         except psutil.Error:  # it has ended, or is somebody else's
             continue
     return found

@@ -9,7 +9,7 @@ import pytest
 from cryptography import x509
 
 from kclient.errors import ApiError
-from kcore.contracts.certificates import BUNDLES
+from kcore.contracts.certificates import TRUST_BUNDLES
 from kcore.meta.gvk import EVENTS
 from kcore.meta.objects import Obj
 from scripts.lab.waiting import until
@@ -55,7 +55,7 @@ async def ten_bundles(world: World) -> list[str]:
     for n, text in enumerate(anchors):
         signer = {4: '', 5: f'{signer_of(world)}-two'}.get(n, signer_of(world))
         labels = {'in-use': in_use[n]} if n in in_use else {}
-        await world.client.create(BUNDLES, bundle(f'{world.namespace}.{n}', text, signer, labels))
+        await world.client.create(TRUST_BUNDLES, bundle(f'{world.namespace}.{n}', text, signer, labels))
     return anchors
 
 
@@ -140,7 +140,9 @@ async def test_a_pod_has_several_volumes_of_bundles(world: World) -> None:
 @together
 async def test_150_bundles_are_mounted_as_files_as_volumes_and_as_one_file(world: World) -> None:
     anchors = [anchor(f'root{n}') for n in range(150)]
-    made = [await world.client.create(BUNDLES, bundle(f'{n:03}', a, signer_of(world))) for n, a in enumerate(anchors)]
+    made = [
+        await world.client.create(TRUST_BUNDLES, bundle(f'{n:03}', a, signer_of(world))) for n, a in enumerate(anchors)
+    ]
     sources = [trusted(f'{n}.pem', name=b['metadata']['name']) for n, b in enumerate(made)]
     assert await world.output('files', 'cat', '/tls/77.pem', **mounting(*sources)) == anchors[77]
     assert await world.output('volumes', 'cat', '/v149/149.pem', **separately(*sources)) == anchors[149]
@@ -150,11 +152,11 @@ async def test_150_bundles_are_mounted_as_files_as_volumes_and_as_one_file(world
 @together
 async def test_the_bundle_of_the_api_server_is_published_and_restored(world: World) -> None:
     signer = 'kubernetes.io/kube-apiserver-serving'
-    listing = partial(world.client.list, BUNDLES, field_selector=f'spec.signerName={signer}')
+    listing = partial(world.client.list, TRUST_BUNDLES, field_selector=f'spec.signerName={signer}')
     (held,) = (await until(listing, lambda found: found.items, **PATIENTLY)).items
     assert held['spec']['trustBundle'].encode() == world.client.config.ca_data
-    await world.client.create(BUNDLES, bundle('other', anchor('a'), signer))
-    await world.client.patch(BUNDLES, held['metadata']['name'], {'spec': {'trustBundle': anchor('b')}})
+    await world.client.create(TRUST_BUNDLES, bundle('other', anchor('a'), signer))
+    await world.client.patch(TRUST_BUNDLES, held['metadata']['name'], {'spec': {'trustBundle': anchor('b')}})
     await until(listing, lambda found: [b['spec'] for b in found.items] == [held['spec']], **PATIENTLY)
 
 

@@ -13,7 +13,7 @@ from kapi.storage.base import Compacted, KeyExists, StorageError, StorageFull, S
 from kapi.storage.cache import Cache
 from kapi.storage.etcd import messages
 from kapi.storage.etcd.client import Client, EtcdDenied
-from kapi.storage.etcd.keyspace import State
+from kapi.storage.etcd.keyspace import KeyspaceState
 from kapi.storage.etcd.members import EtcdMembers
 from kapi.storage.etcd.settings import parse
 from kapi.storage.replaced import Replaced
@@ -163,7 +163,7 @@ async def test_servers_that_start_together_agree_on_the_prefix_and_a_store_move_
     url = etcd.url()
     one, other = await asyncio.gather(connect(url), connect(url))
     made = await one.create(PODS + 'a', b'1')
-    await other.keyspace.declare(State(uid='x', phase='left'))
+    await other.keyspace.declare(KeyspaceState(uid='x', phase='left'))
     with pytest.raises(Replaced):
         await one.update(PODS + 'a', increment)
     assert await other.get(PODS + 'a') == made

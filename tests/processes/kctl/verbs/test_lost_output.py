@@ -12,7 +12,7 @@ import pytest
 
 from kctl.main import cli
 from kctl.terminal import FINISH, ONLY_PRINT
-from kubeling.cluster.directory.processes import survivors
+from kubeling.cluster.directory.processes import wait_for_exit
 from scripts.lab.localcluster import OFFLINE
 from scripts.lab.waiting import WITHIN_S, until_sync
 from tests.support.commands import HEEDING
@@ -123,7 +123,7 @@ def test_apply_finishes_after_its_terminal_has_closed(kctl, tmp_path):
         command = command_in(window, 'apply')
         window.close()
         file.write(config_maps('hung-up', 3))
-    assert survivors([command], WITHIN_S) == []
+    assert wait_for_exit([command], WITHIN_S) == []
     assert len(names(kctl, 'hung-up')) == 3
 
 
@@ -134,7 +134,7 @@ def test_delete_does_not_wait_for_a_finalizer_after_its_terminal_has_closed(kctl
     window.shows('deleted')
     command = command_in(window, 'delete')
     window.close()
-    assert survivors([command], WITHIN_S) == []
+    assert wait_for_exit([command], WITHIN_S) == []
 
 
 @pytest.mark.parametrize(('prefix', 'code'), [((), 129), (('nohup',), -signal.SIGTERM)])

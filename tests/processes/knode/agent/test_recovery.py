@@ -12,7 +12,7 @@ import pytest
 from kcore.meta.gvk import EVENTS, PODS, SECRETS
 from knode.pods.memory_volumes import LINK
 from knode.pods.model import Start
-from knode.pods.plan import decide
+from knode.pods.plan import decide_actions
 from kubeling.cluster.supervisor.pod_ends import kill_pods
 from scripts.lab.live_files import content_of, paths_below
 from scripts.lab.waiting import until
@@ -134,4 +134,4 @@ async def test_a_running_pod_keeps_its_secrets_when_a_logout_empties_dev_shm(wor
 
 def test_a_container_that_ended_while_the_clock_was_ahead_is_restarted(make_pod, make_record, make_view):
     ended = make_record(ended=1, age=-YEAR_S, backoff_s=10.0)
-    assert [type(action) for action in decide(make_view(make_pod(), ended)).actions] == [Start]
+    assert [type(action) for action in decide_actions(make_view(make_pod(), ended)).actions] == [Start]

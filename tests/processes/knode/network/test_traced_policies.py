@@ -13,7 +13,7 @@ from kcore.env.disk import RealDisk
 from kcore.ip import IPV4
 from kingress.dial import Dialer
 from knode.network.policy.saved import PolicyFiles
-from knode.node.linux.loopback import Marks
+from knode.node.linux.loopback import AddressMarks
 from knode.node.linux.permits import EGRESS, Permit
 from knode.node.linux.policies import file_name
 from tests.support.knode.network.traced_hosts import POD, SERVER, Hosts
@@ -117,7 +117,7 @@ async def test_the_ingress_gets_no_answer_from_a_pod_until_that_admits_it(tmp_pa
     pod = '127.95.253.7'
     files = PolicyFiles(RealDisk(), tmp_path, IPV4.range('127.95.253.0/24'))
     await files.update({pod: NOTHING}, {})
-    marks = Marks()
+    marks = AddressMarks()
     marks.add(pod)
     with contextlib.ExitStack() as stack:
         stack.callback(marks.clear)

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from knode.node.linux import userns
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 
 ORDINARY = """
 import os
@@ -43,7 +43,7 @@ def test_the_probe_ends_quietly_if_its_caller_is_gone() -> None:
 
 @pytest.mark.needs('root')
 def test_root_keeps_the_ids_of_the_machine() -> None:
-    assert userns.available() is Ids.ROOT
+    assert userns.best_user_id_mode() is UserIdMode.ROOT
 
 
 @pytest.mark.needs('userns')
@@ -78,9 +78,9 @@ def test_ranges_are_found_by_name_and_by_number(tmp_path: Path, monkeypatch: pyt
     monkeypatch.setattr('pwd.getpwuid', {own: SimpleNamespace(pw_name=name)}.get)
     file = tmp_path / 'subuid'
     file.write_text(f'{name}:100000:65536\nsomebody:1:2\n{own}:300000:10\nbroken\n{name}:x:1\n')
-    assert userns.subordinate(str(file)) == [(100000, 65536), (300000, 10)]
+    assert userns.subordinate_ranges(str(file)) == [(100000, 65536), (300000, 10)]
     assert userns._lines([(100000, 65536), (300000, 10)]) == ['1', '100000', '65536', '65537', '300000', '10']
-    assert userns.subordinate(str(tmp_path / 'missing')) == []
+    assert userns.subordinate_ranges(str(tmp_path / 'missing')) == []
 
 
 @pytest.mark.needs('userns')

@@ -15,16 +15,16 @@ import pytest
 
 from kcore.metrics import CollectorRegistry, render
 from knode.node.config import NodeConfig
-from knode.pods.paths import Paths
+from knode.pods.paths import PodPaths
 from knode.pods.probe_metrics import ProbeMetrics
 from knode.pods.stats import network
-from knode.pods.stats.collector import Collector
-from knode.pods.stats.disks import Disks
-from knode.pods.stats.exposition import AgentMetrics, CadvisorMetrics, Counts, ResourceMetrics, SpaceMetrics
-from knode.pods.stats.model import NS, ContainerUse, Meter, PodUse, Reading, Snapshot, Use
+from knode.pods.stats.collector import StatsCollector
+from knode.pods.stats.disks import DiskUsageCache
+from knode.pods.stats.exposition import AgentMetrics, CadvisorMetrics, NodeCounts, ResourceMetrics, SpaceMetrics
+from knode.pods.stats.model import NS, ContainerUse, Meter, PodUse, Snapshot, UsageReading, Use
 from knode.pods.stats.summary import summary, with_disks
-from knode.runtime.driver import ContainerSpec, Sandbox
-from knode.runtime.scripts import PREFIX
+from knode.runtime.driver import ContainerSpec, SandboxSpec
+from knode.runtime.scripts import SCRIPT_PREFIX
 from knode.runtime.simulated import SimulatedDriver
 
 AT = datetime(2026, 1, 2, tzinfo=UTC)
@@ -42,8 +42,8 @@ time.sleep(1000)
 """
 
 
-def reading(at_s: float, cpu_s: float) -> Reading:
-    return Reading(AT, at_s, int(cpu_s * NS), 1 << 20, 1)
+def reading(at_s: float, cpu_s: float) -> UsageReading:
+    return UsageReading(AT, at_s, int(cpu_s * NS), 1 << 20, 1)
 
 
 def test_a_cpu_rate_needs_two_readings_or_a_known_start_time() -> None:
@@ -119,7 +119,7 @@ async def test_the_collector_gives_each_container_a_rate_and_keeps_time_of_those
     rig: Any, eventually: Any
 ) -> None:
     handle = await rig.open()
-    collector = Collector(config(), rig.env, lambda: [state(rig, handle)])
+    collector = StatsCollector(config(), rig.env, lambda: [state(rig, handle)])
     await collector.sample()
     record = await rig.start(handle, sys.executable, '-c', BURN)
     await eventually(lambda: rig.env.clock.wall().timestamp() - record.started_ns / NS > 1.2)
@@ -136,7 +136,7 @@ async def test_the_collector_gives_each_container_a_rate_and_keeps_time_of_those
 async def test_a_node_with_a_configured_capacity_counts_only_its_pods_and_its_agent(rig: Any) -> None:
     handle = await rig.open()
     await rig.start(handle, 'sleep', '1000')
-    collector = Collector(config(cpu='4', memory='8Gi'), rig.env, lambda: [state(rig, handle)])
+    collector = StatsCollector(config(cpu='4', memory='8Gi'), rig.env, lambda: [state(rig, handle)])
     found = await collector.sample()
     assert found.node.memory_bytes == found.agent.memory_bytes + found.pods[0].use.memory_bytes
     document = summary(found, 'n', collector.capacity_bytes)
@@ -173,12 +173,12 @@ async def test_the_summary_tells_what_pods_have_written_where(rig: Any, tmp_path
     seen = state(rig, handle)
     (root / 'volumes' / 'claimed').symlink_to(tmp_path)
     (root / 'volumes' / 'lost').symlink_to('/no/such')
-    seen.paths = Paths(root)
+    seen.paths = PodPaths(root)
     kinds = {'scratch': 'emptyDir', 'config': 'configMap', 'host': 'hostPath', 'lost': 'ephemeral'}
     volumes = [{'name': n, kind: {}} for n, kind in kinds.items()]
     volumes.append({'name': 'claimed', 'persistentVolumeClaim': {'claimName': 'mine'}})
     seen.pod['spec'] = {'containers': [{'name': 'c'}], 'volumes': volumes}
-    disks = Disks(rig.env, tmp_path, lambda: [seen])
+    disks = DiskUsageCache(rig.env, tmp_path, lambda: [seen])
     found = await disks.look()
     use = snapshot()
     use = Snapshot(use.node, use.agent, [dataclasses.replace(use.pods[0], uid=handle.uid)])
@@ -264,7 +264,7 @@ def test_pods_are_counted_by_their_lifecycle_state() -> None:
         ('terminated', 'desired', ''): 1,
         ('sync', 'desired', 'true'): 3,
     }
-    found = exposed_figures(AgentMetrics('n', lambda: Counts(9, 8, 7, 6, working)))
+    found = exposed_figures(AgentMetrics('n', lambda: NodeCounts(9, 8, 7, 6, working)))
     assert found['kubelet_working_pods{config="orphan",lifecycle="terminating",static=""}'] == 2
     assert found['kubelet_working_pods{config="orphan",lifecycle="sync",static="true"}'] == 0
     names = (
@@ -310,8 +310,8 @@ def test_probe_outcomes_are_counted_and_forgotten_with_their_container() -> None
 
 async def test_a_simulated_container_uses_what_its_annotations_say(env: Any, tmp_path: Path) -> None:
     driver = SimulatedDriver(env)
-    notes = {f'{PREFIX}cpu': '250m', f'{PREFIX}memory.c': '64Mi'}
-    handle = await driver.open(Sandbox('u', 'default', 'p', str(tmp_path), notes), lambda: None)
+    notes = {f'{SCRIPT_PREFIX}cpu': '250m', f'{SCRIPT_PREFIX}memory.c': '64Mi'}
+    handle = await driver.open(SandboxSpec('u', 'default', 'p', str(tmp_path), notes), lambda: None)
     made = ContainerSpec('i', 'c', 0, argv=[], env={}, cwd='/', log='')
     record = await driver.start(handle, made)
     used = driver.stats(handle)['i']

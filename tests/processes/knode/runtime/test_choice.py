@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from knode.node.linux import host, userns
-from knode.runtime.choice import TRIAL, Choice, SandboxKind, choose, choose_for_node, namespace_refusal
+from knode.runtime.choice import TRIAL, SandboxChoice, SandboxKind, choose_for_node, choose_sandbox, namespace_refusal
 from knode.runtime.process import ProcessDriver
 from knode.runtime.shim.refusal import RefusalCause
 from tests.support.containers import deny
@@ -18,13 +18,13 @@ pytestmark = pytest.mark.needs('userns')
 
 
 def test_namespaces_are_chosen_where_they_work_and_the_trial_leaves_no_file(tmp_path):
-    assert choose('auto', tmp_path) == Choice(SandboxKind.NAMESPACES)
+    assert choose_sandbox('auto', tmp_path) == SandboxChoice(SandboxKind.NAMESPACES)
     assert os.listdir(tmp_path) == []
 
 
 CHOOSE = """
 import pathlib, sys
-from knode.runtime.choice import choose
+from knode.runtime.choice import choose_sandbox
 print(*choose('auto', pathlib.Path(sys.argv[1]) if sys.argv[1] else None))
 """
 
@@ -42,7 +42,7 @@ def test_a_refused_call_of_a_pods_start_means_tracing_and_is_named(tmp_path, cal
 
 def test_an_agent_of_0_3_still_gets_its_answer_after_an_upgrade(tmp_path):
     def answer(store, *prefix):
-        argv = [*prefix, sys.executable, '-IS', TRIAL, 'namespaces', userns.available(), store]
+        argv = [*prefix, sys.executable, '-IS', TRIAL, 'namespaces', userns.best_user_id_mode(), store]
         return subprocess.check_output(argv, text=True)
 
     (tmp_path / 'file').touch()

@@ -11,12 +11,20 @@ import pytest
 
 from kcore.env import Env
 from knode.node.errors import ShimError
-from knode.runtime.driver import ContainerRecord, ContainerSpec, Handle, Limits, RuntimeDriver, Sandbox, features
-from knode.runtime.facts import Facts
+from knode.runtime.driver import (
+    ContainerRecord,
+    ContainerSpec,
+    Handle,
+    Limits,
+    RuntimeDriver,
+    SandboxSpec,
+    runtime_features,
+)
+from knode.runtime.facts import AttemptFacts
 from knode.runtime.process import ProcessDriver
 from knode.runtime.registry import make_drivers
-from knode.runtime.scripts import PREFIX
-from knode.runtime.shim.contract import MARK
+from knode.runtime.scripts import SCRIPT_PREFIX
+from knode.runtime.shim.contract import CONTAINER_VARIABLE
 from knode.runtime.simulated import SimulatedDriver
 from scripts.lab.waiting import WITHIN_S, until
 
@@ -28,8 +36,9 @@ COMMANDS = {
 }
 """Container name → what it does as a process; the script says the same for a simulated one."""
 SCRIPT = {
-    f'{PREFIX}run-for.ends': '0.01', f'{PREFIX}exit-code.ends': '3', f'{PREFIX}stop-for.stubborn': '1000',
-    f'{PREFIX}start-error.broken': 'no such program', f'{PREFIX}memory': '1Mi',
+    f'{SCRIPT_PREFIX}run-for.ends': '0.01', f'{SCRIPT_PREFIX}exit-code.ends': '3',
+    f'{SCRIPT_PREFIX}stop-for.stubborn': '1000',
+    f'{SCRIPT_PREFIX}start-error.broken': 'no such program', f'{SCRIPT_PREFIX}memory': '1Mi',
 }  # fmt: skip
 
 
@@ -43,7 +52,7 @@ class Subject:
     async def open(self, uid: str = 'u1') -> Handle:
         directory = self._root / uid
         directory.mkdir(exist_ok=True)
-        handle = await self.driver.open(Sandbox(uid, 'default', uid, str(directory), SCRIPT), self._changed.set)
+        handle = await self.driver.open(SandboxSpec(uid, 'default', uid, str(directory), SCRIPT), self._changed.set)
         self.opened.append(handle)
         return handle
 
@@ -54,10 +63,10 @@ class Subject:
             name,
             attempt,
             COMMANDS[name],
-            {'PATH': '/usr/bin:/bin', MARK: container_id},
+            {'PATH': '/usr/bin:/bin', CONTAINER_VARIABLE: container_id},
             handle.directory,
             f'{handle.directory}/logs/{name}/{attempt}.log',
-            facts=Facts(image='x'),
+            facts=AttemptFacts(image='x'),
         )
         record = await self.driver.start(handle, spec)
         if name == 'stubborn' and isinstance(self.driver, ProcessDriver):
@@ -199,7 +208,7 @@ async def test_a_node_lists_the_features_of_its_runtime_handlers(env):
     drivers = make_drivers(env)
     for driver in drivers.values():
         await driver.prepare()
-    told = features(drivers)
+    told = runtime_features(drivers)
     can = drivers['process'].capabilities
     assert {h['name']: h['features']['recursiveReadOnlyMounts'] for h in told['runtimeHandlers']} == {
         '': can.isolates_fs,

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from knode.pods.execute import capture
-from knode.runtime.driver import Mount, Sandbox
+from knode.runtime.driver import Mount, SandboxSpec
 
 
 @pytest.mark.needs('userns')
@@ -138,7 +138,7 @@ async def test_a_volume_in_memory_is_shared_bounded_and_gone_with_the_sandbox(ri
     volume = tmp_path / 'memory'
     volume.mkdir()
     (tmp_path / 'u1').mkdir()
-    sandbox = Sandbox('u1', 'default', 'p', str(tmp_path / 'u1'), memory={str(volume): 1 << 20}, hostname='my-pod')
+    sandbox = SandboxSpec('u1', 'default', 'p', str(tmp_path / 'u1'), memory={str(volume): 1 << 20}, hostname='my-pod')
     handle = await rig.driver.open(sandbox, rig.changed)
     told = {}
     for n, script in enumerate(('echo hello > /m/f; uname -n', 'cat /m/f; head -c 2000000 /dev/zero > /m/g')):
@@ -161,7 +161,9 @@ async def test_a_volume_in_memory_is_shared_bounded_and_gone_with_the_sandbox(ri
 async def test_what_is_mounted_below_a_read_only_mount_is_read_only_if_asked_for(rig, eventually, tmp_path, recursive):
     for name in ('data/below', 'u1', 'staging'):
         (tmp_path / name).mkdir(parents=True)
-    sandbox = Sandbox('u1', 'default', 'p', str(tmp_path / 'u1'), memory={str(tmp_path / 'data' / 'below'): 1 << 20})
+    sandbox = SandboxSpec(
+        'u1', 'default', 'p', str(tmp_path / 'u1'), memory={str(tmp_path / 'data' / 'below'): 1 << 20}
+    )
     handle = await rig.driver.open(sandbox, rig.changed)
     mount = Mount(str(tmp_path / 'data'), '/m', read_only=True, recursive=recursive)
     r = await rig.start(

@@ -34,7 +34,7 @@ async def root(env, tmp_path):
         name='n', kubeconfig='/dev/null', data_dir=tmp_path / 'node', pod_network='private', node_mounts=mounts
     )
     zygote = Zygote(env)
-    zygote.ids = userns.available()
+    zygote.ids = userns.best_user_id_mode()
     made = node_root.NodeRoot(config, env, zygote.run_in_root, machine_id='1', logs=tmp_path / 'logs')
     with contextlib.closing(made):
         yield made

@@ -14,7 +14,7 @@ import pytest
 
 from knode.node.linux import host
 from knode.pods.execute import capture
-from knode.runtime.driver import Sandbox
+from knode.runtime.driver import SandboxSpec
 
 COUNT = 'set -- /proc/[0-9]*; echo $#'
 KILL_SLEEP = 'for p in /proc/[0-9]*; do if grep -qx sleep $p/comm; then kill ${p#/proc/}; fi; done'
@@ -100,7 +100,7 @@ async def test_a_daemon_of_an_ended_container_goes_although_another_shares_the_n
 
 async def test_a_pod_that_asks_for_the_machines_processes_sees_them(rig, tmp_path):
     (tmp_path / 'u1').mkdir()
-    sandbox = Sandbox('u1', 'default', 'p', str(tmp_path / 'u1'))
+    sandbox = SandboxSpec('u1', 'default', 'p', str(tmp_path / 'u1'))
     handle = await rig.driver.open(replace(sandbox, host_pids=True), rig.changed)
     r = await rig.start(handle, 'sleep', '1000')
     assert await ask(rig, handle, r, f'test -d /proc/{os.getpid()} && echo $PPID') == [str(handle.pid)]

@@ -6,7 +6,7 @@ import pytest
 
 from kcore.env import Env
 from knode.node.errors import ShimError
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.runtime.zygote import Zygote
 
 
@@ -17,7 +17,7 @@ async def test_the_zygote_finds_newuidmap_on_the_agents_path_and_logs_why_it_die
     tool.chmod(0o755)
     monkeypatch.setenv('PATH', str(tmp_path))
     zygote = Zygote(Env.real())
-    zygote.ids = Ids.RANGE
+    zygote.ids = UserIdMode.RANGE
     with pytest.raises(ShimError, match='the zygote cannot be started'):
         await zygote.probe()
     assert 'newuidmap: no range' in capfd.readouterr().err

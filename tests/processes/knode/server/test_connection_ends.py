@@ -13,7 +13,7 @@ from kcore.network.upgrade import head
 from kctl.verbs.lib.local_connection import LocalConnection
 from kctl.verbs.lib.tunnel import Tunnel
 from knode.server.streams import portforward
-from knode.server.streams.spdy import RST_STREAM, control, data_frame
+from knode.server.streams.spdy import RST_STREAM, control_frame, data_frame
 from scripts.lab.waiting import WITHIN_S
 from tests.support.knode.streams import node
 from tests.support.relay_ends import (
@@ -89,7 +89,7 @@ async def test_a_reset_stream_delivers_its_data_and_ends_its_error_stream(node):
     with create_server(('127.0.0.1', 0)) as listener:
         request = {'port': str(listener.getsockname()[1]), 'requestid': '0'}
         error, data = [await client.open(streamtype=kind, **request) for kind in ('error', 'data')]
-        await client.duplex.send(data_frame(data, b'last') + control(RST_STREAM, 0, struct.pack('>II', data, 5)))
+        await client.duplex.send(data_frame(data, b'last') + control_frame(RST_STREAM, 0, struct.pack('>II', data, 5)))
         with await accept(listener) as server:
             assert await read_to_end(server) == (b'last', 'close')
     assert await client.all_ended(error) == [b'']

@@ -19,7 +19,7 @@ import pytest
 from yarl import URL
 
 from knode.server.streams import portforward, remote, spdy_remote, stalls
-from knode.server.streams.spdy import PING, control, data_frame
+from knode.server.streams.spdy import PING, control_frame, data_frame
 from scripts.comparison.pods.connections import connect
 from scripts.lab.waiting import WITHIN_S
 from tests.support.knode.streams import node
@@ -84,7 +84,7 @@ async def test_a_terminal_gets_its_size_and_a_quiet_client_its_pongs(node: Any) 
     client = await node.dial(exec_path('sh', '-c', script, stdin='1', stdout='1', tty='1'), V4)
     error, _stdin, out, resize = [await client.open(streamtype=t) for t in ('error', 'stdin', 'stdout', 'resize')]
     sizes = b'{"Width":10,"Height":10}\n{"Width":77,"Hei'
-    await client.duplex.send(data_frame(resize, sizes) + control(PING, 0, struct.pack('>I', 5)))
+    await client.duplex.send(data_frame(resize, sizes) + control_frame(PING, 0, struct.pack('>I', 5)))
     await client.duplex.send(data_frame(resize, b'ght":33}\n'))
     said, _ = await client.all_ended(out, error)
     assert said == b'33 77\r\n'

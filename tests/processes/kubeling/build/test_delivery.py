@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from kubeling.build.images import built
+from kubeling.build.images import find_built_image
 from tests.support.registry.content import Entry, digest_of
 from tests.support.registry.docker_registry import address  # noqa: F401 — fixture
 from tests.support.registry.server import RegistryServer
@@ -28,7 +28,7 @@ def test_a_base_is_pulled_once_from_a_mirror_and_a_built_image_is_found_by_its_n
         'out/pulled',
     ]
     monkeypatch.setenv('KUBELING_BUILD_CACHE', str(project.cache))
-    with built('own:latest') as image, built('other') as other:
+    with find_built_image('own:latest') as image, find_built_image('other') as other:
         assert (image.names, len(image.layers), other) == (('docker.io/library/own:latest',), 2, None)
         assert digest_of(image.config_text) == (project.context / 'id').read_text()
 

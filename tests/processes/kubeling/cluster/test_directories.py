@@ -14,7 +14,7 @@ import pytest
 from cryptography import x509
 
 from kcore import goyaml
-from kcore.features.choice import Choice, request_file
+from kcore.features.choice import ReleaseChoice, request_file
 from knode.node.linux import userns
 from kubeling.cluster import release
 from kubeling.cluster.lifecycle import down
@@ -244,7 +244,7 @@ def test_an_existing_cluster_keeps_its_network(kctl, machine, start):
 
 
 def test_a_private_cluster_is_refused_without_user_namespaces(kctl, machine, monkeypatch):
-    monkeypatch.setattr(userns, 'available', lambda: None)
+    monkeypatch.setattr(userns, 'best_user_id_mode', lambda: None)
     assert 'needs user namespaces' in kctl(f'cluster up --sandbox namespaces {PRIVATE}').err
     assert kctl('cluster up').flags
 
@@ -303,7 +303,7 @@ def test_a_new_cluster_takes_its_release_from_the_users_file_and_never_moves_dow
     assert 'no gate "Teleport"' in kctl(f'{start} --feature-gates Teleport=true').err
     assert not (data / 'cluster.json').exists()
     assert kctl(start).flags
-    assert release.known(Layout(data), ENV) == Choice('1.35', ('EnvFiles=false',))
+    assert release.known(Layout(data), ENV) == ReleaseChoice('1.35', ('EnvFiles=false',))
     assert 'cannot move down to 1.34' in kctl(f'{start} --kubernetes-version 1.34').err
     assert kctl(f'{start} --kubernetes-version 1.36').flags
     requested = request_file(Layout(data).release_file)

@@ -9,7 +9,7 @@ import psutil
 import pytest
 
 from kcore.env import Env
-from kubeling.cluster.directory.processes import survivors
+from kubeling.cluster.directory.processes import wait_for_exit
 from kubeling.cluster.directory.removal import remove
 
 CLUSTER = ('.lock', 'cluster.json', 'kubeconfig', 'pki/ca.key', 'node-1/pods/x', 'store-2.4/wal', 'logs/api-1.log')
@@ -18,11 +18,11 @@ CLUSTER = ('.lock', 'cluster.json', 'kubeconfig', 'pki/ca.key', 'node-1/pods/x',
 def test_a_zombie_process_counts_as_ended() -> None:
     with subprocess.Popen(['cat'], stdin=subprocess.PIPE) as child:
         process = psutil.Process(child.pid)
-        assert survivors([process], 0) == [process]
+        assert wait_for_exit([process], 0) == [process]
         process.kill()
-        assert survivors([process], 60) == []
+        assert wait_for_exit([process], 60) == []
         assert process.status() == psutil.STATUS_ZOMBIE
-    assert survivors([process], 60) == []
+    assert wait_for_exit([process], 60) == []
 
 
 @pytest.mark.parametrize(

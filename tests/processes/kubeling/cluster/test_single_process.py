@@ -20,8 +20,8 @@ from kcore.config import Config
 from kcore.env import Env
 from kcore.tasks import DataLost
 from kubeling.cluster.directory import logs
-from kubeling.cluster.directory.processes import survivors
-from kubeling.cluster.settings.components import ENTRIES, Entry, everyone
+from kubeling.cluster.directory.processes import wait_for_exit
+from kubeling.cluster.settings.components import ENTRY_POINTS, EntryPoint, all_components
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.supervisor.single_supervisor import SingleSupervisor
@@ -50,10 +50,10 @@ async def run(config: Settings, env: Env, ready) -> None:
 
 
 def supervise() -> None:
-    ENTRIES.update(dict.fromkeys(ENTRIES, Entry('', __name__, f'{__name__}:Settings')))
+    ENTRY_POINTS.update(dict.fromkeys(ENTRY_POINTS, EntryPoint('', __name__, f'{__name__}:Settings')))
     layout = Layout(Path.cwd(), ClusterSettings(stores=2, nodes=0, managers=1, single_process=True))
     upkeep = SimpleNamespace(look=str, replan=lambda component: component, place=Path.cwd)
-    components = [replace(component, flags=('--id', str(component.number))) for component in everyone(layout)]
+    components = [replace(component, flags=('--id', str(component.number))) for component in all_components(layout)]
     SingleSupervisor(layout, components, Env.real(), lambda *words: print(*words, sep='|'), upkeep).run()
 
 
@@ -111,7 +111,7 @@ def test_a_component_restarts_alone_and_all_restart_when_their_process_is_killed
 def test_the_components_stop_in_order_when_the_supervisor_is_killed(supervisor, tmp_path):
     components = process_of(tmp_path)
     supervisor.send_signal(signal.SIGKILL)
-    assert survivors([components], 60) == []
+    assert wait_for_exit([components], 60) == []
     assert (tmp_path / 'stopped').read_text().split() == ['manager-1', 'api-1', 'store-1', 'store-2']
 
 

@@ -11,11 +11,11 @@ import sys
 import pytest
 
 from kcore.env import Env
-from kcore.statefile import seal
+from kcore.statefile import add_checksum
 from knode.node.linux.host import start_ticks
 from kubeling.cluster.directory.processes import in_a_fork
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.settings.layout import Layout
 
 UPGRADED = """
@@ -23,7 +23,7 @@ import sys
 from pathlib import Path
 import kcore
 from kcore.env import Env
-from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.components import all_components
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.supervisor.upkeep import LocalUpkeep
 
@@ -68,13 +68,13 @@ def test_a_single_process_restarts_before_it_imports_anything_of_a_later_release
 
 
 def test_a_supervisor_goes_on_and_ends_its_pods_after_its_files_were_replaced(tmp_path):
-    Plan(Layout(tmp_path), Env.real()).prepare()
+    ClusterPlan(Layout(tmp_path), Env.real()).prepare()
     Layout(tmp_path).save(Env.real())
     pod = tmp_path / 'node-1' / 'pods' / 'uid'
     pod.mkdir(parents=True)
     with subprocess.Popen(['cat'], stdin=subprocess.PIPE) as shim:
         state = {'pid': shim.pid, 'start_ticks': start_ticks(shim.pid), 'containers': []}
-        (pod / 'shim.json').write_bytes(seal(json.dumps(state).encode()))
+        (pod / 'shim.json').write_bytes(add_checksum(json.dumps(state).encode()))
         reported = subprocess.check_output([sys.executable, '-c', UPGRADED, tmp_path], text=True)
         assert shim.poll() == -signal.SIGTERM
     assert 'kctl cluster restart' in reported

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kapi.admission.switches import Switches
+from kapi.admission.switches import PluginSwitches
 from kcore.features.gates import gates_of
 from kcore.tasks import BadSetting
 from tests.support.kapi.admission.pods import CORE, label, pod
@@ -121,7 +121,7 @@ async def test_an_enforced_level_warns_about_templates_and_rechecks_a_running_po
 
 def test_the_flags_accept_plugins_that_act_only_behind_a_closed_gate() -> None:
     plugins = [SimpleNamespace(name='Priority', gate=''), SimpleNamespace(name='Later', gate='WatchList')]
-    assert Switches(on=('Later',)).chosen(plugins, gates_of('1.33')) == plugins[:1]
-    assert Switches(off=('JobValidation',)).chosen(plugins, gates_of('1.36')) == plugins
+    assert PluginSwitches(on=('Later',)).chosen(plugins, gates_of('1.33')) == plugins[:1]
+    assert PluginSwitches(off=('JobValidation',)).chosen(plugins, gates_of('1.36')) == plugins
     with pytest.raises(BadSetting, match='JobValidation is unknown'):
-        Switches(off=('JobValidation',)).chosen(plugins, gates_of('1.35'))
+        PluginSwitches(off=('JobValidation',)).chosen(plugins, gates_of('1.35'))

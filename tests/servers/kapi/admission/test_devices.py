@@ -9,7 +9,7 @@ from kcore.meta.devices import (
     DEVICECLASSES,
     DEVICETAINTRULES,
     EXTENDED_CLAIM,
-    GROUP,
+    RESOURCE_GROUP,
     RESOURCECLAIMS,
     RESOURCECLAIMTEMPLATES,
     RESOURCESLICES,
@@ -37,7 +37,7 @@ def allocated(**result):
 async def grant(api, resource, *verbs, **more):
     """Give a right to the service account `driver`."""
     named = {'metadata': {'generateName': 'role-'}}
-    rule = {'apiGroups': [GROUP], 'resources': [f'resourceclaims/{resource}'], 'verbs': verbs, **more}
+    rule = {'apiGroups': [RESOURCE_GROUP], 'resources': [f'resourceclaims/{resource}'], 'verbs': verbs, **more}
     role = (await api.post(f'{RBAC}/clusterroles', {**named, 'rules': [rule]})).json['metadata']['name']
     subjects = [{'kind': 'ServiceAccount', 'name': 'driver', 'namespace': 'default'}]
     binding = {**named, 'subjects': subjects, 'roleRef': {'kind': 'ClusterRole', 'name': role}}

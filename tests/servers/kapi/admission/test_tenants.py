@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from kcore.contracts.programs import HELLO, NETWORK
+from kcore.contracts.programs import HELLO, POD_NETWORK_ANNOTATION
 
 CORE = '/api/v1/namespaces/default'
 PROGRAMS = ('host:/bin/sh', 'py://os:getcwd', 'venv:/srv/requirements.txt')
@@ -51,7 +51,7 @@ async def test_baseline_refuses_host_programs_and_the_host_network(api: Any) -> 
     assert 'programs of the machine' in await warning_of_a_deployment(api)
     for network, status in (('host', 403), ('own', 200)):
         assert (
-            await api.patch(f'{CORE}/pods/plain', {'metadata': {'annotations': {NETWORK: network}}})
+            await api.patch(f'{CORE}/pods/plain', {'metadata': {'annotations': {POD_NETWORK_ANNOTATION: network}}})
         ).status == status
 
 

@@ -13,7 +13,7 @@ import pytest
 from kapi.authn import keys
 from kapi.authn.identity import BadToken
 from kclient.certificates import key_pem
-from kcore.contracts.tokensecrets import ACCOUNT_UID, INVALID_SINCE, LAST_USED, TRACKING
+from kcore.contracts.tokensecrets import ACCOUNT_UID, INVALID_SINCE, LAST_USED, TRACKING_CONFIGMAP
 from tests.support.kapi.logins import sign
 
 CORE = '/api/v1/namespaces/default'
@@ -234,7 +234,7 @@ async def test_a_legacy_tokens_last_use_is_recorded_and_an_invalidated_one_is_re
 ) -> None:
     token = await legacy_token(api)
     today = f'{world.server.env.clock.wall():%Y-%m-%d}'
-    since = await api.get('/api/v1/namespaces/kube-system/configmaps/' + TRACKING)
+    since = await api.get('/api/v1/namespaces/kube-system/configmaps/' + TRACKING_CONFIGMAP)
     assert since.json['data'] == {'since': today}
     assert (await whoami(world, token)).status == 201
     held = (await api.get(f'{CORE}/secrets/old')).json['metadata']

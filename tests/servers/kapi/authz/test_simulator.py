@@ -76,7 +76,7 @@ async def test_the_simulator_writes_for_simulated_nodes_and_for_nothing_else(wor
     for path, obj in objects:
         assert (await api.post(path, obj)).status == 201, obj
     await api.get(NODES)  # a read waits for the cache
-    simulator = await world.user(simulation.USER)
+    simulator = await world.user(simulation.SIMULATOR_USER)
     for requests, statuses in ((ALLOWED, {200, 201}), (REFUSED, {403})):
         for method, path, body in requests:
             media = 'application/merge-patch+json' if method == 'PATCH' else 'application/json'

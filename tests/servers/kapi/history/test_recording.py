@@ -12,8 +12,8 @@ import orjson
 import pytest
 
 from kapi.history import archive, recorder, writer
-from kapi.history.notes import REQUEST
-from kapi.history.records import Note, Record
+from kapi.history.notes import CURRENT_REQUEST_NOTE
+from kapi.history.records import Record, RequestNote
 from kapi.history.segment import Span, zstd
 from kcore.env import Env
 from kcore.meta.times import format_micro
@@ -53,7 +53,7 @@ async def test_as_of_history_and_diff_are_right_after_10000_writes_a_restart_and
         value = None if name in state and rng.random() < 0.2 else str(number)
         if name == 'c1':
             log.append(('deleted' if value is None else 'updated' if name in state else 'created', f'user{number}'))
-        REQUEST.set(Note(f'user{number}'))
+        CURRENT_REQUEST_NOTE.set(RequestNote(f'user{number}'))
         await write(server, state, name, value)
         if number % 500 == 499:
             states[await site.moment()] = dict(state)

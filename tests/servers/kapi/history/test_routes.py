@@ -6,7 +6,7 @@ import orjson
 import pytest
 
 from kapi.history.fields import changed_fields
-from kcore.contracts.causes import HEADER, Cause
+from kcore.contracts.causes import CAUSE_HEADER, Cause
 from tests.support.kapi.history.servers import MAPS, user, virtual
 
 RBAC = '/apis/rbac.authorization.k8s.io/v1'
@@ -27,7 +27,7 @@ async def test_a_user_sees_only_the_history_of_objects_that_she_may_read(site):
     secrets = '/api/v1/namespaces/default/secrets'
     lease = (await server.post(LEASES, {'metadata': {'name': 'l'}, 'spec': {'holderIdentity': 'one'}})).json
     lure = f'coordination.k8s.io/leases/default/l@{lease["metadata"]["resourceVersion"]}'
-    await server.set('x', '1', headers={HEADER: Cause(controller='mine', object=lure, trigger=lure).header()})
+    await server.set('x', '1', headers={CAUSE_HEADER: Cause(controller='mine', object=lure, trigger=lure).header()})
     await server.post(secrets, {'metadata': {'name': 's'}})
     diff = '/kubeling/diff?from=1h&namespace=default'
     granted = [f'/kubeling/why{MAPS}/x', f'/kubeling/history{secrets}/s', f'{MAPS}/x?asOf=0s', diff]
@@ -106,7 +106,7 @@ async def test_the_cause_goes_into_the_audit_record_and_never_into_the_object(si
         '{"object":"@","trigger":"apps/@"}',
     ]
     for value, header in enumerate([cause, *malformed]):
-        await server.set('x', str(value), headers={HEADER: header})
+        await server.set('x', str(value), headers={CAUSE_HEADER: header})
         await server.ask(f'why{MAPS}/x')
     assert 'deploy.sh' not in (await server.get(f'{MAPS}/x')).text
     *others, first = [change['author'] for change in (await server.history(f'{MAPS}/x'))['changes']]

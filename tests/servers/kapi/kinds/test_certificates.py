@@ -12,13 +12,13 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from kcore.contracts.certificates import BUNDLES, REQUESTS
+from kcore.contracts.certificates import POD_CERTIFICATE_REQUESTS, TRUST_BUNDLES
 from kcore.meta.objects import Obj
 from tests.support.certificates import new_key, pem
 from tests.support.signer import NAME, Signer, anchor, bundle, mounting, own, request, trusted
 
 CORE = '/api/v1/namespaces/default'
-ASKED = REQUESTS.path('default')
+ASKED = POD_CERTIFICATE_REQUESTS.path('default')
 TABLE = {'Accept': 'application/json;as=Table;v=v1;g=meta.k8s.io'}
 
 
@@ -53,7 +53,7 @@ async def test_bundles_requests_and_their_sources_are_validated(api: Any) -> Non
     small = ec.generate_private_key(ec.SECP224R1())
     await refuses(
         api,
-        BUNDLES.path(),
+        TRUST_BUNDLES.path(),
         [
             (bundle('a', 'text'), 'at least one trust anchor'),
             (bundle('a', good + anchor('b', ca=False)), 'entry 1 does not have the CA bit set'),
@@ -131,16 +131,18 @@ async def test_only_those_who_may_attest_or_sign_speak_for_a_signer(world: Any, 
 
     async def answers() -> list[int]:
         return [
-            (await user.post(f'{BUNDLES.path()}?dryRun=All', bundle('a', anchor('a')))).status,
-            (await user.post(BUNDLES.path(), bundle('a', anchor('a'), NAME))).status,
+            (await user.post(f'{TRUST_BUNDLES.path()}?dryRun=All', bundle('a', anchor('a')))).status,
+            (await user.post(TRUST_BUNDLES.path(), bundle('a', anchor('a'), NAME))).status,
             (await user.patch(f'{ASKED}/r/status', {'status': issued(asked)})).status,
         ]
 
-    await allow(api, 'a', ('create', BUNDLES.plural, []), ('patch', '*/status', []), ('*', 'signers', ['other.io/*']))
+    await allow(
+        api, 'a', ('create', TRUST_BUNDLES.plural, []), ('patch', '*/status', []), ('*', 'signers', ['other.io/*'])
+    )
     assert await answers() == [201, 403, 422]
     await allow(api, 'b', ('attest', 'signers', [NAME]), ('sign', 'signers', ['example.com/*']))
     assert await answers() == [201, 201, 200]
-    assert (await api.get(BUNDLES.path(), headers=TABLE)).json['rows'][0]['cells'] == ['example.com:pods:a', NAME]
+    assert (await api.get(TRUST_BUNDLES.path(), headers=TABLE)).json['rows'][0]['cells'] == ['example.com:pods:a', NAME]
 
 
 async def test_a_node_asks_only_for_what_its_own_pods_mount(world: Any, api: Any) -> None:
@@ -179,6 +181,6 @@ async def test_a_node_asks_only_for_what_its_own_pods_mount(world: Any, api: Any
 async def test_an_earlier_release_has_neither_kind_and_drops_the_sources(serve: Any) -> None:
     async with serve(kubernetes_version='1.36') as world:
         api = await world.user('admin', 'system:masters')
-        assert [(await api.get(path)).status for path in (BUNDLES.path(), ASKED)] == [404, 404]
+        assert [(await api.get(path)).status for path in (TRUST_BUNDLES.path(), ASKED)] == [404, 404]
         made = await api.post(f'{CORE}/pods', pod(own(), trusted(name='a')))
         assert made.json['spec']['volumes'][0]['projected']['sources'] == [{}, {}]

@@ -24,7 +24,7 @@ async def test_a_patch_of_the_metadata_that_shares_the_rest_of_the_pod_gets_the_
         {'labels': {'a': 'c', 'd': None}},
         {'labels': {'a': 1}},
         {'labels': {'a b': ''}},
-        {'annotations': {annotated.MIRROR: ''}},
+        {'annotations': {annotated.MIRROR_ANNOTATION: ''}},
         {'managedFields': []},
         {'finalizers': []},
         {'unknown': 1},
@@ -66,7 +66,10 @@ async def test_replicas_get_the_answers_of_pods_that_are_not_remembered(api, wor
     plain = {'metadata': {'generateName': 'a', 'labels': {'a': 'a'}}, 'spec': spec}
     twice = {'volumes': [{'name': token}] * 2}
     pods = [plain, *variants(plain), plain | {'spec': spec | twice}, plain | {'spec': spec | {'hostIPC': True}}]
-    pods += [plain | {'metadata': {'generateName': 'a', 'annotations': {key: 'a'}}} for key in (note, annotated.MIRROR)]
+    pods += [
+        plain | {'metadata': {'generateName': 'a', 'annotations': {key: 'a'}}}
+        for key in (note, annotated.MIRROR_ANNOTATION)
+    ]
 
     async def answer(pod, manager):
         world.server.env.rng.seed(1)

@@ -10,7 +10,7 @@ import pytest
 
 from kapi.loops import repair
 from kapi.loops.repair import AddressRepair, by_right
-from kapi.registry.addresses import IPS, PORTS, SHOWN_IPS
+from kapi.registry.addresses import PORTS, SERVICE_IP_PREFIX, SHOWN_IPS
 from kapi.registry.own import OwnWrites
 
 SERVICES = '/api/v1/namespaces/default/services'
@@ -58,7 +58,7 @@ def shop(world: Any, api: Any) -> Shop:
 
 async def test_a_leaked_address_claim_is_released_once_no_request_can_still_use_it(shop: Shop) -> None:
     kept = await shop.service('kept')
-    leaks = [f'{IPS}127.96.7.7', f'{PORTS}30077']
+    leaks = [f'{SERVICE_IP_PREFIX}127.96.7.7', f'{PORTS}30077']
     for key in leaks:
         await shop.cache.create(key, orjson.dumps({'metadata': {'name': 'x'}, 'owner': 'default/gone'}))
     await shop.repair()
@@ -71,7 +71,7 @@ async def test_a_leaked_address_claim_is_released_once_no_request_can_still_use_
     assert [shop.cache.peek(key) is None for key in leaks] == [True, False]
     again = await shop.service('again', clusterIP='127.96.7.7')
     assert again['spec']['clusterIP'] == '127.96.7.7'
-    assert shop.cache.peek(IPS + kept['spec']['clusterIP'])
+    assert shop.cache.peek(SERVICE_IP_PREFIX + kept['spec']['clusterIP'])
 
 
 async def test_a_pass_compares_only_the_addresses_that_have_changed(shop, monkeypatch):
@@ -87,7 +87,7 @@ async def test_a_pass_compares_only_the_addresses_that_have_changed(shop, monkey
 
 async def test_a_lost_address_claim_is_restored_so_that_no_other_service_gets_the_address(shop: Shop) -> None:
     spec = (await shop.service('web'))['spec']
-    keys = [IPS + spec['clusterIP'], f'{PORTS}{spec["ports"][0]["nodePort"]}']
+    keys = [SERVICE_IP_PREFIX + spec['clusterIP'], f'{PORTS}{spec["ports"][0]["nodePort"]}']
     for key in keys:
         await shop.cache.delete(key)
     await shop.repair()
@@ -98,7 +98,7 @@ async def test_a_lost_address_claim_is_restored_so_that_no_other_service_gets_th
 
 async def test_a_refused_event_does_not_keep_other_addresses_from_their_repair(shop):
     spec = (await shop.service('web'))['spec']
-    keys = [IPS + spec['clusterIP'], f'{PORTS}{spec["ports"][0]["nodePort"]}']
+    keys = [SERVICE_IP_PREFIX + spec['clusterIP'], f'{PORTS}{spec["ports"][0]["nodePort"]}']
     for key in keys:
         await shop.cache.delete(key)
     quota = {'metadata': {'name': 'q'}, 'spec': {'hard': {'count/events': '0'}}}
@@ -110,7 +110,7 @@ async def test_a_refused_event_does_not_keep_other_addresses_from_their_repair(s
 
 async def test_two_services_with_one_address_get_one_event_and_are_left_unchanged(shop: Shop) -> None:
     spec = (await shop.service('web'))['spec']
-    await shop.cache.delete(IPS + spec['clusterIP'])
+    await shop.cache.delete(SERVICE_IP_PREFIX + spec['clusterIP'])
     await shop.cache.fresh()
     second = await shop.service('second', clusterIP=spec['clusterIP'])
     for _ in range(3):

@@ -150,7 +150,7 @@ async def test_the_deletion_of_a_replacement_brings_the_built_in_object_back(ser
         built_in = (await lagging.get(classes)).json['items'][0]
         name = built_in['metadata']['name']
         own = await api.post(classes, {'metadata': {'name': name}, 'provisioner': 'example.com/own'})
-        assert addons.REPLACES in own.json['metadata']['annotations']
+        assert addons.REPLACES_ANNOTATION in own.json['metadata']['annotations']
         assert (await lagging.post(classes, {'metadata': {'name': name}, 'provisioner': 'a.b/c'})).status == 409
         assert (await lagging.delete(f'{classes}/{name}')).status == 200
         assert (await api.get(f'{classes}/{name}')).json.get('provisioner') == built_in['provisioner']

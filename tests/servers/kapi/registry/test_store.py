@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kapi.admission.chain import Attributes, Chain, Plugin
+from kapi.admission.chain import AdmissionChain, Attributes, Plugin
 from kapi.registry.write import status_view
 from kapi.storage.codec import encode
 from kcore.meta.objects import Obj
@@ -60,7 +60,7 @@ class Sidecar(Plugin):
 
 
 async def test_fields_that_a_plugin_adds_get_defaults_and_never_reach_the_old_object(world, api):
-    world.server.registry.admission = Chain([plugin := Sidecar()])
+    world.server.registry.admission = AdmissionChain([plugin := Sidecar()])
     created = (await api.post(PODS, POD)).json
     assert created['spec']['containers'][1]['imagePullPolicy'] == 'Always'
     await api.patch(f'{PODS}/a/status', {'status': {'phase': 'Running'}})

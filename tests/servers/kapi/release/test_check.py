@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kapi.release.clients import USES_MAX, DeprecatedUses
-from kcore.features.choice import CHECK_PATH, PATH
+from kcore.features.choice import CHECK_PATH, RELEASE_PATH
 from kcore.meta.gvk import PODS
 from tests.support.kapi.cached import store
 
@@ -51,7 +51,7 @@ async def test_the_check_names_the_objects_and_clients_that_a_later_release_obje
             'user ada': ('deprecated', ['balancer/1']),
         }
         assert found['user ada'][2].endswith('EndpointSlice (2 requests)')
-        assert (await api.get(PATH)).json['release'] == '1.33'
+        assert (await api.get(RELEASE_PATH)).json['release'] == '1.33'
 
 
 async def test_the_check_names_the_pods_that_admission_or_their_node_would_refuse(serve):

@@ -7,11 +7,11 @@ from dataclasses import replace
 
 from kapi import app
 from kclient.api import Client
-from kclient.following import following
+from kclient.following import run_with_release
 from kclient.informer import Informer
 from kclient.kubeconfig import ClientConfig
 from kcore import tasks
-from kcore.features.choice import CHECK_PATH, PATH, Choice, load
+from kcore.features.choice import CHECK_PATH, RELEASE_PATH, ReleaseChoice, load
 from kcore.features.gates import gates_of
 from kcore.meta.gvk import CONFIGMAPS
 from scripts.lab.waiting import until
@@ -30,7 +30,7 @@ async def test_a_running_server_and_its_clients_follow_a_move(authority, env, tm
     terms = []
 
     async def put(client, body):
-        async with await client.request('PUT', PATH, body=body) as response:
+        async with await client.request('PUT', RELEASE_PATH, body=body) as response:
             return response.status
 
     async def work():
@@ -44,7 +44,7 @@ async def test_a_running_server_and_its_clients_follow_a_move(authority, env, tm
             Client(access, env, user_agent='a') as client,
             Client(replace(access, token='guest'), env, user_agent='b') as guest,
         ):
-            running.append(tasks.start_detached('client', following(client, work)))
+            running.append(tasks.start_detached('client', run_with_release(client, work)))
             made = await client.create(CONFIGMAPS, {'metadata': {'name': 'kept', 'namespace': 'default'}})
             await until(lambda: terms)
             assert await put(guest, {'release': '1.35'}) == 403
@@ -53,7 +53,7 @@ async def test_a_running_server_and_its_clients_follow_a_move(authority, env, tm
             assert [await put(client, {'release': release}) for release in (1.35, '1.99', '1.35')] == [400, 400, 200]
             await until(lambda: terms == [gates_of('1.33'), gates_of('1.35')])
             assert await client.get(CONFIGMAPS, 'kept', 'default') == made
-            assert load(env.disk, file, Choice) == Choice('1.35')
+            assert load(env.disk, file, ReleaseChoice) == ReleaseChoice('1.35')
             async with await client.request('GET', '/metrics') as response:
                 metrics = await response.text()
             assert 'kubernetes_feature_enabled{name="ImageVolume"} 1.0' in metrics

@@ -141,7 +141,7 @@ def test_an_edited_or_deleted_built_in_object_stays_so_and_other_objects_never_y
         assert not (await admin.list(STORAGECLASSES)).items
 
         forged = {'metadata': {'name': 'x', 'namespace': 'default'}}
-        await admin.create(CONFIGMAPS, forged, field_manager=addons.MANAGER)
+        await admin.create(CONFIGMAPS, forged, field_manager=addons.ADDON_MANAGER)
         with pytest.raises(AlreadyExists):
             await admin.create(CONFIGMAPS, forged)
 

@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from kapi.catchup.relay import Relay
-from kapi.faults.engine import Faults
+from kapi.catchup.relay import CatchUpRelay
+from kapi.faults.engine import FaultInjector
 from kapi.kinds import KINDS
 from kapi.registry.options import ListOptions
 from kapi.schemas import protoencode
-from kapi.schemas.openapi import META
+from kapi.schemas.openapi import META_V1_PACKAGE
 from kapi.server.handlers import watch as watches
 from kapi.server.metrics import Metrics
 from kapi.server.negotiation import Form
@@ -219,8 +219,8 @@ async def test_a_watch_whose_timeout_passes_during_a_write_still_ends(env):
         metrics=metrics,
         cache=SimpleNamespace(revision=9, serves_watches=True),
         fairness=fairness,
-        faults=Faults(env.rng),
-        relay=Relay(None, env, 'api'),
+        faults=FaultInjector(env.rng),
+        relay=CatchUpRelay(None, env, 'api'),
         gates=DEFAULT,
     )
     transport = SimpleNamespace(abort=lambda: None, is_closing=lambda: False)
@@ -259,7 +259,7 @@ async def test_openapi_documents_list_the_responses_and_parameters_of_operations
     assert answer(listed, 'get') == 'io.k8s.api.core.v1.ConfigMapList'
     assert answer('/api/v1/configmaps', 'get') in schemas
     assert answer(f'{listed}/{{name}}', 'get') == answer(listed, 'post') == 'io.k8s.api.core.v1.ConfigMap'
-    assert answer(f'{listed}/{{name}}', 'delete') == answer(listed, 'delete') == f'{META}.Status'
+    assert answer(f'{listed}/{{name}}', 'delete') == answer(listed, 'delete') == f'{META_V1_PACKAGE}.Status'
     assert answer('/api/v1/namespaces/{namespace}/pods/{name}', 'delete') == 'io.k8s.api.core.v1.Pod'
     assert {'200', '201', '202'} <= set(document['paths'][listed]['post']['responses'])
     types = {p['name']: p['schema']['type'] for p in document['paths'][listed]['get']['parameters']}

@@ -6,7 +6,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from kapi.server.kubelet import Kubelets
+from kapi.server.kubelet import KubeletClient
 from kapi.usage.figures import Unreachable
 
 LABELS = {'pod': 'web'}
@@ -30,7 +30,7 @@ async def get(api, monkeypatch):
         assert answer.status == 200, answer.text
         return answer.json.get('data', answer.json)
 
-    monkeypatch.setattr(Kubelets, 'search_logs', search_logs)
+    monkeypatch.setattr(KubeletClient, 'search_logs', search_logs)
     await api.post('/api/v1/nodes', {'metadata': {'name': 'one'}})
     await api.get('/api/v1/nodes')  # a list waits for the cache
     return get
@@ -62,7 +62,7 @@ async def test_a_tail_sends_each_warning_of_a_node_once_even_without_lines(api, 
             raise Unreachable('timed out')
         return answers.pop(0)
 
-    monkeypatch.setattr(Kubelets, 'search_logs', search_logs)
+    monkeypatch.setattr(KubeletClient, 'search_logs', search_logs)
     async with api.watch('/loki/api/v1/tail', params={'query': '{pod="web"}'}) as message:
         first, warning, lines, silence = [await message() for _ in range(4)]
     assert first == {'streams': []}

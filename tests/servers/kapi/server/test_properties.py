@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kapi.kinds import GOVERNING, KINDS
-from kapi.schemas import conform, parse_json, schema_for
+from kapi.schemas import conform_to_schema, parse_json, schema_for
 from kapi.storage.codec import encode
 from kcore.meta.objects import Obj
 from tests.support.kapi.objects import full_of, value_of
@@ -126,7 +126,7 @@ async def test_a_status_write_never_alters_spec_nor_a_spec_write_status(api, wor
     for kind in WITH_STATUS:
         schema = schema_for(kind.resource)
         path = _path(kind, 'x')
-        obj = conform(_object(kind, full_of(schema.root)), schema)[0]
+        obj = conform_to_schema(_object(kind, full_of(schema.root)), schema)[0]
         if kind.resource.plural == 'services':
             obj['spec']['type'] = (
                 'LoadBalancer'  # every write to a Service of another type clears its balancer's status
@@ -195,7 +195,7 @@ def _essence(obj: Obj) -> Obj:
 async def test_an_object_with_every_field_set_is_read_as_it_was_written(api, world):
     for kind in STORED:
         whole = _whole(kind)
-        fit, warnings = conform(parse_json(orjson.dumps(whole)), schema_for(kind.resource), 'Strict')
+        fit, warnings = conform_to_schema(parse_json(orjson.dumps(whole)), schema_for(kind.resource), 'Strict')
         assert (fit, warnings) == (whole, [])
         key = await _held(world.server, kind, fit)
         path = _path(kind, 'x')

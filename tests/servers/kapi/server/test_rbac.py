@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from kapi.authn.user import User
 from kapi.authz.rbac import Rbac
-from kapi.authz.rules import PolicyRule, uncovered
+from kapi.authz.rules import PolicyRule, uncovered_rules
 from kapi.authz.union import AccessRequest
 from kapi.storage.base import Event
 from kapi.storage.cache import Cache
@@ -263,12 +263,12 @@ async def test_aggregated_roles_and_service_accounts_count() -> None:
 
 def test_the_escalation_check_finds_every_rule_that_the_user_does_not_hold() -> None:
     held = [PolicyRule(('get', 'list'), ('',), ('pods',))]
-    assert not list(uncovered([PolicyRule(('get',), ('',), ('pods',), ('x',))], held))
-    assert list(uncovered([PolicyRule(('get', 'delete'), ('',), ('pods',))], held)) == [
+    assert not list(uncovered_rules([PolicyRule(('get',), ('',), ('pods',), ('x',))], held))
+    assert list(uncovered_rules([PolicyRule(('get', 'delete'), ('',), ('pods',))], held)) == [
         PolicyRule(('delete',), ('',), ('pods',))
     ]
-    assert list(uncovered([PolicyRule(('*',), ('*',), ('*',))], held))
-    assert not list(uncovered([PolicyRule(('*',), ('*',), ('*',))], [PolicyRule(('*',), ('*',), ('*',))]))
+    assert list(uncovered_rules([PolicyRule(('*',), ('*',), ('*',))], held))
+    assert not list(uncovered_rules([PolicyRule(('*',), ('*',), ('*',))], [PolicyRule(('*',), ('*',), ('*',))]))
 
 
 async def test_role_aggregation_is_transitive_and_survives_cycles() -> None:
@@ -321,7 +321,7 @@ async def test_rules_with_resource_names_cost_time_in_proportion_to_their_number
             began = time.thread_time()
             question = AccessRequest(user, 'get', resource='pods', namespace=namespace, name=f'p{count - 1}')
             assert (await world.server.rbac.decide(question)).verdict == 'allow'
-            assert not any(uncovered(held, held))
+            assert not any(uncovered_rules(held, held))
             times.append(time.thread_time() - began)
         return min(times)
 

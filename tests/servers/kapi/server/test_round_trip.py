@@ -10,7 +10,7 @@ from typing import Any
 import orjson
 import pytest
 
-from kapi.admission.chain import Chain
+from kapi.admission.chain import AdmissionChain
 from kapi.kinds import GOVERNING, KINDS
 from kapi.schemas import protoencode, schema_for
 from kcore.meta.schema import Node
@@ -60,7 +60,7 @@ def unchecked(api, world, monkeypatch):
     for kind in STORED:
         monkeypatch.setattr(kind.strategy, 'validate', lambda *_: ())
         monkeypatch.setattr(kind.strategy, 'validate_status', lambda *_: ())
-    world.server.registry.admission = Chain([])
+    world.server.registry.admission = AdmissionChain([])
     world.server.registry.hooks.clear()
     monkeypatch.setattr('kapi.kinds.base.drop_gated', lambda *_: None)
     return api

@@ -16,7 +16,7 @@ from aiohttp import web
 from yarl import URL
 
 from kcore.env import Env
-from kcore.network.upgrade import Address, Upgraded, dial, take_over
+from kcore.network.upgrade import Address, UpgradedResponse, dial_upgrade, take_over
 from scripts.lab.waiting import WITHIN_S
 
 PODS = '/api/v1/namespaces/default/pods'
@@ -33,7 +33,7 @@ async def spdy(request: web.BaseRequest) -> web.StreamResponse:
     while data := await connection.receive():
         await connection.send(data)
     connection.close()
-    return Upgraded()
+    return UpgradedResponse()
 
 
 @pytest.fixture
@@ -189,7 +189,7 @@ async def ask_for_spdy(api: Any, authority: Any, path: str) -> Any:
     tls.load_cert_chain(*authority.issue('user-admin-system-masters', 'admin', 'system:masters'))
     assert url.host is not None
     assert url.port is not None
-    return await dial(Env.real().net, Address(url.host, url.port, tls), ('POST', url.raw_path_qs), headers)
+    return await dial_upgrade(Env.real().net, Address(url.host, url.port, tls), ('POST', url.raw_path_qs), headers)
 
 
 @pytest.mark.both_loops

@@ -7,7 +7,7 @@ import contextlib
 import re
 import ssl
 
-from kapi.history.notes import OWN_WRITE, REQUEST
+from kapi.history.notes import CURRENT_REQUEST_NOTE, OWN_WRITE
 
 MAPS = '/api/v1/namespaces/default/configmaps'
 
@@ -37,7 +37,7 @@ async def test_pipelined_requests_get_the_bytes_that_aiohttp_would_write(world, 
 
 async def test_a_request_does_not_inherit_the_attribution_of_the_one_before(world, api):
     seen = []
-    world.server.on_request = lambda _: seen.append(REQUEST.get())
+    world.server.on_request = lambda _: seen.append(CURRENT_REQUEST_NOTE.get())
     await api.post(MAPS, {'metadata': {'name': 'a'}})
     await api.get(MAPS)
     assert seen == [OWN_WRITE, OWN_WRITE]

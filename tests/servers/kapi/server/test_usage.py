@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-from kapi.usage.figures import Figures, Unreachable
-from kapi.usage.objects import of_pods
+from kapi.usage.figures import NodeUsageCache, Unreachable
+from kapi.usage.objects import pod_metrics
 from kapi.usage.trends import SAMPLES
 from kcore.sim import World
 
@@ -250,7 +250,7 @@ def test_a_silent_node_delays_one_answer_until_its_deadline_and_the_next_not_at_
                 await asyncio.Event().wait()
             return SUMMARY
 
-        figures = Figures(fetch, env.clock)
+        figures = NodeUsageCache(fetch, env.clock)
         seen = []
         for pause in (0.0, 3.0, 10.0):
             await asyncio.sleep(pause)
@@ -272,7 +272,7 @@ def test_a_node_that_answered_nonsense_is_asked_again_later() -> None:
             asked += 1
             raise Unreachable('nonsense')
 
-        figures = Figures(fetch, env.clock)
+        figures = NodeUsageCache(fetch, env.clock)
         counts = []
         for pause in (0.0, 9.0, 2.0):
             await asyncio.sleep(pause)
@@ -287,4 +287,4 @@ def test_a_node_that_answered_nonsense_is_asked_again_later() -> None:
 def test_a_pod_of_the_same_name_on_another_node_is_another_pod() -> None:
     meta = {'name': 'web', 'namespace': 'default'}
     pod = {'metadata': meta, 'spec': {'nodeName': 'n2'}, 'status': {'phase': 'Running'}}
-    assert of_pods([pod], {'n1': SUMMARY}, datetime.now(UTC)) == []
+    assert pod_metrics([pod], {'n1': SUMMARY}, datetime.now(UTC)) == []

@@ -9,7 +9,15 @@ from typing import Any
 import pytest
 
 from kapi.storage.base import Versioned
-from kapi.storage.encryption import MAGIC, BadKeyFile, EncryptedStorage, Sealed, Sealer, encrypted, load_keys
+from kapi.storage.encryption import (
+    MAGIC,
+    BadKeyFile,
+    EncryptedStorage,
+    Sealer,
+    UndecryptableValue,
+    load_keys,
+    with_encryption,
+)
 from kapi.storage.urls import open_storage
 
 KEY = '/registry/secrets/default/s'
@@ -82,7 +90,7 @@ async def test_key_rotation_reencrypts_values_so_that_old_keys_can_be_removed(in
     assert await rotated.reseal() == 0
     fresh = EncryptedStorage(inner, Sealer(TWO))
     assert [i.value for i in (await fresh.list('/registry/secrets/')).items] == [b'b', b'a']
-    with pytest.raises(Sealed, match='needs the encryption key "two"'):
+    with pytest.raises(UndecryptableValue, match='needs the encryption key "two"'):
         await EncryptedStorage(inner, Sealer(ONE)).get(KEY)
 
 
@@ -95,7 +103,7 @@ async def test_a_new_first_key_encrypts_without_a_restart_and_earlier_keys_still
 ) -> None:
     file = tmp_path / 'keys'
     file.write_text(line('one', b'1' * 32))
-    quick, slow = (encrypted(inner, file, env) for _ in range(2))
+    quick, slow = (with_encryption(inner, file, env) for _ in range(2))
     assert isinstance(quick, EncryptedStorage)
     made = await quick.create(KEY, b'a')
     assert (quick.reseal_is_due, await quick.reseal(), quick.reseal_is_due) == (True, 0, False)
@@ -115,7 +123,7 @@ async def test_a_new_first_key_encrypts_without_a_restart_and_earlier_keys_still
 async def test_a_key_file_gone_bad_leaves_the_keys_as_they_are(inner: Any, env: Any, tmp_path: Path, bad: str) -> None:
     file = tmp_path / 'keys'
     file.write_text(line('one', b'1' * 32))
-    storage = encrypted(inner, file, env)
+    storage = with_encryption(inner, file, env)
     assert isinstance(storage, EncryptedStorage)
     await storage.reseal()
     file.write_bytes(bad.encode('latin-1'))
@@ -128,11 +136,11 @@ async def test_a_key_file_gone_bad_leaves_the_keys_as_they_are(inner: Any, env: 
 def test_an_encrypted_value_cannot_be_moved_to_another_key_or_changed() -> None:
     sealer = Sealer(ONE)
     value = sealer.seal(KEY, b'a')
-    with pytest.raises(Sealed):
+    with pytest.raises(UndecryptableValue):
         sealer.open('/registry/secrets/other/s', value)
-    with pytest.raises(Sealed):
+    with pytest.raises(UndecryptableValue):
         sealer.open(KEY, value[:-1] + bytes([value[-1] ^ 1]))
-    with pytest.raises(Sealed):
+    with pytest.raises(UndecryptableValue):
         sealer.open(KEY, value[:40])
 
 
@@ -157,6 +165,6 @@ def test_a_key_file_with_a_flipped_high_bit_is_named(tmp_path: Path, env: Any) -
 def test_a_damaged_key_is_not_taken_for_a_damaged_value() -> None:
     sealed = Sealer(ONE).seal(KEY, b'{}')
     with pytest.raises(
-        Sealed, match=r'^--encryption-key-file: the key "one" does not open /registry/secrets/default/s'
+        UndecryptableValue, match=r'^--encryption-key-file: the key "one" does not open /registry/secrets/default/s'
     ):
         Sealer({'one': b'0' + b'1' * 31}).open(KEY, sealed)

@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 
 from kclient.errors import Conflict
-from kcore.meta.devices import FINALIZER, RESOURCECLAIMS, results_of
+from kcore.meta.devices import CLAIM_FINALIZER, RESOURCECLAIMS, results_of
 from kcore.meta.objects import get_condition, name_of
 from kubeling.testing import Cluster
 from tests.support.devices import DRIVER, claim, device, device_class, device_request, device_slice, gpus, using
@@ -55,7 +55,7 @@ async def test_a_device_is_not_given_again_while_the_answer_to_its_allocation_is
 
 async def test_an_allocation_that_an_earlier_leader_has_sent_cannot_arrive_any_more(cluster):
     begun = claim('old', device_request())
-    begun['metadata']['finalizers'] = [FINALIZER]
+    begun['metadata']['finalizers'] = [CLAIM_FINALIZER]
     await add(cluster, device_slice(gpus(1), 'node-1'), begun, claim('new', device_request()))
     version = (await cluster.get('resourceclaim/old'))['metadata']['resourceVersion']
     await add(cluster, pod('new', **using('new')))

@@ -13,7 +13,7 @@ import pytest
 from kclient.blocking.errors import Unreachable
 from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig
-from kctl.verbs.lib.session import Flags, Session
+from kctl.verbs.lib.session import GlobalFlags, Session
 from tests.support.certificates import Authority, certificate, new_key, pem, subject_of
 from tests.support.servers import serving
 
@@ -81,7 +81,7 @@ def test_each_group_to_impersonate_has_a_header_of_its_own(server, tmp_path):
         f'{{current-context: c, contexts: [{{name: c, context: {{cluster: c}}}}], '
         f'clusters: [{{name: c, cluster: {{server: "{server.url}"}}}}]}}'
     )
-    session = Session(Flags(kubeconfig=str(config), as_user='ann', as_group=('a', 'b,c')))
+    session = Session(GlobalFlags(kubeconfig=str(config), as_user='ann', as_group=('a', 'b,c')))
     session.http.get('/api')
     assert server.heard[0][2].get_all('Impersonate-Group') == ['a', 'b,c']
     session.close()

@@ -35,7 +35,7 @@ PROBE = {'tcpSocket': {'port': 80}, 'periodSeconds': 2}
 
 @with_fleet()
 async def test_caught_up_waits_for_the_simulator(fleet):
-    fleet.plane.cluster.faults.add(watch='delay', delay='2s', resource='nodes', user=simulation.USER)
+    fleet.plane.cluster.faults.add(watch='delay', delay='2s', resource='nodes', user=simulation.SIMULATOR_USER)
     await fleet.annotate(NODES, 'simulated-1', 'state', 'NotReady')
     assert (await fleet.condition(1))['status'] == 'True'
     await caught_up(fleet.api)
@@ -44,7 +44,7 @@ async def test_caught_up_waits_for_the_simulator(fleet):
 
 @with_fleet()
 async def test_a_pod_is_refused_only_for_labels_that_its_node_has_in_the_api(fleet):
-    fleet.plane.cluster.faults.add(watch='hold', resource='nodes', user=simulation.USER)
+    fleet.plane.cluster.faults.add(watch='hold', resource='nodes', user=simulation.SIMULATOR_USER)
     await fleet.api.patch(NODES, 'simulated-1', {'metadata': {'labels': {'zone': 'a'}}})
     for zone in 'ab':
         await fleet.run(zone, nodeSelector={'zone': zone})
@@ -244,7 +244,7 @@ def test_the_api_server_has_no_address_for_a_simulated_node_or_pod():
     with pytest.raises(errors.BadRequest, match='node simulated-7 is simulated'):
         url_of({'metadata': {'name': 'simulated-7'}, 'spec': {'podCIDR': '250.0.7.0/24'}})
     with pytest.raises(errors.BadRequest, match='accepts no connections'):
-        proxy._reachable(simulation.address(7, 2))
+        proxy._reachable(simulation.simulated_address(7, 2))
 
 
 @with_fleet()

@@ -8,11 +8,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from kapi.server.kubelet import Kubelets
+from kapi.server.kubelet import KubeletClient
 from knode.node.config import NodeConfig
 from knode.pods.metrics import KubeletMetrics
 from knode.pods.workers import Workers
-from knode.server.access import API_SERVER_CLIENT, Access
+from knode.server.access import API_SERVER_CLIENT, AccessControl
 from knode.server.api import NodeServer
 from tests.support.certificates import DAY, Authority, certificate, new_key, pem, subject_of
 
@@ -29,11 +29,11 @@ class Agent:
         files = {'tls_cert': cert, 'tls_key': key, 'client_ca': authority.file}
         config = NodeConfig(name='n', kubeconfig='/dev/null', data_dir=directory, listen='127.0.0.1:0', **files)
         clock = SimpleNamespace(wall=lambda: datetime.now(UTC) + self.ahead)
-        access = Access(config, replace(env, clock=clock), SimpleNamespace())
+        access = AccessControl(config, replace(env, clock=clock), SimpleNamespace())
         stats = SimpleNamespace(registry=KubeletMetrics().registry, add_routes=lambda router: None, configz=self._fail)
         self.server = NodeServer(config, env, Workers(), stats, access)
         own = {'kubelet_client_cert': self._pair[0], 'kubelet_client_key': self._pair[1]}
-        self.kubelets = Kubelets(SimpleNamespace(**own, kubelet_ca=authority.file), env)
+        self.kubelets = KubeletClient(SimpleNamespace(**own, kubelet_ca=authority.file), env)
 
     async def _fail(self, request):
         raise AssertionError(request.path)

@@ -8,7 +8,7 @@ from kclient.informer import Informer
 from kcore.meta.gvk import PODS
 from knode.pods.static.manifest import MIRROR
 from knode.pods.static.mirrors import Mirrors
-from knode.pods.statuses import Statuses
+from knode.pods.statuses import StatusQueue
 from tests.support.kcontrol.steps import replaced
 from tests.support.kcontrol.user import play
 from tests.support.kcontrol.workloads import CONTAINERS
@@ -20,7 +20,7 @@ def test_the_end_of_a_pod_neither_fails_nor_deletes_its_successor():
         old = await user.pod('p')
         await replaced(PODS, 'p').make(user)
         successor = await user.get(PODS, 'p')
-        statuses = Statuses(user.api, user.plane.env)
+        statuses = StatusQueue(user.api, user.plane.env)
         user.plane.start(statuses.run())
         for status in ({'phase': 'Failed'}, {}):
             statuses.push(old, status, finished=True)
@@ -34,7 +34,7 @@ def test_the_deletion_of_an_orphaned_mirror_spares_a_pod_that_has_taken_its_name
         spec = {'containers': CONTAINERS, 'nodeName': 'n'}
         await user.make(PODS, 'p', {'annotations': {MIRROR: 'of a manifest that is gone'}}, spec=spec)
         informer = Informer(user.api, PODS)
-        mirrors = Mirrors(user.api, user.plane.env, informer, Statuses(user.api, user.plane.env), lambda: None)
+        mirrors = Mirrors(user.api, user.plane.env, informer, StatusQueue(user.api, user.plane.env), lambda: None)
         user.plane.start(informer.run())
         user.plane.start(mirrors.run())
         await informer.synced()

@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 from kclient.errors import ApiError, Conflict
 from kcore.meta.gvk import PODS
 from kcore.tasks import start_detached, stop
-from knode.pods.statuses import Statuses
+from knode.pods.statuses import StatusQueue
 from kubeling.testing import Cluster
 from tests.support.testing import objects
 
@@ -27,7 +27,7 @@ async def reporting():
         await cluster.apply(objects.obj('ServiceAccount', 'default'))
         [made] = await cluster.apply(objects.pod('p', spec))
         events = SimpleNamespace(event=Mock())
-        statuses = Statuses(client, client.env, events=events)
+        statuses = StatusQueue(client, client.env, events=events)
         running = start_detached('statuses', statuses.run())
 
         async def send(**status):
@@ -96,7 +96,7 @@ async def test_nothing_is_reported_of_a_pod_whose_name_is_used_again_on_another_
         await cluster.apply(objects.pod('p', objects.pod_spec(nodeName='elsewhere')))
         events = SimpleNamespace(event=Mock())
         async with cluster._connect(cluster._world.site.token('system:node:node-1'), 'agent') as client:
-            statuses = Statuses(client, client.env, events=events)
+            statuses = StatusQueue(client, client.env, events=events)
             running = start_detached('statuses', statuses.run())
             with capture_logs() as logs:
                 statuses.push(old, {'phase': 'Failed'}, finished=True)

@@ -9,7 +9,7 @@ import httpx
 import pytest
 
 from kstore.errors import Unreachable
-from kubeling.cluster.plan import ADMIN, STORE_CLIENT, Plan
+from kubeling.cluster.plan import ADMIN, STORE_CLIENT, ClusterPlan
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 
@@ -38,7 +38,7 @@ async def json_over_http2(store, tls) -> int:
 
 async def test_only_the_stores_own_authority_opens_a_clusters_store(stores, env, tmp_path):
     layout = Layout(tmp_path / 'cluster', ClusterSettings(stores=1, nodes=1))
-    plan = Plan(layout, env)
+    plan = ClusterPlan(layout, env)
     plan.prepare()
     member = next(component for component in plan.components() if component.role == 'store')
     store = await stores(1, **{f'tls_{name}': member.flag(f'tls-{name}') for name in ('cert', 'key', 'ca')})

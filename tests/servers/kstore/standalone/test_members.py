@@ -219,11 +219,11 @@ async def test_a_directory_is_opened_only_with_the_kind_of_flags_that_made_it(me
         await members.start('b', f'--data-dir={members.directory / "a"}')
     with pytest.raises(BadSetting, match='address already in use'):
         await members.start('b', f'--listen-client-urls={members.url("a")}')
-    assert not (members.directory / 'b' / datadir.IDENTITY).exists()
+    assert not (members.directory / 'b' / datadir.IDENTITY_FILE).exists()
     await members.stop('a')
     with pytest.raises(Refused, match="was made with etcd's flags"):
         await server.run(StoreConfig(data_dir=members.directory / 'a'), env, lambda: None)
-    file = members.directory / 'a' / datadir.IDENTITY
+    file = members.directory / 'a' / datadir.IDENTITY_FILE
     file.write_bytes(file.read_bytes().replace(b'"a"', b'"b"'))
     with pytest.raises(server.Unusable, match='is damaged'):
         await members.start('a')

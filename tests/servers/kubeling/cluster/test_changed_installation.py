@@ -12,7 +12,7 @@ from kapi.errors import to_status
 from kcore import installation
 from kcore.env import Env
 from kubeling.cluster.directory import installations, supervisors
-from kubeling.cluster.directory.processes import identity
+from kubeling.cluster.directory.processes import pid_file_content
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
 from tests.support.installations import installed
@@ -45,7 +45,7 @@ def test_a_running_cluster_without_its_files_is_unhealthy_until_it_stops(layout,
 
 def test_a_cluster_that_an_earlier_release_started_raises_no_alarm(layout, venv):
     pid_file = layout.pid_file('supervisor')
-    pid_file.write_bytes(identity(os.getpid(), pid_file))
+    pid_file.write_bytes(pid_file_content(os.getpid(), pid_file))
     shutil.rmtree(venv)
     installations.require_unchanged(layout, ENV)
     assert list(supervisors.of(layout, ENV)) == ['supervisor']

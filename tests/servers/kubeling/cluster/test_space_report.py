@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from kcore.env import Env
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.reports.space import shortages
-from kubeling.cluster.settings.layout import Layout, join
+from kubeling.cluster.settings.layout import Layout, host_and_port
 from kubeling.cluster.settings.model import ClusterSettings
 from scripts.lab.waiting import until
 from tests.support.kstore.fixtures import LocalStores
@@ -15,13 +15,13 @@ from tests.support.ports import free_port
 async def test_a_store_at_its_quota_is_reported_with_both_remedies(tmp_path, monkeypatch):
     env = Env.real()
     layout = Layout(tmp_path / 'cluster', ClusterSettings(stores=1, nodes=1))
-    plan = Plan(layout, env)
+    plan = ClusterPlan(layout, env)
     plan.prepare()
     member = next(component for component in plan.components() if component.role == 'store')
     address = '127.0.0.1', free_port()
     monkeypatch.setattr(Layout, 'address', lambda *_: address)
     store = LocalStores(env, tmp_path / 'store', 1)
-    store.addresses[1] = join(address)
+    store.addresses[1] = host_and_port(address)
     await store.start(quota_mb=1, **{f'tls_{name}': member.flag(f'tls-{name}') for name in ('cert', 'key', 'ca')})
     try:
         client = await store.client(tls=plan.store_identity().client, deadline_s=60)

@@ -7,13 +7,13 @@ import ssl
 import pytest
 from aiohttp import web
 
-from kclient.blocking.jointokens import description
+from kclient.blocking.jointokens import public_kubeconfig
 from kcore.env import Env
 from kcore.network.tls import Identity
-from knode.agent.discovery import INFO_PATH, Invitation, JoinError, discover
+from knode.agent.discovery import INFO_PATH, Invitation, JoinError, discover_cluster
 from knode.agent.join import Credentials
 from kubeling.cluster.machines.roster import survey
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.reports.checks import check_of
 from kubeling.cluster.reports.health import Part, State
 from kubeling.cluster.settings.layout import Layout
@@ -40,14 +40,14 @@ class Api:
         if bool(request.get_extra_info('peercert')) == self.is_for_anonymous:
             return web.json_response({'kind': 'Status', 'code': self.refusal, 'message': 'no'}, status=self.refusal)
         if request.path == INFO_PATH:
-            return web.json_response({'data': {'kubeconfig': description([self.url], self.authority.encode())}})
+            return web.json_response({'data': {'kubeconfig': public_kubeconfig([self.url], self.authority.encode())}})
         return web.Response(status=500)
 
 
 @pytest.fixture
 async def server(tmp_path):
     layout = Layout(tmp_path, ClusterSettings(stores=1, nodes=1))
-    Plan(layout, ENV).prepare()
+    ClusterPlan(layout, ENV).prepare()
     api = Api(layout)
     pair = layout.pki / 'api-1.crt', layout.pki / 'api-1.key'
     tls = Identity(ENV, pair, (layout.pki / 'ca.crt',), client_certificates=ssl.CERT_OPTIONAL)
@@ -82,7 +82,7 @@ async def test_a_machine_that_needs_a_certificate_and_has_none_gets_no_answer(se
 
 async def test_a_failed_join_names_the_path_to_allow(server):
     with pytest.raises(JoinError, match=f'refuses the anonymous request .* allow it for {INFO_PATH}'):
-        await discover(Invitation((server.url,), 'abcdef.0123456789abcdef'), ENV)
+        await discover_cluster(Invitation((server.url,), 'abcdef.0123456789abcdef'), ENV)
 
 
 @pytest.mark.parametrize(('is_for_anonymous', 'refusal'), [(False, 401), (True, 403)])

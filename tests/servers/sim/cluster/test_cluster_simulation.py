@@ -10,7 +10,7 @@ import pytest
 from kclient.errors import Unavailable, failure
 from kclient.informer import Informer
 from kcontrol.manager import BLIND_S_MAX
-from kcore.env.simulated.loop import HOST
+from kcore.env.simulated.loop import CURRENT_HOST
 from kcore.meta.gvk import PODS, SECRETS
 from tests.support.sim.cluster.faults import Fault
 from tests.support.sim.cluster.world import simulate
@@ -73,7 +73,7 @@ def test_a_leader_that_cannot_watch_pods_steps_down(monkeypatch):
         step = Informer._request_once
 
         async def refuse(informer, *state):
-            if HOST.get() in blind and informer.resource == PODS:
+            if CURRENT_HOST.get() in blind and informer.resource == PODS:
                 raise Unavailable(failure(503, 'ServiceUnavailable', 'the test refuses it'))
             return await step(informer, *state)
 

@@ -4,7 +4,7 @@ import asyncio
 import copy
 
 from kcore.env.simulated.disk import SimDisk
-from kstore.engine.memory import Image
+from kstore.engine.memory import SimulatedDisk
 from kstore.member.histories import ANNOUNCE_ENTRIES, ANNOUNCE_S, SAVE_S
 from kstore.member.troubles import LASTING_S
 from tests.support.sim.kstore.scripted_world import ScriptedWorld
@@ -56,7 +56,7 @@ def test_two_emptied_members_do_not_outvote_the_running_member_that_has_the_data
         await world.kill_all(emptied)
         for machine in emptied:
             machine.host.disk.copy_from(SimDisk(world.rng))
-            machine.image = Image()
+            machine.image = SimulatedDisk()
         world.start_all(emptied)
         await asyncio.sleep(2)
         await world.bury()
@@ -118,7 +118,7 @@ def test_a_dispute_is_no_longer_reported_once_the_right_directory_is_back():
         disk.copy_from(swapped.host.disk)
         image = swapped.image
         swapped.host.disk.copy_from(SimDisk(world.rng))
-        swapped.image = Image()
+        swapped.image = SimulatedDisk()
         world.start(swapped)
         await asyncio.sleep(2)
         await world.bury()

@@ -5,7 +5,15 @@ from __future__ import annotations
 from random import Random
 from typing import Any
 
-from kapi.schemas.structural import EMBEDDED, INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE, Props
+from kapi.schemas.structural import (
+    EMBEDDED_RESOURCE,
+    INT_OR_STRING,
+    LIST_KEYS,
+    LIST_TYPE,
+    MAP_TYPE,
+    PRESERVE_UNKNOWN,
+    SchemaProps,
+)
 from tests.support.kapi.crd.schemas import RULES
 
 NAMES = ('a', 'b', 'a-b', 'a.b', '', 'namespace', 'metadata', 'kind', 'items', '$ref', 'é')
@@ -56,7 +64,7 @@ def anything(rng: Random, depth: int = 2) -> Any:
     return rng.choice((None, True, *NUMBERS, *TEXTS))
 
 
-def _constraints(rng: Random, depth: int) -> Props:
+def _constraints(rng: Random, depth: int) -> SchemaProps:
     props = {word: rng.choice(CHOICES[word]) for word in rng.sample([*CHOICES], rng.randrange(3))}
     if rng.random() < 0.1:
         props['enum'] = rng.choices([anything(rng), anything(rng)], k=rng.randrange(4))
@@ -68,8 +76,8 @@ def _constraints(rng: Random, depth: int) -> Props:
     return props
 
 
-def _list(rng: Random, depth: int) -> Props:
-    props: Props = {'type': 'array', 'items': schema(rng, depth)}
+def _list(rng: Random, depth: int) -> SchemaProps:
+    props: SchemaProps = {'type': 'array', 'items': schema(rng, depth)}
     keys = [*props['items'].get('properties', ())][:2]
     if keys and rng.random() < 0.5:
         props['items']['required'] = keys
@@ -77,22 +85,24 @@ def _list(rng: Random, depth: int) -> Props:
     return props | rng.choice(({}, {LIST_TYPE: 'set'}))
 
 
-def _object(rng: Random, depth: int) -> Props:
+def _object(rng: Random, depth: int) -> SchemaProps:
     if rng.random() < 0.3:
         return {'type': 'object', 'additionalProperties': rng.choice((True, False, schema(rng, depth)))}
     properties = {name: schema(rng, depth) for name in rng.sample(NAMES, rng.randrange(4))}
-    more = rng.choice(({}, {PRESERVE: True}, {EMBEDDED: True}, {MAP_TYPE: 'atomic'}, {'additionalProperties': True}))
+    more = rng.choice(
+        ({}, {PRESERVE_UNKNOWN: True}, {EMBEDDED_RESOURCE: True}, {MAP_TYPE: 'atomic'}, {'additionalProperties': True})
+    )
     return {'type': 'object', 'properties': properties, **more}
 
 
-def schema(rng: Random, depth: int = 2) -> Props:
+def schema(rng: Random, depth: int = 2) -> SchemaProps:
     """A schema that is mostly structural."""
-    props: Props
+    props: SchemaProps
     if depth and rng.random() < 0.7:
         props = rng.choice((_list, _object))(rng, depth - 1)
     else:
         scalars = [{'type': name} for name in ('string', 'integer', 'number', 'boolean')]
-        props = rng.choice([*scalars, {INT_OR_STRING: True}, {PRESERVE: True}])
+        props = rng.choice([*scalars, {INT_OR_STRING: True}, {PRESERVE_UNKNOWN: True}])
     props |= _constraints(rng, 2)
     if rng.random() < 0.15:
         props['nullable'] = True
@@ -103,7 +113,7 @@ def schema(rng: Random, depth: int = 2) -> Props:
     return props
 
 
-def value(rng: Random, props: Props) -> Any:
+def value(rng: Random, props: SchemaProps) -> Any:
     """A value that mostly has the type of the schema."""
     if rng.random() < 0.1:
         return rng.choice((None, anything(rng)))
@@ -113,7 +123,7 @@ def value(rng: Random, props: Props) -> Any:
         case 'object' if isinstance(props.get('additionalProperties'), dict):
             return {name: value(rng, props['additionalProperties']) for name in rng.sample(NAMES, rng.randrange(3))}
         case 'object':
-            head = {'apiVersion': 'v1', 'kind': 'A'} if props.get(EMBEDDED) else {}
+            head = {'apiVersion': 'v1', 'kind': 'A'} if props.get(EMBEDDED_RESOURCE) else {}
             return head | {name: value(rng, below) for name, below in props.get('properties', {}).items()}
         case 'string':
             return rng.choice(TEXTS)

@@ -16,7 +16,7 @@ from aiohttp import web
 from kapi.config import ApiConfig
 from kapi.server.service import ApiServer
 from kapi.storage import memory
-from kapi.storage.encryption import encrypted
+from kapi.storage.encryption import with_encryption
 from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.meta.times import format_micro
@@ -97,7 +97,7 @@ class Site:
             **{'history_dir': self.folder / name, 'encryption_key_file': self.folder / 'keys', **settings},
         )
         server = Server(f'http://{name}:{port}', http.session(self.env, headers=user('alice') | {'User-Agent': 'app'}))
-        api = server.api = ApiServer(config, env, encrypted(self.store, config.encryption_key_file, env))
+        api = server.api = ApiServer(config, env, with_encryption(self.store, config.encryption_key_file, env))
         await api.cache.start()
         running = [host.start(api.cache.run())]
         await api.bootstrap()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kubeling.testing import Cluster
-from kubeling.text.explanations import lines
+from kubeling.text.explanations import explanation_lines
 
 PROBE = {'httpGet': {'path': '/healthz', 'port': 8080}}
 WEB = {'matchLabels': {'app': 'web'}}
@@ -49,7 +49,7 @@ class Stage(Cluster):
     async def says(self, target: str, *phrases: str, **options) -> str:
         """The explanation has these phrases in this order."""
         resource, name, namespace = await self._one(target, None)
-        text = '\n'.join(lines(await self.ask(f'why{resource.path(namespace, name)}', **options)))
+        text = '\n'.join(explanation_lines(await self.ask(f'why{resource.path(namespace, name)}', **options)))
         rest = ' '.join(text.split())
         for phrase in phrases:
             assert phrase in rest, f'"{phrase}" is missing in:\n{text}'

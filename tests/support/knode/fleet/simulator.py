@@ -8,7 +8,7 @@ from pathlib import Path
 from kcontrol.scheduler.cycle import run_scheduler
 from kcore import tasks
 from kcore.contracts import simulation
-from kcore.contracts.simulation import PREFIX
+from kcore.contracts.simulation import SCRIPT_PREFIX
 from kcore.meta.gvk import NODES, PODS, Resource
 from kcore.meta.objects import get_condition, name_of
 from knode.fleet.config import FleetConfig
@@ -24,7 +24,7 @@ class Fleet:
         self.plane = plane
         self.api = plane.admin
         self._task = None
-        self.own = plane.client('simulator', user=simulation.USER)
+        self.own = plane.client('simulator', user=simulation.SIMULATOR_USER)
 
     async def start(self, nodes: int = 3, **settings) -> None:
         """Start a simulator, in place of the running one."""
@@ -53,7 +53,7 @@ class Fleet:
         return {row['cells'][0]: ' '.join(row['cells'][1:4]).partition(' (')[0] for row in rows}
 
     async def annotate(self, resource: Resource, name: str, key: str, value: str | None) -> None:
-        patch = {'metadata': {'annotations': {PREFIX + key: value}}}
+        patch = {'metadata': {'annotations': {SCRIPT_PREFIX + key: value}}}
         await self.api.patch(resource, name, patch, 'default' if resource.namespaced else None)
 
     async def condition(self, after_s: float, kind: str = 'Ready') -> dict:

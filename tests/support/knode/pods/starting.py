@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from knode.images.catalogue import Image
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.pods.host import NodeServices
 from knode.pods.metrics import KubeletMetrics
 from knode.pods.model import Start, containers_of
@@ -18,10 +18,10 @@ from knode.pods.start import Starter
 from knode.pods.state import PodState
 from knode.runtime.driver import Capabilities, ContainerRecord, ContainerSpec
 
-ROOT = Capabilities(change_user=True, isolates_fs=True, isolates_pids=True, isolates_users=True, ids=Ids.ROOT)
-RANGE = replace(ROOT, change_user=False, ids=Ids.RANGE)
-SINGLE = replace(RANGE, ids=Ids.SINGLE)
-TRACED = Capabilities(ids=Ids.TRACED)
+ROOT = Capabilities(change_user=True, isolates_fs=True, isolates_pids=True, isolates_users=True, ids=UserIdMode.ROOT)
+RANGE = replace(ROOT, change_user=False, ids=UserIdMode.RANGE)
+SINGLE = replace(RANGE, ids=UserIdMode.SINGLE)
+TRACED = Capabilities(ids=UserIdMode.TRACED)
 BARE = Capabilities()
 """A node without namespaces and without tracing."""
 SIMULATED = Capabilities(simulated=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import tempfile
 from pathlib import Path
 
-from knode.runtime.driver import Limits, Mount, Root
+from knode.runtime.driver import ImageRoot, Limits, Mount
 from scripts.lab.waiting import until
 
 LIMITS = Limits(cpu_milli=1500, memory_bytes=1 << 29)
@@ -25,7 +25,7 @@ async def output(rig, handle, script, variables=(), shared=()):
         cwd='/',
         limits=LIMITS,
         env=dict(variables),
-        root=Root([str(layer)], str(image / 'upper'), str(image / 'work')),
+        root=ImageRoot([str(layer)], str(image / 'upper'), str(image / 'work')),
         mounts=[Mount(path, path, read_only=True) for path in ('/usr', '/etc', *shared)],
     )
     await until(lambda: rig.record(handle, record.id).finished_ns, within_s=600)

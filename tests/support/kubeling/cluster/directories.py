@@ -86,5 +86,5 @@ def machine(monkeypatch):
     """The networks of a machine that allows user namespaces."""
     networks = {IPv4Network('192.168.1.0/24'): 'eth0'}
     monkeypatch.setattr(network, 'machine_networks', lambda: networks)
-    monkeypatch.setattr(userns, 'available', lambda: userns.Ids.SINGLE)
+    monkeypatch.setattr(userns, 'best_user_id_mode', lambda: userns.UserIdMode.SINGLE)
     return networks

@@ -19,7 +19,7 @@ from kcontrol import manager
 from kcontrol.controllers import CONTROLLERS
 from kcore import tasks
 from kcore.contracts.users import NODE_USER
-from kcore.env.simulated.loop import HOST
+from kcore.env.simulated.loop import CURRENT_HOST
 from kcore.env.simulated.net import SimNetwork
 from kcore.sim import SimDisk, World
 from knode.agent.core import Agent
@@ -27,7 +27,7 @@ from knode.agent.simulated_machine import Saved, SimulatedMachine
 from knode.pods.metrics import KubeletMetrics
 from kstore.config import StoreConfig
 from kstore.engine.layers import Engine
-from kstore.engine.memory import Image, MemoryBackend
+from kstore.engine.memory import MemoryBackend, SimulatedDisk
 from kstore.member.member import Member
 from kubeling.cluster.supervisor.hosting import ComponentTask
 from kubeling.testing.site import MANAGER, SCHEDULER, Site
@@ -113,7 +113,7 @@ class Part:
     def boot(self) -> None:
         if self.task.current is None:
             context = Context()
-            context.run(HOST.set, self.address)
+            context.run(CURRENT_HOST.set, self.address)
             context.run(self.task.start, self._run)
 
     async def _run(self) -> None:
@@ -137,7 +137,7 @@ class Store(Part):
     def __init__(self, world: World, site: Site, number: int) -> None:
         super().__init__(world, site, number)
         self.disk = self.host.disk
-        self._image = Image()
+        self._image = SimulatedDisk()
 
     async def _serve(self) -> None:
         config = StoreConfig.model_construct(
@@ -201,7 +201,7 @@ class Manager(Part):
             client_of(self.env, self._site, SCHEDULER) as scheduler,
             asyncio.TaskGroup() as group,
         ):
-            chosen = manager.choose(config, CONTROLLERS)
+            chosen = manager.choose_controllers(config, CONTROLLERS)
             tasks.start_essential(group, 'controllers', self._manager.lead_controllers(client, chosen))
             tasks.start_essential(group, 'scheduler', self._manager.lead_scheduler(scheduler))
             self.task.ready.set()

@@ -8,7 +8,7 @@ import contextlib
 from kclient.api import Client
 from kclient.errors import NotFound
 from kcontrol.kinds import JOBS, STATEFULSETS
-from kcore.contracts.simulation import PREFIX
+from kcore.contracts.simulation import SCRIPT_PREFIX
 from kcore.meta.gvk import DEPLOYMENTS, PODS
 from kcore.meta.objects import Obj, condition_is, is_pod_ready, name_of, status_of
 from tests.support.sim.cluster.record import Record
@@ -57,7 +57,7 @@ class Workloads:
 
     async def _run_job(self, name: str) -> None:
         pod = template(name, 'task')
-        pod['metadata']['annotations'] = {f'{PREFIX}run-for': '3'}
+        pod['metadata']['annotations'] = {f'{SCRIPT_PREFIX}run-for': '3'}
         pod['spec']['restartPolicy'] = 'Never'
         await self._apply(JOBS, name, {'completions': 3, 'parallelism': 2, 'backoffLimit': 100, 'template': pod})
         self.jobs.append(name)

@@ -13,7 +13,7 @@ import copy
 import random
 
 from kcore.env.simulated.disk import SimDisk
-from kstore.engine.memory import Image
+from kstore.engine.memory import SimulatedDisk
 from kstore.errors import StoreError
 from kstore.member.histories import ANNOUNCE_ENTRIES, ANNOUNCE_S, SAVE_S
 from kstore.state.fsm import StoreFsm
@@ -75,7 +75,7 @@ class AmnesiaWorld(ScriptedWorld):
         await self._write(5)
         await asyncio.sleep(0.5)
         disk = SimDisk(self.rng)
-        image = Image()
+        image = SimulatedDisk()
         if not self.emptied:
             disk.copy_from(self.victim.host.disk)
             image = copy.deepcopy(self.victim.image)

@@ -16,7 +16,7 @@ from typing import Any
 
 from kcore import tasks
 from kstore.client import StoreClient
-from kstore.engine.memory import Image
+from kstore.engine.memory import SimulatedDisk
 from kstore.errors import Refused, StoreError, Timeout
 from kstore.replication import wal
 from tests.support.sim.kstore.raft_world import Violation
@@ -60,7 +60,7 @@ class MembersWorld(StoreWorld):
         A new one cannot create its log on a full disk; it has promised nothing, and is started again.
         """
         if os.strerror(errno.ENOSPC) in reason:
-            return not wal.begun(Path(f'/data-{machine.id}/wal'), machine.host.disk)
+            return not wal.has_log(Path(f'/data-{machine.id}/wal'), machine.host.disk)
         return super().may_die_of(machine, reason)
 
     async def torment(self, until: float) -> None:
@@ -91,7 +91,7 @@ class MembersWorld(StoreWorld):
         self._last_id = member = self._last_id + 1
         await self._confirm(f'add {member}', lambda: self._try_add(client, member, machine), 'a member already')
         await self.kill(machine)
-        machine.id, machine.image = member, Image()
+        machine.id, machine.image = member, SimulatedDisk()
         self._peers[member] = {m.id: m.address for m in self.machines if m.id in self._peers or m is machine}
         self.start(machine)
         await self._confirm(f'promote {member}', lambda: client.member_promote(member), 'is no learner')

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from kcore.env.simulated.disk import SimDisk
 from kstore.engine.layers import Engine
-from kstore.engine.memory import Image, MemoryBackend
+from kstore.engine.memory import MemoryBackend, SimulatedDisk
 from kstore.ops import backup
 from kstore.raft.messages import ConfState, SnapshotMeta
 from kstore.state import origin
@@ -75,7 +75,7 @@ class RestoreWorld(ScriptedWorld):
         self.acknowledged = set() if self.founding == 'emptied' else saved
         for machine in self.majority:
             machine.host.disk.copy_from(SimDisk(self.rng))
-            machine.image = Image()
+            machine.image = SimulatedDisk()
             if self.founding != 'emptied':
                 await self._restore(machine, chunks, index)
 

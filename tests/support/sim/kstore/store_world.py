@@ -22,7 +22,7 @@ from kstore import wire
 from kstore.client import StoreClient
 from kstore.config import StoreConfig
 from kstore.engine.layers import Engine
-from kstore.engine.memory import Image, MemoryBackend
+from kstore.engine.memory import MemoryBackend, SimulatedDisk
 from kstore.etcdapi.lazy import LazyFrontend
 from kstore.member.member import Member
 from kstore.member.tickets import Ticket
@@ -64,7 +64,7 @@ class Machine:
 
     id: int
     host: Host
-    image: Image = field(default_factory=Image)
+    image: SimulatedDisk = field(default_factory=SimulatedDisk)
     member: Member | None = None
     task: asyncio.Task[None] | None = None
     keep_entries: int = 40

@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 import orjson
 
-from kapi.history.notes import REQUEST
+from kapi.history.notes import CURRENT_REQUEST_NOTE
 from kapi.server.listener import Listener
 from kapi.server.service import ApiServer
 from kapi.storage.base import Batch, StorageUnavailable
@@ -26,7 +26,7 @@ from kapi.storage.memory import MemoryStorage, Saved
 from kclient.api import Client, WatchEvent
 from kclient.kubeconfig import ClientConfig
 from kcontrol.controllers import CONTROLLERS
-from kcontrol.manager import choose
+from kcontrol.manager import choose_controllers
 from kcontrol.metrics import Metrics
 from kcontrol.runner import Runner
 from kcontrol.scheduler.cycle import run_scheduler
@@ -36,7 +36,7 @@ from kcore.contracts.causes import Cause
 from kcore.contracts.pace import NAMESPACE
 from kcore.contracts.users import NODE_USER
 from kcore.env import Env
-from kcore.env.simulated.loop import HOST
+from kcore.env.simulated.loop import CURRENT_HOST
 from kcore.env.simulated.net import NEVER_S
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path, uid_of
@@ -47,7 +47,7 @@ from knode.pods.metrics import KubeletMetrics
 from knode.runtime.driver import ContainerRecord, ContainerSpec, Handle
 from knode.runtime.simulated import SimulatedDriver
 from kubeling.testing import site as users
-from kubeling.testing.journal import CHATTER, parse_key
+from kubeling.testing.journal import NOISY_RESOURCES, parse_key
 from kubeling.testing.world import WATCH_S, InlineDisk
 from tests.support.sim.search import invariants
 from tests.support.sim.search.history import MANAGER, SERVER, Change, History, Run
@@ -144,11 +144,11 @@ class Store(MemoryStorage):
         cluster = self._cluster
         now = self.committed_at[self._rv + 1] = cluster.now()
         resource = parse_key(key)[0]
-        if resource in CHATTER or key.startswith(MASTER_LEASES):
+        if resource in NOISY_RESOURCES or key.startswith(MASTER_LEASES):
             return
         old = orjson.loads(self._map[key].value) if key in self._map else {}
         author, asked_at, _ = _SERVED.get() or (SERVER, now, None)
-        controller = Cause.parse(REQUEST.get().cause).controller
+        controller = Cause.parse(CURRENT_REQUEST_NOTE.get().cause).controller
         change = Change(resource.partition('.')[0], old, orjson.loads(value), author, controller, asked_at, now)
         cluster.before_change(change)
         if self.refuses_next:
@@ -264,7 +264,7 @@ class Component:
         self.kill()
         self.since = self._cluster.now()
         context = self._context.copy()
-        context.run(HOST.set, f'{self.name} {len(self._runs) + 1}')
+        context.run(CURRENT_HOST.set, f'{self.name} {len(self._runs) + 1}')
         self._runs.append(context.run(tasks.start_detached, self.name, self._serve()))
 
     def kill(self) -> None:
@@ -284,7 +284,7 @@ class Manager(Component):
     async def _serve(self) -> None:
         metrics = Metrics(served=False)
         async with self._client(users.MANAGER) as client, self._client(users.SCHEDULER) as scheduler:
-            chosen = choose(self._config, CONTROLLERS)
+            chosen = choose_controllers(self._config, CONTROLLERS)
             runner = Runner(client.of_component(catchup.CONTROLLERS), self._env, self._config, chosen, metrics=metrics)
             await tasks.first(runner.run(), run_scheduler(scheduler, self._env, metrics=metrics))
 

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from kcore.contracts.localvolumes import DRIVER
-from kcore.contracts.simulation import PREFIX
+from kcore.contracts.simulation import SCRIPT_PREFIX
 from kcore.meta.objects import Obj, name_of
 from tests.support.sim.search.user import Step
 
@@ -42,7 +42,7 @@ def manifest(kind: str, name: str, namespace: str = 'default', metadata: Obj | N
 
 def template(app: str, *, run_for_s: int = 0, cpu: str = '0', image: str = 'app:1', **spec: Any) -> Obj:
     """A pod template whose container takes half a second to stop."""
-    script = {f'{PREFIX}stop-for': '0.5'} | ({f'{PREFIX}run-for': str(run_for_s)} if run_for_s else {})
+    script = {f'{SCRIPT_PREFIX}stop-for': '0.5'} | ({f'{SCRIPT_PREFIX}run-for': str(run_for_s)} if run_for_s else {})
     container = {'name': 'main', 'image': image, 'resources': {'requests': {'cpu': cpu}}}
     spec = {'containers': [container], 'automountServiceAccountToken': False, **spec}
     return {'metadata': {'labels': {'app': app}, 'annotations': script}, 'spec': spec}

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from kapi import kinds
-from kapi.admission.chain import Attributes, Chain, DynamicPlugin, Operation, Plugin, look_up
+from kapi.admission.chain import AdmissionChain, Attributes, DynamicPlugin, Operation, Plugin, look_up
 from kapi.admission.reinvocation import Reinvocation
 from kapi.authn.user import User
 from kapi.errors import Forbidden
@@ -62,7 +62,7 @@ class Refusing(Plugin):
         raise Forbidden('no')
 
 
-async def ask(chain: Chain, a: Attributes) -> None:
+async def ask(chain: AdmissionChain, a: Attributes) -> None:
     await chain.mutate(a)
     await chain.validate(a)
 
@@ -80,7 +80,7 @@ async def ask(chain: Chain, a: Attributes) -> None:
 async def test_plugins_run_in_order_and_only_for_their_resources(operation: Operation, plural: str, wanted: list[str]):
     asked: list[str] = []
     plugins = (Validating('a', asked), Mutating('b', asked), OfPods('c', asked), OfSecrets('d', asked))
-    await ask(Chain(plugins), write(operation, plural))
+    await ask(AdmissionChain(plugins), write(operation, plural))
     assert asked == wanted
 
 
@@ -95,7 +95,7 @@ async def test_a_reservation_is_released_when_a_later_plugin_refuses():
             a.rollbacks.append(undo)
 
     with pytest.raises(Forbidden):
-        await ask(Chain((Reserving('quota', []), Refusing())), write('CREATE', 'pods'))
+        await ask(AdmissionChain((Reserving('quota', []), Refusing())), write('CREATE', 'pods'))
     assert given_back == ['quota']
 
 
@@ -103,7 +103,7 @@ async def test_a_reservation_is_released_when_a_later_plugin_refuses():
 async def test_a_plugin_that_names_subresources_runs_only_for_them(subresource, wanted):
     plugin = Validating('a', [])
     plugin.subresources = frozenset({'status'})
-    await ask(Chain([plugin]), replace(write('UPDATE', 'pods'), subresource=subresource))
+    await ask(AdmissionChain([plugin]), replace(write('UPDATE', 'pods'), subresource=subresource))
     assert plugin.asked == wanted
 
 
@@ -118,7 +118,7 @@ class Webhooks(DynamicPlugin, Mutating, Validating):
 async def test_a_plugin_that_objects_configure_runs_only_while_there_are_some(configuration, runs):
     plugin = Webhooks('a', [])
     plugin.configuration = configuration
-    chain = Chain([Validating('b', []), plugin])
+    chain = AdmissionChain([Validating('b', []), plugin])
     update = write('UPDATE', 'pods')
     await ask(chain, update)
     assert plugin.asked == (['a mutates', 'a validates'] if runs else [])
@@ -130,12 +130,12 @@ async def test_a_plugin_can_ask_for_a_phase_without_its_objects():
     plugin = Webhooks('a', [])
     plugin.configuration = SimpleNamespace(entries={})
     plugin.handles = lambda phase, _: 'always' if phase == 'mutate' else 'if configured'
-    await ask(Chain([plugin]), write('UPDATE', 'pods'))
+    await ask(AdmissionChain([plugin]), write('UPDATE', 'pods'))
     assert plugin.asked == ['a mutates']
 
 
 def test_a_write_that_no_webhook_matches_is_neither_seen_nor_changed_by_one():
-    chain = Chain([Webhooks('a', [])])
+    chain = AdmissionChain([Webhooks('a', [])])
     assert not chain.matches_dynamic_plugin(write('UPDATE', 'secrets'))
     assert chain.mutation_effect(write('UPDATE', 'secrets')) == 'none'
 
@@ -152,7 +152,7 @@ class Checking(Mutating):
     ([Validating], 'none'), ([Checking], 'refusal'), ([Mutating], 'change'), ([Checking, Mutating], 'change'),
 ])  # fmt: skip
 def test_the_effect_on_an_update_is_the_greatest_of_any_mutating_plugin(plugins, effect):
-    assert Chain([plugin('a', []) for plugin in plugins]).mutation_effect(write('UPDATE', 'pods')) == effect
+    assert AdmissionChain([plugin('a', []) for plugin in plugins]).mutation_effect(write('UPDATE', 'pods')) == effect
 
 
 @pytest.mark.parametrize('keeps_defaults', [True, False])
@@ -160,7 +160,7 @@ async def test_an_object_needs_defaults_again_unless_its_plugins_keep_them(keeps
     plugin = Mutating('a', [])
     plugin.keeps_defaults = keeps_defaults
     a = write('CREATE', 'pods')
-    await ask(Chain([plugin]), a)
+    await ask(AdmissionChain([plugin]), a)
     assert a.needs_defaults != keeps_defaults
 
 
@@ -180,7 +180,7 @@ async def test_a_patch_causes_one_more_pass_and_a_last_plugin_knows_which_pass_i
             self.asked.append(a.is_last_pass)
 
     last = Last('last', [])
-    await ask(Chain([last, Hook('hook', [])]), write('CREATE', 'pods'))
+    await ask(AdmissionChain([last, Hook('hook', [])]), write('CREATE', 'pods'))
     assert last.asked == passes
 
 
@@ -188,7 +188,7 @@ async def test_a_plugin_that_mutates_last_validates_in_its_own_place():
     asked: list[str] = []
     first = Validating('a', asked)
     first.mutates_last = True
-    await ask(Chain([first, Validating('b', asked)]), write('CREATE', 'pods'))
+    await ask(AdmissionChain([first, Validating('b', asked)]), write('CREATE', 'pods'))
     assert asked == ['a validates', 'b validates']
 
 

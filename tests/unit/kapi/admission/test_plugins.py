@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from kapi.admission.podsecurity.checks import Level, violations
-from kapi.admission.switches import Switches
+from kapi.admission.switches import PluginSwitches
 from kcore.features.gates import DEFAULT
 from kcore.tasks import BadSetting
 from tests.support.kapi.admission.pods import GOOD
@@ -65,14 +65,14 @@ def test_a_pod_security_violation_names_the_rule_and_the_container(
     ('switches', 'why'),
     [
         (
-            Switches(on=('Nonsense',)),
+            PluginSwitches(on=('Nonsense',)),
             '--enable-admission-plugins: Nonsense is unknown; there are DefaultIngressClass, ',
         ),
-        (Switches(off=('RbacEscalation',)), '--disable-admission-plugins: RbacEscalation is unknown'),
-        (Switches(on=('Priority',), off=('Priority',)), 'both name Priority'),
+        (PluginSwitches(off=('RbacEscalation',)), '--disable-admission-plugins: RbacEscalation is unknown'),
+        (PluginSwitches(on=('Priority',), off=('Priority',)), 'both name Priority'),
     ],
 )
-def test_unknown_or_contradictory_plugin_flags_are_refused(switches: Switches, why: str) -> None:
+def test_unknown_or_contradictory_plugin_flags_are_refused(switches: PluginSwitches, why: str) -> None:
     plugins: Any = [SimpleNamespace(name=n) for n in ('Priority', 'DefaultIngressClass', 'RbacEscalation')]
     with pytest.raises(BadSetting, match=re.escape(why)):
         switches.chosen(plugins, DEFAULT)

@@ -11,7 +11,7 @@ from typing import Any
 import orjson
 import pytest
 
-from kapi.audit.audit import EVERYTHING, AuditLog, BadPolicy, Policy, Rotation
+from kapi.audit.audit import EVERYTHING, AuditLog, BadPolicy, LogRotation, Policy
 from kapi.authn.user import User
 from kapi.requestinfo import RequestInfo
 from kcore import gostruct
@@ -79,7 +79,7 @@ def test_a_rule_may_name_all_groups(tmp_path: Path, env: Any) -> None:
 
 def test_a_full_audit_log_is_rotated_and_keeps_the_configured_backups(tmp_path: Path, env: Any) -> None:
     path = tmp_path / 'audit.log'
-    log = AuditLog(EVERYTHING, path, env, Rotation(400, 2))
+    log = AuditLog(EVERYTHING, path, env, LogRotation(400, 2))
     for n in range(20):
         log.write('ResponseComplete', {'n': n, 'pad': 'x' * 100})
     log.close()
@@ -95,7 +95,7 @@ def test_a_full_audit_log_is_rotated_and_keeps_the_configured_backups(tmp_path: 
 
 
 def test_zero_backups_keep_every_audit_log(tmp_path: Path, env: Any) -> None:
-    log = AuditLog(EVERYTHING, tmp_path / 'audit.log', env, Rotation(1, 0))
+    log = AuditLog(EVERYTHING, tmp_path / 'audit.log', env, LogRotation(1, 0))
     for n in range(4):
         log.write('ResponseComplete', {'n': n})
     kept = {path.name: orjson.loads(path.read_bytes())['n'] for path in tmp_path.glob('audit.log*')}
@@ -104,7 +104,7 @@ def test_zero_backups_keep_every_audit_log(tmp_path: Path, env: Any) -> None:
 
 def test_a_dash_as_the_path_is_standard_output(tmp_path: Path, env: Any, capfd: Any, monkeypatch: Any) -> None:
     monkeypatch.chdir(tmp_path)
-    log = AuditLog(EVERYTHING, Path('-'), env, Rotation(1, 1))
+    log = AuditLog(EVERYTHING, Path('-'), env, LogRotation(1, 1))
     for n in range(2):
         log.write('ResponseComplete', {'n': n})
     log.close()
@@ -115,7 +115,7 @@ def test_a_full_disk_tears_one_audit_line_and_the_next_line_is_whole(
     tmp_path: Path, env: Any, monkeypatch: Any
 ) -> None:
     path = tmp_path / 'audit.log'
-    log = AuditLog(EVERYTHING, path, env, Rotation())
+    log = AuditLog(EVERYTHING, path, env, LogRotation())
     log.write('ResponseComplete', {'n': 1})
     write = os.write
     room = [10]

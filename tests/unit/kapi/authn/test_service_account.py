@@ -7,7 +7,7 @@ import pytest
 from kapi.authn.identity import BadToken
 from kapi.authn.keys import FixedKeys, key_set, new_key
 from kapi.authn.service_account import ServiceAccountTokens
-from kapi.authn.tokens import BoundObject, Tokens
+from kapi.authn.tokens import BoundObject, TokenIssuer
 from kcore.meta.times import format_time
 from tests.support.kapi.cached import StoppedClock, store
 
@@ -18,7 +18,7 @@ NOTE = 'authentication.k8s.io/'
 
 @pytest.fixture
 def tokens(env):
-    return Tokens(FixedKeys(key_set(new_key())), 'https://issuer.test', API, env)
+    return TokenIssuer(FixedKeys(key_set(new_key())), 'https://issuer.test', API, env)
 
 
 @pytest.fixture

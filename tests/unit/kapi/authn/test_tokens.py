@@ -8,7 +8,7 @@ import pytest
 from kapi.authn.identity import BadToken
 from kapi.authn.jws import Jws
 from kapi.authn.keys import RELOAD_S, KeyFiles
-from kapi.authn.tokens import BoundObject, Tokens
+from kapi.authn.tokens import BoundObject, TokenIssuer
 from kcore.env import Env
 from kcore.meta.patch.merge import merge_patch
 from tests.support.certificates import new_key, pem
@@ -32,7 +32,7 @@ def env():
 
 def server(env):
     """The tokens of one API server. All servers of a test share the key file."""
-    return Tokens(KeyFiles(KEY_FILE, [], env), 'https://issuer.test', API, env)
+    return TokenIssuer(KeyFiles(KEY_FILE, [], env), 'https://issuer.test', API, env)
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 from kapi.authn.user import User
 from kapi.authz.build import RETIRED_S, Authorization
 from kapi.authz.configuration import parse
-from kapi.authz.rules import EVERYTHING, RuleList, list_rules
+from kapi.authz.rules import ALL_PERMISSIONS, RuleList, list_rules
 from kapi.authz.union import AccessRequest
 from kapi.config import ApiConfig
 from kcore import tasks
@@ -162,7 +162,7 @@ def unsupported(authorizer):
 
 @pytest.mark.parametrize(('authorizers', 'user', 'found'), [
     ([NODE, RBAC], ADA, RuleList([], [], incomplete=False)),
-    ([RBAC, ALWAYS_ALLOW], ADA, RuleList([*EVERYTHING], [], incomplete=False)),
+    ([RBAC, ALWAYS_ALLOW], ADA, RuleList([*ALL_PERMISSIONS], [], incomplete=False)),
     ([NODE, RBAC], User('system:node:oak', ('system:nodes',)), RuleList([], [unsupported('node')], incomplete=True)),
     ([RBAC, hook()], ADA, RuleList([], [unsupported('webhook')], incomplete=True)),
 ])  # fmt: skip

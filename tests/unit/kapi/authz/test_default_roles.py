@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from kapi.addons import REPLACES
+from kapi.addons import REPLACES_ANNOTATION
 from kapi.authz.policy import AUTOUPDATE, default_objects
-from kapi.authz.reconcile import complete
+from kapi.authz.reconcile import add_missing_defaults
 from kcore.features.gates import gates_of
 from kcore.meta.objects import key_of
 from scripts.generators.upstream_defaults import TARGET, comparable
@@ -40,7 +40,7 @@ def bound(role, *users):
 
 def completed(stored, wanted, **annotations):
     obj = copy.deepcopy(stored) | {'metadata': {'annotations': annotations}}
-    complete(obj, wanted | {'metadata': {'labels': {}, 'annotations': {}}})
+    add_missing_defaults(obj, wanted | {'metadata': {'labels': {}, 'annotations': {}}})
     del obj['metadata']
     return obj
 
@@ -57,10 +57,12 @@ def completed(stored, wanted, **annotations):
 def test_a_default_object_gets_what_it_lacks_unless_the_administrator_has_taken_it_over(stored, wanted, result):
     assert completed(stored, wanted) == result
     assert completed(stored, wanted, **{AUTOUPDATE: 'false'}) == stored
-    assert completed(stored, wanted, **{REPLACES: 'true'}) == stored
+    assert completed(stored, wanted, **{REPLACES_ANNOTATION: 'true'}) == stored
 
 
 def test_a_default_object_gets_its_missing_labels_and_annotations_and_keeps_its_own():
     stored = {'metadata': {'labels': {'a': 'mine'}}}
-    complete(stored, {'metadata': {'labels': {'a': 'default', 'b': 'default'}, 'annotations': {'c': 'default'}}})
+    add_missing_defaults(
+        stored, {'metadata': {'labels': {'a': 'default', 'b': 'default'}, 'annotations': {'c': 'default'}}}
+    )
     assert stored == {'metadata': {'labels': {'a': 'mine', 'b': 'default'}, 'annotations': {'c': 'default'}}}

@@ -3,7 +3,7 @@
 import random
 from itertools import product
 
-from kapi.authz.rules import PolicyRule, uncovered
+from kapi.authz.rules import PolicyRule, uncovered_rules
 
 CASES = 3_000
 # Each dimension of the requests has a value that no rule names, which only a wildcard matches.
@@ -55,7 +55,7 @@ def test_the_uncovered_rules_are_wanted_and_have_all_that_is_wanted_but_not_held
     for _ in range(CASES):
         wanted = [random_rule(rng) for _ in range(rng.randint(1, 2))]
         held = [random_rule(rng) for _ in range(rng.randint(0, 5))]
-        missing = list(uncovered(wanted, held))
+        missing = list(uncovered_rules(wanted, held))
         allowed = requests_of(held)
         assert requests_of(wanted) - allowed <= requests_of(missing) <= requests_of(wanted), (wanted, held)
         assert [part for part in missing if requests_of([part]) <= allowed] == [], held

@@ -9,7 +9,7 @@ from kapi.authn.user import User
 from kapi.authz.components import Components
 from kapi.authz.configuration import WebhookSettings
 from kapi.authz.rbac import Rbac
-from kapi.authz.rules import rule_of, uncovered
+from kapi.authz.rules import rule_of, uncovered_rules
 from kapi.authz.union import AccessRequest
 from kapi.authz.webhook import WebhookAuthorizer
 from kcore.features.gates import DEFAULT
@@ -177,7 +177,7 @@ async def test_a_wildcard_with_an_empty_subresource_matches_nothing(cache):
     rbac = await authorizer(cache, {ROLE: role(odd), BINDING: binding(GROUP)})
     assert not await allows(rbac, SCALE._replace(subresource=''))
     wanted = rule_of(SCALING | {'resources': ['deployments']})
-    assert list(uncovered([wanted], [rule_of(odd)])) == [wanted]
+    assert list(uncovered_rules([wanted], [rule_of(odd)])) == [wanted]
 
 
 EVERYWHERE = {f'{RBAC}/clusterrolebindings/b': binding(GROUP, kind='ClusterRole', metadata={'name': 'b'})}

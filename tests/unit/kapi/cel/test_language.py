@@ -13,7 +13,7 @@ from kcore.cel.engine import Budget, OverBudget
 from kcore.cel.lexer import CompileError
 from kcore.cel.library import FUNCTIONS
 from kcore.cel.prices import PRICES
-from kcore.cel.releases import STORED, for_new_expressions, of_release
+from kcore.cel.releases import STORED, for_new_expressions, libraries_of_release
 from kcore.cel.types import DYN
 from kcore.cel.values import EvalError, type_name
 from kcore.features.gates import gates_of
@@ -120,7 +120,7 @@ def test_only_a_stored_expression_may_use_features_that_upstream_lacks(source, w
 )
 def test_a_library_is_accepted_one_release_after_its_introduction(source, refusing, accepting):
     check(source, {}, for_new_expressions(gates_of(accepting)))
-    check(source, {}, of_release(gates_of(refusing)))
+    check(source, {}, libraries_of_release(gates_of(refusing)))
     with pytest.raises(CompileError, match='undeclared reference'):
         check(source, {}, for_new_expressions(gates_of(refusing)))
 
@@ -131,7 +131,7 @@ def test_a_library_is_accepted_one_release_after_its_introduction(source, refusi
     'lists.range(3).includes(2) && !lists.range(3).includes(3)', "'a'.includes('a') && !'ab'.includes('a')",
 ])  # fmt: skip
 def test_list_extensions_are_typed_and_evaluated(source):
-    assert check(source, {}, of_release(gates_of('1.37'))).type.name == 'bool'
+    assert check(source, {}, libraries_of_release(gates_of('1.37'))).type.name == 'bool'
     assert Budget().evaluate(source, {}) is True
 
 

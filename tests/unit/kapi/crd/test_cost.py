@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from kapi.cel.cost import ENDLESS
+from kapi.cel.cost import COST_CEILING
 from kapi.cel.decls import decl_of
 from kapi.crd.checks import check_schema
 from kapi.kinds.apiextensions.customresourcedefinition import KIND
@@ -136,7 +136,7 @@ def test_the_result_of_a_conversion_has_no_known_size():
     """So a message that concatenates numbers is refused, and one that formats them is not."""
     limits = {'type': 'object', 'properties': {'min': {'type': 'integer'}, 'max': {'type': 'integer'}}}
     joined = "'min (' + string(self.min) + ') is over max (' + string(self.max) + ')'"
-    assert estimate(joined, decl_of(limits)) > ENDLESS // 11
+    assert estimate(joined, decl_of(limits)) > COST_CEILING // 11
     assert estimate("'min (%d) is over max (%d)'.format([self.min, self.max])", decl_of(limits)) == 17
 
 
@@ -202,7 +202,7 @@ def test_a_stored_schema_may_keep_a_cost_above_the_limit():
 
 @pytest.mark.parametrize('rule', ["self.?s.orValue('').contains('a')", "self.m.key.contains('a')"])
 def test_an_optional_and_a_field_of_a_map_have_no_known_size(rule):
-    assert estimate(rule, decl_of(object_of(s=text(9), m=mapping(text(9))(9)))) > ENDLESS // 11
+    assert estimate(rule, decl_of(object_of(s=text(9), m=mapping(text(9))(9)))) > COST_CEILING // 11
 
 
 def test_long_chains_of_boolean_and_unary_operators_are_estimated():

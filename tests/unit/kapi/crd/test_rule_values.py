@@ -9,7 +9,7 @@ import pytest
 from kapi.crd.checks import check_schema
 from kapi.crd.conversion import Renaming
 from kapi.crd.definition import build
-from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE
+from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE_UNKNOWN
 from kapi.storage.codec import clone
 from kcore.features.gates import gates_of
 from kcore.meta.objects import Obj
@@ -91,6 +91,11 @@ def test_last_index_of_takes_an_empty_string_from_1_34_on():
 
 
 def test_a_rule_on_untyped_values_is_refused_at_their_default():
-    untyped = {'type': 'object', 'additionalProperties': {PRESERVE: True}, 'default': {}, RULES: [{'rule': 'true'}]}
+    untyped = {
+        'type': 'object',
+        'additionalProperties': {PRESERVE_UNKNOWN: True},
+        'default': {},
+        RULES: [{'rule': 'true'}],
+    }
     (error,) = check_schema(fields(m=untyped), 'schema')
     assert (error.field, error.cause) == ('schema.properties[m].default', 'FieldValueInvalid')

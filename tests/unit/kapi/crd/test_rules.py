@@ -13,7 +13,7 @@ from kapi.crd.checks import check_schema
 from kapi.crd.columns import columns_of
 from kapi.crd.rules import Evaluation, compile_tree
 from kapi.crd.values import MISSING, Judge, Values
-from kapi.schemas.structural import Structural
+from kapi.schemas.structural import StructuralSchema
 from kcore.env import Env
 from tests.support.kapi.crd.schemas import INT, OLDEST, RULES, STR, fields
 
@@ -200,7 +200,7 @@ def test_ratcheting_tolerates_an_invalid_value_only_while_it_is_unchanged() -> N
 
 def test_defaults_fill_nested_objects_and_replace_nulls() -> None:
     inner = {**fields(c={'type': 'integer', 'default': 3}), 'default': {}}
-    schema = Structural(
+    schema = StructuralSchema(
         fields(a=inner, n={'type': 'string', 'nullable': True}, m={'type': 'integer', 'default': 1}), 'v1', 'K'
     )
     obj, _ = schema.conform({'a': None, 'n': None, 'm': None, 'z': 1}, 'Ignore')
@@ -223,7 +223,7 @@ SCHEMA = fields(
 @given(VALUES)
 def test_pruning_and_defaulting_are_idempotent_and_both_validators_agree(value: Any) -> None:
     obj = {'a': value, 'b': value, 'c': value, 'd': value}
-    schema = Structural(SCHEMA, 'v1', 'K')
+    schema = StructuralSchema(SCHEMA, 'v1', 'K')
     schema.prune(obj)
     once = schema.settled(obj)
     assert schema.settled(once) == once

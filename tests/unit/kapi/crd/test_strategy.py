@@ -11,10 +11,10 @@ import pytest
 from kapi.crd.conversion import Renaming
 from kapi.crd.definition import Version, build
 from kapi.crd.formats import text_check
-from kapi.crd.names import accept
+from kapi.crd.names import accept_names
 from kapi.kinds.apiextensions.customresourcedefinition import KIND
 from kapi.registry.table import cells
-from kapi.registry.write import STATUS
+from kapi.registry.write import STATUS_RULES
 from kapi.schemas.decode import DecodeError
 from kcore.env import Env
 from kcore.meta.objects import Obj
@@ -48,7 +48,7 @@ def test_a_new_object_needs_a_subdomain_name_and_a_stored_name_stays_valid(name:
 def test_a_write_of_the_status_leaves_the_metadata_alone() -> None:
     kind = served(fields(), subresources={'status': {}}).kind
     asked = thing({}, finalizers=['a.b/c'], labels={'a': 'b'}) | {'status': {'n': 1}}
-    assert STATUS.shape(kind, asked, thing({})) == thing({}) | {'status': {'n': 1}}
+    assert STATUS_RULES.shape(kind, asked, thing({})) == thing({}) | {'status': {'n': 1}}
 
 
 @pytest.mark.parametrize(('schema', 'value', 'where'), [
@@ -181,7 +181,7 @@ def test_a_stored_rule_survives_an_update_that_moves_it_and_a_new_one_is_refused
 def test_a_definition_with_a_placeholder_ca_bundle_is_not_established(env: Env) -> None:
     crd = definition()
     crd['spec']['conversion'] = {'strategy': 'Webhook', 'webhook': {'clientConfig': {'caBundle': 'Cg=='}}}
-    accept(crd, (), env.clock.wall(), establish=True)
+    accept_names(crd, (), env.clock.wall(), establish=True)
     assert [c['reason'] for c in crd['status']['conditions']] == ['NoConflicts', 'InvalidCABundle']
 
 

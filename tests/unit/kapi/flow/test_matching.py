@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kapi import requestinfo
-from kapi.authn.user import MASTERS, User
-from kapi.flow.defaults import SCHEMAS
+from kapi.authn.user import MASTERS_GROUP, User
+from kapi.flow.defaults import DEFAULT_FLOW_SCHEMAS
 from kapi.flow.matching import flow_of, matches
 from kapi.flow.work import WIDTH_MAX, width, width_max
 
@@ -46,7 +46,7 @@ LEASES = '/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/x'
 
 
 @pytest.mark.parametrize(('method', 'path', 'user', 'schema', 'flow'), [
-    ('GET', PODS, User('root', (MASTERS, 'system:authenticated')), 'exempt', ''),
+    ('GET', PODS, User('root', (MASTERS_GROUP, 'system:authenticated')), 'exempt', ''),
     ('GET', '/livez', User('system:anonymous', ('system:unauthenticated',)), 'probes', ''),
     ('PUT', LEASES, MANAGER, 'system-leader-election', MANAGER.name),
     ('PUT', LEASES, DNS, 'system-leader-election', DNS.name),
@@ -63,6 +63,6 @@ def test_requests_of_the_cluster_match_the_schemas_meant_for_them(
     method: str, path: str, user: User, schema: str, flow: str
 ) -> None:
     info = requestinfo.of(method, path)
-    order = sorted(SCHEMAS, key=lambda s: s['spec']['matchingPrecedence'])
+    order = sorted(DEFAULT_FLOW_SCHEMAS, key=lambda s: s['spec']['matchingPrecedence'])
     first = next(s for s in order if matches(s, info, user))
     assert (first['metadata']['name'], flow_of(first, info, user)) == (schema, flow)

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from kapi.kinds import KINDS, gates
-from kapi.schemas.builtin import find
+from kapi.schemas.builtin import find_builtin_schema
 from kcore.features.gates import DEFAULT, gates_of
 from kcore.tasks import BadSetting
 
@@ -63,7 +63,9 @@ def test_every_gated_path_is_in_a_schema_of_its_kind() -> None:
     for kind in (kind for kind in KINDS if kind.alias is None):
         r = kind.resource
         closed = gates._closed(r.kind, OLD) | gates._closed(r.kind, gates_of('1.34'))
-        roots = [schema.root for release in releases if (schema := find(r.group, r.version, r.kind, release))]
+        roots = [
+            schema.root for release in releases if (schema := find_builtin_schema(r.group, r.version, r.kind, release))
+        ]
         for keys in (keys for paths in closed.values() for path in paths for keys in itertools.product(*path)):
             nodes = roots
             for key in (key for key in keys if key != '*'):

@@ -48,7 +48,7 @@ def test_the_pattern_for_ipv4_agrees_with_the_parser():
 
 
 def test_no_annotation_with_a_rule_or_a_warning_is_skipped():
-    for key in (*warnings._ANNOTATIONS, annotated._TOLERATIONS, annotated._DELETION_COST, annotated.MIRROR):
+    for key in (*warnings._ANNOTATIONS, annotated._TOLERATIONS, annotated._DELETION_COST, annotated.MIRROR_ANNOTATION):
         assert annotated.has_interpreted_annotation({'metadata': {'annotations': {'a': '', key: ''}}})
 
 

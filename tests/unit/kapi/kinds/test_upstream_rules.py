@@ -21,10 +21,10 @@ import yaml
 from kapi.registry.table import cells, columns_of
 from kapi.registry.wording import worded
 from kapi.schemas import schema_for
-from kapi.schemas.decode import DecodeError, conform
+from kapi.schemas.decode import DecodeError, conform_to_schema
 from kapi.server.parts import CONTAINER_RESOURCES
 from kcore.features.gates import gates_of
-from kcore.features.table import NEWEST, OLDEST
+from kcore.features.table import NEWEST, OLDEST_RELEASE
 from tests.support.kapi.kinds.valid import STORED, TABLES, VALID
 
 
@@ -35,7 +35,7 @@ class Row:
     patches: list[str]
     outcome: str
     resizes: bool
-    minor: int = OLDEST
+    minor: int = OLDEST_RELEASE
 
     @property
     def kind(self):
@@ -51,7 +51,7 @@ class Row:
         for step in filter(None, self.path.split('.')):
             place = place[int(step)] if step.isdecimal() else place.setdefault(step, {})
         merge(place, yaml.load(f'{{{patch}}}', yaml.CSafeLoader))
-        return conform(obj, schema_for(self.kind.resource, self.strategy.gates), 'Strict')[0]
+        return conform_to_schema(obj, schema_for(self.kind.resource, self.strategy.gates), 'Strict')[0]
 
     def written(self):
         """The new object, the old one, the errors, and the warnings that precede validation."""
@@ -106,7 +106,7 @@ def read_rows(folder):
             elif line:
                 first, last, writes, outcome = ROW.fullmatch(line).groups()
                 row = Row(plural, path, [p.strip() for p in re.split('[-~]>', writes)], outcome, '~>' in writes)
-                yield f'{file.name}:{number}', range(int(first or OLDEST), int(last or NEWEST) + 1), row
+                yield f'{file.name}:{number}', range(int(first or OLDEST_RELEASE), int(last or NEWEST) + 1), row
 
 
 ROW = re.compile(r'(?:1\.(\d\d)(?:-1\.(\d\d))? )?(.*?)=> (.*)')

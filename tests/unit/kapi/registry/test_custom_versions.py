@@ -2,9 +2,9 @@
 
 import pytest
 
-from kapi.admission.chain import Chain
+from kapi.admission.chain import AdmissionChain
 from kapi.errors import InternalError
-from kapi.kinds.compare import without
+from kapi.kinds.compare import without_fields
 from kapi.registry.catalog import Catalog
 from kapi.registry.kind import Kind
 from kapi.registry.store import Registry
@@ -35,12 +35,12 @@ class Conversion:
 
 
 def without_unknown(_resource, obj, _validation):
-    return without(obj, 'unknown') | {'metadata': without(obj['metadata'], 'unknown')}, []
+    return without_fields(obj, 'unknown') | {'metadata': without_fields(obj['metadata'], 'unknown')}, []
 
 
 @pytest.fixture
 def things(cache, env, reviewer):
-    registry = Registry(cache, env, Chain([reviewer]), lambda _: ANY, Catalog(()), conform=without_unknown)
+    registry = Registry(cache, env, AdmissionChain([reviewer]), lambda _: ANY, Catalog(()), conform=without_unknown)
     objects = Objects(registry, 'configmaps')
     objects.kind = Kind(SERVED, conversion=Conversion())
     return objects

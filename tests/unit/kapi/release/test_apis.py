@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kapi.release.apis import served
-from kcore.features.choice import INHERITED, Choice, RequestedChoice
+from kapi.release.apis import served_kinds
+from kcore.features.choice import INHERITED_RELEASE, ReleaseChoice, RequestedChoice
 from kcore.tasks import BadSetting
 
 POLICIES = 'admissionregistration.k8s.io/v1/mutatingadmissionpolicies'
@@ -13,8 +13,8 @@ BINDINGS = 'admissionregistration.k8s.io/v1/mutatingadmissionpolicybindings'
 REVIEWS = 'authentication.k8s.io/v1beta1/selfsubjectreviews'
 
 
-def listed(choice: Choice) -> set[str]:
-    return {f'{k.resource.api_version}/{k.resource.plural}' for k in served(choice) if k.is_listed}
+def listed(choice: ReleaseChoice) -> set[str]:
+    return {f'{k.resource.api_version}/{k.resource.plural}' for k in served_kinds(choice) if k.is_listed}
 
 
 @pytest.mark.parametrize(
@@ -30,7 +30,7 @@ def listed(choice: Choice) -> set[str]:
     ],
 )
 def test_the_most_specific_setting_decides_whether_a_resource_is_served(settings, differences):
-    assert listed(Choice('1.33', (), tuple(settings.split(',')))) ^ listed(Choice('1.33')) == differences
+    assert listed(ReleaseChoice('1.33', (), tuple(settings.split(',')))) ^ listed(ReleaseChoice('1.33')) == differences
 
 
 @pytest.mark.parametrize(
@@ -48,14 +48,14 @@ def test_the_most_specific_setting_decides_whether_a_resource_is_served(settings
 )
 def test_a_setting_that_cannot_work_is_refused_by_name(setting, why):
     with pytest.raises(BadSetting, match=why):
-        served(Choice('1.33', (), (setting,)))
+        served_kinds(ReleaseChoice('1.33', (), (setting,)))
 
 
 @pytest.mark.parametrize(
     ('release', 'extra'), [('1.33', {POLICIES, BINDINGS, REVIEWS}), ('1.35', {POLICIES, BINDINGS}), ('1.36', set())]
 )
 def test_an_inherited_cluster_keeps_the_kinds_that_it_had(release, extra):
-    choice = INHERITED.after(RequestedChoice(release))
-    assert listed(choice) ^ listed(Choice(release)) == extra
-    [policy] = (kind for kind in served(choice) if kind.resource.kind == 'MutatingAdmissionPolicy')
+    choice = INHERITED_RELEASE.after(RequestedChoice(release))
+    assert listed(choice) ^ listed(ReleaseChoice(release)) == extra
+    [policy] = (kind for kind in served_kinds(choice) if kind.resource.kind == 'MutatingAdmissionPolicy')
     assert (f'is not served by Kubernetes {release}' in policy.deprecation) is bool(extra)

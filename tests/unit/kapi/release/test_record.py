@@ -11,7 +11,7 @@ from kapi.release import record
 from kapi.storage.cache import MASTER_LEASES
 from kapi.storage.urls import open_storage
 from kcore import tasks
-from kcore.features.choice import INHERITED, Choice, RequestedChoice, request_file
+from kcore.features.choice import INHERITED_RELEASE, ReleaseChoice, RequestedChoice, request_file
 from kcore.features.gates import DEFAULT
 from kcore.statefile import write_state
 from tests.support.kapi.server.settings import settings
@@ -28,11 +28,11 @@ def start(authority, storage, env):
 
 
 async def test_an_empty_store_gets_the_newest_release_and_an_older_store_stays_at_the_oldest(start, storage):
-    assert await start() == Choice(DEFAULT.release)
+    assert await start() == ReleaseChoice(DEFAULT.release)
     await storage.delete(record.KEY)
     await storage.create('/registry/namespaces/default', b'{}')
     revision = await storage.current_revision()
-    assert await start() == await start(kubernetes_version='1.33') == INHERITED
+    assert await start() == await start(kubernetes_version='1.33') == INHERITED_RELEASE
     assert await storage.current_revision() == revision
 
 
@@ -40,24 +40,24 @@ async def test_a_server_without_flags_serves_what_an_earlier_one_was_told(start)
     chosen = await start(
         kubernetes_version='1.34', feature_gates='ContainerRestartRules=true', runtime_config='batch/v1=false'
     )
-    assert await start() == chosen == Choice('1.34', ('ContainerRestartRules=true',), ('batch/v1=false',))
-    assert await start(kubernetes_version='1.36', feature_gates='') == Choice('1.36', (), ('batch/v1=false',))
+    assert await start() == chosen == ReleaseChoice('1.34', ('ContainerRestartRules=true',), ('batch/v1=false',))
+    assert await start(kubernetes_version='1.36', feature_gates='') == ReleaseChoice('1.36', (), ('batch/v1=false',))
     with pytest.raises(tasks.BadSetting, match='cannot move down'):
         await start(kubernetes_version='1.34')
 
 
 async def test_servers_that_start_together_on_an_empty_store_agree(start):
-    assert {*await asyncio.gather(start(kubernetes_version='1.35'), start(), start())} == {Choice('1.35')}
+    assert {*await asyncio.gather(start(kubernetes_version='1.35'), start(), start())} == {ReleaseChoice('1.35')}
 
 
 async def test_the_request_that_kctl_leaves_is_fulfilled_once(start, storage, env, tmp_path):
     file = tmp_path / 'release.json'
-    write_state(env.disk, file, asdict(Choice('1.33')))
-    assert await start(release_file=file) == Choice('1.33')
+    write_state(env.disk, file, asdict(ReleaseChoice('1.33')))
+    assert await start(release_file=file) == ReleaseChoice('1.33')
     write_state(env.disk, request_file(file), asdict(RequestedChoice('1.34')))
-    assert await start(release_file=file) == Choice('1.34')
+    assert await start(release_file=file) == ReleaseChoice('1.34')
     await record.change(storage, RequestedChoice('1.35'), '')
-    assert await start(release_file=file) == Choice('1.35')
+    assert await start(release_file=file) == ReleaseChoice('1.35')
 
 
 async def test_the_record_of_a_later_kubeling_stops_the_server(start, storage):

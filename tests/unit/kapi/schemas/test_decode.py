@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kapi.kinds import KINDS
-from kapi.schemas import DecodeError, StrictError, conform, gojson, parse_json, schema_for
+from kapi.schemas import DecodeError, StrictError, conform_to_schema, gojson, parse_json, schema_for
 from kapi.schemas.decode import MAX_DEPTH
-from kapi.schemas.schema import Pairs
+from kapi.schemas.schema import ObjectWithPairs
 from kcore.meta import gvk
 
 DEPLOYMENT = schema_for(gvk.DEPLOYMENTS)
@@ -19,7 +19,7 @@ PREFIX = 'Deployment in version "v1" cannot be handled as a Deployment: '
 
 
 def strict(body):
-    return conform(parse_json(body), DEPLOYMENT, 'Strict')
+    return conform_to_schema(parse_json(body), DEPLOYMENT, 'Strict')
 
 
 def test_unknown_and_duplicate_fields_are_reported_in_document_order():
@@ -33,10 +33,10 @@ def test_unknown_and_duplicate_fields_are_reported_in_document_order():
 
 def test_without_strict_validation_unknown_fields_are_dropped_with_warnings():
     body = b'{"spec": {"colour": {"a": 1}, "replicas": 1, "replicas": 2}}'
-    obj, warnings = conform(parse_json(body), DEPLOYMENT, 'Warn')
+    obj, warnings = conform_to_schema(parse_json(body), DEPLOYMENT, 'Warn')
     assert obj == strict(b'{"spec": {"replicas": 2}}')[0]
     assert warnings == ['unknown field "spec.colour"', 'duplicate field "spec.replicas"']
-    assert conform(parse_json(body), DEPLOYMENT, 'Ignore') == (obj, [])
+    assert conform_to_schema(parse_json(body), DEPLOYMENT, 'Ignore') == (obj, [])
 
 
 @pytest.mark.parametrize(
@@ -78,16 +78,18 @@ def test_without_strict_validation_unknown_fields_are_dropped_with_warnings():
 def test_a_wrong_type_is_always_refused_in_gos_words(body, text):
     for validation in ('Strict', 'Warn', 'Ignore'):
         with pytest.raises(DecodeError) as raised:
-            conform(parse_json(body), DEPLOYMENT, validation)
+            conform_to_schema(parse_json(body), DEPLOYMENT, validation)
         assert str(raised.value).startswith(PREFIX)
         assert text in str(raised.value)
 
 
 def test_a_repeated_field_is_merged_into_its_first_occurrence():
-    obj, _ = conform(parse_json(b'{"metadata":{"name":"x"},"metadata":null,"metadata":{"uid":"u"}}'), DEPLOYMENT)
+    obj, _ = conform_to_schema(
+        parse_json(b'{"metadata":{"name":"x"},"metadata":null,"metadata":{"uid":"u"}}'), DEPLOYMENT
+    )
     assert obj['metadata'] == {'name': 'x', 'uid': 'u'}
     with pytest.raises(DecodeError, match='cannot unmarshal number'):
-        conform(parse_json(b'{"spec":{},"spec":{"replicas":-9223372036854775809}}'), DEPLOYMENT)
+        conform_to_schema(parse_json(b'{"spec":{},"spec":{"replicas":-9223372036854775809}}'), DEPLOYMENT)
 
 
 def test_invalid_unicode_is_repaired():
@@ -130,7 +132,7 @@ def test_an_error_path_includes_the_list_index():
 
 def test_broken_base64_is_refused():
     with pytest.raises(DecodeError, match='illegal base64 data'):
-        conform({'data': {'a': '!'}}, schema_for(gvk.SECRETS))
+        conform_to_schema({'data': {'a': '!'}}, schema_for(gvk.SECRETS))
 
 
 def test_the_nesting_depth_of_a_body_is_limited():
@@ -162,7 +164,7 @@ _junk = st.recursive(
 @given(st.dictionaries(st.sampled_from(['spec', 'metadata', 'status', 'x']), _junk, max_size=3))
 def test_any_object_is_either_refused_or_normalised_to_a_valid_one(obj):
     try:
-        made, _ = conform(obj, DEPLOYMENT, 'Warn')
+        made, _ = conform_to_schema(obj, DEPLOYMENT, 'Warn')
     except DecodeError:
         return
     assert DEPLOYMENT.normalise(made)
@@ -176,4 +178,4 @@ def test_arbitrary_bytes_raise_nothing_but_a_decode_error(body):
 
 @pytest.mark.parametrize('body', [b'{"a":1,"a":1e7}', rb'{"a":1,"a":"\u003a"}', b'{"a": {"b": ":", "b": ":"}}\n'])
 def test_a_repeated_key_is_found_however_the_rest_is_spelled(body: bytes) -> None:
-    assert isinstance(parse_json(body), Pairs)
+    assert isinstance(parse_json(body), ObjectWithPairs)

@@ -11,7 +11,7 @@ import pytest
 
 from kapi.kinds.core import pod
 from kapi.schemas import structural
-from kapi.schemas.builtin import definitions, schema_for
+from kapi.schemas.builtin import builtin_definitions, schema_for
 from kapi.schemas.normal import normalise
 from kapi.schemas.schema import SchemaErrors
 from kapi.storage.codec import clone
@@ -44,7 +44,7 @@ FORMS = {
 
 @pytest.mark.parametrize(('name', 'given', 'normal'), FORMS.values(), ids=FORMS)
 def test_a_value_takes_the_form_that_go_writes(name, given, normal):
-    assert normalise(definitions(gates_of('1.33')).node(f'io.k8s.{name}'), made := clone(given))
+    assert normalise(builtin_definitions(gates_of('1.33')).node(f'io.k8s.{name}'), made := clone(given))
     assert orjson.dumps(made, option=orjson.OPT_SORT_KEYS) == orjson.dumps(normal, option=orjson.OPT_SORT_KEYS)
 
 
@@ -103,8 +103,8 @@ def test_a_clean_custom_object_needs_no_pruning_and_no_defaults():
     fields = {
         'list': {'type': 'array', 'items': item},
         'map': {'type': 'object', 'additionalProperties': item},
-        'free': {**item, structural.PRESERVE: True},
-        'inner': {**item, structural.EMBEDDED: True},
+        'free': {**item, structural.PRESERVE_UNKNOWN: True},
+        'inner': {**item, structural.EMBEDDED_RESOURCE: True},
     }
     props = {'type': 'object', 'properties': fields}
     verdicts = set()
@@ -114,8 +114,8 @@ def test_a_clean_custom_object_needs_no_pruning_and_no_defaults():
     for obj in (*variants(plain, random.Random(1), 400), {'inner': {**one, 'metadata': {'z': 1}}}):
         clean = shape.is_clean(obj, defaulted=True)
         verdicts.add(clean)
-        structural.prune(definitions().object_meta, props, settled := clone(obj), root=True)
-        structural.tidy(definitions().object_meta, props, settled)
+        structural.prune(builtin_definitions().object_meta, props, settled := clone(obj), root=True)
+        structural.tidy(builtin_definitions().object_meta, props, settled)
         shape.default(settled)
         assert not clean or settled == obj
     assert verdicts == {True, False}

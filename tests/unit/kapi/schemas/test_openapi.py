@@ -4,7 +4,7 @@ from itertools import product
 
 from kapi.kinds import GOVERNING, KINDS, VIRTUAL
 from kapi.schemas import builtin, component_names, components, schema_for
-from kapi.schemas.openapi import descriptions, reference, referred
+from kapi.schemas.openapi import descriptions, referenced_schemas, schema_reference
 from kcore.features.gates import gates_of
 from kcore.features.table import RELEASES
 
@@ -57,7 +57,7 @@ def test_every_kind_of_a_group_is_named():
 def test_every_description_belongs_to_a_real_field_and_the_main_fields_have_one():
     definitions = {}
     for gates in EVERY_RELEASE:
-        for name, schema in builtin.definitions(gates).schemas.items():
+        for name, schema in builtin.builtin_definitions(gates).schemas.items():
             definitions.setdefault(name.rpartition('.')[2], {}).update(schema.get('properties', {}))
     for name, fields in descriptions().items():
         known = definitions[name] if name != '*' else {f for d in definitions.values() for f in d}
@@ -74,7 +74,9 @@ def test_every_field_of_every_kind_has_a_description():
     for gates, kind in product(EVERY_RELEASE, (*KINDS, *GOVERNING, *VIRTUAL)):
         if not kind.gate or gates.is_enabled(kind.gate):
             name = schema_for(kind.resource, gates).root.name
-            definitions |= {f'{gates.release} {n}': d for n, d in referred(reference(name), gates).items()}
+            definitions |= {
+                f'{gates.release} {n}': d for n, d in referenced_schemas(schema_reference(name), gates).items()
+            }
     fields = [(name, f, shape) for name, d in definitions.items() for f, shape in d.get('properties', {}).items()]
     assert len(fields) > 1900 * len(RELEASES)
     assert not [f'{name}.{field}' for name, field, shape in fields if not shape.get('description')]

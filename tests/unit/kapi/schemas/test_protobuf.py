@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kapi.schemas.builtin import find
+from kapi.schemas.builtin import find_builtin_schema
 from kapi.schemas.protobuf import MAGIC, ProtobufError, decode
 from kapi.schemas.protoencode import encode
 
@@ -22,7 +22,7 @@ def captured(name):
 def test_every_captured_body_fits_the_schema_of_its_kind(path):
     obj = decode(path.read_bytes())
     group, _, version = obj['apiVersion'].rpartition('/')
-    schema = find(group, version, obj['kind'])
+    schema = find_builtin_schema(group, version, obj['kind'])
     assert schema.normalise(obj), schema.inspect(obj)
 
 

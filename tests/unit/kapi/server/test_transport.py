@@ -12,7 +12,7 @@ import pytest
 
 from kcore import tasks
 from kcore.env.net import RealNetwork
-from kcore.network.upgrade import Duplex
+from kcore.network.upgrade import DuplexStream
 
 pytestmark = pytest.mark.both_loops
 
@@ -25,7 +25,7 @@ async def accepting(authority, handshake_s=30.0):
     (acceptor,) = await RealNetwork().bind('127.0.0.1', 0)
 
     async def connect(client):
-        duplex = Duplex()
+        duplex = DuplexStream()
         dialling = asyncio.ensure_future(asyncio.open_connection(*acceptor.address, ssl=client))
         try:
             await (await acceptor.accept()).serve(lambda: duplex, tls, handshake_s)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kapi.storage.etcd.keyspace import State
+from kapi.storage.etcd.keyspace import KeyspaceState
 from kapi.storage.etcd.messages import TXN, KeyChange, KeyValue, pb
 from kapi.storage.urls import open_storage
 from kcore.env import Env
@@ -51,7 +51,7 @@ async def test_a_list_may_take_a_minute_and_the_read_of_one_key_may_not(monkeypa
         return pb.RangeResponse(count=1, kvs=[{'key': b'/registry/pods/a'}]).SerializeToString()
 
     storage = open_storage('etcd://127.0.0.1', Env.real())
-    storage.keyspace.state = State(uid='u')
+    storage.keyspace.state = KeyspaceState(uid='u')
     monkeypatch.setattr(storage.client, 'call', call)
     await storage.list('/registry/pods/')
     await storage.get('/registry/pods/a')

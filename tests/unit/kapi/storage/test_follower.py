@@ -5,7 +5,7 @@ import random
 
 from kapi.storage.base import Event
 from kapi.storage.entries import CacheEntry
-from kapi.storage.follower import Follower
+from kapi.storage.follower import ChangeFollower
 from kapi.storage.history import Total, WatchHistory
 from kapi.storage.resource import ResourceCache
 from kcore import tasks
@@ -31,7 +31,7 @@ async def test_a_copy_equals_the_resource_after_each_catch_up(monkeypatch):
         await follower.catch_up()
         assert copy == resource.entries
 
-    follower = Follower(resource, apply)
+    follower = ChangeFollower(resource, apply)
     checks = []
     for rv in range(1, 2_000):
         key = PREFIX + rng.choice('abcdefgh')

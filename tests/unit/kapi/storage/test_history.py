@@ -11,7 +11,7 @@ import pytest
 from kapi.storage.base import Batch, Event
 from kapi.storage.cache import Cache
 from kapi.storage.entries import CacheEntry, CacheEvent
-from kapi.storage.watchers import SMALL_GROUP, Delivery, Ended, Overflow, Watcher
+from kapi.storage.watchers import SMALL_GROUP, Delivery, WatchEnded, Watcher, WatchOverflow
 from kcore.env import Env
 from tests.support.memory import allocations
 
@@ -113,7 +113,7 @@ async def test_a_watcher_is_cut_off_when_its_buffered_events_are_too_large(monke
         assert len(await watcher.take()) == 9
     for rv in range(1, 12):
         deliver(rv)
-    with pytest.raises(Overflow):
+    with pytest.raises(WatchOverflow):
         await watcher.take()
 
 
@@ -125,5 +125,5 @@ async def test_an_ended_watcher_gets_the_earlier_changes_and_no_later_one(cache:
     put(cache, f'{PODS}a/one', 2)
     assert [delivery.event.rv for delivery in await watcher.take()] == [1]
     assert watcher.pending, 'or a bookmark would name the revision that it has missed'
-    with pytest.raises(Ended):
+    with pytest.raises(WatchEnded):
         await watcher.take()

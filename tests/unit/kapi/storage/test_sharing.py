@@ -11,14 +11,14 @@ import pytest
 from kapi.kinds import KINDS
 from kapi.registry.listing import list_objects
 from kapi.registry.options import ListOptions
-from kapi.registry.selection import select
+from kapi.registry.selection import compile_selection
 from kapi.storage import batching
 from kapi.storage.barrier import Barrier
 from kapi.storage.base import FutureRevision, StorageUnavailable
 from kapi.storage.cache import Cache
 from kapi.storage.codec import encode
 from kapi.storage.urls import open_storage
-from kapi.storage.watchers import SERVED_AT_ONCE, SMALL_GROUP, replay
+from kapi.storage.watchers import SERVED_AT_ONCE, SMALL_GROUP, replay_events
 from kcore import tasks
 from scripts.lab.waiting import until
 
@@ -70,7 +70,7 @@ async def test_routed_watchers_get_the_same_events_as_filtering_every_event_give
     start = cache.revision
     scopes = (PODS, f'{PODS}b/', f'{PODS}b/p1')
     watchers = [
-        (s, cache.subscribe(PODS, s, start, select(POD, o).filter))
+        (s, cache.subscribe(PODS, s, start, compile_selection(POD, o).filter))
         for s in scopes
         for o in SELECTORS + SELECTORS[:2] * SMALL_GROUP
     ]
@@ -78,7 +78,7 @@ async def test_routed_watchers_get_the_same_events_as_filtering_every_event_give
     resource = cache.resource(PODS)
     for scope, watcher in watchers:
         assert watcher.pending
-        wanted = replay(watcher.filter and watcher.filter.matches, resource.history.since(start, scope))
+        wanted = replay_events(watcher.filter and watcher.filter.matches, resource.history.since(start, scope))
         assert [(d.type, d.event) for d in await watcher.take()] == [(d.type, d.event) for d in wanted]
         cache.unsubscribe(PODS, scope, watcher)
     assert (resource.hub._groups, resource.hub._paths) == ({}, {})
@@ -114,7 +114,7 @@ async def test_a_watch_of_one_name_does_not_replay_longer_names(cache):
 async def test_a_write_is_not_tested_against_the_watchers_of_other_nodes(cache):
     tested = []
     for node in range(50):
-        only = select(POD, ListOptions(field_selector=f'spec.nodeName=n{node}')).filter
+        only = compile_selection(POD, ListOptions(field_selector=f'spec.nodeName=n{node}')).filter
         cache.subscribe(PODS, PODS, cache.revision, replace(only, matches=lambda _, n=node: tested.append(n)))
     await put(cache, 'a', 'p', 'n7')
     assert tested == [7]

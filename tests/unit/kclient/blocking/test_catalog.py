@@ -6,11 +6,11 @@ import pytest
 
 from kclient.blocking.discovery import Catalog
 from kclient.blocking.errors import CommandError
-from kcore.meta.discovery import Known
+from kcore.meta.discovery import ServedResource
 from kcore.meta.gvk import Resource
 
 CATALOG = Catalog(
-    Known(Resource(group, version, 'kites', 'PaperKite'), 'kite', ('ki',))
+    ServedResource(Resource(group, version, 'kites', 'PaperKite'), 'kite', ('ki',))
     for group, version in (('toys.example.com', 'v2'), ('toys.example.com', 'v1'), ('toys', 'v1'))
 )
 

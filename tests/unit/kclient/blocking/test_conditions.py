@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kclient.blocking.conditions import predicate
+from kclient.blocking.conditions import parse_condition
 from kclient.blocking.errors import CommandError
 
 OBJECT = {
@@ -33,14 +33,14 @@ OBJECT = {
 )
 @pytest.mark.parametrize('single', [False, True])
 def test_a_condition_holds_only_for_an_object_that_exists_and_has_the_value(text, holds, single):
-    assert predicate(text, single=single)(OBJECT) == holds
-    assert not predicate(text, single=single)(None)
+    assert parse_condition(text, single=single)(OBJECT) == holds
+    assert not parse_condition(text, single=single)(None)
 
 
 @pytest.mark.parametrize('text', ['delete', 'Delete'])
 def test_a_deletion_is_complete_only_when_the_object_is_missing(text):
-    assert predicate(text)(None)
-    assert not predicate(text)({'metadata': {'deletionTimestamp': '2030-01-01T00:00:00Z'}})
+    assert parse_condition(text)(None)
+    assert not parse_condition(text)({'metadata': {'deletionTimestamp': '2030-01-01T00:00:00Z'}})
 
 
 @pytest.mark.parametrize(
@@ -50,18 +50,18 @@ def test_a_deletion_is_complete_only_when_the_object_is_missing(text):
 def test_a_condition_that_was_observed_before_the_latest_generation_does_not_count(of_condition, of_status, holds):
     condition = {'type': 'Ready', 'status': 'True', 'observedGeneration': of_condition}
     status = {'observedGeneration': of_status, 'conditions': [condition]}
-    assert predicate('condition=Ready')(OBJECT | {'status': status}) == holds
+    assert parse_condition('condition=Ready')(OBJECT | {'status': status}) == holds
 
 
 def test_a_path_with_several_values_equals_nothing_and_is_an_error_for_kubectl():
     text = 'jsonpath={.status.conditions[*].type}'
-    assert predicate(text)(OBJECT)
-    assert not predicate(f'{text}=Ready Done')(OBJECT)
+    assert parse_condition(text)(OBJECT)
+    assert not parse_condition(f'{text}=Ready Done')(OBJECT)
     with pytest.raises(CommandError, match='more than one value'):
-        predicate(text, single=True)(OBJECT)
+        parse_condition(text, single=True)(OBJECT)
 
 
 @pytest.mark.parametrize('text', ['', 'ready', 'condition', 'condition=', 'jsonpath=', 'jsonpath={.a}='])
 def test_an_incomplete_condition_is_refused(text):
     with pytest.raises(CommandError, match=r'unrecognized condition|has to have a value'):
-        predicate(text)
+        parse_condition(text)

@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from kclient.blocking.errors import Refused, refusal
+from kclient.blocking.errors import Refused, error_of_response
 from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig
 from tests.support.servers import serving
@@ -60,4 +60,4 @@ def test_a_status_is_a_refusal_from_400_on(web, ask):
     ('body', 'message'), [(b' no upstream\n', 'no upstream'), (b'[]', '[]'), (b'\n', 'Bad Gateway')]
 )
 def test_a_failure_without_a_status_is_told_by_its_body_or_else_by_its_code(body, message):
-    assert refusal(502, body).text() == f'Error from server: {message}'
+    assert error_of_response(502, body).text() == f'Error from server: {message}'

@@ -15,7 +15,7 @@ from kcontrol.controllers.disruption import plan as budgets
 from kcontrol.controllers.statefulset import identity
 from kcontrol.controllers.statefulset import plan as stateful
 from kcontrol.kinds import DAEMONSETS
-from kcontrol.revisions import equal_to, hash_of, new_revision, obsolete, restored
+from kcontrol.revisions import equal_to, hash_of, new_revision, obsolete, with_template_of
 from kcore.meta.objects import deleting, is_pod_ready, name_of
 from tests.support.kcontrol import quotas
 
@@ -47,7 +47,7 @@ def test_a_revision_restores_its_template_and_is_found_again():
     first = new_revision(ds, DAEMONSETS, 1)
     changed = {**ds, 'spec': {**ds['spec'], 'template': {**TEMPLATE, 'spec': {'containers': []}}}}
     second = new_revision(changed, DAEMONSETS, 2)
-    assert restored(changed, first)['spec']['template']['spec'] == TEMPLATE['spec']
+    assert with_template_of(changed, first)['spec']['template']['spec'] == TEMPLATE['spec']
     assert equal_to(ds, [first, second]) is first
     earlier = {**first, 'data': {'spec': {'template': {**TEMPLATE, '$patch': 'replace'}}}}
     assert equal_to(ds, [earlier, second]) is earlier, 'as earlier releases wrote it'

@@ -23,7 +23,7 @@ from kcontrol.controllers.podgc import plan as podgc
 from kcontrol.controllers.replicaset import plan as replicas
 from kcontrol.controllers.tainteviction.plan import Seen, dated, evict_in_s, first_seen
 from kcontrol.expectations import Expectations
-from kcontrol.numbers import resolve, rollout_bounds
+from kcontrol.numbers import resolve_percentage, rollout_bounds
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, NODES, PODS, REPLICASETS
 from kcore.steps import at_once
 
@@ -308,14 +308,14 @@ def test_the_template_hash_is_stable_and_counts_collisions():
     ],
 )
 def test_percentages_round_up_or_down_as_requested(value, total, up, expected):
-    assert resolve(value, total, up=up) == expected
+    assert resolve_percentage(value, total, up=up) == expected
 
 
 def test_zero_surge_and_zero_unavailable_allow_one_unavailable_pod():
     assert rollout_bounds(0, 0, 5) == (0, 1)
     assert rollout_bounds('1%', '1%', 5) == (1, 0)
     with pytest.raises(ValueError, match='neither'):
-        resolve('many', 5, up=True)
+        resolve_percentage('many', 5, up=True)
 
 
 def test_namespace_conditions_say_what_is_left(now, golden):

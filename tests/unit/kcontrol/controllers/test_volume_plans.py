@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from kcontrol.controllers.attachdetach import plan as attaching
 from kcontrol.controllers.endpointslicemirroring import plan as mirroring
 from kcontrol.controllers.volumebinder import plan as binding
-from kcontrol.volumes import BY_CONTROLLER, COMPLETED, SELECTED_NODE, claim_ref, size_of
+from kcontrol.volumes import BIND_COMPLETED, BOUND_BY_CONTROLLER, SELECTED_NODE, claim_ref, size_of
 from kcore.meta.objects import name_of
 
 
@@ -29,7 +29,7 @@ def marked(obj: dict, annotation: str) -> dict:
 def claim(name: str, size: str = '1Gi', completed: bool = False, **spec) -> dict:
     meta = {'name': name, 'namespace': 'default', 'uid': f'uid-{name}', 'resourceVersion': '7'}
     if completed:
-        meta['annotations'] = {COMPLETED: 'yes'}
+        meta['annotations'] = {BIND_COMPLETED: 'yes'}
     body = {'accessModes': ['ReadWriteOnce'], 'storageClassName': '', 'resources': {'requests': {'storage': size}}}
     return {'metadata': meta, 'spec': {**body, **spec}}
 
@@ -84,7 +84,9 @@ def test_the_plan_for_a_volume_matches_the_golden_file(golden):
                 binding.plan_volume(volume('v', claim=mine), claim('c', volumeName='other'))
             ),
             'elsewhere-and-ours': dataclasses.asdict(
-                binding.plan_volume(marked(volume('v', claim=mine), BY_CONTROLLER), claim('c', volumeName='other'))
+                binding.plan_volume(
+                    marked(volume('v', claim=mine), BOUND_BY_CONTROLLER), claim('c', volumeName='other')
+                )
             ),
             'elsewhere-and-provisioned': dataclasses.asdict(
                 binding.plan_volume(

@@ -13,7 +13,7 @@ from kclient.progress import Progress
 from kclient.release import Release
 from kcontrol.metrics import Metrics
 from kcontrol.scheduler.cycle import BindingsFirst, run_scheduler
-from kcontrol.volumes import COMPLETED
+from kcontrol.volumes import BIND_COMPLETED
 from kcore.env import Env
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
@@ -210,7 +210,7 @@ async def test_a_volume_is_reserved_before_the_pod_that_needs_it_is_bound_and_as
     assert api.objects['persistentvolumes']['disk']['spec']['claimRef']['uid'] == 'uid-c'
     assert not api.bindings
     bound = {**claim, 'spec': {**claim['spec'], 'volumeName': 'disk'}}
-    bound['metadata'] = {**claim['metadata'], 'annotations': {COMPLETED: 'yes'}}
+    bound['metadata'] = {**claim['metadata'], 'annotations': {BIND_COMPLETED: 'yes'}}
     api.put('persistentvolumeclaims', bound)
     await api.until(lambda: api.bindings)
     assert api.bindings == [('p', 'n')]

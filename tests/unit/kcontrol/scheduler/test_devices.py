@@ -5,8 +5,8 @@ import pytest
 from kcontrol.scheduler import devices
 from kcontrol.scheduler.core import Bind, Failure
 from kcontrol.scheduler.queue import Place
-from kcore.allocator.search import Search
-from kcore.meta.devices import reservation
+from kcore.allocator.search import DeviceSearch
+from kcore.meta.devices import reserved_for_entry
 from tests.support.devices import (
     claim,
     device,
@@ -49,7 +49,7 @@ class DeviceBench(Bench):
 
     def write(self, decision):
         for use in decision.uses:
-            self.put(use.claim, allocation=use.allocation, reservedFor=[reservation(decision.pod.obj)])
+            self.put(use.claim, allocation=use.allocation, reservedFor=[reserved_for_entry(decision.pod.obj)])
         self.core.devices_settled(decision.uses)
         self.confirm(decision.pod)
 
@@ -172,8 +172,8 @@ def test_the_search_has_no_limit_while_its_gate_is_closed(bounded, reason):
 
 def test_replicas_fill_many_nodes_with_two_searches_each(monkeypatch):
     searches = []
-    run = Search.run
-    monkeypatch.setattr(Search, 'run', lambda self, requests: searches.append(1) or run(self, requests))
+    run = DeviceSearch.run
+    monkeypatch.setattr(DeviceSearch, 'run', lambda self, requests: searches.append(1) or run(self, requests))
     bench = DeviceBench(**{f'n{i}': gpus(8) for i in range(30)})
     taken = []
     for i in range(60):

@@ -2,13 +2,13 @@
 
 import pytest
 
-from kcontrol.scheduler.nodeinfo import HOSTNAME
+from kcontrol.scheduler.nodeinfo import HOSTNAME_LABEL
 from kcontrol.scheduler.queue import Place
 from kcontrol.scheduler.terms import REQUIRED
 
 
 def term(app):
-    return {'topologyKey': HOSTNAME, 'labelSelector': {'matchLabels': {'app': app}}}
+    return {'topologyKey': HOSTNAME_LABEL, 'labelSelector': {'matchLabels': {'app': app}}}
 
 
 PORT = [{'name': 'c', 'ports': [{'hostPort': 80}]}]

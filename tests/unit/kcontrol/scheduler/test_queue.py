@@ -5,11 +5,14 @@ from __future__ import annotations
 import pytest
 
 from kcontrol.scheduler.cache import Cache
-from kcontrol.scheduler.framework import Happening, always
+from kcontrol.scheduler.framework import ClusterEvent, always
 from kcontrol.scheduler.podinfo import parse_pod
 from kcontrol.scheduler.queue import Place, SchedulingQueue
 
-HINTS = {'Fit': {Happening.POD_DELETE: always}, 'Taints': {Happening.NODE_TAINTS: lambda _, node, __: node == 'open'}}
+HINTS = {
+    'Fit': {ClusterEvent.POD_DELETE: always},
+    'Taints': {ClusterEvent.NODE_TAINTS: lambda _, node, __: node == 'open'},
+}
 
 
 class Clocked:
@@ -45,9 +48,9 @@ def test_an_unschedulable_pod_wakes_only_for_changes_that_may_help(clocked, info
     clocked.queue.put(info('a'))
     clocked.refuse('Fit')
     clocked.now = 60.0
-    clocked.queue.happened(Happening.NODE_TAINTS)
+    clocked.queue.happened(ClusterEvent.NODE_TAINTS)
     assert clocked.queue.pop() is None
-    clocked.queue.happened(Happening.POD_DELETE)
+    clocked.queue.happened(ClusterEvent.POD_DELETE)
     assert clocked.queue.pop().name == 'a'
 
 
@@ -56,7 +59,7 @@ def test_a_woken_pod_still_waits_for_its_growing_back_off(clocked, info):
     waits = []
     for _ in range(6):
         clocked.refuse('Fit')
-        clocked.queue.happened(Happening.POD_DELETE)
+        clocked.queue.happened(ClusterEvent.POD_DELETE)
         assert clocked.queue.pop() is None
         due = clocked.queue.next_due()
         waits.append(due - clocked.now)
@@ -68,7 +71,7 @@ def test_a_woken_pod_still_waits_for_its_growing_back_off(clocked, info):
 def test_a_change_during_an_attempt_is_checked_against_the_queueing_hints(clocked, info, node, place):
     clocked.queue.put(info('a'))
     pod = clocked.queue.pop()
-    clocked.queue.happened(Happening.NODE_TAINTS, node)
+    clocked.queue.happened(ClusterEvent.NODE_TAINTS, node)
     clocked.queue.unfit(pod.uid, [HINTS['Taints']])
     assert clocked.queue.place_of(pod.uid) is place
 
@@ -93,7 +96,7 @@ def test_an_unschedulable_pod_is_tried_again_after_five_minutes(clocked, info):
 
 def test_a_gated_pod_waits_until_its_gates_are_gone(clocked, info):
     clocked.queue.put(info('a', schedulingGates=[{'name': 'wait'}]))
-    clocked.queue.happened(Happening.NODE_ADD)
+    clocked.queue.happened(ClusterEvent.NODE_ADD)
     assert clocked.queue.pop() is None
     clocked.queue.put(info('a'))
     assert clocked.queue.pop().name == 'a'
@@ -116,7 +119,7 @@ def test_a_removed_pod_is_never_popped(clocked, info):
     assert clocked.queue.pop().name == 'b'
     clocked.queue.remove('uid-b')
     clocked.queue.unfit('uid-b', [HINTS['Fit']])
-    clocked.queue.happened(Happening.POD_DELETE)
+    clocked.queue.happened(ClusterEvent.POD_DELETE)
     assert clocked.queue.pop() is None
     assert len(clocked.queue) == 0
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kcontrol.volumes import COMPLETED
+from kcontrol.volumes import BIND_COMPLETED
 from tests.support.kcontrol.scheduler.fixtures import Bench, make_node, make_pod
 
 TAINTED = make_node('tainted', taints=[{'key': 'k', 'value': 'v', 'effect': 'NoSchedule'}])
@@ -126,7 +126,7 @@ def test_a_read_write_once_pod_claim_is_called_in_use_from_1_34_on():
     bench = Bench(release='1.34')
     bench.nodes(make_node('n'))
     spec = {'accessModes': ['ReadWriteOncePod'], 'volumeName': 'v'}
-    metadata = {'namespace': 'default', 'name': 'data', 'annotations': {COMPLETED: 'yes'}}
+    metadata = {'namespace': 'default', 'name': 'data', 'annotations': {BIND_COMPLETED: 'yes'}}
     bench.core.claim_changed(None, {'metadata': metadata, 'spec': spec})
     bench.pods(make_pod('holder', volumes=CLAIM, nodeName='n'))
     assert 'access mode already in-use by another pod' in bench.failure(make_pod('p', volumes=CLAIM)).message

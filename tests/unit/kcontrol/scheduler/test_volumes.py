@@ -8,7 +8,7 @@ import pytest
 
 from kcontrol.scheduler.core import Bind, BindVolumes, Failure
 from kcontrol.scheduler.nodeinfo import REGION, ZONE
-from kcontrol.volumes import COMPLETED, SELECTED_NODE, claim_ref
+from kcontrol.volumes import BIND_COMPLETED, SELECTED_NODE, claim_ref
 from tests.support.kcontrol.scheduler.fixtures import in_the_words_of_1_33
 
 UNHELPFUL = 'preemption: 0/2 nodes are available: 2 Preemption is not helpful for scheduling.'
@@ -21,7 +21,7 @@ def storage(name: str, provisioner: str = 'kubernetes.io/no-provisioner', **more
 
 def claim(name: str, size: str = '1Gi', *, volume: str = '', class_: str = 'local', **meta) -> dict:
     spec = {'resources': {'requests': {'storage': size}}, 'accessModes': ['ReadWriteOnce'], 'storageClassName': class_}
-    bound = {'annotations': {COMPLETED: 'yes'}} if volume else {}
+    bound = {'annotations': {BIND_COMPLETED: 'yes'}} if volume else {}
     meta = {'name': name, 'namespace': 'default', 'uid': f'uid-{name}', 'resourceVersion': '7', **bound, **meta}
     phase = 'Bound' if volume else 'Pending'
     return {'metadata': meta, 'spec': spec | ({'volumeName': volume} if volume else {}), 'status': {'phase': phase}}

@@ -7,26 +7,28 @@ import random
 
 import pytest
 
-from kcore.contracts.private import PrivateRanges, Published, check_ranges, on_machine
+from kcore.contracts.private import PrivateRanges, PublishedPort, check_ranges, on_machine
 from kcore.ip import ip_ranges
 
 
 def test_a_published_port_is_on_localhost_and_tcp_unless_it_says_otherwise():
-    assert Published.parse('8080:80') == ('127.0.0.1', 8080, 80, 'TCP')
-    assert Published.parse('0.0.0.0:5353:53/udp') == ('0.0.0.0', 5353, 53, 'UDP')
+    assert PublishedPort.parse('8080:80') == ('127.0.0.1', 8080, 80, 'TCP')
+    assert PublishedPort.parse('0.0.0.0:5353:53/udp') == ('0.0.0.0', 5353, 53, 'UDP')
 
 
 @pytest.mark.parametrize('text', ['', '80', '0:80', '80:65536', '1.2.3:1:2', 'localhost:1:2', '1:2/sctp', '1:2\n'])
 def test_an_invalid_published_port_is_refused(text):
     with pytest.raises(ValueError, match=r'is not \[IP:\]PORT:PORT|4 octets'):
-        Published.parse(text)
+        PublishedPort.parse(text)
 
 
 def test_random_text_is_a_valid_published_port_or_a_value_error():
     rng = random.Random(1)
     for _ in range(2000):
         with contextlib.suppress(ValueError):
-            found = Published.parse(''.join(rng.choices([':', ':', '.', '0', '80', '99999', '/udp', '1.2.3.4'], k=4)))
+            found = PublishedPort.parse(
+                ''.join(rng.choices([':', ':', '.', '0', '80', '99999', '/udp', '1.2.3.4'], k=4))
+            )
             assert 0 < min(found.port, found.target) <= max(found.port, found.target) < 65536
 
 

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from kcore.meta.jsonpath import Path, PathError
+from kcore.meta.jsonpath import JsonPath, PathError
 
 VALUE = {
     'null': None,
@@ -30,7 +30,7 @@ VALUE = {
     ],
 )  # fmt: skip
 def test_a_path_finds_its_values(path, found):
-    assert Path(path).find(VALUE) == Path(path).find(VALUE, tolerant=True) == found
+    assert JsonPath(path).find(VALUE) == JsonPath(path).find(VALUE, tolerant=True) == found
 
 
 @pytest.mark.parametrize(
@@ -41,15 +41,15 @@ def test_a_path_finds_its_values(path, found):
     ],
 )  # fmt: skip
 def test_only_a_tolerant_search_goes_on_where_client_go_fails(path, found):
-    assert Path(path).find(VALUE, tolerant=True) == found
+    assert JsonPath(path).find(VALUE, tolerant=True) == found
     with pytest.raises(PathError):
-        Path(path).find(VALUE)
+        JsonPath(path).find(VALUE)
 
 
 @pytest.mark.parametrize('path', ['.a b', '.a[', '.a[x]', '.a[::0]', '.a[?(@.n=1)]', '.a[?()]', ".a['b]", '.a,b'])
 def test_a_malformed_path_is_refused(path):
     with pytest.raises(PathError):
-        Path(path)
+        JsonPath(path)
 
 
 def test_random_paths_give_results_or_a_path_error():
@@ -57,7 +57,7 @@ def test_random_paths_give_results_or_a_path_error():
     words = [*'.[]*@$,:\'"\\ -019)', '..', '.it', '.l', '.n', '[?(@', ')]', '==', '<', '[0]', '[*]']
     for _ in range(5_000):
         try:
-            path = Path(''.join(rng.choices(words, k=rng.randrange(9))))
+            path = JsonPath(''.join(rng.choices(words, k=rng.randrange(9))))
             strict = path.find(VALUE)
         except PathError:
             continue

@@ -32,7 +32,7 @@ def test_status_and_spec_are_owned_through_their_own_endpoints():
 
 
 def test_a_creator_owns_the_maps_that_it_adds_but_not_what_go_always_writes():
-    endpoint = fields.Endpoint(zero={'spec': {'containers': None}})
+    endpoint = fields.OwnershipRules(zero={'spec': {'containers': None}})
     (entry,) = record_update(
         None, thing({'containers': [{'name': 'c'}]}, labels={'a': 'b'}), SCHEMA, U, NOW, endpoint=endpoint
     )

@@ -12,8 +12,8 @@ import pytest
 
 from kcore.env import Env
 from kcore.network import endings
-from kcore.network.relay import TransparentEnd, carry
-from kcore.network.upgrade import Duplex, join
+from kcore.network.relay import TransparentEnd, relay_until_closed
+from kcore.network.upgrade import DuplexStream, join
 from kcore.tasks import stop
 from kingress.routing import certificates
 from kubeling.cluster.machines.balancer import Balancer
@@ -57,9 +57,9 @@ async def balanced():
 
 
 RELAYS = {
-    'transparent': partial(between, TransparentEnd, carry),
-    'upgraded': partial(between, Duplex, join),
-    'to a pod': partial(between, Duplex, partial(join, passes_resets=True)),
+    'transparent': partial(between, TransparentEnd, relay_until_closed),
+    'upgraded': partial(between, DuplexStream, join),
+    'to a pod': partial(between, DuplexStream, partial(join, passes_resets=True)),
     'balancer': balanced,
 }
 
@@ -102,7 +102,7 @@ async def test_a_refusal_that_arrives_before_the_other_side_is_delivered():
     loop = asyncio.get_running_loop()
     down, up = [(await loop.connect_accepted_socket(TransparentEnd, sock))[1] for sock in (near, far)]
     with client:
-        await carry(down, up)
+        await relay_until_closed(down, up)
         assert await read_to_end(client) == (b'busy', 'reset')
 
 
@@ -116,7 +116,7 @@ async def test_the_last_data_and_the_kind_of_end_are_seen_through_tls(end, is_cu
     trusting = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     trusting.check_hostname = False
     trusting.verify_mode = ssl.CERT_NONE
-    client = Duplex()
+    client = DuplexStream()
     handshake = asyncio.to_thread(serving.wrap_socket, far, server_side=True)
     transport, server = await asyncio.gather(endings.connect_socket(near, client, trusting, 'test'), handshake)
     server.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

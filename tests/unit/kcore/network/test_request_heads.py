@@ -15,7 +15,7 @@ from kcore.env import aiohttp_internals
 from kcore.env.net import RealNetwork
 from kcore.network import request_heads
 from kcore.network.request_heads import HEAD_BYTES_MAX
-from kcore.network.serving import serving
+from kcore.network.serving import serving_app
 from scripts.lab.waiting import until
 
 pytestmark = pytest.mark.both_loops
@@ -47,7 +47,7 @@ async def port(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) 
     if request.param == 'application':
         app = web.Application()
         app.router.add_route('*', '/{path:.*}', answer)
-        async with serving(RealNetwork(), app, '127.0.0.1:0', shutdown_timeout=0.1) as address:
+        async with serving_app(RealNetwork(), app, '127.0.0.1:0', shutdown_timeout=0.1) as address:
             yield address[1]
     else:
         monkeypatch.setattr(aiohttp_internals, 'ALLOWED', request.param == 'internals')

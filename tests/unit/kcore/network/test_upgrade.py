@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from kcore.network.upgrade import READ_BUFFER_BYTES, Address, Duplex, UpgradeError, dial, join, unchunked
+from kcore.network.upgrade import READ_BUFFER_BYTES, Address, DuplexStream, UpgradeError, dial_upgrade, join, unchunked
 from kcore.sim import World
 
 PORT = 7000
@@ -20,17 +20,17 @@ def simulate(main: Callable[[World], Coroutine[Any, Any, Any]]) -> Any:
     return world.run(main(world))
 
 
-async def pair(world: World, server: str = 's', client: str = 'c') -> tuple[Duplex, Duplex]:
-    """A connected pair of `Duplex`: the client's end and the server's end."""
-    made: list[Duplex] = []
+async def pair(world: World, server: str = 's', client: str = 'c') -> tuple[DuplexStream, DuplexStream]:
+    """A connected pair of `DuplexStream`: the client's end and the server's end."""
+    made: list[DuplexStream] = []
 
-    def accept() -> Duplex:
-        made.append(Duplex())
+    def accept() -> DuplexStream:
+        made.append(DuplexStream())
         return made[-1]
 
     listening = await world.host(server).env.net.listen(accept, server, PORT)
-    _, near = await world.host(client).env.net.connect(Duplex, server, PORT)
-    assert isinstance(near, Duplex)
+    _, near = await world.host(client).env.net.connect(DuplexStream, server, PORT)
+    assert isinstance(near, DuplexStream)
     while not made:
         await asyncio.sleep(0.001)
     listening.close()
@@ -83,18 +83,18 @@ def test_a_tunnel_passes_everything_and_ends_with_either_side() -> None:
 
 
 def answered(*parts: bytes) -> Any:
-    """What `dial` makes of an answer that arrives in these parts."""
+    """What `dial_upgrade` makes of an answer that arrives in these parts."""
 
     async def main(world: World) -> Any:
-        made: list[Duplex] = []
+        made: list[DuplexStream] = []
 
-        def accept() -> Duplex:
-            made.append(Duplex())
+        def accept() -> DuplexStream:
+            made.append(DuplexStream())
             return made[-1]
 
         await world.host('s').env.net.listen(accept, 's', PORT)
         dialling = asyncio.ensure_future(
-            dial(world.host('c').env.net, Address('s', PORT), ('POST', '/exec'), [('Upgrade', 'x')])
+            dial_upgrade(world.host('c').env.net, Address('s', PORT), ('POST', '/exec'), [('Upgrade', 'x')])
         )
         while not made:
             await asyncio.sleep(0.001)

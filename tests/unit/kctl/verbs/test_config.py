@@ -12,7 +12,7 @@ from kclient.servers import extensions
 from kcore import goyaml
 from kcore.env import Env
 from kctl.main import main
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 
@@ -90,11 +90,11 @@ def test_a_start_keeps_the_namespace_in_the_clusters_own_kubeconfig_and_other_ch
 ):
     env = Env.real()
     layout = Layout(Path('data').absolute(), ClusterSettings(stores=1, nodes=0))
-    Plan(layout, env).prepare()
+    ClusterPlan(layout, env).prepare()
     layout.save(env)
     monkeypatch.setenv('KUBECONFIG', str(layout.kubeconfig))
     assert (config('set-context --current -n team'), capsys.readouterr().err) == (0, '')
     assert config('set-context mine') == 0
     assert 'keeps only the namespaces' in capsys.readouterr().err
-    Plan(layout, env).prepare()
+    ClusterPlan(layout, env).prepare()
     assert load(layout.kubeconfig, env).namespace == 'team'

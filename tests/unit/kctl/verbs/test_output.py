@@ -10,7 +10,7 @@ from kctl import printers
 from kctl.verbs.lib.describers.generic import words
 from kctl.verbs.lib.describers.page import tabulate
 from kubeling.text.columns import aligned
-from kubeling.text.durations import seconds
+from kubeling.text.durations import parse_seconds
 
 
 def test_columns_are_three_blanks_apart_and_at_least_six_wide():
@@ -59,13 +59,13 @@ def test_field_names_are_spread_into_words_even_where_kubectl_does_it_badly(name
     [('30s', 30), ('1h30m', 5400), ('500ms', 0.5), ('5', 5), ('-1s', -1), ('1.5m', 90), ('1d', 86400)],
 )
 def test_durations_are_parsed_into_seconds(text, value):
-    assert seconds(text) == value
+    assert parse_seconds(text) == value
 
 
 @pytest.mark.parametrize('text', ['', 'x', '5 s', '1w'])
 def test_a_wrong_duration_is_an_error(text):
     with pytest.raises(CommandError, match='invalid duration'):
-        seconds(text)
+        parse_seconds(text)
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from kctl.main import main
-from kctl.verbs.lib.session import Flags, Session
+from kctl.verbs.lib.session import GlobalFlags, Session
 from kubeling.cluster.directory import supervisors
 
 
@@ -29,7 +29,7 @@ def test_the_local_kubeconfig_is_named_if_kubectl_would_take_another(tmp_path, m
     write_kubeconfig(tmp_path / '.kubeling/kubeconfig', 'https://127.0.0.1:1')
     if is_also_at_home:
         write_kubeconfig(tmp_path / '.kube/config', 'https://127.0.0.1:2')
-    assert Session(Flags()).config.servers == ('https://127.0.0.1:1',)
+    assert Session(GlobalFlags()).config.servers == ('https://127.0.0.1:1',)
     assert ('Using .kubeling/kubeconfig' in capsys.readouterr().err) == is_also_at_home
 
 
@@ -62,4 +62,4 @@ def test_one_of_three_terminals_asks_for_a_second(nowhere, monkeypatch, running,
     monkeypatch.setattr(supervisors, 'data_of', lambda *_: nowhere / 'below/.kubeling')
     monkeypatch.setattr(supervisors, 'of', lambda *_: dict.fromkeys(running))
     write_kubeconfig(nowhere / '.kube/config', 'https://127.0.0.1:1')
-    assert Session(Flags()).http.why_refused().endswith(f'cluster {advice}` in a second terminal.')
+    assert Session(GlobalFlags()).http.why_refused().endswith(f'cluster {advice}` in a second terminal.')

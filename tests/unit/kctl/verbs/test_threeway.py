@@ -15,7 +15,7 @@ from kctl.verbs.lib import threeway
 
 @pytest.fixture(scope='module')
 def pod():
-    return builtin.find('', 'v1', 'Pod').root
+    return builtin.find_builtin_schema('', 'v1', 'Pod').root
 
 
 def spec(*containers, **more):

@@ -9,8 +9,8 @@ import pytest
 from kapi.schemas import schema_for
 from kcore.meta.gvk import PODS
 from knode.pods.checkpoint import Checkpoint
-from knode.pods.model import View
-from knode.pods.plan import decide
+from knode.pods.model import PodView
+from knode.pods.plan import decide_actions
 from knode.runtime.driver import ContainerRecord
 from knode.runtime.shim.state import latest
 from knode.runtime.shim_v1 import exec_spec
@@ -36,13 +36,13 @@ def test_no_container_of_a_pod_from_an_older_release_is_started_or_stopped(check
     handle = checkpoint.handle
     by_name = {name: [r for r in records if r.name == name] for name in ('web', 'crash')}
     now = max(r.started_ns for r in records) / 1e9 + 1
-    view = View(checkpoint.pod, by_name, now, f'{handle.pid}-{handle.start_ticks}')
+    view = PodView(checkpoint.pod, by_name, now, f'{handle.pid}-{handle.start_ticks}')
     assert [(r.name, r.attempt, r.running) for r in records] == [
         ('web', 0, True),
         ('crash', 0, False),
         ('crash', 1, True),
     ]
-    assert decide(view).actions == ()
+    assert decide_actions(view).actions == ()
 
 
 def test_an_exec_in_a_container_of_an_older_release_gets_its_user_and_mounts(records):

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kcore.statefile import unseal
+from kcore.statefile import verify_checksum
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.csi import protocol
 from knode.pods.csi.protocol import all_of, encode, text_of
@@ -39,8 +39,8 @@ each_release = pytest.mark.parametrize('release', ['0.5.0', '0.6.0'])
 
 @each_release
 def test_saving_the_checkpoint_again_loses_nothing(release):
-    before = unseal(stored(release))
-    after = unseal(Checkpoint.from_json(stored(release)).to_json())
+    before = verify_checksum(stored(release))
+    after = verify_checksum(Checkpoint.from_json(stored(release)).to_json())
     assert {key: after[key] for key in before} == before
 
 
@@ -73,7 +73,7 @@ def test_the_status_has_the_reported_health_if_the_checkpoint_names_the_device(r
 @each_release
 async def test_the_plugin_is_asked_to_unprepare_the_claim_when_the_pod_ends(release, monkeypatch):
     state = state_of(release)
-    [claim] = unseal(stored(release))['claims']
+    [claim] = verify_checksum(stored(release))['claims']
     calls = []
 
     async def driver(name, of_devices):

@@ -7,19 +7,19 @@ import contextlib
 import pytest
 
 from knode.images.layers.store import LayerStore
-from knode.images.reference import parse
+from knode.images.reference import parse_reference
 from knode.images.registry.installer import Installer
 from knode.images.registry.manifests import ImageConfig
 from knode.images.registry.records import Records, StoredImage
 from knode.node.errors import ImageError
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 
 LAYER = f'sha256:{"1" * 64}'
 IMAGE = StoredImage(f'sha256:{"2" * 64}', ImageConfig((LAYER,)), (LAYER,), 1)
 
 
 def record(other):
-    other.put(IMAGE, [parse('app')], '')
+    other.put(IMAGE, [parse_reference('app')], '')
 
 
 def removed_record(other):
@@ -69,7 +69,7 @@ async def test_a_layer_stays_while_another_node_may_need_it(env, tmp_path, monke
         return 0
 
     monkeypatch.setattr(LayerStore, 'remove', remove_nothing)  # it would fork, to delete what has been moved aside
-    store = LayerStore(env, tmp_path, 'this', Ids.TRACED)
+    store = LayerStore(env, tmp_path, 'this', UserIdMode.TRACED)
     await store.prepare()
     store.path(LAYER).mkdir(parents=True)
     of_other_node(Records(env, tmp_path, 'other'))

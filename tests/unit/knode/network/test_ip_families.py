@@ -7,17 +7,17 @@ import pytest
 from kcore.contracts.private import PrivateRanges, on_machine
 from kcore.ip import ip_address, ip_ranges
 from kcore.meta.addresses import cluster_ips
-from knode.network.dns.zone import NO_DATA, UNKNOWN, Sources, Zone
+from knode.network.dns.zone import NO_DATA, UNKNOWN, Zone, ZoneSources
 from knode.network.mesh.frames import Open
 from knode.network.proxy.gate import may_reach
 from knode.network.proxy.model import MACHINE
-from knode.network.proxy.plan import Facts, host_ports, plan
+from knode.network.proxy.plan import NodeFacts, host_ports, plan
 from tests.support.knode.network.proxy.objects import piece, service
 
 POD = '10.0.0.2', 'fd11::2'
 NODE = '10.0.0.1', 'fd11::1'
 CLUSTER_IPS = '10.96.0.5', 'fd12::5'
-FACTS = Facts('n1', '127.128.0.1', private=NODE)
+FACTS = NodeFacts('n1', '127.128.0.1', private=NODE)
 SLICES = [piece({'addresses': [POD[0]]}), piece({'addresses': ['FD11:0::2']}, name='s-2', kind='IPv6')]
 
 
@@ -81,7 +81,7 @@ def test_the_carrier_takes_both_families_at_either_end(server, client):
 
 def test_the_zone_answers_each_family_and_its_reverse_names():
     services = {'d/s': service(clusterIP=CLUSTER_IPS[0], clusterIPs=CLUSTER_IPS), 'd/h': service(clusterIP='None')}
-    sources = Sources(
+    sources = ZoneSources(
         service=services.get,
         service_at=lambda ip: [one for one in services.values() if ip in cluster_ips(one)],
         slices=lambda key: [piece({'addresses': [POD[1]]}, kind='IPv6')],

@@ -37,7 +37,7 @@ async def agent(env, tmp_path, monkeypatch):
     async def start():
         await stop(*tasks)
         source = Informer(client, PODS)
-        memory = known.Known(client, tmp_path, restores=True)
+        memory = known.PersistedInformers(client, tmp_path, restores=True)
         mirror = memory.mirror(source)
         tasks.append(start_detached('known', memory.run()))
         return source, mirror

@@ -9,7 +9,7 @@ import socket
 
 import pytest
 
-from kcore.env.readiness import readable
+from kcore.env.readiness import wait_readable
 from knode.network.proxy import relay, sockets
 from scripts.lab.waiting import until
 from tests.support.knode.network.mesh.addresses import NEAR
@@ -90,7 +90,7 @@ async def test_an_early_answer_to_an_upload_is_read_after_the_write_has_failed(p
         client, server = await path.connect()
         upload = asyncio.ensure_future(path.loop.sock_sendall(client, bytes(30 << 20)))
         await path.loop.sock_recv(server, 100_000)
-        await readable(server)
+        await wait_readable(server)
         server.send(b'413')
         server.close()
         with pytest.raises(ConnectionError):

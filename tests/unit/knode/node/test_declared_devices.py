@@ -13,7 +13,7 @@ from kcore.env import Env
 from kcore.protobuf import message
 from kcore.tasks import BadSetting
 from knode.node.devices import slices
-from knode.node.devices.declared import devices_of, load
+from knode.node.devices.declared import devices_of, load_device_groups
 from knode.node.errors import DeviceError, VolumeError
 from knode.pods.devices.plugins import given, parse_cdi
 from tests.support.manual.pages import DOCS, blocks
@@ -23,7 +23,7 @@ NODE = {'metadata': {'name': 'node-1', 'uid': 'u'}}
 
 
 def slices_of(*entries, present=(), node=NODE):
-    return slices.wanted(node, devices_of(load(entries, ENV), node['metadata']['name']), {}, present)
+    return slices.wanted(node, devices_of(load_device_groups(entries, ENV), node['metadata']['name']), {}, present)
 
 
 def test_the_file_of_the_manual_gives_valid_slices(tmp_path):
@@ -75,7 +75,7 @@ def test_a_large_pool_is_split_and_gets_one_new_generation_for_a_change():
 )
 def test_a_wrong_declaration_is_refused_in_one_line(entry, complaint):
     with pytest.raises(BadSetting, match=f'^--devices: .*{complaint}'):
-        load([entry], ENV)
+        load_device_groups([entry], ENV)
 
 
 def test_a_damaged_answer_or_cdi_file_of_a_plugin_is_an_error_of_the_pod_and_no_crash():

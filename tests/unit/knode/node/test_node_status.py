@@ -17,11 +17,11 @@ from kcore.tasks import start_detached, stop
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
 from knode.node.keeper import NodeKeeper
-from knode.node.release import remember
-from knode.node.status import PRESSURES, node_status, simulated_machine, transitions
+from knode.node.release import persist_gates
+from knode.node.status import PRESSURE_CONDITIONS, node_status, simulated_machine, transitions
 from scripts.lab.waiting import WITHIN_S
 
-CALM = {**dict.fromkeys(PRESSURES, 'False'), 'Ready': 'True'}
+CALM = {**dict.fromkeys(PRESSURE_CONDITIONS, 'False'), 'Ready': 'True'}
 
 
 def listed(conditions):
@@ -152,7 +152,7 @@ def test_a_node_reports_the_fields_of_its_release(release, features, in_namespac
 def test_an_agent_that_starts_without_the_api_uses_the_gates_that_it_saw_last(env, tmp_path):
     def start():
         release = Release()
-        remember(release, env.disk, tmp_path)
+        persist_gates(release, env.disk, tmp_path)
         return release
 
     (tmp_path / 'pod-cidr').write_text('127.64.9.0/24')

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcore.features.gates import gates_of
-from knode.pods.admission import PREFIX, judge, victims
+from knode.pods.admission import PREFIX, judge_admission, victims
 
 ALLOCATABLE = {'cpu': '4', 'memory': '4Gi', 'pods': '3', 'ephemeral-storage': '10Gi'}
 NODE = {
@@ -90,7 +90,7 @@ def field(name):
 def test_a_node_refuses_pods_with_the_kubelets_reasons(make_pod, *, spec, node, reason, message):
     other = make_pod(**port(80))
     other['spec']['containers'].append(asks('d', cpu='1'))
-    found = judge(make_pod(**spec), [other], ALLOCATABLE, node).refusal
+    found = judge_admission(make_pod(**spec), [other], ALLOCATABLE, node).refusal
     assert (found and found.reason) == reason
     assert found is None or found.message == PREFIX + message
 
@@ -98,7 +98,7 @@ def test_a_node_refuses_pods_with_the_kubelets_reasons(make_pod, *, spec, node, 
 def test_a_pod_for_another_operating_system_is_refused_by_its_label(make_pod):
     pod = make_pod()
     pod['metadata']['labels'] = {'kubernetes.io/os': 'windows'}
-    found = judge(pod, [], ALLOCATABLE, NODE).refusal
+    found = judge_admission(pod, [], ALLOCATABLE, NODE).refusal
     assert found is not None
     assert found.reason == 'PodOSSelectorNodeLabelDoesNotMatch'
 
@@ -106,21 +106,21 @@ def test_a_pod_for_another_operating_system_is_refused_by_its_label(make_pod):
 def test_a_node_that_can_change_groups_admits_pods_with_a_strict_groups_policy(make_pod):
     pod = make_pod(securityContext={'supplementalGroupsPolicy': 'Strict'})
     able = {**NODE, 'status': {'features': {'supplementalGroupsPolicy': True}}}
-    assert judge(pod, [], ALLOCATABLE, able).refusal is None
+    assert judge_admission(pod, [], ALLOCATABLE, able).refusal is None
 
 
 def test_a_static_pod_is_taken_whatever_the_taints(make_pod):
     pod = make_pod()
     pod['metadata']['annotations'] = {'kubernetes.io/config.source': 'file'}
-    assert judge(pod, [], ALLOCATABLE, NO_EXECUTE).refusal is None
+    assert judge_admission(pod, [], ALLOCATABLE, NO_EXECUTE).refusal is None
 
 
 def test_a_full_node_takes_critical_pods_once_there_is_room(make_pod):
     full = [make_pod() for _ in range(3)]
-    refused = judge(make_pod(), full, ALLOCATABLE, NODE)
+    refused = judge_admission(make_pod(), full, ALLOCATABLE, NODE)
     assert refused.refusal is not None
     assert refused.refusal.reason == 'OutOfpods'
-    waiting = judge(make_pod(containers=[asks(cpu='5')], **CRITICAL), full, ALLOCATABLE, NODE)
+    waiting = judge_admission(make_pod(containers=[asks(cpu='5')], **CRITICAL), full, ALLOCATABLE, NODE)
     assert waiting.refusal is None
     assert {s.name: s.missing for s in waiting.shortages} == {'pods': 1, 'cpu': 1000}
 
@@ -154,7 +154,7 @@ def test_preemption_picks_as_few_and_as_unimportant_pods_as_possible(make_pod, *
         others[-1]['metadata']['name'] = name
     others.append(make_pod(containers=[asks(cpu='9')], **CRITICAL))
     critical = make_pod(containers=[asks(cpu=asked)], **CRITICAL)
-    shortages = judge(critical, others[:-1], {**ALLOCATABLE, 'cpu': '5', 'pods': '110'}, NODE).shortages
+    shortages = judge_admission(critical, others[:-1], {**ALLOCATABLE, 'cpu': '5', 'pods': '110'}, NODE).shortages
     found = victims(critical, others, shortages)
     assert (found and [p['metadata']['name'] for p in found]) == chosen
 
@@ -162,4 +162,4 @@ def test_preemption_picks_as_few_and_as_unimportant_pods_as_possible(make_pod, *
 @pytest.mark.parametrize(('release', 'admitted'), [('1.36', False), ('1.37', True)])
 def test_a_sysctl_is_safe_from_its_release_on(make_pod, release, admitted):
     pod = make_pod(securityContext={'sysctls': [{'name': 'net.ipv4.tcp_notsent_lowat', 'value': '1'}]})
-    assert (judge(pod, [], {}, None, gates_of(release)).refusal is None) is admitted
+    assert (judge_admission(pod, [], {}, None, gates_of(release)).refusal is None) is admitted

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 import orjson
 import pytest
 
-from knode.pods.checkpoint import FILE
+from knode.pods.checkpoint import CHECKPOINT_FILE
 from knode.pods.model import PodFailure
 from knode.pods.static.manifest import mirror_of, static_pod
 from tests.support.rig import VirtualNode
@@ -158,7 +158,7 @@ def test_the_files_of_a_static_pod_with_a_damaged_checkpoint_stay_until_the_mani
         await asyncio.sleep(5)
         (directory / 'data').touch()
         async with node.agent_away():
-            (directory / FILE).write_bytes(b'damaged')
+            (directory / CHECKPOINT_FILE).write_bytes(b'damaged')
             mirror = mirror_of(pod, {'metadata': {'name': 'n', 'uid': 'n'}})
             mirror['metadata']['uid'] = 'mirror'
             node.write(mirror)

@@ -8,7 +8,7 @@ import pytest
 
 from kcore import routine
 from kcore.sim import World
-from knode.images.arrivals import Arrivals, Waiter
+from knode.images.arrivals import Arrivals, ImageWaiter
 from knode.images.catalogue import Image
 from knode.node.errors import ImageError
 from tests.support.knode.gaps import assert_reported
@@ -121,7 +121,7 @@ def test_an_idle_cluster_in_virtual_time_does_not_poll_for_images():
     async def script():
         routine.ACTIVITY.set(routine.Activity())
         arrivals = Arrivals(offer)
-        arrivals.add(Waiter(NAME, '', lambda: None))
+        arrivals.add(ImageWaiter(NAME, '', lambda: None))
         await asyncio.sleep(60)
         await arrivals.close()
 

@@ -10,17 +10,17 @@ from types import SimpleNamespace
 import pytest
 
 from kclient.errors import ClientError
-from kcore.contracts.programs import ENFORCE, HELLO
+from kcore.contracts.programs import ENFORCE_LABEL, HELLO
 from knode.images.catalogue import program, stand_in
 from knode.images.registry.hosted import Hosted
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.images import ImageSettings, RegistryImages
 from knode.images.store import ImageStore
 from knode.node.errors import ContainerConfigError, ImageError, RunError, SecurityLevelUnknown
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.confinement import Confinement
-from knode.pods.paths import Paths
+from knode.pods.paths import PodPaths
 from knode.pods.state import PodState
 from knode.runtime.driver import Capabilities, Handle
 
@@ -41,7 +41,7 @@ def node(env, tmp_path):
         async def read(*_):
             if level is None:
                 raise ClientError('no server answers')
-            return {'metadata': {'labels': {ENFORCE: level} if level else {}}}
+            return {'metadata': {'labels': {ENFORCE_LABEL: level} if level else {}}}
 
         driver = SimpleNamespace(capabilities=can)
         hosts = Hosts(insecure=frozenset({'localhost:5000'}))
@@ -56,7 +56,7 @@ def node(env, tmp_path):
         )
         pod = {'metadata': {'name': 'p', 'namespace': 'team', 'uid': 'u', **(meta or {})}, 'spec': more.get('spec', {})}
         handle = Handle('process', 'u', '', 1, 1, own_network=own_network)
-        state = PodState(Checkpoint(pod, handle=handle, level=saved), Paths(tmp_path), driver, pod)
+        state = PodState(Checkpoint(pod, handle=handle, level=saved), PodPaths(tmp_path), driver, pod)
         confinement = Confinement(host, state)
         await confinement.read_pod_security_level()
         return confinement
@@ -120,7 +120,7 @@ async def test_a_pull_gets_no_more_rights_than_its_container(node):
 
 
 async def test_trust_in_traced_pods_must_be_asked_for_and_changes_nothing_on_other_nodes(node):
-    traced = Capabilities(ids=Ids.TRACED)
+    traced = Capabilities(ids=UserIdMode.TRACED)
     with pytest.raises(ContainerConfigError, match='KNODE_TRUST_TRACED_PODS=true'):
         (await node('restricted', can=traced)).check('app:1')
     (await node('restricted', can=traced, trust=True)).check('app:1')

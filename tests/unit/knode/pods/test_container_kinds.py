@@ -8,7 +8,7 @@ import pytest
 
 from kcore.meta.objects import condition_is
 from knode.pods.model import ProbeResults
-from knode.pods.plan import decide
+from knode.pods.plan import decide_actions
 from tests.support.rig import VirtualNode
 
 POLICIES = 'Always', 'OnFailure', 'Never'
@@ -180,4 +180,4 @@ def test_a_sidecar_holds_up_the_later_containers_only_until_one_of_them_has_run_
     troubled = make_record('first', ended=1, backoff_s=60.0) if is_in_backoff else make_record('first')
     later = [make_record(name, ended=code, facts={'sandbox': sandbox}) for name, code in exits.items()]
     view = make_view(pod, troubled, *later, probe_results={troubled.id: ProbeResults(started=False, ready=False)})
-    assert [action.container['name'] for action in decide(view).actions] == starts
+    assert [action.container['name'] for action in decide_actions(view).actions] == starts

@@ -8,7 +8,7 @@ import pytest
 
 from knode.node.errors import ContainerConfigError
 from knode.pods.environment import Downward, Sources, environment
-from knode.pods.expand import expand
+from knode.pods.expand import expand_variables
 
 FACTS = Downward(('127.64.0.2',), ('127.0.0.1',), 'n1', {'cpu': '4', 'memory': '8Gi'})
 
@@ -21,7 +21,7 @@ FACTS = Downward(('127.64.0.2',), ('127.0.0.1',), 'n1', {'cpu': '4', 'memory': '
     ],
 )  # fmt: skip
 def test_variable_references_expand_as_in_upstream(text, expected):
-    assert expand(text, {'A': 'a'}) == expected
+    assert expand_variables(text, {'A': 'a'}) == expected
 
 
 NONE = Sources()
@@ -122,4 +122,4 @@ def test_variables_that_double_each_other_or_repeat_a_source_end_at_the_limit(ma
 
 def test_unclosed_references_are_expanded_in_linear_time():
     """Each `$(` would scan the rest: an hour for this text."""
-    assert expand('$(A)$$' + '$(' * 700_000, {'A': 'a'}) == 'a$' + '$(' * 700_000
+    assert expand_variables('$(A)$$' + '$(' * 700_000, {'A': 'a'}) == 'a$' + '$(' * 700_000

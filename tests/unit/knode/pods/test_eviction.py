@@ -10,7 +10,7 @@ import pytest
 from kcore.metrics import render
 from knode.node.config import NodeConfig
 from knode.node.errors import ImageGcFailed
-from knode.node.thresholds import Amount, Level, Threshold, thresholds
+from knode.node.thresholds import Amount, SignalLevel, Threshold, parse_thresholds
 from knode.pods.eviction.manager import EvictionManager
 from knode.pods.eviction.plan import EvictionState, Used, message, over_own_limit, ranked, refusal, step
 from knode.pods.stats.model import Snapshot, Use
@@ -18,15 +18,15 @@ from knode.runtime import disk
 from tests.support.rig import VirtualNode
 
 MI = 1 << 20
-HARD = thresholds('memory.available<100Mi', '', '', '')
+HARD = parse_thresholds('memory.available<100Mi', '', '', '')
 
 
-def memory(mi: int) -> dict[str, Level]:
-    return {'memory.available': Level(mi * MI, 2048 * MI)}
+def memory(mi: int) -> dict[str, SignalLevel]:
+    return {'memory.available': SignalLevel(mi * MI, 2048 * MI)}
 
 
 def test_thresholds_are_parsed_in_the_kubelets_syntax():
-    found = thresholds(
+    found = parse_thresholds(
         'memory.available<100Mi,nodefs.available<10%',
         'memory.available<1.5Gi',
         'memory.available=1m30s',
@@ -48,7 +48,7 @@ def test_thresholds_are_parsed_in_the_kubelets_syntax():
 )  # fmt: skip
 def test_a_mistake_in_a_threshold_is_refused(flags):
     with pytest.raises(ValueError, match=r'must be|needs a grace|duration'):
-        thresholds(*flags)
+        parse_thresholds(*flags)
 
 
 def test_a_pressure_condition_lasts_five_minutes_after_the_shortage_ends():
@@ -63,7 +63,7 @@ def test_a_pressure_condition_lasts_five_minutes_after_the_shortage_ends():
 
 
 def test_a_soft_threshold_waits_for_its_grace_and_begins_anew_after_relief():
-    soft = thresholds('', 'memory.available<300Mi', 'memory.available=30s', '')
+    soft = parse_thresholds('', 'memory.available<300Mi', 'memory.available=30s', '')
     state = EvictionState()
     due = []
     for now, available in ((0, 200), (29, 200), (30, 200), (40, 400), (50, 200), (79, 200), (80, 200)):
@@ -74,7 +74,7 @@ def test_a_soft_threshold_waits_for_its_grace_and_begins_anew_after_relief():
 
 
 def test_a_threshold_is_left_only_with_the_minimum_reclaim():
-    both = thresholds('memory.available<100Mi', '', '', 'memory.available=50Mi')
+    both = parse_thresholds('memory.available<100Mi', '', '', 'memory.available=50Mi')
     assert step(EvictionState(), both, memory(120), 0.0).due is None, 'not met yet'
     state = step(EvictionState(), both, memory(90), 0.0).state
     assert step(state, both, memory(149), 1.0).due is not None
@@ -82,11 +82,11 @@ def test_a_threshold_is_left_only_with_the_minimum_reclaim():
 
 
 def test_memory_is_handled_first_and_percentages_refer_to_the_capacity():
-    both = thresholds('nodefs.available<10%,memory.available<100Mi', '', '', '')
-    levels = memory(50) | {'nodefs.available': Level(9, 100)}
+    both = parse_thresholds('nodefs.available<10%,memory.available<100Mi', '', '', '')
+    levels = memory(50) | {'nodefs.available': SignalLevel(9, 100)}
     assert step(EvictionState(), both, levels, 0.0).due.signal == 'memory.available'
     assert step(EvictionState(), both, levels | memory(500), 0.0).due.signal == 'nodefs.available'
-    assert step(EvictionState(), both, {'nodefs.available': Level(0, 0)}, 0.0).due is None, (
+    assert step(EvictionState(), both, {'nodefs.available': SignalLevel(0, 0)}, 0.0).due is None, (
         'a file system that does not count'
     )
 

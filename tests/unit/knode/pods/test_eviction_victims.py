@@ -13,11 +13,11 @@ import pytest
 
 from kcore.tasks import start_detached, stop
 from knode.node.config import NodeConfig
-from knode.node.linux.userns import Ids
-from knode.node.thresholds import Level
-from knode.pods.checkpoint import FILE
+from knode.node.linux.userns import UserIdMode
+from knode.node.thresholds import SignalLevel
+from knode.pods.checkpoint import CHECKPOINT_FILE
 from knode.pods.eviction.manager import EvictionManager
-from knode.pods.stats.collector import Collector
+from knode.pods.stats.collector import StatsCollector
 from knode.pods.volumes import overfull
 from knode.runtime import disk
 from knode.runtime.driver import Stats
@@ -36,7 +36,7 @@ class SmallNode(VirtualNode):
     def __init__(self, root: Path) -> None:
         super().__init__(root)
         config = NodeConfig(name='n', kubeconfig='/dev/null', data_dir=root, eviction_hard=THRESHOLDS)
-        self.collector = Collector(config, self.env, lambda: [worker.state for worker in self.workers.values()])
+        self.collector = StatsCollector(config, self.env, lambda: [worker.state for worker in self.workers.values()])
         self.eviction = EvictionManager(
             config,
             self.env,
@@ -69,7 +69,7 @@ class SmallNode(VirtualNode):
 @pytest.fixture
 def node(tmp_path, monkeypatch):
     def statvfs(_):
-        size, inodes = disk.usage(tmp_path)
+        size, inodes = disk.disk_usage(tmp_path)
         space = {'f_frsize': 1, 'f_blocks': DISK_BYTES, 'f_bavail': DISK_BYTES - size}
         return SimpleNamespace(**space, f_files=INODES, f_favail=INODES - inodes)
 
@@ -141,7 +141,7 @@ def test_a_pod_is_evicted_although_its_checkpoint_does_not_fit_on_the_disk(node)
 
         node.host.checkpoints.save = save_if_there_is_room
         assert await node.evicted_within(120) == ['filler']
-        assert 'Evicted' in (filler / FILE).read_text()
+        assert 'Evicted' in (filler / CHECKPOINT_FILE).read_text()
 
     node.run(script)
 
@@ -154,7 +154,7 @@ def test_a_pod_is_evicted_although_its_checkpoint_does_not_fit_on_the_disk(node)
 def test_another_node_of_the_machine_gets_time_to_evict_its_larger_pod(node, tmp_path, *, ours, theirs, at_once, later):
     async def script():
         write(await node.begin() / 'volumes/v/f', int(ours * MI))
-        write(tmp_path / 'node-2/pods/other' / FILE, int(theirs * MI))
+        write(tmp_path / 'node-2/pods/other' / CHECKPOINT_FILE, int(theirs * MI))
         assert await node.evicted_within(25) == at_once
         assert len(await node.evicted_within(120)) == later
 
@@ -171,7 +171,7 @@ def test_a_lack_of_process_ids_evicts_the_pod_that_has_forked_since_the_last_sam
             return {record.id: Stats(0, 0, processes) for record in driver.observe(handle)}
 
         def pids():
-            return {'pid.available': Level(50 if node.status('filler')['phase'] == 'Running' else 950, 1000)}
+            return {'pid.available': SignalLevel(50 if node.status('filler')['phase'] == 'Running' else 950, 1000)}
 
         monkeypatch.setattr(driver, 'stats', stats)
         monkeypatch.setattr('knode.pods.eviction.manager._pids', pids)
@@ -188,7 +188,7 @@ def test_the_shared_memory_of_a_traced_pod_is_measured(node, monkeypatch, moment
         directory = await node.begin() / 'shm'
         node.workers.find('default', 'filler').state.shm_directory = directory
         driver = node.drivers['process']
-        driver.capabilities = replace(driver.capabilities, ids=Ids.TRACED)
+        driver.capabilities = replace(driver.capabilities, ids=UserIdMode.TRACED)
         write(directory / 'f', MI // 2)
         assert_reported(node.gaps, '')
         if moment == 'at its end':

@@ -5,15 +5,15 @@ from __future__ import annotations
 import pytest
 
 from kcore.contracts.gaps import Gap
-from kcore.contracts.programs import NETWORK
+from kcore.contracts.programs import POD_NETWORK_ANNOTATION
 from knode.images.catalogue import stand_in
 from knode.node.errors import ShimError
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.pods.gaps import gaps_of
 from knode.pods.isolation import wants_own_network
-from knode.pods.watchdog import Watchdog
+from knode.pods.watchdog import MemoryWatchdog
 from knode.runtime.driver import Capabilities, Limits, Stats
-from knode.runtime.facts import Facts
+from knode.runtime.facts import AttemptFacts
 
 PROGRAM = [{'name': 'x', 'image': 'host:/bin/sh'}]
 
@@ -37,7 +37,7 @@ PROGRAM = [{'name': 'x', 'image': 'host:/bin/sh'}]
 )
 def test_a_pods_annotation_comes_before_the_nodes_choice_of_network(make_pod, *, default, annotation, spec, expected):
     pod = make_pod(**spec)
-    pod['metadata']['annotations'] = {NETWORK: annotation} if annotation else {}
+    pod['metadata']['annotations'] = {POD_NETWORK_ANNOTATION: annotation} if annotation else {}
     if isinstance(expected, str):
         with pytest.raises(ShimError, match=expected):
             wants_own_network(pod, default)
@@ -46,21 +46,26 @@ def test_a_pods_annotation_comes_before_the_nodes_choice_of_network(make_pod, *,
 
 
 LIMITED = Limits(cpu_milli=1, memory_bytes=1)
-IN_GROUPS = Facts(cgroups=['procs'])
+IN_GROUPS = AttemptFacts(cgroups=['procs'])
 
 
 @pytest.mark.parametrize(
     ('facts', 'limits', 'can', 'gaps'),
     [
-        (Facts(), Limits(), {}, []),
-        (Facts(), LIMITED, {'simulated': True}, [Gap.SIMULATED_PODS]),
-        (Facts(image_id=stand_in('busybox').id, own_root=True), Limits(), {'ids': Ids.SINGLE}, [Gap.STAND_INS]),
-        (Facts(own_root=True), Limits(), {'ids': Ids.SINGLE}, [Gap.FILE_PERMISSIONS]),
-        (Facts(own_root=True), Limits(), {'ids': Ids.RANGE}, []),
-        (Facts(), Limits(), {'ids': Ids.SINGLE}, []),
+        (AttemptFacts(), Limits(), {}, []),
+        (AttemptFacts(), LIMITED, {'simulated': True}, [Gap.SIMULATED_PODS]),
+        (
+            AttemptFacts(image_id=stand_in('busybox').id, own_root=True),
+            Limits(),
+            {'ids': UserIdMode.SINGLE},
+            [Gap.STAND_INS],
+        ),
+        (AttemptFacts(own_root=True), Limits(), {'ids': UserIdMode.SINGLE}, [Gap.FILE_PERMISSIONS]),
+        (AttemptFacts(own_root=True), Limits(), {'ids': UserIdMode.RANGE}, []),
+        (AttemptFacts(), Limits(), {'ids': UserIdMode.SINGLE}, []),
         (IN_GROUPS, LIMITED, {'controllers': ['cpu', 'memory']}, []),
         (IN_GROUPS, LIMITED, {'controllers': ['memory']}, [Gap.CPU_LIMITS]),
-        (Facts(), LIMITED, {'controllers': ['cpu', 'memory']}, [Gap.CPU_LIMITS, Gap.MEMORY_LIMITS]),
+        (AttemptFacts(), LIMITED, {'controllers': ['cpu', 'memory']}, [Gap.CPU_LIMITS, Gap.MEMORY_LIMITS]),
     ],
 )
 def test_a_container_has_a_gap_for_each_thing_that_it_needs_and_the_node_lacks(*, facts, limits, can, gaps):
@@ -97,5 +102,5 @@ async def test_the_watchdog_kills_a_container_over_a_limit_that_the_kernel_does_
         memory_bytes=lambda handle, container_id: unshared,
         kill=kill,
     )
-    await Watchdog(env, lambda: [state]).look()
+    await MemoryWatchdog(env, lambda: [state]).look()
     assert killed == ([('c1', 'OOMKilled')] if is_killed else [])

@@ -7,7 +7,7 @@ import os
 import pytest
 
 from knode.pods.messages import termination_message
-from knode.pods.paths import Paths
+from knode.pods.paths import PodPaths
 
 STAMP = b'2026-01-01T00:00:00.0Z'
 
@@ -15,7 +15,7 @@ STAMP = b'2026-01-01T00:00:00.0Z'
 @pytest.fixture
 def words(tmp_path, make_record):
     """A function that returns a termination message, given the file, the log and the number of containers."""
-    paths = Paths(tmp_path)
+    paths = PodPaths(tmp_path)
     file = paths.termination('c', 0)
     log = tmp_path / '0.log'
     file.parent.mkdir(parents=True)

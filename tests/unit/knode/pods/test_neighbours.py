@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from knode.pods.checkpoint import FILE
+from knode.pods.checkpoint import CHECKPOINT_FILE
 from knode.pods.eviction.neighbours import should_go_first
 from knode.pods.eviction.plan import Used
 
@@ -32,6 +32,6 @@ def test_a_node_defers_if_its_pods_cannot_make_up_the_shortage_or_another_has_a_
     """60 of 1,000 are available. larger: the node whose pod has more files; None if there is only our own."""
     for node in ('own', 'other') if larger else ('own',):
         (tmp_path / node / 'pods/u').mkdir(parents=True)
-        (tmp_path / node / 'pods/u' / FILE).write_bytes(os.urandom(1 << 16 if node == larger else 1))
+        (tmp_path / node / 'pods/u' / CHECKPOINT_FILE).write_bytes(os.urandom(1 << 16 if node == larger else 1))
     threshold = SimpleNamespace(signal=signal, least=SimpleNamespace(of=lambda capacity: least))
     assert should_go_first(tmp_path / 'own', threshold, SimpleNamespace(capacity=1000, available=60), [used]) == defers

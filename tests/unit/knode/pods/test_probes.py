@@ -16,12 +16,12 @@ from kcore.sim import World
 from knode.localvolumes.pause import RECORD
 from knode.node.errors import ShimError
 from knode.pods.hooks import run_hook
-from knode.pods.model import View
-from knode.pods.paths import Paths
+from knode.pods.model import PodView
+from knode.pods.paths import PodPaths
 from knode.pods.probe_metrics import ProbeMetrics
 from knode.pods.probes.checks import http_get
 from knode.pods.probes.manager import Prober
-from knode.runtime.driver import NS, Capabilities
+from knode.runtime.driver import NS_PER_SECOND, Capabilities
 from knode.runtime.facts import NOTICE_S
 from tests.support.wire import awkward_json
 from tests.support.wire import server as web_server
@@ -37,7 +37,7 @@ class Subject:
         self.env = self.world.host('n').env
         self.pod = make_pod(containers=[{'name': 'c', 'image': 'x', **container}])
         self.began = self.env.clock.wall().timestamp()
-        self.record = dataclasses.replace(make_record(), started_ns=int(self.began * NS))
+        self.record = dataclasses.replace(make_record(), started_ns=int(self.began * NS_PER_SECOND))
         self.ending = False
         self.events: list[tuple[float, str]] = []
         self.asked: list[tuple[float, str]] = []
@@ -45,7 +45,7 @@ class Subject:
         self.handle = 'h'
         self.address = '127.0.0.1'
         self.uid = 'u1'
-        self.paths = Paths(Path('/node/pods/u1'))
+        self.paths = PodPaths(Path('/node/pods/u1'))
         self.driver = SimpleNamespace(exec=self._exec, capabilities=Capabilities(), probe_result=lambda *_: None)
 
     @property
@@ -76,7 +76,7 @@ class Subject:
                 env=self.env, emit=self._emit, probe_metrics=metrics, node_network=None, gates=DEFAULT, is_paced=False
             )
             self.prober = Prober(host, self, lambda: None)  # type: ignore[arg-type]
-            view = View(self.pod, {'c': [self.record]}, self.began, 's')
+            view = PodView(self.pod, {'c': [self.record]}, self.began, 's')
             self.prober.adjust(view)
             noticed = dataclasses.replace(view, now=self.began + 1)
             asyncio.get_running_loop().call_later(NOTICE_S, self.prober.adjust, noticed)

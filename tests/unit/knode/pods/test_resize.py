@@ -9,10 +9,10 @@ import pytest
 from kcore.features.gates import gates_of
 from knode.pods.environment import Downward, resource_value
 from knode.pods.model import Start
-from knode.pods.plan import decide
+from knode.pods.plan import decide_actions
 from knode.pods.resources import memory_limit, oom_score
 from knode.pods.status import obsolete
-from knode.pods.watchdog import Watchdog
+from knode.pods.watchdog import MemoryWatchdog
 from tests.support.rig import VirtualNode
 
 
@@ -144,7 +144,7 @@ def test_a_container_that_waits_after_a_crash_is_started_at_once_with_its_new_re
 ):
     pod = make_pod(containers=[{'name': 'c', 'image': 'busybox', 'resources': {'limits': {'memory': '96Mi'}}}])
     crashed = make_record(ended=137, backoff_s=300.0, facts={'resources': {'limits': {'memory': '64Mi'}}})
-    [start] = decide(make_view(pod, crashed)).actions
+    [start] = decide_actions(make_view(pod, crashed)).actions
     assert isinstance(start, Start)
     assert start.backoff_s == 0.0
 
@@ -180,7 +180,7 @@ def test_a_memory_limit_is_lowered_only_when_the_usage_is_below_it(node, spec, w
         change(node, 'p', **spec('32Mi'))
         await asyncio.sleep(5)
         change(node, 'p', activeDeadlineSeconds=1000)
-        await Watchdog(node.env, node.workers.states).look()
+        await MemoryWatchdog(node.env, node.workers.states).look()
         await asyncio.sleep(1)
         status = node.status('p')
         [stuck] = [c for c in status['conditions'] if c['type'] == 'PodResizeInProgress']

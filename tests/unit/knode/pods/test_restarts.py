@@ -10,8 +10,8 @@ import pytest
 from kcore.features.gates import gates_of
 from knode.pods.model import Start, Stop
 from knode.pods.phase import phase
-from knode.pods.plan import decide
-from knode.pods.restarts import RESTARTING_ALL, with_round
+from knode.pods.plan import decide_actions
+from knode.pods.restarts import RESTARTING_ALL, with_restart_round
 from tests.support.rig import VirtualNode
 
 ALL = 'RestartAllContainers'
@@ -24,7 +24,7 @@ def container(name='c', policy='', *rules):
 
 
 def started(view):
-    return [action.container['name'] for action in decide(view).actions if isinstance(action, Start)]
+    return [action.container['name'] for action in decide_actions(view).actions if isinstance(action, Start)]
 
 
 @pytest.mark.parametrize(
@@ -44,7 +44,7 @@ def started(view):
 def test_a_containers_rules_and_policy_come_before_those_of_its_pod(
     make_pod, make_view, make_record, *, of_pod, own, code, ends_as
 ):
-    view = with_round(make_view(make_pod(restartPolicy=of_pod, containers=[own]), make_record(ended=code)))
+    view = with_restart_round(make_view(make_pod(restartPolicy=of_pod, containers=[own]), make_record(ended=code)))
     assert (phase(view), started(view), view.round) == (ends_as, ['c'] if ends_as == 'Running' else [], 0)
 
 
@@ -72,9 +72,9 @@ def test_the_records_alone_tell_a_new_agent_how_far_a_restart_of_all_containers_
     first = [make_record('i', ended=0), make_record('a', ended=42, age=60, backoff_s=300), make_record('done', ended=1)]
 
     def after(*records):
-        return with_round(make_view(pod, *first, *records))
+        return with_restart_round(make_view(pod, *first, *records))
 
-    [stop] = decide(after(make_record('b'))).actions
+    [stop] = decide_actions(after(make_record('b'))).actions
     assert stop == Stop(make_record('b'), 0.0, 'killing', prestop=False, reason=RESTARTING_ALL)
     first.append(make_record('b', ended=137))
     assert (phase(after()), started(after())) == ('Running', ['i'])
@@ -89,9 +89,9 @@ def test_an_ephemeral_container_outlives_a_restart_of_all_containers(make_pod, m
     mains = [container('a', 'Never', (ALL, 'In', [42])), container('b')]
     pod = make_pod(restartPolicy='Never', containers=mains, ephemeralContainers=[container('debug')])
     first = [make_record('a', ended=42, age=60), make_record('debug', facts={'kind': 'ephemeral'})]
-    [stop] = decide(with_round(make_view(pod, *first, make_record('b')))).actions
+    [stop] = decide_actions(with_restart_round(make_view(pod, *first, make_record('b')))).actions
     assert stop.record.name == 'b'
-    assert started(with_round(make_view(pod, *first, make_record('b', ended=137)))) == ['a', 'b']
+    assert started(with_restart_round(make_view(pod, *first, make_record('b', ended=137)))) == ['a', 'b']
 
 
 def run(tmp_path, seconds, notes, *, gates=(), **spec):

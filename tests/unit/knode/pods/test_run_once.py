@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from knode.pods.checkpoint import FILE
+from knode.pods.checkpoint import CHECKPOINT_FILE
 from knode.runtime.shim.state import STATE_FILE
 from tests.support.rig import VirtualNode
 
@@ -70,7 +70,7 @@ async def damage_files(node):
     (state.paths.root / 'data').write_text('kept')
     async with node.agent_away():
         node.drivers['process'].forget(state.handle)
-        (state.paths.root / FILE).unlink()
+        (state.paths.root / CHECKPOINT_FILE).unlink()
         (state.paths.root / STATE_FILE).write_bytes(b'damaged')
         node.listed.set()
     await asyncio.sleep(5)

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from knode.pods import leftovers
-from knode.pods.checkpoint import FILE, Checkpoints
-from knode.pods.memory_volumes import Memory
-from knode.pods.paths import Paths
+from knode.pods.checkpoint import CHECKPOINT_FILE, Checkpoints
+from knode.pods.memory_volumes import MemoryVolumes
+from knode.pods.paths import PodPaths
 from knode.pods.salvage import Salvage
 from knode.runtime.shim.state import STATE_FILE
 
@@ -21,7 +21,7 @@ def node(env, tmp_path):
     return SimpleNamespace(
         env=env,
         checkpoints=Checkpoints(env, tmp_path),
-        memory=Memory(),
+        memory=MemoryVolumes(),
         log_directory=None,
         volume_view=None,
         addresses=SimpleNamespace(has=lambda address: False),
@@ -39,12 +39,12 @@ def damage(node, uid, *files):
 @pytest.mark.parametrize(
     ('files', 'policy', 'status', 'reason'),
     [
-        ([FILE, STATE_FILE], 'Never', {}, 'RecordsLost'),
-        ([FILE, STATE_FILE], 'Never', {'containerStatuses': [{'name': 'c'}]}, 'RecordsLost'),
-        ([FILE, STATE_FILE], 'Never', REPORTED, None),
-        ([FILE, STATE_FILE], 'OnFailure', {}, None),
-        ([FILE], 'Never', {}, None),
-        ([FILE], 'Always', {'phase': 'Failed', 'reason': 'Evicted'}, 'Evicted'),
+        ([CHECKPOINT_FILE, STATE_FILE], 'Never', {}, 'RecordsLost'),
+        ([CHECKPOINT_FILE, STATE_FILE], 'Never', {'containerStatuses': [{'name': 'c'}]}, 'RecordsLost'),
+        ([CHECKPOINT_FILE, STATE_FILE], 'Never', REPORTED, None),
+        ([CHECKPOINT_FILE, STATE_FILE], 'OnFailure', {}, None),
+        ([CHECKPOINT_FILE], 'Never', {}, None),
+        ([CHECKPOINT_FILE], 'Always', {'phase': 'Failed', 'reason': 'Evicted'}, 'Evicted'),
     ],
 )
 async def test_a_pod_fails_only_if_it_had_or_a_container_might_run_twice(
@@ -61,7 +61,7 @@ async def test_a_pod_fails_only_if_it_had_or_a_container_might_run_twice(
 
 
 async def test_a_directory_in_which_something_may_have_run_waits_for_the_api(node):
-    for uid, files in (('half-made', []), ('damaged', [FILE]), ('lost', [STATE_FILE])):
+    for uid, files in (('half-made', []), ('damaged', [CHECKPOINT_FILE]), ('lost', [STATE_FILE])):
         damage(node, uid, *files)
     salvage = Salvage(node)
     await salvage.load()
@@ -84,5 +84,5 @@ def test_an_ended_pod_keeps_only_its_last_logs_its_termination_messages_and_what
     for link in ('pod/containers/init', 'pod/containers/c/link'):
         (tmp_path / link).symlink_to(tmp_path / 'outside')
     volumes = [{'name': 'scratch', 'emptyDir': {}}, {'name': 'claim', 'persistentVolumeClaim': {}}]
-    leftovers.discard(make_pod(volumes=volumes, initContainers=[{'name': 'init'}]), Paths(tmp_path / 'pod'))
+    leftovers.discard(make_pod(volumes=volumes, initContainers=[{'name': 'init'}]), PodPaths(tmp_path / 'pod'))
     assert [name for name in (*kept, *dropped) if (tmp_path / name).exists()] == kept

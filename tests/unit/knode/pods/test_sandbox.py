@@ -13,7 +13,7 @@ from kcore.features.gates import DEFAULT
 from kcore.metrics import render
 from knode.node.errors import NodeError, VolumeError
 from knode.pods.checkpoint import Checkpoint, Checkpoints
-from knode.pods.memory_volumes import Memory
+from knode.pods.memory_volumes import MemoryVolumes
 from knode.pods.metrics import KubeletMetrics
 from knode.pods.model import PodFailure
 from knode.pods.sandbox import Sandboxes
@@ -41,7 +41,7 @@ def opening(env, tmp_path, make_pod, make_state):
             host_ips=('127.0.0.1',),
             checkpoints=Checkpoints(env, tmp_path),
             metrics=KubeletMetrics(),
-            memory=Memory(),
+            memory=MemoryVolumes(),
             gates=DEFAULT,
             cluster_domain='test',
             pod_network='auto',

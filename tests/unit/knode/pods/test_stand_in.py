@@ -10,7 +10,7 @@ import pytest
 from kcore.env import Env
 from knode.images.catalogue import program, stand_in
 from knode.node.errors import RunError
-from knode.pods.paths import Paths
+from knode.pods.paths import PodPaths
 from knode.pods.steps.stand_in import StandIn
 from knode.pods.steps.step import Container
 from knode.runtime.driver import Capabilities, ContainerSpec
@@ -23,7 +23,7 @@ def describe(tmp_path):
     async def describe(image, *, has_sandbox, writes='layer', **container):
         """Whether the container gets a layer, and the reasons of its events."""
         driver = SimpleNamespace(capabilities=Capabilities(isolates_fs=has_sandbox))
-        state = SimpleNamespace(driver=driver, paths=Paths(tmp_path))
+        state = SimpleNamespace(driver=driver, paths=PodPaths(tmp_path))
         state.paths.work('c').mkdir(parents=True, exist_ok=True)
         step = StandIn(SimpleNamespace(env=Env.real(), stand_in_writes=writes))
         spec, notes = await step(state, Container(container, 'main', image), ContainerSpec('', 'c', 0, (), {}, '/', ''))

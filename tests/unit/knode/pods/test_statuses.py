@@ -15,7 +15,7 @@ from kcore.metrics import render
 from kcore.tasks import start_detached, stop
 from knode.pods.metrics import KubeletMetrics
 from knode.pods.status import NOT_FOUND
-from knode.pods.statuses import Statuses
+from knode.pods.statuses import StatusQueue
 
 READY = {'type': 'Ready', 'status': 'True', 'lastProbeTime': None}
 STATUS = {
@@ -55,11 +55,11 @@ class Api:
 
 async def test_the_delay_until_the_api_has_a_status_is_measured():
     metrics = KubeletMetrics()
-    await report(Statuses(Api(), Env.real(seed=1), metrics))  # type: ignore[arg-type]
+    await report(StatusQueue(Api(), Env.real(seed=1), metrics))  # type: ignore[arg-type]
     assert 'kubelet_pod_status_sync_duration_seconds_count 1.0' in render(metrics.registry).decode()
 
 
-async def report(statuses: Statuses, status: dict[str, Any] = STATUS) -> None:
+async def report(statuses: StatusQueue, status: dict[str, Any] = STATUS) -> None:
     running = start_detached('statuses', statuses.run())
     statuses.push(pod(1), status, finished=False)
     await statuses.sent({'u'})
@@ -69,7 +69,7 @@ async def report(statuses: Statuses, status: dict[str, Any] = STATUS) -> None:
 async def written(*observed: dict[str, Any]) -> list[dict[str, Any]]:
     """The patches that are sent when the watch shows these pods after STATUS was stored as revision 10."""
     api = Api()
-    statuses = Statuses(api, Env.real(seed=1), KubeletMetrics())  # type: ignore[arg-type]
+    statuses = StatusQueue(api, Env.real(seed=1), KubeletMetrics())  # type: ignore[arg-type]
     await report(statuses)
     running = start_detached('statuses', statuses.run())
     try:
@@ -102,7 +102,7 @@ async def test_a_status_that_another_writer_has_changed_is_corrected(found, agai
 
 
 async def test_an_empty_field_that_the_api_leaves_out_is_no_change():
-    statuses = Statuses(Api(), Env.real(seed=1))  # type: ignore[arg-type]
+    statuses = StatusQueue(Api(), Env.real(seed=1))  # type: ignore[arg-type]
     waiting = {'name': 'c', 'ready': False}
     sent = {'containerStatuses': [{**waiting, 'containerID': '', 'volumeMounts': []}]}
     statuses.resume(pod(1, containerStatuses=[waiting]), sent)
@@ -117,7 +117,7 @@ async def test_a_condition_that_holds_no_more_is_taken_away_once_it_is_seen():
 
 async def test_a_watch_event_that_arrives_while_a_status_is_in_flight_is_not_lost():
     api = Api()
-    statuses = Statuses(api, Env.real(seed=1), KubeletMetrics())  # type: ignore[arg-type]
+    statuses = StatusQueue(api, Env.real(seed=1), KubeletMetrics())  # type: ignore[arg-type]
     await report(statuses)
     statuses.push(pod(10), STATUS, finished=False)
     statuses.observe(None, pod(12, **shown(phase='Pending')))
@@ -134,7 +134,7 @@ async def test_a_watch_event_that_arrives_while_a_status_is_in_flight_is_not_los
 async def test_a_finished_pod_is_deleted_although_its_last_status_is_refused():
     api = SimpleNamespace(patch=AsyncMock(side_effect=ApiError({'code': 422})), delete=AsyncMock())
     api.list = AsyncMock(return_value=SimpleNamespace(items=[pod(1)]))
-    statuses = Statuses(api, Env.real(seed=1), KubeletMetrics())
+    statuses = StatusQueue(api, Env.real(seed=1), KubeletMetrics())
     running = start_detached('statuses', statuses.run())
     statuses.push(pod(1), STATUS, finished=True)
     await statuses.sent({'u'})
@@ -145,7 +145,7 @@ async def test_a_finished_pod_is_deleted_although_its_last_status_is_refused():
 async def test_the_last_exit_comes_before_the_terminal_phase_which_no_retry_takes_back():
     answers = [pod(10), pod(11), ApiError({'code': 504}), pod(12)]
     api = SimpleNamespace(patch=AsyncMock(side_effect=answers))
-    statuses = Statuses(api, Env.real(seed=1))
+    statuses = StatusQueue(api, Env.real(seed=1))
     await report(statuses)
     exited = [{'name': 'c', 'state': {'terminated': {'exitCode': 0}}}]
     await report(statuses, STATUS | {'phase': 'Succeeded', 'containerStatuses': exited})
@@ -170,7 +170,7 @@ NEVER_RAN = {'name': 'b', 'state': {'terminated': NOT_FOUND}}
 )
 async def test_the_end_of_a_pod_is_reported_in_the_steps_of_a_kubelet(*, reason, before, final, interim):
     api = Api()
-    statuses = Statuses(api, Env.real(seed=1), KubeletMetrics())  # type: ignore[arg-type]
+    statuses = StatusQueue(api, Env.real(seed=1), KubeletMetrics())  # type: ignore[arg-type]
     await report(statuses, STATUS | {'containerStatuses': before})
     await report(statuses, STATUS | {'phase': 'Failed', 'reason': reason, 'containerStatuses': final})
     assert [(patch['phase'], patch['containerStatuses']) for patch in api.patches[1:]] == [*interim, ('Failed', final)]

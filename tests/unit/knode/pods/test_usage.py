@@ -9,12 +9,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.pods.stats import network
-from knode.pods.stats.collector import Collector
-from knode.pods.stats.disks import Disks, Found, PodSpace, Space
-from knode.pods.stats.exposition import AgentMetrics, CadvisorMetrics, Counts, ResourceMetrics, SpaceMetrics
-from knode.pods.stats.model import NS, ContainerUse, Meter, PodUse, Reading, Snapshot, Use
+from knode.pods.stats.collector import StatsCollector
+from knode.pods.stats.disks import DiskUsageCache, Found, PodSpace, Space
+from knode.pods.stats.exposition import AgentMetrics, CadvisorMetrics, NodeCounts, ResourceMetrics, SpaceMetrics
+from knode.pods.stats.model import NS, ContainerUse, Meter, PodUse, Snapshot, UsageReading, Use
 from knode.pods.stats.summary import summary, with_disks
 from knode.runtime.driver import Capabilities, Stats
 from tests.support.knode.fixtures import NOW
@@ -63,7 +63,7 @@ def samples(collector, *labels):
 
 def test_a_rate_needs_a_second_between_readings_and_the_total_never_decreases():
     meter = Meter()
-    uses = [meter.add(Reading(AT, at_s, cpu * NS, 0)) for at_s, cpu in ((0, 5), (0.5, 6), (1, 7), (3, 1), (5, 2))]
+    uses = [meter.add(UsageReading(AT, at_s, cpu * NS, 0)) for at_s, cpu in ((0, 5), (0.5, 6), (1, 7), (3, 1), (5, 2))]
     assert [(use.cpu_ns // NS, use.nano_cores) for use in uses] == [
         (5, None),
         (6, None),
@@ -87,9 +87,9 @@ async def test_a_pod_keeps_the_time_of_its_ended_containers_and_a_node_with_a_bu
     config = SimpleNamespace(**{'stats_period_s': 5.0, 'cpu': '', 'memory': ''} | budget)
 
     def host(_):
-        return Reading(clock.wall(), now.s, 0, 700), Reading(clock.wall(), now.s, 0, 10)
+        return UsageReading(clock.wall(), now.s, 0, 700), UsageReading(clock.wall(), now.s, 0, 10)
 
-    collector = Collector(config, replace(env, clock=clock), lambda: [state, unopened], host)
+    collector = StatsCollector(config, replace(env, clock=clock), lambda: [state, unopened], host)
     assert collector.available_bytes == collector.capacity_bytes
     first = await collector.sample()
     [pod] = first.pods
@@ -114,12 +114,12 @@ async def test_a_pod_keeps_the_time_of_its_ended_containers_and_a_node_with_a_bu
 
 async def test_a_running_container_gets_a_rate_and_a_traced_pod_has_no_network_of_its_own(env, make_state, make_record):
     clock = SimpleNamespace(monotonic=lambda: 0, wall=lambda: AT)
-    can = Capabilities(ids=Ids.TRACED)
+    can = Capabilities(ids=UserIdMode.TRACED)
     state = make_state(
         None, make_record(ran=60.0), can=can, stats=lambda _: {'c0': Stats(clock.monotonic() * NS, 0, 1)}
     )
     state.checkpoint = replace(state.checkpoint, handle=replace(state.handle, own_network=True))
-    collector = Collector(
+    collector = StatsCollector(
         SimpleNamespace(stats_period_s=5.0, cpu='', memory=''), replace(env, clock=clock), lambda: [state]
     )
     await collector.sample()
@@ -140,7 +140,7 @@ async def test_disks_are_measured_once_a_minute_for_the_volumes_that_the_node_ho
         (state.paths.root / path).mkdir(parents=True)
     (state.paths.volumes / 'scratch/file').write_bytes(os.urandom(1 << 16))
     clock = SimpleNamespace(monotonic=lambda: 0.0, wall=lambda: AT)
-    disks = Disks(replace(env, clock=clock), tmp_path, lambda: [state])
+    disks = DiskUsageCache(replace(env, clock=clock), tmp_path, lambda: [state])
     found = await disks.look()
     parts = found.pods['u1']
     assert ([*parts.volumes], parts.on_disk, [*parts.claims]) == (['scratch'], {'scratch'}, ['data'])
@@ -252,14 +252,14 @@ def test_an_ended_pod_is_desired_but_not_active_and_an_orphan_is_neither():
         ('sync', 'orphan', ''): 4,
         ('sync', 'desired', 'true'): 8,
     }
-    found = samples(AgentMetrics('n1', lambda: Counts(1, 2, 3, 4, working)), 'static')
+    found = samples(AgentMetrics('n1', lambda: NodeCounts(1, 2, 3, 4, working)), 'static')
     names = ('desired_pods', 'active_pods', 'desired_pods true', 'mirror_pods')
     assert [found[f'kubelet_{name}'] for name in names] == [3, 1, 8, 8]
 
 
 def test_the_sockets_of_a_network_are_read_from_the_kernels_tables(proc):
     proc['/proc/7/net/tcp'] = 'head\n0: 0100007F:0050 00000000:0000 0A\n1: 0200007F:9000 0100007F:0050 06\n'
-    assert network.listening(7) == [('127.0.0.1', 80)]
+    assert network.listening_sockets(7) == [('127.0.0.1', 80)]
     proc['/proc/self/net/tcp'] = proc['/proc/7/net/tcp']
     proc['/proc/self/net/tcp6'] = f'head\n0: {"0" * 16}FFFF00000300007F:0050 0:0 0A\n'
     assert network.addresses_with_sockets() == {'127.0.0.1', '127.0.0.2', '127.0.0.3'}

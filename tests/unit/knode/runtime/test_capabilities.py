@@ -7,10 +7,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from kcore.contracts.capabilities import ANNOTATION
-from knode.node.linux.userns import Ids
+from kcore.contracts.capabilities import CAPABILITIES_ANNOTATION
+from knode.node.linux.userns import UserIdMode
 from knode.runtime import capabilities
-from knode.runtime.capabilities import encoded, table
+from knode.runtime.capabilities import capability_rows, encode_rows
 from knode.runtime.driver import Capabilities
 from knode.runtime.shim import probe
 from knode.runtime.shim.refusal import ImageRefusal, RefusalCause
@@ -25,7 +25,7 @@ NO_REGISTRY = ImageRefusal(RefusalCause.NO_REGISTRY)
 
 def rows(ids, refusals=(), images=None, **settings):
     can = Capabilities(ids=ids, refusals=dict(refusals))
-    found = table(can, images, Settings(**settings))
+    found = capability_rows(can, images, Settings(**settings))
     return {row.what: (row.have, row.remedy) for row in found}
 
 
@@ -61,24 +61,24 @@ def test_a_machine_without_user_namespaces_names_a_lasting_remedy_for_each_cause
 
 
 def test_the_remedy_for_images_fits_the_reason():
-    assert '--data-dir' in rows(Ids.SINGLE, images=NO_OVERLAY)['images'][1]
+    assert '--data-dir' in rows(UserIdMode.SINGLE, images=NO_OVERLAY)['images'][1]
     assert rows(None, NO_NAMESPACE, images=NO_REGISTRY, **UBUNTU)['images'][1] == ''
 
 
 def test_a_node_that_asks_no_registry_still_runs_loaded_images():
-    have, _ = rows(Ids.SINGLE, images=NO_REGISTRY)['images']
+    have, _ = rows(UserIdMode.SINGLE, images=NO_REGISTRY)['images']
     assert have.startswith('stand-ins and loaded images')
 
 
 def test_a_masked_proc_has_a_remedy_only_in_docker():
-    found = rows(Ids.SINGLE, {'pids': 'refused', 'network': 'read-only'}, **IN_DOCKER)
+    found = rows(UserIdMode.SINGLE, {'pids': 'refused', 'network': 'read-only'}, **IN_DOCKER)
     assert found['processes'][1] == found['network'][1] == f'(on the host) {DOCKER}'
-    assert rows(Ids.SINGLE, {'pids': 'refused'}, **UBUNTU)['processes'][1] == ''
+    assert rows(UserIdMode.SINGLE, {'pids': 'refused'}, **UBUNTU)['processes'][1] == ''
 
 
 def test_a_long_remedy_is_printed_once_below_the_table():
-    said = encoded(table(Capabilities(refusals=NO_NAMESPACE), NOT_FOR_USER, Settings(**IN_DOCKER)))
-    [text] = tables([{'metadata': {'name': 'n', 'annotations': {ANNOTATION: said}}}])
+    said = encode_rows(capability_rows(Capabilities(refusals=NO_NAMESPACE), NOT_FOR_USER, Settings(**IN_DOCKER)))
+    [text] = tables([{'metadata': {'name': 'n', 'annotations': {CAPABILITIES_ANNOTATION: said}}}])
     assert text.splitlines()[1].endswith('[1]')
     assert text.splitlines()[-1] == f'[1] (on the host) {DOCKER}'
     assert text.count(DOCKER) == 1
@@ -86,8 +86,10 @@ def test_a_long_remedy_is_printed_once_below_the_table():
 
 def test_the_options_of_podman_are_advised_only_to_a_user_who_runs_podman(monkeypatch):
     why = ImageRefusal(RefusalCause.NO_POD, 'sethostname: Operation not permitted')
-    said = encoded(table(Capabilities(ids=Ids.TRACED), None, Settings(**IN_PODMAN), why_traced=why))
-    nodes = [{'metadata': {'name': 'n', 'annotations': {ANNOTATION: said}}}]
+    said = encode_rows(
+        capability_rows(Capabilities(ids=UserIdMode.TRACED), None, Settings(**IN_PODMAN), why_traced=why)
+    )
+    nodes = [{'metadata': {'name': 'n', 'annotations': {CAPABILITIES_ANNOTATION: said}}}]
     assert '(on the host) podman run --security-opt' in tables(nodes)[0]
     monkeypatch.setenv('KUBELING_CONTAINER_DATA', '/data')
     assert 'podman run' not in tables(nodes)[0]
@@ -111,16 +113,16 @@ def test_a_kernel_without_the_newer_mount_calls_isolates_nothing(monkeypatch):
 )
 def test_a_user_with_a_single_id_is_shown_the_command_that_gives_more(monkeypatch, tool, ranges, remedy):
     monkeypatch.setattr('shutil.which', lambda name: tool)
-    monkeypatch.setattr(capabilities, 'subordinate', lambda path: ranges)
-    assert rows(Ids.SINGLE)['users'] == ('one for each container', remedy)
-    assert rows(Ids.RANGE)['users'] == ('65536 for each container', '')
+    monkeypatch.setattr(capabilities, 'subordinate_ranges', lambda path: ranges)
+    assert rows(UserIdMode.SINGLE)['users'] == ('one for each container', remedy)
+    assert rows(UserIdMode.RANGE)['users'] == ('65536 for each container', '')
 
 
 def test_low_ports_are_listed_only_while_the_kernel_restricts_them():
-    assert rows(Ids.RANGE, net__ipv4__ip_unprivileged_port_start='1024')['ports'][1].endswith(f'start=0 {KEPT}')
+    assert rows(UserIdMode.RANGE, net__ipv4__ip_unprivileged_port_start='1024')['ports'][1].endswith(f'start=0 {KEPT}')
     shared = rows(None, NO_NAMESPACE, net__ipv4__ip_unprivileged_port_start='1024')
     assert shared['ports'][0] == 'pods cannot listen below 1024'
-    assert 'ports' not in rows(Ids.RANGE, net__ipv4__ip_unprivileged_port_start='0')
+    assert 'ports' not in rows(UserIdMode.RANGE, net__ipv4__ip_unprivileged_port_start='0')
 
 
 @pytest.mark.parametrize(
@@ -128,6 +130,6 @@ def test_low_ports_are_listed_only_while_the_kernel_restricts_them():
     [(NOT_FOR_USER, DOCKER), (NO_OVERLAY, '--data-dir'), (None, '--sandbox auto')],
 )
 def test_a_traced_node_says_that_it_isolates_nothing_and_how_to_get_namespaces(why, remedy):
-    row = table(Capabilities(ids=Ids.TRACED), None, Settings(**IN_DOCKER), why_traced=why)[0]
+    row = capability_rows(Capabilities(ids=UserIdMode.TRACED), None, Settings(**IN_DOCKER), why_traced=why)[0]
     assert row.have == f'tracing, which is no isolation ({why or "on request"})'
     assert remedy in row.remedy

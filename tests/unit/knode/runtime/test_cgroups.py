@@ -10,7 +10,7 @@ import pytest
 from knode.runtime import capabilities, cgroups
 from knode.runtime.cgroups import Cgroups, Hierarchies, delegated, files, mounted
 from knode.runtime.driver import ContainerRecord, Handle, Limits
-from knode.runtime.facts import Facts
+from knode.runtime.facts import AttemptFacts
 from knode.runtime.limiter import Limiter
 from knode.runtime.shim.oom import had_oom_kill
 
@@ -94,7 +94,7 @@ def test_a_pods_cgroup_gets_its_totals_and_keeps_them_when_the_agent_restarts(
         ('other', Limits(pod_cpu_milli=600, pod_memory_bytes=4096, pod_cpu_request_milli=250)),
         ('resized', Limits(pod_cpu_milli=700, pod_memory_bytes=8192, pod_cpu_request_milli=500)),
     ):
-        facts = Facts(cgroups=groups.make('u1', name, Limits()), limits=(0,))
+        facts = AttemptFacts(cgroups=groups.make('u1', name, Limits()), limits=(0,))
         record = ContainerRecord(name, name, 0, started_ns=1, facts=facts)
         changes = limiter.resize(handle, record, limits)
         records.insert(0, dataclasses.replace(record, facts=dataclasses.replace(facts, **changes)))

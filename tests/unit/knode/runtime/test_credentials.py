@@ -11,7 +11,7 @@ from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 
 import pytest
 
-from kcore.tracing.syscalls import NUMBERS
+from kcore.tracing.syscalls import SYSCALL_NUMBERS
 from knode.node.linux.credentials import CALLS, Credentials
 
 ALL = (1 << 41) - 1
@@ -53,7 +53,7 @@ def differences_from_the_kernel(seed):
     for _ in range(8):
         call = chance.choice([*CALLS])
         arguments = chance.choices((-1, 0, 8, 9), k=3)
-        error = libc.syscall(NUMBERS[call], *arguments) and ctypes.get_errno()
+        error = libc.syscall(SYSCALL_NUMBERS[call], *arguments) and ctypes.get_errno()
         before = ids
         (ids, expected) = outcome(ids, call, arguments)
         if (ids, expected) != ((os.getresuid(), os.getresgid()), error):

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from knode.runtime.scripts import Program, program_of
+from knode.runtime.scripts import SimulatedProgram, program_of
 
 
 def test_the_program_of_a_tag_comes_before_that_of_the_name():
-    programs = {'app': Program(pull_error='any'), 'app:2': Program(pull_error='second')}
+    programs = {'app': SimulatedProgram(pull_error='any'), 'app:2': SimulatedProgram(pull_error='second')}
     assert program_of(programs, 'app:2') is programs['app:2']
     assert program_of(programs, 'app:1') is programs['app']

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from knode.node.linux import host
 from knode.runtime import usage
-from knode.runtime.driver import NS, ContainerRecord
+from knode.runtime.driver import NS_PER_SECOND, ContainerRecord
 
 
 def test_a_container_that_ran_for_less_than_a_tick_has_some_cpu_time(monkeypatch):
@@ -13,4 +13,4 @@ def test_a_container_that_ran_for_less_than_a_tick_has_some_cpu_time(monkeypatch
     monkeypatch.setattr(host, 'children', lambda _pid: [])
     monkeypatch.setattr(host, 'all_children', lambda _pid: [])
     found = usage.by_container(1, {'c': ContainerRecord(id='c', name='c', attempt=0, pid=7)})
-    assert 0 < found['c'].cpu_ns < NS / 100
+    assert 0 < found['c'].cpu_ns < NS_PER_SECOND / 100

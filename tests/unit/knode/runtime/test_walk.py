@@ -47,5 +47,5 @@ def test_the_walk_agrees_with_the_kernel(tmp_path, monkeypatch, request, resolve
     flags = os.O_RDONLY if follows else os.O_PATH | os.O_NOFOLLOW
     paths = ['/'.join(names) for count in (1, 3) for names in itertools.product(NAMES, repeat=count)]
     by_kernel = {path: settled_outcome(root, path, resolve, flags) for path in paths}
-    monkeypatch.setitem(kernel.NUMBERS, 'openat2', NO_SUCH_CALL)
+    monkeypatch.setitem(kernel.SYSCALL_NUMBERS, 'openat2', NO_SUCH_CALL)
     assert {path: outcome(root, path, resolve, flags) for path in paths} == by_kernel

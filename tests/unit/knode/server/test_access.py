@@ -11,7 +11,7 @@ from aiohttp.test_utils import make_mocked_request
 
 from kclient.errors import NotFound
 from knode.node.config import NodeConfig
-from knode.server.access import Access, subresources
+from knode.server.access import AccessControl, subresources
 
 
 class Api:
@@ -49,7 +49,7 @@ def ask(env):
             client_ca=Path('a'),
             authorization_mode=mode,
         )
-        return Access(config, env, api)
+        return AccessControl(config, env, api)
 
     access = {}
 

@@ -10,13 +10,13 @@ import pytest
 
 from kcore import installation
 from kcore.features.gates import DEFAULT
-from kcore.log import DESCRIPTOR
+from kcore.log import LOG_DESCRIPTOR
 from knode.node.config import NodeConfig
 from knode.pods.metrics import KubeletMetrics
 from knode.pods.probe_metrics import ProbeMetrics
-from knode.pods.stats.collector import Collector
+from knode.pods.stats.collector import StatsCollector
 from knode.pods.workers import Workers
-from knode.server.access import Access
+from knode.server.access import AccessControl
 from knode.server.api import NodeServer
 from knode.server.stats import StatsHandlers
 from tests.support.ports import free_ports
@@ -45,7 +45,7 @@ async def urls(env, make_pod, make_record, make_state, tmp_path):
     state = make_state(pod, record, alive)
     state.reported = {'phase': 'Running'}
     workers = Workers(u1=SimpleNamespace(state=state, sync_listeners=set()))
-    collector = Collector(config, env, workers.states)
+    collector = StatsCollector(config, env, workers.states)
     await collector.sample()
     stats = StatsHandlers(
         config,
@@ -54,11 +54,11 @@ async def urls(env, make_pod, make_record, make_state, tmp_path):
         collector,
         SimpleNamespace(metrics=KubeletMetrics(), probe_metrics=ProbeMetrics(), gates=DEFAULT),
     )
-    server = NodeServer(config, env, workers, stats, Access(config, env, SimpleNamespace()))  # type: ignore[arg-type]
+    server = NodeServer(config, env, workers, stats, AccessControl(config, env, SimpleNamespace()))  # type: ignore[arg-type]
     with (tmp_path / 'stderr').open('w') as log:
-        before = DESCRIPTOR.set(log.fileno())
+        before = LOG_DESCRIPTOR.set(log.fileno())
         await server.start()
-        DESCRIPTOR.reset(before)
+        LOG_DESCRIPTOR.reset(before)
         yield [f'http://127.0.0.1:{port}' for port in (server.port, health, reading)]
         await server.close()
 

@@ -11,10 +11,10 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from kcore.network.serving import serving
+from kcore.network.serving import serving_app
 from knode.server.streams.channels import V5, Channels
 from knode.server.streams.remote import exit_status
-from knode.server.streams.spdy import DATA, DICTIONARY, PING, SYN_STREAM, Spdy, SpdyError, control, data_frame
+from knode.server.streams.spdy import DATA, DICTIONARY, PING, SYN_STREAM, Spdy, SpdyError, control_frame, data_frame
 from scripts.lab.waiting import WITHIN_S
 
 
@@ -27,7 +27,7 @@ def test_frames_survive_any_cut_of_the_byte_stream():
     receiver = Spdy()
     wire = sender.syn(SYN_STREAM, 1, {'streamtype': 'error', 'port': '80'})
     wire += sender.syn(SYN_STREAM, 3, {'streamtype': 'data', 'port': '80'}) + data_frame(3, b'hello', fin=True)
-    wire += control(PING, 0, b'\0\0\0\1')
+    wire += control_frame(PING, 0, b'\0\0\0\1')
     frames = [f for n in range(len(wire)) for f in receiver.receive(wire[n : n + 1])]
     assert [(f.kind, f.stream) for f in frames] == [(SYN_STREAM, 1), (SYN_STREAM, 3), (DATA, 3), (PING, 1)]
     assert frames[1].headers == {'streamtype': 'data', 'port': '80'}
@@ -67,7 +67,7 @@ async def test_a_command_gets_all_input_that_its_client_has_sent_before_a_break_
     app.router.add_get('/', serve)
     received = asyncio.get_running_loop().create_future()
     async with (
-        serving(env.net, app, '127.0.0.1:0', None) as (_, port),
+        serving_app(env.net, app, '127.0.0.1:0', None) as (_, port),
         aiohttp.ClientSession() as session,
         session.ws_connect(f'http://127.0.0.1:{port}', protocols=[V5]) as client,
     ):

@@ -6,7 +6,7 @@ import pytest
 
 from kcore.env import Env
 from kcore.statefile import write_state
-from kstore.datadir import IDENTITY
+from kstore.datadir import IDENTITY_FILE
 from kstore.errors import Corrupt, Refused
 from kstore.standalone import identity
 
@@ -80,9 +80,9 @@ def test_a_stored_identity_is_read_back_unless_it_is_damaged_or_newer(tmp_path):
     assert identity.load(tmp_path, disk) is None
     FOUNDER.save(tmp_path, disk)
     assert identity.load(tmp_path, disk) == FOUNDER
-    write_state(disk, tmp_path / IDENTITY, {'version': identity.VERSION + 1})
+    write_state(disk, tmp_path / IDENTITY_FILE, {'version': identity.VERSION + 1})
     with pytest.raises(Refused, match='this release reads'):
         identity.load(tmp_path, disk)
-    (tmp_path / IDENTITY).write_text('{')
+    (tmp_path / IDENTITY_FILE).write_text('{')
     with pytest.raises(Corrupt):
         identity.load(tmp_path, disk)

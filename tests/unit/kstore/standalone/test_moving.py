@@ -18,19 +18,19 @@ from kstore.model import NO_END, KeyValue, RangeQuery
 from kstore.ops import backup
 from kstore.state.auth import Accounts, Permission, User
 from kstore.state.fsm import StoreFsm
-from kstore.state.transfer import Contents, Version, build
+from kstore.state.transfer import StoreContents, Version, fill_engine
 
 
-def database(contents: Contents) -> bytes:
-    writer = bolt.Writer()
+def database(contents: StoreContents) -> bytes:
+    writer = bolt.BoltWriter()
     body = b''.join(writer.body(rows.buckets(contents)))
     return writer.head() + body
 
 
-def sample(count: int) -> Contents:
+def sample(count: int) -> StoreContents:
     versions = [Version(0, KeyValue(b'k%d' % (n % 9), bytes(n * 7), 2, n, n % 5, n % 2)) for n in range(2, count)]
     accounts = Accounts(True, 3, {'u': User(b'hash', ('r',))}, {'r': (Permission(0, b'a', b'b'),)})
-    return Contents(count, 4, versions, [(1, 60, 60), (-5, 9, 9)], accounts)
+    return StoreContents(count, 4, versions, [(1, 60, 60), (-5, 9, 9)], accounts)
 
 
 def test_accounts_are_read_as_they_were_written():
@@ -41,7 +41,7 @@ def test_accounts_are_read_as_they_were_written():
 @pytest.mark.parametrize('count', [0, 1, 2, 3, 4, 5, 9, 10, 11, 63, 200])
 def test_a_tree_of_any_height_is_read_as_it_was_written(count: int):
     written = [(b'%01500d' % n, bytes(n * 40)) for n in range(count)]
-    writer = bolt.Writer()
+    writer = bolt.BoltWriter()
     pages = list(writer.body({b'b': written}))
     assert all(int.from_bytes(page[10:12], 'little') >= 2 for page in pages if page[8] == 1)
     assert list(bolt.Reader(io.BytesIO(b''.join([writer.head(), *pages]))).rows(b'b')) == written
@@ -59,7 +59,7 @@ async def test_a_file_with_any_damage_is_refused_or_gives_a_store_that_loads():
         engine = Engine(MemoryBackend())
         try:
             reader = bolt.Reader(io.BytesIO(data[: rng.choice((None,) * 9 + (rng.randrange(len(data)),))]))
-            await build(engine, rows.contents(reader), 1)
+            await fill_engine(engine, rows.contents(reader), 1)
         except Corrupt:
             refused += 1
         else:

@@ -12,9 +12,9 @@ import pytest
 from kctl.main import main
 from kubeling.build import build, contexts, dockerfile
 from kubeling.build.cache import key_of
-from kubeling.build.errors import BuildError, at
+from kubeling.build.errors import BuildError, errors_at_line
 from kubeling.build.images import Image, encode
-from kubeling.build.plan import Request, plan
+from kubeling.build.plan import PlanRequest, plan_stages
 from kubeling.build.sources import Digests, OpenDirectory, Source
 from kubeling.build.steps import Context, Copy, Files
 from tests.support.kubeling.build.damage import INSTRUCTIONS, damaged
@@ -62,9 +62,9 @@ def test_a_damaged_dockerfile_is_planned_or_refused(context):
     accepted = 0
     for _ in range(1500):
         text = f'FROM base\n{damaged(rng, rng.choice(INSTRUCTIONS))}\nRUN true'
-        with suppress(BuildError), at(0):
+        with suppress(BuildError), errors_at_line(0):
             instructions = dockerfile.parse(dockerfile.decode(os.fsencode(text)))
-            stages = plan(instructions, Request(Context(Path()), 'amd64'), any_image)
+            stages = plan_stages(instructions, PlanRequest(Context(Path()), 'amd64'), any_image)
             copies = [step.action for step in stages[-1].steps if isinstance(step.action, Copy)]
             for source in (source for copy in copies for source in copy.sources if isinstance(source, Files)):
                 key_of(Digests().of_picks(Source(OpenDirectory(context)).pick(source)))

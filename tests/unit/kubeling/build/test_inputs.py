@@ -7,7 +7,7 @@ from contextlib import ExitStack
 import pytest
 
 from kcore.env import Env
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from kubeling.build import cache, images
 from kubeling.build.errors import BuildError
 from kubeling.build.forms import PlainForm
@@ -25,7 +25,7 @@ ARM = Platform('arm', 'v7')
 class Remote:
     """A registry whose tags have one digest, and a web server whose files contain the URL of their folder."""
 
-    def __init__(self, blobs: cache.Cache) -> None:
+    def __init__(self, blobs: cache.BuildCache) -> None:
         self.blobs = blobs
         self.digest = 'sha256:1'
         self.pulls: list[Platform] = []
@@ -54,7 +54,7 @@ def inputs(tmp_path, monkeypatch, always_pull):
     with cache.opened(env) as blobs, ExitStack() as stack:
         inputs = Inputs(
             blobs,
-            BuildSandbox(Ids.SINGLE, PlainForm(), OneIdRunner()),
+            BuildSandbox(UserIdMode.SINGLE, PlainForm(), OneIdRunner()),
             Registries(always_pull=always_pull),
             Progress(env.clock, quiet=True),
             stack,

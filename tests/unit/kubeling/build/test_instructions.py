@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 
 from kubeling.build import dockerfile
-from kubeling.build.plan import Request, plan
+from kubeling.build.plan import PlanRequest, plan_stages
 from kubeling.build.steps import Context
 
 
 def configuration(lines: str):
     instructions = dockerfile.parse(f'FROM scratch\n{lines}')
-    return plan(instructions, Request(Context(Path()), 'amd64'), pytest.fail)[-1].config
+    return plan_stages(instructions, PlanRequest(Context(Path()), 'amd64'), pytest.fail)[-1].config
 
 
 def test_a_health_check_in_json_runs_without_a_shell():

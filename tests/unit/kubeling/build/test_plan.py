@@ -13,7 +13,7 @@ from kubeling.build.budget import Budget
 from kubeling.build.errors import BuildError
 from kubeling.build.images import Image, encode
 from kubeling.build.patterns import Patterns
-from kubeling.build.plan import PATH, Request, plan
+from kubeling.build.plan import PATH, PlanRequest, plan_stages
 from kubeling.build.steps import Context
 from kubeling.build.words import expand
 
@@ -52,7 +52,7 @@ def planned(text, **request):
         return Image(encode({**platform.fields, 'config': BASES[name]}), ())
 
     instructions = dockerfile.parse(dockerfile.decode(text.encode(errors='surrogateescape')))
-    return plan(instructions, Request(Context(Path()), 'amd64', **request), find)
+    return plan_stages(instructions, PlanRequest(Context(Path()), 'amd64', **request), find)
 
 
 @pytest.mark.parametrize('text', [EVERYTHING, '\ufeff' + EVERYTHING.replace('\n', '\r\n')], ids=['plain', 'windows'])

@@ -11,10 +11,10 @@ import pytest
 from kcore.env import Env
 from kctl.main import main
 from kubeling.chaos.cases import draw_cases
-from kubeling.chaos.injector import Injector
+from kubeling.chaos.injector import FaultInjector
 from kubeling.chaos.timeline import Strike, Timeline, Write, longest_gap
-from kubeling.cluster.directory.faults import Fault, FaultFiles, Injected
-from kubeling.cluster.directory.processes import identity
+from kubeling.cluster.directory.faults import Fault, FaultFiles, InjectedFault
+from kubeling.cluster.directory.processes import pid_file_content
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import override
@@ -39,14 +39,14 @@ def test_a_fault_ends_with_its_time_or_with_one_of_its_processes(tmp_path):
     env = Env.real()
     files = FaultFiles(Layout(tmp_path), env)
     files.folder.mkdir(parents=True)
-    alive = identity(os.getpid()).decode()
+    alive = pid_file_content(os.getpid()).decode()
     earlier = f'{{"pid": {os.getpid()}, "created": 1, "ticks": 1}}'
     fault = Fault('freeze', 'api-1')
-    files.add(Injected('lasting', fault, None, [alive]))
-    files.add(Injected('over', fault, env.clock.monotonic(), [alive]))
-    files.add(Injected('orphaned', fault, None, [alive, earlier]))
+    files.add(InjectedFault('lasting', fault, None, [alive]))
+    files.add(InjectedFault('over', fault, env.clock.monotonic(), [alive]))
+    files.add(InjectedFault('orphaned', fault, None, [alive, earlier]))
     (files.folder / 'torn.json').write_text('{"ui')
-    assert files.in_force() == [Injected('lasting', fault, None, [alive])]
+    assert files.in_force() == [InjectedFault('lasting', fault, None, [alive])]
 
 
 def test_a_run_stops_no_part_that_has_no_spare(tmp_path):
@@ -63,10 +63,10 @@ def test_a_pause_that_has_not_ended_counts():
 
 def test_a_single_process_and_another_user_are_refused(tmp_path, monkeypatch):
     with pytest.raises(ClusterError, match='single process'):
-        Injector(Layout(tmp_path).changed(override(single_process=True)), Env.real())
+        FaultInjector(Layout(tmp_path).changed(override(single_process=True)), Env.real())
     monkeypatch.setattr(os, 'geteuid', lambda: tmp_path.stat().st_uid + 1)
     with pytest.raises(ClusterError, match='only the owner'):
-        Injector(Layout(tmp_path), Env.real())
+        FaultInjector(Layout(tmp_path), Env.real())
 
 
 @pytest.mark.parametrize(

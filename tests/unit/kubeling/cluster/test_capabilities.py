@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 
-from kcore.contracts.capabilities import ANNOTATION
+from kcore.contracts.capabilities import CAPABILITIES_ANNOTATION
 from kubeling.cluster.reports.capabilities import tables
 
 
 def node(name, *rows):
-    notes = {ANNOTATION: json.dumps(rows)} if rows else {}
+    notes = {CAPABILITIES_ANNOTATION: json.dumps(rows)} if rows else {}
     return {'metadata': {'name': name, 'annotations': notes}}
 
 

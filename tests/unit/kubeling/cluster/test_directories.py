@@ -9,7 +9,7 @@ import pytest
 from cryptography import x509
 
 from kclient.kubeconfig import load
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from kubeling.cluster.directory.removal import remove
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import settings
@@ -188,9 +188,11 @@ def test_a_wrong_network_option_is_refused_before_anything_is_saved(kctl, data, 
     assert not data.exists(), done.err
 
 
-@pytest.mark.parametrize(('ids', 'cause'), [(None, 'refuses the namespaces'), (Ids.SINGLE, 'traced pods have no')])
+@pytest.mark.parametrize(
+    ('ids', 'cause'), [(None, 'refuses the namespaces'), (UserIdMode.SINGLE, 'traced pods have no')]
+)
 def test_ipv6_is_refused_with_its_cause_where_pods_get_no_network_namespace(tmp_path, monkeypatch, ids, cause):
-    monkeypatch.setattr('knode.node.linux.userns.available', lambda: ids)
+    monkeypatch.setattr('knode.node.linux.userns.best_user_id_mode', lambda: ids)
     ranges = {'pod_range': 'fd11::/56', 'service_range': 'fd12::/112'}
     layout = Layout(tmp_path).changed(override(pod_network='private', sandbox='tracing', **ranges))
     with pytest.raises(ClusterError, match=f'--ip-family ipv6: pods cannot have IPv6: .*{cause}'):

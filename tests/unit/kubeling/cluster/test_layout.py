@@ -20,7 +20,7 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.ports import choose
 from kubeling.cluster.lifecycle.preparation import check_ports, layout_for
 from kubeling.cluster.machines.lone_node import image_sources
-from kubeling.cluster.plan import Plan, node_flags
+from kubeling.cluster.plan import ClusterPlan, node_flags
 from kubeling.cluster.settings.components import Component
 from kubeling.cluster.settings.layout import ADDRESSES, PORTS, Layout
 from kubeling.cluster.settings.model import SETTINGS, ClusterSettings
@@ -41,14 +41,14 @@ def test_the_first_api_server_listens_on_6443(tmp_path: Path) -> None:
 
 def test_no_two_components_share_an_address(tmp_path: Path) -> None:
     layout = start(tmp_path, stores=9, nodes=20)
-    components = Plan(layout, ENV).components()
+    components = ClusterPlan(layout, ENV).components()
     addresses = [layout.address(c.role, c.number) for c in components] + [layout.store_http(n) for n in range(1, 10)]
     assert len(addresses) == len(set(addresses))
 
 
 def test_every_component_listens_where_the_address_table_says(tmp_path: Path) -> None:
     layout = start(tmp_path, stores=9, nodes=20)
-    for component in Plan(layout, ENV).components():
+    for component in ClusterPlan(layout, ENV).components():
         addresses = [layout.address(component.role, component.number)]
         addresses += [layout.store_http(component.number)] if component.role == 'store' else []
         for address in addresses:
@@ -100,22 +100,22 @@ def test_api_processes_share_one_port_until_their_number_is_changed(tmp_path: Pa
 
 def test_api_processes_have_separate_audit_logs(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setenv('KAPI_AUDIT_LOG_PATH', 'audit')
-    first, second = (c.command for c in Plan(start(tmp_path, apis=2), ENV).components() if c.role == 'api')
+    first, second = (c.command for c in ClusterPlan(start(tmp_path, apis=2), ENV).components() if c.role == 'api')
     assert '--audit-log-path' not in first
     assert '--audit-log-path audit-2' in second
 
 
 def test_api_processes_keep_standard_output_as_their_audit_log(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setenv('KAPI_AUDIT_LOG_PATH', '-')
-    _, second = (c.command for c in Plan(start(tmp_path, apis=2), ENV).components() if c.role == 'api')
+    _, second = (c.command for c in ClusterPlan(start(tmp_path, apis=2), ENV).components() if c.role == 'api')
     assert '--audit-log-path' not in second
 
 
 def test_omitted_controllers_and_scheduler_stay_omitted_until_the_option_changes(tmp_path: Path) -> None:
     def runs(**flags: tuple[str, ...]) -> tuple[bool, bool]:
         layout = start(tmp_path, **flags)
-        manager = next(c for c in Plan(layout, ENV).components() if c.role == 'manager')
-        Plan(layout, ENV).prepare()
+        manager = next(c for c in ClusterPlan(layout, ENV).components() if c.role == 'manager')
+        ClusterPlan(layout, ENV).prepare()
         layout.save(ENV)
         config = ControlConfig.load(manager.flags, prog='manager')
         return config.wants('deployment'), config.scheduler
@@ -223,7 +223,7 @@ def test_agents_take_other_ports_if_the_usual_ones_are_bound_on_all_addresses(tm
         chosen = choose(layout, ENV, movable=False)
     assert chosen.address('node', 1) == (layout.node_address(1), layout.port_base + 80)
     flags = dict(
-        zip(*[iter(next(c for c in Plan(chosen, ENV).components() if c.role == 'node').flags)] * 2, strict=True)
+        zip(*[iter(next(c for c in ClusterPlan(chosen, ENV).components() if c.role == 'node').flags)] * 2, strict=True)
     )
     assert [flags[f].rpartition(':')[2] for f in ('--listen', '--healthz-listen', '--dns-listen')] == [
         str(layout.port_base + n) for n in (80, 81, 82)
@@ -310,9 +310,9 @@ def test_a_single_process_has_one_manager_and_one_api_server_until_the_option_ch
 def test_the_pace_is_kept_until_the_option_changes_and_the_default_is_not_stored(tmp_path: Path) -> None:
     def paced_roles(**options: str) -> set[str]:
         layout = start(tmp_path, nodes=1, stores=1, **options)
-        Plan(layout, ENV).prepare()
+        ClusterPlan(layout, ENV).prepare()
         layout.save(ENV)
-        return {c.role for c in Plan(layout, ENV).components() if '--pace kubernetes' in c.command}
+        return {c.role for c in ClusterPlan(layout, ENV).components() if '--pace kubernetes' in c.command}
 
     assert paced_roles() == set()
     assert paced_roles(pace='kubernetes') == paced_roles() == {'api', 'manager', 'node'}
@@ -323,10 +323,12 @@ def test_the_pace_is_kept_until_the_option_changes_and_the_default_is_not_stored
 def test_a_registry_and_its_port_are_kept_until_the_options_change(tmp_path: Path) -> None:
     def flags(**options: int) -> list[str]:
         layout = start(tmp_path, nodes=1, **options)
-        Plan(layout, ENV).prepare()
+        ClusterPlan(layout, ENV).prepare()
         layout.save(ENV)
         wanted = ('--port', '--registry-port')
-        return [c.flags[i + 1] for c in Plan(layout, ENV).components() for i, f in enumerate(c.flags) if f in wanted]
+        return [
+            c.flags[i + 1] for c in ClusterPlan(layout, ENV).components() for i, f in enumerate(c.flags) if f in wanted
+        ]
 
     assert start(tmp_path, registry=True).registry_host == 'localhost:6455'
     assert flags() == []

@@ -13,7 +13,7 @@ from kclient.kubeconfig import load
 from kcore.env import Env
 from kubeling.cluster.access.user_kubeconfig import merge, remove, stale_entries
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 
@@ -37,7 +37,7 @@ def own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def made(folder: Path, **more: object) -> Layout:
     layout = Layout(folder, ClusterSettings(nodes=0, **more))  # type: ignore[arg-type]
-    Plan(layout, ENV).prepare()
+    ClusterPlan(layout, ENV).prepare()
     return layout
 
 
@@ -75,7 +75,7 @@ def test_a_file_that_another_program_changes_is_left_alone(own: Path, tmp_path: 
 def test_a_merged_cluster_follows_new_certificates(own: Path, tmp_path: Path) -> None:
     layout = made(tmp_path / 'one')
     merge(layout, ENV)
-    Plan(layout, ENV).rotate(authorities=True)
+    ClusterPlan(layout, ENV).rotate(authorities=True)
     assert replace(load(own, ENV), origin=None) == replace(load(layout.kubeconfig, ENV), origin=None)
 
 

@@ -24,16 +24,16 @@ def test_a_process_follows_its_directory_and_no_copy_of_it(tmp_path, keys):
         known = json.loads(file.read_text())
         file.write_text(json.dumps({key: known[key] for key in keys or known}))
         shutil.copytree(original.data, copy.data)
-        assert processes.running(original, 'supervisor', ENV) == psutil.Process()
-        assert processes.running(copy, 'supervisor', ENV) is None
+        assert processes.running_process(original, 'supervisor', ENV) == psutil.Process()
+        assert processes.running_process(copy, 'supervisor', ENV) is None
         original.data.rename(moved.data)
-        assert processes.running(moved, 'supervisor', ENV) == psutil.Process()
-        assert processes.running(copy, 'supervisor', ENV) is None
+        assert processes.running_process(moved, 'supervisor', ENV) == psutil.Process()
+        assert processes.running_process(copy, 'supervisor', ENV) is None
 
 
 def test_a_process_is_recognised_on_macos_after_the_clock_was_set(monkeypatch):
-    identity = processes.identity(os.getpid())
-    of_another = json.loads(processes.identity(os.getppid())) | {'pid': os.getpid()}
+    identity = processes.pid_file_content(os.getpid())
+    of_another = json.loads(processes.pid_file_content(os.getppid())) | {'pid': os.getpid()}
     created = psutil.Process().create_time()
     monkeypatch.setattr(processes, 'sys', SimpleNamespace(platform='darwin'))
     # On macOS, psutil before 7.1 returns the kernel's start time, which does not follow the clock.

@@ -9,21 +9,21 @@ from typing import get_args
 import pytest
 
 from kcore.env import Env
-from kubeling.cluster.settings.components import ENTRIES, START_STAGES, Component, everyone
+from kubeling.cluster.settings.components import ENTRY_POINTS, START_STAGES, Component, all_components
 from kubeling.cluster.settings.layout import Layout, Role
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.supervisor import core as supervisor
 from kubeling.cluster.supervisor import upstream
-from kubeling.cluster.supervisor.warm import Warm
+from kubeling.cluster.supervisor.warm import PreloadedComponents
 
 
 def test_every_role_belongs_to_exactly_one_start_stage():
-    assert sorted(role for stage in START_STAGES for role in stage) == sorted(ENTRIES.keys() - {'bridge'})
+    assert sorted(role for stage in START_STAGES for role in stage) == sorted(ENTRY_POINTS.keys() - {'bridge'})
     assert {role for stage in (*START_STAGES, *upstream.STAGES) for role in stage} == set(get_args(Role))
 
 
 def test_bad_settings_are_reported_by_the_component_and_not_by_the_supervisor(capsys):
-    warm = Warm()
+    warm = PreloadedComponents()
     component = Component('store-1', 'store', 1, ('--id', 'one'))
     warm.load([component])
     assert capsys.readouterr().err == ''
@@ -53,6 +53,8 @@ class Scripted(supervisor.Supervisor):
 def test_managers_wait_for_the_api_server_and_the_nodes_but_not_for_ever(tmp_path, monkeypatch, serving, wait_s):
     monkeypatch.setattr(supervisor, 'MANAGERS_WAIT_S', wait_s)
     layout = Layout(tmp_path, ClusterSettings(stores=1, nodes=1, managers=1))
-    scripted = Scripted(layout, everyone(layout), Env.real(), print, SimpleNamespace(look=str), serving=list(serving))
+    scripted = Scripted(
+        layout, all_components(layout), Env.real(), print, SimpleNamespace(look=str), serving=list(serving)
+    )
     scripted._start_all()
     assert scripted.events == ['store-1', 'api-1', 'node-1', *(f'{name} ready' for name in serving), 'manager-1']

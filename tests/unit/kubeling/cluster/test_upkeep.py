@@ -12,9 +12,9 @@ import psutil
 import pytest
 
 from kcore.env import Env
-from kubeling.cluster.directory.lock import exclusive
-from kubeling.cluster.directory.processes import identity, running
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.directory.lock import exclusive_lock
+from kubeling.cluster.directory.processes import pid_file_content, running_process
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.supervisor.upkeep import LocalUpkeep
@@ -34,13 +34,13 @@ def env(clock: Clock) -> Env:
 @pytest.fixture
 def layout(tmp_path: Path, env: Env) -> Layout:
     made = Layout(tmp_path / 'data', ClusterSettings(stores=1, nodes=1))
-    Plan(made, env).prepare()
+    ClusterPlan(made, env).prepare()
     made.save(env)
     return made
 
 
 def good(layout: Layout, env: Env) -> bool:
-    begin, end = Plan(layout, env).certified()
+    begin, end = ClusterPlan(layout, env).certified()
     return begin <= env.clock.wall() < end
 
 
@@ -70,7 +70,7 @@ def test_a_certificate_that_is_lost_before_the_first_look_is_made_again(layout, 
 def test_upkeep_does_not_wait_for_a_command_that_holds_the_clusters_lock(layout, env, clock):
     upkeep = LocalUpkeep(layout, env, print)
     clock.now += timedelta(days=400)
-    with exclusive(layout, env):
+    with exclusive_lock(layout, env):
         assert upkeep.look() == ''
     assert not good(layout, env)
     upkeep.look()
@@ -87,8 +87,8 @@ def test_a_directory_that_was_moved_or_deleted_ends_the_cluster(layout, env, tmp
 
 
 def test_a_process_is_recognised_by_its_pid_file_even_after_the_clock_changed(layout, env, monkeypatch):
-    layout.pid_file('store-1').write_bytes(identity(os.getpid()))
+    layout.pid_file('store-1').write_bytes(pid_file_content(os.getpid()))
     monkeypatch.setattr(psutil.Process, 'create_time', lambda self: 12345.0)
-    assert running(layout, 'store-1', env) == psutil.Process()
-    layout.pid_file('store-1').write_bytes(identity(os.getpid()).replace(b'"ticks":', b'"ticks":1'))
-    assert running(layout, 'store-1', env) is None
+    assert running_process(layout, 'store-1', env) == psutil.Process()
+    layout.pid_file('store-1').write_bytes(pid_file_content(os.getpid()).replace(b'"ticks":', b'"ticks":1'))
+    assert running_process(layout, 'store-1', env) is None

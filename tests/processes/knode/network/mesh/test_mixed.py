@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from kcore.contracts.balancer import entries_of, served_port
-from kcore.contracts.ingress import LABELS
+from kcore.contracts.ingress import PROXY_SERVICE_LABELS
 from kcore.contracts.machines import NETWORK_ANNOTATION
 from scripts.lab.cluster import LabCluster, until
 from scripts.lab.machines import Lab
@@ -104,7 +104,11 @@ async def check_ingress_reaches_other_machines(api, pod):
 def check_label_opens_no_port(api, server, agent, *, private):
     """Check that labelling a Service opens no port. Its source ranges keep the ingress from deleting it as unused."""
     spec = {'type': 'LoadBalancer', 'ports': [{'port': 7000}], 'loadBalancerSourceRanges': ['127.0.0.0/8']}
-    api.call('POST', f'{DEFAULT}/services', body={'metadata': {'name': 'forged', 'labels': LABELS}, 'spec': spec})
+    api.call(
+        'POST',
+        f'{DEFAULT}/services',
+        body={'metadata': {'name': 'forged', 'labels': PROXY_SERVICE_LABELS}, 'spec': spec},
+    )
     cluster_ip, entry = addresses_of(api, f'{DEFAULT}/services/forged')
 
     def is_reset():

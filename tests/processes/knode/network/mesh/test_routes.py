@@ -12,7 +12,7 @@ from kcore.ip import family_of, ip_range
 from knode.network.mesh.peers import Peer, Table
 from knode.network.mesh.routes import Routes
 from knode.network.netns.networks import PodNetworks
-from knode.network.netns.node import Private
+from knode.network.netns.node import PrivateNetworkSettings
 from scripts.lab.machines import Lab
 from tests.support.knode.network.netns.fixtures import IDS, name, pod
 
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.needs('lab')
 
 
 def networks_of(name, whole):
-    private = None if whole.is_loopback else Private('n', str, [whole], [])
+    private = None if whole.is_loopback else PrivateNetworkSettings('n', str, [whole], [])
     return closing(PodNetworks(Env.real(), name, IDS, private))
 
 

@@ -12,7 +12,7 @@ from kcore.env import Env
 from knode.network.netns import nft
 from knode.network.netns.firewall import Firewall
 from knode.network.netns.networks import PodNetworks
-from knode.network.netns.node import Private
+from knode.network.netns.node import PrivateNetworkSettings
 from knode.network.proxy.gate import Gate
 from knode.network.proxy.work import Work
 from knode.node.errors import NetworkError
@@ -59,7 +59,9 @@ async def test_a_missing_part_without_a_replacement_is_named(networks, name, wit
     with pytest.raises(NetworkError, match=r'^the kernel lacks CONFIG_NFT_TPROXY$'):
         await networks.probe()
     without('nat')
-    private = PodNetworks(Env.real(), name, IDS, Private('n', lambda: '', [IPv4Network('10.1.0.0/16')], [PODS]))
+    private = PodNetworks(
+        Env.real(), name, IDS, PrivateNetworkSettings('n', lambda: '', [IPv4Network('10.1.0.0/16')], [PODS])
+    )
     with pytest.raises(NetworkError, match=r'^the kernel lacks CONFIG_NFT_NAT$'):
         await private.prepare()
     private.close()

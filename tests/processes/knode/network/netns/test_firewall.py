@@ -10,7 +10,7 @@ import pytest
 from kcore.ip import FAMILIES, ip_address
 from knode.network.netns.firewall import Firewall
 from knode.network.policy.plan import Policy
-from knode.node.linux.permits import Permit, merged
+from knode.node.linux.permits import Permit, merge_ranges
 
 PODS = IPv4Network('127.64.0.0/24')
 A = '127.64.0.2'
@@ -18,7 +18,7 @@ REMOTE = '127.64.9.2'
 
 
 def spans(*texts):
-    return merged((int(ip_address(t.split('-')[0])), int(ip_address(t.split('-')[-1]))) for t in texts)
+    return merge_ranges((int(ip_address(t.split('-')[0])), int(ip_address(t.split('-')[-1]))) for t in texts)
 
 
 async def admits(networks, client):

@@ -14,7 +14,7 @@ from knode.network.netns import nft
 from knode.network.netns.dnat import Dnat, KernelRoute
 from knode.network.netns.firewall import Firewall
 from knode.network.netns.networks import PodNetworks
-from knode.network.netns.node import Private
+from knode.network.netns.node import PrivateNetworkSettings
 from knode.network.netns.router import GATEWAYS
 from knode.network.proxy.gate import Gate
 from knode.network.proxy.model import Backend, Frontend, Plan, Target
@@ -22,7 +22,7 @@ from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
 from knode.node.addresses import AddressPool
 from knode.node.errors import NetworkError
-from knode.node.linux.permits import API_CLIENT, Permit, merged
+from knode.node.linux.permits import API_CLIENT, Permit, merge_ranges
 from scripts.lab.waiting import until
 from tests.support import loops
 from tests.support.knode.network.netns.fixtures import IDS
@@ -37,7 +37,9 @@ SERVICE = 'fd12::9'
 def new_agent(name):
     pool = AddressPool(*ip_ranges('10.0.0.0/16,fd11::/56'))
     pool.set_cidr(f'10.0.3.0/24,{PODS}')
-    private = Private('n', lambda: pool.node, pool.private, ip_ranges('10.96.0.0/16,fd12::/112'), pool.addresses_of)
+    private = PrivateNetworkSettings(
+        'n', lambda: pool.node, pool.private, ip_ranges('10.96.0.0/16,fd12::/112'), pool.addresses_of
+    )
     return closing(PodNetworks(Env.real(), name, IDS, private))
 
 
@@ -130,7 +132,7 @@ async def test_a_connection_with_an_extension_header_is_judged_by_its_true_port(
 
 
 async def test_the_firewall_knows_relayed_clients_of_both_families(networks, pods):
-    permitted = merged((n, n) for n in (int(ip_address(ip)) for ip in (REMOTE, INGRESS_CLIENT, B)))
+    permitted = merge_ranges((n, n) for n in (int(ip_address(ip)) for ip in (REMOTE, INGRESS_CLIENT, B)))
     with await networks.netfilter() as sock:
         await Firewall(sock, PODS, '').update({A: frozenset({Permit(permitted, 'TCP', ((80, 80),))})}, {})
     assert await talk(pods[2], A, pods[1]) == B

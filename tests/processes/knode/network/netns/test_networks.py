@@ -19,7 +19,7 @@ from knode.network.netns import wire
 from knode.network.netns.networks import PodNetworks
 from knode.network.netns.spaces import keepers, this_machine
 from knode.node.errors import NetworkError
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from scripts.lab.waiting import until
 from tests.support.knode.network.netns.fixtures import IDS, Make, Pod, holders
 
@@ -233,7 +233,7 @@ async def test_a_probed_network_admits_each_pod_by_its_uid(networks: PodNetworks
 
 
 async def test_containers_with_one_id_get_the_user_namespace_of_the_networks(name: str) -> None:
-    with closing(PodNetworks(Env.real(), name, Ids.SINGLE)) as networks:
+    with closing(PodNetworks(Env.real(), name, UserIdMode.SINGLE)) as networks:
         await networks.prepare()
         namespace = os.readlink(f'/proc/self/fd/{networks.user_namespace()}')
     assert namespace.startswith('user:')

@@ -17,7 +17,7 @@ from kcore.env import Env
 from kcore.ip import IPV4
 from kcore.tasks import start_detached, stop
 from knode.network.netns.networks import PodNetworks
-from knode.network.netns.node import Private
+from knode.network.netns.node import PrivateNetworkSettings
 from knode.network.netns.router import GATEWAY
 from knode.network.proxy.gate import Gate
 from knode.network.proxy.model import Backend, Frontend, Plan, Target
@@ -43,7 +43,7 @@ async def agent(name):
     made = []
 
     async def start(node='n1', address=NODE):
-        made.append(PodNetworks(Env.real(), name, IDS, Private(node, lambda: address, *RANGES)))
+        made.append(PodNetworks(Env.real(), name, IDS, PrivateNetworkSettings(node, lambda: address, *RANGES)))
         await made[-1].prepare()
         return made[-1]
 
@@ -143,7 +143,7 @@ async def test_a_nodes_network_outlives_its_agent_or_its_holder_and_with_a_pod_b
 async def test_a_node_that_gets_another_pod_cidr_moves_its_network_and_its_way_out(name, pod):
     env = Env.real()
     pool = AddressPool(*RANGES[0])
-    networks = PodNetworks(env, name, IDS, Private('n1', lambda: pool.node, *RANGES))
+    networks = PodNetworks(env, name, IDS, PrivateNetworkSettings('n1', lambda: pool.node, *RANGES))
     await networks.prepare()
     work = Work(env, lambda: 24, networks)
     side = PodSide(env, networks, pool.assigned, str)

@@ -14,9 +14,9 @@ from kubeling.cluster import external_store
 from kubeling.cluster.archives.backup.restore import RestoreOptions, restore
 from kubeling.cluster.archives.backup.save import save
 from kubeling.cluster.archives.store import copying
-from kubeling.cluster.archives.store.move import Move, destination
+from kubeling.cluster.archives.store.move import StoreMove, layout_after_move
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.settings.overrides import override
@@ -39,7 +39,7 @@ def etcd(tmp_path_factory):
 async def old(etcd, tmp_path, monkeypatch):
     monkeypatch.setattr(copying, 'PAGE_KEYS', 2)
     layout = Layout(tmp_path, ClusterSettings(stores=0, storage=await filled(etcd.url(), KEYS)))
-    Plan(layout, ENV).prepare()
+    ClusterPlan(layout, ENV).prepare()
     layout.save(ENV)
     return layout
 
@@ -59,7 +59,7 @@ async def content(url):
 
 async def move(data, url):
     layout = Layout.load(data, ENV)
-    await Move(layout, destination(layout, url, ENV), ENV, print).run()
+    await StoreMove(layout, layout_after_move(layout, url, ENV), ENV, print).run()
 
 
 async def test_a_move_retires_the_old_stores_keys_and_a_later_move_may_overwrite_them(etcd, old):
@@ -129,7 +129,7 @@ async def test_a_move_from_a_stale_store_does_not_erase_the_current_objects(etcd
     url = etcd.url()
     with monkeypatch.context() as patch:
         if ending == 'killed after the switch':
-            patch.setattr(Move, '_mark', AsyncMock())
+            patch.setattr(StoreMove, '_mark', AsyncMock())
         await move(old.data, url)
         if ending == 'killed after the switch':
             await filled(url, ['/registry/pods/new'])
@@ -147,7 +147,7 @@ async def test_a_move_from_a_stale_store_does_not_erase_the_current_objects(etcd
 async def test_an_api_server_does_not_start_on_an_emptied_etcd(etcd, tmp_path):
     layout = Layout(tmp_path, ClusterSettings(stores=0, nodes=0, storage=etcd.url('/emptied')))
     external_store.check(layout.settings.storage, ENV, new=True)
-    flags = next(c.flags for c in Plan(layout, ENV).components() if c.role == 'api')
+    flags = next(c.flags for c in ClusterPlan(layout, ENV).components() if c.role == 'api')
     url = await filled(flags[flags.index('--storage') + 1], KEYS)
     etcd.ctl('del', '--prefix', '/emptied/')
     with pytest.raises(ClusterError, match='no cluster under /emptied'):

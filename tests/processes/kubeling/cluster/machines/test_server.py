@@ -7,7 +7,7 @@ import pytest
 from kcore.env import Env
 from kubeling.cluster.lifecycle import ports
 from kubeling.cluster.machines import founding, service, settings
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.settings.overrides import override
@@ -29,7 +29,7 @@ async def test_taking_over_a_local_cluster_copies_only_the_static_pod_manifests_
     monkeypatch.setattr(settings, 'check_addresses', lambda layout: None)
     env = Env.real()
     old = ports.choose(Layout(tmp_path, ClusterSettings(stores=1, port_base=base)), env, movable=False)
-    Plan(old, env).prepare()
+    ClusterPlan(old, env).prepare()
     (old.manifests(2) / 'drafts').mkdir()
     for name in ('web.yaml', '.off.yaml'):
         (old.manifests(2) / name).touch()

@@ -14,8 +14,8 @@ from kcore.meta.gvk import CONFIGMAPS, EVENTS, NODES, Resource
 from kcore.tasks import stop
 from knode.network.dns.corefile import EXPRESSIONS_MAX, MACHINE, RULES_MAX, CorefileError, parse
 from knode.network.dns.names import Names
-from knode.network.dns.settings import Settings
-from knode.network.dns.zone import Sources, Zone
+from knode.network.dns.settings import DnsSettings
+from knode.network.dns.zone import Zone, ZoneSources
 from knode.node.config import NodeConfig
 from tests.support.plane import run_virtually
 
@@ -64,7 +64,7 @@ def names_of(files: dict[str, str]) -> Names:
     def service(key: str) -> dict | None:
         return {'metadata': {'name': key[3:], 'namespace': 'ns'}, 'spec': SERVICES[key]} if key in SERVICES else None
 
-    sources = Sources(service, lambda ip: (), lambda key: (), lambda ip: (), lambda name: True)
+    sources = ZoneSources(service, lambda ip: (), lambda key: (), lambda ip: (), lambda name: True)
     names = Names(Zone(sources, 'cluster.local', OWN), HOST)
     names.blocks = parse(files, OWN)
     return names
@@ -158,8 +158,8 @@ def test_the_last_good_setting_outlasts_a_mistake_and_the_agent(tmp_path):
         client = plane.admin
         config = NodeConfig(name='n', kubeconfig=Path('/unused'), data_dir=tmp_path)
 
-        def agent() -> tuple[Names, Settings]:
-            return (names := names_of({})), Settings(config, client, names)
+        def agent() -> tuple[Names, DnsSettings]:
+            return (names := names_of({})), DnsSettings(config, client, names)
 
         async def write(text: str) -> None:
             custom = {'metadata': {'name': 'coredns-custom', 'namespace': 'kube-system'}, 'data': {'a.override': text}}

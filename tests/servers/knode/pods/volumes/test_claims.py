@@ -24,7 +24,7 @@ from knode.pods.csi import protocol
 from knode.pods.csi.errors import CsiError
 from knode.pods.csi.protocol import EXPAND_VOLUME, STAGE_UNSTAGE, encode
 from knode.pods.csi.volumes import CsiVolumes
-from knode.pods.memory_volumes import Memory
+from knode.pods.memory_volumes import MemoryVolumes
 from knode.pods.objects import ApiObjects
 from knode.pods.volumes.expansion import NOT_REQUIRED
 from knode.pods.volumes.manager import Volumes
@@ -59,7 +59,7 @@ class Node:
             node_name='n',
             sync_frequency_s=60.0,
             is_paced=False,
-            memory=Memory(),
+            memory=MemoryVolumes(),
             emit=lambda obj, level, reason, text: self.events.append((obj['metadata']['name'], reason)),
         )
         self.volumes = Volumes(host, state)

@@ -106,7 +106,7 @@ async def test_each_mount_point_has_the_kubelets_file_beside_it_until_it_is_rele
     }
     await node.csi.unpublish('a')
     assert not [*node.root.directory.rglob('vol_data.json')]
-    assert not node.root.outside(f'{plan.KUBELET}/pods/a').exists()
+    assert not node.root.outside(f'{plan.KUBELET_DIR}/pods/a').exists()
 
 
 async def test_a_volume_is_unstaged_only_after_it_was_unpublished_with_success(node):

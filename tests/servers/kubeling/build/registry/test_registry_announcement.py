@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcore.contracts.registry import KEY, NAME, NAMESPACE
+from kcore.contracts.registry import HOSTING_CONFIGMAP, HOSTING_KEY, HOSTING_NAMESPACE
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS
 from kubeling.cluster.lifecycle.registry import announce
@@ -16,15 +16,19 @@ from kubeling.cluster.settings.overrides import override
 async def test_the_announcement_follows_the_options_and_leaves_the_users_own_alone(cluster, tmp_path):
     async def announced(**options):
         await announce(Layout(tmp_path).changed(override(**options)), cluster.client, Env.real(), said.append)
-        found = (await cluster.client.list(CONFIGMAPS, NAMESPACE)).items
-        return [one['data'][KEY] for one in found if one['metadata']['name'] == NAME]
+        found = (await cluster.client.list(CONFIGMAPS, HOSTING_NAMESPACE)).items
+        return [one['data'][HOSTING_KEY] for one in found if one['metadata']['name'] == HOSTING_CONFIGMAP]
 
     said = []
     (tmp_path / 'images' / 'registry').mkdir(parents=True)
     assert await announced(registry=True) == ['host: "localhost:6455"\n']
     assert await announced(registry=True, registry_port=5001) == ['host: "localhost:5001"\n']
     assert await announced() == await announced() == []
-    own = {'metadata': {'name': NAME, 'namespace': NAMESPACE}, 'data': {KEY: 'own'}, 'immutable': True}
+    own = {
+        'metadata': {'name': HOSTING_CONFIGMAP, 'namespace': HOSTING_NAMESPACE},
+        'data': {HOSTING_KEY: 'own'},
+        'immutable': True,
+    }
     await cluster.client.create(CONFIGMAPS, own)
     assert (await announced(), said) == (['own'], [])
     assert await announced(registry=True) == ['own']

@@ -19,7 +19,7 @@ from knode.network.netns.spaces import keepers, this_machine
 from knode.node.linux import userns
 from scripts.lab.waiting import until
 
-IDS = userns.available()
+IDS = userns.best_user_id_mode()
 INMATE = Path(__file__).parent / 'inmate.py'
 _numbers = itertools.count()
 

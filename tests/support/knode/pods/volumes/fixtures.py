@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from knode.pods.environment import Downward
-from knode.pods.memory_volumes import Memory
+from knode.pods.memory_volumes import MemoryVolumes
 from knode.pods.volumes.manager import Volumes
 
 
@@ -45,7 +45,7 @@ def volumes(env, tmp_path, make_state):
         sync_frequency_s=60.0,
         is_paced=False,
         downward=lambda address: Downward((address,), ('127.0.0.1',), 'n1'),
-        memory=Memory(tmp_path / 'memory'),
+        memory=MemoryVolumes(tmp_path / 'memory'),
         cluster_dns='',
         name_server='',
         csi=None,

@@ -7,7 +7,7 @@ import pytest
 from kclient.informer import Store
 from kcore.contracts.clusterset import EXPORTED_ANNOTATION, SERVICE_LABEL, SOURCE_LABEL
 from knode.network.dns.clusterset import ClusterSetZone
-from knode.network.dns.zone import Sources, Zone
+from knode.network.dns.zone import Zone, ZoneSources
 
 SET = 'n.svc.clusterset.local'
 PORTS = [{'name': 'http', 'port': 80}]
@@ -47,7 +47,7 @@ def test_the_clusterset_zone_answers_with_the_expected_records(name, kind, data)
     own = slices.get('n/derived-dba')
     marks = own['metadata'] | {'annotations': {EXPORTED_ANNOTATION: 'true'}}
     slices.put(own | {'metadata': marks, 'endpoints': [{'addresses': ['127.64.0.99'], 'hostname': 'outdated'}]})
-    local = Sources(services.get, None, {'n/db': [own]}.get, None, bool)
+    local = ZoneSources(services.get, None, {'n/db': [own]}.get, None, bool)
     zone = Zone(local, 'cluster.local', '', ClusterSetZone(services, slices, local, ''))
     answer = zone.zone_for(name).answer(name, kind)
     assert ([record.data for record in answer.records] or answer.code) == data

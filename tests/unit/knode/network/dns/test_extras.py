@@ -16,8 +16,8 @@ from knode.agent.names import is_outsider
 from knode.network.dns.corefile import parse
 from knode.network.dns.extras import ExtraNames, Outsiders
 from knode.network.dns.names import Names
-from knode.network.dns.zone import Sources, Zone
-from knode.node.linux.loopback import AddressMap, Marks
+from knode.network.dns.zone import Zone, ZoneSources
+from knode.node.linux.loopback import AddressMap, AddressMarks
 from knode.pods.volumes.etc import Resolver
 from tests.support.knode.network.gaps import failing_cases, report_in
 
@@ -39,7 +39,7 @@ def resolve(tmp_path):
         return {'metadata': {'name': key[3:], 'namespace': 'ns'}, 'spec': SPECS[key]}
 
     def run(question, files=None, outsiders=()):
-        sources = Sources(service, lambda ip: (), lambda key: (), lambda ip: (), lambda name: True)
+        sources = ZoneSources(service, lambda ip: (), lambda key: (), lambda ip: (), lambda name: True)
         names = Names(Zone(sources, 'cluster.local', OWN), '127.128.0.1')
         names.set_nodes({'node-1': '10.244.0.1'})
         names.blocks = parse(files or {})
@@ -129,7 +129,7 @@ def test_an_address_counts_while_only_outsiders_have_it(env, is_traced, fields):
         return {'metadata': {'name': name, 'namespace': 'ns'}, **fields}
 
     pods = Informer(SimpleNamespace(env=env), PODS)
-    traced = (AddressMap(), Marks()) if is_traced else None
+    traced = (AddressMap(), AddressMarks()) if is_traced else None
     outsiders = Outsiders(pods, lambda one: one['metadata']['name'] == 'outsider', lambda: [CLIENT], traced)
     counted = []
     for change in (Put(pod('outsider')), Put(pod('other')), Delete(pod('other')), Delete(pod('outsider'))):

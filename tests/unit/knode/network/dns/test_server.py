@@ -25,9 +25,9 @@ from kcore.tasks import start_detached, stop
 from knode.network.dns import forward, messages
 from knode.network.dns import server as module
 from knode.network.dns.corefile import parse
-from knode.network.dns.forward import Forwarder
+from knode.network.dns.forward import DnsForwarder
 from knode.network.dns.server import DnsServer
-from knode.network.dns.zone import Answer, Record, Sources, Zone
+from knode.network.dns.zone import Answer, Record, Zone, ZoneSources
 from scripts.lab.waiting import until
 from tests.support.cost import steps
 
@@ -60,7 +60,7 @@ def services(key: str) -> dict[str, Any] | None:
     return {'metadata': {'name': name, 'namespace': 'ns'}, 'spec': spec} if spec else None
 
 
-SOURCES = Sources(
+SOURCES = ZoneSources(
     service=services,
     service_at=lambda ip: [],
     slices=lambda key: [piece(MANY if key == 'ns/many' else 3)],
@@ -114,7 +114,7 @@ async def world(env: Env) -> AsyncIterator[SimpleNamespace]:
     stream = await asyncio.start_server(outside.stream, OTHER, PORT)
     made = SimpleNamespace(outside=outside, servers=[f'{OTHER}#{PORT}'], registry=CollectorRegistry())
     made.server = server = DnsServer(
-        env, Zone(SOURCES, 'cluster.local', '127.96.0.10'), Forwarder(lambda: made.servers), made.registry
+        env, Zone(SOURCES, 'cluster.local', '127.96.0.10'), DnsForwarder(lambda: made.servers), made.registry
     )
     task = start_detached('dns', server.run(HOST, PORT))
     await until(lambda: server._group)

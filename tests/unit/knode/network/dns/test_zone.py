@@ -8,7 +8,7 @@ import pytest
 
 from kcore.meta.addresses import cluster_ips
 from kcore.meta.objects import key_of
-from knode.network.dns.zone import NO_DATA, UNKNOWN, Answer, Sources, Zone, named_addresses
+from knode.network.dns.zone import NO_DATA, UNKNOWN, Answer, Zone, ZoneSources, named_addresses
 
 D = 'cluster.local'
 SERVER = '127.96.0.10'
@@ -57,7 +57,7 @@ SLICES = [
 def zone() -> Zone:
     services = {key_of(s): s for s in SERVICES}
     return Zone(
-        Sources(
+        ZoneSources(
             service=services.get,
             service_at=lambda ip: [s for s in SERVICES if ip in cluster_ips(s)],
             slices=lambda key: [s for s in SLICES if f'ns/{s["metadata"]["name"]}' == f'{key}-1'],

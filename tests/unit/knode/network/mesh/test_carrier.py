@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given, seed
 from hypothesis import strategies as st
 
-from kcore.contracts.ingress import LABELS
+from kcore.contracts.ingress import PROXY_SERVICE_LABELS
 from knode.network.mesh import offers
 from knode.network.mesh.frames import HEAD, PAYLOAD_BYTES_MAX, WINDOW_BYTES, BadFrame, Kind, Open, Reader
 from knode.network.mesh.link import Link
@@ -70,7 +70,7 @@ async def test_a_server_admits_the_tcp_ports_of_its_ingress_and_a_dead_server_is
     assert not pair.listener.serves(Open(False, proxy, CLIENT))
     pair.services.put(
         {
-            'metadata': {'name': 's', 'labels': LABELS},
+            'metadata': {'name': 's', 'labels': PROXY_SERVICE_LABELS},
             'spec': {'clusterIP': proxy[0], 'ports': [{'port': PORT}]},
             'status': {'loadBalancer': {'ingress': [{'ip': other[0]}]}},
         }
@@ -93,7 +93,7 @@ async def test_datagrams_reach_the_udp_port_of_a_gateway_on_a_server(pair):
     client.bind((CLIENT, 0))
     server.bind(proxy)
     service = {
-        'metadata': {'name': 's', 'labels': LABELS},
+        'metadata': {'name': 's', 'labels': PROXY_SERVICE_LABELS},
         'spec': {'clusterIP': proxy[0], 'ports': [{'port': PORT, 'protocol': 'UDP'}]},
         'status': {'loadBalancer': {'ingress': [{'ip': VIP}]}},
     }

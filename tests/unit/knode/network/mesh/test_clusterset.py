@@ -13,7 +13,7 @@ from kclient.informer import Informer
 from kclient.kubeconfig import ClientConfig
 from kclient.reflector import Begin, Commit, Delete, Put
 from kcore.contracts import clusterset
-from kcore.contracts.clusterset import Agent, Roster, moved
+from kcore.contracts.clusterset import Agent, AgentRoster, with_prefix
 from kcore.env import Env
 from kcore.meta.gvk import ENDPOINTSLICES
 from kcore.network.tls import Identity
@@ -26,12 +26,12 @@ from knode.network.proxy.ports import Ports
 from knode.network.proxy.proxier import SERVICE_INDEX, service_of
 from knode.network.proxy.work import Work
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import Leaf
+from kubeling.cluster.pki.credentials import LeafCertificate
 from tests.support.knode.network.mesh.addresses import CLIENT, FAR, POD
 from tests.support.testing.objects import obj
 
 ENV = Env.real()
-RANGES = dict(zip(('own', 'b', 'c'), clusterset.MAPPED, strict=False))
+RANGES = dict(zip(('own', 'b', 'c'), clusterset.MAPPED_PREFIXES, strict=False))
 
 
 def piece(name, namespace='d', *, port=0, **metadata):
@@ -60,14 +60,16 @@ class Exporter:
 
     def pair(self, member, user='system:node:n', serves=()):
         (self.folder / member).mkdir(exist_ok=True)
-        return Authority(self.folder / member, ENV).ensure(Leaf(user, user, ('system:nodes',), serves))
+        return Authority(self.folder / member, ENV).ensure(LeafCertificate(user, user, ('system:nodes',), serves))
 
     def roster(self, member, namespace='kube-system'):
         self.pair(member)
         address = self.address if member == 'own' else self.absent.getsockname()
         authority = (self.folder / member / 'ca.crt').read_text()
         agents = (Agent('n', str(FAR), *address),)
-        roster = Roster(member, RANGES.get(member, clusterset.MAPPED[9]), authority, agents, member == 'own')
+        roster = AgentRoster(
+            member, RANGES.get(member, clusterset.MAPPED_PREFIXES[9]), authority, agents, member == 'own'
+        )
         return piece(member, namespace, annotations={clusterset.ROSTER_ANNOTATION: roster.encode()})
 
     async def opens(self, member, user='system:node:n', *, server=None, client=CLIENT):
@@ -75,7 +77,7 @@ class Exporter:
         with contextlib.suppress(OSError, asyncio.IncompleteReadError):
             self.reader, writer = await asyncio.open_connection(*self.address, ssl=tls)
             self.stack.callback(lambda: writer.transport.abort())  # noqa: PLW0108 — it keeps the writer alive
-            request = Open(False, server or (moved(POD, RANGES['own']), self.port), client).encode()
+            request = Open(False, server or (with_prefix(POD, RANGES['own']), self.port), client).encode()
             writer.write(HEAD.pack(Kind.OPEN, 1, len(request)) + request)
             while True:
                 kind, stream, length = HEAD.unpack(await self.reader.readexactly(HEAD.size))
@@ -107,9 +109,9 @@ async def exporter(tmp_path):
 
 async def test_a_client_gets_an_address_of_the_member_that_signed_its_nodes_certificate(exporter):
     for member, claimed, seen in (
-        ('b', CLIENT, moved(CLIENT, RANGES['b'])),
-        ('c', CLIENT, moved(CLIENT, RANGES['c'])),
-        ('c', moved(CLIENT, RANGES['b']), f'{RANGES["c"]}0.1'),
+        ('b', CLIENT, with_prefix(CLIENT, RANGES['b'])),
+        ('c', CLIENT, with_prefix(CLIENT, RANGES['c'])),
+        ('c', with_prefix(CLIENT, RANGES['b']), f'{RANGES["c"]}0.1'),
     ):
         assert await exporter.opens(member, client=claimed)
         sock, address = exporter.pod.accept()
@@ -120,7 +122,7 @@ async def test_a_client_gets_an_address_of_the_member_that_signed_its_nodes_cert
 async def test_other_certificates_and_other_endpoints_are_refused(exporter):
     for member, user in (('tenant', 'system:node:n'), ('b', 'system:node:removed'), ('b', 'n')):
         assert not await exporter.opens(member, user)
-    for server in ((POD, exporter.port), (moved(POD, RANGES['own']), exporter.hidden.getsockname()[1])):
+    for server in ((POD, exporter.port), (with_prefix(POD, RANGES['own']), exporter.hidden.getsockname()[1])):
         assert not await exporter.opens('b', server=server)
 
 
@@ -135,7 +137,7 @@ async def test_access_ends_with_the_endpoint_the_export_or_the_membership(export
 
 
 async def test_a_mapped_address_is_never_dialled_on_this_machine():
-    with socket.create_server((moved(POD, RANGES['b']), 0)) as local:
+    with socket.create_server((with_prefix(POD, RANGES['b']), 0)) as local:
         done = asyncio.Future()
         Dial(CLIENT, [Backend(*local.getsockname())], Work(ENV, lambda: 24), lambda sink, _: done.set_result(sink), 5)
         assert await done is None

@@ -12,15 +12,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kcore.contracts.ingress import LABELS
+from kcore.contracts.ingress import PROXY_SERVICE_LABELS
 from knode.network.proxy.choice import Choice
 from knode.network.proxy.model import Backend, Frontend
-from knode.network.proxy.plan import Facts, host_ports, near, plan
+from knode.network.proxy.plan import NodeFacts, host_ports, near, plan
 from knode.network.proxy.route import Route
 from tests.support.cost import steps
 from tests.support.knode.network.proxy.objects import IP, PORT, endpoint, piece, service
 
-FACTS = Facts('n1', '127.128.0.1', 'east')
+FACTS = NodeFacts('n1', '127.128.0.1', 'east')
 
 
 def led(made: Any, frontend: Frontend = PORT) -> list[str]:
@@ -36,7 +36,7 @@ def test_a_cluster_ip_leads_to_each_ready_endpoint_once():
 
 
 def test_only_the_service_of_the_api_leads_through_the_balancer_of_the_machine():
-    facts = Facts('n', '10.0.0.1', api_balancer=('127.0.0.1', 6443))
+    facts = NodeFacts('n', '10.0.0.1', api_balancer=('127.0.0.1', 6443))
     api = service() | {'metadata': {'namespace': 'default', 'name': 'kubernetes'}}
     found = [plan(s, [piece(endpoint(2))], facts).targets[PORT].backends[0].via for s in (api, service())]
     assert found == [('127.0.0.1', 6443), None]
@@ -139,7 +139,7 @@ def test_topology_hints_apply_only_if_every_endpoint_has_one_and_some_are_for_th
     assert led(plan(service(), [piece(endpoint(2, **east), endpoint(3, **west))], FACTS)) == ['127.64.1.2']
     for endpoints in ((endpoint(2, **east), endpoint(3)), (endpoint(2, **west), endpoint(3, **west))):
         assert led(plan(service(), [piece(*endpoints)], FACTS)) == ['127.64.1.2', '127.64.1.3']
-    nowhere = Facts('n1', '127.128.0.1')
+    nowhere = NodeFacts('n1', '127.128.0.1')
     assert len(led(plan(service(), [piece(endpoint(2, **east), endpoint(3, **west))], nowhere))) == 2
 
 
@@ -244,7 +244,7 @@ def test_the_agent_relays_only_what_the_ingress_proxy_does_not_bind(servers, ser
     status = {'loadBalancer': {'ingress': [{'ip': '127.192.0.1', 'ports': [{'port': served}]}]}}
     facts = replace(FACTS, servers=servers)
     assert not plan(service(type='LoadBalancer', status=status), [], facts).targets
-    targets = plan(service(type='LoadBalancer', status=status, labels=LABELS), [], facts).targets
+    targets = plan(service(type='LoadBalancer', status=status, labels=PROXY_SERVICE_LABELS), [], facts).targets
     assert targets.keys() == {Frontend('TCP', ip, port) for ip in (IP, '127.192.0.1') for port in relayed}
     for at, target in targets.items():
         assert target.backends == tuple(Backend(at.ip, at.port, via=(IP, served), through=s) for s in servers or [''])

@@ -6,15 +6,15 @@ from dataclasses import replace
 
 import pytest
 
-from kcore.contracts.private import Published
+from kcore.contracts.private import PublishedPort
 from knode.network.mesh import offers
 from knode.network.proxy.model import Backend, Frontend
-from knode.network.proxy.plan import Facts, agent_ports, host_ports, plan, published_ports
+from knode.network.proxy.plan import NodeFacts, agent_ports, host_ports, plan, published_ports
 from tests.support.knode.network.proxy.objects import endpoint, piece, service
 
 NODE = '10.244.0.1'
-PUBLISHED = tuple(map(Published.parse, ('8080:80', '8081:30080', '8082:80/udp', '6443:81')))
-FACTS = Facts(
+PUBLISHED = tuple(map(PublishedPort.parse, ('8080:80', '8081:30080', '8082:80/udp', '6443:81')))
+FACTS = NodeFacts(
     'n1',
     '127.128.0.1',
     reserved=frozenset({('127.0.0.1', 6443)}),

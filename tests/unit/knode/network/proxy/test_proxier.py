@@ -22,7 +22,7 @@ from kcore.tasks import start_detached, stop
 from knode.network.proxy import backlog, scans, work
 from knode.network.proxy.health import HealthPort
 from knode.network.proxy.model import Frontend, Health
-from knode.network.proxy.plan import Facts
+from knode.network.proxy.plan import NodeFacts
 from knode.network.proxy.proxier import SERVICE_INDEX, Proxier, service_of
 from knode.network.proxy.remote import Nowhere
 from scripts.lab.waiting import until
@@ -42,7 +42,7 @@ async def world(env: Env, request: pytest.FixtureRequest, tmp_path) -> Any:
         services=Informer(client, SERVICES),
         pods=Informer(client, PODS),
         told=[],
-        facts=Facts('n1', NODE),
+        facts=NodeFacts('n1', NODE),
         slices=Informer(client, ENDPOINTSLICES, indexers={SERVICE_INDEX: service_of}),
         registry=CollectorRegistry(),
     )
@@ -124,7 +124,7 @@ async def test_frontends_follow_changes_of_services_slices_and_the_nodes_own_fac
     world.slice(POD)
     world.service()
     await until(lambda: listens(VIP, 18080) and listens(NODE, 30080))
-    world.facts = Facts('n1', f'{NET}.104')
+    world.facts = NodeFacts('n1', f'{NET}.104')
     world.proxier.look()
     await until(lambda: listens(f'{NET}.104', 30080) and not listens(NODE, 30080))
     world.slice()
@@ -269,7 +269,7 @@ async def test_host_ports_lead_to_the_pod_while_it_is_ready(world):
     world.pod(containers=containers)
     await until(lambda: listens(NODE, 18099) and listens(VIP, 18098))
     assert not listens(VIP, 18099)
-    world.facts = Facts('n1', f'{NET}.105')
+    world.facts = NodeFacts('n1', f'{NET}.105')
     world.proxier.look()
     await until(lambda: listens(f'{NET}.105', 18099) and not listens(NODE, 18099))
     world.pod(containers=containers, ready=False)

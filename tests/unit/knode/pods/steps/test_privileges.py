@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from tests.support.knode.pods.starting import BARE, IMAGE, PROGRAM, RANGE, ROOT, SIMULATED, SINGLE, TRACED
 
 SECCOMP = {'seccompProfile': {'type': 'RuntimeDefault'}}
@@ -162,14 +162,14 @@ async def test_a_restricted_pod_is_root_only_in_a_user_namespace_with_ids_of_its
 @pytest.mark.parametrize(
     ('can', 'kept', 'volume', 'words'),
     [
-        (SINGLE, Ids.RANGE, {'hostPath': {'path': '/data'}}, 'which it has lost'),
-        (SINGLE, Ids.RANGE, {'ephemeral': {}}, 'which it has lost'),
-        (TRACED, Ids.RANGE, {'persistentVolumeClaim': {'claimName': 'data'}}, 'which traced containers lack'),
-        (SINGLE, Ids.RANGE, {'emptyDir': {}}, None),
-        (TRACED, Ids.RANGE, {'emptyDir': {}}, None),
-        (RANGE, Ids.RANGE, {'ephemeral': {}}, None),
-        (SINGLE, Ids.SINGLE, {'ephemeral': {}}, None),
-        (TRACED, Ids.SINGLE, {'ephemeral': {}}, None),
+        (SINGLE, UserIdMode.RANGE, {'hostPath': {'path': '/data'}}, 'which it has lost'),
+        (SINGLE, UserIdMode.RANGE, {'ephemeral': {}}, 'which it has lost'),
+        (TRACED, UserIdMode.RANGE, {'persistentVolumeClaim': {'claimName': 'data'}}, 'which traced containers lack'),
+        (SINGLE, UserIdMode.RANGE, {'emptyDir': {}}, None),
+        (TRACED, UserIdMode.RANGE, {'emptyDir': {}}, None),
+        (RANGE, UserIdMode.RANGE, {'ephemeral': {}}, None),
+        (SINGLE, UserIdMode.SINGLE, {'ephemeral': {}}, None),
+        (TRACED, UserIdMode.SINGLE, {'ephemeral': {}}, None),
     ],
 )
 async def test_a_container_with_one_id_is_kept_from_lasting_data_of_many_ids(start, *, can, kept, volume, words):

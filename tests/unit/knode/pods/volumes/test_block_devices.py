@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from knode.node.errors import ContainerConfigError, VolumeError
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.pods.steps import block_devices
 from knode.pods.steps.block_devices import BlockDevices
 from knode.pods.steps.step import Container
@@ -55,6 +55,6 @@ def test_a_raw_volume_needs_a_block_device_that_the_agents_user_can_open(monkeyp
 
 
 def test_the_type_of_a_file_system_cannot_be_a_path(make_state):
-    state = make_state(can=Capabilities(isolates_fs=True, ids=Ids.ROOT))
+    state = make_state(can=Capabilities(isolates_fs=True, ids=UserIdMode.ROOT))
     with pytest.raises(VolumeError, match='is not the name of a file system'):
         disk_of(state, {'spec': {'local': {'path': '/dev/x', 'fsType': 'x/../y'}}}, None, read_only=False)

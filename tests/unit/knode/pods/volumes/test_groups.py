@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from kcore.contracts.localvolumes import STORE
+from kcore.contracts.localvolumes import STORE_KEY
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS
-from knode.pods.paths import Paths
+from knode.pods.paths import PodPaths
 from knode.pods.volumes.manager import Volumes
 from knode.pods.volumes.types import groups
 from tests.support.knode.pods.volumes.fixtures import mounted
@@ -48,10 +48,10 @@ class Node:
         return [{}]
 
 
-@pytest.fixture(params=[{}, {STORE: 's'}], ids=['hand-made', 'provisioned'])
+@pytest.fixture(params=[{}, {STORE_KEY: 's'}], ids=['hand-made', 'provisioned'])
 def node(request, env, tmp_path, monkeypatch):
     made = Node(env, tmp_path, request.param)
-    monkeypatch.setattr(groups, 'perform', made.perform)
+    monkeypatch.setattr(groups, 'run_operations', made.perform)
     return made
 
 
@@ -61,7 +61,7 @@ def start(node, make_pod, make_state):
         volumes = [{'name': 'v', 'persistentVolumeClaim': {'claimName': claim}}]
         pod = make_pod(volumes=volumes, securityContext={'fsGroup': group})
         state = make_state(mounted(pod) if is_used else pod)
-        state.paths = Paths(state.paths.root / str(len(node.states)))
+        state.paths = PodPaths(state.paths.root / str(len(node.states)))
         node.states.append(state)
         await Volumes(node.host, state).set_up(pod)
 

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from kcore.tasks import start_detached, stop
-from knode.pods.memory_volumes import LINK, Memory, discard
+from knode.pods.memory_volumes import LINK, MemoryVolumes, discard
 from knode.pods.volumes.manager import Volumes
 from tests.support.knode.pods.volumes.fixtures import content
 
@@ -40,7 +40,7 @@ async def test_a_reboot_empties_the_memory_and_the_volumes_are_made_again(volume
 
 async def test_a_volume_that_containers_already_use_on_disk_stays_on_disk(volumes, make_pod, tmp_path):
     """An older agent, or one that was set to keep nothing in memory, has made the volume."""
-    volumes._host.memory, memory = Memory(), volumes._host.memory
+    volumes._host.memory, memory = MemoryVolumes(), volumes._host.memory
     pod = secret_pod(make_pod)
     await volumes.set_up(pod)
     volumes._host.memory = memory
@@ -64,7 +64,7 @@ def test_volumes_left_in_memory_are_found_by_the_next_agent_and_by_the_nodes_rem
     (tmp_path / 'n1').mkdir()
 
     def opened():
-        return Memory.open(str(tmp_path / 'shm'), tmp_path / 'n1')
+        return MemoryVolumes.open(str(tmp_path / 'shm'), tmp_path / 'n1')
 
     for uid in ('gone', 'known'):
         (opened().directory(uid) / 'v').mkdir()
@@ -82,8 +82,8 @@ def test_volumes_left_in_memory_are_found_by_the_next_agent_and_by_the_nodes_rem
 
 def test_a_directory_on_a_disk_is_not_used_for_volumes_in_memory(tmp_path, monkeypatch):
     monkeypatch.setattr('knode.pods.memory_volumes._file_system', lambda path: 'ext4')
-    assert Memory.open(str(tmp_path), tmp_path).directory('u1') is None
-    assert Memory.open('', tmp_path).directory('u1') is None
+    assert MemoryVolumes.open(str(tmp_path), tmp_path).directory('u1') is None
+    assert MemoryVolumes.open('', tmp_path).directory('u1') is None
     assert not list(tmp_path.iterdir())
 
 

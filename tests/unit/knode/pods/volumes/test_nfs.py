@@ -9,13 +9,13 @@ import pytest
 
 from knode.localvolumes import mounting
 from knode.node.errors import VolumeError
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.pods.volumes.manager import Volumes
 from knode.pods.volumes.types import nfs
 from knode.runtime.driver import Capabilities
 from tests.support.knode.pods.volumes.fixtures import Objects, mounted
 
-ROOT_AGENT = Capabilities(isolates_fs=True, ids=Ids.ROOT)
+ROOT_AGENT = Capabilities(isolates_fs=True, ids=UserIdMode.ROOT)
 
 
 @pytest.fixture
@@ -88,7 +88,7 @@ async def test_a_tenant_mounts_no_export_of_the_machines_localhost(set_up, serve
         await set_up(server, level=level)
 
 
-@pytest.mark.parametrize('can', [replace(ROOT_AGENT, ids=Ids.RANGE), replace(ROOT_AGENT, isolates_fs=False)])
+@pytest.mark.parametrize('can', [replace(ROOT_AGENT, ids=UserIdMode.RANGE), replace(ROOT_AGENT, isolates_fs=False)])
 async def test_a_node_that_cannot_mount_says_what_to_do(set_up, can):
     with pytest.raises(VolumeError, match=r'only an agent that runs as root.*use a hostPath'):
         await set_up('127.0.0.2', can=can)

@@ -10,13 +10,13 @@ import pytest
 
 from knode.images.catalogue import Image
 from knode.node.errors import ContainerConfigError, VolumeError
-from knode.pods.memory_volumes import Memory
+from knode.pods.memory_volumes import MemoryVolumes
 from knode.pods.steps.names import Names
 from knode.pods.steps.step import Container
 from knode.pods.steps.volumes import sub_path
 from knode.pods.volumes.types.empty_dir import in_memory
 from knode.pods.volumes.types.table import TYPES
-from knode.runtime.driver import Capabilities, ContainerSpec, Root
+from knode.runtime.driver import Capabilities, ContainerSpec, ImageRoot
 from tests.support.knode.pods.volumes.fixtures import content, mounted
 from tests.support.paths import ROOT
 
@@ -155,7 +155,7 @@ def test_an_invalid_sub_path_is_refused_in_upstreams_words(mount, words):
 async def test_the_name_server_is_in_the_environment_where_resolv_conf_cannot_name_it(
     env, make_pod, make_state, tmp_path, *, isolates, cluster_dns, spec, told
 ):
-    host = SimpleNamespace(env=env, memory=Memory(), cluster_dns=cluster_dns, name_server='127.128.0.1:10053')
+    host = SimpleNamespace(env=env, memory=MemoryVolumes(), cluster_dns=cluster_dns, name_server='127.128.0.1:10053')
     host.cluster_domain = 'cluster.local'
     host.pod_ips = lambda address: (address,)
     state = make_state(make_pod(**spec), can=Capabilities(isolates_fs=isolates))
@@ -174,11 +174,15 @@ async def test_a_container_never_gets_a_plain_copy_of_the_machines_resolv_conf(
 ):
     servers = [f'nameserver 10.0.0.{n}\n' for n in range(1, 5)]
     monkeypatch.setattr(Names, '_of_machine', lambda self, name: ''.join(['search .\n', *servers]))
-    host = SimpleNamespace(env=env, memory=Memory(), cluster_dns='', name_server='', cluster_domain='cluster.local')
+    host = SimpleNamespace(
+        env=env, memory=MemoryVolumes(), cluster_dns='', name_server='', cluster_domain='cluster.local'
+    )
     host.pod_ips = lambda address: (address,)
     state = make_state(make_pod(dnsPolicy='Default'), can=Capabilities(isolates_fs=True))
     state.paths.root.mkdir(parents=True)
-    spec = ContainerSpec('i', 'c', 0, ['true'], {}, '/', str(tmp_path / 'l'), root=Root(['/layer'], '/upper', '/work'))
+    spec = ContainerSpec(
+        'i', 'c', 0, ['true'], {}, '/', str(tmp_path / 'l'), root=ImageRoot(['/layer'], '/upper', '/work')
+    )
     made, [note] = await Names(host)(state, Container({'name': 'c'}, 'main', Image('x', 'x')), spec)
     [file] = [Path(mount.source) for mount in made.mounts if mount.target == '/etc/resolv.conf']
     assert file.read_text() == ''.join(servers[:3])

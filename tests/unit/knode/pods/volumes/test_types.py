@@ -15,9 +15,9 @@ from kcore.network import pem
 from knode.localvolumes.disks import Disk
 from knode.logs.directory import LogDirectory
 from knode.node.errors import VolumeError
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.pods.environment import Downward
-from knode.pods.memory_volumes import Memory
+from knode.pods.memory_volumes import MemoryVolumes
 from knode.pods.volumes import held, local, sharing
 from knode.pods.volumes.manager import Volumes
 from knode.pods.volumes.types import host_path
@@ -25,8 +25,8 @@ from knode.runtime.driver import Capabilities
 from tests.support.knode.pods.volumes.fixtures import Objects, content
 
 CLAIM = {'persistentVolumeClaim': {'claimName': 'c'}}
-ROOT = Capabilities(isolates_fs=True, ids=Ids.ROOT)
-TRACED = Capabilities(ids=Ids.TRACED)
+ROOT = Capabilities(isolates_fs=True, ids=UserIdMode.ROOT)
+TRACED = Capabilities(ids=UserIdMode.TRACED)
 
 
 class Api(Objects):
@@ -62,7 +62,7 @@ def set_up(env, make_pod, make_state):
         api.persistent = {'metadata': {'name': 'pv', 'annotations': notes}, 'spec': spec}
         services = dict.fromkeys(('csi', 'node_root', 'volume_view', 'root', 'store', 'log_directory')) | node
         host = SimpleNamespace(
-            env=env, objects=api, memory=Memory(), is_paced=False, states=tuple, node=dict, **services
+            env=env, objects=api, memory=MemoryVolumes(), is_paced=False, states=tuple, node=dict, **services
         )
         host.downward = lambda address: Downward((), (), 'n1')
         host.emit = lambda *event: None
@@ -222,8 +222,8 @@ async def test_a_persistent_volume_gives_its_group_to_a_pod_that_uses_it(set_up,
         (ROOT, stat.S_IFBLK, 1, ''),
         (ROOT, stat.S_IFBLK, 2, 'is not the block device 8:1'),
         (ROOT, stat.S_IFCHR, 1, 'is not the block device 8:1'),
-        (Capabilities(isolates_fs=True, ids=Ids.RANGE), stat.S_IFBLK, 1, 'only an agent that runs as root'),
-        (Capabilities(ids=Ids.ROOT), stat.S_IFBLK, 1, 'only an agent that runs as root'),
+        (Capabilities(isolates_fs=True, ids=UserIdMode.RANGE), stat.S_IFBLK, 1, 'only an agent that runs as root'),
+        (Capabilities(ids=UserIdMode.ROOT), stat.S_IFBLK, 1, 'only an agent that runs as root'),
     ],
 )
 def test_root_mounts_a_disk_by_the_machines_name_of_that_very_device(
@@ -251,7 +251,7 @@ def test_a_sandbox_holds_secrets_in_memory_on_mount_points_that_begin_empty(make
     state = make_state(make_pod(volumes=volumes), can=ROOT)
     (state.paths.volumes / 'secret/old').mkdir(parents=True)
     (state.paths.volumes / 'projected').symlink_to(tmp_path)
-    host = SimpleNamespace(memory=Memory())
+    host = SimpleNamespace(memory=MemoryVolumes())
     points = held.mount_points(host, state)
     assert {Path(path).name: size for path, size in points.items()} == {
         '.memory': 0,
@@ -260,7 +260,7 @@ def test_a_sandbox_holds_secrets_in_memory_on_mount_points_that_begin_empty(make
         'projected': 0,
     }
     assert [os.listdir(path) for path in points] == [[]] * 4
-    assert held.mount_points(SimpleNamespace(memory=Memory(declined=True)), state) == {}
+    assert held.mount_points(SimpleNamespace(memory=MemoryVolumes(declined=True)), state) == {}
     assert held.mount_points(host, make_state(state.pod, can=TRACED)) == {}
     (state.paths.volumes / 'secret/written').touch()
     held.remove_mount_points(state)

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.pods.volumes.view import refusal
 from knode.runtime.driver import Capabilities
 
@@ -21,7 +21,7 @@ def refusal_of(path, root=None, view=None, **can):
 @pytest.mark.parametrize('path', ['/var/lib/kubelet/pods', '//var/lib/kubelet/', '/var/lib/kubelet/pods/u/volumes'])
 def test_a_mount_of_the_pods_directory_is_told_why_the_node_cannot_fill_it(path):
     assert '--pod-network private' in refusal_of(path)
-    assert 'without tracing' in refusal_of(path, ROOT, ids=Ids.TRACED)
+    assert 'without tracing' in refusal_of(path, ROOT, ids=UserIdMode.TRACED)
     assert '--mount' in refusal_of(path, ROOT)
     assert refusal_of(path, ROOT, VIEW) == ''
     assert refusal_of(path, simulated=True) == ''

@@ -162,7 +162,7 @@ def test_a_port_that_needs_root_moves_up_and_the_warning_names_the_sysctl(monkey
     ports = '[{containerPort: 80, hostPort: 80}, {containerPort: 443, hostPort: 8443}]'
     found, warnings = planned(f'nodes: [{{extraPortMappings: {ports}}}]')
     published = create.settings_of(found, warnings.append).values.published
-    assert [create.Published.parse(text)[1:3] for text in published] == [(20080, 80), (8443, 443)]
+    assert [create.PublishedPort.parse(text)[1:3] for text in published] == [(20080, 80), (8443, 443)]
     assert '20080 is used; `sudo sysctl -w net.ipv4.ip_unprivileged_port_start=0`' in warnings[-1]
 
 

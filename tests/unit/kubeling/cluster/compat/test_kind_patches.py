@@ -13,7 +13,7 @@ from knode.node.config import NodeConfig
 from kubeling.cluster.compat.kind import clusters, create
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.preparation import layout_for
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.settings import stored
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
@@ -98,7 +98,7 @@ def test_patches_reach_the_components(tmp_path):
     layout = Layout(tmp_path).changed(found.settings | override(pod_network='private', stores=1, managers=1))
     layout = layout.changed(override(image_sources=('catalogue',)))
     assert layout.settings.tls_sans == ('api.test', 'other.test')
-    _, *components = Plan(layout, ENV).components()
+    _, *components = ClusterPlan(layout, ENV).components()
     models = zip((ApiConfig, ControlConfig, NodeConfig, NodeConfig), components, strict=True)
     api, manager, first, worker = (model.load(component.flags, prog=component.name) for model, component in models)
     assert (api.service_cidr, api.node_port_min, api.node_port_max) == ('10.0.0.0/16', 80, 90)
@@ -139,7 +139,7 @@ def test_mirrors_and_logins_come_from_patches_and_mounted_files(tmp_path, monkey
 
 def test_logins_stay_in_private_files_of_their_cluster(tmp_path):
     layout = Layout(tmp_path, ClusterSettings(stores=1, nodes=1, registry_logins='hidden'))
-    plan = Plan(layout, ENV)
+    plan = ClusterPlan(layout, ENV)
     plan.prepare()
     layout.save(ENV)
     holders = [file for file in tmp_path.rglob('*.json') if 'hidden' in file.read_text()]
@@ -221,7 +221,7 @@ def test_an_audit_log_without_a_mount_is_among_the_clusters_logs():
 def test_an_option_of_the_cluster_replaces_the_patched_flag_of_the_api_server(tmp_path):
     found, _ = patched('{kind: ClusterConfiguration, apiServer: {extraArgs: {authorization-mode: AlwaysAllow}}}')
     options = override(authorization_mode='RBAC,Node', authentication_config='/a', stores=1)
-    api = Plan(Layout(tmp_path).changed(found.settings | options), ENV).components()[1]
+    api = ClusterPlan(Layout(tmp_path).changed(found.settings | options), ENV).components()[1]
     config = ApiConfig.load(api.flags, prog=api.name)
     assert (config.authorization_modes, config.authentication_config) == (('RBAC', 'Node'), Path('/a'))
 

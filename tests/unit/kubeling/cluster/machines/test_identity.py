@@ -8,10 +8,10 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from kclient.blocking.jointokens import ROSTER_ENTRY, description
+from kclient.blocking.jointokens import ROSTER_ENTRY, public_kubeconfig
 from kcore.env import Env
 from kubeling.cluster.machines import founding, identity, trust
-from kubeling.cluster.machines.identity import Identity, Move, Signs
+from kubeling.cluster.machines.identity import MachineIdentity, Move, Signs
 from kubeling.cluster.machines.retirement import Retired
 from kubeling.cluster.machines.roster import Roster
 from kubeling.cluster.pki.certificates import Authority
@@ -19,7 +19,7 @@ from kubeling.cluster.settings.layout import MachineLayout
 from tests.support.kubeling.cluster.machines.server import OPTIONS, env, layout  # noqa: F401 — fixtures
 
 KM4 = MachineLayout(Path('/data'), machine='km4', uid='1', ip='10.0.0.4')
-KNOWN = Identity('1', 'own', moves=1)
+KNOWN = MachineIdentity('1', 'own', moves=1)
 IN_PLACE = Signs(machine_id='own', has_new_address=False, addresses=['10.0.0.4'], last_move=Move(1, '10.0.0.4'))
 MOVED = replace(IN_PLACE, has_new_address=True, addresses=['10.0.0.5'])
 CASES = {
@@ -28,7 +28,7 @@ CASES = {
     'a new address': (KNOWN, MOVED, ''),
     'a container with a new machine id': (KNOWN, replace(IN_PLACE, machine_id='other'), ''),
     'no machine id': (KNOWN, replace(MOVED, machine_id=''), ''),
-    'a directory of an earlier release': (Identity('1'), replace(MOVED, last_move=None), ''),
+    'a directory of an earlier release': (MachineIdentity('1'), replace(MOVED, last_move=None), ''),
     'an image from before its own move': (KNOWN, replace(MOVED, last_move=Move(2, '10.0.0.5')), ''),
     'a store from before its move': (KNOWN, replace(IN_PLACE, last_move=Move(0, '10.0.0.9')), ''),
     'another machine': (KNOWN, replace(MOVED, machine_id='other'), 'another /etc/machine-id'),
@@ -56,8 +56,8 @@ def test_a_refusal_lasts_until_the_owner_moves_the_machine_or_it_joins_again(tmp
     for signs in (replace(MOVED, runs_elsewhere=True), MOVED):
         with pytest.raises(Retired, match='already runs'):
             identity.require_original(here, signs, env, moved=False)
-    assert identity.require_original(here, MOVED, env, moved=True) == Identity('1', 'own', moves=2)
-    assert Identity.load(replace(here, uid='2'), env) == Identity('2')
+    assert identity.require_original(here, MOVED, env, moved=True) == MachineIdentity('1', 'own', moves=2)
+    assert MachineIdentity.load(replace(here, uid='2'), env) == MachineIdentity('2')
 
 
 def test_a_damaged_file_keeps_no_machine_from_starting(tmp_path, env):  # noqa: F811
@@ -82,7 +82,7 @@ async def test_a_running_machine_gives_way_only_to_a_later_move_of_a_copy(tmp_pa
     KNOWN.save(here, client.env)
     node = {'metadata': {'resourceVersion': '7', 'annotations': {identity.MOVE_ANNOTATION: annotation}}}
     await identity.defend(client, here, node)
-    assert (bool(Identity.load(here, client.env).objection), client.patch.called) == (gives_way, publishes)
+    assert (bool(MachineIdentity.load(here, client.env).objection), client.patch.called) == (gives_way, publishes)
 
 
 def published(server, roster, env):  # noqa: F811
@@ -90,7 +90,7 @@ def published(server, roster, env):  # noqa: F811
     authority = Authority(server.pki, env)
     text = roster.model_dump_json()
     return {
-        'kubeconfig': description(roster.urls(), authority.certificate_pem),
+        'kubeconfig': public_kubeconfig(roster.urls(), authority.certificate_pem),
         ROSTER_ENTRY: f'{base64.b64encode(authority.sign(text.encode())).decode()}\n{text}',
     }
 

@@ -20,7 +20,7 @@ from kubeling.cluster.machines.plan import ServerPlan
 from kubeling.cluster.machines.roster import Roster, verified
 from kubeling.cluster.machines.settings import applied
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.settings.components import ENTRIES
+from kubeling.cluster.settings.components import ENTRY_POINTS
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import override
 from tests.support.kubeling.cluster.machines.server import env, layout
@@ -32,7 +32,7 @@ def test_with_an_external_store_no_member_runs_and_the_api_server_gets_its_url(l
     assert Layout.load(layout.data, env) == layout
     components = {c.role: c for c in ServerPlan(layout, env).components()}
     assert 'store' not in components
-    assert ENTRIES['api'].load()[1].load(components['api'].flags, prog='api').storage == 'kstore://a:1,b:1'
+    assert ENTRY_POINTS['api'].load()[1].load(components['api'].flags, prog='api').storage == 'kstore://a:1,b:1'
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from kclient.blocking.jointokens import ROSTER_ENTRY
-from kclient.certificates import validity
+from kclient.certificates import validity_period
 from knode.agent.discovery import JoinError
 from kubeling.cluster.machines import clocks, roster
 from kubeling.cluster.machines.duties import ServerDuties
@@ -42,15 +42,15 @@ def test_an_authority_that_a_wrong_clock_has_renewed_is_valid_by_both_clocks(lay
     env.clock.now = times[1]
     duties.renew(Roster.load(layout, env))
     for pem in ((layout.pki / 'ca.crt').read_text(), duties._amend(Roster.load(layout, env)).authority):
-        begins, ends = validity(pem.encode())
+        begins, ends = validity_period(pem.encode())
         assert begins < min(times) < max(times) < ends
 
 
 def test_a_server_repairs_the_roster_once_and_keeps_the_end_that_0_4_0_prefers(env, duties, damaged):
     repaired = duties._amend(damaged.model_copy(deep=True))
-    begins, ends = validity(repaired.authority.encode())
+    begins, ends = validity_period(repaired.authority.encode())
     assert begins < env.clock.now
-    assert ends == validity(damaged.authority.encode())[1]
+    assert ends == validity_period(damaged.authority.encode())[1]
     assert duties._amend(repaired.model_copy(deep=True)) == repaired
 
 

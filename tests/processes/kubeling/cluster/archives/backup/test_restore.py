@@ -26,7 +26,7 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import ports
 from kubeling.cluster.machines import founding, settings
 from kubeling.cluster.machines.keys import SharedKeys
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.settings.overrides import override
@@ -164,16 +164,16 @@ async def test_an_abandoned_backup_begins_again_and_restores_all_members(tmp_pat
 
     monkeypatch.setattr(StoreClient, 'snapshot', abandoned_once)
     old = ports.choose(Layout(tmp_path / 'old', ClusterSettings(nodes=0, port_base=base)), env, movable=False)
-    Plan(old, env).prepare()
+    ClusterPlan(old, env).prepare()
     old.save(env)
-    async with founding.running_store(old, Plan(old, env), env) as store:
+    async with founding.running_store(old, ClusterPlan(old, env), env) as store:
         await store.put(b'key', b'saved')
         await store.put(b'/registry/nodes/node-1', orjson.dumps({'metadata': {'name': 'node-1'}}))
         saved = await asyncio.to_thread(save, old, file, 'secret', env)
         later = await store.put(b'key', b'lost')
     assert 'No volume is in the backup' in saved.missing[0] == contents(file, 'secret')[1][2].about['text']
     new = (await restore(file, 'secret', tmp_path / 'new', RestoreOptions(), env)).layout
-    async with founding.running_store(new, Plan(new, env), env) as store:
+    async with founding.running_store(new, ClusterPlan(new, env), env) as store:
         found = await store.get(b'key')
         assert (found.kv.value, len((await store.status())['voters'])) == (b'saved', 3)
         assert found.revision > later.revision

@@ -14,7 +14,7 @@ from knode.images.registry.hosted import Hosted
 from knode.images.registry.records import Records
 from knode.node.linux import userns
 from kubeling.cluster.archives.saved import file
-from kubeling.cluster.archives.saved.files import Files
+from kubeling.cluster.archives.saved.files import SavedFiles
 from tests.support.kubeling.cluster.archives.saved.craft import EXAMPLE, entry
 from tests.support.kubeling.cluster.archives.saved.unpacking import unpacked
 
@@ -27,7 +27,7 @@ def test_version_1_gives_its_volume_its_image_and_its_registry(tmp_path):
     volumes.mkdir(), images.mkdir()
     with (
         file.opened(EXAMPLE) as saved,
-        Files(saved, volumes, images, ['node-1', 'node-2'], env).unpacking(userns.available(), sync=False),
+        SavedFiles(saved, volumes, images, ['node-1', 'node-2'], env).unpacking(userns.best_user_id_mode(), sync=False),
     ):
         assert str(saved.index.choice) == 'Kubernetes 1.35 with --feature-gates ImageVolume=false'
     try:

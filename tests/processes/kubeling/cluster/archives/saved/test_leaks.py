@@ -15,7 +15,7 @@ from kubeling.cluster.archives.saved import save
 from kubeling.cluster.archives.saved.file import SavedFile
 from kubeling.cluster.archives.store import builtin
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 from tests.support import loops
@@ -29,7 +29,7 @@ def layout(tmp_path):
     """A stopped cluster."""
     with port_base() as base:
         made = Layout(tmp_path / 'data', ClusterSettings(stores=1, nodes=1, port_base=base))
-        plan = Plan(made, ENV)
+        plan = ClusterPlan(made, ENV)
         plan.prepare()
         plan.store_credentials()
         made.save(ENV)

@@ -16,9 +16,9 @@ from knode.images.layers.checksum import checksum
 from knode.images.layers.roots import OWNER
 from knode.localvolumes.operations import mark_unowned, perform_all
 from knode.node.linux import asroot
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from knode.runtime.shim import adoption
-from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
+from knode.runtime.shim.contract import UNOWNED_FOR_ROOT, UNOWNED_XATTR
 from knode.runtime.tracer.filesystem import stored
 from kubeling.cluster.archives.saved import copier, parts
 from tests.support import subordinate
@@ -36,7 +36,7 @@ def run(tmp_path, monkeypatch):
     def run(ids: str, function, *arguments, fds=()):
         prefix = {'single': ORDINARY, 'traced': ORDINARY, 'range': subordinate.prefix(tmp_path / 'tools')}.get(ids, ())
         monkeypatch.setattr(asroot, 'COMMAND', (*prefix, *command))
-        return asroot.RootCall(Ids(ids), partial(function, *arguments), fds=fds).run_blocking()
+        return asroot.RootCall(UserIdMode(ids), partial(function, *arguments), fds=fds).run_blocking()
 
     return run
 
@@ -46,8 +46,16 @@ def moved(run, tree: Path, kind: str, old: str, new: str) -> Path:
     copy = tree.with_name(f'{tree.name}-{new}')
     with tree.with_suffix('.part').open('w+b') as stream:
         fd = stream.fileno()
-        (part,) = run(old, copier.pack, fd, [copier.Job('it', kind, tree)], Ids(old), fds=[fd])['parts']
-        run(new, copier.unpack, fd, [copier.Job('it', kind, copy, part=parts.Part(*part))], Ids(new), [], fds=[fd])
+        (part,) = run(old, copier.pack, fd, [copier.Job('it', kind, tree)], UserIdMode(old), fds=[fd])['parts']
+        run(
+            new,
+            copier.unpack,
+            fd,
+            [copier.Job('it', kind, copy, part=parts.Part(*part))],
+            UserIdMode(new),
+            [],
+            fds=[fd],
+        )
     return copy
 
 
@@ -78,9 +86,9 @@ def restored(run, tree: Path, old: str, new: str) -> Path:
     home = tree.with_name(f'home-{new}')
     with home.with_suffix('.archive').open('w+b', buffering=0) as stream:
         fd = stream.fileno()
-        assert run(old, perform_all, [('export_copy', str(tree), fd)], Ids(old), fds=[fd]) == [{}]
+        assert run(old, perform_all, [('export_copy', str(tree), fd)], UserIdMode(old), fds=[fd]) == [{}]
         stream.seek(0)
-        assert run(new, perform_all, [('unpack', str(home), 0, fd)], Ids(new), fds=[fd]) == [{'disowned': 0}]
+        assert run(new, perform_all, [('unpack', str(home), 0, fd)], UserIdMode(new), fds=[fd]) == [{'disowned': 0}]
     return home / 'data'
 
 
@@ -115,9 +123,9 @@ def test_a_container_of_root_cannot_give_its_files_away_or_ask_for_those_of_root
     (tree / 'shell').touch()
     os.chown(tree / 'shell', 1000, 1000)
     os.setxattr(tree / 'shell', OWNER, b'0:0')
-    os.setxattr(tree, UNOWNED, b'')
+    os.setxattr(tree, UNOWNED_XATTR, b'')
     copy = moved(run, tree, 'volume', 'root', 'root')
-    assert (owners(copy), {UNOWNED, UNOWNED_FOR_ROOT} & {*os.listxattr(copy)}) == (owners(tree), set())
+    assert (owners(copy), {UNOWNED_XATTR, UNOWNED_FOR_ROOT} & {*os.listxattr(copy)}) == (owners(tree), set())
 
 
 def test_the_owners_of_an_image_that_was_unpacked_with_one_id_reach_root(run, tmp_path):
@@ -132,7 +140,7 @@ def test_the_owners_of_an_image_that_was_unpacked_with_one_id_reach_root(run, tm
         blob.write_bytes(tar(entries))
         below = ['lower'] if name == 'upper' else []
         request = operations.Unpacking(
-            Ids.SINGLE, str(blob), digest_of(tar(entries)), str(draft), str(tmp_path), below, 1 << 20, 10
+            UserIdMode.SINGLE, str(blob), digest_of(tar(entries)), str(draft), str(tmp_path), below, 1 << 20, 10
         )
         run('single', operations.unpack, request)
     expected = {'data': (999, 998, 0o755), 'data/seed': (999, 0, 0o440), 'given': (0, 0, 0o755)}
@@ -152,7 +160,7 @@ def test_a_layer_that_was_saved_with_one_sandbox_equals_the_layer_that_the_other
             replace(link('link', 'same'), uid=9),
         ],
     }
-    for ids in (Ids.ROOT, Ids.TRACED):
+    for ids in (UserIdMode.ROOT, UserIdMode.TRACED):
         for name, entries in layers.items():
             draft = tmp_path / ids / name
             draft.mkdir(parents=True)

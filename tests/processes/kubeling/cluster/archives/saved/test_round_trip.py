@@ -15,7 +15,7 @@ from knode.images.layers.store import METADATA, name_of
 from knode.node.linux import userns
 from kubeling.cluster import external_store
 from kubeling.cluster.archives.saved import file, objects, save, trees
-from kubeling.cluster.archives.saved.files import Files
+from kubeling.cluster.archives.saved.files import SavedFiles
 from kubeling.cluster.archives.saved.start import Origin
 from kubeling.cluster.archives.store import builtin
 from kubeling.cluster.errors import ClusterError
@@ -53,7 +53,9 @@ def test_only_secrets_are_encrypted_in_the_new_store(layout):
 def unpack(saved: file.SavedFile, folder: Path) -> None:
     (folder / 'volumes').mkdir(parents=True)
     (folder / 'images').mkdir()
-    with Files(saved, folder / 'volumes', folder / 'images', ['node-1'], ENV).unpacking(userns.available(), sync=False):
+    with SavedFiles(saved, folder / 'volumes', folder / 'images', ['node-1'], ENV).unpacking(
+        userns.best_user_id_mode(), sync=False
+    ):
         saved.verify()
 
 
@@ -116,4 +118,4 @@ def test_the_record_of_a_layer_lists_those_below_it_from_the_top(tmp_path):
 def test_a_tree_that_changes_while_it_is_packed_is_named(tmp_path):
     job = trees.Job('volume a', 'volume', tmp_path)
     with (tmp_path / 'grows').open('wb') as stream, pytest.raises(trees.Changed, match='volume a changed'):
-        trees.pack(stream.fileno(), [job], userns.available())
+        trees.pack(stream.fileno(), [job], userns.best_user_id_mode())

@@ -6,7 +6,7 @@ import pytest
 
 from kcore.env import Env
 from kubeling.cluster.machines import sealing
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 from tests.support.kubeling.cluster.clock import Clock
@@ -26,6 +26,6 @@ def quick_keys(monkeypatch):
 @pytest.fixture
 def layout(tmp_path, env, quick_keys):
     made = Layout(tmp_path / 'data', ClusterSettings(stores=0, storage='kstore://127.0.0.1:1', nodes=1))
-    Plan(made, env).prepare()
+    ClusterPlan(made, env).prepare()
     made.save(env)
     return made

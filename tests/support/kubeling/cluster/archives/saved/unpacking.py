@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from knode.node.linux.userns import Ids
+from knode.node.linux.userns import UserIdMode
 from kubeling.cluster.archives.saved import copier, parts
 
 
@@ -14,7 +14,9 @@ def unpacked(folder: Path, content: bytes, kind: str = 'volume', room: int = 1 <
     with (folder / 'part').open('w+b', buffering=0) as stream:
         part = parts.write(stream.fileno(), lambda out: out.write(content))._replace(room=room)
         try:
-            copier.unpack(stream.fileno(), [copier.Job('it', kind, folder / 'home/tree', part=part)], Ids.ROOT, [])
+            copier.unpack(
+                stream.fileno(), [copier.Job('it', kind, folder / 'home/tree', part=part)], UserIdMode.ROOT, []
+            )
         except parts.Damaged as e:
             return {'damaged': str(e)}
     return {}

@@ -12,9 +12,9 @@ from unittest.mock import Mock
 import pytest
 
 from kclient.blocking.errors import Refused
-from kcore.contracts.localvolumes import LOCALVOLUMES, STORE
+from kcore.contracts.localvolumes import LOCALVOLUMES, STORE_KEY
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMES
-from knode.localvolumes.handlers import FRAME, RESULT
+from knode.localvolumes.handlers import FRAME_HEADER, RESULT_FRAME
 from kubeling.cluster.archives.backup import file, save, single
 from kubeling.cluster.archives.backup.volumes import Fleet, Volume
 from kubeling.cluster.directory import backup_journal
@@ -100,7 +100,7 @@ class OldNode:
         spec = {'store': 's', 'nodeName': 'n', 'size': 1}
         items = {
             LOCALVOLUMES.path(): [{'metadata': {'name': 'v'}, 'spec': spec}],
-            NODES.path(): [{'metadata': {'name': 'n', 'labels': {STORE: 's'}}}],
+            NODES.path(): [{'metadata': {'name': 'n', 'labels': {STORE_KEY: 's'}}}],
         }
         return {'items': items.get(path, [])}
 
@@ -108,7 +108,7 @@ class OldNode:
         if not url.endswith('/volumes/v/export'):
             raise Refused({'code': 404})
         result = json.dumps({'torn': self.torn}).encode()
-        yield FRAME.pack(RESULT, len(result)) + result
+        yield FRAME_HEADER.pack(RESULT_FRAME, len(result)) + result
 
     def close(self):
         pass
@@ -129,7 +129,7 @@ def test_torn_backups_are_reported_and_displace_no_whole_one(layout, env, monkey
 
 def test_a_backup_whose_volumes_the_api_has_not_listed_displaces_no_whole_one(layout, env, monkeypatch):
     def without_local_volumes(path):
-        provisioned = {'metadata': {'name': 'v', 'annotations': {STORE: 's'}}, 'spec': {}}
+        provisioned = {'metadata': {'name': 'v', 'annotations': {STORE_KEY: 's'}}, 'spec': {}}
         return {'items': [provisioned] if path == PERSISTENTVOLUMES.path() else []}
 
     node = OldNode()

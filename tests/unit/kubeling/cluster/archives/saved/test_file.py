@@ -12,7 +12,7 @@ import pytest
 from kcore.env import Env
 from knode.node.linux import userns
 from kubeling.cluster.archives.saved import consent, file, parts
-from kubeling.cluster.archives.saved.files import Files
+from kubeling.cluster.archives.saved.files import SavedFiles
 from kubeling.cluster.archives.saved.index import Index
 from kubeling.cluster.errors import ClusterError
 from tests.support.kubeling.cluster.archives.saved.craft import EXAMPLE, Craft, entry
@@ -110,7 +110,7 @@ def test_a_file_that_does_not_fit_on_the_disk_is_refused_before_anything_is_writ
     with (
         file.opened(Craft().write(tmp_path / 'x.kubeling', {'volume': 1 << 59})) as saved,
         pytest.raises(ClusterError, match=r'needs [\d,]+ MB, and .* MB free'),
-        Files(saved, new, new, [], Env.real()).unpacking(userns.available(), sync=False),
+        SavedFiles(saved, new, new, [], Env.real()).unpacking(userns.best_user_id_mode(), sync=False),
     ):
         pass
     assert not os.listdir(new)

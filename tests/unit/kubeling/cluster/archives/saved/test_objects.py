@@ -12,21 +12,23 @@ import pytest
 from cryptography import x509
 
 from kcore.env import Env
-from kcore.features.choice import Choice
+from kcore.features.choice import ReleaseChoice
 from kubeling.cluster.archives.saved import file
-from kubeling.cluster.archives.saved.adaptation import Copy, Place
+from kubeling.cluster.archives.saved.adaptation import AdaptedObjects, TargetCluster
 from kubeling.cluster.archives.saved.consent import POOL, Inspector
-from kubeling.cluster.archives.saved.index import Ranges
+from kubeling.cluster.archives.saved.index import AddressRanges
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import Leaf
+from kubeling.cluster.pki.credentials import LeafCertificate
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.settings.overrides import override
 from tests.support.kubeling.cluster.archives.saved.craft import Craft
 
 VOLUMES = 'storage.kubeling.dev/localvolumes'
-STRICT = Inspector(Choice('1.35'), has_processes=True, is_private=False, allows_programs=False, has_namespaces=True)
+STRICT = Inspector(
+    ReleaseChoice('1.35'), has_processes=True, is_private=False, allows_programs=False, has_namespaces=True
+)
 LAYOUT = Layout(Path('/copy'), ClusterSettings(port_base=6440))
 
 
@@ -39,9 +41,11 @@ def copied(tmp_path):
     """Makes the objects of a copy, by their keys without `/registry/`."""
 
     def copy(craft: Craft, inspector=STRICT, **changes) -> dict:
-        place = Place(Ranges.of(LAYOUT), ['node-1', 'node-2'], 0, 'new-store', Path('/copy/volumes'), copy.authority)
+        place = TargetCluster(
+            AddressRanges.of(LAYOUT), ['node-1', 'node-2'], 0, 'new-store', Path('/copy/volumes'), copy.authority
+        )
         with file.opened(craft.write(tmp_path / 'x.kubeling')) as saved:
-            made = Copy(saved, replace(place, **changes), inspector, Env.real())
+            made = AdaptedObjects(saved, replace(place, **changes), inspector, Env.real())
         copy.ready = made.ready
         return {key.removeprefix('/registry/'): json.loads(value) for key, value in made.values.items()}
 
@@ -86,7 +90,7 @@ def test_a_copy_moves_the_addresses_of_both_families_and_needs_both(copied):
     craft.one('services', 'default/web')['spec']['clusterIPs'].append('fd12::77')
     craft.one('nodes', 'node-2')['spec']['podCIDRs'].append('fd11:0:0:1::/64')
     dual = override(pod_range='10.1.0.0/16,fd21::/56', service_range='10.2.0.0/16,fd22::/112')
-    objects = copied(craft, ranges=Ranges.of(LAYOUT.changed(dual)))
+    objects = copied(craft, ranges=AddressRanges.of(LAYOUT.changed(dual)))
     assert objects['services/default/web']['spec']['clusterIPs'][1:] == ['fd22::77']
     assert objects['nodes/node-2']['spec']['podCIDRs'][1:] == ['fd21:0:0:1::/64']
     with pytest.raises(ClusterError, match='a copy needs the IP families of the saved cluster'):
@@ -125,7 +129,7 @@ def test_pods_and_volumes_leave_a_node_that_the_copy_lacks(copied):
 
 def test_a_service_that_does_not_fit_into_a_smaller_range_gets_a_free_address(copied):
     small = LAYOUT.changed(override(pod_range='10.1.0.0/24', service_range='10.2.0.0/27'))
-    objects = copied(Craft(), ranges=Ranges.of(small))
+    objects = copied(Craft(), ranges=AddressRanges.of(small))
     addresses = {
         key.rpartition('/')[2]: obj['spec']['clusterIP'] for key, obj in objects.items() if key[:9] == 'services/'
     }
@@ -142,7 +146,7 @@ def test_the_new_authority_signs_serving_certificates_again_but_none_of_clients(
     craft = Craft()
     old = authority()
     craft.index['authority'] = old.certificate_pem.decode()
-    both = old.issue(Leaf('hook', 'hook', serves=('hook.default.svc',)))[0]
+    both = old.issue(LeafCertificate('hook', 'hook', serves=('hook.default.svc',)))[0]
     pems = {'serving': old.sign_again(x509.load_pem_x509_certificate(both)), 'both': both}
     secret = craft.add(
         'secrets', 'Secret', 'default/tls', data={k: base64.b64encode(v).decode() for k, v in pems.items()}
@@ -228,10 +232,10 @@ def test_an_object_that_no_cluster_can_have_stored_is_refused(copied, change):
 
 
 def test_more_objects_than_the_index_announces_are_refused(tmp_path):
-    place = Place(Ranges.of(LAYOUT), [], 0, '', Path('/'), authority())
+    place = TargetCluster(AddressRanges.of(LAYOUT), [], 0, '', Path('/'), authority())
     path = Craft().write(tmp_path / 'x.kubeling', {'objects': 9000})
     with file.opened(path) as saved, pytest.raises(ClusterError, match='larger than its index says'):
-        Copy(saved, place, None, Env.real())
+        AdaptedObjects(saved, place, None, Env.real())
 
 
 def places(value, holder=None, key=None):
