@@ -371,7 +371,7 @@ class Client:
     ) -> Obj:
         data = None if body is None else orjson.dumps(body)
         sent = {'Content-Type': 'application/json'} if data is not None else {}
-        async with self._turns.turn():
+        async with self._turns.slot():
             deadline_s = self._guard(method, self._deadline_s)
             call = Call(method, path, params or {}, data, sent | dict(headers or {}), deadline_s, self._lane)
             response = await self._transport.send(call)

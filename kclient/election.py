@@ -6,7 +6,7 @@ monotonic clock. The difference is the safety margin: `lead` is cancelled, and `
 candidate can have taken over, even if this process was stopped (SIGSTOP) meanwhile.
 
 Source: client-go tools/leaderelection/leaderelection.go. It differs in three ways: `check` fences writes, a leader
-that cannot do its work steps down (`hindrance`), and one that loses the lease campaigns again instead of exiting.
+that cannot do its work steps down (`step_down_reason`), and one that loses the lease campaigns again instead of exiting.
 
 A Lease with an older version than before shows that the store has gone back. That ends the leader's term, since its
 work remembers writes that are lost. The older record says nothing about who leads, so others wait for a whole duration.
@@ -179,13 +179,20 @@ class LeaderElector:
             raise Deposed(f'{self._identity} does not hold lease {self._namespace}/{self._name} for certain any more')
         return left_s
 
-    async def run(self, lead: Callable[[], Awaitable[None]], *, hindrance: Callable[[], str] = lambda: '') -> NoReturn:
+    async def run(
+        self,
+        lead: Callable[[], Awaitable[None]],
+        *,
+        step_down_reason: Callable[[], str] = lambda: '',
+        hindrance: Callable[[], str] | None = None,
+    ) -> NoReturn:
         """Acquire the lease, run `lead` while it is held, and campaign again when it is lost.
 
         Cancellation releases the lease. An exception of `lead` ends the election, unless it is Deposed: after a pause
         of the process, `lead` may get that from a write before the elector notices the loss.
 
-        hindrance: is called after each renewal, and returns a reason to step down, or '' if `lead` can do its work.
+        step_down_reason: is called after each renewal. It returns '' if `lead` can do its work.
+        hindrance: the older name of `step_down_reason`.
         """
         while True:
             await self._acquire()
@@ -193,17 +200,15 @@ class LeaderElector:
             log.info('leadership gained', object=f'{self._namespace}/{self._name}', identity=self._identity)
             task = start_detached(f'leading {self._name}', self._lead_until_deposed(lead))
             try:
-                step_down_reason = await self._renew(task, hindrance)
-                self.is_abstaining = bool(step_down_reason)
+                reason = await self._renew(task, hindrance or step_down_reason)
+                self.is_abstaining = bool(reason)
             finally:
                 # In this order, so that `lead` has stopped before another candidate can acquire the lease.
                 await _cancel_and_wait(task)
                 await self._release()
             log.warning('leadership lost', object=f'{self._namespace}/{self._name}', identity=self._identity)
-            if step_down_reason:
-                log.warning(
-                    'the leader has stepped down', object=f'{self._namespace}/{self._name}', err=step_down_reason
-                )
+            if reason:
+                log.warning('the leader has stepped down', object=f'{self._namespace}/{self._name}', err=reason)
                 await asyncio.sleep(ABSTAIN_PERIODS * self.timing.retry_period_s)
                 self.is_abstaining = False
 
@@ -229,7 +234,7 @@ class LeaderElector:
             await asyncio.sleep(retry_s if self._has_reached_api else first_contact.next())
             won = self.may_compete() and await self._try_acquire_or_renew()
 
-    async def _renew(self, task: asyncio.Task[str], hindrance: Callable[[], str]) -> str:
+    async def _renew(self, task: asyncio.Task[str], step_down_reason: Callable[[], str]) -> str:
         """Renew the lease until the leadership ends. Returns the reason to step down, or '' if the lease was lost.
 
         If the task of `lead` ends first, this returns its result or raises its exception.
@@ -251,8 +256,8 @@ class LeaderElector:
             if self._observer.setbacks != setbacks:
                 log.warning('the store has gone back', object=f'{self._namespace}/{self._name}')
                 break
-            if renewed and (step_down_reason := hindrance()):
-                return step_down_reason
+            if renewed and (reason := step_down_reason()):
+                return reason
             if self._observer.holder not in ('', self._identity):  # another candidate has taken it
                 self._valid_until = float('-inf')
         return ''

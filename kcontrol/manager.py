@@ -142,7 +142,7 @@ class Manager:
                 raise Deposed(CLOCK_STEPPED)
             return elector.check()
 
-        def hindrance() -> str:
+        def step_down_reason() -> str:
             return CLOCK_STEPPED if mark.step_s() else _blindness(client) or self._stuck_controllers()
 
         guarded = client.guarded(check)
@@ -157,7 +157,7 @@ class Manager:
             finally:
                 self.runner = None
 
-        await self._compete(lease, client, lead, hindrance)
+        await self._compete(lease, client, lead, step_down_reason)
 
     async def lead_scheduler(self, client: Client) -> None:
         elector = self._elector(client, SCHEDULER_LEASE)
@@ -191,7 +191,11 @@ class Manager:
         return True
 
     async def _compete(
-        self, lease: str, client: Client, lead: Callable[[], Coroutine[Any, Any, None]], hindrance: Callable[[], str]
+        self,
+        lease: str,
+        client: Client,
+        lead: Callable[[], Coroutine[Any, Any, None]],
+        step_down_reason: Callable[[], str],
     ) -> None:
         gauge = self.metrics.leader.labels(lease)
         gauge.set(0)
@@ -204,7 +208,7 @@ class Manager:
             finally:
                 gauge.set(0)
 
-        await self.electors[lease].run(term, hindrance=hindrance)
+        await self.electors[lease].run(term, step_down_reason=step_down_reason)
 
     async def _served(self, client: Client, chosen: Sequence[Controller | Loop]) -> list[Controller | Loop]:
         """Wait for discovery, and return the controllers whose kinds the server has.

@@ -24,7 +24,7 @@ class Throttle(Turns):
         self._bucket = Pace(rate_factor / REQUESTS.seconds, burst_factor * REQUEST_BURST)
 
     @asynccontextmanager
-    async def turn(self) -> AsyncIterator[None]:
+    async def slot(self) -> AsyncIterator[None]:
         await asyncio.sleep(self._bucket.take(asyncio.get_running_loop().time()))
-        async with super().turn():
+        async with super().slot():
             yield

@@ -23,8 +23,13 @@ class Turns:
         self._moved_at = 0.0
         self._watchdog: asyncio.TimerHandle | None = None
 
-    def turn(self) -> AbstractAsyncContextManager[None]:
+    def slot(self) -> AbstractAsyncContextManager[None]:
+        """Hold a slot during the block."""
         return _Turn(self)
+
+    def turn(self) -> AbstractAsyncContextManager[None]:
+        """The released name of `slot`."""
+        return self.slot()
 
     async def _wait(self) -> bool:
         """Wait in the queue, and return whether the task got a slot."""

@@ -215,7 +215,7 @@ class Line:
         self._turns = turns
         self._waiting: deque[tuple[asyncio.Future[None], int]] = deque()
 
-    async def turn(self, size: int = 0) -> None:
+    async def wait_for_budget(self, size: int = 0) -> None:
         """Wait until the event loop's budget lets this work start. `size` is that of the object which it writes."""
         self._turns.note_request('')
         if not self._waiting and self._turns.take():

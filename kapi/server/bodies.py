@@ -27,7 +27,7 @@ async def read_body(ctx: Context) -> bytes:
     """Read the request's body. A large one then waits for its turn. Raises TooLarge as soon as the limit is passed."""
     data = await _read(ctx.raw)
     if len(data) > PLACE_BYTES:
-        await ctx.server.fairness.loop_budget.large_writes.turn(len(data))
+        await ctx.server.fairness.loop_budget.large_writes.wait_for_budget(len(data))
     if ctx.audit.request_body:
         ctx.audit_body = data
     return data

@@ -201,7 +201,7 @@ class ListeningSockets:
                 continue
             self._arrived.add(connection)
             await self._room.acquire()
-            await self._turns.arrivals.turn()
+            await self._turns.arrivals.wait_for_budget()
             self._handshakes += 1
             tasks.start(group, 'handshake', self._handshake(connection))
 

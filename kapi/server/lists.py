@@ -50,7 +50,7 @@ class Slices:
         self._cost += self._factor * (cost_of(item) if isinstance(item, CacheEntry) else ENTRY_ROWS)
         if self._cost >= SLICE_ROWS:
             await self._pacer.spend(self._cost)  # flow control may grant several slices in one iteration
-            await self._pieces.turn()
+            await self._pieces.wait_for_budget()
             self._cost = 0
 
 

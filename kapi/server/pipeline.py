@@ -219,4 +219,4 @@ async def _delay_refusal(ctx: Context) -> None:
     connection = connection_of(ctx.raw)
     if connection and connection.flow in {'', UNCLASSIFIED_FLOW}:
         connection.flow = REFUSED_FLOW
-    await ctx.server.fairness.loop_budget.refusals.turn()
+    await ctx.server.fairness.loop_budget.refusals.wait_for_budget()

@@ -291,12 +291,12 @@ async def _send(ctx: Context, reply: Reply, body: Parts, *, zipped: bool) -> web
         await response.prepare(ctx.raw)
         if ctx.raw.method == 'HEAD':
             return response
-        await server.fairness.loop_budget.pieces.turn()
+        await server.fairness.loop_budget.pieces.wait_for_budget()
         async for chunk in body.chunks:
             async with asyncio.timeout(server.config.request_timeout_s):
                 await response.write(await server.env.disk.offload(squeeze.compress, chunk) if squeeze else chunk)
             del chunk  # not held while waiting
-            await server.fairness.loop_budget.pieces.turn()
+            await server.fairness.loop_budget.pieces.wait_for_budget()
         await response.write_eof(squeeze.flush() if squeeze else b'')
     except (ConnectionResetError, TimeoutError):
         if ctx.raw.transport is not None:

@@ -219,7 +219,9 @@ class ApiServer(Services):
             refusal = error_reply(BadRequest(str(e)))
             return web.Response(status=refusal.status, body=refusal.body, content_type=refusal.content_type)
         if ui.serves(info.path):
-            await self.fairness.loop_budget.refusals.turn()  # no flow control applies, so other requests go first
+            await (
+                self.fairness.loop_budget.refusals.wait_for_budget()
+            )  # no flow control applies, so other requests go first
             return ui.respond(request, info.path)
         audit_id = request.headers.get('Audit-Id') or self.env.new_uid()
         if not ''.join(request.headers.values()).isascii():

@@ -113,7 +113,7 @@ def _open_by_turns(connector: aiohttp.BaseConnector, turns: Turns) -> None:
     create = connector._create_connection
 
     async def in_turn(req: aiohttp.ClientRequest, traces: Any, timeout: Any) -> ResponseHandler:
-        async with turns.turn():
+        async with turns.slot():
             return await create(req, traces, timeout)
 
     connector._create_connection = in_turn  # type: ignore[method-assign]

@@ -319,7 +319,7 @@ class PodWorker:
         starting = any(isinstance(a, OpenSandbox | Start) for a in decision.actions)
         if starting:
             await self._confinement.read_pod_security_level()
-        async with self._host.start_slots.turn() if starting else contextlib.nullcontext():
+        async with self._host.start_slots.slot() if starting else contextlib.nullcontext():
             await self._perform(decision.actions)
             if OpenSandbox() in decision.actions:  # its first containers follow at once
                 view = self.view()

@@ -210,7 +210,7 @@ class Site:
             network.require_namespaces(layout)
         except ClusterError as e:
             raise UsageError(str(e)) from None
-        with claims.turn():
+        with claims.address_lock():
             layout = ports.choose(layout, env, movable=True)
             cleanup.enter_context(claims.held(layout, env))
         self._port = layout.address('api', 1)[1] if nodes else 0

@@ -46,7 +46,7 @@ _UNDECODED = 'error decoding patch: '
 async def patch(ctx: Context, kind: Kind) -> Reply:
     cached = ctx.server.cache.peek(ctx.server.registry.key(kind, ctx.info.namespace, ctx.info.name))
     if cached is not None and cached.size > PLACE_BYTES:  # even a small patch validates and encodes the whole object
-        await ctx.server.fairness.loop_budget.large_writes.turn(cached.size)
+        await ctx.server.fairness.loop_budget.large_writes.wait_for_budget(cached.size)
     if media_of(ctx) == APPLY:
         return await apply(ctx, kind)
     options = write_options(ctx.info.query, 'PatchOptions', ctx.user_agent)

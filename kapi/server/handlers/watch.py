@@ -298,7 +298,7 @@ class _Stream:
             size += len(chunk[-1])
             if size > CHUNK_BYTES:
                 await self._write(b''.join(chunk))
-                await pieces.turn()
+                await pieces.wait_for_budget()
                 chunk = []
                 size = 0
         if self.options.initial_events and self.options.bookmarks:

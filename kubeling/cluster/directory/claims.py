@@ -118,8 +118,8 @@ def held(layout: Layout, env: Env) -> Iterator[int]:
 
 
 @contextlib.contextmanager
-def turn() -> Iterator[None]:
-    """Hold the turn during the block: one cluster of a machine at a time looks for and claims free addresses."""
+def address_lock() -> Iterator[None]:
+    """Hold the lock during the block: one cluster of a machine at a time looks for and claims free addresses."""
     with socket.socket(socket.AF_UNIX) as mine:
         while SOCKETS.exists():
             try:

@@ -53,7 +53,7 @@ def supervise(data: Path, given: Overrides, machine: int, env: Env) -> None:
         layout = layout_for(data, given, env, in_terminals=True)  # another terminal may have created it
         if requested:  # else the request of another terminal stands
             release.leave(layout, requested, env, new=Layout.load(layout.data, env) is None)
-        locked.enter_context(claims.turn())
+        locked.enter_context(claims.address_lock())
         layout = ports.choose(layout, env, movable=False)
         components = prepare(layout, env, machine)
         terminal_supervisor.greet(layout, machine)
@@ -140,7 +140,7 @@ def launched(
             importlib.import_module('kubeling.cluster.lifecycle.readiness')
     reports, feed = os.pipe()
     held, leash = os.pipe()
-    with claims.turn():
+    with claims.address_lock():
         layout = ports.choose(layout, env, movable=movable)
         components = prepare(layout, env)
         pid = os.fork()

@@ -44,12 +44,12 @@ async def check(layout: MachineLayout, env: Env) -> None:
     rows = [
         (r.machine, 'server' if r.server else 'agent', r.version or '-', verdict)
         for r in found.releases()
-        for verdict in ['done' if r.version == __version__ else hindrance(found, r) or 'possible now']
+        for verdict in ['done' if r.version == __version__ else why_not_now(found, r) or 'possible now']
     ]
     say(aligned([('MACHINE', 'ROLE', 'VERSION', f'CHANGE TO {__version__}'), *rows]))
     for warning in unit_warnings(found, layout, env):
         say(f'! {warning}')
-    why = hindrance(found, Release(layout.machine, __version__, layout.is_server))
+    why = why_not_now(found, Release(layout.machine, __version__, layout.is_server))
     if why:
         raise ClusterError(f'{layout.machine} cannot change to {__version__} now: {why}.')
     if all(r.version != __version__ for r in found.releases()):
@@ -91,7 +91,7 @@ def unit_warnings(found: overview.Overview, layout: MachineLayout, env: Env) -> 
     return service.warnings(layout, env) if is_upgraded else []
 
 
-def hindrance(found: overview.Overview, machine: Release) -> str:
+def why_not_now(found: overview.Overview, machine: Release) -> str:
     why = obstacle(machine._replace(version=__version__), (r for r in found.releases() if r.version))
     if why:
         return why

@@ -340,7 +340,7 @@ def test_a_leader_that_steps_down_releases_the_lease_and_abstains_for_three_peri
 
     @e.play
     async def _():
-        e.start(lead, hindrance=lambda: 'it is blind' if way == 'hindrance' and e.now() < 3 else '')
+        e.start(lead, step_down_reason=lambda: 'it is blind' if way == 'hindrance' and e.now() < 3 else '')
         await e.at(7.5)
         assert (e.holder, e.me.leading, e.me.is_abstaining) == ('', False, True)
         await e.at(8.5)
@@ -351,7 +351,7 @@ def test_a_hindered_leader_steps_down_only_after_a_renewal_with_which_it_can_rel
     @e.play
     async def _():
         e.faults['update'] = 500
-        e.start(hindrance=lambda: 'it is blind')
+        e.start(step_down_reason=lambda: 'it is blind')
         await e.at(5)
         e.faults.clear()
         await e.at(7)

@@ -15,7 +15,7 @@ async def test_no_more_tasks_than_the_limit_run_at_once():
 
     async def begin():
         nonlocal inside, most
-        async with turns.turn():
+        async with turns.slot():
             inside += 1
             most = max(most, inside)
             await asyncio.sleep(0)
@@ -27,9 +27,9 @@ async def test_no_more_tasks_than_the_limit_run_at_once():
 
 async def test_a_task_does_not_wait_for_ever_for_a_slot_that_is_never_released():
     turns = Turns(at_once=1, patience_s=0.01)
-    async with turns.turn(), turns.turn(), turns.turn():
+    async with turns.slot(), turns.slot(), turns.slot():
         pass
-    async with turns.turn():  # and what was given back is there
+    async with turns.slot():  # and what was given back is there
         assert turns._free.locked()
     assert not turns._free.locked()
 
@@ -42,7 +42,7 @@ def test_a_task_that_hangs_past_the_patience_does_not_block_later_ones():
 
         async def hang() -> None:
             nonlocal started
-            async with turns.turn():
+            async with turns.slot():
                 started += 1
                 await asyncio.sleep(60)
 
@@ -53,7 +53,7 @@ def test_a_task_that_hangs_past_the_patience_does_not_block_later_ones():
             assert started == 2
             came = clock()
             for _ in range(5):
-                async with turns.turn():
+                async with turns.slot():
                     assert clock() == came
         assert turns._free._value == 2, 'what was written off is not given back again'
 
@@ -69,7 +69,7 @@ def test_a_long_queue_that_moves_keeps_its_limit_and_its_order():
 
         async def work(n: int) -> None:
             await asyncio.sleep(n / 1000)
-            async with turns.turn():
+            async with turns.slot():
                 starts.append((n, round(clock() - began, 2)))
                 await asyncio.sleep(0.25)
 
@@ -87,7 +87,7 @@ def test_a_queue_that_stalls_releases_all_its_waiting_tasks():
 
         async def work(n: int) -> float:
             await asyncio.sleep(n / 1000)
-            async with turns.turn():
+            async with turns.slot():
                 return await asyncio.sleep(60 if n else 0.5, round(clock() - began, 2))
 
         assert await asyncio.gather(*map(work, range(5))) == [0, 0.5, 1.5, 1.5, 1.5]

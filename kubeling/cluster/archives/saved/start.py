@@ -107,7 +107,9 @@ class Origin:
         _require_new(layout.data, env)
         with contextlib.ExitStack() as stack:
             with _undone(layout, env, keep_directory=self._had_directory):
-                with claims.turn():  # the objects get the addresses, so no other cluster may take them meanwhile
+                with (
+                    claims.address_lock()
+                ):  # the objects get the addresses, so no other cluster may take them meanwhile
                     layout = ports.choose(layout, env, movable=movable)
                     stack.enter_context(claims.held(layout, env))
                 check_ports(layout, all_components(layout))

@@ -195,14 +195,14 @@ async def test_refusals_wait_for_a_place_in_a_turn(world: Any, api: Any) -> None
     """A flood of bad credentials must not get more places in a turn than other clients."""
     turns = world.server.fairness.loop_budget
     asked = 0
-    turn = turns.refusals.turn
+    turn = turns.refusals.wait_for_budget
 
     async def counted() -> None:
         nonlocal asked
         asked += 1
         await turn()
 
-    turns.refusals.turn = counted
+    turns.refusals.wait_for_budget = counted
     bad = {'Authorization': 'Bearer nobody'}
     nobody = await world.user()
     answers = await asyncio.gather(*(nobody.get('/api/v1/pods', headers=bad) for _ in range(CONCURRENT)))

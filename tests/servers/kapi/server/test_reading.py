@@ -197,14 +197,14 @@ async def test_each_chunk_of_a_long_response_takes_a_place_in_a_flow_control_tur
         await api.post(CM, {'metadata': {'name': f'big-{n:02}'}, 'data': {'x': 'y' * 100_000}})
     pieces = world.server.fairness.loop_budget.pieces
     places = 0
-    turn = pieces.turn
+    turn = pieces.wait_for_budget
 
     async def counted() -> None:
         nonlocal places
         places += 1
         await turn()
 
-    pieces.turn = counted
+    pieces.wait_for_budget = counted
     if query:
         async with api.watch(f'{CM}{query}&allowWatchBookmarks=true') as event:
             while (await event())['type'] != 'BOOKMARK':

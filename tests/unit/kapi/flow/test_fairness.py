@@ -164,7 +164,7 @@ async def test_a_lone_flow_starts_more_requests_per_turn_until_another_flow_arri
         return lv.executing - before
 
     assert await begun_in(10) == 10 * PLACES_ALONE
-    refused = asyncio.ensure_future(turns.refusals.turn())  # whosoever it was
+    refused = asyncio.ensure_future(turns.refusals.wait_for_budget())  # whosoever it was
     for _ in range(3):
         await asyncio.sleep(0)
     turns.note_request('flood')
@@ -193,7 +193,7 @@ async def test_a_lone_flow_is_read_slowly_until_its_queue_is_empty(turns: LoopBu
 async def test_refusals_and_served_requests_share_turns_evenly(turns: LoopBudget) -> None:
     lv = level(turns, 1_000)
     served = [asyncio.ensure_future(enter(lv, 'flood')) for _ in range(60)]
-    refused = [asyncio.ensure_future(turns.refusals.turn()) for _ in range(60)]
+    refused = [asyncio.ensure_future(turns.refusals.wait_for_budget()) for _ in range(60)]
     left = refused.pop(30)
     left.cancel()
     for _ in range(40):
@@ -205,13 +205,13 @@ async def test_refusals_and_served_requests_share_turns_evenly(turns: LoopBudget
 
 
 async def test_a_queue_that_keeps_returning_does_not_get_newcomer_priority_each_time(turns: LoopBudget) -> None:
-    crowd = [asyncio.ensure_future(turns.refusals.turn()) for _ in range(60)]
+    crowd = [asyncio.ensure_future(turns.refusals.wait_for_budget()) for _ in range(60)]
     arrived = 0
 
     async def arrive() -> None:
         nonlocal arrived
         while True:
-            await turns.arrivals.turn()
+            await turns.arrivals.wait_for_budget()
             arrived += 1
 
     arriving = asyncio.ensure_future(arrive())

@@ -274,16 +274,16 @@ async def test_connections_that_never_finish_the_handshake_do_not_block_others(a
 async def test_a_burst_of_connections_is_accepted_in_turns(authority: Any):
     turns = LoopBudget(lambda: 0)
     order: list[str] = []
-    turn = turns.arrivals.turn
+    turn = turns.arrivals.wait_for_budget
 
     async def arrived() -> None:
         await turn()
         order.append('connection')
 
-    turns.arrivals.turn = arrived
+    turns.arrivals.wait_for_budget = arrived
 
     async def request() -> None:
-        await turns.refusals.turn()
+        await turns.refusals.wait_for_budget()
         order.append('request')
 
     async with acceptor(authority, turns) as (port, client):
@@ -304,7 +304,7 @@ async def test_connections_that_wait_to_be_accepted_are_closed_with_the_listener
         waiting.set()
         await never.wait()
 
-    turns.arrivals.turn = arrived
+    turns.arrivals.wait_for_budget = arrived
     async with acceptor(authority, turns) as (port, _):
         reader, writer = await asyncio.open_connection('127.0.0.1', port)
         await waiting.wait()
