@@ -6,7 +6,7 @@ monotonic clock. The difference is the safety margin: `lead` is cancelled, and `
 candidate can have taken over, even if this process was stopped (SIGSTOP) meanwhile.
 
 Source: client-go tools/leaderelection/leaderelection.go. It differs in three ways: `check` fences writes, a leader
-that cannot do its work steps down (`step_down_reason`), and one that loses the lease campaigns again instead of exiting.
+that cannot do its work steps down (`step_down_reason`), and one that loses the lease campaigns again.
 
 A Lease with an older version than before shows that the store has gone back. That ends the leader's term, since its
 work remembers writes that are lost. The older record says nothing about who leads, so others wait for a whole duration.

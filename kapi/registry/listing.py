@@ -109,7 +109,7 @@ async def _listed(cache: Cache, asked: _Range, options: ListOptions) -> ListResu
     if _is_exact(options):
         return await _exact(cache, asked, options.version, after='', limit=options.limit)
     await await_fresh_cache(cache, options)
-    await asked.resource.lists.wait_for_budget()
+    await asked.resource.lists.turn()
     # resourceVersion=0 asks for whatever is at hand, and gets all of it (client-go's first list relies on it).
     return await _cached(asked, cache.revision, after='', limit=options.limit if options.resource_version != '0' else 0)
 
@@ -129,7 +129,7 @@ async def _exact(cache: Cache, asked: _Range, rv: int, *, after: str, limit: int
     try:
         # An empty range: the store alone decides when a version expires, so that all API servers agree.
         await cache.storage.list(f'{asked.scope}/', rv=rv, limit=1)
-        await asked.resource.lists.wait_for_budget()
+        await asked.resource.lists.turn()
         if asked.resource.history.floor <= rv <= cache.revision:
             return await _cached(asked, rv, after=after, limit=limit)
         return await _stored(cache, asked, rv, after=after, limit=limit)
