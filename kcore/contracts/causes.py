@@ -77,3 +77,8 @@ class FilterVerdict(NamedTuple):
 
 Verdict = FilterVerdict
 """The name under which Kubeling 0.2.0 released `FilterVerdict`."""
+
+
+# The names under which these were released.
+HEADER = CAUSE_HEADER
+reference = object_reference

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import aiohttp
 from aiohttp.client_proto import ResponseHandler
-from aiohttp.http_exceptions import ContentLengthError, TransferEncodingError
 from yarl import URL
 
 from kcore.env import Clock, Env, aiohttp_internals
@@ -47,6 +46,8 @@ PUBLIC_HEAD_LIMITS: Mapping[str, Any] = {'max_line_size': 64 * 1024, 'max_field_
 CONNECT_TIMEOUT_S = 5.0
 OPENING_PATIENCE_S = 0.5
 """How long a connection that is being opened may delay the opening of the next one."""
+_CUT_BODY_ERRORS = ('ContentLengthError', 'TransferEncodingError')
+"""aiohttp's errors for a body that has ended early. It does not export them, so they are known by name."""
 VERBATIM_OPTIONS: Mapping[str, Any] = {
     'auto_decompress': False,
     'skip_auto_headers': ('Accept', 'Accept-Encoding', 'Content-Type', 'User-Agent'),
@@ -170,9 +171,7 @@ def failure_text(e: BaseException) -> str:
         # The error's own text has the proxy's URL, with the password.
         is_refusal = isinstance(e, aiohttp.ClientHttpProxyError)
         return f'the proxy answered {e.status} {e.message}' if is_refusal else 'the proxy did not answer with HTTP'
-    if isinstance(e, aiohttp.ClientPayloadError) and isinstance(
-        e.__cause__, ContentLengthError | TransferEncodingError
-    ):
+    if isinstance(e, aiohttp.ClientPayloadError) and type(e.__cause__).__name__ in _CUT_BODY_ERRORS:
         return 'unexpected EOF'
     if not isinstance(e, aiohttp.ClientConnectorError):
         return str(e) or type(e).__name__
@@ -282,3 +281,7 @@ async def verified_as_go(
         if not (isinstance(refusal, trust.SelfIssued) and refusal.trust_if_signed(clock.wall())):
             raise
     return await send(request)
+
+
+# The name under which it was released.
+VERBATIM = VERBATIM_OPTIONS

@@ -323,3 +323,9 @@ async def join(
     finally:
         a.close()
         b.close()
+
+
+# The names under which these were released.
+Duplex = DuplexStream
+Upgraded = UpgradedResponse
+dial = dial_upgrade
