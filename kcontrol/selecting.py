@@ -74,7 +74,7 @@ def keys_selecting(c: Ctx, r: Resource, selector_of: SelectorOf, *objects: Obj |
 
 
 def watch_for_index(r: Resource, selector_of: SelectorOf) -> Watching:
-    """A watch that builds the index of `selecting` at the controller's start, in steps, instead of at its first use.
+    """A watch that builds the index of `keys_selecting` in steps at the controller's start, not at its first use.
 
     It must precede the watches that use the index.
     """

@@ -5,11 +5,12 @@ as `Needs.gates`, and a controller as `c.gates`. The node agent reads `host.gate
 
 To add a release:
 
-1. Add its version to `RELEASES` in `table.py`. That makes it the default.
+1. Add its version to `RELEASES` in `table.py`. That makes it the default. Update the range in README.md.
 2. Run `schemas`, `published` and `upstream_defaults` of scripts/generators, as their docstrings say. Tests then name
-   the new fields that need a line in kapi/schemas/descriptions.json.
+   the new fields that need a line in kapi/schemas/descriptions.json. Record the source in kapi/schemas/__init__.py.
 3. Compare upstream's versioned_feature_list.yaml with the previous one. Give each gate that opens its first release in
-   `GATES`, and end `settable` for those that are locked. List the new fields of closed gates in kapi/kinds/gates.py.
+   `GATES`, and end `settable` for those that are locked. List those that are gone in `REMOVED`.
+   List the new fields of closed gates in kapi/kinds/gates.py.
 4. Give each change without a gate a constant in `ungated.py`, and a row in tests/golden/validation/changes.
    To find them:
    - Read the whole change log, also its bug fixes. Run ./scripts/twin if you have the server.

@@ -28,7 +28,7 @@ FILE = r'(?:\w+/)+\w+\.py'
 NAME = r'[A-Za-z_][\w.]*(?<!\.py)'
 FILE_THEN_NAMES = re.compile(rf'`({FILE})(?::\s+({NAME}))?`(?(2)((?:,\s+`{NAME}`)*))')
 """`folder/file.py`, or `folder/file.py: Class.method`, which more names of that file may follow."""
-NAME_THEN_FILE = re.compile(rf'`({NAME})`\s+(?:in|of)\s+`({FILE})`')
+NAMES_THEN_FILE = re.compile(rf'((?:`{NAME}`(?:,|\s+and)\s+)*`{NAME}`)\s+(?:in|of)\s+`({FILE})`')
 IDENTIFIER = re.compile(r'(?:\w+\.)*(_?[A-Za-z][A-Za-z0-9]*(?:_[A-Za-z0-9]+)+|_\w+|(?:[A-Z][a-z0-9]+){2,})(?:\(.*\))?')
 """Inline code that is no plain word: a name with an underscore or in CamelCase, possibly qualified or called."""
 MODULE_PATH = re.compile(rf'(?:{"|".join(package.name for package in PACKAGES)})(?:\.\w+)+')
@@ -71,7 +71,7 @@ def files_ending_with(path: str) -> list[Path]:
 def wrong_places(text: str) -> Iterator[str]:
     """Each file that does not exist, and each name that the file beside it does not define."""
     named = [(path, re.findall(r'[\w.]+', f'{first} {more}')) for path, first, more in FILE_THEN_NAMES.findall(text)]
-    named += [(path, [word]) for word, path in NAME_THEN_FILE.findall(text)]
+    named += [(path, re.findall(f'`({NAME})`', names)) for names, path in NAMES_THEN_FILE.findall(text)]
     for path, words in named:
         files = files_ending_with(path)
         if files:
@@ -127,6 +127,7 @@ def test_the_code_has_each_other_name_that_a_page_gives() -> None:
         ('`kstore/command.py: Command.encode`, `decode`, `_gone`', ['kstore/command.py: _gone']),
         ('`member/router.py: Router`, `member/gone.py`', ['member/gone.py']),
         ('`Op` in `kstore/wire.py`, and `Router` of `kstore/wire.py`', ['kstore/wire.py: Router']),
+        ('`Router` and `Op` of `kstore/wire.py`', ['kstore/wire.py: Router']),
     ],
 )
 def test_a_wrong_place_is_found(text: str, wrong: list[str]) -> None:
