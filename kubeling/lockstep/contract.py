@@ -15,9 +15,9 @@ WAKE_SIGNAL = signal.SIGUSR1
 
 NOW_SLOT = 0
 """The cluster's monotonic time. The test writes it."""
-LAST_READING = 1
+LAST_READING_SLOT = 1
 """The latest monotonic time that the command has read. Each reading is READING_NS after the one before, or later."""
-WALL_OFFSET = 2
+WALL_OFFSET_SLOT = 2
 """The wall time minus the monotonic time. The test writes it."""
 DEADLINE_SLOT = 3
 """The earliest time at which a wait of the command ends, or NEVER. The monitor writes it."""
@@ -70,11 +70,11 @@ class SharedMemory:
         self.descriptor = descriptor
         self.bytes = mmap.mmap(descriptor, MEMORY_BYTES)
         self.clock = memoryview(self.bytes).cast('q')
-        """Times in nanoseconds, at the indexes NOW_SLOT, LAST_READING, WALL_OFFSET and DEADLINE_SLOT."""
+        """Times in nanoseconds, at the indexes NOW_SLOT, LAST_READING_SLOT, WALL_OFFSET_SLOT and DEADLINE_SLOT."""
 
     def time(self) -> int:
         """The command's monotonic time."""
-        return max(self.clock[NOW_SLOT], self.clock[LAST_READING])
+        return max(self.clock[NOW_SLOT], self.clock[LAST_READING_SLOT])
 
     def close(self) -> None:
         self.clock.release()

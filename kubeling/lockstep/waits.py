@@ -17,12 +17,12 @@ from kcore.tracing.seccomp import ALLOW, TRACE
 from kcore.tracing.syscalls import SYSCALL_NUMBERS
 from kubeling.lockstep.contract import (
     DEADLINE_SLOT,
-    LAST_READING,
+    LAST_READING_SLOT,
     NEVER,
     NOW_SLOT,
     NS_PER_SECOND,
     READING_NS,
-    WALL_OFFSET,
+    WALL_OFFSET_SLOT,
     Report,
     SharedMemory,
 )
@@ -156,9 +156,9 @@ class Waits:
         """The monotonic time from which an absolute timeout counts; None if the call's timeout is relative."""
         first, flags = t.arguments[:2]
         if t.call == 'futex' and flags & _FUTEX_WAIT_BITSET:
-            return -self._clock[WALL_OFFSET] if flags & _FUTEX_CLOCK_REALTIME else 0
+            return -self._clock[WALL_OFFSET_SLOT] if flags & _FUTEX_CLOCK_REALTIME else 0
         if t.call == 'clock_nanosleep' and flags & _TIMER_ABSTIME:
-            return -self._clock[WALL_OFFSET] if first in WALL_CLOCKS else 0
+            return -self._clock[WALL_OFFSET_SLOT] if first in WALL_CLOCKS else 0
         return None
 
     def _until(self, t: CommandThread, wait: _Wait, deadline: int) -> Steps:
@@ -188,8 +188,8 @@ class Waits:
         return -ERESTARTNOHAND  # the kernel repeats the call, or returns EINTR if a signal handler runs
 
     def _read(self, *, wall: bool) -> int:
-        now = self._clock[LAST_READING] = max(self._clock[NOW_SLOT], self._clock[LAST_READING] + READING_NS)
-        return now + self._clock[WALL_OFFSET] if wall else now
+        now = self._clock[LAST_READING_SLOT] = max(self._clock[NOW_SLOT], self._clock[LAST_READING_SLOT] + READING_NS)
+        return now + self._clock[WALL_OFFSET_SLOT] if wall else now
 
     def _clock_gettime(self, t: CommandThread) -> Answer:
         t.write(t.arguments[1], _pair(self._read(wall=t.arguments[0] in WALL_CLOCKS), 1))

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 
 from knode.node.linux import host
-from kubeling.lockstep.contract import DEADLINE_SLOT, NEVER, NOW_SLOT, NS_PER_SECOND, WALL_OFFSET, SharedMemory
+from kubeling.lockstep.contract import DEADLINE_SLOT, NEVER, NOW_SLOT, NS_PER_SECOND, WALL_OFFSET_SLOT, SharedMemory
 from kubeling.testing.clock import Clock, live_loop
 
 UPTIME_S = 1_000.0
@@ -153,7 +153,7 @@ class Pacer:
 
     def _publish(self) -> None:
         self._shared[NOW_SLOT] = round((UPTIME_S + self._loop.time()) * NS_PER_SECOND)
-        self._shared[WALL_OFFSET] = round((self._clock.offset() - UPTIME_S) * NS_PER_SECOND)
+        self._shared[WALL_OFFSET_SLOT] = round((self._clock.offset() - UPTIME_S) * NS_PER_SECOND)
 
     def _set_timer(self) -> None:
         deadline = self._shared[DEADLINE_SLOT]
