@@ -6,7 +6,7 @@
 - {row: The `/dev/shm` of a traced pod, pods: tracing, scenario: shared memory is small, key: ^inside}
 - {row: A traced pod's `emptyDir` in memory, pods: tracing, scenario: an emptyDir (in memory|at /dev/shm), key: ', (dd|df) '}
 - {row: A traced pod's `sysctls`, pods: tracing, scenario: a safe sysctl$|a low port, key: ^inside}
-- {row: A traced pod meets the same at a Service, pods: tracing, scenario: a Service with affinity, key: ', nc '}
+- {row: succeeds at a Service with session affinity, pods: tracing, scenario: a Service with affinity, key: ', nc '}
 - {row: Pods get Events that a kubelet lacks, pods: tracing, scenario: an emptyDir (in memory|at /dev/shm)|^seed, here: ^Warning VolumeOnDisk$}
 
 # Simulated pods. This one has runAsNonRoot, and an image of root.

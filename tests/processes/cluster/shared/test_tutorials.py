@@ -68,8 +68,10 @@ def test_the_api_is_read_and_watched_through_the_proxy(cluster, kctl, namespace)
         direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         with direct.open(f'http://{address}/api/v1/namespaces/{namespace}', timeout=60) as answer:
             assert json.load(answer)['metadata']['name'] == namespace
-        with direct.open(f'http://{address}/api/v1/namespaces/{namespace}/secrets?watch=true', timeout=60) as watch:
-            kctl('create', 'secret', 'generic', 'later')
+        with direct.open(
+            f'http://{address}/api/v1/namespaces/{namespace}/resourcequotas?watch=true', timeout=60
+        ) as watch:
+            kctl('create', 'quota', 'later', '--hard=secrets=9')
             assert json.loads(watch.readline())['object']['metadata']['name'] == 'later'
 
 

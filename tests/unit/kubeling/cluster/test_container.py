@@ -94,6 +94,6 @@ def test_podman_gets_the_build_context_as_a_private_folder_of_readable_files(mon
         return ''
 
     monkeypatch.setattr(image, 'context', lambda base, env: {'code/a.py': b''})
-    monkeypatch.setattr(image.surroundings, 'collect', lambda engine, env, say: b'{}')
+    monkeypatch.setattr(image.surroundings, 'collect', lambda engine, say: b'{}')
     image.ensure(SimpleNamespace(is_podman=True, run=run, build_options=list), 'base', ENV, print)
     assert modes == {'.': 0o700, 'code': 0o755, 'code/a.py': 0o644, 'surroundings.json': 0o644}
