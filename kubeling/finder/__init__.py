@@ -15,21 +15,11 @@
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from kubeling.finder.options import FaultKind, SearchOptions
+from kubeling.finder.options import FaultKind
+from kubeling.finder.options import SearchOptions as Options
 from kubeling.finder.results import Finding, Progress, Result, Severity, Trial, Verdict
 
-__all__ = [
-    'FaultKind',
-    'Finding',
-    'Progress',
-    'Result',
-    'SearchOptions',
-    'Severity',
-    'Trial',
-    'Verdict',
-    'find',
-    'replay',
-]
+__all__ = ['FaultKind', 'Finding', 'Options', 'Progress', 'Result', 'Severity', 'Trial', 'Verdict', 'find', 'replay']
 
 if TYPE_CHECKING:
     from kubeling.finder.replays import replay

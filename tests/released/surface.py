@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-PUBLIC = ('kubeling.client', 'kubeling.controller', 'kubeling.store', 'kubeling.testing')
+PUBLIC = ('kubeling.client', 'kubeling.controller', 'kubeling.finder', 'kubeling.store', 'kubeling.testing')
 """The records of 0.1.0 and 0.2.0 list the modules that were public before this package existed."""
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kcore.meta.objects import Obj
-from kubeling.finder import FaultKind, Progress, Result, SearchOptions, find, varying
+from kubeling.finder import FaultKind, Options, Progress, Result, find, varying
 from kubeling.finder.inputs.variations import Planned, plan_variations
 from scripts.lab.localcluster import ROOT
 from tests.support.finder import CRD, deployment, write_tree
@@ -76,7 +76,7 @@ class Search:
 
         self._monkeypatch.setattr(varying, 'plan_variations', plan)
         write_tree(self.folder, {f'deploy/{name}': content for name, content in self.files.items()})
-        options = SearchOptions(
+        options = Options(
             command=[*COMMAND, *habits],
             manifests=[self.folder / 'deploy'],
             scenario=write_tree(self.folder, {'small.yaml': {'nodes': 1}}) / 'small.yaml',

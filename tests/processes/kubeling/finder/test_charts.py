@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from kcore.meta.objects import name_of
-from kubeling.finder import SearchOptions
+from kubeling.finder import Options
 from kubeling.finder.inputs.manifests import read_project
 from kubeling.testing import Cluster
 from tests.support.finder import CRD, SITE, deployment, write_tree
@@ -41,7 +41,7 @@ def test_a_chart_below_a_folder_gives_the_objects_of_helm_install(tmp_path):
     with Cluster(nodes=0, controllers=[]) as cluster:
         subprocess.run(['helm', 'install', 'test', path, '--kubeconfig', cluster.kubeconfig], check=True)
         left = [obj for kind in ('deployments', 'sites', 'secrets') for obj in cluster.list(kind, selector='!owner')]
-    project = read_project(SearchOptions(command=['true'], manifests=[write_tree(tmp_path, {'site.yaml': SITE})]))
+    project = read_project(Options(command=['true'], manifests=[write_tree(tmp_path, {'site.yaml': SITE})]))
     assert sorted(map(name_of, project.installation.objects)) == sorted(map(name_of, [CRD, *left]))
     assert project.samples == (SITE,)
 
@@ -49,14 +49,14 @@ def test_a_chart_below_a_folder_gives_the_objects_of_helm_install(tmp_path):
 def test_a_chart_may_need_cert_manager_and_may_have_the_only_sample(tmp_path):
     issuer = {'apiVersion': 'cert-manager.io/v1', 'kind': 'Issuer', 'metadata': {'name': 'own'}}
     path = chart(tmp_path, issuer, SITE, secret('for-a-kind', if_served='policy/v1/PodDisruptionBudget'))
-    project = read_project(SearchOptions(command=['true'], manifests=[path]))
+    project = read_project(Options(command=['true'], manifests=[path]))
     assert sorted(map(name_of, project.installation.objects)) == ['for-a-kind', 'own', name_of(CRD)]
     assert project.samples == (SITE,)
     assert 'no matches for kind "Issuer"' in project.remarks[0]
 
 
 def installed_names(*sources):
-    return sorted(map(name_of, read_project(SearchOptions(command=['true'], manifests=sources)).installation.objects))
+    return sorted(map(name_of, read_project(Options(command=['true'], manifests=sources)).installation.objects))
 
 
 def test_a_chart_sees_the_kinds_of_its_neighbours_and_a_library_is_left_out(tmp_path):
@@ -89,7 +89,7 @@ def test_a_repeated_variable_stops_the_search_only_if_it_stops_the_users_helm(tm
     path = chart(tmp_path, operator)
     with Cluster(nodes=0, controllers=[]) as cluster:
         helm = subprocess.run(['helm', 'install', 'test', path, '--kubeconfig', cluster.kubeconfig], check=False)
-    installation = read_project(SearchOptions(command=['true'], manifests=[path])).installation
+    installation = read_project(Options(command=['true'], manifests=[path])).installation
     assert installation.of_helm_3 == (() if helm.returncode else installation.objects)
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from kubeling.finder import Progress, Result, SearchOptions, Severity, Verdict, find, replay
+from kubeling.finder import Options, Progress, Result, Severity, Verdict, find, replay
 from scripts.lab.localcluster import ROOT
 from tests.support.finder import CRD, write_tree
 
@@ -33,9 +33,9 @@ SHOP = {'apiVersion': 'example.com/v1', 'kind': 'Database', 'metadata': {'name':
 STEPS = ({'apply': SHOP}, {'patch': 'database/shop', 'with': {'spec': {'mode': 'safe'}}})
 
 
-def options(folder: Path, *bugs: str, steps: tuple[object, ...] = ()) -> SearchOptions:
+def options(folder: Path, *bugs: str, steps: tuple[object, ...] = ()) -> Options:
     write_tree(folder, {'deploy/a.yaml': DATABASES, 'deploy/b.yaml': SHOP, 's.yaml': {'nodes': 1, 'steps': steps}})
-    return SearchOptions(
+    return Options(
         command=[*COMMAND, *bugs],
         manifests=[folder / 'deploy'],
         scenario=folder / 's.yaml',

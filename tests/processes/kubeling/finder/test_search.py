@@ -14,7 +14,7 @@ import pytest
 
 from kcore.meta.objects import name_of
 from kubeling.cluster.directory.processes import wait_for_exit
-from kubeling.finder import FaultKind, Progress, SearchOptions, Verdict, find
+from kubeling.finder import FaultKind, Options, Progress, Verdict, find
 from kubeling.finder.inputs.manifests import read_project
 from kubeling.finder.model import Installation, Setup
 from kubeling.finder.running.cluster import FinderCluster
@@ -38,14 +38,14 @@ asyncio.run(kube.run(reconcile))
 CREATE = {'apply': str(EXAMPLE / 'deploy/sample.yaml')}
 
 
-def options(folder: Path, body: str, *steps: object, faults: tuple[FaultKind, ...] = ()) -> SearchOptions:
+def options(folder: Path, body: str, *steps: object, faults: tuple[FaultKind, ...] = ()) -> Options:
     tree = {
         'main.py': OPERATOR.format(example=str(EXAMPLE), body=textwrap.indent(textwrap.dedent(body), '    ')),
         'operator.yaml': (EXAMPLE / 'deploy/operator.yaml').read_text().replace('[configmaps,', '[pods, configmaps,'),
         'scenario.yaml': {'nodes': 1, 'steps': steps},
     }
     write_tree(folder, tree)
-    return SearchOptions(
+    return Options(
         command=[sys.executable, str(folder / 'main.py')],
         manifests=[folder / 'operator.yaml', EXAMPLE / 'deploy/sample.yaml'],
         scenario=folder / 'scenario.yaml',
@@ -218,7 +218,7 @@ def test_of_kubebuilders_tree_the_default_overlay_and_the_samples_are_read(tmp_p
         'samples/kustomization.yaml': {'resources': ['site.yaml']},
         'samples/site.yaml': SITE,
     }
-    project = read_project(SearchOptions(command=['true'], manifests=[write_tree(tmp_path, tree)]))
+    project = read_project(Options(command=['true'], manifests=[write_tree(tmp_path, tree)]))
     workload = project.installation.workload or {}
     assert (project.installation.namespace, name_of(workload), workload['spec']['replicas']) == (
         'sites',

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from kcore.meta.objects import Obj, name_of
-from kubeling.finder import SearchOptions
+from kubeling.finder import Options
 from kubeling.finder.inputs import derived
 from kubeling.finder.inputs.manifests import Project, read_project
 from kubeling.finder.inputs.scenario import read_scenario
@@ -21,7 +21,7 @@ TARGET = 'site.v1.example.com/web'
 
 
 def project(folder: Path, tree: dict[str, object], wanted: str = '') -> Project:
-    return read_project(SearchOptions(command=['true'], manifests=[write_tree(folder, tree)], deployment=wanted))
+    return read_project(Options(command=['true'], manifests=[write_tree(folder, tree)], deployment=wanted))
 
 
 def test_a_plain_folder_may_have_a_bundle_beside_its_parts_and_files_of_other_purposes(tmp_path: Path) -> None:
