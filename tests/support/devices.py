@@ -21,7 +21,9 @@ def gpus(count: int) -> list[Obj]:
 
 def device_slice(devices: list[Obj], node: str = 'n', *, name: str = '', pool: Obj | None = None, **spec) -> Obj:
     pool = {'name': node or 'net', 'generation': 1, 'resourceSliceCount': 1, **(pool or {})}
-    spec = {'driver': DRIVER, 'pool': pool, 'devices': devices, **({'nodeName': node} if node else {}), **spec}
+    spec = {'driver': DRIVER, 'pool': pool, **({'nodeName': node} if node else {}), **spec}
+    if 'sharedCounters' not in spec or devices:  # even an empty list is refused beside counters
+        spec['devices'] = devices
     return _make('ResourceSlice', name or pool['name'], spec)
 
 
