@@ -17,6 +17,7 @@ from kapi.crd.paths import BadPath, resolve_field_path
 from kapi.crd.values import MISSING, NO_FIELD, paired, printed, step, unchanged
 from kapi.registry.strategy import Cause, Invalid
 from kapi.schemas.structural import SchemaProps
+from kcore.caches import sized_cache
 from kcore.cel.engine import Budget, OverBudget
 from kcore.cel.lexer import CompileError
 from kcore.cel.parser import parse
@@ -30,6 +31,7 @@ TOWARDS_RULES = frozenset({RULES_WORD, 'properties', 'additionalProperties', 'it
 """The keywords that can lead to rules. A schema without any of them has no rules in or below it."""
 MESSAGE_CHARS_MAX = 5 * 1024
 """A longer result of a messageExpression is not used."""
+SCHEMAS_KEPT = 64
 
 
 class RuleError(ValueError):
@@ -69,6 +71,14 @@ class RuleNode:
     """Whether any of these rules mentions `oldSelf`."""
 
 
+@dataclass(frozen=True, slots=True)
+class _SchemaText:
+    """A schema as the key of a cache."""
+
+    text: bytes
+    props: SchemaProps = field(compare=False)
+
+
 def _compile_rule(raw: SchemaProps, props: SchemaProps) -> CelRule:
     """Compile one rule, without checking types.
 
@@ -95,14 +105,17 @@ def _compile_rule(raw: SchemaProps, props: SchemaProps) -> CelRule:
     )
 
 
-def may_have_rules(props: SchemaProps) -> bool:
-    """Whether a schema's text mentions rules. Searching the text is ten times as fast as walking the schema."""
-    return RULES_WORD.encode() in orjson.dumps(props)
-
-
 def compile_tree(props: SchemaProps) -> RuleNode | None:
     """All rules of a schema; None when there are none. Raises RuleError."""
-    return _compiled(props) if may_have_rules(props) else None
+    schema = _SchemaText(orjson.dumps(props), props)
+    # Searching the text is ten times as fast as walking the schema.
+    return _compiled_once(schema) if RULES_WORD.encode() in schema.text else None
+
+
+@sized_cache(SCHEMAS_KEPT)
+def _compiled_once(schema: _SchemaText) -> RuleNode | None:
+    """The versions of a definition often have one schema, and each test cluster has the built-in definitions."""
+    return _compiled(schema.props)
 
 
 def _compiled(props: SchemaProps) -> RuleNode | None:
