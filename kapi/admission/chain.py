@@ -35,6 +35,8 @@ Handling = Literal['always', 'if configured', 'never']
 """When a plugin is called. 'if configured' means only while the cluster has an object of its `configuration`."""
 MutationEffect = Literal['none', 'refusal', 'change']
 """The most that mutating admission may do to an update: nothing, refuse it, or change its object."""
+FindKind = Callable[[str, str, str], Kind | None]
+"""Finds the served kind of a group, version and kind name."""
 _CONTROL_CHARACTER = re.compile('[\x00-\x1f\x7f-\x9f]')
 
 

@@ -10,9 +10,8 @@ from dataclasses import dataclass
 
 from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
-from kapi.admission.chain import Attributes
+from kapi.admission.chain import Attributes, FindKind
 from kapi.admission.matching import CONFIGURATION_GROUP, WriteMatcher, cel_request, condition_names, exempt
-from kapi.admission.plugins.owner_references import Find
 from kapi.errors import ApiError, Forbidden
 from kapi.registry.alias import served_entry
 from kapi.registry.catalog import key_prefix
@@ -32,7 +31,9 @@ POLICY_RESOURCES = tuple(
 CRD_PREFIX = key_prefix(CRDS)
 
 
-def find_param_kind(find: Find, definitions: Cache | DelayedCopy, group: str, version: str, name: str) -> Kind | None:
+def find_param_kind(
+    find: FindKind, definitions: Cache | DelayedCopy, group: str, version: str, name: str
+) -> Kind | None:
     """Find a paramKind. A custom one needs its CRD in `definitions`, which may lag as upstream's discovery does."""
     kind = find(group, version, name)
     return None if kind and kind.edition and definitions.peek(CRD_PREFIX + kind.resource.qualified) is None else kind
@@ -76,7 +77,7 @@ class BoundPolicy:
 class Policies:
     """The policies of one kind and their bindings, in the order of the bindings' names."""
 
-    def __init__(self, cache: Cache, find: Find, kind: str, selection: WriteMatcher) -> None:
+    def __init__(self, cache: Cache, find: FindKind, kind: str, selection: WriteMatcher) -> None:
         self._cache = cache
         self._find = find
         self._kind = kind

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 
-from kapi.admission.chain import AdmissionChain
+from kapi.admission.chain import AdmissionChain, FindKind
 from kapi.admission.matching import Equivalents, Static, WriteMatcher
 from kapi.admission.plugins.always_pull_images import AlwaysPullImages
 from kapi.admission.plugins.certificates import (
@@ -27,7 +27,7 @@ from kapi.admission.plugins.machine_programs import MachinePrograms
 from kapi.admission.plugins.mutating_policy import MutatingPolicies
 from kapi.admission.plugins.namespace_lifecycle import NamespaceLifecycle
 from kapi.admission.plugins.node_restriction import NodeRestriction
-from kapi.admission.plugins.owner_references import Find, OwnerReferences
+from kapi.admission.plugins.owner_references import OwnerReferences
 from kapi.admission.plugins.pod_certificates import ClusterTrustBundleAttest, PodCertificateSigning
 from kapi.admission.plugins.pod_resize import NodeDeclaredFeatureValidator, PodResizeValidator
 from kapi.admission.plugins.pod_security import PodSecurity
@@ -70,7 +70,7 @@ class Needs:
     authz: Authorizers
     rbac: Rbac
     tokens: TokenIssuer
-    find_kind: Find
+    find_kind: FindKind
     find_resource: Callable[[str, str, str], Kind | None]
     """A function that finds the kind of a group, version and plural."""
     equivalents: Equivalents

@@ -12,10 +12,9 @@ from typing import Any
 
 from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
-from kapi.admission.chain import Attributes, DynamicPlugin, Operation
+from kapi.admission.chain import Attributes, DynamicPlugin, FindKind, Operation
 from kapi.admission.matching import WriteMatcher
 from kapi.admission.mutation import adopt, begin, decoded, end
-from kapi.admission.plugins.owner_references import Find
 from kapi.admission.policies import CRD_PREFIX, BoundPolicy, Policies, PolicyError, refusal
 from kapi.admission.versions import seen_as
 from kapi.authz.union import Authorizers
@@ -46,7 +45,7 @@ class MutatingPolicies(DynamicPlugin):
     def __init__(
         self,
         cache: Cache,
-        find: Find,
+        find: FindKind,
         authz: Authorizers,
         *,
         conform: SchemaConformer,

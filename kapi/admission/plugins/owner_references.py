@@ -6,24 +6,18 @@ owner's finalizers. Source: plugin/pkg/admission/gc/gc_admission.go.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
-from kapi.admission.chain import Attributes, Operation, Plugin
+from kapi.admission.chain import Attributes, FindKind, Operation, Plugin
 from kapi.authn.user import MASTERS_GROUP
 from kapi.authz.union import AccessRequest, Authorizers
 from kapi.errors import Forbidden
-from kapi.registry.kind import Kind
 from kcore.meta.objects import Obj
-
-Find = Callable[[str, str, str], Kind | None]
-"""Finds the served kind of a group, version and kind name."""
 
 
 class OwnerReferences(Plugin):
     name = 'OwnerReferencesPermissionEnforcement'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
 
-    def __init__(self, authz: Authorizers, find: Find) -> None:
+    def __init__(self, authz: Authorizers, find: FindKind) -> None:
         self._authz = authz
         self._find = find
 

@@ -13,9 +13,8 @@ import orjson
 
 from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
-from kapi.admission.chain import Attributes, DynamicPlugin, Handling, Operation, Phase
+from kapi.admission.chain import Attributes, DynamicPlugin, FindKind, Handling, Operation, Phase
 from kapi.admission.matching import CONFIGURATION_GROUP, WriteMatcher
-from kapi.admission.plugins.owner_references import Find
 from kapi.admission.policies import BoundPolicy, Policies, PolicyError, refusal
 from kapi.admission.typechecking import TypeChecking
 from kapi.admission.versions import seen_as
@@ -53,7 +52,7 @@ class ValidatingPolicies(DynamicPlugin):
     def __init__(
         self,
         cache: Cache,
-        find: Find,
+        find: FindKind,
         authz: Authorizers,
         *,
         checking: TypeChecking,
