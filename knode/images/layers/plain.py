@@ -17,7 +17,7 @@ from functools import cache
 from typing import TypeVar
 
 from knode.images.layers import tree
-from knode.images.layers.roots import CAPABILITY, DirectoryRoot, Owner, failure
+from knode.images.layers.roots import CAPABILITY, DirectoryRoot, Owner, attribute_names, failure
 from knode.runtime.tracer.filesystem import layers
 from knode.runtime.tracer.filesystem.layers import OPAQUE_MARKER, WHITEOUT_PREFIX, OwnerNote
 
@@ -135,6 +135,9 @@ class PlainRoot(DirectoryRoot):
         resolved = self._resolve_parents(path)
         file = self._copy_up(resolved)
         file.noted.note = OwnerNote(*owner, self._note(resolved, file).mode)
+        if file.inode and layers.CAPABILITY in attribute_names(self._directory + resolved):
+            # chown clears a file's capabilities. Only a hard link can have some before it gets its owner.
+            os.removexattr(self._directory + resolved, layers.CAPABILITY)
         return True
 
     def set_mode(self, path: str, mode: int) -> None:
