@@ -172,7 +172,7 @@ from knode.node.linux import host
 from kcore.tracing import seccomp
 from knode.runtime.shim import single_user
 host.prctl(host.PR_SET_NO_NEW_PRIVS, 1)
-seccomp.install(seccomp.program(foreign=seccomp.ALLOW), listen=True)
+seccomp.install(seccomp.build_filter(foreign=seccomp.ALLOW), listen=True)
 own = os.getuid()
 print(single_user.emulate(deny_setns=True), os.setuid(own + 1), os.getuid() == own)
 """

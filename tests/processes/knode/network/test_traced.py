@@ -22,7 +22,7 @@ pytestmark = pytest.mark.needs('userns', 'busybox')
 AGENT = """
 import socket, sys
 from knode.node.linux import loopback
-marks = loopback.Marks()
+marks = loopback.AddressMarks()
 marks.add(loopback.published_mark(8080))
 service = socket.create_server(('127.96.0.1', 8080), reuse_port=True)
 input('reserved\\n')

@@ -16,7 +16,7 @@ from knode.node.linux.userns import UserIdMode
 ORDINARY = """
 import os
 from knode.node.linux import userns
-userns.subordinate = lambda path: []
+userns.subordinate_ranges = lambda path: []
 if os.geteuid() == 0:
     os.setgroups([])
     os.setresgid(4242, 4242, 4242)
@@ -53,7 +53,7 @@ def test_an_ordinary_user_without_a_range_gets_one_id() -> None:
 
 @pytest.mark.needs('userns')
 def test_a_single_user_id_is_root_inside_the_namespace() -> None:
-    assert run(ORDINARY + 'userns.enter(userns.Ids.SINGLE); print(os.getuid(), os.getgid())') == '0 0'
+    assert run(ORDINARY + 'userns.enter(userns.UserIdMode.SINGLE); print(os.getuid(), os.getgid())') == '0 0'
 
 
 @pytest.mark.needs('userns')
@@ -94,7 +94,7 @@ import os
 from knode.node.linux import userns
 os.environ['PATH'] = {str(tmp_path)!r}
 try:
-    userns.enter(userns.Ids.RANGE)
+    userns.enter(userns.UserIdMode.RANGE)
 except OSError as e:
     print(e)
 """

@@ -25,7 +25,7 @@ def test_namespaces_are_chosen_where_they_work_and_the_trial_leaves_no_file(tmp_
 CHOOSE = """
 import pathlib, sys
 from knode.runtime.choice import choose_sandbox
-print(*choose('auto', pathlib.Path(sys.argv[1]) if sys.argv[1] else None))
+print(*choose_sandbox('auto', pathlib.Path(sys.argv[1]) if sys.argv[1] else None))
 """
 
 

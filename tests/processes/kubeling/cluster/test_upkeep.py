@@ -37,7 +37,7 @@ upkeep = LocalUpkeep(layout, Env.real(), print)
 kcore.__version__ = '0.0.0'
 sys.meta_path.insert(0, LaterRelease())
 assert upkeep.look() == ''
-for component in everyone(layout):
+for component in all_components(layout):
     assert upkeep.replan(component) == component
 upkeep.stop_pods(['node-1'])
 """
