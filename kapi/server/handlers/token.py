@@ -107,6 +107,8 @@ async def _bound(ctx: Context, namespace: str, account: str, ref: Obj | None) ->
     resource = _BINDABLE.get(kind_name)
     if group or resource is None:
         raise BadRequest(f'cannot bind token to object of type {group}/{version}, Kind={kind_name}')
+    if not name:
+        raise BadRequest('Name parameter required.')
     kind = ctx.server.catalog.find('', 'v1', resource.plural)
     assert kind is not None, 'pods, secrets and nodes are built in'
     # The account was read a moment ago: what the cache holds since then is new enough for the rest.

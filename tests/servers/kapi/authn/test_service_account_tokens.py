@@ -78,6 +78,7 @@ async def test_a_pod_bound_token_names_the_pod_and_ends_with_it(world: Any, api:
     assert extra['authentication.kubernetes.io/pod-name'] == ['p']
     assert extra['authentication.kubernetes.io/pod-uid'] == [uid]
     assert (await ask(api, boundObjectRef={**ref, 'uid': 'other'})).status == 409
+    assert (await ask(api, boundObjectRef={**ref, 'name': ''})).status == 400
     assert (await api.delete(f'{CORE}/pods/p?gracePeriodSeconds=0')).status == 200
     assert (await whoami(world, token)).status == 401
     answer = await review(api, token)
