@@ -124,13 +124,14 @@ def history(session: Session, revision: int, **options: Any) -> None:
     """List the revisions."""
     for target, obj in _workloads(session, options):
         found = rollouts.revisions(session, obj)
+        title = f'{target.label} with revision #{revision}' if revision else f'{target.label} '
         if not found:
-            say(f'{target.label} \nNo rollout history found.')
+            say(f'{title}\nNo rollout history found.')
         elif not revision:
             rows = [f'{number}\t{rollouts.cause(each) or "<none>"}' for number, each in sorted(found.items())]
-            say(f'{target.label} \n' + tabulate(['REVISION\tCHANGE-CAUSE', *rows]) + '\n')
+            say(f'{title}\n' + tabulate(['REVISION\tCHANGE-CAUSE', *rows]) + '\n')
         elif revision in found:
-            say(f'{target.label} with revision #{revision}\n{rollouts.described(found[revision], with_cause=True)}')
+            say(f'{title}\n{rollouts.described(found[revision], with_cause=True)}')
         else:
             raise CommandError('unable to find the specified revision')
 
