@@ -38,7 +38,7 @@ from kcore import tasks
 from kcore.env import Env
 from kcore.network.deadlines import Deadline
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from scripts.lab import progress
 
 CALLS = 3_000
@@ -96,8 +96,8 @@ async def serving(directory: Path) -> AsyncIterator[tuple[ApiServer, bytes]]:
     """Yield an API server with storage in memory, and the certificate of a user with the role `edit`."""
     env = Env.real(seed=1)
     authority = Authority(directory, env)
-    cert, key = authority.ensure(LeafCertificate('apiserver', 'kube-apiserver', serves=('127.0.0.1',)))
-    dev, _ = authority.ensure(LeafCertificate('dev', 'dev', groups=('devs',)))
+    cert, key = authority.ensure(Leaf('apiserver', 'kube-apiserver', serves=('127.0.0.1',)))
+    dev, _ = authority.ensure(Leaf('dev', 'dev', groups=('devs',)))
     flags = ['--tls-cert', str(cert), '--tls-key', str(key), '--client-ca', str(authority.file)]
     config = ApiConfig.load(flags, prog='bench')
     server = ApiServer(config, env, open_storage('memory://', env))

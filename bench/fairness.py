@@ -35,7 +35,7 @@ from bench.common import Settings, now, percentile
 from bench.figures import Figures, emit
 from kcore.env import Env
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from scripts.lab import progress
 from scripts.lab.apiserver import Server, connected, request, serving
 from scripts.lab.usage import cpu_s
@@ -55,7 +55,7 @@ def known_as(server: Server, directory: Path, name: str) -> Server:
     """Return a handle of the server that authenticates as the user `name`."""
     authority = Authority(directory / 'pki', Env.real())
     tls = ssl.create_default_context(cafile=str(authority.file))
-    tls.load_cert_chain(*authority.ensure(LeafCertificate(name.replace(':', '-'), name)))
+    tls.load_cert_chain(*authority.ensure(Leaf(name.replace(':', '-'), name)))
     return dataclasses.replace(server, tls=tls)
 
 

@@ -32,7 +32,7 @@ from kcore.env import Env
 from kcore.env.net import Network
 from kcore.ip import join_address
 from kcore.meta.objects import Obj, spec_of
-from kcore.network.calls import CallClient, NoReply, Reply
+from kcore.network.calls import Client, NoReply, Reply
 from kcore.network.proxy_choice import ProxyChoice
 from kcore.network.trust import foreign_client
 
@@ -224,9 +224,9 @@ class BackendTransport:
         self._disk = env.disk
         self._private = private
         self._client_cert = client_cert
-        self._services = CallClient(env, CONNECTIONS_MAX)
-        self._urls = CallClient(env, CONNECTIONS_MAX, proxies)
-        self._pods = CallClient(replace(env, net=pods), CONNECTIONS_MAX)
+        self._services = Client(env, CONNECTIONS_MAX)
+        self._urls = Client(env, CONNECTIONS_MAX, proxies)
+        self._pods = Client(replace(env, net=pods), CONNECTIONS_MAX)
         self._context = sized_cache(TLS_CONTEXTS_MAX, FILE_BYTES_MAX)(_context)
         self.detours = [] if detours is None else detours
         """While there is one, the dates of certificates are not checked: its server may live in virtual time."""
@@ -235,7 +235,7 @@ class BackendTransport:
         """The URL of `path` at the backend, with a Service resolved to an endpoint. Raises EndpointUnknown."""
         return self._route(backend)[1] + path
 
-    def _route(self, backend: Backend) -> tuple[CallClient, str]:
+    def _route(self, backend: Backend) -> tuple[Client, str]:
         if backend.url:
             return self._pods if (urlsplit(backend.url).hostname or '') in self._private else self._urls, backend.url
         host, port, pod = self._resolver.address(backend.namespace, backend.service, backend.port)
@@ -248,7 +248,7 @@ class BackendTransport:
         return self._pods if host in self._private else self._services, f'https://{join_address(host, port)}'
 
     async def send(self, backend: Backend, method: str, path: str, headers: Mapping[str, str], **options: Any) -> Reply:
-        """Make one attempt, as `CallClient.send` does. Each attempt resolves the Service anew. Raises NoReply."""
+        """Make one attempt, as `Client.send` does. Each attempt resolves the Service anew. Raises NoReply."""
         try:
             client, origin = self._route(backend)
             options |= self._options(backend, headers)

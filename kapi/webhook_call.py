@@ -11,7 +11,7 @@ import orjson
 
 from kapi.backends import Backend, BackendTransport
 from kcore.meta.objects import Obj
-from kcore.network.calls import SUCCESS_CODES, NoReply, call_with_retries
+from kcore.network.calls import SUCCESS_CODES, NoReply, call
 
 ERROR_BYTES_MAX = 2048
 """How much of an error page is quoted."""
@@ -75,7 +75,7 @@ async def post_review(
     sent = {'Content-Type': _JSON, 'Accept': f'{_JSON}, */*', **(headers or {})}
     send = partial(transport.send, backend, 'POST', backend.path, sent, data=orjson.dumps(review), bytes_max=bytes_max)
     try:
-        reply = await call_with_retries(send, timeout_s)
+        reply = await call(send, timeout_s)
     except NoReply as e:
         raise NoResponse(f'Post "{backend.shown}": {e}') from None
     if reply.status in SUCCESS_CODES and reply.body:

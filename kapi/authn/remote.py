@@ -24,7 +24,7 @@ from kcore import gostruct
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kcore.network.calls import RETRIES_MAX, SUCCESS_CODES, CallClient, NoReply, Reply, call_with_retries
+from kcore.network.calls import RETRIES_MAX, SUCCESS_CODES, Client, NoReply, Reply, call
 from kcore.network.proxies import PROXY_PORTS
 from kcore.network.proxy_choice import ProxyChoice
 from kcore.network.trust import foreign_client
@@ -76,7 +76,7 @@ class RemoteClient:
         self._timeout_s = timeout_s
         self._read_credentials = credentials
         self._credentials = credentials()
-        self._client = CallClient(env, CONNECTIONS_MAX, proxies)
+        self._client = Client(env, CONNECTIONS_MAX, proxies)
 
     async def post(self, body: Obj) -> Obj:
         """Send a review, and return the response's JSON object. Raises RemoteError."""
@@ -119,7 +119,7 @@ class RemoteClient:
         )
         try:
             # Upstream fetches a provider's documents with Go's plain client, which ignores `Retry-After`.
-            reply = await call_with_retries(send, self._timeout_s, retries=0 if method == 'GET' else RETRIES_MAX)
+            reply = await call(send, self._timeout_s, retries=0 if method == 'GET' else RETRIES_MAX)
         except NoReply as e:
             raise (_Transient if e.is_reset else RemoteError)(f'{url}: {e}') from None
         status = reply.status

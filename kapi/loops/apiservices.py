@@ -23,7 +23,7 @@ from kapi.registry.catalog import Catalog
 from kapi.registry.own import OwnWrites
 from kapi.storage.base import StorageError
 from kcore.meta.objects import Obj, condition_is, get_condition, set_condition, spec_of
-from kcore.network.calls import NoReply, Reply, call_with_retries
+from kcore.network.calls import NoReply, Reply, call
 
 log = structlog.get_logger('kapi.aggregation')
 
@@ -172,7 +172,7 @@ class ApiServices:
     async def _fetch(self, remote: AggregatedApi, path: str, accept: str = 'application/json') -> Reply:
         headers = {'Accept': accept, 'X-Remote-User': 'system:kube-aggregator', 'X-Remote-Group': 'system:masters'}
         send = partial(self._transport.send, remote.backend, 'GET', path, headers, bytes_max=PROBE_BYTES_MAX)
-        return await call_with_retries(send, PROBE_TIMEOUT_S, retries=0)  # the next probe is the retry
+        return await call(send, PROBE_TIMEOUT_S, retries=0)  # the next probe is the retry
 
     async def _learn(self, remote: AggregatedApi) -> None:
         """Fetch a remote's resources, for aggregated discovery, and the URL of its OpenAPI document."""

@@ -29,7 +29,7 @@ from kcore.env.net import Network, ProtocolFactory, RealNetwork
 from kcore.ip import IPAddress, ip_address, ip_range, parse_ip
 from kcore.meta.addresses import pod_cidrs, pod_ips
 from kcore.meta.objects import Obj, annotations_of, condition_is, spec_of
-from kcore.network import endings, upgrade
+from kcore.network import endings, switching
 from kcore.network.http import CONNECT_TIMEOUT_S, NetworkConnector
 from kcore.network.trust import foreign_client
 
@@ -47,13 +47,13 @@ def node_for(address: IPAddress, nodes: Collection[Obj]) -> Obj:
     raise OSError('no node is ready')
 
 
-def agent_of(node: Obj, kubelets: KubeletClient) -> upgrade.Address:
+def agent_of(node: Obj, kubelets: KubeletClient) -> switching.Address:
     """Where a node's agent listens on the machine's network. Raises OSError."""
     try:
         url = URL(url_of(node))
     except ApiError as e:
         raise OSError(str(e)) from e
-    return upgrade.Address(url.host or '', url.port or 0, kubelets.tls)
+    return switching.Address(url.host or '', url.port or 0, kubelets.tls)
 
 
 def is_dialable(address: str) -> bool:
@@ -64,7 +64,7 @@ def is_dialable(address: str) -> bool:
 
 
 class PodNetwork(RealNetwork):
-    def __init__(self, net: Network, agent: upgrade.Address, target: str, scheme: str) -> None:
+    def __init__(self, net: Network, agent: switching.Address, target: str, scheme: str) -> None:
         """Set up connections through an agent to `target`, which is `NAMESPACE/POD` or a private address.
 
         With the `scheme` https, the agent speaks TLS to the target.
@@ -80,18 +80,18 @@ class PodNetwork(RealNetwork):
         protocol = factory()
         return (await self.dial(port)).hand_over(protocol), protocol
 
-    async def dial(self, port: int) -> upgrade.DuplexStream:
+    async def dial(self, port: int) -> switching.DuplexStream:
         """Open a connection to a port of the pod, through its agent. Raises OSError."""
         headers = [('Host', self._agent.host), ('Connection', 'Upgrade'), ('Upgrade', 'tcp')]
         try:
             async with asyncio.timeout(2 * CONNECT_TIMEOUT_S):
-                answer = await upgrade.dial_upgrade(self._net, self._agent, ('POST', f'{self._path}/{port}'), headers)
+                answer = await switching.dial_upgrade(self._net, self._agent, ('POST', f'{self._path}/{port}'), headers)
                 if answer.status != 101:
                     try:
                         raise OSError((await answer.body(REFUSAL_BYTES_MAX)).decode(errors='replace'))
                     finally:
                         answer.connection.close()
-        except (upgrade.UpgradeError, TimeoutError) as e:
+        except (switching.UpgradeError, TimeoutError) as e:
             raise OSError(f'its node did not answer: {e or "i/o timeout"}') from e
         return answer.connection
 
@@ -137,9 +137,9 @@ class DirectNetwork(MachineNetwork):
             raise OSError(f'address not allowed: "{self._address}"')
         return await super().connect(factory, self._address, port, tls=tls)
 
-    async def dial(self, port: int) -> upgrade.DuplexStream:
+    async def dial(self, port: int) -> switching.DuplexStream:
         """Open a connection to a port of the pod. Raises OSError."""
-        connection = upgrade.DuplexStream()
+        connection = switching.DuplexStream()
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
             await self.connect(lambda: connection, self._address, port)
         return connection
@@ -157,7 +157,7 @@ class NamedPods(RealNetwork):
         self._kubelets = kubelets
         self.private = private
 
-    async def dial(self, host: str, port: int) -> upgrade.DuplexStream:
+    async def dial(self, host: str, port: int) -> switching.DuplexStream:
         """Open a connection to a port of the host. Raises OSError."""
         return await self.network_of(host, 'http').dial(port)
 

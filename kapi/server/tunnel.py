@@ -16,7 +16,7 @@ from kapi.server.context import Context
 from kapi.server.relay import HOP_BY_HOP
 from kcore.env.net import Network
 from kcore.ip import join_address
-from kcore.network import upgrade
+from kcore.network import switching
 from kcore.network.served_request import HttpRequest
 
 ANSWER_TIMEOUT_S = 30.0
@@ -37,14 +37,18 @@ def wanted(raw: HttpRequest) -> bool:
     return raw.headers.get('Upgrade', '').lower() in UPGRADES
 
 
-def address_of(url: URL, tls: ssl.SSLContext) -> upgrade.Address:
+def address_of(url: URL, tls: ssl.SSLContext) -> switching.Address:
     """The address to dial for a URL. `tls` is used for https."""
     assert url.host, 'a target has a host'
-    return upgrade.Address(url.host, url.port or 443, tls if url.scheme == 'https' else None)
+    return switching.Address(url.host, url.port or 443, tls if url.scheme == 'https' else None)
 
 
 async def through(
-    ctx: Context, address: upgrade.Address, target: str, headers: Iterable[tuple[str, str]], net: Network | None = None
+    ctx: Context,
+    address: switching.Address,
+    target: str,
+    headers: Iterable[tuple[str, str]],
+    net: Network | None = None,
 ) -> web.StreamResponse:
     """Relay an upgrade until either side closes.
 
@@ -60,7 +64,7 @@ async def through(
 
 
 async def _pass_on(
-    ctx: Context, address: upgrade.Address, target: str, headers: Iterable[tuple[str, str]], net: Network
+    ctx: Context, address: switching.Address, target: str, headers: Iterable[tuple[str, str]], net: Network
 ) -> web.StreamResponse:
     assert isinstance(ctx.raw, web.BaseRequest), 'HTTP/2 refuses the header Upgrade'
     host = join_address(address.host, address.port)
@@ -69,23 +73,23 @@ async def _pass_on(
         sent.append(('Content-Length', '0'))
     try:
         async with asyncio.timeout(ANSWER_TIMEOUT_S):
-            answer = await upgrade.dial_upgrade(net, address, (ctx.raw.method, target), sent)
-    except (OSError, TimeoutError, upgrade.UpgradeError) as e:
+            answer = await switching.dial_upgrade(net, address, (ctx.raw.method, target), sent)
+    except (OSError, TimeoutError, switching.UpgradeError) as e:
         why = str(e) or 'no answer in time'
         raise Unreached(f'dial tcp {host}: {why}') from e
     try:
         if answer.status != 101:
             return await _refusal(answer)
         audit.started(ctx, answer.status)
-        client = await upgrade.take_over(ctx.raw, answer.headers.items())
+        client = await switching.take_over(ctx.raw, answer.headers.items())
         framed = answer.headers.get('Upgrade', '').lower() == 'websocket'
-        await upgrade.join(client, answer.connection, split=Frames().split if framed else None)
+        await switching.join(client, answer.connection, split=Frames().split if framed else None)
     finally:
         answer.connection.close()
-    return upgrade.UpgradedResponse()
+    return switching.UpgradedResponse()
 
 
-async def _refusal(answer: upgrade.Answer) -> web.Response:
+async def _refusal(answer: switching.Answer) -> web.Response:
     body = b''
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(ANSWER_TIMEOUT_S):

@@ -169,7 +169,11 @@ class KstoreStorage:
                     async for batch in stream:
                         self._watched = max(self._watched, batch.revision)
                         events = [_event(e.type, e.kv, e.prev) for e in batch.events]
-                        yield Batch(batch.revision, events, stream.has_lost_connection)
+                        # A running API server of 0.4.0 or earlier loads this module beside its own client and Batch.
+                        if getattr(stream, 'has_lost_connection', False):
+                            yield Batch(batch.revision, events, is_resumed=True)
+                        else:
+                            yield Batch(batch.revision, events)
                 finally:
                     self._streams.remove(stream)
 

@@ -9,7 +9,7 @@ from kcore.env import Env
 from kcore.etcd.methods import METHODS, Method
 from kcore.ip import join_address
 from kcore.network.grpc.client import Channel, ClientCall
-from kcore.network.grpc.status import CallEnded
+from kcore.network.grpc.status import Ended
 
 
 class StreamingCall:
@@ -34,7 +34,7 @@ class StreamingCall:
     async def __anext__(self) -> Any:
         try:
             return await self.read()
-        except CallEnded:
+        except Ended:
             raise StopAsyncIteration from None
 
 

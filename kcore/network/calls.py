@@ -1,6 +1,6 @@
 """The client for calls to other people's servers, such as webhooks, identity providers and log stores.
 
-`CallClient.send` makes one attempt, through a proxy where one applies. `call_with_retries` adds the deadline and
+`Client.send` makes one attempt, through a proxy where one applies. `call` adds the deadline and
 follows `Retry-After`. Source: client-go rest/request.go and rest/with_retry.go.
 """
 
@@ -51,7 +51,7 @@ class NoReply(Exception):
         return getattr(self.__cause__, 'errno', None) == errno.ECONNRESET
 
 
-class CallClient(http.Pool):
+class Client(http.Pool):
     """A pool of connections. Without `proxies`, it reaches every server directly."""
 
     def __init__(self, env: Env, connections: int, proxies: ProxyChoice | None = None) -> None:
@@ -72,9 +72,7 @@ class CallClient(http.Pool):
             raise NoReply(http.failure_text(e)) from e
 
 
-async def call_with_retries(
-    send: Callable[[], Awaitable[Reply]], timeout_s: float, *, retries: int = RETRIES_MAX
-) -> Reply:
+async def call(send: Callable[[], Awaitable[Reply]], timeout_s: float, *, retries: int = RETRIES_MAX) -> Reply:
     """Send a request, and again while the server asks for that. One deadline covers it all. Raises NoReply."""
     waited_for = ''
     try:

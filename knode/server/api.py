@@ -11,6 +11,7 @@ import contextlib
 import ssl
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -42,6 +43,7 @@ from knode.pods.witnessed import STATUS_LISTS
 from knode.pods.workers import Workers
 from knode.runtime.driver import ContainerRecord
 from knode.server.access import AccessControl
+from knode.server.forward_gap import record_forward_gap
 from knode.server.nodelogs import NodeLogs
 from knode.server.stats import StatsHandlers
 from knode.server.traffic import Traffic
@@ -77,7 +79,7 @@ class NodeServer:
         release: Release | None = None,
         gaps: GapRecorder | None = None,
     ) -> None:
-        self._gaps = gaps
+        self._on_forwarded = partial(record_forward_gap, gaps) if gaps else None
         self._node = node
         self._release = release or Release()
         self._started = env.clock.wall()
@@ -128,7 +130,7 @@ class NodeServer:
     async def _stream(self, request: web.Request) -> web.StreamResponse:
         from knode.server.streams.handlers import StreamHandlers  # noqa: PLC0415 — most agents never serve a stream
 
-        return await StreamHandlers(self._workers, self._node, self._gaps).serve(request)
+        return await StreamHandlers(self._workers, self._node, self._on_forwarded).serve(request)
 
     def _reading(self, app: web.Application) -> web.Application:
         """Add the routes that the read-only port has, too."""

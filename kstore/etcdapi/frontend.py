@@ -34,7 +34,7 @@ GRPC_OVERHEAD_BYTES = 512 * 1024
 TLS_BUFFER_BYTES = 64 * 1024
 QUERY_BYTES_MAX = 4096
 METRICS = b'text/plain; version=0.0.4; charset=utf-8'
-_OF_HEALTH = frozenset({health.HEALTH_CHECK_PATH, health.WATCH})
+_OF_HEALTH = frozenset({health.CHECK, health.WATCH})
 _CORS = (
     (b'access-control-allow-methods', b'POST, GET, OPTIONS, PUT, DELETE'),
     (b'access-control-allow-headers', b'accept, content-type, authorization'),
@@ -150,7 +150,7 @@ class Frontend:
 
     def _serve_call(self, path: bytes, call: Call) -> None:
         if path in _OF_HEALTH:
-            answer = call.reply if path == health.HEALTH_CHECK_PATH else call.send
+            answer = call.reply if path == health.CHECK else call.send
             call.on_message = lambda request: answer(health.answer(path, request))
             if path == health.WATCH:
                 failures.end_at_stop(call)

@@ -21,7 +21,7 @@ from kcore.ip import ip_ranges, join_address
 from kcore.network.tls import Identity
 from kubeling.cluster.directory import intact
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS, LeafCertificate, kubeconfig, namespaces_in
+from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS, Leaf, kubeconfig, namespaces_in
 from kubeling.cluster.settings.components import Component, all_components, name_of
 from kubeling.cluster.settings.layout import (
     DNS_PORT,
@@ -39,19 +39,19 @@ if TYPE_CHECKING:
     from kubeling.cluster.pki.certificates import Authority
 
 SYSTEM_MASTERS = 'system:masters'
-ADMIN = LeafCertificate('admin', 'kubernetes-admin', (SYSTEM_MASTERS,))
-MANAGER = LeafCertificate('controller-manager', 'system:kube-controller-manager')
-SCHEDULER = LeafCertificate('scheduler', 'system:kube-scheduler')
-INGRESS = LeafCertificate('ingress', 'kubeling:ingress')
-SIMULATOR = LeafCertificate('simulator', simulation.SIMULATOR_USER)
-KUBELET_CLIENT = LeafCertificate('kube-apiserver-kubelet-client', 'kube-apiserver-kubelet-client', (SYSTEM_MASTERS,))
-FRONT_PROXY = LeafCertificate('front-proxy-client', 'front-proxy-client')
+ADMIN = Leaf('admin', 'kubernetes-admin', (SYSTEM_MASTERS,))
+MANAGER = Leaf('controller-manager', 'system:kube-controller-manager')
+SCHEDULER = Leaf('scheduler', 'system:kube-scheduler')
+INGRESS = Leaf('ingress', 'kubeling:ingress')
+SIMULATOR = Leaf('simulator', simulation.SIMULATOR_USER)
+KUBELET_CLIENT = Leaf('kube-apiserver-kubelet-client', 'kube-apiserver-kubelet-client', (SYSTEM_MASTERS,))
+FRONT_PROXY = Leaf('front-proxy-client', 'front-proxy-client')
 TOKEN_KEY = 'sa'  # noqa: S105 — a name
 """Name of the key file of service account tokens."""
 SECRET_KEYS = 'encryption.keys'  # noqa: S105 — a name
 """Name of the file of keys that seal Secrets at rest."""
 LOGINS_FILE = 'registry-logins.json'
-STORE_CLIENT = LeafCertificate('kube-apiserver-store-client', 'kube-apiserver-store-client')
+STORE_CLIENT = Leaf('kube-apiserver-store-client', 'kube-apiserver-store-client')
 CERTIFIED_NODES = 256
 """The most podCIDRs of a family that a node's certificate covers."""
 SHUTDOWN_GRACE_S = 5.0
@@ -184,7 +184,7 @@ def _simulator_flags(lay: Layout, n: int) -> dict[str, str]:
     }
 
 
-def _node_leaf(lay: Layout, n: int) -> LeafCertificate:
+def _node_leaf(lay: Layout, n: int) -> Leaf:
     """The certificate of a node. A private one is certified for the first address of every possible podCIDR."""
     name = lay.node_name(n)
     inside = [
@@ -192,9 +192,7 @@ def _node_leaf(lay: Layout, n: int) -> LeafCertificate:
         for pods in (ip_ranges(lay.cluster_cidr) if lay.settings.is_private else ())
         for node in range(min(node_capacity(pods), CERTIFIED_NODES))
     ]
-    return LeafCertificate(
-        name_of('node', n), NODE_USER + name, (NODES_GROUP,), (name, lay.address('node', n)[0], *inside)
-    )
+    return Leaf(name_of('node', n), NODE_USER + name, (NODES_GROUP,), (name, lay.address('node', n)[0], *inside))
 
 
 def _api_names(lay: Layout) -> tuple[str, ...]:
@@ -269,13 +267,13 @@ class ClusterPlan:
         for leaf in self._clients():
             self._write_kubeconfig(leaf)
 
-    def _clients(self) -> tuple[LeafCertificate, ...]:
+    def _clients(self) -> tuple[Leaf, ...]:
         """Components that are clients of the API."""
         simulator = (SIMULATOR,) if self._layout.simulators else ()
         nodes = (_node_leaf(self._layout, n) for n in range(1, self._layout.settings.nodes + 1))
         return MANAGER, SCHEDULER, INGRESS, *simulator, *nodes
 
-    def _leaves(self) -> Iterator[tuple[Authority, LeafCertificate]]:
+    def _leaves(self) -> Iterator[tuple[Authority, Leaf]]:
         for leaf in (ADMIN, *self._clients(), KUBELET_CLIENT):
             yield self._authority, leaf
         for n in range(1, self._layout.settings.apis + 1):
@@ -477,13 +475,11 @@ class ClusterPlan:
     def _node_pair(self, n: int) -> tuple[Path, Path]:
         return self._authority.ensure(_node_leaf(self._layout, n))
 
-    def _api(self, n: int) -> LeafCertificate:
-        return LeafCertificate(name_of('api', n), 'kube-apiserver', serves=_api_names(self._layout))
+    def _api(self, n: int) -> Leaf:
+        return Leaf(name_of('api', n), 'kube-apiserver', serves=_api_names(self._layout))
 
-    def _store(self, n: int) -> LeafCertificate:
-        return LeafCertificate(
-            name_of('store', n), name_of('store', n), serves=('localhost', self._layout.address('store', n)[0])
-        )
+    def _store(self, n: int) -> Leaf:
+        return Leaf(name_of('store', n), name_of('store', n), serves=('localhost', self._layout.address('store', n)[0]))
 
     def _admin_urls(self) -> list[str]:
         return self._layout.user_urls()
@@ -491,13 +487,13 @@ class ClusterPlan:
     def personal_kubeconfig(self, user: str) -> bytes:
         """An administrator's kubeconfig, with a new certificate that is not tied to any server."""
         authority = _open_authority(self._pki, self._env)
-        pair = authority.issue(LeafCertificate(user, user, (SYSTEM_MASTERS,)))
+        pair = authority.issue(Leaf(user, user, (SYSTEM_MASTERS,)))
         return kubeconfig(self._public_urls(), authority.certificate_pem, *pair, user, name=self._layout.context)
 
     def _public_urls(self) -> list[str]:
         return self._admin_urls()
 
-    def _write_kubeconfig(self, leaf: LeafCertificate, *, people: bool = False) -> None:
+    def _write_kubeconfig(self, leaf: Leaf, *, people: bool = False) -> None:
         lay = self._layout
         disk = self._env.disk
         certificate, key = self._authority.ensure(leaf, anew=self._anew)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from kcore.env import Env
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from kubeling.cluster.settings.layout import LOCALHOST
 from kubeling.guard.discovery import API_NAMES
 
@@ -36,13 +36,13 @@ def authority() -> Authority:
 @cache
 def admin_key_pair(user: str) -> tuple[bytes, bytes]:
     """An administrator's client certificate and its key."""
-    return authority().issue(LeafCertificate('admin', user, groups=('system:masters',)))
+    return authority().issue(Leaf('admin', user, groups=('system:masters',)))
 
 
 @cache
 def key_files() -> Mapping[str, bytes]:
     """The files of the authority, of the API server's certificate, and of the key for service accounts."""
-    authority().ensure(LeafCertificate('api-1', 'kube-apiserver', serves=('localhost', LOCALHOST, *API_NAMES)))
+    authority().ensure(Leaf('api-1', 'kube-apiserver', serves=('localhost', LOCALHOST, *API_NAMES)))
     authority().signing_key('sa')
     disk = _env().disk
     return {name: disk.read(_FOLDER / name) for name in disk.listdir(_FOLDER)}

@@ -17,7 +17,7 @@ import orjson
 
 from kcore.env import Env
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from scripts.lab.usage import cpu_s
 
 
@@ -80,7 +80,7 @@ MANY_IN_FLIGHT = ('--max-requests-inflight', '4000', '--max-mutating-requests-in
 def client_tls(directory: Path, name: str, *groups: str) -> ssl.SSLContext:
     """A client's TLS context, with a certificate that the server of this directory accepts."""
     authority = Authority(directory / 'pki', Env.real())
-    pair = authority.ensure(LeafCertificate(name.removeprefix('kubernetes-'), name, groups=groups))
+    pair = authority.ensure(Leaf(name.removeprefix('kubernetes-'), name, groups=groups))
     tls = ssl.create_default_context(cafile=str(authority.file))
     tls.load_cert_chain(*pair)
     return tls
@@ -97,7 +97,7 @@ def serving(
     """A server process, and the seconds from its start to its readiness."""
     tls = client_tls(directory, 'kubernetes-admin', 'system:masters')
     authority = Authority(directory / 'pki', Env.real())
-    cert, key = authority.ensure(LeafCertificate('apiserver', 'kube-apiserver', serves=('127.0.0.1', 'localhost')))
+    cert, key = authority.ensure(Leaf('apiserver', 'kube-apiserver', serves=('127.0.0.1', 'localhost')))
     argv = [sys.executable, '-m', module, '--listen', '127.0.0.1:0', '--storage', storage, '--tls-cert', str(cert)]
     argv += ['--tls-key', str(key), '--client-ca', str(authority.file), *flags]
     began = time.perf_counter()

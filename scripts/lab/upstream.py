@@ -27,7 +27,7 @@ from kcore.features.gates import DEFAULT
 from kubeling.cluster.directory.processes import wait_for_exit
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate, kubeconfig
+from kubeling.cluster.pki.credentials import Leaf, kubeconfig
 from kubeling.cluster.plan import TOKEN_KEY
 from kubeling.cluster.settings.layout import API_SERVER, CONTROLLER_MANAGER, LOCALHOST, SCHEDULER
 from kubeling.cluster.supervisor.launcher import launch
@@ -88,7 +88,7 @@ class Side:
                 log = (self.folder / f'{name}.log').read_text(errors='replace')[-2000:]
                 raise SetupError(f'{name} of the side "{self.name}" ended with {process.wait():d}:\n{log}')
 
-    def client(self, user: LeafCertificate | None = None) -> Client:
+    def client(self, user: Leaf | None = None) -> Client:
         """A new client of `user` or else of the administrator. Each request goes to the next API process.
 
         It is closed with the side's stack.
@@ -99,10 +99,10 @@ class Side:
     def serving(self) -> tuple[int, Path, Path]:
         """A port, a certificate and a key for the API server. The kubeconfig is written for them."""
         port = free_port()
-        certificate, key = self.authority.issue(LeafCertificate('admin', 'admin', ('system:masters',)))
+        certificate, key = self.authority.issue(Leaf('admin', 'admin', ('system:masters',)))
         servers = [f'https://127.0.0.1:{port}']
         self.kubeconfig.write_bytes(kubeconfig(servers, self.authority.certificate_pem, certificate, key, 'admin'))
-        return port, *self.authority.ensure(LeafCertificate('server', 'kube-apiserver', serves=('127.0.0.1',)))
+        return port, *self.authority.ensure(Leaf('server', 'kube-apiserver', serves=('127.0.0.1',)))
 
     def wait_until_ready(self) -> None:
         client = self.client()
@@ -167,7 +167,7 @@ def start_api_server(side: Side, etcd_servers: str, *flags: str) -> None:
     side.start('api', side.program(API_SERVER), *arguments(usual), *flags)
 
 
-def start_manager(side: Side, *flags: str, user: LeafCertificate | None = None) -> None:
+def start_manager(side: Side, *flags: str, user: Leaf | None = None) -> None:
     """Start kube-controller-manager, as `user` or else as the administrator."""
     usual = side.flags.controller_manager(_kubeconfig_of(side, user))
     side.start('manager', side.program(CONTROLLER_MANAGER), *arguments(usual), *flags)
@@ -178,13 +178,13 @@ def signing_flags(side: Side) -> tuple[str, ...]:
     return arguments(side.flags.signing())
 
 
-def start_scheduler(side: Side, *flags: str, user: LeafCertificate | None = None) -> None:
+def start_scheduler(side: Side, *flags: str, user: Leaf | None = None) -> None:
     """Start kube-scheduler, as `user` or else as the administrator."""
     usual = side.flags.scheduler(_kubeconfig_of(side, user))
     side.start('scheduler', side.program(SCHEDULER), *arguments(usual), *flags)
 
 
-def _kubeconfig_of(side: Side, user: LeafCertificate | None) -> Path:
+def _kubeconfig_of(side: Side, user: Leaf | None) -> Path:
     """The administrator's kubeconfig, or a new one for a user."""
     if user is None:
         return side.kubeconfig

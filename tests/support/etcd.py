@@ -12,7 +12,7 @@ from urllib.parse import urlencode
 
 from kcore.env import Env
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from scripts.lab.etcd import EtcdMembers
 from scripts.lab.waiting import until_sync
 
@@ -30,10 +30,10 @@ class Etcd(EtcdMembers):
         if secure:
             authority = Authority(folder / 'pki', Env.real())
             ca = authority.file
-            cert, key = authority.ensure(LeafCertificate('root', 'root', serves=('127.0.0.1',)))
+            cert, key = authority.ensure(Leaf('root', 'root', serves=('127.0.0.1',)))
             command += [f'--cert-file={cert}', f'--key-file={key}', f'--trusted-ca-file={ca}', '--client-cert-auth']
             self._ctl += [f'--cacert={ca}', f'--cert={cert}', f'--key={key}']
-            cert, key = authority.ensure(LeafCertificate('client', 'client'))
+            cert, key = authority.ensure(Leaf('client', 'client'))
             (folder / 'password').write_text(PASSWORD + '\n')
             self._query |= {'ca': ca, 'cert': cert, 'key': key, 'user': 'app', 'password_file': folder / 'password'}
         super().__init__(command, folder, members, scheme='https' if secure else 'http')

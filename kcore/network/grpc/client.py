@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence
 
-from kcore.network.grpc.status import CONTENT_TYPE, PREFIX, CallEnded, Code, GrpcError, prefixed, status_of
+from kcore.network.grpc.status import CONTENT_TYPE, PREFIX, Code, Ended, GrpcError, prefixed, status_of
 from kcore.network.http2 import fields, frames
 from kcore.network.http2.client import ClientConnection
 from kcore.network.http2.fields import Field, Fields
@@ -29,7 +29,7 @@ class ClientCall:
         self._changed: asyncio.Event | None = None
         self.on_message: Callable[[bytes], None] | None = None
         self.end: Exception | None = None
-        """Why there will be no more replies: `CallEnded`, another GrpcError, or ConnectionError."""
+        """Why there will be no more replies: `Ended`, another GrpcError, or ConnectionError."""
         stream.receiver = self
 
     def send(self, message: bytes, *, last: bool = False) -> None:
@@ -142,7 +142,7 @@ class Channel(ClientConnection):
             reply = await call.only()
         finally:
             call.cancel()
-        if call.end is not None and not isinstance(call.end, CallEnded):
+        if call.end is not None and not isinstance(call.end, Ended):
             raise call.end
         return reply
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kcore import protobuf
 from kcore.network.grpc.status import Code, GrpcError
 
-HEALTH_CHECK_PATH = b'/grpc.health.v1.Health/Check'
+CHECK = b'/grpc.health.v1.Health/Check'
 WATCH = b'/grpc.health.v1.Health/Watch'
 SERVING = 1
 SERVICE_UNKNOWN = 3
@@ -18,6 +18,6 @@ def answer(path: bytes, request: bytes) -> bytes:
         is_unknown = len(request) > REQUEST_BYTES_MAX or bool(protobuf.by_number(request).get(1))
     except protobuf.ProtobufError as e:
         raise GrpcError(Code.INTERNAL, f'grpc: error unmarshalling request: {e}') from None
-    if is_unknown and path == HEALTH_CHECK_PATH:
+    if is_unknown and path == CHECK:
         raise GrpcError(Code.NOT_FOUND, 'unknown service')
     return protobuf.message((1, SERVICE_UNKNOWN if is_unknown else SERVING))

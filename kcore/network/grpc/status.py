@@ -48,7 +48,7 @@ class GrpcError(Exception):
         self.code = code
 
 
-class CallEnded(GrpcError):
+class Ended(GrpcError):
     """The server has ended the call without an error, so there is no further message."""
 
     def __init__(self) -> None:
@@ -69,4 +69,4 @@ def status_of(trailers: Iterable[tuple[bytes, bytes]]) -> Exception:
     if b'grpc-status' not in found:
         return ConnectionError('the call ended without a gRPC status')
     code = _CODES.get(found[b'grpc-status'], Code.UNKNOWN)
-    return GrpcError(code, unquote(found.get(b'grpc-message', b''))) if code else CallEnded()
+    return GrpcError(code, unquote(found.get(b'grpc-message', b''))) if code else Ended()

@@ -26,7 +26,7 @@ from kclient.kubeconfig import ClientConfig
 from kclient.transport import CONNECT_TIMEOUT_S, Call, HttpTransport
 from kcore import __version__
 from kcore.env import Env
-from kcore.network import upgrade
+from kcore.network import switching
 from kcore.network.serving import serving_app
 
 HOST, USUAL_PORT = '127.0.0.1', 8440
@@ -103,7 +103,7 @@ class Gateway:
             if request.headers.get('Upgrade', '').lower() == 'websocket':
                 return await self._tunnel(request, headers)
             return await self._relay(request, headers)
-        except (Unavailable, Timeout, OSError, upgrade.UpgradeError) as e:
+        except (Unavailable, Timeout, OSError, switching.UpgradeError) as e:
             return _refusal(503, 'ServiceUnavailable', f'The API server does not answer: {e}')
 
     def _has_token(self, headers: MultiMapping[str]) -> bool:
@@ -143,15 +143,15 @@ class Gateway:
         )
         if config.token:
             headers['Authorization'] = f'Bearer {config.token}'
-        address = upgrade.Address(server.host or '', server.port or 443, config.ssl_context())
+        address = switching.Address(server.host or '', server.port or 443, config.ssl_context())
         target = server.raw_path.rstrip('/') + request.rel_url.raw_path_qs
         async with asyncio.timeout(6 * CONNECT_TIMEOUT_S):
-            answer = await upgrade.dial_upgrade(self._env.net, address, ('GET', target), headers.items())
+            answer = await switching.dial_upgrade(self._env.net, address, ('GET', target), headers.items())
         with contextlib.closing(answer.connection):
             if answer.status != 101:
                 return web.Response(status=answer.status)  # a browser does not show the body to the page
-            await upgrade.join(await upgrade.take_over(request, answer.headers.items()), answer.connection)
-        return upgrade.UpgradedResponse()
+            await switching.join(await switching.take_over(request, answer.headers.items()), answer.connection)
+        return switching.UpgradedResponse()
 
 
 def _protocols(headers: MultiMapping[str]) -> list[str]:

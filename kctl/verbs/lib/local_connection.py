@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
-from kcore.network.upgrade import DuplexStream
+from kcore.network.switching import DuplexStream
 from kcore.tasks import first, start_detached
 from kctl.verbs.lib.session import warn
 from kctl.verbs.lib.tunnel import Connection, Tunnel

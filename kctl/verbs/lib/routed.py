@@ -15,7 +15,7 @@ from kclient.proxies import proxy_for
 from kcore.env import Env
 from kcore.env.net import Network, ProtocolFactory, RealNetwork
 from kcore.ip import join_address
-from kcore.network import http, upgrade
+from kcore.network import http, switching
 from kcore.network.route import ServerRoute, open_route
 from kcore.network.socks import add_socks
 from kcore.network.trust import foreign_client
@@ -43,7 +43,7 @@ class _Routed(RealNetwork):
         if connection.transport is None or connection.protocol is None:
             raise NotConnected('the server closed the connection')
         duplex = factory()
-        assert isinstance(duplex, upgrade.DuplexStream)
+        assert isinstance(duplex, switching.DuplexStream)
         duplex.adopt(connection.transport, connection.protocol)
         return connection.transport, duplex
 
@@ -62,10 +62,12 @@ class _Tunnelled(RealNetwork):
         headers = [('Host', target)]
         if proxy.user is not None:
             headers.append(('Proxy-Authorization', aiohttp.encode_basic_auth(proxy.user, proxy.password or '')))
-        way = upgrade.Address(proxy.host or '', proxy.port or 0, foreign_client() if proxy.scheme == 'https' else None)
+        way = switching.Address(
+            proxy.host or '', proxy.port or 0, foreign_client() if proxy.scheme == 'https' else None
+        )
         try:
             async with asyncio.timeout(http.CONNECT_TIMEOUT_S):
-                answer = await upgrade.dial_upgrade(RealNetwork(), way, ('CONNECT', target), headers)
+                answer = await switching.dial_upgrade(RealNetwork(), way, ('CONNECT', target), headers)
         except OSError as e:
             raise NotConnected(f'proxy {join_address(way.host, way.port)}: {str(e) or "timed out"}') from None
         if answer.status != 200:

@@ -13,7 +13,7 @@ from kclient.blocking.errors import CommandError, Unreachable, error_of_response
 from kclient.kubeconfig import ClientConfig
 from kcore.env import Env
 from kcore.env.net import Network
-from kcore.network.upgrade import Address, DuplexStream, UpgradeError, dial_upgrade
+from kcore.network.switching import Address, DuplexStream, UpgradeError, dial_upgrade
 from knode.server.streams.spdy import DATA, RST_STREAM, SYN_STREAM, Spdy, SpdyError, control_frame, data_frame
 
 PROTOCOL = 'portforward.k8s.io'

@@ -22,7 +22,7 @@ from kclient.errors import ConfigError
 from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
 from kcore.env import Env
-from kcore.network import http, upgrade
+from kcore.network import http, switching
 from kctl.verbs.lib.routed import NotConnected, network_to
 from kctl.verbs.lib.session import warn
 
@@ -76,7 +76,7 @@ class ApiRelay:
         """target: the path and the query, escaped."""
         try:
             return await self._ask_servers(request, target)
-        except (OSError, aiohttp.ClientError, upgrade.UpgradeError, ConfigError, CommandError, Unreachable) as e:
+        except (OSError, aiohttp.ClientError, switching.UpgradeError, ConfigError, CommandError, Unreachable) as e:
             problem = str(e) or type(e).__name__
             warn(f'error: {request.method} {target.partition("?")[0]}: {problem}')
             return plain_answer(500, problem)
@@ -140,17 +140,19 @@ class ApiRelay:
     ) -> web.StreamResponse:
         server = URL(base)
         own = {'Host': server.raw_authority, 'Connection': 'Upgrade', 'Upgrade': request.headers['Upgrade']}
-        address = upgrade.Address(server.host or '', server.port or 0, access.tls if server.scheme == 'https' else None)
+        address = switching.Address(
+            server.host or '', server.port or 0, access.tls if server.scheme == 'https' else None
+        )
         line = request.method, server.raw_path.rstrip('/') + target
         async with network_to(base, access.config) as network:
-            answer = await upgrade.dial_upgrade(network, address, line, [*own.items(), *headers.items()])
+            answer = await switching.dial_upgrade(network, address, line, [*own.items(), *headers.items()])
             with closing(answer.connection):
                 if answer.status == 101:
-                    await upgrade.join(await upgrade.take_over(request, answer.headers.items()), answer.connection)
-                    return upgrade.UpgradedResponse()
+                    await switching.join(await switching.take_over(request, answer.headers.items()), answer.connection)
+                    return switching.UpgradedResponse()
                 # The connection is not handed to the client, whose further requests would pass no filter.
                 if answer.status < 400:
-                    raise upgrade.UpgradeError(f'invalid upgrade response: status code {answer.status}')
+                    raise switching.UpgradeError(f'invalid upgrade response: status code {answer.status}')
                 body = b'' if request.method == 'HEAD' else await answer.body(REFUSAL_BYTES_MAX)
         answer.headers.popall('Content-Length', None)
         response = web.Response(status=answer.status, headers=_end_to_end(answer.headers), body=body)

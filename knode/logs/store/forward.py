@@ -9,7 +9,7 @@ from typing import NoReturn
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.network import trust
-from kcore.network.calls import CallClient, NoReply, Reply, call_with_retries
+from kcore.network.calls import Client, NoReply, Reply, call
 from kcore.network.proxy_choice import ProxyChoice
 from kcore.tasks import BadSetting
 from knode.logs.store.collector import BATCH_S, LogCollector
@@ -45,7 +45,7 @@ class LogForwarder:
     async def run(self) -> NoReturn:
         collector = self._collector
         backoff = Backoff(0.5, 30.0, self._env.rng)
-        async with CallClient(self._env, 1, ProxyChoice(self._env.clock)) as client:
+        async with Client(self._env, 1, ProxyChoice(self._env.clock)) as client:
             while True:
                 written = collector.written
                 try:
@@ -60,7 +60,7 @@ class LogForwarder:
                     await written.wait()
                 await asyncio.sleep(BATCH_S)
 
-    async def _send(self, client: CallClient, store: Store) -> bool:
+    async def _send(self, client: Client, store: Store) -> bool:
         """Send one batch. Returns False if nothing was left to send."""
         offload = self._env.disk.offload
         runs, positions = await offload(self._batch, store)
@@ -75,12 +75,10 @@ class LogForwarder:
         await offload(store.mark_sent, self._name, positions)
         return bool(positions)
 
-    async def post(self, client: CallClient, body: bytes) -> Reply:
+    async def post(self, client: Client, body: bytes) -> Reply:
         """Send one request to the target. Raises NoReply."""
         options = {'data': body, 'headers': self._headers(), 'ssl': self._tls}
-        return await call_with_retries(
-            partial(client.send, 'POST', self._url, bytes_max=ANSWER_BYTES_MAX, **options), REQUEST_S
-        )
+        return await call(partial(client.send, 'POST', self._url, bytes_max=ANSWER_BYTES_MAX, **options), REQUEST_S)
 
     def _headers(self) -> dict[str, str]:
         """The request headers. Their file is read for each request, so that a token can be replaced."""

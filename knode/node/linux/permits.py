@@ -6,7 +6,7 @@ from bisect import bisect
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from kcore.ip import IPV4, IPV6, IPRange, pack_address, unpack_address
+from kcore.ip import IPV4, IPV6, IPRange, family_of
 
 Span = tuple[int, int]
 Ranges = tuple[Span, ...]
@@ -43,7 +43,7 @@ def is_permitted(permits: Permits | None, peer: str, protocol: str, port: int) -
     """Whether a pod's permits for one direction allow this traffic. They are None if the pod is not isolated."""
     if permits is None:
         return True
-    number = int.from_bytes(pack_address(peer))
+    number = int.from_bytes(family_of(peer).pack(peer))
     return any(permit.allows(number, protocol, port) for permit in permits)
 
 
@@ -55,7 +55,8 @@ def permits_from_json(listed: Iterable[Any]) -> Permits:
 
 def node_of(pod: str) -> str:
     """The node's address in the pod's podCIDR. NetworkPolicies always admit it."""
-    return unpack_address(pack_address(pod)[:-1] + b'\1')
+    family = family_of(pod)
+    return family.unpack(family.pack(pod)[:-1] + b'\1')
 
 
 def merge_ranges(ranges: Iterable[tuple[int, int]]) -> Ranges:

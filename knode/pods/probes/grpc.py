@@ -12,7 +12,7 @@ from kcore.env import Env
 from kcore.features.gates import DEFAULT, Gates
 from kcore.ip import join_address
 from kcore.network.grpc.client import Channel
-from kcore.network.grpc.health import HEALTH_CHECK_PATH, SERVING
+from kcore.network.grpc.health import CHECK, SERVING
 from kcore.network.grpc.status import Code, GrpcError
 from knode.pods.probes.checks import user_agent
 
@@ -61,7 +61,7 @@ async def grpc_health(
 
 async def _status(channel: Channel, service: str, timeout_s: float, gates: Gates) -> int:
     metadata = (b'user-agent', user_agent(gates).encode()), (b'grpc-timeout', b'%dm' % (timeout_s * 1000))
-    async with channel.call(HEALTH_CHECK_PATH, protobuf.message((1, service.encode())), metadata, unary=True) as call:
+    async with channel.call(CHECK, protobuf.message((1, service.encode())), metadata, unary=True) as call:
         status = protobuf.by_number(await call.read(REPLY_BYTES_MAX)).get(1)
     return status if isinstance(status, int) else 0
 

@@ -21,14 +21,11 @@ from knode.pods.workers import Workers
 from knode.runtime.driver import Handle, Streams
 from knode.server.streams import portchannels, portforward
 from knode.server.streams.channels import OFFER, V5, Channels
-from knode.server.streams.podports import PodPorts, relay
+from knode.server.streams.podports import OnForwarded, PodPorts, relay
 from knode.server.streams.portforward import TUNNELLED
 from knode.server.streams.remote import STDERR, STDOUT, RemoteStreams, exit_status, failure
 from knode.server.streams.spdy_remote import SpdyStreams
 from knode.server.streams.upgraded import asks_for_spdy
-
-if TYPE_CHECKING:  # a running agent of 0.5.0 cannot load it
-    from kcore.contracts.gap_recorder import GapRecorder
 
 if TYPE_CHECKING:  # a running agent of 0.6.0 may import this module late, and its driver lacks the name
     from knode.runtime.driver import ContainerRecord
@@ -49,8 +46,10 @@ class NotRunningError(NodeError):
 
 
 class StreamHandlers:
-    def __init__(self, workers: Workers, node: NodeNetwork | None = None, gaps: GapRecorder | None = None) -> None:
-        self._gaps = gaps
+    def __init__(
+        self, workers: Workers, node: NodeNetwork | None = None, on_forwarded: OnForwarded | None = None
+    ) -> None:
+        self._on_forwarded = on_forwarded
         self._workers = workers
         self._node = node
 
@@ -97,7 +96,7 @@ class StreamHandlers:
         return await relay(request, address, partial(self._node.connect, address, port), tls=tls)
 
     async def _forward(self, request: web.Request) -> web.StreamResponse:
-        pod = PodPorts(self._pod(request), self._gaps)
+        pod = PodPorts(self._pod(request), self._on_forwarded)
         if asks_for_spdy(request) or TUNNELLED in request.headers.get(OFFER, ''):
             return await portforward.serve(request, pod)
         if _is_websocket(request):

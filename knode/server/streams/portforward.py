@@ -15,7 +15,7 @@ from dataclasses import dataclass
 import structlog
 from aiohttp import web
 
-from kcore.network.upgrade import DuplexStream, UpgradedResponse
+from kcore.network.switching import DuplexStream, UpgradedResponse
 from kcore.tasks import first, start_detached, stop
 from knode.server.streams.channels import next_message, web_socket
 from knode.server.streams.podports import PodPorts

@@ -14,7 +14,7 @@ import orjson
 import structlog
 from aiohttp import web
 
-from kcore.network.upgrade import DuplexStream, UpgradedResponse
+from kcore.network.switching import DuplexStream, UpgradedResponse
 from kcore.tasks import set_within
 from knode.server.streams.remote import ERROR, LINGER_S, RESIZE, STDERR, STDIN, STDOUT, RemoteStreams
 from knode.server.streams.spdy import DATA, RST_STREAM, SYN_STREAM, Frame, SpdyError

@@ -14,7 +14,7 @@ from typing import Protocol
 from aiohttp import web
 from multidict import CIMultiDictProxy
 
-from kcore.network.upgrade import DuplexStream, take_over
+from kcore.network.switching import DuplexStream, take_over
 from knode.node.errors import ProtocolRefused
 from knode.server.streams.spdy import PING, RST_STREAM, SYN_REPLY, Frame, Spdy, control_frame, data_frame
 

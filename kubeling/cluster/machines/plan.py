@@ -19,7 +19,7 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import keys, registry
 from kubeling.cluster.machines.roster import Roster, Server
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.settings.layout import HEALTHZ_PORT, LOCALHOST, Layout, MachineLayout, host_and_port
 from kubeling.cluster.settings.sandbox import has_sandbox
@@ -144,7 +144,7 @@ class ServerPlan(_MachinePlan):
     def _manager_flags(self, n: int) -> dict[str, str]:
         return super()._manager_flags(n) | {'identity': self._layout.machine}
 
-    def _api(self, n: int) -> LeafCertificate:
+    def _api(self, n: int) -> Leaf:
         lay = self._layout
         leaf = super()._api(n)
         endpoints = dict.fromkeys((lay.ip, in_family(lay.settings.families[0], lay.ip)))

@@ -25,7 +25,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from kclient.certificates import alternative_names, key_pem, new_key, subject, validity_period
 from kcore.env import Env
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS, LeafCertificate
+from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS, Leaf
 
 AUTHORITY_DAYS = 10 * 365
 LEAF_DAYS = 365
@@ -178,7 +178,7 @@ class Authority:
             .not_valid_after(end)
         )
 
-    def ensure(self, leaf: LeafCertificate, *, anew: bool = False) -> tuple[Path, Path]:
+    def ensure(self, leaf: Leaf, *, anew: bool = False) -> tuple[Path, Path]:
         """Certificate and key files of `leaf`, made now unless good ones exist and `anew` does not say otherwise."""
         leaf = replace(leaf, groups=(*leaf.groups, *self._groups))
         certificate = self._folder / f'{leaf.name}.crt'
@@ -189,7 +189,7 @@ class Authority:
             self._env.disk.replace(certificate, chain, mode=0o644)
         return certificate, key
 
-    def _good(self, certificate: Path, key: Path, leaf: LeafCertificate) -> bool:
+    def _good(self, certificate: Path, key: Path, leaf: Leaf) -> bool:
         if not (self._env.disk.exists(certificate) and self._env.disk.exists(key)):
             return False
         chain = self._env.disk.read(certificate)
@@ -207,11 +207,11 @@ class Authority:
             return False
         return self._lasting(have, RENEW_BEFORE_DAYS) and have.subject == _subject(leaf) and _serves(have, leaf)
 
-    def period(self, leaf: LeafCertificate) -> Period:
+    def period(self, leaf: Leaf) -> Period:
         """When the certificate of `leaf` begins and ends. Raises FileNotFoundError, ValueError."""
         return validity_period(self._env.disk.read(self._folder / f'{leaf.name}.crt'))
 
-    def issue(self, leaf: LeafCertificate) -> tuple[bytes, bytes]:
+    def issue(self, leaf: Leaf) -> tuple[bytes, bytes]:
         """A new certificate with its chain, and its key."""
         key = new_key()
         issuer = self._certificate.subject
@@ -325,11 +325,11 @@ def _secret_key(number: int) -> bytes:
     return f'key-{number} {base64.b64encode(AESGCM.generate_key(bit_length=256)).decode()}\n'.encode()
 
 
-def _subject(leaf: LeafCertificate) -> x509.Name:
+def _subject(leaf: Leaf) -> x509.Name:
     return subject(leaf.user, leaf.groups)
 
 
-def _serves(have: x509.Certificate, leaf: LeafCertificate) -> bool:
+def _serves(have: x509.Certificate, leaf: Leaf) -> bool:
     if not leaf.serves:
         return True
     try:

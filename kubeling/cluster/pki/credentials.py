@@ -24,7 +24,7 @@ CONTEXT_ALIAS = 'kubeling'
 
 
 @dataclass(frozen=True, slots=True)
-class LeafCertificate:
+class Leaf:
     """A certificate to issue: its file name, user and groups, and the names and addresses that it serves under."""
 
     name: str

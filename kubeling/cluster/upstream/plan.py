@@ -17,7 +17,7 @@ from kcore.meta.objects import Obj
 from kcore.meta.patch.merge import merge_patch
 from kubeling.cluster import plan
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from kubeling.cluster.settings.layout import LOCALHOST, Role, host_and_port
 from kubeling.cluster.upstream.bridge import EGRESS_SOCKET
 from kubeling.cluster.upstream.commands import ControlPlaneFlags, Flags, arguments, listening
@@ -25,9 +25,9 @@ from kubeling.cluster.upstream.commands import ControlPlaneFlags, Flags, argumen
 if TYPE_CHECKING:
     from kubeling.cluster.pki.certificates import Authority
 
-ADD_ONS = LeafCertificate('add-ons', 'kubeling:add-ons', (plan.SYSTEM_MASTERS,))
+ADD_ONS = Leaf('add-ons', 'kubeling:add-ons', (plan.SYSTEM_MASTERS,))
 """The user of the bridge and of our manager. Upstream gives the manager's usual user almost no rights."""
-SERVING = LeafCertificate('control-plane', 'kubeling:control-plane', serves=('localhost', LOCALHOST))
+SERVING = Leaf('control-plane', 'kubeling:control-plane', serves=('localhost', LOCALHOST))
 """The certificate with which the controller manager, the scheduler and the bridge serve."""
 OWN_CONTROLLERS = (
     *('volumeprovisioner', 'localvolume', 'storagecapacity', 'volumemodifier'),
@@ -69,17 +69,17 @@ class UpstreamPlan(plan.ClusterPlan):
         own: Obj = merge_patch(document, {'clientConnection': {'kubeconfig': str(self._kubeconfig(plan.SCHEDULER))}})
         return own
 
-    def _clients(self) -> tuple[LeafCertificate, ...]:
+    def _clients(self) -> tuple[Leaf, ...]:
         return ADD_ONS, *super()._clients()
 
-    def _leaves(self) -> Iterator[tuple[Authority, LeafCertificate]]:
+    def _leaves(self) -> Iterator[tuple[Authority, Leaf]]:
         yield from super()._leaves()
         yield self._authority, SERVING
 
-    def _kubeconfig(self, user: LeafCertificate) -> Path:
+    def _kubeconfig(self, user: Leaf) -> Path:
         return self._pki / f'{user.name}.kubeconfig'
 
-    def _kubeconfig_with_paths(self, user: LeafCertificate) -> Obj:
+    def _kubeconfig_with_paths(self, user: Leaf) -> Obj:
         """A kubeconfig that names the files of its certificate. Only then does client-go notice a renewal."""
         certificate, key = self._authority.ensure(user)
         cluster = {'server': self._layout.api_urls()[0], 'certificate-authority': self._ca}
@@ -173,7 +173,7 @@ class UpstreamPlan(plan.ClusterPlan):
             'use-service-account-credentials': 'true',
         }
 
-    def _client_flags(self, role: Role, user: LeafCertificate) -> Flags:
+    def _client_flags(self, role: Role, user: Leaf) -> Flags:
         """The flags that the controller manager and the scheduler share."""
         return listening(self._layout.address(role, 1)[1], self._authority.ensure(SERVING)) | {
             'authentication-kubeconfig': self._kubeconfig(user),

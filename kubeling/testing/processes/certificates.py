@@ -16,7 +16,7 @@ import structlog
 from kclient.errors import ApiError, Invalid, NotFound
 from kcore import tasks
 from kcore.meta.objects import Obj, annotations_of, condition_is, name_of, spec_of
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from kubeling.testing.authority import authority
 from kubeling.testing.errors import UsageError
 from kubeling.testing.objects import Objects
@@ -153,7 +153,7 @@ def _secret(certificate: Obj) -> Obj:
     spec = certificate['spec']
     name = name_of(certificate)
     serves = (*(spec.get('dnsNames') or ()), *(spec.get('ipAddresses') or ()))
-    chain, key = authority().issue(LeafCertificate(name, (spec.get('commonName') or name)[:64], serves=serves))
+    chain, key = authority().issue(Leaf(name, (spec.get('commonName') or name)[:64], serves=serves))
     files = {'tls.crt': chain, 'tls.key': key, 'ca.crt': authority().certificate_pem}
     template = spec.get('secretTemplate') or {}
     annotations = {**(template.get('annotations') or {}), f'{GROUP}/certificate-name': name}

@@ -13,7 +13,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 
 SERVICE = {'namespace': 'default', 'name': 'provider'}
 """A Service for which the provider's certificate is valid too."""
@@ -51,7 +51,7 @@ class Provider(ThreadingHTTPServer):
         super().__init__(('127.0.0.1', 0), _Handler)
         names = ('127.0.0.1', 'localhost', '{name}.{namespace}.svc'.format(**SERVICE))
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        tls.load_cert_chain(*authority.ensure(LeafCertificate('provider', 'provider', serves=names)))
+        tls.load_cert_chain(*authority.ensure(Leaf('provider', 'provider', serves=names)))
         self.socket = tls.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
         self.address = f'127.0.0.1:{self.server_port}'
         self.url = f'https://{self.address}'

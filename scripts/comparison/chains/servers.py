@@ -19,7 +19,7 @@ from typing import Any
 
 from kcore.features.gates import gates_of
 from kcore.meta.objects import Obj
-from kubeling.cluster.pki.credentials import LeafCertificate, kubeconfig
+from kubeling.cluster.pki.credentials import Leaf, kubeconfig
 from kubeling.cluster.plan import TOKEN_KEY
 from kubeling.cluster.upstream.commands import arguments
 from scripts.comparison.chains.provider import Provider, providing
@@ -71,7 +71,7 @@ class Server:
     def webhook_kubeconfig(self, route: str) -> Path:
         """Write a kubeconfig that leads to one of the provider's routes."""
         authority = self.side.authority
-        pair = authority.issue(LeafCertificate('api', 'api'))
+        pair = authority.issue(Leaf('api', 'api'))
         content = kubeconfig([f'{self.provider.url}/{route}'], authority.certificate_pem, *pair, 'api')
         return self.file(f'{route}.kubeconfig', content)
 

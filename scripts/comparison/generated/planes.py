@@ -11,7 +11,7 @@ from kclient.api import Client
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from kubeling.testing import Cluster
 from kubeling.testing.runner import run
 from scripts.comparison.clients import connect
@@ -57,5 +57,5 @@ def on_ours(cases: Sequence[Case], release: str) -> list[Run]:
 
 async def _with_metrics(client: Client, cases: Sequence[Case], quiet_s: float) -> list[Run]:
     with tempfile.TemporaryDirectory(prefix='kubeling-twin-') as folder:
-        async with serving(client, *Authority(Path(folder), Env.real()).ensure(LeafCertificate('metrics', 'metrics'))):
+        async with serving(client, *Authority(Path(folder), Env.real()).ensure(Leaf('metrics', 'metrics'))):
             return await play(client, cases, quiet_s)

@@ -13,7 +13,7 @@ from yarl import URL
 
 from kclient.api import Client
 from kcore.env import Env
-from kcore.network.upgrade import Address, dial_upgrade
+from kcore.network.switching import Address, dial_upgrade
 from knode.server.streams.spdy import DATA, RST_STREAM, SYN_REPLY, SYN_STREAM, Spdy
 from knode.server.streams.upgraded import Carrier, SpdyConnection
 

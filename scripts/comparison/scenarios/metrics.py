@@ -13,7 +13,7 @@ from kclient.api import Client
 from kcore.meta.gvk import PODS, SERVICES, Resource
 from kcore.meta.objects import Obj, name_of
 from kcore.meta.times import format_time
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from scripts.comparison.clients import connect
 from scripts.lab.upstream import Side
 
@@ -67,9 +67,7 @@ async def connected(sides: Sequence[Side]) -> AsyncIterator[list[Client]]:
         for side, client in zip(sides, clients, strict=True):
             client.release.set(side.gates)
             await stack.enter_async_context(client)
-            await stack.enter_async_context(
-                serving(client, *side.authority.ensure(LeafCertificate('metrics', 'metrics')))
-            )
+            await stack.enter_async_context(serving(client, *side.authority.ensure(Leaf('metrics', 'metrics'))))
         yield clients
 
 

@@ -54,6 +54,11 @@ def test_each_import_in_a_function_still_works(failures, modules):
     assert failures(*modules.split()) == {}
 
 
+def test_an_agent_beside_the_modules_that_its_supervisor_has_loaded_can_load_its_own(failures):
+    failed = failures('knode.agent.main', 'knode.agent.network', 'kapi.app', 'kcontrol.manager', 'kstore.server')
+    assert {statement: error for statement, error in failed.items() if statement.startswith('from knode')} == {}
+
+
 def test_a_member_that_has_not_loaded_etcds_services_asks_for_its_restart(failures):
     ((statement, error),) = failures('kstore.server').items()
     assert statement == 'from kstore.etcdapi import core, dispatch, services'

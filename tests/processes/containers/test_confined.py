@@ -30,7 +30,7 @@ while True:
 
 async def test_stand_in_images_serve_without_seeing_the_files_of_the_machine(pods, tmp_path):
     await pods.client.patch(NAMESPACES, pods.namespace, {'metadata': {'labels': {ENFORCE_LABEL: 'restricted'}}})
-    leaf = pki.Authority(tmp_path / 'pki', Env.real()).ensure(credentials.LeafCertificate('pod', 'pod'))
+    leaf = pki.Authority(tmp_path / 'pki', Env.real()).ensure(credentials.Leaf('pod', 'pod'))
     pair = ''.join(file.read_text() for file in leaf)
     await pods.make(SECRETS, 'files', stringData={'index.html': hushed('mine'), 'pair': pair})
     volumes = [{'name': 'v', 'secret': {'secretName': 'files'}}]

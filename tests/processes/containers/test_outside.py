@@ -30,7 +30,7 @@ async def test_the_api_server_reaches_pods_cluster_ips_and_the_ports_of_nodes(pr
     authority = pki.Authority(tmp_path, Env.real())
     service = await pods.make(SERVICES, 'w', spec={'selector': {'name': 'w'}, 'ports': [{'port': 443}]})
     address = service['spec']['clusterIP']
-    leaf = authority.ensure(credentials.LeafCertificate('pod', 'pod', serves=(f'w.{pods.namespace}.svc', address)))
+    leaf = authority.ensure(credentials.Leaf('pod', 'pod', serves=(f'w.{pods.namespace}.svc', address)))
     await pods.make(SECRETS, 'tls', stringData={'pair': hushed('') + '\n' + ''.join(file.read_text() for file in leaf)})
     container = probed(tcpSocket={'port': 443}) | {'volumeMounts': [{'name': 'v', 'mountPath': '/tls'}]}
     spec = {'image': 'python', 'container': container, 'volumes': [{'name': 'v', 'secret': {'secretName': 'tls'}}]}

@@ -169,7 +169,7 @@ async def test_connections_between_pods_outlive_the_agents_also_through_a_servic
 
 async def test_the_api_server_reaches_a_low_port_as_a_proxy_and_as_the_client_of_a_webhook(pods, tmp_path):
     authority, stranger = (pki.Authority(tmp_path / name, Env.real()) for name in 'ab')
-    leaf = authority.ensure(credentials.LeafCertificate('pod', 'pod', serves=(f'w.{pods.namespace}.svc',)))
+    leaf = authority.ensure(credentials.Leaf('pod', 'pod', serves=(f'w.{pods.namespace}.svc',)))
     await pods.make(SECRETS, 'tls', stringData={'pair': hushed('') + '\n' + ''.join(file.read_text() for file in leaf)})
     container = probed(tcpSocket={'port': 443}) | {'volumeMounts': [{'name': 'v', 'mountPath': '/tls'}]}
     volumes = [{'name': 'v', 'secret': {'secretName': 'tls'}}]

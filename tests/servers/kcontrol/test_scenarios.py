@@ -9,7 +9,7 @@ import pytest
 from kcontrol.kinds import DAEMONSETS
 from kcore.env import Env
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from kubeling.testing import Cluster
 from kubeling.testing.runner import run
 from scripts.comparison.scenarios.answers import RECORDED, Answers
@@ -35,7 +35,7 @@ def play(names, faults=()):
 @pytest.fixture(scope='module')
 def outcomes(tmp_path_factory):
     """The recorded scenarios on the release of the recording, and with the same server of metrics."""
-    identity = Authority(tmp_path_factory.mktemp('pki'), Env.real()).ensure(LeafCertificate('metrics', 'metrics'))
+    identity = Authority(tmp_path_factory.mktemp('pki'), Env.real()).ensure(Leaf('metrics', 'metrics'))
 
     async def main():
         async with (

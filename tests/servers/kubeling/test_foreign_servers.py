@@ -22,7 +22,7 @@ from kcore.env import Env
 from kcore.env.loop import Loop
 from kcore.meta.gvk import CONFIGMAPS
 from kcore.network import download, http, system_authorities
-from kcore.network.calls import CallClient, call_with_retries
+from kcore.network.calls import Client, call
 from kcore.network.proxy_choice import ProxyChoice
 from kingress.dial import from_host
 from knode.images.reference import parse_reference
@@ -82,7 +82,7 @@ async def admission_webhook(host, _folder):
     backends = BackendTransport(None, ENV, ENV.net, (), proxies=ProxyChoice(ENV.clock))
     send = partial(backends.send, Backend(f'https://{host}'), 'POST', '/', {}, bytes_max=1000)
     try:
-        return (await call_with_retries(send, 20)).body
+        return (await call(send, 20)).body
     finally:
         await backends.close()
 
@@ -110,7 +110,7 @@ async def log_store(host, _folder):
     forwarder = LogForwarder(
         NodeConfig(name='n', kubeconfig='k', data_dir='d', log_forward_loki=url), ENV, None, 'loki'
     )
-    async with CallClient(ENV, 1, ProxyChoice(ENV.clock)) as client:
+    async with Client(ENV, 1, ProxyChoice(ENV.clock)) as client:
         return (await forwarder.post(client, b'')).body
 
 

@@ -15,7 +15,7 @@ import uvloop
 
 from kcore.env import Env
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from kubeling.guard.discovery import find_own_cluster
 from kubeling.guard.own import Endpoint, OwnCluster
 from kubeling.testing import Cluster, UsageError, guarding
@@ -97,7 +97,7 @@ def tls(tmp_path):
     """The contexts of a server with NAME, and of its client."""
     authority = Authority(tmp_path / 'pki', Env.real())
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    server.load_cert_chain(*authority.ensure(LeafCertificate('api', 'api', serves=(NAME, f'other.{NAME}'))))
+    server.load_cert_chain(*authority.ensure(Leaf('api', 'api', serves=(NAME, f'other.{NAME}'))))
     return server, ssl.create_default_context(cafile=authority.file)
 
 

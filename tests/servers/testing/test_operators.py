@@ -16,7 +16,7 @@ from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.network.serving import serving_app
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from tests.support.testing.objects import deployment, obj, pod, pod_spec
 
 
@@ -28,7 +28,7 @@ async def test_the_api_server_calls_a_webhook_of_the_test(cluster, tmp_path):
     authority = Authority(tmp_path, Env.real())
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     app = web.Application()
-    tls.load_cert_chain(*authority.ensure(LeafCertificate('hook', 'hook', serves=('127.0.0.1',))))
+    tls.load_cert_chain(*authority.ensure(Leaf('hook', 'hook', serves=('127.0.0.1',))))
     app.router.add_post('/', deny)
     async with serving_app(Env.real().net, app, '127.0.0.1:0', tls) as (_, port):
         hook = {

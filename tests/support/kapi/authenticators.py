@@ -11,7 +11,7 @@ from multidict import CIMultiDict
 
 from kapi.authn.keys import verifier
 from kapi.config import ApiConfig
-from kcore.network.calls import CallClient, NoReply, Reply
+from kcore.network.calls import Client, NoReply, Reply
 from tests.support.kapi.cached import store
 
 UNREAD = Path('/unread')
@@ -74,5 +74,5 @@ class Outside:
 def outside(monkeypatch):
     """Answers the calls to other servers, so that none opens a socket."""
     servers = Outside()
-    monkeypatch.setattr(CallClient, 'send', servers.send)
+    monkeypatch.setattr(Client, 'send', servers.send)
     return servers

@@ -37,18 +37,18 @@ class World:
         (root / 'manifests').mkdir()
         authority = pki.Authority(root / 'pki', env)
         admin = ('system:masters',)
-        authority.ensure(credentials.LeafCertificate('kapi', 'kube-apiserver', (), ('127.0.0.1', 'localhost')))
-        authority.ensure(credentials.LeafCertificate('kubelet-client', 'kube-apiserver-kubelet-client', admin))
-        self.write_kubeconfig(authority, credentials.LeafCertificate('admin', 'kubernetes-admin', admin))
+        authority.ensure(credentials.Leaf('kapi', 'kube-apiserver', (), ('127.0.0.1', 'localhost')))
+        authority.ensure(credentials.Leaf('kubelet-client', 'kube-apiserver-kubelet-client', admin))
+        self.write_kubeconfig(authority, credentials.Leaf('admin', 'kubernetes-admin', admin))
         self.write_kubeconfig(
-            authority, credentials.LeafCertificate('node', f'system:node:{NODE}', ('system:nodes',), ('127.0.0.1',))
+            authority, credentials.Leaf('node', f'system:node:{NODE}', ('system:nodes',), ('127.0.0.1',))
         )
         self.cidr = CIDR
         self.processes: dict[str, asyncio.subprocess.Process] = {}
         self.prefix: tuple[str, ...] = ()
         """A command that each process is started by."""
 
-    def write_kubeconfig(self, authority: pki.Authority, leaf: credentials.LeafCertificate) -> None:
+    def write_kubeconfig(self, authority: pki.Authority, leaf: credentials.Leaf) -> None:
         cert, key = authority.ensure(leaf)
         server = f'https://127.0.0.1:{self.port}'
         data = credentials.kubeconfig(

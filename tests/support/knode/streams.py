@@ -12,7 +12,7 @@ from unittest import mock
 import pytest
 
 from kcore.metrics import CollectorRegistry
-from kcore.network.upgrade import Address, Answer, dial_upgrade
+from kcore.network.switching import Address, Answer, dial_upgrade
 from knode.node.config import NodeConfig
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.paths import PodPaths

@@ -20,7 +20,7 @@ from kcore.process import Ready
 from knode.fleet import simulator
 from knode.fleet.config import FleetConfig
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate, kubeconfig
+from kubeling.cluster.pki.credentials import Leaf, kubeconfig
 from kubeling.cluster.plan import MANAGER, SCHEDULER, SIMULATOR
 from kubeling.cluster.supervisor.hosting import ComponentTask, stop_in_stages
 
@@ -43,7 +43,7 @@ class Controllers:
         pods = switch == 'pods'
         env.disk.replace(trusted, env.disk.read(api.client_ca) + b'\n' + authority.certificate_pem, sync=False)
 
-        def credentials(leaf: LeafCertificate) -> Path:
+        def credentials(leaf: Leaf) -> Path:
             path = folder / f'{leaf.name}.kubeconfig'
             server = f'https://{api.listen}'
             text = kubeconfig([server], env.disk.read(api.tls_cert), *authority.issue(leaf), leaf.user)

@@ -18,8 +18,8 @@ from kcore.contracts.private import PrivateRanges
 from kcore.env.net import Network
 from kcore.ip import ip_address, split_address
 from kcore.meta.addresses import internal_ips
-from kcore.network import upgrade
-from kcore.network.upgrade import DuplexStream
+from kcore.network import switching
+from kcore.network.switching import DuplexStream
 from kcore.tasks import start
 from kubeling.cluster.upstream.bridge import METRICS_HOST
 
@@ -55,13 +55,13 @@ class Egress:
             except (OSError, ValueError) as e:
                 # The API server shows its user the status line, but not the body.
                 reason = re.sub(r'[^ -~]+', ' ', str(e)).strip() or 'i/o timeout'
-                await client.send(upgrade.head(f'HTTP/1.1 502 {reason}', ()))
+                await client.send(switching.head(f'HTTP/1.1 502 {reason}', ()))
                 return
             with contextlib.closing(target):
-                await client.send(upgrade.head('HTTP/1.1 200 OK', ()))
+                await client.send(switching.head('HTTP/1.1 200 OK', ()))
                 # The API server drops a tunnel on which bytes come with this answer, as the first ones of HTTP/2 may.
                 client.unreceive(await client.receive())
-                await upgrade.join(client, target)
+                await switching.join(client, target)
 
     async def _dial(self, host: str, port: int) -> DuplexStream:
         """Open a connection for the API server. Raises OSError."""
@@ -86,7 +86,7 @@ async def _read_request(client: DuplexStream) -> tuple[str, int]:
     head = b''
     while b'\r\n\r\n' not in head:
         data = await client.receive()
-        if not data or len(head) > upgrade.HEAD_BYTES_MAX:
+        if not data or len(head) > switching.HEAD_BYTES_MAX:
             raise ValueError('the request has no end')
         head += data
     found = re.match(rb'CONNECT (\S+) HTTP/1\.', head)

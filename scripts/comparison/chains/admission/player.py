@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from kcore.meta.objects import Obj
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from scripts.comparison.chains.admission import aggregation, conversion, webhooks
 from scripts.comparison.chains.admission.case import USERS, AdmissionCase
 from scripts.comparison.chains.admission.generator import case_of
@@ -44,7 +44,7 @@ class _Player:
             'apis': lambda received: aggregation.respond(self._case.aggregated, received),
         }
         self._stage = AdmissionStage(server)
-        self._clients = {user: server.side.client(LeafCertificate(user, user, ('system:masters',))) for user in USERS}
+        self._clients = {user: server.side.client(Leaf(user, user, ('system:masters',))) for user in USERS}
 
     def play(self, cases: Sequence[AdmissionCase]) -> Iterator[Outcome]:
         self._stage.set_webhooks(())

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from scripts.comparison.cases._objects import named, thing, things
 from scripts.comparison.chains.admission import aggregation, conversion, plugins, policies, webhooks
 from scripts.comparison.chains.admission.case import USERS, Hook
@@ -52,7 +52,7 @@ class AdmissionStage:
 
     def _start(self) -> None:
         proxy_ca = Authority(self._server.side.folder, Env.real(), name='proxy-ca', common_name='proxies')
-        certificate, key = proxy_ca.ensure(LeafCertificate('proxy', 'proxy'))
+        certificate, key = proxy_ca.ensure(Leaf('proxy', 'proxy'))
         self._server.start(
             '--feature-gates=MutatingAdmissionPolicy=true',
             f'--runtime-config={self._mutating_api}=true',

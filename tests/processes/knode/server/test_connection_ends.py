@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kcore.network.upgrade import head
+from kcore.network.switching import head
 from kctl.verbs.lib.local_connection import LocalConnection
 from kctl.verbs.lib.tunnel import Tunnel
 from knode.server.streams import portforward

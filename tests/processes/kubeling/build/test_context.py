@@ -14,7 +14,7 @@ from kstore.state.fsm import SNAPSHOT_MAGIC
 from kubeling.cluster.archives.backup.file import writing
 from kubeling.cluster.archives.saved.file import HEAD
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate, kubeconfig
+from kubeling.cluster.pki.credentials import Leaf, kubeconfig
 from kubeling.cluster.settings.layout import Layout
 from tests.support.builds import BOTH_FORMS
 from tests.support.registry.content import Entry, tar
@@ -38,7 +38,7 @@ def test_each_file_with_keys_or_secrets_is_named_also_by_a_quiet_build_from_the_
     data = project.context / 'state'
     authority = Authority(data / 'pki', env)
     Layout(data).save(env)
-    certificate, key = authority.issue(LeafCertificate('admin', 'admin'))
+    certificate, key = authority.issue(Leaf('admin', 'admin'))
     with writing(project.context / 'nightly', {}, 'passphrase', env):
         pass
     project.write(

@@ -20,7 +20,7 @@ from kapi.config import ApiConfig
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from kubeling.gaps import GapPolicy, GapReport
 from tests.support.hush import MARK
 from tests.support.kapi.logins import REVIEW, Provider, bearer, kubeconfig, remote_client, reviewed, service, sign, who
@@ -280,13 +280,13 @@ async def test_only_a_front_proxy_may_authenticate_users_by_headers(serve: Any, 
                 answer = await session.post(world.base + REVIEW, json={}, headers=said)
                 return (await answer.json())['status']['userInfo'] if answer.status == 201 else answer.status
 
-        assert await through(proxies.ensure(LeafCertificate('proxy', 'front-proxy'))) == {
+        assert await through(proxies.ensure(Leaf('proxy', 'front-proxy'))) == {
             'username': 'frank',
             'groups': ['dev', 'system:authenticated'],
             'extra': {'scope': ['a%2Fb']},
         }
         # A proxy of another name is nobody at all; a user's own certificate counts, whatever its headers say.
-        assert await through(proxies.ensure(LeafCertificate('other', 'other-proxy'))) == 401
+        assert await through(proxies.ensure(Leaf('other', 'other-proxy'))) == 401
         found = await through(authority.issue('user-mallory', 'mallory'))
         assert isinstance(found, dict)
         assert (found['username'], found['groups']) == ('mallory', ['system:authenticated'])

@@ -16,7 +16,7 @@ from aiohttp import web
 from yarl import URL
 
 from kcore.env import Env
-from kcore.network.upgrade import Address, UpgradedResponse, dial_upgrade, take_over
+from kcore.network.switching import Address, UpgradedResponse, dial_upgrade, take_over
 from scripts.lab.waiting import WITHIN_S
 
 PODS = '/api/v1/namespaces/default/pods'

@@ -53,10 +53,10 @@ async def test_the_grpc_library_finds_a_member_healthy(stores):
 
     def check() -> None:
         with grpc.insecure_channel(store.addresses[1], [('grpc.enable_http_proxy', 0)]) as channel:
-            assert channel.unary_unary(health.HEALTH_CHECK_PATH.decode())(b'', timeout=60) == b'\x08\x01'
+            assert channel.unary_unary(health.CHECK.decode())(b'', timeout=60) == b'\x08\x01'
             assert next(channel.unary_stream(health.WATCH.decode())(b'\x0a\x01x')) == b'\x08\x03'
             with pytest.raises(grpc.RpcError, match='unknown service'):
-                channel.unary_unary(health.HEALTH_CHECK_PATH.decode())(b'\x0a\x01x')
+                channel.unary_unary(health.CHECK.decode())(b'\x0a\x01x')
 
     await asyncio.to_thread(check)
 

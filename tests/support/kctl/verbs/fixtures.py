@@ -18,7 +18,7 @@ from kcore.env import Env
 from kcore.env.loop import Loop
 from kctl.main import main
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate, kubeconfig
+from kubeling.cluster.pki.credentials import Leaf, kubeconfig
 from tests.support.ports import free_port
 
 Kctl = Callable[..., SimpleNamespace]
@@ -30,8 +30,8 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     folder = tmp_path_factory.mktemp('api')
     env = Env.real()
     authority = Authority(folder, env)
-    cert, key = authority.ensure(LeafCertificate('api', 'kube-apiserver', serves=('localhost', '127.0.0.1')))
-    admin = authority.ensure(LeafCertificate('admin', 'kubernetes-admin', ('system:masters',)))
+    cert, key = authority.ensure(Leaf('api', 'kube-apiserver', serves=('localhost', '127.0.0.1')))
+    admin = authority.ensure(Leaf('admin', 'kubernetes-admin', ('system:masters',)))
     port = free_port()
     config = ApiConfig(
         listen=f'127.0.0.1:{port}', storage='memory://', tls_cert=cert, tls_key=key, client_ca=folder / 'ca.crt'

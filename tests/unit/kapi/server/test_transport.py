@@ -12,7 +12,7 @@ import pytest
 
 from kcore import tasks
 from kcore.env.net import RealNetwork
-from kcore.network.upgrade import DuplexStream
+from kcore.network.switching import DuplexStream
 
 pytestmark = pytest.mark.both_loops
 

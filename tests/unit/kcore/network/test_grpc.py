@@ -14,7 +14,7 @@ from kcore.network.grpc.calls import MIB, Call, GrpcServer, MemoryBudget
 from kcore.network.grpc.client import WINDOW_BYTES, Channel
 from kcore.network.grpc.pings import BDP_DELAY_S, BDP_PING, BDP_QUIET_DELAY_S
 from kcore.network.grpc.server import CREDITS, GrpcConnection
-from kcore.network.grpc.status import PREFIX, CallEnded, Code, GrpcError, prefixed
+from kcore.network.grpc.status import PREFIX, Code, Ended, GrpcError, prefixed
 from kcore.network.http2 import frames
 from kcore.network.http2.connection import CONNECTION_WINDOW
 from kcore.network.http2.streams import CREDIT_MAX
@@ -114,7 +114,7 @@ async def test_messages_of_any_size_and_errors_of_any_text_come_back(app):
         chat.send(message)
     chat.close_send()
     assert [await chat.read() for _ in messages] == messages
-    with pytest.raises(CallEnded):
+    with pytest.raises(Ended):
         await chat.read()
     assert app.held == (0, 0, 0)
 

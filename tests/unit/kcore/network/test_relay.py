@@ -13,7 +13,7 @@ import pytest
 from kcore.env import Env
 from kcore.network import endings
 from kcore.network.relay import TransparentEnd, relay_until_closed
-from kcore.network.upgrade import DuplexStream, join
+from kcore.network.switching import DuplexStream, join
 from kcore.tasks import stop
 from kingress.routing import certificates
 from kubeling.cluster.machines.balancer import Balancer

@@ -13,12 +13,12 @@ import pytest
 from kcore.env import Env
 from kcore.network.tls import BadCertificate, Identity, trouble
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 
 pytestmark = pytest.mark.both_loops
 
-SERVER = LeafCertificate('server', 'server', serves=('127.0.0.1',))
-CLIENT = LeafCertificate('client', 'client')
+SERVER = Leaf('server', 'server', serves=('127.0.0.1',))
+CLIENT = Leaf('client', 'client')
 
 
 class Echo(asyncio.Protocol):
@@ -96,7 +96,7 @@ async def test_a_half_replaced_key_pair_keeps_the_old_certificate_in_service(tmp
     client = Identity(env, authority.ensure(CLIENT), (authority.file,))
     async with listening(server, env) as port:
         before = await handshake(port, client)
-        other, key = authority.ensure(LeafCertificate('other', 'server', serves=('127.0.0.1',)))
+        other, key = authority.ensure(Leaf('other', 'server', serves=('127.0.0.1',)))
         (tmp_path / 'server.key').write_bytes(key.read_bytes())
         assert await handshake(port, client) == before
         (tmp_path / 'server.crt').write_bytes(other.read_bytes())
@@ -133,12 +133,12 @@ async def test_a_client_that_trusts_only_the_old_authority_works_until_the_rotat
     old = made(tmp_path / 'pki')
     known = tmp_path / 'known.crt'  # what somebody has copied, long ago
     known.write_bytes(old.certificate_pem)
-    early = old.ensure(LeafCertificate('early', 'client'))
+    early = old.ensure(Leaf('early', 'client'))
     server = Identity(env, old.ensure(SERVER), (old.file,))
     async with listening(server, env) as port:
         new = old.rotate()
         new.ensure(SERVER, anew=True)
-        late = new.ensure(LeafCertificate('late', 'client'))
+        late = new.ensure(Leaf('late', 'client'))
         for pair in (early, late):
             for trust in (known, new.file):
                 await handshake(port, Identity(env, pair, (trust,)))

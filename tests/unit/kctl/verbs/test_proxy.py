@@ -12,7 +12,7 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from kclient.kubeconfig import ClientConfig
-from kcore.network import upgrade
+from kcore.network import switching
 from kctl.verbs.proxy.relay import ApiRelay
 from tests.support.ports import free_port
 
@@ -86,7 +86,7 @@ async def test_an_upgrade_goes_through_the_proxy_of_the_kubeconfig():
 
     async def tunnel(reader, writer):
         with closing(writer):
-            for answer in (upgrade.head('HTTP/1.1 200 OK', ()), upgrade.head('HTTP/1.1 403 No', ()) + b'refused'):
+            for answer in (switching.head('HTTP/1.1 200 OK', ()), switching.head('HTTP/1.1 403 No', ()) + b'refused'):
                 heads.append((await reader.readuntil(b'\r\n\r\n')).decode())
                 writer.write(answer)
 

@@ -20,11 +20,11 @@ from kclient.kubeconfig import load as load_config
 from kcore.env import Env
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import LEAF_DAYS, Authority
-from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS, LeafCertificate, kubeconfig
+from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS, Leaf, kubeconfig
 from tests.support.certificates import pem
 from tests.support.damage import flip_bit
 
-NODE = LeafCertificate('node-1', 'system:node:node-1', ('system:nodes',), ('node-1', '127.128.0.1'))
+NODE = Leaf('node-1', 'system:node:node-1', ('system:nodes',), ('node-1', '127.128.0.1'))
 
 
 class FixedClock:

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from urllib.parse import parse_qsl, urlsplit
 
 from kapi.schemas import protobuf
-from kcore.network.upgrade import unchunked
+from kcore.network.switching import unchunked
 
 
 class Request(NamedTuple):

@@ -22,7 +22,7 @@ from knode.network.proxy.model import Backend, Frontend, Plan, Target
 from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from scripts.lab.waiting import until
 from tests.support.knode.network.mesh.addresses import CLIENT, FAR, NEAR, POD, VIP
 
@@ -36,9 +36,7 @@ def identity(tmp_path_factory):
     signer = Authority(folder, env)
 
     def make(user, *groups, serves=()):
-        return Identity(
-            env, signer.ensure(LeafCertificate(user + ''.join(groups), user, groups, serves)), [folder / 'ca.crt']
-        )
+        return Identity(env, signer.ensure(Leaf(user + ''.join(groups), user, groups, serves)), [folder / 'ca.crt'])
 
     return make
 

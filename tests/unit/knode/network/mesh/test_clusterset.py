@@ -26,7 +26,7 @@ from knode.network.proxy.ports import Ports
 from knode.network.proxy.proxier import SERVICE_INDEX, service_of
 from knode.network.proxy.work import Work
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from tests.support.knode.network.mesh.addresses import CLIENT, FAR, POD
 from tests.support.testing.objects import obj
 
@@ -60,7 +60,7 @@ class Exporter:
 
     def pair(self, member, user='system:node:n', serves=()):
         (self.folder / member).mkdir(exist_ok=True)
-        return Authority(self.folder / member, ENV).ensure(LeafCertificate(user, user, ('system:nodes',), serves))
+        return Authority(self.folder / member, ENV).ensure(Leaf(user, user, ('system:nodes',), serves))
 
     def roster(self, member, namespace='kube-system'):
         self.pair(member)

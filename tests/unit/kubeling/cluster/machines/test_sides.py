@@ -16,7 +16,7 @@ from kubeling.cluster.machines.probe import Contact, probe
 from kubeling.cluster.machines.report import Report
 from kubeling.cluster.machines.roster import Roster, Server
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from kubeling.cluster.settings.layout import Layout
 from tests.support.kubeling.cluster.clock import Clock
 
@@ -106,7 +106,7 @@ async def test_a_probe_tells_a_closed_port_from_a_wrong_clock(tmp_path):
     env = replace(Env.real(), clock=Clock())
     ahead = replace(Env.real(), clock=Clock())
     ahead.clock.now = env.clock.now + timedelta(days=400)
-    pair = Authority(tmp_path, env).ensure(LeafCertificate('api', 'api', serves=('127.0.0.1',)))
+    pair = Authority(tmp_path, env).ensure(Leaf('api', 'api', serves=('127.0.0.1',)))
     tls = Identity(env, pair, (), client_certificates=0).server()
     async with await asyncio.start_server(answer, '127.0.0.1', 0, ssl=tls) as server:
         address = server.sockets[0].getsockname()

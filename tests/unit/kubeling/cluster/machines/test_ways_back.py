@@ -14,7 +14,7 @@ from kubeling.cluster.machines.probe import Contact, is_stranger
 from kubeling.cluster.machines.report import Report
 from kubeling.cluster.machines.roster import Roster, Server
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 
 REPLACE = 'kctl cluster replace'
 RECOVER = '--recover'
@@ -189,8 +189,8 @@ def test_a_recovery_is_refused_while_a_server_with_other_keys_runs():
 async def test_only_a_certificate_of_an_unknown_authority_makes_a_stranger(tmp_path):
     env = Env.real()
     own, other = (Authority(tmp_path / name, env) for name in ('own', 'other'))
-    pair = own.ensure(LeafCertificate('api', 'api', serves=('127.0.0.1',)))
-    other.ensure(LeafCertificate('api', 'api'))
+    pair = own.ensure(Leaf('api', 'api', serves=('127.0.0.1',)))
+    other.ensure(Leaf('api', 'api'))
     trusting, distrusting = (Identity(env, None, (one.file,)).client() for one in (own, other))
     tls = Identity(env, pair, (), client_certificates=0).server()
     async with await asyncio.start_server(lambda _, writer: writer.close(), '127.0.0.1', 0, ssl=tls) as server:

@@ -19,7 +19,7 @@ from kubeling.cluster.archives.saved.consent import POOL, Inspector
 from kubeling.cluster.archives.saved.index import AddressRanges
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import LeafCertificate
+from kubeling.cluster.pki.credentials import Leaf
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.settings.overrides import override
@@ -146,7 +146,7 @@ def test_the_new_authority_signs_serving_certificates_again_but_none_of_clients(
     craft = Craft()
     old = authority()
     craft.index['authority'] = old.certificate_pem.decode()
-    both = old.issue(LeafCertificate('hook', 'hook', serves=('hook.default.svc',)))[0]
+    both = old.issue(Leaf('hook', 'hook', serves=('hook.default.svc',)))[0]
     pems = {'serving': old.sign_again(x509.load_pem_x509_certificate(both)), 'both': both}
     secret = craft.add(
         'secrets', 'Secret', 'default/tls', data={k: base64.b64encode(v).decode() for k, v in pems.items()}

@@ -8,7 +8,15 @@ from typing import Any
 
 import pytest
 
-from kcore.network.upgrade import READ_BUFFER_BYTES, Address, DuplexStream, UpgradeError, dial_upgrade, join, unchunked
+from kcore.network.switching import (
+    READ_BUFFER_BYTES,
+    Address,
+    DuplexStream,
+    UpgradeError,
+    dial_upgrade,
+    join,
+    unchunked,
+)
 from kcore.sim import World
 
 PORT = 7000
