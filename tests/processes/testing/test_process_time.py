@@ -44,7 +44,7 @@ def deny(monkeypatch, *calls):
         monkeypatch,
         'from kcore.tracing import seccomp as s; from knode.node.linux import host; '
         'host.prctl(host.PR_SET_NO_NEW_PRIVS, 1); '
-        f's.install(s.program(s.answer({calls}, s.ERRNO | 1), foreign=s.ALLOW))',
+        f's.install(s.build_filter(s.filter_rule({calls}, s.ERRNO | 1), foreign=s.ALLOW))',
     )
 
 
