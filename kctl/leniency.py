@@ -11,7 +11,7 @@ class LenientForm(StrEnum):
 
     EXEC = 'kubectl refuses a command without `--` before it.'
     JSONPATH = 'kubectl prints a JSONPath without braces as plain text. Put it into braces.'
-    ENV_FILE = 'kubectl refuses --from-env-file together with --from-literal or --from-file.'
+    ENV_FILE = 'With kubectl, --from-env-file excludes --from-literal and --from-file.'
 
 
 def record_form(form: LenientForm, subject: str) -> None:

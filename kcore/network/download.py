@@ -1,4 +1,4 @@
-"""Downloads of the files that users name by URL, for `kctl -f` and for a build's `ADD`.
+"""Downloads of the files that users name by URL, for kctl's `-f` and for a build's `ADD`.
 
 Source: cli-runtime pkg/resource/visitor.go, httpgetWithRetries.
 """

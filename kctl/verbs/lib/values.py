@@ -107,7 +107,7 @@ def collect(asked: dict[str, Any]) -> dict[str, bytes]:
             raise CommandError(f'cannot add key "{key}", another key by that name already exists')
         found[key] = value
     if asked['env_files'] and (asked['literals'] or asked['from_files']):
-        record_form(LenientForm.ENV_FILE, f'kctl create --from-env-file={asked["env_files"][0]}')
+        record_form(LenientForm.ENV_FILE, f'--from-env-file={asked["env_files"][0]}')
     return found
 
 
