@@ -76,6 +76,8 @@ class JobTally:
     release: list[Obj]
     failed_indexes: set[int] = field(default_factory=set)
     """With backoffLimitPerIndex: indexes that are given up."""
+    unreplaced: dict[int, Obj] = field(default_factory=dict)
+    """With backoffLimitPerIndex: the failed pod of each index that waits for a replacement."""
     verdict: Verdict | None = None
     """The verdict of a podFailurePolicy rule that fails the Job, if there is one."""
 
@@ -194,6 +196,8 @@ def plan(
     success = _success(job, counted, () if job['spec'].get('suspend') else active)
     if success is not None:
         return _end(status, counted, active, ending, ('SuccessCriteriaMet', 'Complete', success, now))
+    if per_index(job):
+        _hold_unreplaced(job, counted, active, pods)
     if job['spec'].get('suspend'):
         if gates.is_enabled('MutableSchedulingDirectivesForSuspendedJobs') and not condition_is(job, 'Suspended'):
             status.pop('startTime', None)
@@ -303,6 +307,14 @@ def _end(status: Obj, counted: JobTally, active: Sequence[Obj], ending: Sequence
     return JobPlan(status, tuple(release.values()), tuple(active), note=note)
 
 
+def _hold_unreplaced(job: Obj, counted: JobTally, active: Sequence[Obj], pods: Sequence[Obj]) -> None:
+    """Leave the finalizer on each failed pod whose count of failures no replacement has taken over yet."""
+    failures = [p for p in pods if tracked(p) and failed(job, p) and _counts(job, p)]
+    counted.unreplaced = waiting(job, failures, counted.completed | counted.failed_indexes, active)
+    held = {uid_of(p) for p in counted.unreplaced.values()}
+    counted.release = [p for p in counted.release if uid_of(p) not in held]
+
+
 def _suspend(job: Obj, status: Obj, counted: JobTally, active: Sequence[Obj], now: datetime) -> JobPlan:
     status = _with_condition(status, 'Suspended', 'True', ('JobSuspended', 'Job suspended'), now)
     note = None if condition_is(job, 'Suspended') else ('Normal', 'Suspended', 'Job suspended')
@@ -335,7 +347,7 @@ def _carry_on(
     missing = wanted - len(active)
     base = JobPlan(status, tuple(counted.release), recheck_s=deadline, note=note)
     if per_index(job):
-        return replace(base, **_by_index(job, counted, (active, everything), missing, now))
+        return replace(base, **_by_index(job, counted, active, missing, now))
     pause = backoff_left_s(everything, now, lost) if missing > 0 else 0.0
     if missing <= 0 or pause > 0:
         return replace(base, recheck_s=_sooner(pause or None, deadline))
@@ -376,26 +388,17 @@ def _least_advanced_first(pods: Iterable[Obj]) -> list[Obj]:
     return sorted(sorted(pods, key=times, reverse=True), key=stage)
 
 
-def _by_index(
-    job: Obj, counted: JobTally, pods: tuple[Sequence[Obj], Sequence[Obj]], missing: int, now: datetime
-) -> dict[str, Any]:
-    """Adjust a pass to backoffLimitPerIndex.
-
-    Each index has its own back-off, and a failure count is handed over before its finalizer goes.
-    """
-    active, everything = pods
+def _by_index(job: Obj, counted: JobTally, active: Sequence[Obj], missing: int, now: datetime) -> dict[str, Any]:
+    """Adjust a pass to backoffLimitPerIndex: each index has its own back-off and count of failures."""
     over = counted.completed | counted.failed_indexes
-    ended = waiting(job, [p for p in everything if tracked(p) and failed(job, p) and _counts(job, p)], over, active)
-    held = {uid_of(p) for p in ended.values()}
-    pauses = {i: pause_s(job, p, now) for i, p in ended.items()}
+    pauses = {i: pause_s(job, p, now) for i, p in counted.unreplaced.items()}
     free = (i for i in free_indexes(job, over, active) if pauses.get(i, 0.0) <= 0)
     ready = [*islice(free, max(0, min(missing, CREATE_MAX)))]
     deadline = _deadline_left_s(job, now)
     return {
-        'release': tuple(p for p in counted.release if uid_of(p) not in held),
         'create': tuple(ready),
         'recheck_s': _sooner(min((s for s in pauses.values() if s > 0), default=None), deadline),
-        'annotations': {i: replacement(job, ended.get(i)) for i in ready},
+        'annotations': {i: replacement(job, counted.unreplaced.get(i)) for i in ready},
     }
 
 

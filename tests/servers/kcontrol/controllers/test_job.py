@@ -169,6 +169,15 @@ def test_a_fail_index_rule_fails_one_index_and_too_many_failed_indexes_end_the_j
     assert types(over.status) == {'FailureTarget': 'MaxFailedIndexesExceeded'}
 
 
+@pytest.mark.parametrize('change', [{'suspend': True}, {'parallelism': 1}], ids=['suspended', 'surplus'])
+def test_an_index_keeps_its_count_of_failures_while_other_pods_are_stopped(change, now):
+    spec = {'completionMode': 'Indexed', 'completions': 3, 'parallelism': 3, 'backoffLimitPerIndex': 1}
+    pods = [pod('a', 'Failed', index=0), pod('b', 'Running', index=1), pod('c', 'Running', index=2)]
+    step = jobs.plan(job(**spec | change), pods, now)
+    assert step.delete
+    assert step.release == (), 'only the failed pod has the count for its replacement'
+
+
 def test_pods_beyond_the_completions_of_a_job_that_was_scaled_down_do_not_count_as_failed(now):
     scaled = {'completionMode': 'Indexed', 'backoffLimitPerIndex': 0}
     pods = [pod('a', 'Failed', index=0), pod('b', 'Running', index=1), pod('c', 'Failed', index=2)]
