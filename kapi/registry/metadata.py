@@ -114,7 +114,10 @@ def repair_admitted(obj: Obj, entries: list[Obj] | None, warnings: list[str]) ->
     drop_repeated_owners(obj, warnings, AFTER_ADMISSION)
     found = obj['metadata'].get('managedFields')
     if found and found != entries and not are_entries(found):
-        obj['metadata']['managedFields'] = entries
+        if entries is None:
+            del obj['metadata']['managedFields']
+        else:
+            obj['metadata']['managedFields'] = entries
         why = next(_entry_error(entry) for entry in found if not are_entries([entry]))
         warnings.append(
             '.metadata.managedFields was in an invalid state after admission; '

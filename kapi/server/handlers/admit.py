@@ -52,5 +52,7 @@ async def mutate_new(ctx: Context, kind: Kind, body: Kind, obj: Obj, options: Wr
         normalise(body.under(ctx.server.gates), obj)
         if 'managedFields' not in obj['metadata']:
             await ctx.server.registry.ownership.record(body, obj, None, ctx.write(options))
+    entries = obj['metadata'].get('managedFields')
     await ctx.server.admission.mutate(attributes)
+    metadata.repair_admitted(obj, entries, ctx.warnings)
     return attributes

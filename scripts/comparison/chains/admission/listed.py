@@ -76,6 +76,12 @@ LISTED = (
         given=r'\A\S+ \S+/(secrets|token)\b',
     ),
     Listed(
+        'A dry run of a TokenRequest',
+        there=r'^response\.body\.status\.token: "<token>"$',
+        here='""$',
+        given=r'\APOST \S+/token\?\S*dryRun=All',
+    ),
+    Listed(
         'An invalid strategic merge patch',
         there=r'^(response|audit)\S*\.(code: 500|reason: <absent>)$',
         here=r'(400|"BadRequest")$',

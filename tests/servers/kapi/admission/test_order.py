@@ -188,6 +188,24 @@ async def test_the_body_of_a_subresource_is_validated_after_its_patch(api, hook,
         assert [request['object']['metadata']['namespace'] for request in hook.seen] == ['default']
 
 
+@pytest.mark.parametrize(
+    ('path', 'body'),
+    [('pods/p/binding', {'target': {'name': 'n'}}), ('pods/p/eviction', {}), ('serviceaccounts/p/token', {})],
+)
+async def test_managed_fields_that_a_patch_breaks_in_the_body_of_a_subresource_are_reset(api, hook, watch, path, body):
+    named = {'metadata': {'name': 'p'}}
+    await api.post(f'{CORE}/pods', POD)
+    await api.post(f'{CORE}/serviceaccounts', named)
+    for kind in ('mutating', 'validating'):
+        await watch(kind, 'pods/binding', 'pods/eviction', 'serviceaccounts/token')
+    respond(hook, adding('/metadata/managedFields', [{'manager': 'broken'}]))
+    reply = await api.post(f'{CORE}/{path}', named | body)
+    assert reply.status == 201
+    assert 'managedFields was in an invalid state after admission' in reply.headers.get('Warning', '')
+    before, after = (request['object']['metadata'].get('managedFields', 'absent') for request in hook.seen)
+    assert after == before
+
+
 async def test_no_patch_crashes_a_write(api, custom, hook, watch):
     scale = {'specReplicasPath': '.spec.replicas', 'statusReplicasPath': '.status.replicas'}
     await custom.declare(definition(subresources={'status': {}, 'scale': scale}))
