@@ -133,7 +133,8 @@ def outlive_an_upgrade(cluster, machine, installation, components):
         kctl('cluster', 'kill', name)
     until('the API', lambda: 'default' in kctl('get', 'namespaces', check=False), WAIT_S)
     kctl('apply', '-f', '-', input=POD)
-    kctl('wait', '--for=condition=Ready', 'pod/p', f'--timeout={WAIT_S}s')
+    waited = kctl('wait', '--for=condition=Ready', 'pod/p', f'--timeout={WAIT_S}s', check=False)
+    assert 'condition met' in waited, kctl('describe', 'pods,persistentvolumeclaims,nodes')
     assert kctl('exec', 'p', '--', 'echo', 'here') == 'here\n'
     # A restart in the middle of `kcore.imports.quickly` could leave the CA bundle hidden.
     pid = json.loads(Layout(data).pid_file('api-1').read_text())['pid']
