@@ -74,6 +74,7 @@ async def test_a_command_gets_all_input_that_its_client_has_sent_before_a_break_
         await client.receive()  # the sign that the agent is ready
         for data in INPUT[:count]:
             await client.send_bytes(b'\0' + data)
+        await asyncio.sleep(0)  # uvloop 0.21 sends at the end of the loop's turn
         with client.get_extra_info('socket').dup() as connection:  # uvloop's own stand-in has no shutdown
             connection.shutdown(socket.SHUT_WR)
         assert await asyncio.wait_for(received, WITHIN_S) == b''.join(INPUT[:count])
