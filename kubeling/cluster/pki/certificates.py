@@ -19,6 +19,7 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
@@ -62,7 +63,7 @@ class Authority:
         self.certificate_pem = env.disk.read(self.file)
         try:
             certificates = x509.load_pem_x509_certificates(self.certificate_pem)
-            key = serialization.load_pem_private_key(env.disk.read(self._key_file), None)
+            key = _load_key(env.disk.read(self._key_file))
             for root in filter(_is_root, certificates):
                 root.verify_directly_issued_by(root)
         except (*DAMAGE, FileNotFoundError) as e:
@@ -197,7 +198,7 @@ class Authority:
         try:
             have, *_ = x509.load_pem_x509_certificates(chain)
             have.verify_directly_issued_by(self._certificate)  # the authority may have been replaced
-            private = serialization.load_pem_private_key(secret, None)
+            private = _load_key(secret)
         except DAMAGE:  # a leaf is cheap
             return False
         if not isinstance(private, ec.EllipticCurvePrivateKey) or private.public_key() != have.public_key():
@@ -258,7 +259,7 @@ class Authority:
         """Write the public halves of the signing keys to a file. kube-apiserver cannot derive them from PKCS #8."""
         blocks = PEM_BLOCK.findall(self._env.disk.read(self.signing_key(name)))
         try:
-            keys = [serialization.load_pem_private_key(block, None).public_key() for block in blocks]
+            keys = [_load_key(block).public_key() for block in blocks]
         except DAMAGE as e:
             raise ClusterError(f'{self.signing_key(name)} is damaged; restore it.') from e
         form = serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
@@ -311,6 +312,16 @@ def signed_by(authorities: bytes, data: bytes, signature: bytes) -> bool:
                 key.verify(signature, data, ec.ECDSA(hashes.SHA256()))
                 return True
     return False
+
+
+def _load_key(pem: bytes) -> PrivateKeyTypes:
+    """Read a private key. Raises one of DAMAGE."""
+    key = serialization.load_pem_private_key(pem, None)
+    if isinstance(key, ec.EllipticCurvePrivateKey):  # cryptography 44 does not compare the two halves of the file
+        derived = ec.derive_private_key(key.private_numbers().private_value, key.curve)
+        if derived.public_key() != key.public_key():
+            raise ValueError('its secret does not fit its public key')
+    return key
 
 
 def _is_root(certificate: x509.Certificate) -> bool:

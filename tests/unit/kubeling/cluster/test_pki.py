@@ -120,6 +120,23 @@ def test_a_leaf_is_usable_whichever_bit_of_its_files_was_flipped(authority: Auth
         assert handshake(authority, *authority.ensure(NODE)) == [NODE.user, NODE.user]
 
 
+def test_a_key_whose_secret_does_not_fit_its_public_half_is_replaced_or_reported(authority: Authority) -> None:
+    def damage(file: Path) -> bytes:
+        head, first, rest = file.read_bytes().split(b'\n', 2)
+        other = b'B' if first[20:21] == b'A' else b'A'  # this character encodes a part of the secret
+        file.write_bytes(b'\n'.join([head, first[:20] + other + first[21:], rest]))
+        return file.read_bytes()
+
+    damaged = damage(authority.ensure(NODE)[1])
+    assert authority.ensure(NODE)[1].read_bytes() != damaged
+    damage(authority.signing_key('sa'))
+    with pytest.raises(ClusterError, match=r'sa\.key is damaged'):
+        authority.verifying_keys('sa')
+    damage(authority.file.with_suffix('.key'))
+    with pytest.raises(ClusterError, match=r'or ca\.key is'):
+        Authority(authority.file.parent, Env.real())
+
+
 def test_an_authority_with_a_flipped_bit_is_reported_unless_it_is_still_the_same(authority: Authority) -> None:
     rng = random.Random(1)
     sound = authority.file.read_bytes()
