@@ -98,10 +98,12 @@ class Aggregator:
             if self._cache.peek(APISERVICE_PREFIX + name) is None:
                 del self.outages[name, reason]
 
-    def learned(self, group: str, version: str, resources: list[Obj] | None, openapi_url: str) -> None:
+    def learned(self, asked: AggregatedApi, resources: list[Obj] | None, openapi_url: str) -> None:
         """Record the resources and the OpenAPI URL that a remote server reported."""
-        remote = self._remotes.get((group, version))
-        if remote is not None and (remote.resources, remote.openapi_url) != (resources, openapi_url):
+        remote = self._remotes.get((asked.group, asked.version))
+        if remote is None or remote.backend != asked.backend:  # the APIService changed while its server was asked
+            return
+        if (remote.resources, remote.openapi_url) != (resources, openapi_url):
             remote.resources = resources
             remote.openapi_url = openapi_url
             self.generation += 1

@@ -181,12 +181,12 @@ class ApiServices:
         try:
             resources = await self._resources(remote)
             # Clients already see the server as available, so discovery must not wait for the OpenAPI index.
-            self._aggregator.learned(remote.group, remote.version, resources, url)
+            self._aggregator.learned(remote, resources, url)
             index = await self._fetch(remote, '/openapi/v3')
             url = documents.openapi_url(index.body, remote.group, remote.version) if index.status == 200 else ''
         except (NoReply, ValueError) as e:
             log.info('discovery of an aggregated server was not read', apiservice=remote.name, err=str(e))
-        self._aggregator.learned(remote.group, remote.version, resources, url)
+        self._aggregator.learned(remote, resources, url)
 
     async def _resources(self, remote: AggregatedApi) -> list[Obj]:
         """The remote's resources in the aggregated form. Raises ValueError if it has no valid discovery."""

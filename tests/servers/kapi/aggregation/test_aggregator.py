@@ -251,9 +251,11 @@ async def test_every_group_served_here_has_a_local_apiservice(aggregated: Any) -
 
 async def test_a_backend_certificate_for_another_service_fails_requests_but_not_the_probe(aggregated, sample, world):
     await available(aggregated, 'True')
+    (unverified,) = world.server.aggregator.remotes()
     change = {'spec': {'insecureSkipTLSVerify': False, 'caBundle': sample.ca}}
     assert (await aggregated.patch(f'{SERVICES}/v1alpha1.orchard.example.com', change)).status == 200
     await loop_of(world.server)._probe(world.server.aggregator.remotes()[0])
+    await loop_of(world.server)._probe(unverified)  # a probe from before the change ends late
     refused = await aggregated.get(PEARS)
     assert (refused.status, sample.heard) == (503, [])
     assert refused.text.startswith('error trying to reach service: ')
