@@ -132,7 +132,7 @@ async def test_frontends_follow_changes_of_services_slices_and_the_nodes_own_fac
     world.slice(POD)
     await until(lambda: listens(VIP, 18080))
     world.services.apply([Delete(service())])
-    await until(lambda: not listens(VIP, 18080))
+    await until(lambda: not listens(VIP, 18080) and not listens(f'{NET}.104', 30080))
     value = world.registry.get_sample_value
     assert value('kubeproxy_sync_proxy_rules_service_changes_total') == 2
     assert value('kubeproxy_sync_proxy_rules_endpoint_changes_total') == 3
