@@ -20,19 +20,9 @@ async def start_and_end(store, member):
     await store.ended(member)
 
 
-async def remembered(store, *, by, of):
-    path = store.directory / str(by) / PEER_HISTORIES
-
-    async def text():
-        return path.read_text() if path.exists() else ''
-
-    await until(text, lambda found: f'"{of}":' in found)
-
-
 async def test_an_emptied_member_that_starts_first_stops_for_good_and_no_write_is_lost(stores, env):
     store = await stores(3)
     client = await store.client(deadline_s=30)
-    await remembered(store, by=3, of=2)
     await store.kill(3)
     await client.put(b'/kept', b'')
     await store.kill(1)
@@ -62,7 +52,7 @@ async def test_a_damaged_file_is_written_again_and_a_newer_one_is_refused(stores
     await store.kill(3)
     path.write_text('garbage')
     await store.start(3)
-    await remembered(store, by=3, of=2)
+    await store.remembered(by=3, of=2)
     await store.kill(3)
     assert PADDED_BYTES < path.stat().st_size <= SECTOR_BYTES, 'it can be written in place'
     write_state(env.disk, path, {'version': 3})

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
@@ -16,6 +17,7 @@ from kcore.etcd.client import Client
 from kstore import server
 from kstore.client import StoreClient
 from kstore.config import StoreConfig
+from kstore.datadir import PEER_HISTORIES
 from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend
 from kstore.mvcc.store import Store
@@ -91,6 +93,20 @@ class LocalStores:
         task = self._tasks.pop(i)
         task.result()
 
+    async def remembered(self, *, by: int, of: int) -> None:
+        """Wait until one member has heard that another has applied an entry."""
+        path = self.directory / str(by) / PEER_HISTORIES
+
+        async def text() -> str:
+            return path.read_text() if path.exists() else ''
+
+        await until(text, lambda found: f'"{of}":' in found)
+
+    async def founded(self) -> None:
+        """Wait until every member takes part. A majority serves before the others have a link or an entry."""
+        for by, of in itertools.permutations(self.addresses, 2):
+            await self.remembered(by=by, of=of)
+
     async def ended(self, i: int) -> None:
         """Wait until the member stops by itself, and raise why."""
         await self._tasks.pop(i)
@@ -135,6 +151,7 @@ async def stores(env: Env, tmp_path: Path) -> AsyncIterator[Callable[[int], Awai
         made.append(LocalStores(env, tmp_path / str(len(made)), members))
         made[-1].options = options
         await made[-1].start()
+        await made[-1].founded()
         return made[-1]
 
     yield make

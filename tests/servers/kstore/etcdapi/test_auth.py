@@ -57,8 +57,6 @@ async def test_a_token_works_at_once_at_every_member_and_after_restarts_and_join
     store = await stores(3, bcrypt_cost=4, request_timeout_s=60)
     leader = await store.leader()
     clients = [await store.etcd(i) for i in store.addresses]
-    for i in store.addresses:  # so that the leader has reached each
-        await (await store.client(endpoints=[store.endpoints[i - 1]], deadline_s=60)).revision()
     await clients[leader - 1].call('Auth/RoleAdd', name='raises the level')
     await (await store.client(deadline_s=60)).member_add(4, store.add(4))
     await enable(clients[leader - 1], app='/app')
