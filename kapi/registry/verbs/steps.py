@@ -95,6 +95,7 @@ async def converted(kind: Kind, entry: CacheEntry, *, bypass_cache: bool = True)
 
 
 async def mutate(admission: AdmissionChain, attributes: Attributes, obj: Obj, write: WriteContext) -> None:
+    """Take `obj` through mutating admission, in place. It keeps its managed fields if a webhook breaks them."""
     entries = obj['metadata'].get('managedFields')
     await admission.mutate(attributes)
     metadata.repair_admitted(obj, entries, write.warnings)

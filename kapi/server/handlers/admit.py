@@ -7,6 +7,7 @@ from kapi.registry import metadata
 from kapi.registry.kind import Kind
 from kapi.registry.normal import normalise
 from kapi.registry.options import WriteOptions
+from kapi.registry.verbs.steps import mutate
 from kapi.server.context import Context
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -48,11 +49,10 @@ async def mutate_new(ctx: Context, kind: Kind, body: Kind, obj: Obj, options: Wr
     """
     name = metadata.set_namespace(body, obj, ctx.info.namespace).get('name', '')
     attributes = attributes_of(ctx, kind, body.resource, obj, name=ctx.info.name or name, options=options)
+    write = ctx.write(options)
     if ctx.server.admission.matches_dynamic_plugin(attributes):
         normalise(body.under(ctx.server.gates), obj)
         if 'managedFields' not in obj['metadata']:
-            await ctx.server.registry.ownership.record(body, obj, None, ctx.write(options))
-    entries = obj['metadata'].get('managedFields')
-    await ctx.server.admission.mutate(attributes)
-    metadata.repair_admitted(obj, entries, ctx.warnings)
+            await ctx.server.registry.ownership.record(body, obj, None, write)
+    await mutate(ctx.server.admission, attributes, obj, write)
     return attributes

@@ -9,7 +9,7 @@ from functools import partial
 from kapi.errors import Conflict, NotFound
 from kapi.leniency import Leniency, LenientCase
 from kapi.registry.kind import Kind, ScaleSubresource
-from kapi.registry.metadata import check_name, check_uid, repair_admitted, set_namespace
+from kapi.registry.metadata import check_name, check_uid, set_namespace
 from kapi.registry.options import write_options
 from kapi.registry.scale import (
     CUSTOM_SCALES,
@@ -20,6 +20,7 @@ from kapi.registry.scale import (
     take_managers,
     with_managers,
 )
+from kapi.registry.verbs.steps import mutate
 from kapi.registry.write import WriteContext
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
@@ -109,9 +110,7 @@ async def _written(
         if ctx.info.verb != 'patch':
             check_uid(kind.resource, wanted, obj)
         await registry.ownership.record(SCALE_KIND, wanted, before, write)
-        entries = wanted['metadata'].get('managedFields')
-        await registry.admission.mutate(attributes(wanted, old=before))
-        repair_admitted(wanted, entries, ctx.warnings)
+        await mutate(registry.admission, attributes(wanted, old=before), wanted, write)
         if not kind.edition:
             _check_same_object(kind, wanted, obj)
         take_managers(kind, scale, wanted, obj)
