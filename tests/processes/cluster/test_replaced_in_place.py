@@ -133,8 +133,9 @@ def outlive_an_upgrade(cluster, machine, installation, components):
         kctl('cluster', 'kill', name)
     until('the API', lambda: 'default' in kctl('get', 'namespaces', check=False), WAIT_S)
     kctl('apply', '-f', '-', input=POD)
-    waited = kctl('wait', '--for=condition=Ready', 'pod/p', f'--timeout={WAIT_S}s', check=False)
-    assert 'condition met' in waited, kctl('describe', 'pods,persistentvolumeclaims,nodes')
+    wait = ('kctl', 'wait', '--for=condition=Ready', 'pod/p', f'--timeout={WAIT_S}s')
+    waited = machine.run(*wait, env=cluster.env, check=False)
+    assert waited.returncode == 0, waited.stderr + kctl('describe', 'pods,persistentvolumeclaims,nodes')
     assert kctl('exec', 'p', '--', 'echo', 'here') == 'here\n'
     # A restart in the middle of `kcore.imports.quickly` could leave the CA bundle hidden.
     pid = json.loads(Layout(data).pid_file('api-1').read_text())['pid']
