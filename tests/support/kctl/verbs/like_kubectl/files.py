@@ -161,7 +161,8 @@ FILES: dict[str, str | bytes] = {
     'null-note.yaml': config_map('name: c, annotations: {note: null}, labels: {tag: null}'),
     'stale.yaml': config_map('name: a, resourceVersion: "1"'),
     'recorded.yaml': config_map('name: a, annotations: {kubectl.kubernetes.io/last-applied-configuration: "{}"}'),
-    'a.json': json.dumps(as_json('a', data={'k': 'raw'})),
+    # It resets the managed fields. A raw answer would show them in the order of the seconds at which they were written.
+    'a.json': json.dumps(as_json('a', metadata={'name': 'a', 'managedFields': [{}]}, data={'k': 'raw'})),
     'big.yaml': widget('{size: 1}').replace('name: w', 'name: big'),
     'site/index.html': '<p>home</p>',
     'site/a b/é.txt': 'deep',
