@@ -101,9 +101,10 @@ def test_an_upgrade_points_the_unit_at_the_new_release(layout, env, tmp_path, mo
     monkeypatch.setattr(service, 'BOOTED', tmp_path / 'no systemd')
     service.install(layout, env, user=True)
     unit = tmp_path / 'systemd' / 'user' / service.NAME
+    installed = unit.read_text()
     monkeypatch.setattr('sys.executable', '/new/bin/python')
     service.repoint(replace(layout, data=tmp_path / 'other'), env)
-    assert '/new/' not in unit.read_text()
+    assert unit.read_text() == installed
     assert f'{unit} starts another installation' in service.warnings(layout, env)[0]
     service.repoint(layout, env)
     assert service.warnings(layout, env) == []
