@@ -16,7 +16,7 @@ from kcore.released import MOVED, Finder
 
 sys.meta_path.append(Finder(MOVED))
 
-__version__ = '0.8.0'
+__version__ = '0.9.0.dev0'
 
 
 def __getattr__(name: str) -> str:
