@@ -58,7 +58,7 @@ _SIZES = Decl(
 
 def selector_problem(expression: str, gates: Gates, *, stored: bool = False) -> Problem | None:
     """Why an expression cannot select devices; None if it can. A `stored` one may use what any release accepts."""
-    shared = {'allowMultipleAllocations': BOOL} if stored or gates.is_open('DRAConsumableCapacity') else {}
+    shared = {'allowMultipleAllocations': BOOL} if stored or gates.is_enabled('DRAConsumableCapacity') else {}
     libraries = STORED if stored else for_new_expressions(gates)
     try:
         tree = check(

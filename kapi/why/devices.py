@@ -61,7 +61,7 @@ async def of_pod(reader: Reader, ref: Ref, pod: Obj) -> Findings:
             for finding in await _obstacles(survey, own, pod, generated='resourceClaimName' not in entry):
                 yield finding
     said = (get_condition(pod, 'PodScheduled') or {}).get('message', '')
-    if 'allocate all claims' in said and reader.gates.is_open('DRAExtendedResource'):
+    if 'allocate all claims' in said and reader.gates.is_enabled('DRAExtendedResource'):
         asked = [
             name for name, amount in pod_total(spec_of(pod), 'requests', exactly).items() if '/' in name and amount
         ]

@@ -79,7 +79,7 @@ async def unscheduled(reader: Reader, ref: Ref, pod: Obj) -> Finding:
     per_node = re.search(r'available: \d', said)
     text = remarks[0].value.decode() if remarks and per_node else ''
     named = await reader.may(Ref(NODES))
-    if not named and reader.gates.is_open(ungated.SCHEDULER_NAMES_NO_TAINTS):
+    if not named and reader.gates.is_enabled(ungated.SCHEDULER_NAMES_NO_TAINTS):
         text = _TAINT.sub('untolerated taint(s)', text)
     verdicts = FilterVerdict.parse_all(text) if text else []
     reasons = ', '.join(

@@ -236,7 +236,7 @@ class Survey:
             advice = 'Wait until other parts of the same hardware are released, or ask for a smaller part.'
             return Cause('DeviceCounters', 'the others overlap with devices that are taken', advice)
 
-        if self.reader.gates.is_open(ungated.UNFINISHED_POOLS_SKIPPED):
+        if self.reader.gates.is_enabled(ungated.UNFINISHED_POOLS_SKIPPED):
             yield Step('in a complete pool', is_settled, unsettled)
         yield Step('without a taint', lambda device: not any(request.untolerated(device)), tainted)
         yield Step('free', lambda device: request.admin or not self._usage.blocks(device), taken)

@@ -20,7 +20,7 @@ def build_allocation(
     own = [pick for pick in picks if pick.request.claim is claim]
     requests = list(dict.fromkeys(pick.request for pick in own))
     config = [*_of_classes(requests), *_of_claim(claim, requests, gates)]
-    if gates.is_open(ungated.CONFIGURATIONS_LISTED_ONCE):
+    if gates.is_enabled(ungated.CONFIGURATIONS_LISTED_ONCE):
         config = [_without_names_of_all(one, requests) for one in config]
     devices = _given(results=[_result(pick, new_id) for pick in own], config=config)
     return {'devices': devices, **_given(nodeSelector=_node_selector([pick.device for pick in own], node))}
@@ -86,7 +86,7 @@ def _of_claim(claim: Obj, requests: Sequence[DeviceRequest], gates: Gates) -> It
     for config in get_path(claim, 'spec.devices.config') or ():
         named = config.get('requests')
         times = sum(not one.names.isdisjoint(named) for one in requests) if named else 1
-        if gates.is_open(ungated.CONFIGURATIONS_LISTED_ONCE):
+        if gates.is_enabled(ungated.CONFIGURATIONS_LISTED_ONCE):
             times = min(times, 1)
         yield from [{'source': 'FromClaim', **config}] * times
 

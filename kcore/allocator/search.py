@@ -53,7 +53,7 @@ class DeviceSearch:
         self._selecting = selecting
         self._looks = looks
         self._pools = {pool.id: pool for pool, _ in offers}
-        self._strict = gates.is_open(ungated.UNFINISHED_POOLS_SKIPPED)
+        self._strict = gates.is_enabled(ungated.UNFINISHED_POOLS_SKIPPED)
         self._picks: list[PickedDevice] = []
         self._by_claim = Counter[int]()
         """The number of picks, by the identity of their claim."""
@@ -93,7 +93,9 @@ class DeviceSearch:
         """What a request would take of a device's capacities; None if too little is left."""
         if not device.shareable and not request.capacity:
             return {}
-        found = consumption(request.capacity, device.obj, fractions=self._gates.is_open('DRAFractionalCapacityRange'))
+        found = consumption(
+            request.capacity, device.obj, fractions=self._gates.is_enabled('DRAFractionalCapacityRange')
+        )
         for name, amount in (found or {}).items():
             used = self._usage.consumed(device.id).get(name, Decimal())
             used += sum(quantity.parse(pick.consumed.get(name, 0)) for pick in self._taken.get(device, ()))
@@ -217,7 +219,7 @@ class DeviceSearch:
             verdict = selector.verdict(device, self._selecting)
             if isinstance(verdict, str):
                 where = f'{selector.origin}: selector #{selector.number}'
-                if self._gates.is_open(ungated.SELECTOR_ERRORS_NAME_DEVICE):
+                if self._gates.is_enabled(ungated.SELECTOR_ERRORS_NAME_DEVICE):
                     where += f' on device {device.id}'
                     verdict += f'. {_ADVICE}' if 'no such key:' in verdict else ''
                 raise AllocationError(f'{where}: CEL runtime error: {verdict}')

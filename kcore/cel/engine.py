@@ -304,7 +304,7 @@ def _last_index(target: Step, part: Step) -> Step:
     def run(f: _Frame) -> Any:
         within = target(f)
         wanted = part(f)
-        if within == '' != wanted and not f.budget.gates.is_open(ungated.CEL_EMPTY_STRING_FROM_END):
+        if within == '' != wanted and not f.budget.gates.is_enabled(ungated.CEL_EMPTY_STRING_FROM_END):
             raise EvalError('index out of range: -1')
         return _call('lastIndexOf', [lambda _: within, lambda _: wanted], PRICES.get('lastIndexOf'))(f)
 

@@ -38,4 +38,4 @@ def libraries_of_release(gates: Gates) -> frozenset[str]:
 
 
 def _open(rules: Mapping[str, str], gates: Gates) -> set[str]:
-    return {library for library, rule in rules.items() if gates.is_open(rule)}
+    return {library for library, rule in rules.items() if gates.is_enabled(rule)}

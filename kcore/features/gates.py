@@ -40,9 +40,6 @@ class Gates:
         """Whether a gate or rule of the table is enabled. Raises KeyError for a name that the table lacks."""
         return self._states[name]
 
-    is_open = is_enabled
-    """The older name. A module that is imported late must use it, since its `Gates` may be an earlier release's."""
-
     def __hash__(self) -> int:
         return self.minor  # it is the key of caches that each write asks, and a process has few
 

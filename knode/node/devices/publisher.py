@@ -77,7 +77,7 @@ class SlicePublisher:
 
     async def run(self) -> NoReturn:
         await self._nodes.synced()
-        while not self._client.release.gates.is_open('DynamicResourceAllocation'):
+        while not self._client.release.gates.is_enabled('DynamicResourceAllocation'):
             self._served()
             self._moved.clear()
             await self._moved.wait()
@@ -93,7 +93,7 @@ class SlicePublisher:
         gates = self._client.release.gates
         served = []
         for group in self._groups:
-            closed = [gate for gate in group.gates if not gates.is_open(gate)]
+            closed = [gate for gate in group.gates if not gates.is_enabled(gate)]
             if closed:
                 self._complain(f'The devices "{group.name}" need the feature gate {closed[0]}, which is off')
             else:

@@ -160,7 +160,7 @@ class Plugins:
 
     async def _recount(self) -> float:
         """Follow `nodeAllocatableUpdatePeriodSeconds` of the drivers. Returns the seconds until the next is due."""
-        wanted = self._client.release.gates.is_open('MutableCSINodeAllocatableCount')
+        wanted = self._client.release.gates.is_enabled('MutableCSINodeAllocatableCount')
         pause_s = RETRY_CAP_S
         for name, driver in {
             d.name: d for d in self._sockets.values() if d and wanted and not d.device_service

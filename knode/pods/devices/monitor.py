@@ -155,7 +155,7 @@ class PluginMonitor:
                     plugins.connected.add(driver)
                     plugins.changed.set()
                     while not channel.failure:
-                        if self._client.release.gates.is_open('ResourceHealthStatus'):
+                        if self._client.release.gates.is_enabled('ResourceHealthStatus'):
                             await self._watch_health(driver, channel)
                         await asyncio.sleep(RETRY_S)
             except NodeError as e:
