@@ -10,12 +10,6 @@
 - Each file beside them is one small tool, such as `tasks` or `log`.
 """
 
-import sys
-
-from kcore.released import MOVED, Finder
-
-sys.meta_path.append(Finder(MOVED))
-
 __version__ = '0.9.0.dev0'
 
 

@@ -21,7 +21,6 @@ from kcore.priority import prefer_latency
 from kcore.tasks import until_signalled
 
 if TYPE_CHECKING:
-    from kcore.config import Config as ReleasedConfig
     from kcore.settings import Config
 
 GC_THRESHOLDS = (10_000, 3, 500)
@@ -29,7 +28,7 @@ GC_THRESHOLDS = (10_000, 3, 500)
 garbage has none. The second number bounds a pass over the young generations to 50,000 objects, or about 30 ms.
 `kcore.heap` sees to the old generation."""
 
-C = TypeVar('C', bound='Config | ReleasedConfig')
+C = TypeVar('C', bound='Config')
 Ready = Callable[[], None]
 Run = Callable[[C, Env, Ready], Awaitable[None]]
 

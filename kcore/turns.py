@@ -27,10 +27,6 @@ class Turns:
         """Hold a slot during the block."""
         return _Turn(self)
 
-    def turn(self) -> AbstractAsyncContextManager[None]:
-        """The released name of `slot`."""
-        return self.slot()
-
     async def _wait(self) -> bool:
         """Wait in the queue, and return whether the task got a slot."""
         self._write_off()

@@ -20,7 +20,7 @@ from kapi.schemas.normal import zero_value
 from kapi.storage.codec import clone
 from kcore.env import Env
 from kcore.features import ungated
-from kcore.meta import fields
+from kcore.meta import fields, managers, merging
 from kcore.meta.gvk import PODS, Resource
 from kcore.meta.managers import entry_of
 from kcore.meta.objects import Obj, name_of, namespace_of
@@ -131,7 +131,7 @@ class Ownership:
         try:
             now = self._env.clock.wall()
             merge = fields.Merge(old, config, node, who, now, has_status=kind.has_status, endpoint=endpoint)
-        except fields.FieldsError as e:
+        except merging.FieldsError as e:
             raise BadRequest(f'failed to create typed patch object: {e}') from e
         elsewhere = None
         if endpoint.versions and any(o.manager.api_version in endpoint.versions for o in merge.earlier + merge.others):
@@ -201,6 +201,6 @@ class Ownership:
         return Versions(own, schemas, partial(convert_built_in, kinds, schemas), compare)
 
 
-def _manager(kind: Kind, write: WriteContext) -> fields.Manager:
+def _manager(kind: Kind, write: WriteContext) -> managers.Manager:
     name = write.options.field_manager or UNKNOWN
-    return fields.manager(name, write.operation, kind.resource.api_version, write.subresource)
+    return managers.manager(name, write.operation, kind.resource.api_version, write.subresource)

@@ -9,7 +9,7 @@ from kapi.errors import BadRequest, InternalError, InvalidObject, PlainError
 from kapi.registry.broken import invalid
 from kapi.registry.kind import Kind, PrinterColumn, ScaleSubresource
 from kapi.registry.metadata import validate_common
-from kcore.meta import fields, fieldsets
+from kcore.meta import fieldsets, managers
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path, spec_of
 from kcore.meta.selectors import SelectorError, from_label_selector, from_labels
@@ -109,13 +109,13 @@ def apply_scale(kind: Kind, scale: ScaleSubresource, wanted: Obj, obj: Obj) -> O
 def with_managers(kind: Kind, scale: ScaleSubresource, shown: Obj, obj: Obj) -> Obj:
     """The Scale `shown` with the managers that own the replicas of `obj`. Source: managedfields/scalehandler.go."""
     owners = [
-        fields.Owned(replace(o.manager, api_version=SCALE_KIND.resource.api_version), {_REPLICAS}, o.time)
-        for o in fields.read_managed(obj['metadata'].get('managedFields'))
+        managers.Owned(replace(o.manager, api_version=SCALE_KIND.resource.api_version), {_REPLICAS}, o.time)
+        for o in managers.read_managed(obj['metadata'].get('managedFields'))
         if (path := _path(kind, scale, o.manager.api_version)) and o.holds(path)
     ]
     if not owners:
         return shown
-    return shown | {'metadata': shown['metadata'] | {'managedFields': fields.write_managed(owners)}}
+    return shown | {'metadata': shown['metadata'] | {'managedFields': managers.write_managed(owners)}}
 
 
 def take_managers(kind: Kind, scale: ScaleSubresource, written: Obj, obj: Obj) -> None:
@@ -126,10 +126,10 @@ def take_managers(kind: Kind, scale: ScaleSubresource, written: Obj, obj: Obj) -
     own = obj['apiVersion']
     owners = {
         replace(o.manager, api_version=own): o
-        for o in fields.read_managed(written['metadata'].get('managedFields'))
+        for o in managers.read_managed(written['metadata'].get('managedFields'))
         if o.holds(_REPLICAS)
     }
-    owned = fields.read_managed(obj['metadata'].pop('managedFields', None))
+    owned = managers.read_managed(obj['metadata'].pop('managedFields', None))
     if kind.definition is not None:
         owned = [entry for entry in owned if entry.manager.api_version in kind.definition.schemas]
     for entry in owned:
@@ -137,8 +137,8 @@ def take_managers(kind: Kind, scale: ScaleSubresource, written: Obj, obj: Obj) -
         who = replace(entry.manager, api_version=own) if entry.manager.operation == 'Apply' else entry.manager
         if path and entry.holds(path) and not owners.pop(who, None):
             entry.lose(fieldsets.encode([path]))
-    owned += [fields.Owned(who, {_path(kind, scale, own)}) for who in owners]
-    entries = fields.write_managed(owned)
+    owned += [managers.Owned(who, {_path(kind, scale, own)}) for who in owners]
+    entries = managers.write_managed(owned)
     if entries:
         obj['metadata']['managedFields'] = entries
 

@@ -24,13 +24,13 @@ from kapi.errors import ApiError
 from kapi.server.kubelet import KubeletClient, has_real_kubelet, url_of
 from kapi.storage.cache import Cache
 from kcore.contracts.private import MACHINE_ANNOTATION, PrivateRanges
-from kcore.env.connector import address_of, new_protocol
+from kcore.env.connector import NetworkConnector, address_of, new_protocol
 from kcore.env.net import Network, ProtocolFactory, RealNetwork
 from kcore.ip import IPAddress, ip_address, ip_range, parse_ip
 from kcore.meta.addresses import pod_cidrs, pod_ips
 from kcore.meta.objects import Obj, annotations_of, condition_is, spec_of
 from kcore.network import endings, switching
-from kcore.network.http import CONNECT_TIMEOUT_S, NetworkConnector
+from kcore.network.http import CONNECT_TIMEOUT_S
 from kcore.network.trust import foreign_client
 
 REFUSAL_BYTES_MAX = 4096

@@ -8,7 +8,3 @@ NO_IMAGES = 'stand-ins only'
 """How the row `images` begins on a node that runs no images of registries."""
 TRACED_ROW_START = 'tracing, which is no isolation'
 """How the row `sandbox` begins. Only a node that traces its containers has this row."""
-
-
-# The name under which it was released.
-ANNOTATION = CAPABILITIES_ANNOTATION

@@ -73,12 +73,3 @@ class FilterVerdict(NamedTuple):
             ]
         except ValueError:
             return []
-
-
-Verdict = FilterVerdict
-"""The name under which Kubeling 0.2.0 released `FilterVerdict`."""
-
-
-# The names under which these were released.
-HEADER = CAUSE_HEADER
-reference = object_reference

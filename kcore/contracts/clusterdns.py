@@ -10,7 +10,3 @@ DNS_CONFIGMAPS = ('coredns', 'coredns-custom')
 """The ConfigMaps in NAMESPACE with the name servers' settings. Every node may read them."""
 ADDRESS_ANNOTATION = 'dns.kubeling.dev/address'
 """The Node annotation with the HOST:PORT at which its agent answers DNS queries."""
-
-
-# The name under which it was released.
-DOMAIN = CLUSTER_DOMAIN

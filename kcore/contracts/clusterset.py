@@ -83,10 +83,3 @@ class AgentRoster:
         if roster.mapped not in MAPPED_PREFIXES or not agents:
             raise ValueError('the roster has no addresses or no agents')
         return roster
-
-
-# The names under which these were released.
-DOMAIN = CLUSTERSET_DOMAIN
-MAPPED = MAPPED_PREFIXES
-Roster = AgentRoster
-moved = with_prefix

@@ -74,9 +74,3 @@ def build_conditions(
             }
         )
     return new + [c for kind, c in known.items() if '/' in kind]
-
-
-# The names under which these were released.
-LABELS = PROXY_SERVICE_LABELS
-Verdict = ConditionVerdict
-conditions = build_conditions

@@ -63,9 +63,3 @@ def is_signed_by(content: str, signature: str, token: str) -> bool:
 
 def _url(data: bytes) -> str:
     return base64.urlsafe_b64encode(data).rstrip(b'=').decode('ascii')
-
-
-# The names under which these were released.
-SIGNATURE = SIGNATURE_PREFIX
-TOKEN = TOKEN_PATTERN
-vouched = is_signed_by

@@ -54,10 +54,3 @@ def format_size(size: int) -> str:
     """Format a size in bytes for display, rounded: `20Gi`, `1.5Mi`."""
     power = min(max(size.bit_length() - 1, 0) // 10, 6)
     return f'{round(size / 1024**power, 1):g}{("", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei")[power]}'
-
-
-# The names under which these were released.
-CAPACITY = CAPACITY_ANNOTATION
-SIMULATED = SIMULATED_STORE
-STORE = STORE_KEY
-shown = format_size

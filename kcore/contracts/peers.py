@@ -141,7 +141,3 @@ def named_ports(pod: Obj) -> Iterator[tuple[str, str, int]]:
         for port in container.get('ports') or ():
             if port.get('name'):
                 yield port['name'], protocol_of(port), port['containerPort']
-
-
-# The name under which it was released.
-LABEL = PEER_GROUP_LABEL

@@ -72,11 +72,3 @@ def is_simulated_address(ip: str) -> bool:
 def script_setting(annotations: Mapping[str, str], key: str, container: str) -> str:
     """The text of one setting of a container's script; empty if it is not set."""
     return annotations.get(f'{SCRIPT_PREFIX}{key}.{container}', annotations.get(SCRIPT_PREFIX + key, ''))
-
-
-# The names under which these were released.
-PREFIX = SCRIPT_PREFIX
-SIMULATOR = SIMULATOR_LABEL
-USER = SIMULATOR_USER
-address = simulated_address
-scripted = script_setting

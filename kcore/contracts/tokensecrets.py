@@ -33,11 +33,3 @@ def parse_day(text: str | None) -> datetime | None:
         return datetime.strptime(f'{text}Z', '%Y-%m-%d%z')
     except ValueError:
         return None
-
-
-# The names under which these were released.
-ACCOUNT = ACCOUNT_ANNOTATION
-SINCE = TRACKING_SINCE_KEY
-TRACKING = TRACKING_CONFIGMAP
-TYPE = TOKEN_SECRET_TYPE
-day = format_day

@@ -32,17 +32,8 @@ from kcore.meta.fieldsets import (
     within,
     without,
 )
-from kcore.meta.lastapplied import LAST_APPLIED as LAST_APPLIED  # noqa: PLC0414 — a released name
-from kcore.meta.managers import Manager as Manager  # noqa: PLC0414 — a released name
-from kcore.meta.managers import Owned as Owned  # noqa: PLC0414 — a released name
-from kcore.meta.managers import are_entries, entry_of
-from kcore.meta.managers import is_reset as is_reset  # noqa: PLC0414 — a released name
-from kcore.meta.managers import manager as manager  # noqa: PLC0414 — a released name
-from kcore.meta.managers import read_managed as read_managed  # noqa: PLC0414 — a released name
-from kcore.meta.managers import write_managed as write_managed  # noqa: PLC0414 — a released name
-from kcore.meta.merging import FieldsError as FieldsError  # noqa: PLC0414 — a released name
-from kcore.meta.merging import merge as merge  # noqa: PLC0414 — a released name
-from kcore.meta.merging import remove_abandoned
+from kcore.meta.managers import Manager, Owned, are_entries, entry_of, is_reset, read_managed, write_managed
+from kcore.meta.merging import merge, remove_abandoned
 from kcore.meta.objects import Obj
 from kcore.meta.schema import Node
 from kcore.meta.times import format_time

@@ -19,8 +19,6 @@ from aiohttp.client_proto import ResponseHandler
 from yarl import URL
 
 from kcore.env import Clock, Env, aiohttp_internals
-from kcore.env.connector import NetworkConnector as NetworkConnector  # noqa: PLC0414 — a released name
-from kcore.env.connector import connect as connect  # noqa: PLC0414 — a released name
 from kcore.ip import join_address
 from kcore.network import trust
 from kcore.network.endings import InputEnding, unread
@@ -281,7 +279,3 @@ async def verified_as_go(
         if not (isinstance(refusal, trust.SelfIssued) and refusal.trust_if_signed(clock.wall())):
             raise
     return await send(request)
-
-
-# The name under which it was released.
-VERBATIM = VERBATIM_OPTIONS

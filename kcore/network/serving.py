@@ -58,7 +58,3 @@ async def _report_to_connection(request: web.Request, handler: Handler) -> web.S
         return await handler(request)
     finally:
         connection.end_request()
-
-
-# The name under which it was released.
-serving = serving_app

@@ -17,13 +17,12 @@ from aiohttp.client_proto import ResponseHandler
 from kclient.api import Client, WatchEvent
 from kclient.kubeconfig import ClientConfig
 from kcore.env import Env, RealDisk, RealProcesses, uid_from
-from kcore.env.connector import new_protocol
+from kcore.env.connector import connect, new_protocol
 from kcore.env.net import ProtocolFactory, RealNetwork
 from kcore.env.simulated.net import SimNetwork, Switch, pool_options
 from kcore.features.gates import DEFAULT, Gates
 from kcore.ip import ip_address, ip_range, join_address
 from kcore.meta.gvk import Resource
-from kcore.network import http
 from knode.runtime.scripts import SimulatedProgram
 from kubeling.testing.clock import Clock
 from kubeling.testing.mistakes import Ledger, awaited
@@ -155,5 +154,5 @@ class _Connector(aiohttp.TCPConnector):
 
     async def _create_connection(self, req: aiohttp.ClientRequest, traces: Any, timeout: Any) -> ResponseHandler:
         if self._net.is_simulated(req.url.raw_host or ''):
-            return await http.connect(self._net, req, new_protocol(self))
+            return await connect(self._net, req, new_protocol(self))
         return await super()._create_connection(req, traces, timeout)

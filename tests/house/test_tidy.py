@@ -14,9 +14,6 @@ from pathlib import Path
 
 import pytest
 
-import kcore.released
-import kctl
-import knode
 from kubeling.packages import PACKAGES
 from scripts.imports import ROOT, Graph, circles, folder_of, imported, part_graph
 from tests.support.modules import ALL
@@ -111,10 +108,6 @@ def parse(name: str, text: str) -> Module:
     return Module(name, Source(Path(name), text))
 
 
-MOVED = kcore.released.MOVED | kctl.MOVED | knode.MOVED
-IMPORTABLE = ALL.keys() | MOVED.keys()
-
-
 @cache
 def module(name: str) -> Module:
     return Module(name, read(ALL[name]))
@@ -122,7 +115,7 @@ def module(name: str) -> Module:
 
 @cache
 def imports(m: Module) -> tuple[str, ...]:
-    return tuple(imported(m.tree, folder_of(m.name, ALL.get(m.name, Path())), IMPORTABLE))
+    return tuple(imported(m.tree, folder_of(m.name, ALL.get(m.name, Path())), ALL.keys()))
 
 
 def part_of(name: str) -> str | None:
@@ -158,11 +151,6 @@ def command_lines(m: Module) -> Iterator[str]:
     """Find imports of click in the library. Only `kctl` parses its command line."""
     if m.package == 'kubeling' and any(target.partition('.')[0] == 'click' for target in imports(m)):
         yield f'{m.name} imports click'
-
-
-def old_paths(m: Module) -> Iterator[str]:
-    """Find imports by a released module path, which would hide an arrow from the other rules."""
-    return (f'{m.name} imports {target}, which has moved' for target in imports(m) if target in MOVED)
 
 
 def ambient_calls(m: Module) -> Iterator[str]:
@@ -270,7 +258,6 @@ def undescribed(m: Module) -> Iterator[str]:
         long_functions,
         stratum_breaks,
         command_lines,
-        old_paths,
         ambient_calls,
         impure,
         loose_tasks,
@@ -333,7 +320,6 @@ BROKEN: tuple[tuple[str, str, object], ...] = (
     ('kcontrol.health', 'if TYPE_CHECKING:\n    from kcontrol.manager import Manager', stratum_breaks),
     ('knode.runtime.x', 'def f():\n    import knode.pods.worker', stratum_breaks),
     ('kapi.storage.x', 'from kapi import server', stratum_breaks),
-    ('kapi.x', 'from kcore.meta import users', old_paths),
     ('kapi.x', 'from ipaddress import IPv4Address', raw_addresses),
     ('kapi.x', 'socket.socket(socket.AF_INET)', raw_addresses),
     ('kubeling.x', 'from click import option', command_lines),

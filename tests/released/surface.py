@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Any
 
 PUBLIC = ('kubeling.client', 'kubeling.controller', 'kubeling.finder', 'kubeling.store', 'kubeling.testing')
-"""The records of 0.1.0 and 0.2.0 list the modules that were public before this package existed."""
 
 
 def parameters(value: Any) -> list[str] | None:

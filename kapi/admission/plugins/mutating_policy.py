@@ -24,7 +24,7 @@ from kapi.storage.cache import Cache
 from kapi.storage.codec import clone
 from kapi.storage.delayed import DelayedCopy
 from kcore.features import ungated
-from kcore.meta import fields, patch
+from kcore.meta import merging, patch
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, key_of, name_of
 from kcore.meta.schema import Node
@@ -142,7 +142,7 @@ class MutatingPolicies(DynamicPlugin):
             return decoded(seen, _patched(seen.obj, wanted), self._conform, 'Strict')
         try:
             return decoded(seen, clone(self._applied(seen, wanted)), self._conform)
-        except (NotApplicable, fields.FieldsError, ApiError) as e:
+        except (NotApplicable, merging.FieldsError, ApiError) as e:
             raise NotApplicable(f'error applying patch: {e}') from None
 
     def _applied(self, a: Attributes, wanted: Any) -> Obj:
@@ -164,7 +164,7 @@ class MutatingPolicies(DynamicPlugin):
         place = _atomic(wanted, node, '')
         if place:
             raise NotApplicable(f'invalid ApplyConfiguration: may not mutate atomic arrays, maps or structs: {place}')
-        merged: Obj = fields.merge(a.obj, wanted, node)
+        merged: Obj = merging.merge(a.obj, wanted, node)
         return merged
 
 

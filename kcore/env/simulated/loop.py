@@ -207,7 +207,3 @@ def host_of(handle: asyncio.Handle) -> str:
 def is_step(handle: asyncio.Handle) -> bool:
     """Whether a callback is a step of a task."""
     return isinstance(getattr(handle._callback, '__self__', None), asyncio.Task)  # type: ignore[attr-defined]
-
-
-# The name under which it was released.
-HOST = CURRENT_HOST

@@ -10,8 +10,8 @@ from functools import partial
 import aiohttp
 
 from kcore.env import Env
+from kcore.env.connector import NetworkConnector
 from kcore.env.net import ProtocolFactory, RealNetwork
-from kcore.network.http import NetworkConnector
 from kcore.network.trust import foreign_client
 from knode.network.netns.node import NodeNetwork
 from knode.pods.state import PodState

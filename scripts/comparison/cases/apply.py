@@ -7,7 +7,7 @@ from collections.abc import Callable
 from itertools import product
 from typing import Any
 
-from kcore.meta.fields import LAST_APPLIED
+from kcore.meta.lastapplied import LAST_APPLIED
 from kcore.meta.objects import Obj
 from scripts.comparison.cases._objects import CONTAINER, config_map, deployment, named, pod, thing, things
 from scripts.comparison.session import Session

@@ -9,9 +9,9 @@ import dns.message
 import dns.query
 import pytest
 
-from kcore.config import split_address
 from kcore.contracts.balancer import entries_of, served_port
 from kcore.contracts.clusterdns import ADDRESS_ANNOTATION
+from kcore.ip import split_address
 from kubeling.testing import Cluster, CommandFailed, LocalCluster
 
 POD = """

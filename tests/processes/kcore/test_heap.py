@@ -10,7 +10,7 @@ import pytest
 PROGRAM = """
 import asyncio, gc, psutil, weakref
 from kcore import heap, process
-from kcore.config import Config
+from kcore.settings import Config
 
 class Connection:
     def __init__(self):
@@ -35,7 +35,7 @@ process.main('test', serve, Config())
 LARGE_PROGRAM = """
 import asyncio, gc, sys, weakref
 from kcore import heap, process
-from kcore.config import Config
+from kcore.settings import Config
 
 class Connection:
     def __init__(self):

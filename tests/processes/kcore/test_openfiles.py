@@ -11,7 +11,7 @@ PROGRAM = """
 import asyncio, contextlib, resource, socket, sys
 resource.setrlimit(resource.RLIMIT_NOFILE, (64, 200))
 from kcore import process
-from kcore.config import Config
+from kcore.settings import Config
 from kcore.env import Env
 
 async def report(config=None, env=None, ready=None):

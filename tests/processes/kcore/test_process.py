@@ -9,7 +9,7 @@ import sys
 
 PROGRAM = """
 import os
-from kcore.config import Config
+from kcore.settings import Config
 from kcore.process import main
 
 async def run(config, env, ready):

@@ -1,4 +1,4 @@
-"""The examples and the tutorial of each release pass against today's code. Release 0.1.0 had no test clusters."""
+"""The examples and the tutorial of the last release pass against today's code."""
 
 from __future__ import annotations
 
@@ -12,12 +12,11 @@ import pytest
 
 from scripts.imports import ROOT
 from scripts.lab.localcluster import OFFLINE
-from tests.support.releases import check_out, since
+from tests.support.releases import LAST, check_out
 from tests.support.testing.options import AS_A_USER
 from tests.support.testing.snippets import write_snippets
 
 FEWEST_TESTS = 31
-"""The number of tests in the files of release 0.2.0. Later ones have added some."""
 OTHER_EXAMPLES = """
 import sys
 
@@ -34,13 +33,12 @@ async def test_the_controller_and_the_manifest(cluster):
 
 @pytest.mark.timeout(600)
 @pytest.mark.needs('history')
-@pytest.mark.parametrize('release', since('0.2.0'))
 @pytest.mark.repetition  # CI runs today's examples and tutorial
-def test_the_examples_of_a_release_pass_unchanged(release, tmp_path: Path, tmp_path_factory) -> None:
-    check_out(release, tmp_path, 'examples/operators', 'examples/controller')
+def test_the_examples_of_the_last_release_pass_unchanged(tmp_path: Path, tmp_path_factory) -> None:
+    check_out(LAST, tmp_path, 'examples/operators', 'examples/controller')
     # The manifest lies in a package, whose folder would hide today's package from the tests.
     aside = tmp_path_factory.mktemp('released')
-    check_out(release, aside, '*/hello.yaml', '*/testing-your-operator.md')
+    check_out(LAST, aside, '*/hello.yaml', '*/testing-your-operator.md')
     shutil.copy(aside / 'examples/hello.yaml', tmp_path)
     [tutorial] = aside.rglob('*.md')
     write_snippets(tutorial.read_text(), tmp_path)

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from kcore.config import split_address
 from kcore.env import Env
 from kcore.etcd.client import Client
+from kcore.ip import split_address
 from kstore import server
 from kstore.client import StoreClient
 from kstore.config import StoreConfig

@@ -7,28 +7,12 @@ from copy import deepcopy
 from pathlib import Path
 
 import pytest
-from pydantic import Field
-from pydantic_settings import SettingsConfigDict
 
 from kcore import settings
-from kcore.config import Address, Config
 
 
-class Released(Config):
+class Example(settings.Config):
     """An example process."""
-
-    model_config = SettingsConfigDict(env_prefix='EXAMPLE_')
-
-    id: int = Field(gt=0, description='Number of this member.')
-    listen: Address = '127.0.0.1:0'
-    data_dir: Path = Path('data')
-    peers: dict[int, str] = Field(default_factory=dict)
-    servers: tuple[str, ...] = ()
-    fast: bool = False
-
-
-class Own(settings.Config):
-    """The same settings, as our own processes declare theirs."""
 
     env_prefix = 'EXAMPLE_'
 
@@ -40,18 +24,17 @@ class Own(settings.Config):
     fast: bool = settings.Field(False, description='')
 
 
-@pytest.fixture(params=[Own, Released])
-def load(request):
-    return lambda *argv: request.param.load(argv, prog='example')
+def load(*argv):
+    return Example.load(argv, prog='example')
 
 
-def test_flags_become_typed_fields(load) -> None:
+def test_flags_become_typed_fields() -> None:
     config = load('--id', '2', '--peers', '1=a:1,2=b:2', '--servers', 'x, y', '--fast', '--data-dir', '/d')
     assert (config.id, config.peers, config.servers, config.fast) == (2, {1: 'a:1', 2: 'b:2'}, ('x', 'y'), True)
     assert config.data_dir == Path('/d')
 
 
-def test_the_environment_supplies_settings_and_a_flag_overrides_it(load, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_environment_supplies_settings_and_a_flag_overrides_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv('EXAMPLE_ID', '7')
     assert load().id == 7
     assert load('--id', '8').id == 8
@@ -66,7 +49,7 @@ def test_the_environment_supplies_settings_and_a_flag_overrides_it(load, monkeyp
     ],
 )
 def test_a_mistake_is_one_line_that_names_the_flag(
-    load, argv: tuple[str, ...], line: str, capsys: pytest.CaptureFixture[str]
+    argv: tuple[str, ...], line: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with pytest.raises(SystemExit) as exit_:
         load(*argv)
@@ -74,19 +57,18 @@ def test_a_mistake_is_one_line_that_names_the_flag(
     assert capsys.readouterr().err.strip() == line
 
 
-def test_an_unknown_flag_is_refused(load, capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_unknown_flag_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
         load('--id', '1', '--nonsense', '3')
     assert '--nonsense' in capsys.readouterr().err
 
 
-@pytest.mark.parametrize(('kind', 'error'), [(Own, AttributeError), (Released, ValueError)])
-def test_settings_are_frozen(kind, error) -> None:
-    with pytest.raises(error, match='frozen'):
-        kind(id=1).id = 2
+def test_settings_are_frozen() -> None:
+    with pytest.raises(AttributeError, match='frozen'):
+        Example(id=1).id = 2
 
 
-def test_settings_can_be_compared_shown_pickled_and_dumped(load):
+def test_settings_can_be_compared_shown_pickled_and_dumped():
     config = load('--id=1', '--data-dir=/d')
     assert pickle.loads(pickle.dumps(config)) == deepcopy(config) == config != load('--id=2', '--data-dir=/d')
     assert "(log_level='info', id=1, listen='127.0.0.1:0'," in repr(config)
@@ -98,14 +80,14 @@ def test_settings_can_be_compared_shown_pickled_and_dumped(load):
 
 
 def test_a_default_map_is_not_shared():
-    config = Own(id=1)
-    for peers in (Own(id=1).peers, Own.model_construct().peers, config.model_dump()['peers']):
+    config = Example(id=1)
+    for peers in (Example(id=1).peers, Example.model_construct().peers, config.model_dump()['peers']):
         peers[1] = 'changed'
-    assert config.peers == Own(id=1).peers == {}
+    assert config.peers == Example(id=1).peers == {}
 
 
 @pytest.mark.parametrize(('servers', 'peers'), [('[::1]:1,b', '1=x'), ('["[::1]:1", "b"]', '{"1": "x"}')])
-def test_variables_take_lists_as_flags_do_and_as_json(load, monkeypatch, servers, peers):
+def test_variables_take_lists_as_flags_do_and_as_json(monkeypatch, servers, peers):
     monkeypatch.setenv('EXAMPLE_SERVERS', servers)
     monkeypatch.setenv('EXAMPLE_PEERS', peers)
     found = load('--id', '1')
@@ -113,15 +95,15 @@ def test_variables_take_lists_as_flags_do_and_as_json(load, monkeypatch, servers
 
 
 @pytest.mark.parametrize(('flag', 'value'), [('--fast=true', True), ('--fast=T', True), ('--fast=0', False)])
-def test_a_switch_takes_a_value_as_in_go(load, flag: str, value: bool) -> None:
+def test_a_switch_takes_a_value_as_in_go(flag: str, value: bool) -> None:
     assert load('--id=1', '--no-fast' if value else '--fast', flag).fast is value
 
 
-def test_a_repeated_list_keeps_all_its_items(load) -> None:
+def test_a_repeated_list_keeps_all_its_items() -> None:
     assert load('--id=1', '--servers=a,b', '--servers', '["c,d"]').servers == ('a', 'b', 'c,d')
 
 
-def test_a_variable_counts_as_given_in_any_case_and_so_does_a_change_in_a_copy(load, monkeypatch):
+def test_a_variable_counts_as_given_in_any_case_and_so_does_a_change_in_a_copy(monkeypatch):
     monkeypatch.setenv('example_Fast', 'true')
     config = load('--id=1')
     copy = config.model_copy(update={'servers': ('a',)})

@@ -10,8 +10,8 @@ from pydantic import ValidationError
 from kapi.config import ApiConfig
 from kcontrol.config import ControlConfig
 from kcontrol.scheduler.config.file import Configuration
-from kcore.config import explain
 from kcore.mistakes import describe, mistakes
+from kcore.settings import explain
 from kingress.config import IngressConfig
 from knode.fleet.config import FleetConfig
 from knode.node.config import NodeConfig

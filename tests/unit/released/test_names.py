@@ -1,35 +1,17 @@
-"""Programs written against a release keep working: its public names import and take its calls."""
+"""Programs written against the last release keep working: its public names import and take its calls."""
 
 from __future__ import annotations
 
 import inspect
 import pkgutil
 from collections.abc import Iterator
-from importlib import metadata
 from itertools import takewhile
-from pathlib import Path
 from typing import Any
 
 import pytest
-from packaging.version import Version
 
 from tests.support.paths import TESTS
-
-FOLDER = TESTS / 'released'
-RECORDS = sorted(FOLDER.glob('*.txt'))
-CONSTRUCTORS_OF_LIBRARIES = {
-    'kcore.config:Config': ('pydantic-settings', '2.16'),
-    'kcore.metrics:CollectorRegistry': ('prometheus-client', '0.26'),
-}
-"""The recorded signatures that belong to a library, with the oldest version of it that our releases allowed."""
-
-
-def is_of_older_library(name: str) -> bool:
-    """Whether this signature comes from a library that is older than any with which a released program has run."""
-    if name not in CONSTRUCTORS_OF_LIBRARIES:
-        return False
-    library, oldest = CONSTRUCTORS_OF_LIBRARIES[name]
-    return Version(metadata.version(library)) < Version(oldest)
+from tests.support.releases import LAST
 
 
 def breaks(value: Any, recorded: str) -> Iterator[str]:
@@ -56,9 +38,8 @@ def breaks(value: Any, recorded: str) -> Iterator[str]:
             yield from (f'{n} has moved' for now, n in bound.arguments.items() if n in named and n != now)
 
 
-@pytest.mark.parametrize('record', RECORDS, ids=lambda path: path.stem)
-def test_every_released_name_imports_and_accepts_its_released_calls(record: Path) -> None:
-    lines = record.read_text().splitlines()
+def test_every_released_name_imports_and_accepts_its_released_calls() -> None:
+    lines = (TESTS / 'released' / f'{LAST}.txt').read_text().splitlines()
     assert lines
     broken = []
     for line in lines:
@@ -68,7 +49,7 @@ def test_every_released_name_imports_and_accepts_its_released_calls(record: Path
         except (ImportError, AttributeError):
             broken.append(f'{name} is gone')
             continue
-        if is_callable and not is_of_older_library(name):
+        if is_callable:
             broken += [f'{line}: {reason}' for reason in breaks(value, recorded)]
     assert not broken, '\n'.join(broken)
 

@@ -1,4 +1,4 @@
-"""This tree's version as other programs read it. Release 0.2.1 has the same rules for the versions of machines."""
+"""This tree's version as other programs read it."""
 
 from __future__ import annotations
 

@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 from google.protobuf.json_format import MessageToDict
 
-from kcore.config import split_address
 from kcore.env import Env
 from kcore.etcd import errors
 from kcore.etcd.client import Client
+from kcore.ip import split_address
 from kcore.network.grpc.status import Code, GrpcError
 from tests.support import etcd
 from tests.support.kstore.etcdapi.auth import BOTH, READ, WRITE, ask, perm

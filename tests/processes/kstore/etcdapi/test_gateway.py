@@ -10,8 +10,8 @@ import ssl
 import httpx
 import pytest
 
-from kcore.config import split_address
 from kcore.etcd.client import Client
+from kcore.ip import split_address
 from kcore.network.grpc.status import GrpcError
 from tests.support.etcd import running
 

@@ -16,8 +16,8 @@ import psutil
 import pytest
 import structlog
 
-from kcore.config import Config
 from kcore.env import Env
+from kcore.settings import Config, Field
 from kcore.tasks import DataLost
 from kubeling.cluster.directory import logs
 from kubeling.cluster.directory.processes import wait_for_exit
@@ -33,7 +33,7 @@ NAMES = ('store-1', 'store-2', 'api-1', 'manager-1')
 class Settings(Config):
     """A component that fails while there is a file of its name."""
 
-    id: int
+    id: int = Field(description='Its number.')
 
 
 async def run(config: Settings, env: Env, ready) -> None:

@@ -14,8 +14,8 @@ import bcrypt
 import pytest
 from structlog.testing import capture_logs
 
-from kcore.config import split_address
 from kcore.etcd.client import Client
+from kcore.ip import split_address
 from kcore.network.grpc.status import GrpcError
 from kstore.client import StoreClient
 from kstore.command import Action, Caller, Command

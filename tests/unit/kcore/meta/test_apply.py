@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kcore.meta import fields, fieldsets
+from kcore.meta import fields, fieldsets, lastapplied, merging
 from kcore.meta.fields import Manager, apply, conflict_message, record_update
 from kcore.meta.merging import prune
 from tests.support.kcore.meta.things import LATER, NOW, SCHEMA, A, B, applied, owner_paths, thing
@@ -129,7 +129,7 @@ def test_two_versions_of_one_applier_become_one_entry():
 
 
 def test_duplicate_items_are_refused():
-    with pytest.raises(fields.FieldsError, match='duplicate entries'):
+    with pytest.raises(merging.FieldsError, match='duplicate entries'):
         apply(None, thing({'containers': [{'name': 'c'}, {'name': 'c'}]}), SCHEMA, A, NOW)
 
 
@@ -146,7 +146,7 @@ def test_duplicate_items_are_refused():
 )
 def test_applied_items_come_in_the_order_of_the_configuration(live, config, merged):
     before, wanted = (thing({'containers': [{'name': name} for name in names]}) for names in (live, config))
-    assert ''.join(c['name'] for c in fields.merge(before, wanted, SCHEMA)['spec']['containers']) == merged
+    assert ''.join(c['name'] for c in merging.merge(before, wanted, SCHEMA)['spec']['containers']) == merged
 
 
 def test_the_owner_of_a_part_of_what_has_become_atomic_owns_all_of_it():
@@ -158,14 +158,14 @@ def test_the_owner_of_a_part_of_what_has_become_atomic_owns_all_of_it():
 
 def test_server_side_apply_keeps_kubectls_last_applied_annotation_current():
     kubectl = Manager('kubectl', 'Apply', 'v1')
-    live = thing({'replicas': 1}, annotations={fields.LAST_APPLIED: '{"spec":{"replicas":1}}', 'a': 'b'})
+    live = thing({'replicas': 1}, annotations={lastapplied.LAST_APPLIED: '{"spec":{"replicas":1}}', 'a': 'b'})
     after = applied(live, thing({'replicas': 1}, annotations={'c': 'd'}), kubectl, force=True)
     noted = after['metadata']['annotations']
-    assert orjson.loads(noted[fields.LAST_APPLIED])['metadata']['annotations'] == {'c': 'd'}
+    assert orjson.loads(noted[lastapplied.LAST_APPLIED])['metadata']['annotations'] == {'c': 'd'}
     assert (noted['a'], noted['c']) == ('b', 'd')
     assert applied(live, thing({'replicas': 1}))['metadata']['annotations'] == live['metadata']['annotations']
     large = applied(live, thing({'replicas': 1}, annotations={'c': 'x' * 200_000}), kubectl, force=True)
-    assert fields.LAST_APPLIED not in large['metadata']['annotations'], 'it would not fit beside itself'
+    assert lastapplied.LAST_APPLIED not in large['metadata']['annotations'], 'it would not fit beside itself'
 
 
 def test_the_fields_of_an_object_without_managers_go_to_the_manager_before_first_apply():
@@ -175,7 +175,7 @@ def test_the_fields_of_an_object_without_managers_go_to_the_manager_before_first
 
 def test_kubectl_takes_over_what_it_applied_client_side():
     kubectl = Manager('kubectl', 'Apply', 'v1')
-    live = thing({'replicas': 1}, annotations={fields.LAST_APPLIED: '{"spec":{"replicas":1}}'})
+    live = thing({'replicas': 1}, annotations={lastapplied.LAST_APPLIED: '{"spec":{"replicas":1}}'})
     client_side = Manager('kubectl-client-side-apply', 'Update', 'v1')
     live['metadata']['managedFields'] = record_update(None, live, SCHEMA, client_side, NOW)
     assert applied(live, thing({'replicas': 2}), kubectl)['spec']['replicas'] == 2

@@ -4,7 +4,7 @@ import orjson
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kcore.meta import fields, fieldsets
+from kcore.meta import fieldsets, managers
 from kcore.meta.fields import Manager, record_update
 from kcore.meta.fieldsets import changes
 from kcore.meta.schema import ANY
@@ -51,7 +51,7 @@ def test_the_field_set_of_a_configuration_has_its_leaves_but_not_its_declared_ob
 def test_an_update_leaves_every_field_with_its_last_writer(old, new, who):
     old, new = ({**o, 'metadata': {**o.get('metadata', {}), 'generateName': 'x'}} for o in (old, new))
     live = {**old, 'metadata': {**old['metadata'], 'managedFields': record_update(None, old, SCHEMA, U, NOW)}}
-    owned = {o.manager: o.paths for o in fields.read_managed(record_update(live, new, SCHEMA, who, LATER))}
+    owned = {o.manager: o.paths for o in managers.read_managed(record_update(live, new, SCHEMA, who, LATER))}
     assert owned.get(who, set()) >= fieldsets.diff(old, new, SCHEMA)[0]
     everything = fieldsets.diff({'metadata': {}}, new, SCHEMA)[0]
     assert set().union(*owned.values()) == everything
