@@ -8,9 +8,7 @@ from __future__ import annotations
 import asyncio
 import signal
 import socket
-import sys
 from functools import partial
-from pathlib import Path
 from typing import NoReturn
 
 import structlog
@@ -20,6 +18,7 @@ from kclient.catchup import answer_questions
 from kclient.informer import InformerSet, strip_managed_fields
 from kcontrol.config import ControlConfig
 from kcontrol.figures import INGRESS_PING_S, Figures
+from kcore import own_code
 from kcore.backoff import Backoff
 from kcore.contracts import catchup
 from kcore.contracts.ingress import GATEWAYS, INGRESSES
@@ -44,8 +43,6 @@ SILENT_S = 30.0
 
 The kernel would keep giving a hung proxy a share of the connections.
 """
-PACKAGES = Path(__file__).resolve().parent.parent
-"""The child's working directory, so that it runs the same installation."""
 
 
 class Proxies:
@@ -111,9 +108,8 @@ class Proxies:
         """
         config = self._config
         assert config.ingress_kubeconfig is not None
-        command = [
-            sys.executable,
-            *('-P', '-m', 'kingress'),
+        command = own_code.command(
+            'kingress',
             *('--kubeconfig', str(config.ingress_kubeconfig.absolute())),
             *('--identity', self._identity(number)),
             *('--log-level', config.log_level),
@@ -123,11 +119,11 @@ class Proxies:
             *('--load-balancer-cidr', config.load_balancer_cidr),
             *(('--policy-dir', str(config.policy_dir.absolute())) if config.policy_dir else ()),
             *(('--gap-dir', str(config.gap_dir.absolute() / f'ingress-{number}')) if config.gap_dir else ()),
-        ]
+        )
         ours, theirs = socket.socketpair()
         with ours, theirs:
             spawn = self._env.processes.spawn
-            child = await spawn(command, cwd=PACKAGES, stdin=theirs.fileno(), stderr=LOG_DESCRIPTOR.get())
+            child = await spawn(command, stdin=theirs.fileno(), stderr=LOG_DESCRIPTOR.get())
             try:
                 await first(child.wait(), self._kill_when_silent(child, ours, number))
                 return await child.wait()

@@ -1,7 +1,8 @@
-"""The files from which this process runs, and whether they are still there.
+"""The installation that started this process, and whether it is still there.
 
-Components import modules late and start Python again for pods, so they half work once their environment is deleted,
-made with another Python, moved or upgraded. A process must import this module while its files are intact.
+A cluster runs from a copy of its code (`kcore.code_copy`), so another release or build only asks for a restart. But it
+half works once its interpreter or its dependencies are gone, and so does a process without a copy once its code is.
+A process must import this module while its files are intact.
 Edited sources of a checkout and new bytecode are no change, and neither are the same files installed again.
 """
 
@@ -17,6 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import kcore
+from kcore import own_code
 from kcore.env.disk import RealDisk
 
 NOTICE = "Kubeling's installation has gone or changed since this component started; run `kctl cluster restart`"
@@ -86,6 +88,22 @@ def _loaded() -> Installation:
 LOADED = _loaded()
 
 
+def _running_package() -> str:
+    return os.path.join(own_code.root(), 'kcore', '__init__.py')
+
+
+def record() -> dict[str, object]:
+    """The installation for a pid file. A copy of the code counts as one of its libraries."""
+    return LOADED._replace(libraries=[*LOADED.libraries, _running_package()])._asdict()
+
+
+def is_broken() -> bool:
+    """Whether files from which this process runs have gone or changed."""
+    package = _running_package()
+    running = LOADED if package == os.path.abspath(kcore.__file__) else LOADED._replace(package=package, checksum=0)
+    return bool(running.change())
+
+
 def explained(failure: str) -> str:
-    """The text of an unexpected failure, with NOTICE if this process's installation has changed."""
-    return f'{failure}. {NOTICE}' if LOADED.change() else failure
+    """The text of an unexpected failure, with NOTICE if this process has lost its files."""
+    return f'{failure}. {NOTICE}' if is_broken() else failure

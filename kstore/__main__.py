@@ -13,7 +13,7 @@ from kcore import imports, output
 from kcore.terminal import Terminal
 
 with imports.quickly():
-    from kcore import gitignore, process
+    from kcore import code_copy, gitignore, process
     from kcore.env import Env
     from kstore.config import StoreConfig
 
@@ -23,6 +23,7 @@ def main(argv: list[str], *, like_etcd: bool = False) -> int:
         from kstore.ops.cli import main as cli  # noqa: PLC0415 — a member's start does not need it
 
         return cli(argv, like_etcd=like_etcd)
+    code_copy.enter()
     if _takes_etcd_flags(argv, like_etcd):
         with imports.quickly():
             from kstore.standalone import launch  # noqa: PLC0415 — and the command line does not need these

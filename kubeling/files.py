@@ -1,4 +1,4 @@
-"""Files that a command line names, and the user's folders."""
+"""Files that a command line names, and the scripts that Kubeling writes."""
 
 from __future__ import annotations
 
@@ -32,12 +32,6 @@ def git_warning(path: Path, content: str) -> list[str]:
     except FileNotFoundError:  # Git is not installed
         return []
     return [f'! {path} has {content}, and Git does not ignore it; add it to .gitignore.'] if code == 1 else []
-
-
-def user_folder(variable: str, default: str) -> Path:
-    """Kubeling's folder in one of the user's directories. Source: the XDG Base Directory Specification."""
-    named = os.environ.get(variable, '')
-    return (Path(named) if os.path.isabs(named) else Path.home() / default) / 'kubeling'
 
 
 def is_launcher(path: Path, env: Env) -> bool:

@@ -11,7 +11,7 @@ import click
 
 from kclient.blocking.errors import CommandError
 from kclient.blocking.jointokens import ROSTER_ENTRY
-from kcore import imports
+from kcore import code_copy, imports
 from kcore.env import Env
 from kctl.verbs.lib.clusters import AGENT_DATA, DIRECTORY, one_line_errors
 from kctl.verbs.lib.machines import install, options_follow_subcommand, secret_from
@@ -79,6 +79,7 @@ def command(
     require_linux('`kctl agent`')
     if ctx.invoked_subcommand:
         return options_follow_subcommand(ctx)
+    code_copy.enter()
     with imports.quickly():
         from knode.agent.discovery import Invitation, discover_cluster  # noqa: PLC0415
         from knode.agent.join import Credentials  # noqa: PLC0415

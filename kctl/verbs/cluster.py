@@ -11,7 +11,7 @@ from typing import Any
 
 import click
 
-from kcore import imports
+from kcore import code_copy, imports
 from kcore.env import Env
 from kcore.env.disk import read_text
 from kctl.verbs import cluster_end, cluster_run
@@ -154,6 +154,7 @@ def _start(
     merge: bool,
     restart: bool = False,
 ) -> None:
+    code_copy.enter()
     with imports.quickly():
         from kubeling.cluster import release  # noqa: PLC0415
         from kubeling.cluster.access import user_kubeconfig  # noqa: PLC0415
@@ -214,6 +215,7 @@ def _start(
 @settings_options(Command.TERMINAL)
 def server(machine: int, data_dir: Path, given: Overrides) -> None:
     """Run a third of a cluster on this machine in this terminal. For separate machines, see `kctl server`."""
+    code_copy.enter()
     with imports.quickly():
         from kubeling.cluster.lifecycle import launch  # noqa: PLC0415
 

@@ -16,7 +16,7 @@ from typing import Any
 import click
 
 from kclient.blocking.errors import CommandError
-from kcore import __version__, goyaml, imports
+from kcore import __version__, code_copy, goyaml, imports
 from kcore.contracts.gaps import REFUSED_VARIABLE, Gap, outer_collection, refused_outside
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
@@ -210,6 +210,7 @@ def build_node_image(source: str, image: str) -> None:
 @settings_options(Command.KIND)
 def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, retain: bool, given: Overrides) -> None:
     """Create a cluster with private addresses, and select its context."""
+    code_copy.enter()
     with imports.quickly():
         from kubeling.cluster.compat.kind import config, plan  # noqa: PLC0415 — the other commands start sooner without these
         from kubeling.cluster.compat.kind import create as creation  # noqa: PLC0415

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from kcore import imports
+from kcore import code_copy, imports
 from kcore.env import Env
 from kctl.verbs.agent import MOVED, TOKEN, TOKEN_FILE, join_token, url
 from kctl.verbs.lib.clusters import (
@@ -59,6 +59,7 @@ def command(
         raise click.UsageError('--network is chosen once, on the first server')
     if not join and (token_file or ctx.get_parameter_source('token') is click.core.ParameterSource.COMMANDLINE):
         raise click.UsageError('a token needs --join URL')
+    code_copy.enter()
     with imports.quickly():
         from kubeling.cluster.machines import launch  # noqa: PLC0415
 

@@ -106,7 +106,7 @@ class Reporter:
             if r.finished_ns and r.id not in self._messages:
                 container = containers.get(r.name) or {}
                 self._messages[r.id] = termination_message(self._state.paths, container, r, len(containers))
-                if r.exit_code and installation.LOADED.change():  # a stand-in runs from its files
+                if r.exit_code and installation.is_broken():  # a stand-in runs from its files
                     self._host.emit(self._state.pod, 'Warning', 'Failed', f'Container {r.name} has failed')
 
     def _announce_shortfalls(self, view: PodView) -> None:

@@ -276,7 +276,7 @@ class PodWorker:
             decision = Decision(wake_at=self._now() + (self._volumes.back_off_s() or self._backoff.next()))
         except Exception:  # a bug must not cost the node its other pods
             log.exception('pod sync crashed')
-            if installation.LOADED.change():
+            if installation.is_broken():
                 self._host.emit(self.state.pod, 'Warning', 'FailedSync', installation.NOTICE)
             decision = Decision(wake_at=self._now() + self._backoff.next())
         self._host.metrics.synced(sync_type, self._env.clock.monotonic() - began)

@@ -289,7 +289,7 @@ async def _errors(request: web.Request, handler: Handler) -> web.StreamResponse:
     except ProtocolRefused as e:
         return web.Response(status=403, text=str(e), headers=CIMultiDict(e.headers))
     except (ImportError, AttributeError, FileNotFoundError) as e:  # as when a late import meets other files
-        if not installation.LOADED.change():
+        if not installation.is_broken():
             raise
         log.error('request crashed', path=request.path, exc_info=e)
         return web.Response(status=500, text=installation.NOTICE)

@@ -25,6 +25,7 @@ from typing import Any
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))))
 
+from kcore import own_code
 from knode.node.linux import host, inheritance, kernel, userns
 from knode.node.linux.passing import receive_with_fds
 from knode.runtime.shim import interpreter, node_root, pod
@@ -52,6 +53,7 @@ def main() -> None:
         _enter(kept)
     inheritance.reset_limits()
     host.close_all_but(int(kept.get('router', -1)))
+    own_code.keep()  # pods outlive an upgrade, and their shims, tracers and stand-ins go on loading modules
     if kept:  # the shims keep the pods' router alive (`knode.network.netns.spaces`)
         os.set_inheritable(int(kept['router']), False)
     control = socket.socket(fileno=os.dup(0))

@@ -12,12 +12,12 @@ from pathlib import Path
 
 from kcore.contracts.gaps import COLLECTION_VARIABLE, REFUSED_VARIABLE, Gap
 from kcore.env import Env
+from kcore.folders import user_folder
 from kubeling import gaps
 from kubeling.cluster.compat import launchers
 from kubeling.cluster.container.engine import Engine
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.systems import IS_LINUX
-from kubeling.files import user_folder
 
 
 def setup(env: Env, remark: Callable[[str], None], *, shadow_docker: bool) -> str:

@@ -17,12 +17,12 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from kcore.env import Env
+from kcore.folders import user_folder
 from kcore.network.system_authorities import certificates_in, system_files
 from kubeling.cluster.container import adoption
 from kubeling.cluster.container.engine import PLATFORM_VARIABLE, Engine
 from kubeling.cluster.container.sharing import OUTSIDE
 from kubeling.cluster.errors import ClusterError
-from kubeling.files import user_folder
 
 PROXIES = ('HTTP_PROXY', 'HTTPS_PROXY', 'ALL_PROXY')
 SERVERS = (*PROXIES, 'PIP_INDEX_URL', 'PIP_EXTRA_INDEX_URL', 'PIP_PROXY')

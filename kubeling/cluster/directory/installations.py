@@ -18,13 +18,13 @@ def require_unchanged(layout: Layout, env: Env) -> None:
         change = installation.change() if installation else ''
         if change:
             raise ClusterError(
-                f'the cluster in {layout.data} is not healthy, because the installation that it runs from has gone or '
+                f'the cluster in {layout.data} needs a restart, because the installation that started it has gone or '
                 f'changed: {change}. {_remedy(layout, name)}'
             )
 
 
 def _recorded(layout: Layout, supervisor: str, env: Env) -> Installation | None:
-    """None if the supervisor has just ended, or is of 0.7.0 or earlier."""
+    """None if the supervisor has just ended, or has recorded none."""
     try:
         recorded = orjson.loads(env.disk.read(layout.pid_file(supervisor)))['installation']
         return Installation(*(recorded[field] for field in Installation._fields))

@@ -11,7 +11,7 @@ import os
 from pathlib import Path
 
 from kcore.env import Env
-from kubeling.files import user_folder
+from kcore.folders import user_folder
 
 
 def _folder() -> Path:

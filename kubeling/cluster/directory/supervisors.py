@@ -71,7 +71,7 @@ def post(layout: Layout, name: str, env: Env) -> Iterator[None]:
     if sys.platform != 'linux':
         known.add(layout.data, env)
     path = layout.pid_file(name)
-    env.disk.replace(path, pid_file_content(os.getpid(), path, installation=installation.LOADED._asdict()))
+    env.disk.replace(path, pid_file_content(os.getpid(), path, installation=installation.record()))
     fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         yield

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from kcore import imports
+from kcore import imports, own_code
 from kcore.env import Env
 from knode.node.linux.host import close_all_but
 from kubeling.cluster import release
@@ -186,6 +186,7 @@ def _run_in_background(layout: Layout, components: Sequence[Component], env: Env
     try:
         os.setsid()
         close_all_but(*inherited.all())
+        own_code.keep()
         call_oneself(SUPERVISOR, layout.data)
         redirect(layout.log(SUPERVISOR))
         _supervise(layout, SUPERVISOR, components, env, report, claimed=lambda: None, ties=inherited.ties())

@@ -1,15 +1,14 @@
-"""Decides in the supervisor when a backup is due, and starts `python -m kubeling.cluster.archives.backup` for it."""
+"""Decides in the supervisor when a backup is due, and starts the program `kubeling.cluster.archives.backup` for it."""
 
 from __future__ import annotations
 
 import math
 import os
 import subprocess
-import sys
 from collections.abc import Callable
 from datetime import datetime
 
-from kcore import cron
+from kcore import cron, own_code
 from kcore.env import Env
 from kubeling.cluster.directory.backup_journal import Journal
 from kubeling.cluster.settings.layout import Layout
@@ -70,7 +69,7 @@ class Scheduler:
         arguments = (str(self._layout.data), str(os.getpid()), self._before.attempted)
         with self._layout.log('backup').open('ab') as log:
             return subprocess.Popen(  # noqa: S603 — this installation
-                [sys.executable, '-P', '-m', 'kubeling.cluster.archives.backup', *arguments],
+                own_code.command('kubeling.cluster.archives.backup', *arguments),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

@@ -9,7 +9,7 @@ import traceback
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from kcore import process
+from kcore import own_code, process
 from knode.node.linux.host import close_all_but
 from kubeling.cluster.directory.logs import STDERR, LogFile
 from kubeling.cluster.directory.processes import call_oneself, die_with_parent
@@ -54,6 +54,7 @@ def detach(*kept: int) -> None:
     """In the forked child: leave the supervisor's session, and close its descriptors except `kept`."""
     os.setsid()
     close_all_but(*kept)
+    own_code.keep()
 
 
 def leave_supervisor(log: Path, *kept: int) -> LogFile:

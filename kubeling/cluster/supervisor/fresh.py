@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import NoReturn
 
+from kcore import own_code
 from kubeling.cluster.settings.systems import IS_LINUX
 
 PARENT_POLL_S = 0.5
@@ -39,7 +40,7 @@ def execute(main: Callable[[], int], kept: Iterable[int], parent: int = 0) -> No
         for fd in (call.fileno(), *kept):
             if fd >= 0:
                 os.set_inheritable(fd, True)
-        os.execv(sys.executable, [sys.executable, '-P', '-m', __name__, str(call.fileno()), str(parent)])  # noqa: S606
+        os.execv(sys.executable, own_code.command(__name__, str(call.fileno()), str(parent)))  # noqa: S606
 
 
 def _end_with(parent: int) -> None:
@@ -49,8 +50,8 @@ def _end_with(parent: int) -> None:
     os.kill(os.getpid(), signal.SIGTERM)
 
 
-def _resume(fd: int, parent: int = 0) -> int:
-    """Make the call that `execute` has left in a file. A running supervisor of 0.3.0 names no parent."""
+def _resume(fd: int, parent: int) -> int:
+    """Make the call that `execute` has left in a file."""
     if parent:
         threading.Thread(target=_end_with, args=(parent,), name='parent', daemon=True).start()
     with os.fdopen(fd, 'rb') as call:

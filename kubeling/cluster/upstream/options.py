@@ -9,6 +9,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 from kcore.env import Env
 from kcore.features.gates import DEFAULT, minor_of
 from kcore.features.table import NEWEST, OLDEST_RELEASE, RELEASES
+from kcore.folders import user_folder
 from kcore.tasks import BadSetting
 from kubeling.cluster.directory.processes import in_a_fork
 from kubeling.cluster.errors import ClusterError
@@ -16,7 +17,6 @@ from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.settings.overrides import Overrides, override
 from kubeling.cluster.upstream import programs
-from kubeling.files import user_folder
 
 
 def completed(layout: Layout, given: Overrides, env: Env) -> Layout:

@@ -7,7 +7,7 @@ import os
 import sys
 from pathlib import Path
 
-from kcore import process
+from kcore import code_copy, process
 from kcore.env import Env
 from kubeling.build.registry.server import RegistryConfig, run
 from kubeling.cluster.directory.processes import pid_file_content
@@ -20,6 +20,7 @@ def _report() -> None:
 
 def main() -> int:
     config = RegistryConfig.load(sys.argv[2:], prog='registry')
+    code_copy.enter()
     if os.fork():
         return 0
     pid_file = Path(sys.argv[1])

@@ -23,6 +23,7 @@ import psutil
 
 from kclient.blocking.errors import CommandError
 from kcore.env import Env
+from kcore.folders import user_folder
 from kcore.ip import join_address
 from kcore.statefile import Damaged, read_state, write_state
 from knode.node.registry_names import NAME_PATTERN
@@ -30,7 +31,6 @@ from kubeling.cluster.compat import launchers
 from kubeling.cluster.compat.kind import clusters
 from kubeling.cluster.directory import processes
 from kubeling.cluster.settings.layout import ADDRESSES
-from kubeling.files import user_folder
 
 NETWORK = 'kind'
 FILE = 'registry.json'

@@ -9,8 +9,9 @@ import zlib
 from pathlib import Path
 
 from kcore.env import Env
+from kcore.folders import user_folder
 from kubeling.cluster.compat import launchers
-from kubeling.files import is_launcher, user_folder
+from kubeling.files import is_launcher
 
 VARIABLE = 'ENVTEST_K8S_VERSION'
 _MINOR = r'v?1\.(\d{1,3})\b'

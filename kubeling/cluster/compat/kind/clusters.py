@@ -14,12 +14,12 @@ from pathlib import Path
 
 from kcore.contracts.registry import NAMES_FOLDER
 from kcore.env import Env
+from kcore.folders import user_folder
 from kubeling.cluster.container import record
 from kubeling.cluster.directory import hints, removal, supervisors
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.down import down
 from kubeling.cluster.settings.layout import Layout
-from kubeling.files import user_folder
 
 NAME = re.compile(r'[a-z0-9]([-.a-z0-9]{0,47}[a-z0-9])?')
 """The pattern of a cluster's name. With `-control-plane`, a name must fit into the label of a node."""

@@ -9,10 +9,10 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from kcore.env import Env
+from kcore.folders import user_folder
 from kubeling.cluster.compat import nearest
 from kubeling.cluster.compat.nearest import Warn
 from kubeling.cluster.errors import ClusterError
-from kubeling.files import user_folder
 
 DIGESTS = {
     31: '0f5cc49c5e73 28b7cbb993df 29370cbe44fd 2cb39f7295fe 37d52dc19f59 48608b82ab1a 496ab674cdda 4e6223faa191 '

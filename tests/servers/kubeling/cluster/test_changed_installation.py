@@ -34,16 +34,16 @@ def layout(tmp_path):
 
 
 @pytest.mark.parametrize(('name', 'remedy'), [('supervisor', 'cluster restart'), ('server-2', 'terminal of server-2')])
-def test_a_running_cluster_without_its_files_is_unhealthy_until_it_stops(layout, venv, name, remedy):
+def test_a_running_cluster_without_its_files_asks_for_a_restart_until_it_stops(layout, venv, name, remedy):
     with supervisors.post(layout, name, ENV):
         installations.require_unchanged(layout, ENV)
         shutil.rmtree(venv)
-        with pytest.raises(ClusterError, match=f'not healthy.*{venv}.* is gone.*{remedy}'):
+        with pytest.raises(ClusterError, match=f'needs a restart.*{venv}.* is gone.*{remedy}'):
             installations.require_unchanged(layout, ENV)
     installations.require_unchanged(layout, ENV)
 
 
-def test_a_cluster_that_an_earlier_release_started_raises_no_alarm(layout, venv):
+def test_a_pid_file_without_an_installation_raises_no_alarm(layout, venv):
     pid_file = layout.pid_file('supervisor')
     pid_file.write_bytes(pid_file_content(os.getpid(), pid_file))
     shutil.rmtree(venv)

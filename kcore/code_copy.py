@@ -1,0 +1,143 @@
+"""Lets a long-running process load its code from a private copy, so that an installer cannot change it meanwhile.
+
+A cluster imports some modules on first use, and starts Python again for pods and backups. With the installation's
+files, it would mix two releases after `pip install`. All clusters of a user and an installation share one copy.
+The interpreter and the dependencies are not copied; `kcore.installation` notices if those are gone.
+
+Irreversible: a copy is deleted only under the exclusive lock of its `LOCK_FILE`, so no process runs from it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import hashlib
+import os
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from importlib.util import cache_from_source
+from pathlib import Path
+from typing import NamedTuple
+
+from kcore import __version__, own_code
+from kcore.env.disk import RealDisk
+from kcore.folders import user_folder
+
+
+class _Stamp(NamedTuple):
+    size: int
+    modified_ns: int
+
+
+def enter() -> None:
+    """Load all further modules from the copy of this installation, which is made if needed.
+
+    Call it before importing a module that finds files by its `__file__`. A checkout keeps running its own files.
+    So does an installation for which no copy can be made, after a warning.
+    """
+    source = Path(own_code.root())
+    listed = source / f'kubeling-{__version__}.dist-info' / 'top_level.txt'
+    if not listed.exists():
+        return
+    packages = RealDisk().read(listed).decode().split()
+    try:
+        copy = _prepare(source, packages, _private_folder())
+    except (OSError, RuntimeError) as e:  # the latter for a user without a home directory
+        print(
+            f"! Kubeling's code cannot be copied, so stop this before you install another release: {e}. "
+            'XDG_DATA_HOME names another place for the copy.',
+            file=sys.stderr,
+        )
+        return
+    sys.path.insert(0, str(copy))
+    for name, module in list(sys.modules.items()):
+        if name.partition('.')[0] in packages and hasattr(module, '__path__'):
+            module.__path__ = [str(copy.joinpath(*name.split('.')))]
+
+
+def _private_folder() -> Path:
+    """The folder of this user's copies, which no other user can enter. Raises OSError, RuntimeError."""
+    folder = (user_folder('XDG_DATA_HOME', '.local/share') / 'code').resolve()
+    nearest = next(path for path in (folder, *folder.parents) if path.exists())
+    if nearest.stat().st_uid not in (0, os.geteuid()):  # as when `sudo` has kept the caller's HOME
+        raise PermissionError(f'{nearest} belongs to another user')
+    folder.mkdir(0o700, parents=True, exist_ok=True)
+    found = folder.stat()
+    if found.st_uid != os.geteuid() or found.st_mode & 0o022:
+        raise PermissionError(f'other users can write to {folder}')
+    return folder
+
+
+def _prepare(source: Path, packages: Sequence[str], folder: Path) -> Path:
+    """Complete the copy of the installation, lock it for this process, and delete the unused ones. Raises OSError."""
+    files = dict(_stamps(source, packages))
+    digest = hashlib.sha256(repr((source, sorted(files.items()))).encode()).hexdigest()
+    copy = folder / f'{__version__}-{digest[:16]}'
+    with _locked(folder / own_code.LOCK_FILE, fcntl.LOCK_EX):  # three terminals may start at once
+        try:
+            if not _is_complete(copy, files):
+                _fill(copy, source, files)
+                if dict(_stamps(source, packages)) != files:
+                    sys.exit('error: Kubeling is being installed; repeat this command afterwards')
+            fcntl.flock(_open_lock(copy / own_code.LOCK_FILE), fcntl.LOCK_SH)
+        finally:  # after a failure, this copy is unused too
+            _delete_unused(folder)
+    return copy
+
+
+def _stamps(source: Path, folders: Sequence[str]) -> Iterator[tuple[str, _Stamp]]:
+    """Each file below the folders, without bytecode. The stamps tell a file that was edited or installed anew."""
+    for folder in folders:
+        with os.scandir(f'{source}/{folder}') as entries:
+            for entry in entries:
+                if not entry.is_dir():
+                    found = entry.stat()
+                    yield f'{folder}/{entry.name}', _Stamp(found.st_size, found.st_mtime_ns)
+                elif entry.name != '__pycache__':
+                    yield from _stamps(source, [f'{folder}/{entry.name}'])
+
+
+def _is_complete(copy: Path, files: Mapping[str, _Stamp]) -> bool:
+    """Whether no file is missing or cut short, as after a kill, a power loss or a clean-up by hand."""
+    try:
+        return all(os.stat(f'{copy}/{name}').st_size == stamp.size for name, stamp in files.items())
+    except FileNotFoundError:
+        return False
+
+
+def _fill(copy: Path, source: Path, files: Mapping[str, _Stamp]) -> None:
+    """Copy the files with their bytecode. All may read them, since a container's user runs the stand-ins in them."""
+    import shutil  # noqa: PLC0415 — later starts do without it
+
+    umask = os.umask(0o022)
+    try:
+        for name, stamp in files.items():
+            bytecode = [cache_from_source(name)] if name.endswith('.py') else []
+            for path in (*(path for path in bytecode if (source / path).exists()), name):
+                (copy / path).parent.mkdir(parents=True, exist_ok=True)
+                shutil.copyfile(source / path, copy / path)
+            os.utime(copy / name, ns=(stamp.modified_ns, stamp.modified_ns))  # bytecode is valid for that time
+    finally:
+        os.umask(umask)
+
+
+def _delete_unused(folder: Path) -> None:
+    for copy in (path for path in folder.iterdir() if path.is_dir()):
+        with contextlib.suppress(BlockingIOError), _locked(copy / own_code.LOCK_FILE, fcntl.LOCK_EX | fcntl.LOCK_NB):
+            import shutil  # noqa: PLC0415 — as above
+
+            shutil.rmtree(copy, ignore_errors=True)  # the next start tries again
+
+
+def _open_lock(file: Path) -> int:
+    return os.open(file, os.O_RDWR | os.O_CREAT, 0o600)
+
+
+@contextlib.contextmanager
+def _locked(file: Path, operation: int) -> Iterator[None]:
+    descriptor = _open_lock(file)
+    try:
+        fcntl.flock(descriptor, operation)
+        yield
+    finally:
+        os.close(descriptor)
