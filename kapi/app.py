@@ -13,7 +13,6 @@ from typing import NoReturn, TypeVar
 import structlog
 from aiohttp import web
 
-import kcore.replaced_files  # noqa: F401 — it must come before our other modules
 from kapi.authn.build import check_front_proxy
 from kapi.config import ApiConfig
 from kapi.loops import endpoints

@@ -11,7 +11,6 @@ from typing import Any, NamedTuple, NoReturn
 
 import structlog
 
-import kcore.replaced_files  # noqa: F401 — it must come before our other modules
 from kcore.env import Env
 from kcore.ip import split_address
 from kcore.network.tls import ClientTls, Identity

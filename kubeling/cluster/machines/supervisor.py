@@ -57,7 +57,7 @@ class MachineSupervisor(Supervisor):
 
     def _start_all(self) -> None:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, HELD_SIGNALS)
-        self._warm.load(self.components)  # a restart must not read the files of a release that is being installed
+        self._warm.load(self.components)  # so that each restart is only a fork
         if not self.resumed:
             self.env.disk.remove(request_file(self.layout))
             self.env.disk.remove(progress_file(self.layout))

@@ -67,17 +67,10 @@ def leave_supervisor(log: Path, *kept: int) -> LogFile:
 def become(component: Component, warm: PreloadedComponents, layout: Layout, ready: int, kept: Iterable[int]) -> int:
     """In the forked child: leave the supervisor behind and be the component. Returns the exit code.
 
-    kept:  descriptors of the supervisor that live as long as the last of its children.
+    ready:  the descriptor to which the component writes once it serves.
+    kept:   descriptors of the supervisor that live as long as the last of its children.
     """
     leave_supervisor(layout.log(component.name), ready, *kept)
-    return serve(component, warm, ready, layout)
-
-
-def serve(component: Component, warm: PreloadedComponents, ready: int, layout: Layout | None = None) -> int:
-    """Run a component, and write to the descriptor `ready` once it serves. Returns the exit code.
-
-    layout:  the cluster whose faults a store member follows.
-    """
 
     def say() -> None:
         os.write(ready, b'ready')
@@ -85,7 +78,7 @@ def serve(component: Component, warm: PreloadedComponents, ready: int, layout: L
 
     try:
         run, config = warm.entry(component)
-        if component.role == 'store' and layout and not layout.has_peers:
+        if component.role == 'store' and not layout.has_peers:
             from kubeling.cluster.supervisor.member_faults import with_faults  # noqa: PLC0415 — see `PreloadedComponents.load`
 
             run = with_faults(run, component.name, layout)

@@ -11,16 +11,6 @@ from typing import Any
 
 import psutil
 
-import kcore
-
-if kcore.__version__ == '0.4.0':
-    # The files were replaced under this process, so the imports below would fail. The single process of 0.4.0 imports
-    # this module before it looks for a newer release.
-    from kcore import hidden_bundle, replaced_files
-
-    hidden_bundle.restore()
-    replaced_files.restart_stale_fork()
-
 from kcore.env import Env
 from knode.agent.termination import PodTermination, needs_order
 from knode.localvolumes.pause import resume_abandoned

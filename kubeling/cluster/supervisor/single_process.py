@@ -26,7 +26,6 @@ import structlog
 from kcore import linux, log, process, tasks
 from kcore.env import Env
 from kcore.env.readiness import watch_readable
-from kcore.replaced_files import restart_stale_fork
 from kubeling.cluster.directory.logs import NEW, LogFile
 from kubeling.cluster.settings.components import SHARED_PROCESS, STOP_ORDER, Component
 from kubeling.cluster.settings.layout import Layout, Role
@@ -45,7 +44,6 @@ def main(layout: Layout, components: Sequence[Component], line: socket.socket, o
     line:  brings a pickled Component. With the descriptor for its readiness it starts, and without one it stops.
            The answer is its name and exit code, when it has ended.
     """
-    restart_stale_fork()  # before any import
     linux.prefer_memory_to_speed()  # saves 11 MB of an idle cluster
     warm = PreloadedComponents()
     warm.load(components)  # a later import would stall the components that run

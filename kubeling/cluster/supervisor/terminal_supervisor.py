@@ -24,7 +24,6 @@ from kubeling.cluster.settings.systems import IS_LINUX
 from kubeling.cluster.supervisor import fresh
 from kubeling.cluster.supervisor.child import detach, fork
 from kubeling.cluster.supervisor.core import Child, Supervisor
-from kubeling.cluster.supervisor.pods import stop_pods
 
 NARRATOR = 'narrator'
 
@@ -133,4 +132,6 @@ def _end_orphans(layout: Layout, components: list[Component], env: Env) -> None:
     with exclusive_lock(layout, env):
         successors = supervisors.of(layout, env).keys() & {supervisors.SUPERVISOR, f'server-{machine}'}
         if not successors:  # a new agent adopts the pods
+            from kubeling.cluster.supervisor.pod_ends import stop_pods  # noqa: PLC0415 — the store starts without it
+
             stop_pods(layout.data, [name_of('node', machine)], env)

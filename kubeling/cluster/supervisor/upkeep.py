@@ -17,7 +17,6 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.settings.components import Component
 from kubeling.cluster.settings.layout import Layout
-from kubeling.cluster.supervisor.pods import stop_pods
 
 Report = Callable[[str, str, str], None]
 """Called with (what happened, component, detail); what happened is started, ready, died, stopped or unrecorded."""
@@ -54,6 +53,8 @@ class Upkeep(ABC):
 
     def stop_pods(self, nodes: list[str]) -> None:
         """End the pods that have outlived the agents of these nodes."""
+        from kubeling.cluster.supervisor.pod_ends import stop_pods  # noqa: PLC0415 — the store starts without the agent
+
         stop_pods(self.place(), nodes, self._env)
 
     def place(self) -> Path:
@@ -109,7 +110,7 @@ class LocalUpkeep(Upkeep):
                 if now and component.number <= now.settings.stores
                 else component
             )
-        except (ClusterError, OSError, ImportError):  # for the last, see `_renew`
+        except (ClusterError, OSError):
             return component
 
     def look(self) -> str:
@@ -127,8 +128,5 @@ class LocalUpkeep(Upkeep):
 
     def _renew(self) -> None:
         plan = self._plan()
-        try:
-            plan.prepare()
-            self._fresh = plan.fresh()
-        except ImportError as e:  # a single process's supervisor loads this code late, maybe from a later release
-            self._report('failed', 'renewal', f'{e}; run `kctl cluster restart`')
+        plan.prepare()
+        self._fresh = plan.fresh()

@@ -16,7 +16,6 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kcore import imports, process
-from kcore.replaced_files import restart_stale_fork
 from kubeling.cluster.settings.components import ENTRY_POINTS, Component
 from kubeling.cluster.settings.model import PRIVATE
 
@@ -25,12 +24,8 @@ if TYPE_CHECKING:
 
 LIBRARIES = ('aiohttp.web', 'kcore.settings', 'kcore.env.loop', 'kcore.metrics')
 """Libraries that several roles use, also if no role is imported before the first fork."""
-LATE_MODULES = {
-    'api': 'kapi.storage.kstore',
-    'node': 'kubeling.cluster.supervisor.pod_ends',
-    'store': 'kubeling.cluster.supervisor.member_faults',
-}
-"""For each role, a module that is first used in a fork. By then the files may be those of a newer release."""
+ROLE_MODULES = {'api': 'kapi.storage.kstore', 'store': 'kubeling.cluster.supervisor.member_faults'}
+"""For a role, a module that each of its forks would otherwise import for itself."""
 PRIVATE_NODES = ('knode.runtime.node_root', 'knode.pods.csi.volumes')
 """The modules that each private node would otherwise import for itself."""
 
@@ -54,8 +49,8 @@ class PreloadedComponents:
         with imports.quickly():
             for name in LIBRARIES:
                 importlib.import_module(name)
-            for role in LATE_MODULES.keys() & {c.role for c in components}:
-                importlib.import_module(LATE_MODULES[role])
+            for role in ROLE_MODULES.keys() & {c.role for c in components}:
+                importlib.import_module(ROLE_MODULES[role])
             if any('--pod-network' in c.flags and c.flag('pod-network') == PRIVATE for c in components):
                 for name in PRIVATE_NODES:
                     importlib.import_module(name)
@@ -72,6 +67,5 @@ class PreloadedComponents:
         """The component's main function and settings. Raises SystemExit."""
         if component in self._entries:
             return self._entries[component]
-        restart_stale_fork()
         run, config = ENTRY_POINTS[component.role].load()
         return run, config.load(list(component.flags), prog=component.name)

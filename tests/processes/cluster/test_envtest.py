@@ -8,7 +8,6 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import shutil
 import signal
 import ssl
 import subprocess
@@ -27,7 +26,6 @@ from scripts.lab.waiting import until_sync
 from tests.support.certificates import Authority, pem
 from tests.support.manual.pages import DOCS, blocks
 from tests.support.ports import free_ports
-from tests.support.releases import check_out
 
 PLAIN, WITH_GC, IN_DIRECTORY = blocks((DOCS / 'test/from-envtest.md').read_text(), 'sh')
 NAMESPACE = '/api/v1/namespaces/suite'
@@ -172,18 +170,6 @@ def test_switches_add_collection_and_pods_and_objects_outlive_the_server(tmp_pat
         with suite.server() as admin:
             until_sync(lambda: admin.get(f'{DEPLOYMENTS}/web')['status'].get('availableReplicas'), every_s=0.1)
             assert len(names(admin, '/apis/storage.k8s.io/v1/storageclasses')) > 0
-
-
-@pytest.mark.needs('history')
-@pytest.mark.repetition
-def test_the_programs_that_release_0_2_1_has_written_run_this_release(tmp_path):
-    check_out('0.2.1', tmp_path / 'released')
-    suite = Suite(tmp_path)
-    suite.type(f'export PYTHONPATH={tmp_path / "released"}\n{WITH_GC}')
-    shutil.rmtree(tmp_path / 'released')
-    assert '-m kctl.envtest' in Path(suite.variables['TEST_ASSET_ETCD']).read_text()
-    with suite.etcd(), suite.server() as api:
-        assert api.get('/version')['minor'] == '34'
 
 
 def test_a_program_ends_with_a_suite_that_is_killed(tmp_path):
