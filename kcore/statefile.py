@@ -1,7 +1,7 @@
 """State files with a checksum: one JSON object, replaced atomically and verified when it is read.
 
-The checksum is the object's first member and covers every byte after it. So the file stays JSON, for people and for
-older releases. An object without that member is from an older release, and is read as it is.
+The checksum is the object's first member and covers every byte after it. So the file stays JSON, which people
+can read. An object without that member is read as it is.
 """
 
 from __future__ import annotations

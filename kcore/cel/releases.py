@@ -23,7 +23,7 @@ _ACCEPTED = {
 }
 """For each CEL library, the gate or rule that lets new expressions use it. `_EVALUATED` has those for evaluation."""
 STORED = _ALWAYS | _ACCEPTED.keys() | {'patches', 'extras'}
-"""The libraries for stored expressions, including that of mutating policies and the extras of Kubeling 0.1 and 0.2."""
+"""The libraries for stored expressions, including that of mutating policies and `kcore.cel.library.extras`."""
 NOT_EVERYWHERE = frozenset({'extras', *_EVALUATED})
 """The libraries that some release of Kubernetes does not evaluate. We evaluate all."""
 

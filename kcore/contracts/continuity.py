@@ -12,8 +12,8 @@ own run and those that it has watched. An informer resumes only if they include 
 A failover and an election therefore cost no list and no request. A server that does not know the run has started about
 when that ended, and would mostly have answered 410 anyway.
 
-Kubernetes' API server and Kubeling's up to 0.7.0 name no run. But a store goes back only while no API server serves.
-So a client of those lists again after a watch that it could not open. client-go does so too, unless the connection was
+Kubernetes' API server names no run. But a store goes back only while no API server serves.
+So its client lists again after a watch that it could not open. client-go does so too, unless the connection was
 refused.
 
 Three cases go unnoticed if the store has passed the client's revision by the time it returns: a frozen client of

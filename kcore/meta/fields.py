@@ -329,7 +329,7 @@ class Merge:
         self.mine = Owned(who, fields=subtract(wanted, _METADATA))
         """The applier's new entry."""
         self.earlier: list[Owned] = []
-        """The applier's last entry. An earlier release kept one for each API version."""
+        """The applier's last entry. A stored object can have one for each API version."""
         self.others: list[Owned] = []
         if live is None:
             return

@@ -27,6 +27,6 @@ def command(session: Session, timeout: str) -> None:
         session.http.wait_for(catchup.CAUGHT_UP_PATH, {'timeout': f'{timeout_s:f}s'}, within_s=timeout_s + ANSWER_S)
     except Refused as e:
         if e.code == 404:
-            raise CommandError('this server cannot tell: it is not Kubeling, or an older release') from None
+            raise CommandError('this server cannot tell: it is not Kubeling') from None
         raise
     say('the cluster has caught up')

@@ -1,7 +1,6 @@
 """The agent's `/volumes` routes, which backups call through `nodes/proxy`.
 
     POST /volumes/export                     body: a JSON list of names. Responds with these volumes from one moment
-    POST /volumes/NAME/export                responds with one volume
     POST /volumes/NAME/import?size=BYTES     body: an `archive` that replaces the volume's data
 
 All are POST because that needs the verb `create`, like an exec into any pod of the node. Monitoring has only `get`.
@@ -49,14 +48,12 @@ class VolumeHandlers:
         self._pause_max_s = pause_max_s
 
     def routes(self) -> list[web.RouteDef]:
-        volume = f'/volumes/{{name:{VOLUME_NAME_PATTERN}}}'
         return [
-            web.post('/volumes/export', self._export_many),
-            web.post(f'{volume}/export', self._export_one),
-            web.post(f'{volume}/import', self._import),
+            web.post('/volumes/export', self._export),
+            web.post(f'/volumes/{{name:{VOLUME_NAME_PATTERN}}}/import', self._import),
         ]
 
-    async def _export_many(self, request: web.Request) -> web.StreamResponse:
+    async def _export(self, request: web.Request) -> web.StreamResponse:
         try:
             names = orjson.loads(await request.read())
         except ValueError:
@@ -65,14 +62,10 @@ class VolumeHandlers:
             isinstance(name, str) and re.fullmatch(VOLUME_NAME_PATTERN, name) for name in names
         ):
             raise web.HTTPBadRequest(text='the body must be a JSON list of names of volumes')
-        return await self._export(_Answer(request, named=True), list(dict.fromkeys(names)))
-
-    async def _export_one(self, request: web.Request) -> web.StreamResponse:
-        return await self._export(_Answer(request, named=False), [request.match_info['name']])
-
-    async def _export(self, answer: _Answer, names: list[str]) -> web.StreamResponse:
+        answer = _Answer(request)
         await answer.begin()
-        return await answer.during(Export(self._store, answer, self._env, pause_max_s=self._pause_max_s).run(names))
+        export = Export(self._store, answer, self._env, pause_max_s=self._pause_max_s)
+        return await answer.during(export.run(list(dict.fromkeys(names))))
 
     async def _import(self, request: web.Request) -> web.StreamResponse:
         name = request.match_info['name']
@@ -82,7 +75,7 @@ class VolumeHandlers:
             int(request.query.get('size', '')),
             self._store.aside(name, self._env),
         )
-        answer = _Answer(request, named=False)
+        answer = _Answer(request)
 
         async def work() -> None:
             # The answer begins only after the body: a client that is still sending reads nothing.
@@ -94,9 +87,8 @@ class VolumeHandlers:
 class _Answer:
     """The frames of one response. It is the `Receiver` of an export."""
 
-    def __init__(self, request: web.Request, *, named: bool) -> None:
+    def __init__(self, request: web.Request) -> None:
         self._request = request
-        self._named = named
         self._response = web.StreamResponse(headers={'Content-Type': 'application/octet-stream'})
         self._begun = asyncio.Event()
 
@@ -111,8 +103,7 @@ class _Answer:
         return self._response
 
     async def stream(self, name: str, call: Call) -> Obj:
-        if self._named:
-            await self._send(name.encode(), VOLUME_FRAME)
+        await self._send(name.encode(), VOLUME_FRAME)
         return await stream_operation(call, self._request.content.iter_any(), receive=self._send)
 
     async def finish(self, name: str, outcome: Obj) -> None:

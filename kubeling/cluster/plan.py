@@ -93,9 +93,7 @@ def node_flags(settings: ClusterSettings) -> dict[str, str]:
         'node-mounts': settings.mounts,
     }
     flags = {name: ','.join(items) for name, items in lists.items() if items}
-    flags['sandbox'] = settings.sandbox
-    if settings.stand_in_writes != 'layer':  # a running supervisor of 0.3.0 starts agents that lack the flag
-        flags['stand-in-writes'] = settings.stand_in_writes
+    flags |= {'sandbox': settings.sandbox, 'stand-in-writes': settings.stand_in_writes}
     flags |= _domain_flag(settings)
     if settings.is_private:
         flags |= {'pod-network': PRIVATE, 'cluster-cidr': settings.pod_range, 'service-cidr': settings.service_range}

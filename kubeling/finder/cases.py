@@ -72,6 +72,6 @@ def load(directory: Path, finding: str) -> Case:
         raise UsageError(f'{path}: {e.strerror}') from None
     except ValidationError:
         raise UsageError(f'{path} is damaged, or from another release; run the search again') from None
-    # Release 0.3.0 also recorded the API server's claims of addresses. They have no uid, and a replay would miss them.
+    # A stored finding can have the API server's claims of addresses. They have no uid, and a replay would miss them.
     controls = tuple(replace(c, events=tuple(e for e in c.events if e.uid or not e.change)) for c in case.controls)
     return case.model_copy(update={'controls': controls})

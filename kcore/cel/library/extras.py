@@ -1,4 +1,4 @@
-"""Functions that Kubernetes does not enable. Rules and policies stored by Kubeling 0.1 and 0.2 may call them.
+"""Functions that Kubernetes does not enable. Stored rules and policies may call them.
 
 Source: cel-go ext/{math,encoders}.go.
 """

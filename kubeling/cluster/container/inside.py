@@ -115,11 +115,10 @@ def main(program: str, *arguments: str) -> int:
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         down(Layout.load_or_default(data, env), env, print)
         return 0
-    if adoption.VARIABLE in os.environ:  # the `kctl` of an earlier release passes none
-        try:
-            adoption.adopt(Path(os.environ.pop(adoption.VARIABLE)), HOME)
-        except OSError as e:  # the command may be the one that frees a full disk
-            print(f"! the container lacks this machine's certificate authorities: {os_text(e)}", file=sys.stderr)
+    try:
+        adoption.adopt(Path(os.environ.pop(adoption.VARIABLE)), HOME)
+    except OSError as e:  # the command may be the one that frees a full disk
+        print(f"! the container lacks this machine's certificate authorities: {os_text(e)}", file=sys.stderr)
     try:
         if program == 'run':
             return run(arguments)

@@ -39,17 +39,11 @@ def pid_file_content(pid: int, pid_file: Path | None = None, **more: object) -> 
 
     `ticks`, the start time in clock ticks since boot, tells the process from a later one with its number, whatever the
     clock does. So does `hash` on systems without /proc: psutil hashes the start time that the kernel has stored, while
-    `create_time` follows corrections of the clock. `created` is for readers of earlier releases.
+    `create_time` follows corrections of the clock.
     `folder` tells the pid file from a copy of it. `more` are further fields.
     """
     process = psutil.Process(pid)
-    known: dict[str, object] = {
-        'pid': pid,
-        'created': process.create_time(),
-        'ticks': start_ticks(pid),
-        'hash': hash(process),
-    }
-    known |= more
+    known = {'pid': pid, 'ticks': start_ticks(pid), 'hash': hash(process), **more}
     return orjson.dumps({**known, 'folder': _names_of(pid_file.parent)} if pid_file else known)
 
 
@@ -72,27 +66,13 @@ def named_in(pid_file: Path, env: Env) -> psutil.Process | None:
     try:
         text = env.disk.read(pid_file)
         process = identified(text)
-        return None if process is None or _is_copy(pid_file, orjson.loads(text), process) else process
+        return None if process is None or _is_copy(pid_file, orjson.loads(text)) else process
     except FileNotFoundError:
         return None
 
 
-def _is_copy(pid_file: Path, known: dict[str, Any], process: psutil.Process) -> bool:
-    if 'folder' in known:
-        return set(_names_of(pid_file.parent)).isdisjoint(known['folder'])
-    # Releases up to 0.5 recorded no folder. But the process or its parent is a supervisor, with its pid file open.
-    with contextlib.suppress(psutil.Error, OSError):
-        for holder in filter(None, (process.parent(), process)):
-            for held in _open_pid_files(holder):
-                return not held.parent.samefile(pid_file.parent)
-    return False
-
-
-def _open_pid_files(process: psutil.Process) -> list[Path]:
-    try:
-        return [Path(file.path) for file in process.open_files() if SUPERVISOR_PID_FILE.fullmatch(file.path)]
-    except psutil.AccessDenied:  # the parent of a supervisor may be init
-        return []
+def _is_copy(pid_file: Path, known: dict[str, Any]) -> bool:
+    return 'folder' in known and set(_names_of(pid_file.parent)).isdisjoint(known['folder'])
 
 
 def identified(text: bytes) -> psutil.Process | None:
@@ -106,13 +86,9 @@ def identified(text: bytes) -> psutil.Process | None:
 
 
 def _is(process: psutil.Process, known: dict[str, Any]) -> bool:
-    if 'ticks' in known and sys.platform == 'linux':
+    if sys.platform == 'linux':
         return known['ticks'] != 0 and start_ticks(process.pid) == int(known['ticks'])
-    if process.status() == psutil.STATUS_ZOMBIE:
-        return False
-    if 'hash' in known:
-        return hash(process) == int(known['hash'])
-    return abs(process.create_time() - float(known['created'])) < 1.0
+    return process.status() != psutil.STATUS_ZOMBIE and hash(process) == int(known['hash'])
 
 
 def wait_for_exit(processes: Iterable[psutil.Process], timeout_s: float) -> list[psutil.Process]:

@@ -107,8 +107,6 @@ async def run(
 async def _call(client: Client, method: str, path: str, requested: RequestedChoice | None = None) -> Obj:
     body = None if requested is None else asdict(requested)
     async with await client.request(method, path, body=body, deadline_s=CHECK_S) as response:
-        if response.status in {404, 405}:
-            raise ClusterError(f'the API server at {client.server} runs an earlier Kubeling; upgrade that first.')
         answer: Obj = orjson.loads(await response.read())
     if response.status != 200:
         raise ClusterError(f'{answer.get("message")}.')

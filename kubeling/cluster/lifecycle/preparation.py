@@ -195,8 +195,6 @@ def _port_trouble(layout: Layout, component: Component, address: tuple[str, int]
     remedy = 'stop that program first' if layout.has_peers else 'name other ports with --port-base'
     if component.role == 'registry':
         remedy = 'name another port with --registry-port'
-    if layout.in_terminals and address == layout.common_api and component.number > 1:
-        remedy = f'if terminal 1 runs an earlier release, restart it first, or else {remedy}'
     return f'{component.name} needs {host_and_port(address)}, which is taken{holder}; {remedy}.'
 
 

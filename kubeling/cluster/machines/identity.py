@@ -38,7 +38,7 @@ from kubeling.cluster.machines.settings import how_to_move, own_addresses
 from kubeling.cluster.settings.layout import MachineLayout
 
 FILE = 'machine.json'
-"""A file of its own, because an earlier release refuses a cluster.json with a new key, and backups hold that file."""
+"""A file of its own, because backups hold cluster.json."""
 MOVE_ANNOTATION = 'kubeling.dev/last-move'
 """The Node annotation `UID NUMBER ADDRESS` with the machine's latest move."""
 MACHINE_ID = Path('/etc/machine-id')
@@ -59,7 +59,7 @@ class MachineIdentity:
 
     uid: str
     machine_id: str = ''
-    """Empty if the machine has none, or if only an earlier release has run here."""
+    """Empty if the machine has none, or if none is recorded yet."""
     moves: int = 0
     objection: str = ''
     """Why this directory counts as a copy. It lasts, or the copy would take over while the original reboots."""

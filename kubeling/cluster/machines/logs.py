@@ -26,18 +26,16 @@ class StoreLogs:
 
     @staticmethod
     def compare(roster: Roster, stores: Mapping[str, Status]) -> StoreLogs:
-        """Put together the statuses of the members that answer, by server. Releases up to 0.7.0 report no disputes."""
+        """Put together the statuses of the members that answer, by server."""
         logs = StoreLogs()
         names = {host_and_port(roster.store(server)): name for name, server in roster.servers.items()}
-        removed = {member for status in stores.values() for member in status.get('removed', ())}
+        removed = {member for status in stores.values() for member in status['removed']}
         logs.replaced = {name for name, status in stores.items() if status['member'] in removed}
         logs.replaced &= roster.servers.keys()  # a server that was just removed runs for a moment longer
         for name, status in stores.items():
-            for row in status.get('disputes', ()):
+            for row in status['disputes']:
                 logs._add(name, names.get(row['address'], row['address']), row)
-        logs.ends |= {name: (status.get('last_term', 0), status['last_index']) for name, status in stores.items()}
-        if any('last_term' not in status for status in stores.values()):
-            logs.ends = {name: (0, index) for name, (_, index) in logs.ends.items()}
+        logs.ends |= {name: (status['last_term'], status['last_index']) for name, status in stores.items()}
         return logs
 
     def _add(self, name: str, peer: str, row: Status) -> None:

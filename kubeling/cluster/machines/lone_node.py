@@ -87,7 +87,7 @@ def image_sources(data: Path, given: Overrides, env: Env) -> tuple[str, ...]:
     if 'image_sources' not in given or sources == ('',):
         if env.disk.exists(file):
             sources = values.comma_list(read_text(env.disk, file))
-        elif env.disk.exists(data / 'pods'):  # release 0.1 has run here
+        elif env.disk.exists(data / 'pods'):  # a node that has run before it remembered its sources
             sources = stored.from_json({}).image_sources
         else:
             sources = machine_defaults().image_sources

@@ -32,7 +32,7 @@ async def voter_elsewhere(layout: MachineLayout, env: Env) -> str:
                 status = await own.status()
                 if len(status['voters']) > 1:
                     return ''
-                for row in status.get('disputes', ()) if status['voters'] == [status['member']] else ():
+                for row in status['disputes'] if status['voters'] == [status['member']] else ():
                     address = split_address(row['address'])
                     if await _votes(layout, address, env):
                         return address[0]

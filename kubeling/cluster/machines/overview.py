@@ -99,9 +99,9 @@ class Overview:
         return any(sum(self._linked(one, other) for other in able) >= majority for one in able)
 
     def _linked(self, one: str, other: str) -> bool:
-        """Whether two servers' members reach each other. One of release 0.2 does not report whom it reaches."""
+        """Whether two servers' members reach each other."""
         pairs = ((self.stores[a], self.stores[b]['member']) for a, b in ((one, other), (other, one)))
-        return one == other or all(member in status.get('reaches', [member]) for status, member in pairs)
+        return one == other or all(member in status['reaches'] for status, member in pairs)
 
     def settled(self, layout: MachineLayout) -> bool:
         """Whether this server's API answers, the leader replicates to its member, and no promotion is due."""

@@ -37,7 +37,7 @@ def losses(found: overview.Overview, own_end: LogEnd) -> list[str]:
             remedy = ' To give up the writes that only it has, stop it first.' if name in found.strangers else ''
             raise ClusterError(f'{name} is not lost: {contact.problem}.{remedy}')
     diverged = logs.diverged_from(here)
-    longer = [name for name, end in logs.ends.items() if name not in (here, *diverged) and _is_longer(end, own_end)]
+    longer = [name for name, end in logs.ends.items() if name not in (here, *diverged) and end > own_end]
     if longer:
         best = max(sorted(longer), key=logs.ends.__getitem__)
         raise ClusterError(
@@ -52,9 +52,3 @@ def losses(found: overview.Overview, own_end: LogEnd) -> list[str]:
         lines.append('  Writes that only those servers have are lost.')
         lines.append('  If they are only partitioned, they continue as a separate cluster.')
     return lines
-
-
-def _is_longer(theirs: LogEnd, ours: LogEnd) -> bool:
-    """Compare two logs. Beside a member of release 0.7.0 or earlier, only their indexes are known."""
-    term, index = theirs
-    return theirs > ours if term else index > ours[1]

@@ -111,20 +111,7 @@ class Report:
             if abs(offset) >= CLOCK_WARNING_S:
                 how = 'ahead of' if offset > 0 else 'behind'
                 lines.append(f'The clock of {name} is {human_duration(abs(offset))} {how} that of this server.')
-        versions = {name: _kubernetes(node) for name, node in self.found.nodes.items() if condition_is(node, 'Ready')}
-        newest = max(versions.values(), default='')
-        behind = sorted(name for name, version in versions.items() if version not in ('', newest))
-        remedy = 'run `kctl upgrade` there'
-        return lines + [f'{n} runs Kubernetes {versions[n]} instead of {newest}; {remedy}.' for n in behind]
-
-
-def _kubernetes(node: Obj) -> str:
-    """The Kubernetes release that a Kubeling node agent reports; empty for other nodes.
-
-    A machine of Kubeling 0.2.0 does not follow the cluster's.
-    """
-    version, is_ours, _ = (get_path(node, 'status.nodeInfo.kubeletVersion') or '').partition('-kubeling.')
-    return version.removeprefix('v').rpartition('.')[0] if is_ours else ''
+        return lines
 
 
 def _conditions(node: Obj) -> list[str]:

@@ -59,7 +59,7 @@ class Roster(BaseModel, extra='allow'):
     """The cluster's signed list of servers. Unknown fields are kept, since a newer release may have written them."""
 
     origin: str = ''
-    """The cluster's id, which no rotation, recovery or restore changes; empty if release 0.7.0 began this epoch."""
+    """The cluster's id, which no rotation, recovery or restore changes; a stored roster may have none."""
     epoch: int
     """A number that grows when a restore or a recovery starts a new history of the store."""
     serial: int = 0
@@ -86,7 +86,7 @@ class Roster(BaseModel, extra='allow'):
 
     @property
     def cluster_id(self) -> str:
-        """The cluster's id. All machines of an earlier release derive the same one, and the next epoch keeps it."""
+        """The cluster's id. Without an `origin` all machines derive the same one, and the next epoch keeps it."""
         return self.origin or f'{self.name}-{self.epoch}'
 
     @property
@@ -265,7 +265,7 @@ async def survey(layout: Layout, urls: Iterable[str], authority: str, env: Env) 
 async def usable_authority(known: Roster, env: Env) -> str:
     """The authority by which to verify the servers: the known one, unless that is not valid yet.
 
-    Release 0.4.0 published such a one when a clock was years ahead. Its repaired form is then taken from a newer
+    A stored roster can have such a one, from a clock that was years ahead. Its repaired form is then taken from a newer
     roster. No server can be verified for that request, but the roster's signature can.
     """
     begins, _ = validity_period(known.authority.encode())

@@ -54,7 +54,7 @@ def is_own_cluster(known: Roster, uid: str, data: Mapping[str, str]) -> bool:
     theirs = verified(data, authority.decode())
     if theirs is None:
         return False
-    # Up to release 0.7.0 a recovery or a restore passed no id on, but it kept the list of removed machines.
+    # A roster without an origin got another id by a recovery or a restore, but kept the list of removed machines.
     return theirs.cluster_id == known.cluster_id or not theirs.uids.isdisjoint({uid, *known.uids})
 
 

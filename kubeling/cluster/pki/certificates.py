@@ -203,7 +203,7 @@ class Authority:
             return False
         if not isinstance(private, ec.EllipticCurvePrivateKey) or private.public_key() != have.public_key():
             return False
-        # OpenSSL is stricter about PEM than `cryptography`. This also replaces the PKCS #8 keys of releases up to 0.5.
+        # OpenSSL is stricter about PEM than `cryptography`. This also replaces a key in the form of PKCS #8.
         if not (chain.startswith(_pem(have)) and secret == key_pem(private)):
             return False
         return self._lasting(have, RENEW_BEFORE_DAYS) and have.subject == _subject(leaf) and _serves(have, leaf)

@@ -159,7 +159,7 @@ class _MemberCheck(Check):
             voters=tuple(status['voters']),
             term=status['term'],
             leads=status['leader'] == status['member'],
-            troubles=tuple(status.get('troubles', ())),  # a member of 0.4.0 reports none
+            troubles=tuple(status['troubles']),
         )
         return Finding(State.WELL if status['leader'] else State.UNREADY, member=member)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import sys
 from pathlib import Path
 from urllib.parse import quote, unquote
 
@@ -26,21 +25,6 @@ def anchored(key: str, text: str, file: Path, *, is_path: bool) -> str:
 
 
 def _absolute(text: str, file: Path) -> str:
-    """Resolve one path.
-
-    Releases up to 0.2.1 took it from the working directory. One that exists only there stays in use, with a warning,
-    because it may hold a cluster's volumes or backups.
-    """
     if text in ('', '-') or '\0' in text:
         return text
-    path = os.path.expanduser(text)
-    folder = file.resolve().parent
-    beside = os.path.abspath(folder / path)
-    if os.path.lexists(beside) or not os.path.lexists(path):
-        return beside
-    print(
-        f'! {file}: {text} is taken from the working directory, since {beside} does not exist. '
-        f'Paths are relative to the file: write {os.path.relpath(path, folder)}.',
-        file=sys.stderr,
-    )
-    return os.path.abspath(path)
+    return os.path.abspath(file.resolve().parent / os.path.expanduser(text))

@@ -305,7 +305,7 @@ class Layout:
 
     def save(self, env: Env) -> None:
         own = {name: getattr(self, name) for name in _OWN_KEYS if hasattr(self, name)}
-        content = stored.to_json(self.settings, is_machine=self.has_peers) | own
+        content = {**stored.to_json(self.settings), **own}
         env.disk.replace(self.data / 'cluster.json', add_checksum(orjson.dumps(content, option=orjson.OPT_INDENT_2)))
 
     @staticmethod

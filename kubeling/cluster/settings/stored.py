@@ -13,25 +13,10 @@ from kubeling.cluster.settings.declaration import Setting, Value
 from kubeling.cluster.settings.model import REMEMBERED, ClusterSettings
 from kubeling.cluster.settings.overrides import Overrides
 
-_RELEASED_KEYS = """
-    stores nodes apis managers port_base name image_sources registry_mirrors insecure_registries storage shared_api_port
-    simulated_nodes machine_programs backup_schedule backup_dir backup_keep backup_passphrase_file backup_copy_dir
-    backup_command without pod_network pod_range service_range published mounts component_pods devices registry
-    registry_port node_names single_process
-"""
-_RELEASED_MACHINE_KEYS = f'{_RELEASED_KEYS} tls_sans network labels taints disable_agent'
-"""The keys that release 0.2.1 writes. These two lists never grow."""
 
-
-def to_json(settings: ClusterSettings, *, is_machine: bool) -> dict[str, Value]:
-    """The settings in cluster.json.
-
-    A key that is newer than release 0.2.1 is written only if it is needed. The supervisor of an earlier release may
-    still be running, and it refuses a file with a key that it does not know.
-    """
-    always = (_RELEASED_MACHINE_KEYS if is_machine else _RELEASED_KEYS).split()
-    values = Overrides.of(settings).by_name
-    return {name: value for name, value in values.items() if name in always or value != REMEMBERED[name].if_absent}
+def to_json(settings: ClusterSettings) -> Mapping[str, Value]:
+    """The settings in cluster.json."""
+    return Overrides.of(settings).by_name
 
 
 def from_json(stored: Mapping[str, object]) -> ClusterSettings:

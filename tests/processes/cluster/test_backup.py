@@ -118,7 +118,7 @@ def test_a_scheduled_backup_restores_a_running_statefulset_in_a_new_directory_wi
 
     old.kubectl('create', 'clusterrole', 'monitor', '--verb=get,list', '--resource=nodes,nodes/proxy')
     old.kubectl('create', 'clusterrolebinding', 'monitor', '--clusterrole=monitor', '--user=monitor')
-    export = f'/api/v1/nodes/node-1/proxy/volumes/{old.get("pvc/data-db-0")["spec"]["volumeName"]}/export'
+    export = '/api/v1/nodes/node-1/proxy/volumes/export'
     assert 'MethodNotAllowed' in old.kubectl('--as=monitor', 'get', '--raw', export, check=False).stderr
     assert 'Forbidden' in old.kubectl('--as=monitor', 'create', '--raw', export, '-f-', stdin='', check=False).stderr
     old.down()

@@ -282,7 +282,7 @@ def test_volumes_and_a_snapshot_are_restored_onto_a_new_disk_and_backups_are_com
 
 
 @pytest.mark.needs('history')
-def test_machines_of_the_release_without_identities_upgrade_in_place_and_join_again(site, tmp_path):
+def test_machines_of_the_release_without_identities_start_with_their_data_and_join_again(site, tmp_path):
     check_out('0.7.0', tmp_path / 'released')
     site.env['PYTHONPATH'] = str(tmp_path / 'released')
     server, agent, absent = site.form(1, 2)
@@ -290,15 +290,16 @@ def test_machines_of_the_release_without_identities_upgrade_in_place_and_join_ag
     site.down(absent)
     site.kctl(server, 'machines', 'remove', absent.name, '--force')
     site.kctl(server, 'cluster', 'rotate', '--authorities', '--forget-old')
+    for machine in (agent, server):
+        site.down(machine)
     site.env['PYTHONPATH'] = str(ROOT)
-    assert 'km2 already runs' in site.refused(site.clone(agent, keeps_id=False), 'agent')
-    for machine in (server, agent):
-        site.kctl(machine, 'upgrade')
-    assert len(site.runs('db')) == 1
+    site.up(server, 'server')
+    site.up(agent, 'agent')
+    assert site.await_run('db', 2) == written['db']
 
     site.down(agent)
     assert 'with another /etc/machine-id' in site.refused(site.clone(agent, keeps_id=False), 'agent')
     site.up(agent, 'agent')
     site.join(absent, server)
-    assert {name: site.await_run(name, 2) for name in written} == written
+    assert {'db': site.await_run('db', 3), 'late': site.await_run('late', 2)} == written
     assert [node['metadata']['name'] for node in site.get(server, 'nodes')['items']] == ['km1', 'km2', 'km3']

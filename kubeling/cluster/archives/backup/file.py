@@ -168,7 +168,7 @@ def reading(path: Path, passphrase: str) -> Iterator[tuple[Obj, Iterator[Part]]]
             try:
                 chunks = sealing.chunks(stream, passphrase)
                 head = _object(next(chunks, b''))
-            except sealing.Unreadable:  # 0.2.0 took the byte order mark of a file as part of its passphrase
+            except sealing.Unreadable:  # in format 1, a passphrase can begin with its file's byte order mark
                 stream.seek(0)
                 chunks = sealing.chunks(stream, BOM + passphrase)
                 head = _object(next(chunks, b''))

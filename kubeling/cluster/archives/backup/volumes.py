@@ -126,19 +126,12 @@ class Fleet:
 
     def _export(self, node: str, volumes: dict[str, Volume], writer: Sink) -> Iterator[tuple[str, Obj]]:
         """Write each volume that the node sends, and yield its name and outcome. Raises Refused, Unreachable."""
-        try:
-            frames = self._post(node, 'export', {}, orjson.dumps(list(volumes)))
-            while volumes:
-                name = _next_name(frames)
-                if name not in volumes:
-                    raise Unreachable('its response is malformed')
-                yield name, _write_part(volumes.pop(name), frames, writer)
-        except Refused as e:
-            if e.code != 404:
-                raise
-            for name, volume in volumes.items():  # an agent of 0.2.1 sends one at a time, and pauses no pod
-                frames = self._post(node, f'{name}/export', {'snapshot': volume.snapshot}, b'')
-                yield name, _write_part(volume, frames, writer)
+        frames = self._post(node, 'export', {}, orjson.dumps(list(volumes)))
+        while volumes:
+            name = _next_name(frames)
+            if name not in volumes:
+                raise Unreachable('its response is malformed')
+            yield name, _write_part(volumes.pop(name), frames, writer)
 
     def is_deleted(self, volume: Volume) -> bool:
         """Whether the volume is known to have been deleted since it was listed."""
@@ -181,8 +174,7 @@ class Fleet:
 
     def _give_up(self, node: str, error: Refused | Unreachable) -> str:
         """Note that a node does not answer, and return the reason."""
-        is_old = isinstance(error, Refused) and error.code == 404
-        self._silent[node] = f'node {node}: {"it runs a release that does not send volumes" if is_old else error}'
+        self._silent[node] = f'node {node}: {error}'
         return self._silent[node]
 
 

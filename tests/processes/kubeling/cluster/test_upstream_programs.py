@@ -17,7 +17,6 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import readiness
 from kubeling.cluster.lifecycle.preparation import layout_for
 from kubeling.cluster.reports.progress import Progress
-from kubeling.cluster.settings import stored
 from kubeling.cluster.settings.layout import API_SERVER, PROGRAMS, SCHEDULER
 from kubeling.cluster.settings.overrides import override
 from kubeling.cluster.supervisor.upstream import rotate_in_place
@@ -117,17 +116,6 @@ def test_a_cluster_keeps_its_control_plane_and_moves_only_to_the_next_release(la
     shutil.rmtree(first)
     with pytest.raises(ClusterError, match=r'no control plane of Kubernetes 1\.34'):
         layout()
-
-
-def test_only_this_kind_of_cluster_has_the_keys_for_which_earlier_releases_refuse_its_file(layout, tmp_path):
-    folder = install(tmp_path / 'named', '1.34.3')
-
-    def keys(control_plane):
-        settings = layout(control_plane=control_plane, control_plane_dir=folder).settings
-        return {key for key in stored.to_json(settings, is_machine=False) if key.startswith(('control', 'upstream'))}
-
-    assert keys('upstream') == {'control_plane', 'control_plane_dir', 'upstream_version'}
-    assert keys('kubeling') == set()
 
 
 @pytest.mark.parametrize(

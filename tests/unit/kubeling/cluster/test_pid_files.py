@@ -6,7 +6,6 @@ import shutil
 from types import SimpleNamespace
 
 import psutil
-import pytest
 
 from kcore.env import Env
 from kubeling.cluster.directory import processes, supervisors
@@ -15,14 +14,11 @@ from kubeling.cluster.settings.layout import Layout
 ENV = Env.real()
 
 
-@pytest.mark.parametrize('keys', [None, ('pid', 'created', 'ticks')], ids=['today', 'up to 0.5'])
-def test_a_process_follows_its_directory_and_no_copy_of_it(tmp_path, keys):
+def test_a_process_follows_its_directory_and_no_copy_of_it(tmp_path):
     original, copy, moved = (Layout(tmp_path / name) for name in ('original', 'copy', 'moved'))
     file = original.pid_file('supervisor')
     file.parent.mkdir(parents=True)
     with supervisors.post(original, 'supervisor', ENV):
-        known = json.loads(file.read_text())
-        file.write_text(json.dumps({key: known[key] for key in keys or known}))
         shutil.copytree(original.data, copy.data)
         assert processes.running_process(original, 'supervisor', ENV) == psutil.Process()
         assert processes.running_process(copy, 'supervisor', ENV) is None

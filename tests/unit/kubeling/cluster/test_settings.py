@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from dataclasses import replace
 
 import pytest
 
@@ -17,15 +16,7 @@ def test_every_setting_survives_the_cluster_file():
     other = {bool: lambda v: not v, int: lambda v: v + 1, str: lambda v: f'{v}x', tuple: lambda v: (*v, 'x')}
     changed = ClusterSettings(**{name: other[type(one.default)](one.default) for name, one in REMEMBERED.items()})
     for settings in (changed, ClusterSettings()):
-        assert stored.from_json(json.loads(json.dumps(stored.to_json(settings, is_machine=False)))) == settings
-
-
-def test_a_later_key_is_written_only_if_its_absence_would_mean_another_value(monkeypatch):
-    monkeypatch.setitem(REMEMBERED, 'network', replace(REMEMBERED['network'], earlier='routes'))
-    earlier = stored.from_json({})
-    assert earlier.network == 'routes'
-    assert 'network' not in stored.to_json(earlier, is_machine=False)
-    assert stored.to_json(ClusterSettings(), is_machine=False)['network'] == ''
+        assert stored.from_json(json.loads(json.dumps(stored.to_json(settings)))) == settings
 
 
 def test_a_saved_cluster_gives_only_the_settings_that_travel():
@@ -59,4 +50,4 @@ def test_a_misspelt_setting_is_an_error():
 
 def test_only_a_new_cluster_may_trace_its_containers_unasked():
     assert stored.from_json({}).sandbox == 'namespaces'
-    assert stored.from_json(stored.to_json(ClusterSettings(), is_machine=False)).sandbox == 'auto'
+    assert stored.from_json(stored.to_json(ClusterSettings())).sandbox == 'auto'

@@ -63,6 +63,7 @@ def test_a_server_of_the_other_side_of_a_split_stays_a_rival_while_it_is_silent(
 def overview(answering=(1, 2, 3), **changes):
     stores = {
         f'km{n}': {'member': n, 'voters': [1, 2, 3], 'leader': 1, 'applied_index': 9, 'last_index': 9, 'alarms': []}
+        | {'last_term': 1, 'reaches': [1, 2, 3], 'removed': [], 'disputes': []}
         | changes.get(f'km{n}', {})
         for n in answering
     }
@@ -130,15 +131,6 @@ def test_the_machines_table_shows_node_pressure_and_a_wrong_clock():
     report = Report(found, {'km3': Contact(clock_offset_s=-600)}, Env.real())
     assert 'Ready,DiskPressure' in report.table().splitlines()[2]
     assert report.warnings() == ['The clock of km3 is 10m behind that of this server.']
-
-
-def test_the_machines_table_warns_about_a_machine_that_cannot_follow_the_release():
-    found = overview()
-    ready = [{'type': 'Ready', 'status': 'True'}]
-    for name, version in (('km1', 'v1.36.3-kubeling.0.2.1'), ('km2', 'v1.33.1-kubeling.0.2.0'), ('other', 'v1.40.0')):
-        found.nodes[name] = {'status': {'conditions': ready, 'nodeInfo': {'kubeletVersion': version}}}
-    [warning] = Report(found, {}, Env.real()).warnings()
-    assert warning.startswith('km2 runs Kubernetes 1.33 instead of 1.36')
 
 
 def test_a_removal_lists_the_claims_that_only_this_machine_can_serve():

@@ -36,6 +36,7 @@ def member(number, *, end=(2, 100), leader=0, reaches=(), disputes=(), **more):
         'alarms': [],
         'reaches': list(reaches),
         'disputes': list(disputes),
+        'removed': [],
         **more,
     }
 
@@ -165,13 +166,6 @@ def test_a_recovery_is_refused_while_a_longer_log_is_known():
     with pytest.raises(ClusterError, match=r'km3 has a longer log.* stop all servers and repeat'):
         recovery.losses(overview(*STAGGERED), (2, 100))
     assert recovery.losses(overview(*STAGGERED), (2, 300)) == []
-
-
-def test_the_log_of_a_member_of_an_earlier_release_is_compared_by_its_index():
-    earlier = {key: value for key, value in member(2).items() if key not in ('last_term', 'disputes')}
-    with pytest.raises(ClusterError, match='km2 has a longer log'):
-        recovery.losses(overview(earlier, servers=2), (2, 99))
-    assert recovery.losses(overview(earlier, servers=2), (2, 100)) == []
 
 
 def test_a_recovery_says_whose_writes_it_loses():

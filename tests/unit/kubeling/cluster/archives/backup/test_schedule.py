@@ -11,10 +11,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from kclient.blocking.errors import Refused
 from kcore.contracts.localvolumes import LOCALVOLUMES, STORE_KEY
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMES
-from knode.localvolumes.handlers import FRAME_HEADER, RESULT_FRAME
+from knode.localvolumes.handlers import FRAME_HEADER, RESULT_FRAME, VOLUME_FRAME
 from kubeling.cluster.archives.backup import file, save, single
 from kubeling.cluster.archives.backup.volumes import Fleet, Volume
 from kubeling.cluster.directory import backup_journal
@@ -91,8 +90,8 @@ def test_incomplete_backups_are_reported_and_displace_no_complete_one(layout, en
     )
 
 
-class OldNode:
-    """The API of a cluster with one volume, whose agent is of 0.2.1 and so pauses no pod."""
+class OneVolume:
+    """The API of a cluster with one volume, which is empty."""
 
     torn = False
 
@@ -105,8 +104,8 @@ class OldNode:
         return {'items': items.get(path, [])}
 
     def stream(self, url, *_, **__):
-        if not url.endswith('/volumes/v/export'):
-            raise Refused({'code': 404})
+        assert url.endswith('/volumes/export')
+        yield FRAME_HEADER.pack(VOLUME_FRAME, 1) + b'v'
         result = json.dumps({'torn': self.torn}).encode()
         yield FRAME_HEADER.pack(RESULT_FRAME, len(result)) + result
 
@@ -115,7 +114,7 @@ class OldNode:
 
 
 def test_torn_backups_are_reported_and_displace_no_whole_one(layout, env, monkeypatch):
-    node = OldNode()
+    node = OneVolume()
     monkeypatch.setattr(save, '_save_volumes', SAVE_VOLUMES)
     monkeypatch.setattr(save, 'load', lambda *_: None)
     monkeypatch.setattr(save, 'Http', lambda *_: node)
@@ -132,7 +131,7 @@ def test_a_backup_whose_volumes_the_api_has_not_listed_displaces_no_whole_one(la
         provisioned = {'metadata': {'name': 'v', 'annotations': {STORE_KEY: 's'}}, 'spec': {}}
         return {'items': [provisioned] if path == PERSISTENTVOLUMES.path() else []}
 
-    node = OldNode()
+    node = OneVolume()
     monkeypatch.setattr(save, '_save_volumes', SAVE_VOLUMES)
     monkeypatch.setattr(save, 'load', lambda *_: None)
     monkeypatch.setattr(save, 'Http', lambda *_: node)
@@ -144,7 +143,7 @@ def test_a_backup_whose_volumes_the_api_has_not_listed_displaces_no_whole_one(la
 
 
 def test_a_torn_copy_of_one_volume_is_written_and_reported_as_a_failure(env, tmp_path):
-    node = OldNode()
+    node = OneVolume()
     node.torn = True
     fleet = Fleet(node)
     with pytest.raises(ClusterError, match='Volume v changed while it was read'):
