@@ -15,13 +15,15 @@ import hashlib
 import os
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from importlib.util import cache_from_source
 from pathlib import Path
 from typing import NamedTuple
 
 from kcore import __version__, own_code
 from kcore.env.disk import RealDisk
 from kcore.folders import user_folder
+
+OF_ROOT = Path('/var/lib/kubeling')
+"""Not root's home, which is closed to the other users as which its containers run the stand-ins."""
 
 
 class _Stamp(NamedTuple):
@@ -40,8 +42,9 @@ def enter() -> None:
     if not listed.exists():
         return
     packages = RealDisk().read(listed).decode().split()
+    umask = os.umask(0o022)
     try:
-        copy = _prepare(source, packages, _private_folder())
+        copy = _prepare(source, packages, _folder_of_copies())
     except (OSError, RuntimeError) as e:  # the latter for a user without a home directory
         print(
             f"! Kubeling's code cannot be copied, so stop this before you install another release: {e}. "
@@ -49,19 +52,22 @@ def enter() -> None:
             file=sys.stderr,
         )
         return
+    finally:
+        os.umask(umask)
     sys.path.insert(0, str(copy))
     for name, module in list(sys.modules.items()):
         if name.partition('.')[0] in packages and hasattr(module, '__path__'):
             module.__path__ = [str(copy.joinpath(*name.split('.')))]
 
 
-def _private_folder() -> Path:
-    """The folder of this user's copies, which no other user can enter. Raises OSError, RuntimeError."""
-    folder = (user_folder('XDG_DATA_HOME', '.local/share') / 'code').resolve()
+def _folder_of_copies() -> Path:
+    """The folder of this user's copies, to which no other user can write. Raises OSError, RuntimeError."""
+    is_root = os.geteuid() == 0 and 'XDG_DATA_HOME' not in os.environ and os.access(OF_ROOT.parent, os.W_OK)
+    folder = ((OF_ROOT if is_root else user_folder('XDG_DATA_HOME', '.local/share')) / 'code').resolve()
     nearest = next(path for path in (folder, *folder.parents) if path.exists())
-    if nearest.stat().st_uid not in (0, os.geteuid()):  # as when `sudo` has kept the caller's HOME
+    if nearest.stat().st_uid not in (0, os.geteuid()):  # as when `sudo` has kept the caller's variables
         raise PermissionError(f'{nearest} belongs to another user')
-    folder.mkdir(0o700, parents=True, exist_ok=True)
+    folder.mkdir(parents=True, exist_ok=True)
     found = folder.stat()
     if found.st_uid != os.geteuid() or found.st_mode & 0o022:
         raise PermissionError(f'other users can write to {folder}')
@@ -106,19 +112,18 @@ def _is_complete(copy: Path, files: Mapping[str, _Stamp]) -> bool:
 
 
 def _fill(copy: Path, source: Path, files: Mapping[str, _Stamp]) -> None:
-    """Copy the files with their bytecode. All may read them, since a container's user runs the stand-ins in them."""
+    """Copy the files with their bytecode. Its folders are made here, since Python would follow the user's umask."""
     import shutil  # noqa: PLC0415 — later starts do without it
 
-    umask = os.umask(0o022)
-    try:
-        for name, stamp in files.items():
-            bytecode = [cache_from_source(name)] if name.endswith('.py') else []
-            for path in (*(path for path in bytecode if (source / path).exists()), name):
-                (copy / path).parent.mkdir(parents=True, exist_ok=True)
-                shutil.copyfile(source / path, copy / path)
-            os.utime(copy / name, ns=(stamp.modified_ns, stamp.modified_ns))  # bytecode is valid for that time
-    finally:
-        os.umask(umask)
+    for name, stamp in files.items():
+        (copy / name).parent.mkdir(parents=True, exist_ok=True)
+        if name.endswith('.py'):
+            bytecode = Path(name).parent / '__pycache__' / f'{Path(name).stem}.{sys.implementation.cache_tag}.pyc'
+            (copy / bytecode).parent.mkdir(exist_ok=True)
+            with contextlib.suppress(FileNotFoundError):  # not every installer compiles
+                shutil.copyfile(source / bytecode, copy / bytecode)
+        shutil.copyfile(source / name, copy / name)
+        os.utime(copy / name, ns=(stamp.modified_ns, stamp.modified_ns))  # bytecode is valid for that time
 
 
 def _delete_unused(folder: Path) -> None:

@@ -19,6 +19,7 @@ from packaging.requirements import Requirement
 from kcore import __version__
 from kubeling.packages import PACKAGES
 from tests.support.clusters import LocalCluster
+from tests.support.installations import copies
 from tests.support.manual.pages import DOCS, blocks
 from tests.support.manual.shell import replay
 from tests.support.paths import ROOT
@@ -139,7 +140,8 @@ def test_an_installed_package_passes_the_readmes_test_and_runs_the_first_cluster
     cluster.data = work / '.kubeling'
     cluster.data.mkdir(parents=True)
     (cluster.data / 'kubeling.yaml').write_text(f'port-base: {cluster.port_base}')
-    cluster.settings = {'PATH': f'{tmp_path / "env" / "bin"}:{os.defpath}', 'KUBECONFIG': ''}
+    path = f'{tmp_path / "env" / "bin"}:{os.defpath}'
+    cluster.settings = {'PATH': path, 'KUBECONFIG': '', 'XDG_DATA_HOME': str(tmp_path)}
 
     def typed(command: str) -> str:
         return cluster.run('sh', '-c', f'cd {shlex.quote(str(work))}\n{command}').stdout
@@ -152,3 +154,4 @@ def test_an_installed_package_passes_the_readmes_test_and_runs_the_first_cluster
     assert ' 1 passed' in typed('python -m pytest')
     replay((DOCS / 'start/first-cluster.md').read_text().partition('\n## ')[2], typed)
     assert os.listdir(cluster.data) == ['kubeling.yaml']
+    assert len(copies(tmp_path)) == 1
