@@ -82,7 +82,10 @@ def decide(
     rules = policy['spec'].get('placement', {})
     replicas = replicas_of(template)
     held = shares_in(before)
-    left_s = {name: placement.tolerated_s(rules, record, now, placed=name in held) for name, record in records.items()}
+    left_s = {
+        name: placement.tolerated_s(template, rules, record, now, placed=name in held)
+        for name, record in records.items()
+    }
     waits = [float('inf'), *filter(None, left_s.values())]
     spec: Obj = {'policy': f'{policy["kind"]}/{name_of(policy)}'} | ({} if replicas is None else {'replicas': replicas})
 

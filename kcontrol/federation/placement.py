@@ -6,6 +6,7 @@ import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 
+from kcontrol.federation.model import kind_of, pod_spec_of
 from kcontrol.federation.policies import admits
 from kcore.contracts.federation import GROUP
 from kcore.meta.objects import Obj, deleting, get_condition, get_path, name_of
@@ -14,7 +15,8 @@ from kcore.meta.tolerations import tolerates
 
 NOT_READY = f'{GROUP}/not-ready'
 TOLERATION_S = 20
-"""How long a member's NOT_READY taint is tolerated by a policy that names no toleration for it."""
+"""How long a member's NOT_READY taint is tolerated for a stateless object whose policy names no toleration."""
+_STATEFUL_KINDS = frozenset({'StatefulSet.apps', 'Job.batch', 'CronJob.batch', 'PersistentVolumeClaim'})
 
 Shares = dict[str, int | None]
 """Replicas by member; None for a kind without replicas."""
@@ -24,7 +26,13 @@ class Unschedulable(Exception):
     """The policy's placement cannot be satisfied; the text is for the policy's author."""
 
 
-def tolerated_s(placement: Obj, member: Obj, now: datetime, *, placed: bool) -> float:
+def _is_stateful(template: Obj) -> bool:
+    """Whether an object has data or must not run twice. A lost member may still run it, and keeps its volumes."""
+    volumes = pod_spec_of(template).get('volumes') or ()
+    return kind_of(template) in _STATEFUL_KINDS or any('persistentVolumeClaim' in volume for volume in volumes)
+
+
+def tolerated_s(template: Obj, placement: Obj, member: Obj, now: datetime, *, placed: bool) -> float:
     """How much longer the member's taints are tolerated for the object.
 
     `placed` says whether the member holds it now.
@@ -41,7 +49,8 @@ def tolerated_s(placement: Obj, member: Obj, now: datetime, *, placed: bool) -> 
     lost = {'key': NOT_READY, 'effect': 'NoExecute'}
     limits: list[float] = [t.get('tolerationSeconds', math.inf) for t in tolerations if tolerates(t, lost)]
     passed = (now - parse_time(ready['lastTransitionTime'])).total_seconds()
-    return max(0, min(limits, default=TOLERATION_S) - passed) if placed else 0
+    usual_s = math.inf if _is_stateful(template) else TOLERATION_S
+    return max(0, min(limits, default=usual_s) - passed) if placed else 0
 
 
 def candidates(placement: Obj, members: Iterable[Obj]) -> dict[str, int]:

@@ -73,7 +73,31 @@ def test_no_share_shrinks_when_replicas_are_added_or_a_member_is_lost():
 def test_cluster_tolerations_set_how_long_an_unready_member_keeps_an_object(record, tolerations, placed_s, new_s):
     now = datetime(2026, 1, 1, 0, 0, 5, tzinfo=UTC)
     rules = {'clusterTolerations': tolerations}
-    assert [placement.tolerated_s(rules, record, now, placed=p) for p in (True, False)] == [placed_s, new_s]
+    found = [placement.tolerated_s(deployment('web'), rules, record, now, placed=p) for p in (True, False)]
+    assert found == [placed_s, new_s]
+
+
+@pytest.mark.parametrize(
+    ('api_version', 'kind', 'spec'),
+    [
+        ('apps/v1', 'StatefulSet', {}),
+        ('batch/v1', 'Job', {}),
+        ('batch/v1', 'CronJob', {'jobTemplate': {}}),
+        ('v1', 'PersistentVolumeClaim', {}),
+        ('apps/v1', 'Deployment', {'template': {'spec': {'volumes': [{'persistentVolumeClaim': {'claimName': 'a'}}]}}}),
+    ],
+)
+def test_an_object_with_state_leaves_a_lost_member_only_if_its_policy_says_when(api_version, kind, spec):
+    def left_s(*tolerations, placed=True):
+        template = {'apiVersion': api_version, 'kind': kind, 'spec': spec}
+        rules = {'clusterTolerations': tolerations}
+        return placement.tolerated_s(
+            template, rules, member('a', 'False'), datetime(2027, 1, 1, tzinfo=UTC), placed=placed
+        )
+
+    assert left_s() == math.inf
+    assert left_s(placed=False) == 0
+    assert left_s({'key': placement.NOT_READY, 'tolerationSeconds': 60}) == 0
 
 
 def test_room_is_counted_node_by_node_without_the_pods_of_the_template():
