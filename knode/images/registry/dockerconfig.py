@@ -32,6 +32,8 @@ HELPER_TIMEOUT_S = 20.0
 HUB_SERVER = 'https://index.docker.io/v1/'
 HUB_NAMES = (DOCKER_HUB, HUB_ADDRESS)
 """Other names of Docker Hub, which are stored as HUB_KEY so that they do not hide the pods' logins for it."""
+VARIABLE = 'DOCKER_AUTH_CONFIG'
+"""It holds the `auths` of a config.json, and Docker's client prefers it. Source: docker/cli, pull request 6008."""
 NOT_FOUND = 'credentials not found in native keychain'
 
 
@@ -54,21 +56,39 @@ def helper_of(config: Obj, host: str) -> str:
 
 
 async def docker_logins(env: Env, directory: Path, hosts: Sequence[str], first: Path | None = None) -> Keyring:
-    """The stored logins for these hosts: those of Docker, whose files are in `directory`, then those of Podman.
+    """The stored logins for these hosts: Docker's, in its variable and in `directory`, then those of Podman.
 
     first: a further file, whose logins come before these.
     A broken file or helper is skipped, since public images need none. The keyring and the log name it.
     """
+    of_docker = directory / 'config.json'
+    sources = [(str(first), await _of_file(env, first, hosts))] if first else []
+    sources.append((VARIABLE, _for_whole_hosts(_of_variable())))
+    sources.append((str(of_docker), _for_whole_hosts(await _of_file(env, of_docker, hosts))))
+    sources += [(str(file), await _of_file(env, file, hosts)) for file in _podman_files()]
     entries = []
     skipped: tuple[str, ...] = ()
-    for file in filter(None, (first, directory / 'config.json', *_podman_files())):
-        found = await _of_file(env, file, hosts)
+    for source, found in sources:
         skipped += found.skipped
         for key, login in found.entries:
-            entries += [(each, replace(login, file=str(file))) for each in _keys_for(key)]
+            entries += [(each, replace(login, file=source)) for each in _keys_for(key)]
     for why in skipped:
         log.warning('login not used', err=why)
     return Keyring(tuple(entries), skipped)
+
+
+def _of_variable() -> Keyring:
+    try:
+        config = decode_document(os.fsencode(os.environ.get(VARIABLE) or '{}'), 'variable')
+    except ImageError as e:
+        return Keyring(skipped=(f'{VARIABLE} is skipped: {e}',))
+    return of_config(folded_keys(config).get('auths'), VARIABLE)
+
+
+def _for_whole_hosts(keyring: Keyring) -> Keyring:
+    """Docker's client takes a login for all images of its host, whatever path its key has."""
+    widened = ((key.partition('/')[0], login) for key, login in keyring.entries if '/' in key)
+    return keyring + Keyring(tuple(widened))
 
 
 def _keys_for(key: str) -> tuple[str, ...]:

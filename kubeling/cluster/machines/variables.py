@@ -14,7 +14,8 @@ from kingress.config import IngressConfig
 from kubeling.cluster.settings.components import ENTRY_POINTS
 
 NAMES = frozenset(
-    {'DOCKER_CONFIG', 'REGISTRY_AUTH_FILE', 'LANG', 'LC_ALL', 'TZ', 'TMPDIR', 'REQUESTS_CA_BUNDLE', 'CURL_CA_BUNDLE'}
+    {'DOCKER_AUTH_CONFIG', 'DOCKER_CONFIG', 'REGISTRY_AUTH_FILE', 'XDG_DATA_HOME'}
+    | {'LANG', 'LC_ALL', 'TZ', 'TMPDIR', 'REQUESTS_CA_BUNDLE', 'CURL_CA_BUNDLE'}
 )
 """The variables that components, Python, and pip for `venv:` images read."""
 

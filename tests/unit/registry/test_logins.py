@@ -80,7 +80,7 @@ class Registry:
 def home(tmp_path, monkeypatch):
     monkeypatch.setenv('HOME', str(tmp_path))
     monkeypatch.setenv('XDG_RUNTIME_DIR', str(tmp_path / 'run'))
-    for name in ('XDG_CONFIG_HOME', 'REGISTRY_AUTH_FILE'):
+    for name in ('XDG_CONFIG_HOME', 'REGISTRY_AUTH_FILE', 'DOCKER_AUTH_CONFIG'):
         monkeypatch.delenv(name, raising=False)
     return tmp_path
 
@@ -248,6 +248,26 @@ async def test_podmans_logins_follow_dockers(home, monkeypatch, file):
     write(home / '.docker' / 'config.json', {'auths': {'https://index.docker.io/v1/': EXPIRED}})
     write(home / file, {'auths': {'docker.io': {'username': 'me', 'password': 'valid'}}})
     assert await stored(home, 'docker.io/library/app') == (Login('me', 'expired'), VALID)
+
+
+async def test_dockers_variable_comes_before_its_file_and_a_broken_one_is_named_without_its_content(home, monkeypatch):
+    write(home / '.docker' / 'config.json', {'auths': {'r.test': EXPIRED}})
+    monkeypatch.setenv('DOCKER_AUTH_CONFIG', json.dumps({'auths': {'r.test': {'auth': 'bWU6dmFsaWQ='}}}))
+    assert await stored(home, 'r.test/app') == (VALID, Login('me', 'expired'))
+    assert await stored(home, 'other.test/app') == ()
+    monkeypatch.setenv('DOCKER_AUTH_CONFIG', '{"auths": hush')
+    keyring = await docker_logins(Env.real(), home / '.docker', ['r.test'])
+    [said] = keyring.skipped
+    assert said.startswith('DOCKER_AUTH_CONFIG is skipped: the variable is not JSON')
+    assert 'hush' not in said
+    assert keyring.logins('r.test/app') == (Login('me', 'expired'),)
+
+
+async def test_a_path_in_the_key_limits_a_login_of_podman_and_none_of_docker(home):
+    write(home / '.docker' / 'config.json', {'auths': {'https://r.test/team': EXPIRED}})
+    write(home / 'run/containers/auth.json', {'auths': {'r.test/team': {'username': 'me', 'password': 'valid'}}})
+    assert await stored(home, 'r.test/team/app') == (Login('me', 'expired'), VALID)
+    assert await stored(home, 'r.test/other/app') == (Login('me', 'expired'),)
 
 
 async def test_the_users_login_for_docker_hub_does_not_hide_that_of_a_pod(home):
