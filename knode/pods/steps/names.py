@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
+from kcore import nsswitch
 from knode.node.linux.host import replace_file
 from knode.pods.host import NodeServices
 from knode.pods.state import PodState
@@ -67,6 +68,10 @@ class Names:
         if own_root:
             hostname = etc.hostname(state.pod, own_network=state.own_network, domain=domain)
             contents['hostname'] = f'{hostname or socket.gethostname()}\n'
+        else:
+            switch = self._of_machine('nsswitch.conf')
+            if (plain := nsswitch.files_and_dns(switch)) != switch:
+                contents['nsswitch.conf'] = plain
         home, source = held.own_directory(self._host, state)
         for name, content in contents.items():
             file = f'.{name}'  # as no volume can be called

@@ -5,12 +5,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import re
 import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 
-from kcore import goyaml
+from kcore import goyaml, nsswitch
 from kcore.env import Env
 from kcore.ip import join_address
 from knode.network.netns.networks import PodNetworks
@@ -76,7 +75,7 @@ def _use_cluster_dns(layout: Layout, env: Env) -> None:
     kernel.mount('', '/', flags=kernel.MS_REC | kernel.MS_SLAVE)
     files = {RESOLV_CONF: f'nameserver {layout.cluster_dns}\nsearch {_search(layout)}\noptions ndots:5\n'.encode()}
     if env.disk.exists(NSSWITCH_CONF):
-        files[NSSWITCH_CONF] = re.sub(rb'(?m)^\s*hosts:.*', b'hosts: files dns', env.disk.read(NSSWITCH_CONF))
+        files[NSSWITCH_CONF] = nsswitch.files_and_dns(env.disk.read(NSSWITCH_CONF).decode(errors='replace')).encode()
     for path, content in files.items():
         with tempfile.NamedTemporaryFile(dir=layout.data / 'run', buffering=0) as file:
             file.write(content)

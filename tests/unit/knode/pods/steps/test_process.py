@@ -245,6 +245,15 @@ async def test_a_container_gets_a_name_server_that_its_network_reaches(start, po
     assert f'nameserver {server}\n' in Path(started.mounts['/etc/resolv.conf'].source).read_text()
 
 
+async def test_a_program_of_the_machine_asks_no_daemon_of_the_machine_for_names(start):
+    resolved = {'/etc/nsswitch.conf': 'passwd: files systemd\nhosts: resolve [!UNAVAIL=return] files dns\n'}
+    mount = (await start(image=PROGRAM, files=resolved)).mounts['/etc/nsswitch.conf']
+    assert Path(mount.source).read_text() == 'passwd: files systemd\nhosts: files dns\n'
+    assert '/etc/nsswitch.conf' not in (await start(files=resolved)).mounts
+    plain = {'/etc/nsswitch.conf': 'hosts:    files dns\n'}
+    assert '/etc/nsswitch.conf' not in (await start(image=PROGRAM, files=plain)).mounts
+
+
 async def test_a_read_only_root_leaves_only_the_hosts_file_of_etc_writable(start):
     def writable(started):
         return {target for target, mount in started.mounts.items() if target.startswith('/etc') and not mount.read_only}
