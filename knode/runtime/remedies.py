@@ -96,7 +96,9 @@ def _apparmor_profile() -> list[str]:
         if sys.prefix == sys.base_prefix:
             return []
         copy = _link_out_of_venv()
-        commands.append(shlex.join(['install', '-m', '700', '-o', str(os.getuid()), program, copy]))
+        # The `install` of uutils refuses to replace a link to its source.
+        commands.append(shlex.join(['install', '-m', '700', '-o', str(os.getuid()), program, f'{copy}.new']))
+        commands.append(shlex.join(['mv', '-f', f'{copy}.new', copy]))
         program = copy
     text = f'abi <abi/4.0>, profile kubeling "{program}" flags=(unconfined) {{ userns, }}'
     return [*commands, f'echo {shlex.quote(text)} > {PROFILE_FILE}', f'apparmor_parser -r {PROFILE_FILE}']

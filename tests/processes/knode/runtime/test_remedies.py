@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
+import shutil
 import subprocess
 from unittest.mock import Mock
 
@@ -21,6 +22,9 @@ def system_python(tmp_path, monkeypatch):
     for name in ('python3.12', 'sysctl', 'apparmor_parser'):
         (tools / name).write_text('#!/bin/sh\necho "$2"\n')
         (tools / name).chmod(0o755)
+    # As that of uutils, it refuses a target that leads to its source.
+    (tools / 'install').write_text(f'#!/bin/sh\n[ ! "$5" -ef "$6" ] && exec {shutil.which("install")} "$@"\n')
+    (tools / 'install').chmod(0o755)
     monkeypatch.setenv('PATH', f'{tools}:{os.defpath}')
     monkeypatch.setattr(remedies, 'SYSTEM_DIRECTORIES', (str(tools),))
     monkeypatch.setattr(remedies, 'PROFILE_FILE', f'{tmp_path}/profile')
