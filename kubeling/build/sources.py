@@ -13,6 +13,7 @@ import posixpath
 import stat
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import takewhile
 from typing import IO, NamedTuple
 
 from knode.images.door.layers import Owner, Root, failure
@@ -98,7 +99,10 @@ class Source:
             raise BuildError(f'{item.path} was removed during the build') from None
 
     def pick(self, files: Files) -> list[Pick]:
-        """Select the files that match a source pattern. A wildcard may find none. Raises BuildError, OSError."""
+        """Select the files that match a source pattern. Raises BuildError, OSError.
+
+        A wildcard may find none, but the folder before it must exist. Source: fsutil, copy/copy.go (resolveWildcards).
+        """
         excluded = Patterns(files.exclude)
         pattern = _clean(files.pattern)
         several = files.wildcards and has_wildcard(pattern)
@@ -106,6 +110,9 @@ class Source:
             if files.parents:
                 return [self._with_parents(files, excluded)]
             if several:
+                folder = '/'.join(takewhile(lambda part: not has_wildcard(part), pattern.split('/')))
+                if not self.resolve(folder):
+                    raise self._missing(folder)
                 paths = (path for path in self._glob(pattern) if not excluded.matches(posixpath.basename(path)))
                 found = [(path, self.resolve(path) or self._resolve_parent(path)) for path in paths]
             else:

@@ -86,3 +86,25 @@ def test_standard_input_is_an_archive_of_the_context_or_a_dockerfile_without_one
     archive = tar([Entry('sub/File', text), Entry('.dockerignore', b'sub\n.*'), Entry('../sent', uid=7)])
     assert built(gzip.compress(archive), '-f', 'sub/File') == ['sent', 'w']
     assert built(text) == ['w']
+
+
+@pytest.mark.parametrize(
+    ('files', 'source', 'error'),
+    [
+        ({}, 'out/*.jar', 'out does not exist in the context'),
+        ({'out/x': ''}, 'out/libs/*/a.jar', 'out/libs does not exist in the context'),
+        ({'out/a.jar': '', '.dockerignore': 'out'}, 'out/*.jar', 'out is excluded from the context by .dockerignore'),
+        ({'out/a.jar': ''}, '--from=empty out/*.jar', 'out does not exist in the stage'),
+    ],
+)
+def test_the_folder_before_a_wildcard_must_exist(project, files, source, error):
+    project.write({'settings.json': '', **files})
+    dockerfile = f'FROM scratch AS empty\nCOPY settings.json /\nFROM scratch\nCOPY {source} /app.jar'
+    project.run(*project.words(dockerfile, '-o', str(project.folder / 'image.tar')), code=1)
+    assert error in project.log
+
+
+def test_a_wildcard_may_match_nothing_in_a_folder_that_exists(project):
+    project.write({'settings.json': '', 'src/a.c': ''})
+    image = project.build('FROM scratch\nCOPY settings.json lock* src/*.jar */missing/*.jar /a/')
+    assert sorted(image.files) == ['/a', '/a/settings.json']
