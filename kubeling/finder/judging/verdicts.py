@@ -114,24 +114,27 @@ def verdict_of(
     findings: Sequence[Finding], trials: Sequence[Trial], variations: Sequence[Trial] = (), *, interrupted: bool
 ) -> tuple[Verdict, str]:
     """The verdict on an operator that nothing held back, with its reason."""
+    why = 'The search was interrupted.' if interrupted else _incompleteness(trials, variations)
+    if why:
+        return Verdict.INCOMPLETE, why
+    has_found = any(finding.severity is not Severity.NOTE for finding in findings)
+    return Verdict.FINDINGS if has_found else Verdict.PASSED, ''
+
+
+def _incompleteness(trials: Sequence[Trial], variations: Sequence[Trial]) -> str:
+    """Why a search has tested too little; empty if it has not. Findings do not count: they can be accepted."""
     errors = [trial for trial in (*variations, *trials) if trial.outcome == 'error']
-    if interrupted:
-        return Verdict.INCOMPLETE, 'The search was interrupted.'
     if errors:
-        return Verdict.INCOMPLETE, f'{counted(len(errors), "run")} failed. The first: {errors[0].detail}'
-    if any(finding.severity is not Severity.NOTE for finding in findings):
-        return Verdict.FINDINGS, ''
+        return f'{counted(len(errors), "run")} failed. The first: {errors[0].detail}'
     outcomes = Counter(trial.outcome for trial in trials)
     doubts = [trial for trial in trials if trial.outcome == 'unconfirmed']
     if any(trial.detail.startswith(Severity.LOST_DATA) for trial in doubts):
-        return Verdict.INCOMPLETE, 'One run lost data, but a second one did not. Search again with another --seed.'
+        return 'One run lost data, but a second one did not. Search again with another --seed.'
     if outcomes['not tried'] > len(trials) / 2:
-        return Verdict.INCOMPLETE, 'Most faults were not tried. Allow more time, or choose fewer kinds.'
+        return 'Most faults were not tried. Allow more time, or choose fewer kinds.'
     made = [variation for variation in variations if variation.outcome != 'not tried']
     if len(made) < len([variation for variation in variations if variation.detail == OUT_OF_TIME]):
-        return Verdict.INCOMPLETE, 'Most variations were not tried. Allow more time, or pass fewer --changes.'
-    if not trials and any(variation.outcome == 'passed' for variation in variations):
-        return Verdict.PASSED, ''
-    if outcomes.keys() <= {'not reached', 'not tried'}:
-        return Verdict.INCOMPLETE, 'No fault was reached.'
-    return Verdict.PASSED, ''
+        return 'Most variations were not tried. Allow more time, or pass fewer --changes.'
+    if not trials and any(variation.outcome in {'passed', 'alarm'} for variation in variations):
+        return ''
+    return 'No fault was reached.' if outcomes.keys() <= {'not reached', 'not tried'} else ''

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
+from unittest.mock import Mock
 
 import orjson
 import pytest
@@ -187,6 +188,17 @@ def test_a_search_that_tested_little_does_not_pass() -> None:
     failed = replace(passed, outcome='error')
     for trials in ([], [replace(passed, outcome='not reached')], [passed, failed], [passed, untried, untried]):
         assert verdict_of((), trials, interrupted=False)[0] == Verdict.INCOMPLETE
+
+
+def test_a_finding_does_not_make_a_search_complete() -> None:
+    found = [Mock(severity=Severity.LOST_DATA)]
+    alarm = Trial(FaultKind.CRASH, '', '', 'alarm')
+    untried = replace(alarm, outcome='not tried')
+    doubt = replace(alarm, outcome='unconfirmed', detail=Severity.LOST_DATA)
+    assert verdict_of(found, [alarm, untried], interrupted=False) == (Verdict.FINDINGS, '')
+    assert verdict_of(found, [], [alarm], interrupted=False) == (Verdict.FINDINGS, '')
+    for trials in ([untried], [alarm, untried, untried], [alarm, doubt]):
+        assert verdict_of(found, trials, [alarm], interrupted=False)[0] == Verdict.INCOMPLETE
 
 
 @pytest.mark.parametrize('hashes', [('6d4b8f7c9', '57fd96bcc'), ('d62c', 'fed5')])
