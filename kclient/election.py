@@ -180,11 +180,7 @@ class LeaderElector:
         return left_s
 
     async def run(
-        self,
-        lead: Callable[[], Awaitable[None]],
-        *,
-        step_down_reason: Callable[[], str] = lambda: '',
-        hindrance: Callable[[], str] | None = None,
+        self, lead: Callable[[], Awaitable[None]], *, step_down_reason: Callable[[], str] = lambda: ''
     ) -> NoReturn:
         """Acquire the lease, run `lead` while it is held, and campaign again when it is lost.
 
@@ -192,7 +188,6 @@ class LeaderElector:
         of the process, `lead` may get that from a write before the elector notices the loss.
 
         step_down_reason: is called after each renewal. It returns '' if `lead` can do its work.
-        hindrance: the older name of `step_down_reason`.
         """
         while True:
             await self._acquire()
@@ -200,7 +195,7 @@ class LeaderElector:
             log.info('leadership gained', object=f'{self._namespace}/{self._name}', identity=self._identity)
             task = start_detached(f'leading {self._name}', self._lead_until_deposed(lead))
             try:
-                reason = await self._renew(task, hindrance or step_down_reason)
+                reason = await self._renew(task, step_down_reason)
                 self.is_abstaining = bool(reason)
             finally:
                 # In this order, so that `lead` has stopped before another candidate can acquire the lease.

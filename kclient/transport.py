@@ -48,8 +48,6 @@ PROBES = 'probes'
 """The name of the connection pool for health probes, which must not wait behind the requests that hang."""
 IDLE_S = 60.0
 """How long an idle connection is kept: a new one costs as much as several requests. API servers close after 90 s."""
-CONNECT_TIMEOUT_S = http.CONNECT_TIMEOUT_S
-"""The timeout for connecting, after which the next server is tried."""
 RETRIES_MAX = 8
 """Attempts after the first one of a request, over all servers."""
 RETRY_AFTER_CAP_S = 10.0
@@ -92,11 +90,6 @@ class Answer:
 
 
 Observer = Callable[[Answer], None]
-
-
-def open_connector(env: Env) -> aiohttp.BaseConnector:
-    """A connection pool with the limits of a client, for programs that make their own aiohttp session."""
-    return env.net.connector(CONNECTIONS_MAX, IDLE_S)
 
 
 class HttpTransport:

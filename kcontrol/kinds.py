@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from kcore.meta import gvk
 from kcore.meta.gvk import Resource
 
 CONTROLLERREVISIONS = Resource('apps', 'v1', 'controllerrevisions', 'ControllerRevision')
@@ -20,6 +19,3 @@ CERTIFICATESIGNINGREQUESTS = Resource(
     'certificates.k8s.io', 'v1', 'certificatesigningrequests', 'CertificateSigningRequest', namespaced=False
 )
 CLUSTERROLES = Resource('rbac.authorization.k8s.io', 'v1', 'clusterroles', 'ClusterRole', namespaced=False)
-CSIDRIVERS = gvk.CSIDRIVERS
-CSINODES = gvk.CSINODES
-VOLUMEATTACHMENTS = gvk.VOLUMEATTACHMENTS

@@ -25,7 +25,7 @@ IGNORED = frozenset({*UNRECORDED, LEASES})
 """The resources whose changes do not prolong a wait: Events, Leases and the servers' own keys."""
 LEADERS = {'kube-controller-manager': catchup.CONTROLLERS, 'kube-scheduler': catchup.SCHEDULER}
 """The components that must answer if these Leases exist."""
-NO_ANSWER = 'no answer (it is down, cut off, or of an older release)'
+NO_ANSWER = 'no answer (it is down or cut off)'
 
 
 class CatchUpWait:

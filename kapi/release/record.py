@@ -15,7 +15,7 @@ from kapi.config import ApiConfig
 from kapi.registry.catalog import key_prefix
 from kapi.release.apis import served_kinds
 from kapi.storage.base import KeyExists, KeyMissing, Storage, Versioned
-from kapi.storage.cache import MASTER_LEASES, RELEASE_PREFIX
+from kapi.storage.cache import RELEASE_PREFIX
 from kcore.env import Disk
 from kcore.features.choice import INHERITED_RELEASE, ReleaseChoice, RequestedChoice, load, parse, request_file
 from kcore.features.gates import minor_of
@@ -57,7 +57,6 @@ async def settle(storage: Storage, config: ApiConfig, disk: Disk) -> ReleaseChoi
     """
     file = config.release_file
     flags = requested_by(config)
-    address = config.advertise or config.listen
     left = load(disk, request_file(file), RequestedChoice) if file else None
     while (choice := await read(storage)) is None:
         first = load(disk, file, ReleaseChoice) if file else None
@@ -67,7 +66,7 @@ async def settle(storage: Storage, config: ApiConfig, disk: Disk) -> ReleaseChoi
             await storage.create(KEY, _encode(choice))
             break
     for requested in filter(None, (left, flags)):
-        choice = await change(storage, requested, address)
+        choice = await change(storage, requested)
     if file and left is not None:
         disk.remove(request_file(file))
     return choice
@@ -80,19 +79,16 @@ def note(choice: ReleaseChoice, config: ApiConfig, disk: Disk) -> None:
             write_state(disk, config.release_file, asdict(choice), sync=False)
 
 
-async def change(storage: Storage, requested: RequestedChoice, address: str) -> ReleaseChoice:
-    """Store a requested change of the release settings.
-
-    `address` is this API server's. Raises StorageError, BadSetting.
-    """
+async def change(storage: Storage, requested: RequestedChoice) -> ReleaseChoice:
+    """Store a requested change of the release settings. Raises StorageError, BadSetting."""
 
     async def changed(stored: Versioned) -> bytes:
-        return _encode(await allowed(storage, decode(stored.value), requested, address))
+        return _encode(await allowed(storage, decode(stored.value), requested))
 
     while True:
         with contextlib.suppress(KeyMissing):
             return decode((await storage.update(KEY, changed)).value)
-        choice = await allowed(storage, INHERITED_RELEASE, requested, address)
+        choice = await allowed(storage, INHERITED_RELEASE, requested)
         if choice == INHERITED_RELEASE:
             return choice
         with contextlib.suppress(KeyExists):
@@ -100,7 +96,7 @@ async def change(storage: Storage, requested: RequestedChoice, address: str) -> 
             return choice
 
 
-async def allowed(storage: Storage, before: ReleaseChoice, requested: RequestedChoice, address: str) -> ReleaseChoice:
+async def allowed(storage: Storage, before: ReleaseChoice, requested: RequestedChoice) -> ReleaseChoice:
     """Check a requested change of the release settings, and return its result. Raises StorageError, BadSetting."""
     after = before.after(requested)
     if after == before:
@@ -110,13 +106,6 @@ async def allowed(storage: Storage, before: ReleaseChoice, requested: RequestedC
         if key_prefix(r) not in kept and (await storage.list(key_prefix(r), limit=1)).items:
             flag = '--runtime-config' if after.gates == before.gates else '--feature-gates'
             raise BadSetting(f'{flag}: {r.qualified} would no longer be served; delete all of them first')
-    for lease in (await storage.list(MASTER_LEASES)).items if after.release != before.release else ():
-        other = lease.key.removeprefix(MASTER_LEASES)
-        if other != address and 'release' not in orjson.loads(lease.value):
-            raise BadSetting(
-                f'--kubernetes-version: the API server at {other} runs a Kubeling that serves only {before.release}; '
-                'upgrade it first'
-            )
     return after
 
 

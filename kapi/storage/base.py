@@ -54,6 +54,13 @@ class StorageUnavailable(StorageError):
     is_transient = True
 
 
+class Replaced(StorageError):
+    """The store no longer continues what this client has read: it went back, was replaced, or its members differ.
+
+    An API server exits, and loads the objects at its next start.
+    """
+
+
 class StorageFull(StorageError):
     """The store refuses to grow."""
 

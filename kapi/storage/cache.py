@@ -35,6 +35,7 @@ from kapi.storage.base import (
     FutureRevision,
     KeyMissing,
     Page,
+    Replaced,
     Storage,
     StorageUnavailable,
     Versioned,
@@ -42,7 +43,6 @@ from kapi.storage.base import (
 from kapi.storage.batching import WriteBatches
 from kapi.storage.entries import CacheEntry, CacheEvent
 from kapi.storage.history import HISTORY_BYTES_MAX, Total, WatchHistory, trim
-from kapi.storage.replaced import Replaced
 from kapi.storage.resource import ResourceCache
 from kapi.storage.runs import Runs
 from kapi.storage.watchers import Watcher, WatchFilter, wake

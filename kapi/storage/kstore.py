@@ -22,6 +22,7 @@ from kapi.storage.base import (
     KeyExists,
     KeyMissing,
     Page,
+    Replaced,
     StorageError,
     StorageFull,
     StorageUnavailable,
@@ -29,7 +30,6 @@ from kapi.storage.base import (
     Versioned,
 )
 from kapi.storage.leases import Leases
-from kapi.storage.replaced import Replaced
 from kapi.storage.retry import delete_loop, update_loop
 from kcore.env import Env
 from kcore.ip import split_address
@@ -87,7 +87,6 @@ class KstoreStorage:
         self.client = StoreClient(
             endpoints, env, tls=tls, deadline_s=deadline_s, discover=discover, cluster=query.get('cluster', '')
         )
-        # It is no argument, because after `pip install -U` a supervisor up to 0.4.0 gives this module its old client.
         self.client.transfer_s = TRANSFER_S
         self._leases = Leases(self.client.lease_grant, env)
         self._streams: list[WatchStream] = []
@@ -169,11 +168,7 @@ class KstoreStorage:
                     async for batch in stream:
                         self._watched = max(self._watched, batch.revision)
                         events = [_event(e.type, e.kv, e.prev) for e in batch.events]
-                        # A running API server of 0.4.0 or earlier loads this module beside its own client and Batch.
-                        if getattr(stream, 'has_lost_connection', False):
-                            yield Batch(batch.revision, events, is_resumed=True)
-                        else:
-                            yield Batch(batch.revision, events)
+                        yield Batch(batch.revision, events, stream.has_lost_connection)
                 finally:
                     self._streams.remove(stream)
 

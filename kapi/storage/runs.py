@@ -10,7 +10,7 @@ from kapi.storage.base import Event
 from kcore.env import Clock
 
 FIELD = 'run'
-"""The field of a master lease that names the run of its writer. Releases up to 0.7.0 neither write nor read it."""
+"""The field of a master lease that names the run of its writer."""
 OTHERS_MAX = 64
 """How many other runs are remembered. The one that has been silent for longest is forgotten, and its clients list."""
 RENEWALS_NEEDED = 2
@@ -29,8 +29,7 @@ class Runs:
 
     def observe(self, lease: Event) -> None:
         """Take a change of a master lease. A lease that was merely loaded proves nothing: an image has it too."""
-        run = None if lease.deleted else orjson.loads(lease.value).get(FIELD)
-        if run is None or run == self.own:
+        if lease.deleted or (run := orjson.loads(lease.value)[FIELD]) == self.own:
             return
         self._renewals[run] = self._renewals.pop(run, 0) + 1
         if len(self._renewals) > OTHERS_MAX:

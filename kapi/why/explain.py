@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from kapi.errors import NotFound, Unavailable
 from kapi.history.changes import Change, Ref
-from kapi.history.records import FOREVER, micros, time_text
+from kapi.history.records import FOREVER, TOO_LARGE, micros, time_text
 from kapi.why import claims, devices, generic, infrastructure, pods, refusals, routes, services, workloads
 from kapi.why.chains import chains, deletion_chain
 from kapi.why.findings import SEVERITIES, Finding, Findings, ago, listed
@@ -65,11 +65,8 @@ async def explain(reader: Inquiry, ref: Ref) -> Obj:
         gaps = reader.history.gaps(micros(parse_time(meta(known)['creationTimestamp'])), FOREVER)
         notes += (f'Causes may be missing, because {gap.text()}.' for gap in gaps[-3:])
     last = last or await reader.last_change(ref, bool)
-    # A running server of 0.5.0 may load this module, and has neither `Change.is_unrecorded` nor `TOO_LARGE`.
-    if last is not None and not last.record.value:
-        notes.append(
-            'Causes may be missing, because the largest objects do not fit into the history (see --history-max-mib).'
-        )
+    if last is not None and last.is_unrecorded:
+        notes.append(f'Causes may be missing, because {TOO_LARGE}.')
     if reader.denied:
         notes.append(f'This explanation may be incomplete, because you may not {listed(reader.denied)}.')
     worst = findings[0].severity if findings else 'info'

@@ -172,7 +172,7 @@ class Service:
             await c.patch_status(resource, policy, {'conditions': conditions(policy, c.now(), Valid=valid)})
 
     def _watch(self, kind: Resource) -> None:
-        if kind.qualified == EXPORTS.qualified:  # policies may name both versions, and older members serve only one
+        if kind.qualified == EXPORTS.qualified:  # policies may name both versions, and one informer serves them
             kind = EXPORTS
         if self._propagation.kinds.get(kind.qualified) != kind:
             self._propagation.kinds[kind.qualified] = kind = replace(kind, optional=True)

@@ -123,17 +123,9 @@ def _metrics_as_v2(metrics: Any, side: str) -> Any:
     for metric in metrics if isinstance(metrics, list) else ():
         for source in _FIELDS.keys() & metric if isinstance(metric, dict) else ():
             fields = metric[source]
-            if isinstance(fields, dict) and not _is_v2(fields, side):
+            if isinstance(fields, dict):
                 metric[source] = _source_as_v2(source, fields, side)
     return metrics
-
-
-def _is_v2(fields: Obj, side: str) -> bool:
-    """Whether a metric in an annotation has v2's form.
-
-    Earlier Kubeling versions wrote that, and saved manifests may have it.
-    """
-    return 'metric' in fields or ('name' in fields and side in fields)
 
 
 def _source_as_v2(source: str, fields: Obj, side: str) -> Obj:

@@ -19,7 +19,6 @@ async def route(ctx: Context) -> Reply:
     """Show, check or change the cluster's release settings. Raises BadRequest for a change that is not possible."""
     server = ctx.server
     asked = (ctx.raw.method, ctx.info.path)
-    address = server.config.advertise or server.config.listen
     if asked == ('GET', RELEASE_PATH):
         return Reply(orjson.dumps(server.choice))
     if asked not in {('PUT', RELEASE_PATH), ('POST', CHECK_PATH)}:
@@ -30,18 +29,18 @@ async def route(ctx: Context) -> Reply:
         raise BadRequest(str(e)) from e
     try:
         if ctx.info.path == CHECK_PATH:
-            return await _check(ctx, requested, address)
+            return await _check(ctx, requested)
         if not server.follows_record:
             raise BadSetting('a test cluster keeps its release; start another one from its snapshot')
-        return Reply(orjson.dumps(await record.change(server.cache, requested, address)))
+        return Reply(orjson.dumps(await record.change(server.cache, requested)))
     except BadSetting as e:
         raise BadRequest(str(e)) from e
 
 
-async def _check(ctx: Context, requested: RequestedChoice, address: str) -> Reply:
+async def _check(ctx: Context, requested: RequestedChoice) -> Reply:
     server = ctx.server
     await server.cache.fresh()
-    target = await record.allowed(server.cache, server.choice, requested, address)
+    target = await record.allowed(server.cache, server.choice, requested)
     found = [*check.of_clients(server.deprecated_uses, apis.served_kinds(target))]
     found += [
         one

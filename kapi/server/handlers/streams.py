@@ -61,8 +61,7 @@ def _kubelet_query(query: Query) -> list[tuple[str, str]]:
     """The client's options as a kubelet reads them. Source: streamParams in pkg/registry/core/pod/strategy.go."""
     found = [('command', word) for word in query.get('command', ())]
     found += [(name, '1') for option, name in _STREAMS.items() if query_flag(query, option)]
-    # Agents up to release 0.3.0 know only `ports`.
-    return found + [(name, ports) for name in ('port', 'ports') for ports in query.get('ports', ())]
+    return found + [('port', ports) for ports in query.get('ports', ())]
 
 
 def _headers(ctx: Context) -> list[tuple[str, str]]:

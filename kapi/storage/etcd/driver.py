@@ -19,6 +19,7 @@ from kapi.storage.base import (
     KeyExists,
     KeyMissing,
     Page,
+    Replaced,
     StorageError,
     Versioned,
 )
@@ -27,7 +28,6 @@ from kapi.storage.etcd.client import LIST_S, Client
 from kapi.storage.etcd.keyspace import Keyspace, KeyspaceState
 from kapi.storage.etcd.settings import parse
 from kapi.storage.leases import Leases
-from kapi.storage.replaced import Replaced
 from kapi.storage.retry import delete_loop, update_loop
 from kcore import tasks
 from kcore.env import Env

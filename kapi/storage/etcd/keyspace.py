@@ -18,11 +18,10 @@ from typing import Literal
 
 from pydantic import BaseModel
 
-from kapi.storage.base import Compacted, StorageError, StorageUnavailable
+from kapi.storage.base import Compacted, Replaced, StorageError, StorageUnavailable
 from kapi.storage.etcd import messages
 from kapi.storage.etcd.client import Client, EtcdDenied
 from kapi.storage.etcd.settings import Settings
-from kapi.storage.replaced import Replaced
 from kcore.env import Env
 
 REWATCH_S = 0.05

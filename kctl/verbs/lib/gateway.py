@@ -23,10 +23,11 @@ from kclient.blocking.errors import CommandError
 from kclient.blocking.http import Headers
 from kclient.errors import Timeout, Unavailable, failure
 from kclient.kubeconfig import ClientConfig
-from kclient.transport import CONNECT_TIMEOUT_S, Call, HttpTransport
+from kclient.transport import Call, HttpTransport
 from kcore import __version__
 from kcore.env import Env
 from kcore.network import switching
+from kcore.network.http import CONNECT_TIMEOUT_S
 from kcore.network.serving import serving_app
 
 HOST, USUAL_PORT = '127.0.0.1', 8440

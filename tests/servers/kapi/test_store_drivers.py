@@ -10,9 +10,8 @@ import itertools
 import pytest
 
 from kapi.loops.staleness import end_stale_watches
-from kapi.storage.base import Compacted, KeyExists
+from kapi.storage.base import Compacted, KeyExists, Replaced
 from kapi.storage.cache import Cache
-from kapi.storage.replaced import Replaced
 from kapi.storage.urls import open_storage
 from kcore.sim import SimDisk
 from tests.support.kapi.storage.drivers import PODS, setting, take

@@ -68,7 +68,8 @@ async def test_a_clean_stop_hands_the_lease_over_at_once_but_only_after_the_work
 async def test_a_leader_that_cannot_do_its_work_leaves_the_lease_to_another(client, env, running):
     log: list[str] = []
     b = elector(client, env, 'b')
-    running(elector(client, env, 'a').run(leading(log, 'a'), hindrance=lambda: 'it is blind' if b.holder else ''))
+    a = elector(client, env, 'a')
+    running(a.run(leading(log, 'a'), step_down_reason=lambda: 'it is blind' if b.holder else ''))
     await until(lambda: 'a starts' in log)
     running(b.run(leading(log, 'b')))
     await until(lambda: 'b starts' in log)

@@ -9,14 +9,21 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from kapi.storage.base import Compacted, KeyExists, StorageError, StorageFull, StorageUnavailable, ValueTooLarge
+from kapi.storage.base import (
+    Compacted,
+    KeyExists,
+    Replaced,
+    StorageError,
+    StorageFull,
+    StorageUnavailable,
+    ValueTooLarge,
+)
 from kapi.storage.cache import Cache
 from kapi.storage.etcd import messages
 from kapi.storage.etcd.client import Client, EtcdDenied
 from kapi.storage.etcd.keyspace import KeyspaceState
 from kapi.storage.etcd.members import EtcdMembers
 from kapi.storage.etcd.settings import parse
-from kapi.storage.replaced import Replaced
 from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.env import Env

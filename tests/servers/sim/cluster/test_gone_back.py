@@ -7,7 +7,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from kapi.storage.replaced import Replaced
+from kapi.storage.base import Replaced
 from kclient.informer import Informer
 from kcontrol.kinds import STATEFULSETS
 from kcore import tasks

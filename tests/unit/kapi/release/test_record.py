@@ -8,7 +8,6 @@ from dataclasses import asdict
 import pytest
 
 from kapi.release import record
-from kapi.storage.cache import MASTER_LEASES
 from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.features.choice import INHERITED_RELEASE, ReleaseChoice, RequestedChoice, request_file
@@ -56,7 +55,7 @@ async def test_the_request_that_kctl_leaves_is_fulfilled_once(start, storage, en
     assert await start(release_file=file) == ReleaseChoice('1.33')
     write_state(env.disk, request_file(file), asdict(RequestedChoice('1.34')))
     assert await start(release_file=file) == ReleaseChoice('1.34')
-    await record.change(storage, RequestedChoice('1.35'), '')
+    await record.change(storage, RequestedChoice('1.35'))
     assert await start(release_file=file) == ReleaseChoice('1.35')
 
 
@@ -64,15 +63,6 @@ async def test_the_record_of_a_later_kubeling_stops_the_server(start, storage):
     await storage.create(record.KEY, b'{"release": "1.99", "more": 1}')
     with pytest.raises(tasks.BadSetting, match='needs a newer Kubeling'):
         await start()
-
-
-async def test_a_move_waits_for_api_servers_that_could_not_follow(start, storage):
-    await storage.create('/registry/namespaces/default', b'{}')
-    await storage.create(f'{MASTER_LEASES}127.0.0.2:6443', b'{"renewed": ""}')
-    assert (await start(feature_gates='PodLevelResources=true')).release == '1.33'
-    with pytest.raises(tasks.BadSetting, match=r'127\.0\.0\.2:6443 runs a Kubeling that serves only 1\.33'):
-        await start(kubernetes_version='1.34')
-    assert (await start(kubernetes_version='1.34', advertise='127.0.0.2:6443')).release == '1.34'
 
 
 async def test_a_kind_with_objects_is_not_turned_off(start, storage):

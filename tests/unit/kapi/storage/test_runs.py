@@ -30,9 +30,8 @@ def others_after(*changes):
         ([change(run='a'), change(run='a')], ['a']),
         ([change(run='a')], []),
         ([change(run='a'), change(run='a', deleted=True)], []),
-        ([change(release='1.33')] * 2, []),
     ],
-    ids=['two renewals', 'one renewal, which may be late', 'the expiry of a lease', 'the lease of release 0.7.0'],
+    ids=['two renewals', 'one renewal, which may be late', 'the expiry of a lease'],
 )
 def test_another_run_is_named_once_it_was_seen_at_work(changes, named):
     assert others_after(*changes) == named
