@@ -34,8 +34,6 @@ from kcore.network.http import failure_text
 from kcore.pacing import Pacer
 from kcore.turns import Turns
 
-__all__ = ['Client', 'Obj', 'ObjectList', 'WatchEvent']
-
 REQUEST_DEADLINE_S = 30.0
 """By default, a request that takes longer raises Timeout."""
 WATCH_TIMEOUT_S = 300.0

@@ -28,5 +28,5 @@ def in_cluster(env: Env, account: Path = ACCOUNT) -> ClientConfig | None:
         ca_data=held.get(files['ca.crt']),
         token=held[files['token']].decode().strip(),
         namespace=held.get(files['namespace'], b'').decode().strip() or 'default',
-        origin=Origin(account, None, tuple(held.items()), lambda: in_cluster(env, account), token_file=files['token']),
+        origin=Origin(account, tuple(held.items()), lambda: in_cluster(env, account), token_file=files['token']),
     )

@@ -23,7 +23,7 @@ from kclient.continuity import Continuity
 from kclient.errors import BadRequest, ClientError, Expired, Invalid, NotFound, TooManyRequests
 from kclient.progress import Position
 from kclient.reflector import Begin, Commit, Delete, List, Lost, Put, Reflector, Refused, StoreOp, Stream, Watch
-from kclient.store import IndexFn, Objects, Store
+from kclient.store import IndexFn, Store
 from kcore import routine
 from kcore.backoff import Backoff
 from kcore.meta.gvk import Resource
@@ -431,17 +431,3 @@ class InformerSet:
             informer = self._informers.pop(identity)
             informer.is_dropped = True
             await stop(self._tasks.pop(informer, None))
-
-
-__all__ = [
-    'Handler',
-    'IndexFn',
-    'Informer',
-    'InformerSet',
-    'Objects',
-    'Store',
-    'by_namespace',
-    'by_owner_uid',
-    'key_of',
-    'strip_managed_fields',
-]

@@ -35,10 +35,9 @@ class Origin:
     """What a ClientConfig was made from, and how to make it anew."""
 
     path: Path
-    context: str | None
     contents: tuple[tuple[Path, bytes], ...]
-    again: Callable[[], ClientConfig | None] | None = None
-    """Reads the configuration again; by default `context` is loaded from `path`."""
+    again: Callable[[], ClientConfig | None]
+    """Reads the configuration again."""
     ends: datetime | None = None
     """When the credentials from an exec plugin expire; None if they never do."""
     plugin: Callable[[], Credential] | None = None
@@ -99,8 +98,6 @@ class ClientConfig:
         """This configuration, or a reloaded one if its files have changed. Raises ConfigError."""
         if self.origin is None or not self.origin.changed(env):
             return self
-        if self.origin.again is None:
-            return load(self.origin.path, env, self.origin.context)
         return self.origin.again() or self
 
     def renewed(self, env: Env, *, was_refused: bool = False) -> ClientConfig:
@@ -176,7 +173,6 @@ def load(
         cluster=cluster.name,
         origin=Origin(
             paths[0] if paths else chosen.file,
-            context,
             tuple(files.contents.items()),
             lambda: load(paths, env, context, overrides),
             plugin=partial(_ask_plugin, files, login, cluster) if uses_plugin else None,

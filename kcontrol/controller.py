@@ -15,9 +15,10 @@ from typing import Any, Literal, cast
 from kclient.api import Client
 from kclient.discovery import Discovery, discover
 from kclient.events import EventRecorder
-from kclient.informer import IndexFn, Informer, InformerSet, Objects, by_namespace
+from kclient.informer import Informer, InformerSet, by_namespace
 from kclient.model import Propagation
 from kclient.queue import WorkQueue
+from kclient.store import IndexFn, Objects
 from kcontrol.claim import selects
 from kcontrol.config import ControlConfig
 from kcontrol.expectations import Expectations

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 
-from kclient.api import Client, ObjectList
+from kclient.api import Client
+from kclient.model import ObjectList
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 

@@ -10,8 +10,9 @@ from typing import NoReturn
 from kclient.api import Client
 from kclient.catchup import answer_questions
 from kclient.election import LeaderElector
-from kclient.informer import InformerSet, Store, by_namespace, strip_managed_fields
+from kclient.informer import InformerSet, by_namespace, strip_managed_fields
 from kclient.progress import Wakeup
+from kclient.store import Store
 from kcore.contracts import catchup, ingress
 from kcore.contracts.clusterdns import CLUSTER_DOMAIN
 from kcore.contracts.gap_recorder import GapRecorder

@@ -26,7 +26,6 @@ from knode.node.linux import loopback, userns
 from knode.node.linux.policies import PROTOCOL_NAMES, TracedPolicies
 from knode.node.machine import short_hash
 
-__all__ = ['Dialer', 'from_host']
 log = structlog.get_logger('kingress.dial')
 
 NEXT_ADDRESS_S = 2.0

@@ -13,7 +13,7 @@ from kapi.schemas import decode
 from kapi.schemas.schema import ObjectWithPairs
 from kapi.server import yamlbody
 from kapi.server.context import Context
-from kapi.server.negotiation import JSON, YAML
+from kapi.server.negotiation import YAML
 from kcore.meta.objects import Obj
 from kcore.network.served_request import HttpRequest, send_continue
 
@@ -133,6 +133,3 @@ async def parsed(ctx: Context, data: bytes, media: str) -> tuple[Obj, str]:
 def _json_name(value: Any) -> str:
     names = {list: 'array', str: 'string', bool: 'boolean', type(None): 'null'}
     return names.get(type(value), 'number')
-
-
-__all__ = ['BODY_BYTES_MAX', 'JSON', 'parse_json', 'parse_object', 'parse_yaml', 'parsed', 'read_body', 'yaml_value']

@@ -8,8 +8,9 @@ from typing import NoReturn
 import structlog
 
 from kclient.errors import AlreadyExists, ClientError, Conflict, NotFound
-from kclient.informer import Informer, Store
+from kclient.informer import Informer
 from kclient.queue import K, WorkQueue
+from kclient.store import Store
 
 log = structlog.get_logger('kcontrol.federation')
 

@@ -14,7 +14,7 @@ from functools import cached_property
 from itertools import islice
 from typing import Literal, NamedTuple
 
-from kclient.informer import Store
+from kclient.store import Store
 from kcore.contracts.balancer import entries_of
 from kcore.contracts.clusterdns import CLUSTER_DOMAIN
 from kcore.contracts.ingress import EXTERNAL_NAMES_ANNOTATION, GROUP, REFERENCEGRANTS, ConditionVerdict

@@ -16,8 +16,9 @@ import orjson
 import structlog
 
 from kclient.api import Client
-from kclient.informer import IndexFn, Informer
+from kclient.informer import Informer
 from kclient.reflector import Begin, Commit, Delete, Put, StoreOp
+from kclient.store import IndexFn
 from kcore.meta.addresses import pod_ips
 from kcore.meta.objects import Obj, is_pod_ready, spec_of, status_of
 from kcore.pacing import Pacer, run_in_slices

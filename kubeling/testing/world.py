@@ -14,8 +14,9 @@ from typing import Any, TypeVar
 import aiohttp
 from aiohttp.client_proto import ResponseHandler
 
-from kclient.api import Client, WatchEvent
+from kclient.api import Client
 from kclient.kubeconfig import ClientConfig
+from kclient.model import WatchEvent
 from kcore.env import Env, RealDisk, RealProcesses, uid_from
 from kcore.env.connector import connect, new_protocol
 from kcore.env.net import ProtocolFactory, RealNetwork

@@ -14,7 +14,6 @@ from datetime import datetime
 from kcontrol.claim import selector_of
 from kcontrol.controllers.deployment import history, rollout
 from kcontrol.controllers.deployment.status import (
-    DONE,
     PROGRESSING,
     Text,
     complete,
@@ -239,6 +238,3 @@ def next_status(view: DeploymentView, now: datetime, note: Text | None) -> Obj:
         if count is not None:
             status['terminatingReplicas'] = count
     return status
-
-
-__all__ = ['DONE', 'DeploymentPlan', 'DeploymentView', 'Scale', 'cleanup', 'next_status', 'plan']

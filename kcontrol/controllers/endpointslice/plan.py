@@ -238,6 +238,3 @@ def _ports(piece: Obj) -> tuple[Port, ...]:
 def _slice_port(port: Port) -> Obj:
     name, number, protocol, app = port
     return {'name': name, 'port': number, 'protocol': protocol} | ({'appProtocol': app} if app else {})
-
-
-__all__ = ['MANAGED_LABEL', 'MANAGER', 'SERVICE_LABEL', 'SLICE_MAX', 'SlicePlan', 'change_to', 'is_owned', 'plan']

@@ -271,6 +271,3 @@ class Collector:
 
 class UnknownOwnerKind(ClientError):
     """The owner's kind is not served (yet): whether the owner exists is unknown."""
-
-
-__all__ = ['Collector', 'run']

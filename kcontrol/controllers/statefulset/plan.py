@@ -220,16 +220,3 @@ def plan_status(view: StatefulSetView) -> Obj:
 def live_revisions(view: StatefulSetView) -> set[str]:
     """Names of revisions that must not be forgotten."""
     return {view.current, view.update} | {revision_of(p) for p in view.pods.values()}
-
-
-__all__ = [
-    'Create',
-    'StatefulSetPlan',
-    'StatefulSetView',
-    'live_revisions',
-    'plan',
-    'plan_status',
-    'reached',
-    'recheck_s',
-    'view_of',
-]

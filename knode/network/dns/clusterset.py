@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kclient.informer import Store
+from kclient.store import Store
 from kcore.contracts.clusterset import CLUSTERSET_DOMAIN, SERVICE_LABEL, SOURCE_LABEL
 from kcore.meta.objects import Obj, labels_of, namespace_of
 from knode.network.dns.zone import UNKNOWN, Answer, Zone, ZoneSources

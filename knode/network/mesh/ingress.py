@@ -12,7 +12,7 @@ from collections.abc import Iterator
 
 import structlog
 
-from kclient.informer import Store
+from kclient.store import Store
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, ip_address
 from kcore.meta.objects import Obj
 from knode.network.netns.listening import has_listener

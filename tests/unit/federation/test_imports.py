@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kclient.informer import Store
+from kclient.store import Store
 from kcontrol.federation.hub import Hub
 from kcontrol.federation.imports import ROSTERS, Imports
 from kcontrol.federation.model import Ref

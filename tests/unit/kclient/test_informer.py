@@ -9,10 +9,11 @@ import copy
 import pytest
 
 from kclient.api import Client
-from kclient.informer import UNSHARED_OBJECTS, Informer, InformerSet, Store, by_namespace, strip_managed_fields
+from kclient.informer import UNSHARED_OBJECTS, Informer, InformerSet, by_namespace, strip_managed_fields
 from kclient.kubeconfig import ClientConfig
 from kclient.reflector import Begin, Commit, Delete, Put
 from kclient.shared_events import share_events
+from kclient.store import Store
 from kcore import steps, tasks
 from kcore.meta.gvk import CONFIGMAPS, PODS
 from kcore.steps import SteppedJob

@@ -23,8 +23,9 @@ from kapi.server.service import ApiServer
 from kapi.storage.base import Batch, StorageUnavailable
 from kapi.storage.cache import MASTER_LEASES
 from kapi.storage.memory import MemoryStorage, Saved
-from kclient.api import Client, WatchEvent
+from kclient.api import Client
 from kclient.kubeconfig import ClientConfig
+from kclient.model import WatchEvent
 from kcontrol.controllers import CONTROLLERS
 from kcontrol.manager import choose_controllers
 from kcontrol.metrics import Metrics

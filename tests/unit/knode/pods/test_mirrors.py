@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kclient.informer import Store
+from kclient.store import Store
 from kcore.contracts.components import BUILT_IN_IMAGE, Run, Runs
 from kcore.meta.objects import get_condition
 from kcore.sim import World

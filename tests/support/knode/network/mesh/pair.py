@@ -10,7 +10,7 @@ from functools import partial
 
 import pytest
 
-from kclient.informer import Store
+from kclient.store import Store
 from kcore.env import Env
 from kcore.network.tls import Identity
 from knode.network.mesh import ingress, offers

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kclient.informer import Store
+from kclient.store import Store
 from kcore.contracts.clusterset import EXPORTED_ANNOTATION, SERVICE_LABEL, SOURCE_LABEL
 from knode.network.dns.clusterset import ClusterSetZone
 from knode.network.dns.zone import Zone, ZoneSources
