@@ -16,7 +16,7 @@ The other folders work beside that path:
 
 - `aggregation` reaches the servers of aggregated APIs. `usage` fetches the figures of the metrics API.
 - `loops` writes the default objects and runs the server's own control loops. `addons` has the add-ons' manifests.
-- `release` keeps the release of Kubernetes that the cluster serves.
+- `release` keeps the release of Kubernetes that the cluster serves. `migrations` converts old stored objects.
 - `history` records every version of each object, and `why` explains an object's state. `ui` is the dashboard.
 - `faults` injects errors for tests. `catchup` waits until the components have applied all writes.
 

@@ -87,6 +87,7 @@ async def run(config: ApiConfig, env: Env, ready: Ready) -> None:
 
 async def _run_server(server: ApiServer, storage: Storage, tls: ssl.SSLContext, ready: Ready) -> ReleaseChoice:
     """Serve until the cluster's Kubernetes release or its API settings change, and return the new choice."""
+    await _patiently(server.migrate)
     await _patiently(server.cache.load)
     async with asyncio.TaskGroup() as group:
         running = [tasks.start_essential(group, 'watch cache', server.cache.run())]

@@ -162,7 +162,7 @@ class ApiConfig(Config):
         default=False, description='Start without the Secrets that no key decrypts, so that they can be deleted.'
     )
     keep_stored_templates: bool = Field(
-        False, description='Serve the pod templates that 0.2.0 stored unchanged; needed while its API servers run.'
+        False, description='Leave pod templates in an old stored form as they are; needed on several machines.'
     )
     audit_policy_file: Path | None = Field(None, description='Audit policy (YAML).')
     audit_log_path: Path | None = Field(None, description='File for audit events as lines of JSON; -: stdout.')

@@ -2,7 +2,7 @@
 
 The format has one server per cluster. No shared field proves that two entries are one cluster: minikube signs all its
 profiles with one authority. So the file's writer declares it in an extension of the cluster entry, which other programs
-preserve. Files of Kubeling 0.1 lack the extension and are recognised by their entries' names.
+preserve. Kubeling's files without the extension are recognised by their entries' names.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ from kclient.errors import ConfigError
 from kclient.kubefile import Entry, KubeFiles
 
 EXTENSION = 'kubeling.dev/servers'
-_FIRST_RELEASE = re.compile(r'(kubeling|cluster)(-[2-9]|-[1-9][0-9]+)?')
-"""The names that Kubeling 0.1 gave to cluster entries.
+_UNMARKED_NAMES = re.compile(r'(kubeling|cluster)(-[2-9]|-[1-9][0-9]+)?')
+"""The names of the cluster entries in Kubeling's files without the extension.
 
 `kctl cluster up` wrote `kubeling`, `kubeling-2`, …, and a node that joined `cluster`, `cluster-2`, ….
 """
@@ -68,7 +68,7 @@ def _others(files: KubeFiles, cluster: Entry) -> Iterator[str]:
 
 
 def _family(cluster: Entry) -> str | None:
-    found = _FIRST_RELEASE.fullmatch(cluster.name)
+    found = _UNMARKED_NAMES.fullmatch(cluster.name)
     return found[1] if found else None
 
 

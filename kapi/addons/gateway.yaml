@@ -2,7 +2,7 @@
 # authors define in kubernetes-sigs/gateway-api, config/crd/standard. Descriptions are left out.
 #
 # The rules are worded here, and refuse the same objects as upstream's. Each new cluster compiles them, so they are few.
-# Objects of earlier releases may break them. So no rule may end in an error, which ratcheting would not forgive.
+# Stored objects may break them. So no rule may end in an error, which ratcheting would not forgive.
 - apiVersion: apiextensions.k8s.io/v1
   kind: CustomResourceDefinition
   metadata:

@@ -148,7 +148,7 @@ class VersionView:
     def _settled(self, obj: Obj) -> Obj:
         """A stored object as its own version's schema shapes it today. That of a removed version stays whole."""
         kind = self._schemas[self._api_version].kind
-        # Up to 0.5.0, whatever type an admission webhook had patched in was stored.
+        # A stored object may have a type that an admission webhook patched in.
         if obj.get('kind') != kind:
             obj = {**obj, 'kind': kind}
         if not str(obj.get('apiVersion')).startswith(self._group):

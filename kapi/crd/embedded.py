@@ -24,7 +24,7 @@ from kcore.meta.objects import Obj
 def check_embedded(gates: Gates, props: SchemaProps, new: Any, old: Any, at: str = '') -> Iterator[Invalid]:
     """The errors of embedded resources.
 
-    Those that the stored object has too are tolerated, because earlier releases did not check for them.
+    Those that the stored object has too are tolerated, so that it can still be updated.
     """
     found = list(_errors(gates, props, new, at))
     stored = set(_errors(gates, props, old, at)) if found and old is not MISSING else ()

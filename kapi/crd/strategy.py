@@ -130,7 +130,7 @@ class CustomStrategy(Strategy):
             self._sound.add(digest)
 
     def _scaled(self, obj: Obj, old: Obj | None, *words: str) -> Iterator[Invalid]:
-        """Validate the fields that the scale subresource exposes. A null that an earlier release stored may stay."""
+        """Validate the fields that the scale subresource exposes. A null that the stored object has may stay."""
         for word in words:
             path = self._scale.get(word)
             if not path:

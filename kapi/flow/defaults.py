@@ -136,6 +136,6 @@ DEFAULT_FLOW_SCHEMAS: tuple[Obj, ...] = (
 
 
 def retired(gates: Gates) -> tuple[str, ...]:
-    """The names of the schemas that only earlier releases have."""
+    """The names of the schemas that only earlier releases of Kubernetes have."""
     is_retired = gates.is_enabled(ungated.NO_ENDPOINTS_FLOW_SCHEMAS)
     return ('endpoint-controller', 'workload-leader-election') if is_retired else ()

@@ -40,10 +40,7 @@ def _rule(rule: Obj, info: RequestInfo, user: User) -> bool:
 
 
 def _subject(subject: Obj, user: User) -> bool:
-    """Whether a subject matches the user.
-
-    One without the fields of its kind, stored by an earlier release, matches no user.
-    """
+    """Whether a subject matches the user. A stored one may lack the fields of its kind, and then matches nobody."""
     match subject:
         case {'kind': 'User', 'user': {'name': name}}:
             return name in {'*', user.name}

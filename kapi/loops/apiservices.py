@@ -123,7 +123,6 @@ class ApiServices:
         wanted = self._wanted()
         entries = self._own.cache.resource(APISERVICE_PREFIX).entries
         writers = dict.fromkeys(BUILT_IN_METRICS, self._own.of_additions())
-        await self._own.of_additions().adopt(KIND, {'metadata': {'name': BUILT_IN_METRICS[0]}})
         missing = [name for name in wanted if APISERVICE_PREFIX + name not in entries]
         await asyncio.gather(*(writers.get(name, self._own).ensure(KIND, wanted[name]) for name in missing))
         for entry in list(entries.values()):

@@ -103,8 +103,7 @@ class Defaults:
                 writers.get(name_of(o), own).reconcile(RBAC_KINDS[o['kind']], o, add_missing_defaults)
                 for o in policy.default_objects(own.gates)
             )
-            reader = {'metadata': {'name': policy.METRICS_READER}}
-            self.policy_is_complete = await _attempt(*writes, own.of_additions().adopt(clusterrole.KIND, reader))
+            self.policy_is_complete = await _attempt(*writes)
 
 
 async def _attempt(*writes: Awaitable[object]) -> bool:
@@ -136,7 +135,7 @@ async def ensure_flows(own: OwnWrites) -> None:
 
 
 async def _ensure_schema(own: OwnWrites, wanted: Obj) -> None:
-    """Write a default FlowSchema. One of an earlier release is deleted, unless an administrator has taken it over."""
+    """Write a default FlowSchema. A retired one is deleted, unless an administrator has taken it over."""
     if name_of(wanted) not in flow_defaults.retired(own.gates):
         await own.reconcile(flowschema.KIND, wanted, with_default_spec)
         return

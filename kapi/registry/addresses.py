@@ -105,7 +105,7 @@ class ServiceAddresses:
         """Allocate an address for each IP family of a Service that has none."""
         addresses = [*(new['spec'].get('clusterIPs') or ())]
         for family in service_families(new)[len(addresses) :]:
-            if family in map(family_of, self.networks):  # an earlier release stored families that it did not give
+            if family in map(family_of, self.networks):  # a stored Service may name a family that has no range
                 key = await self._pick(SERVICE_IP_PREFIX, self._some_ips(family), new, claimed, dry_run=dry_run)
                 addresses.append(key.removeprefix(SERVICE_IP_PREFIX))
         new['spec'] |= {'clusterIP': addresses[0], 'clusterIPs': addresses}

@@ -35,7 +35,7 @@ def complete(spec: Obj, before: Obj, configured: Sequence[str]) -> list[Invalid]
     families = spec['ipFamilies'] = spec.get('ipFamilies') or [configured[0]]
     if _is_manual(spec):
         configured = [family.name for family in FAMILIES]
-    if _request(spec) != _request(before):  # an earlier release stored requests that it could not meet
+    if _request(spec) != _request(before):  # a stored request may be one that cannot be met
         errors += _unavailable(policy, families, configured)
     if policy != SINGLE:
         spec['ipFamilies'] = [*dict.fromkeys([*families, *configured])]

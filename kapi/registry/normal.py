@@ -11,6 +11,7 @@ from kapi.registry.options import FieldValidation
 from kapi.registry.strategy import FieldPath
 from kapi.schemas.builtin import find_builtin_schema
 from kapi.schemas.normal import normalise as normalise_value
+from kapi.schemas.schema import Schema
 from kcore.meta import quantity
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -22,13 +23,18 @@ SchemaConformer = Callable[[Resource, Obj, FieldValidation], tuple[Obj, list[str
 _STRUCTS = frozenset({'metadata', 'spec', 'status'})
 
 
+def schema_of(kind: Kind) -> Schema | None:
+    """The schema of a built-in kind under its gates; None for a custom one."""
+    r = kind.resource
+    return find_builtin_schema(r.group, r.version, r.kind, kind.strategy.gates)
+
+
 def normalise(kind: Kind, obj: Obj, old: Obj | None = None) -> None:
     """Bring an object into the normal form, in place, after defaults and `prepare`.
 
     Parts that equal the stored object's are normal already.
     """
-    r = kind.resource
-    schema = find_builtin_schema(r.group, r.version, r.kind, kind.strategy.gates)
+    schema = schema_of(kind)
     if schema is None:
         return
     root = schema.root
@@ -57,16 +63,13 @@ def _normalise_changes(node: Node, new: Obj, old: Obj) -> None:
 
 
 def keep_amounts(kind: Kind, new: Obj, old: Obj) -> None:
-    """Keep the stored text of an amount that Kubeling 0.2.0 rewrote, so that sending it again changes no spec.
+    """Keep the stored text of an amount in another spelling, so that sending the amount again changes no spec.
 
-    That release stored `1.125` as `1125m`, and rounded `1.1Gi` up to whole bytes.
+    A stored object may have `1125m` for `1.125`, or `1.1Gi` rounded up to whole bytes. Only the client knows which.
     """
     spec = new.get('spec')
-    r = kind.resource
-    if spec != old.get('spec'):
-        schema = find_builtin_schema(r.group, r.version, r.kind, kind.strategy.gates)
-        if schema:
-            _kept(schema.root.child('spec'), spec, old.get('spec'))
+    if spec != old.get('spec') and (schema := schema_of(kind)):
+        _kept(schema.root.child('spec'), spec, old.get('spec'))
 
 
 def _kept(node: Node | None, new: Any, old: Any) -> Any:

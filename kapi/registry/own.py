@@ -40,19 +40,6 @@ class OwnWrites:
         """A writer for the built-in objects that upstream lacks. A user's object of the same name may replace them."""
         return OwnWrites(self._registry, self.clock, addons.ADDON_MANAGER)
 
-    async def adopt(self, kind: Kind, wanted: Obj) -> None:
-        """Become the manager of an object that only an API server of 0.2.0 or 0.1.0 has written."""
-
-        def rename(obj: Obj) -> None:
-            if addons.managers(obj) == {OWN_FIELD_MANAGER}:
-                entries = obj['metadata']['managedFields']
-                name = {'manager': self._options.field_manager}
-                obj['metadata']['managedFields'] = [e if e.get('subresource') else e | name for e in entries]
-
-        stored = self.cached(kind, wanted)
-        if stored is not None and addons.managers(stored) == {OWN_FIELD_MANAGER}:
-            await self.change(kind, stored, rename)
-
     def cached(self, kind: Kind, obj: Obj) -> Obj | None:
         entry = self.cache.peek(self._registry.key(kind, namespace_of(obj), name_of(obj)))
         return entry.obj if entry is not None else None

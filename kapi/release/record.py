@@ -1,7 +1,7 @@
 """The stored record of the cluster's Kubernetes release and gates (`ReleaseChoice`). All API servers follow it.
 
 The record is the first thing that a new cluster writes. So a store with objects and without it is older than the
-record, and stays without it until its owner changes something.
+record. It also notes which objects `kapi.migrations` has yet to convert.
 """
 
 from __future__ import annotations
@@ -15,14 +15,17 @@ from kapi.config import ApiConfig
 from kapi.registry.catalog import key_prefix
 from kapi.release.apis import served_kinds
 from kapi.storage.base import KeyExists, KeyMissing, Storage, Versioned
-from kapi.storage.cache import RELEASE_PREFIX
+from kapi.storage.cache import REGISTRY, RELEASE_PREFIX
 from kcore.env import Disk
 from kcore.features.choice import INHERITED_RELEASE, ReleaseChoice, RequestedChoice, load, parse, request_file
 from kcore.features.gates import minor_of
+from kcore.meta.objects import Obj
 from kcore.statefile import write_state
 from kcore.tasks import BadSetting
 
 KEY = f'{RELEASE_PREFIX}choice'
+_UNCONVERTED = 'unconverted'
+"""The field with the prefix of the keys that may have an old form. It is empty for none, and absent for all."""
 
 
 def requested_by(config: ApiConfig) -> RequestedChoice:
@@ -63,7 +66,7 @@ async def settle(storage: Storage, config: ApiConfig, disk: Disk) -> ReleaseChoi
         choice = first.after(flags) if first else ReleaseChoice.of(flags)
         served_kinds(choice)
         with contextlib.suppress(KeyExists):
-            await storage.create(KEY, _encode(choice))
+            await storage.create(KEY, _encode(choice, {_UNCONVERTED: ''}))
             break
     for requested in filter(None, (left, flags)):
         choice = await change(storage, requested)
@@ -83,7 +86,7 @@ async def change(storage: Storage, requested: RequestedChoice) -> ReleaseChoice:
     """Store a requested change of the release settings. Raises StorageError, BadSetting."""
 
     async def changed(stored: Versioned) -> bytes:
-        return _encode(await allowed(storage, decode(stored.value), requested))
+        return _encode(await allowed(storage, decode(stored.value), requested), orjson.loads(stored.value))
 
     while True:
         with contextlib.suppress(KeyMissing):
@@ -92,7 +95,7 @@ async def change(storage: Storage, requested: RequestedChoice) -> ReleaseChoice:
         if choice == INHERITED_RELEASE:
             return choice
         with contextlib.suppress(KeyExists):
-            await storage.create(KEY, _encode(choice))
+            await storage.create(KEY, _encode(choice, {}))
             return choice
 
 
@@ -109,5 +112,25 @@ async def allowed(storage: Storage, before: ReleaseChoice, requested: RequestedC
     return after
 
 
-def _encode(choice: ReleaseChoice) -> bytes:
-    return orjson.dumps({'metadata': {'name': 'choice'}, **asdict(choice)})
+async def unconverted(storage: Storage) -> tuple[str, int]:
+    """The prefix of the keys that may have an old form, and since which revision. Raises StorageError."""
+    with contextlib.suppress(KeyMissing):
+        stored = await storage.get(KEY)
+        if (prefix := orjson.loads(stored.value).get(_UNCONVERTED)) is not None:
+            return prefix, stored.rv
+    return REGISTRY, 0
+
+
+async def note_unconverted(storage: Storage, prefix: str) -> int:
+    """Note that only the keys under `prefix` may have an old form, and return the revision. Raises StorageError."""
+
+    async def noted(stored: Versioned) -> bytes:
+        return orjson.dumps(orjson.loads(stored.value) | {_UNCONVERTED: prefix})
+
+    with contextlib.suppress(KeyExists):
+        await storage.create(KEY, _encode(INHERITED_RELEASE, {}))
+    return (await storage.update(KEY, noted)).rv
+
+
+def _encode(choice: ReleaseChoice, others: Obj) -> bytes:
+    return orjson.dumps({'metadata': {'name': 'choice'}, **others, **asdict(choice)})

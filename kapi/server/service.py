@@ -39,13 +39,14 @@ from kapi.loops.legacytokens import record_token_use
 from kapi.loops.removed import forget_removed
 from kapi.loops.repair import AddressRepair
 from kapi.loops.staleness import end_stale_watches
+from kapi.migrations.rewrite import migrated
 from kapi.registry.addresses import ServiceAddresses
 from kapi.registry.catalog import Catalog
-from kapi.registry.earlier import EarlierObjects
 from kapi.registry.own import OwnWrites
 from kapi.registry.store import Registry
 from kapi.release import apis, record
 from kapi.release.clients import DeprecatedUses
+from kapi.release.older_objects import OlderKubernetesObjects
 from kapi.server.connection import WireResponse
 from kapi.server.context import Context, Reply
 from kapi.server.discovery import Discovery
@@ -94,10 +95,9 @@ class ApiServer(Services):
         self.gates = gates = self.choice.gates
         self.deprecated_uses = DeprecatedUses()
         self.metrics = Metrics(gates)
-        stored = [kind.under(gates) for kind in (*kinds.KINDS, *kinds.GOVERNING)]
-        current = EarlierObjects(storage, stored, keep_templates=config.keep_stored_templates)
+        self._built_in = [kind.under(gates) for kind in (*kinds.KINDS, *kinds.GOVERNING)]
         self.storage = storage
-        self.cache = Cache(current, env, config.watch_history_mib << 20)
+        self.cache = Cache(OlderKubernetesObjects(storage, self._built_in, gates), env, config.watch_history_mib << 20)
         self.history = History(config, env, self.cache, storage)
         self.catalog = Catalog(apis.served_kinds(self.choice), gates)
         self.schemas = Schemas(gates)
@@ -199,6 +199,11 @@ class ApiServer(Services):
             config.machine_programs,
         )
         return plugins.chain(needs, switches)
+
+    async def migrate(self) -> None:
+        """Convert what other releases of Kubeling have stored, before the cache is loaded. Raises StorageError."""
+        current, self.cache.listable_from = await migrated(self.storage, self._built_in, self.config)
+        self.cache.storage = OlderKubernetesObjects(current, self._built_in, self.gates)
 
     async def bootstrap(self, *, written: bool = False) -> None:
         """Write the default objects, unless they are known to be written. Raises StorageUnavailable."""

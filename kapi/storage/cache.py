@@ -107,6 +107,8 @@ class Cache:
         """The size of the histories of all resources together."""
         self.revision = 0
         """The cache reflects the store at this revision."""
+        self.listable_from = 0
+        """Lists at revisions before this one have expired, because the store's objects were not converted yet."""
         self.written = 0
         """The revision of this server's latest write, which the cache may not have reached."""
         self.notified = 0

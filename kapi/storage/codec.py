@@ -3,7 +3,7 @@
 The store cannot know an object's resourceVersion before it is written, so the stored JSON has none. `encode` puts
 `kind`, `apiVersion` and `metadata` first; `stamp` then inserts the version right after `"metadata":{`, whose first
 occurrence is the object's own because the two values before it are names checked elsewhere. By that order,
-`kapi.registry.earlier` tells a value of this release from an earlier one.
+`kapi.migrations.forms` knows that a value needs no conversion.
 """
 
 from __future__ import annotations

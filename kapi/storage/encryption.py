@@ -24,7 +24,8 @@ import structlog
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from kapi.storage.base import Batch, Change, Check, Event, KeyMissing, Page, Storage, StorageError, Versioned
+from kapi.storage.base import Batch, Change, KeyMissing, Page, Storage, StorageError, Versioned
+from kapi.storage.converting import ConvertingStorage
 from kapi.storage.scans import map_page_items
 from kcore.env import Env
 from kcore.env.disk import read_text
@@ -186,7 +187,7 @@ class KeyFile:
         return self.sealer()
 
 
-class EncryptedStorage:
+class EncryptedStorage(ConvertingStorage):
     """A `Storage` that encrypts the values under ENCRYPTED_PREFIXES on writes, and decrypts them on reads.
 
     `renewed` gives a new sealer when there are other keys. With `skips`, lists leave out the values that do not open.
@@ -200,7 +201,7 @@ class EncryptedStorage:
         *,
         skips: bool = False,
     ) -> None:
-        self._inner = inner
+        super().__init__(inner)
         self._skips = skips
         self._sealer = sealer
         self._renewed = renewed
@@ -229,8 +230,8 @@ class EncryptedStorage:
                 raise
         return self._sealer.open(key, value)
 
-    def _clear(self, found: Versioned) -> Versioned:
-        return replace(found, value=self.open(found.key, found.value)) if _covered(found.key) else found
+    def _converted(self, key: str, value: bytes) -> bytes:
+        return self.open(key, value) if _covered(key) else value
 
     def _is_skipped(self, key: str, value: bytes) -> bool:
         if not self._skips or not _covered(key):
@@ -259,20 +260,11 @@ class EncryptedStorage:
             return False
         return True
 
-    async def start(self) -> None:
-        await self._inner.start()
-
-    async def close(self) -> None:
-        await self._inner.close()
-
-    async def get(self, key: str) -> Versioned:
-        return self._clear(await self._inner.get(key))
-
     async def list(self, prefix: str, *, rv: int = 0, limit: int = 0, after: str = '') -> Page:
         page = await self._inner.list(prefix, rv=rv, limit=limit, after=after)
         while not (items := [i for i in page.items if not self._is_skipped(i.key, i.value)]) and page.remaining:
             page = await self._inner.list(prefix, rv=page.rv, limit=limit, after=page.items[-1].key)
-        return Page(await map_page_items(self._clear, items), page.rv, page.remaining)
+        return Page(await map_page_items(self._seen, items), page.rv, page.remaining)
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> Versioned:
         if not _covered(key):
@@ -285,19 +277,12 @@ class EncryptedStorage:
             return await self._inner.update(key, change, ttl_s=ttl_s, origin=origin)
 
         async def sealed(current: Versioned) -> bytes:
-            clear = self._clear(current)
+            clear = self._seen(current)
             new = await change(clear)
             # An equal value is not written. `origin` comes in clear text, and is then compared as such.
             return current.value if new == clear.value else self._sealer.seal(key, new)
 
-        return self._clear(await self._inner.update(key, sealed, ttl_s=ttl_s, origin=origin))
-
-    async def delete(self, key: str, *, check: Check | None = None, origin: Versioned | None = None) -> Versioned:
-        def clear_check(current: Versioned) -> None:
-            if check is not None:
-                check(self._clear(current))
-
-        return self._clear(await self._inner.delete(key, check=clear_check, origin=origin))
+        return self._seen(await self._inner.update(key, sealed, ttl_s=ttl_s, origin=origin))
 
     async def watch(self, prefix: str, *, from_rv: int) -> AsyncIterator[Batch]:
         async with aclosing(cast('AsyncGenerator[Batch, None]', self._inner.watch(prefix, from_rv=from_rv))) as batches:
@@ -306,17 +291,7 @@ class EncryptedStorage:
 
     def _clear_batch(self, batch: Batch) -> Batch:
         events = [e for e in batch.events if not (e.deleted and self._is_skipped(e.key, e.value))]
-        return replace(batch, events=[self._clear_event(e) if _covered(e.key) else e for e in events])
-
-    def _clear_event(self, event: Event) -> Event:
-        prev = self.open(event.key, event.prev) if event.prev is not None else None
-        return replace(event, value=self.open(event.key, event.value), prev=prev)
-
-    async def current_revision(self) -> int:
-        return await self._inner.current_revision()
-
-    def nudge(self) -> None:
-        self._inner.nudge()
+        return replace(batch, events=[*map(self._seen_event, events)])
 
     async def reseal(self) -> int:
         """Re-encrypt the values that the first key has not sealed, and return their number.

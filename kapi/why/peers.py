@@ -60,7 +60,7 @@ def _in_block(block: Obj, address: str) -> bool:
     """Whether an ipBlock contains the address. An unknown address may be in any block."""
     try:
         whole, *exceptions = (ip_range(text, strict=False) for text in (block['cidr'], *(block.get('except') or ())))
-    except ValueError:  # an earlier Kubeling version did not validate it, and the agents ignore it
+    except ValueError:  # a stored policy may have an invalid range, and the agents ignore it
         return False
     return not address or (ip_address(address) in whole and not any(ip_address(address) in n for n in exceptions))
 

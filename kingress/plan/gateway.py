@@ -153,7 +153,7 @@ class Gateway:
             verdicts['InsecureFrontendValidationMode'] = ConditionVerdict(True, 'ConfigurationChanged', text)
         status = self._status(self.own, verdicts)
         attached = [one for one in self._sets if self._finish_set(one, programmed)]
-        if 'allowedListeners' in self.obj['spec']:  # the CRDs of older releases have neither field
+        if 'allowedListeners' in self.obj['spec']:  # the CRDs of an older Gateway API have neither field
             status['attachedListenerSets'] = len(attached)
         entries = [entry for frontend in frontends for entry in frontend.entries]
         if entries:

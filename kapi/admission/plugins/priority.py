@@ -52,7 +52,7 @@ class Priority(Plugin):
 
     async def validate(self, a: Attributes) -> None:
         if a.obj is None or not a.obj.get('globalDefault') or (a.old or {}).get('globalDefault'):
-            return  # earlier Kubeling versions allowed several defaults, and each of them can still be updated
+            return  # the store may hold several defaults, and each of them can still be updated
         await self._cache.fresh()
         other = self._default()
         if other is not None:

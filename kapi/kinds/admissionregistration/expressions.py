@@ -25,8 +25,7 @@ CONDITIONS_MAX = 64
 class Expressions:
     """Compiles the expressions of one object.
 
-    An expression that the stored object has may use what earlier releases accepted. With `lenient`, every expression
-    may.
+    An expression that the stored object has may use what new ones must not. With `lenient`, every expression may.
     """
 
     def __init__(self, obj: Field, *, lenient: bool = False) -> None:

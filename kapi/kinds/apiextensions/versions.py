@@ -59,7 +59,7 @@ def check_versions(spec: Field) -> None:
     for subresources, _ in _hoisted(spec, 'subresources'):
         for scale in subresources.present('scale'):
             _scale(scale)
-    # Earlier releases of Kubeling accepted such a definition, and it must stay changeable.
+    # A stored definition may have them apart, and it must stay changeable.
     is_apart = _are_apart(versions.value or []) and not _are_apart(versions.old or [])
     for selectable, owner in _hoisted(spec, 'selectableFields'):
         if is_apart and selectable:

@@ -97,7 +97,7 @@ def is_updated(ds: Obj, revision_hash: str, pod: Obj) -> bool:
     generation = annotations_of(ds).get(GENERATION_ANNOTATION)
     if generation is None or labels.get(GENERATION_LABEL) != generation:
         return False
-    # Only an adopted pod is judged so. Kubeling 0.1.0 gave its pods another count, which the generation may reach.
+    # Only an adopted pod is judged so. The label of an own pod may hold another count, which the generation may reach.
     return bool(pod['metadata']['creationTimestamp'] <= ds['metadata']['creationTimestamp'])
 
 

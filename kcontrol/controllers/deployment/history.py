@@ -45,7 +45,8 @@ def same_template(rs: Obj, template: Obj) -> bool:
 def is_current(rs: Obj, deployment: Obj) -> bool:
     """Whether the set has the Deployment's template.
 
-    A template that 0.2.0 stored may be served as it is, while a set made from it is normalised. Then the hash decides.
+    With `--keep-stored-templates` a template may lack the normal form, while a set made from it has that form. Then
+    the hash decides.
     """
     template = deployment['spec']['template']
     collisions = int(status_of(deployment).get('collisionCount') or 0)

@@ -8,7 +8,6 @@ from dataclasses import replace
 import pytest
 
 from kapi import addons, requestinfo
-from kapi.registry.own import OwnWrites
 from kapi.server.helm import HelmClients
 from kclient.errors import AlreadyExists, Invalid, NotFound
 from kcontrol.controllers.gc.reconcile import CRDS
@@ -154,27 +153,12 @@ def test_an_edited_or_deleted_built_in_object_stays_so_and_other_objects_never_y
     run_virtually(scenario, addons=True)
 
 
-def test_an_upgrade_makes_the_objects_of_earlier_releases_yield_and_names_the_release_of_gateway_api():
+def test_an_upgrade_names_the_release_of_gateway_api():
     async def scenario(plane):
-        server = plane.server
         await asyncio.sleep(1)
-        earlier = OwnWrites(server.registry, plane.env.clock)
-        for resource, name, _ in CHART[:2]:
-            kind = server.catalog.by_kind(resource.group, resource.version, resource.kind)
-
-            def rename(obj):
-                obj['metadata']['managedFields'] = [
-                    e | {'manager': 'kube-apiserver'} for e in obj['metadata']['managedFields']
-                ]
-
-            await earlier.change(kind, {'metadata': {'name': name}}, rename)
-            assert not addons.is_untouched(await plane.admin.get(resource, name))
         note = f'{GROUP}/bundle-version'
         await plane.admin.patch(CRDS, DEFINITION, {'metadata': {'annotations': {note: None}}})
         await start_again(plane)
-        await plane.admin.delete(APISERVICES, 'v1.apps')  # which makes the loop register all, as at its start
-        await asyncio.sleep(1)
-        assert all([addons.is_untouched(await plane.admin.get(resource, name)) for resource, name, _ in CHART[:2]])
         assert annotations_of(await plane.admin.get(CRDS, DEFINITION))[note] == 'v1.6.1'
 
     run_virtually(scenario, addons=True)

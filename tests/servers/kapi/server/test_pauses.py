@@ -12,11 +12,11 @@ from kapi.authz.union import AccessRequest
 from kapi.flow.turns import PLACE_BYTES, PLACES_ALONE
 from kapi.kinds.core import configmap
 from kapi.kinds.core.pod import KIND
-from kapi.registry.earlier import EarlierObjects
 from kapi.registry.listing import list_objects
 from kapi.registry.options import ListOptions
 from kapi.storage import entries
 from kapi.storage.codec import encode
+from kapi.storage.converting import ConvertingStorage
 from kapi.storage.resource import ResourceCache
 from kcore import pacing
 from kcore.meta.gvk import CONFIGMAPS, PODS
@@ -152,7 +152,7 @@ async def test_a_stricter_namespace_checks_few_pods_at_once(api, monkeypatch):
 
 @pytest.mark.usefixtures('start')
 async def test_a_load_of_the_cache_reads_few_large_values_at_once(world, monkeypatch):
-    read = calls_by_iteration(monkeypatch, EarlierObjects, '_read')
+    read = calls_by_iteration(monkeypatch, ConvertingStorage, '_seen')
     await world.server.cache.load()
     await asyncio.sleep(0)
     assert await most_at_once([[one for one in calls if '/pods/' in one.key] for calls in read]) < LARGE_PODS

@@ -2,9 +2,8 @@
 
 import orjson
 
-from kapi.kinds import KINDS
-from kapi.registry.earlier import EarlierObjects
 from kapi.storage.urls import open_storage
+from tests.support.kapi.stored import migrate
 
 MAPS = '/api/v1/namespaces/default/configmaps'
 
@@ -25,6 +24,7 @@ async def test_an_object_that_contradicts_its_key_is_listed_changed_and_deleted(
     }
     for name, fault in faults.items():
         await storage.create(f'/registry/configmaps/default/{name}', stored(name, **fault))
+    await migrate(storage)
     async with serve(storage) as world:
         api = await world.user('admin', 'system:masters')
         listed = [item['metadata'] for item in (await api.get(MAPS)).json['items']]
@@ -41,5 +41,6 @@ async def test_an_object_that_contradicts_its_key_is_listed_changed_and_deleted(
 async def test_a_repaired_object_of_0_2_0_still_gets_its_defaults(env):
     storage = open_storage('memory://', env)
     await storage.create('/registry/secrets/default/a', b'{"apiVersion":"v1","kind":"Secret","metadata":{"name":"b"}}')
-    found = orjson.loads((await EarlierObjects(storage, KINDS).get('/registry/secrets/default/a')).value)
+    await migrate(storage)
+    found = orjson.loads((await storage.get('/registry/secrets/default/a')).value)
     assert (found['metadata']['name'], found.get('type')) == ('a', 'Opaque')

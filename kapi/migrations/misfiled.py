@@ -1,7 +1,7 @@
 """Repairs stored objects whose type, name or namespace contradicts their key.
 
 Up to 0.5.0, Kubeling stored whatever a mutating webhook had put there. Such an object made its lists invalid JSON, or
-could not be deleted by the name that a list showed. The key decides, and the next write stores the repaired object.
+could not be deleted by the name that a list showed. The key decides.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class KeyMismatchRepair:
             right = obj | self._types.get(prefix, {}) | {'metadata': metadata}
             if right == obj:
                 return value
-            # `kapi.registry.earlier` knows a value of 0.2.0 by its order, which `encode` would change.
+            # `kapi.migrations.forms` knows a value of 0.2.0 by its order, which `encode` would change.
             return encode(right) if value.startswith(b'{"kind"') else orjson.dumps(right)
         except (ValueError, LookupError, TypeError):
             return value  # it is no object, which its reader reports
