@@ -121,7 +121,7 @@ class Sealer:
         return self._head + self._data_key.wrapped + nonce + self._data_key.cipher.encrypt(nonce, value, key.encode())
 
     def open(self, key: str, value: bytes) -> bytes:
-        """Decrypt a value; one in clear text is returned as it is. Raises Sealed."""
+        """Decrypt a value; one in clear text is returned as it is. Raises UndecryptableValue."""
         if not value.startswith(MAGIC):
             return value
         name, _, body = value[len(MAGIC) :].partition(b':')
@@ -222,7 +222,7 @@ class EncryptedStorage(ConvertingStorage):
         return self._sealer.seal(key, value)
 
     def open(self, key: str, value: bytes) -> bytes:
-        """Decrypt a stored value. Raises Sealed."""
+        """Decrypt a stored value. Raises UndecryptableValue."""
         try:
             return self._sealer.open(key, value)
         except UnknownKey:

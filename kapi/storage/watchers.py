@@ -116,13 +116,13 @@ class Watcher:
             self.wake()
 
     def end(self) -> None:
-        """Accept no further changes. `take` raises Ended once it has returned the earlier ones."""
+        """Accept no further changes. `take` raises WatchEnded once it has returned the earlier ones."""
         self._catch_up()
         self._closed = self._closed or WatchEnded
         self.wake()
 
     def cut(self) -> None:
-        """Abort the watch: what is buffered is dropped, the next `take` raises Overflow."""
+        """Abort the watch: what is buffered is dropped, the next `take` raises WatchOverflow."""
         self._closed = WatchOverflow
         self._size = 0
         self._buffer.clear()
@@ -145,7 +145,7 @@ class Watcher:
             waiter.set_result(None)
 
     async def take(self) -> list[Delivery]:
-        """Take all buffered deliveries, waiting while there are none. Returns none after a `wake`. Raises Ended."""
+        """Take all buffered deliveries, and wait if there are none. A `wake` gives none. Raises WatchEnded."""
         if self._missed:
             await self._replay_missed()
             if not self._buffer and self._closed is None:
