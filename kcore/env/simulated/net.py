@@ -119,8 +119,8 @@ class Switch:
         near.peer = far
         far.peer = near
         self._transports.update({near: None, far: None})
-        asyncio.get_running_loop().call_soon(far.protocol.connection_made, far, context=context)
-        near.protocol.connection_made(near)
+        asyncio.get_running_loop().call_soon(far.introduce, context=context)
+        near.introduce()
         return near
 
     def forget(self, transport: SimTransport) -> None:
@@ -146,7 +146,7 @@ class SimTransport(asyncio.Transport):
         """Segments under way; None is the end of the stream."""
         self._out_bytes = 0
         self._timer: asyncio.Handle | None = None
-        self._closing = self._lost = self._paused_writing = False
+        self._is_introduced = self._closing = self._lost = self._paused_writing = False
         self._reading_paused = False
         uplink = switch.uplinks.get(local)
         self._flow = None if uplink is None else Flow(uplink, arrived=self._arrived, is_blocked=self._is_blocked)
@@ -209,6 +209,11 @@ class SimTransport(asyncio.Transport):
 
     # --- delivery -----------------------------------------------------------------------------------------------------
 
+    def introduce(self) -> None:
+        """Give this end to its protocol. Nothing is delivered to it before."""
+        self._is_introduced = True
+        self.protocol.connection_made(self)
+
     def _queue(self, segment: bytes | None) -> None:
         if self._flow is None:
             self._out.append(segment)
@@ -236,6 +241,9 @@ class SimTransport(asyncio.Transport):
     def _deliver(self) -> None:
         """Deliver all segments in flight at once, as a read from a socket's buffer would."""
         self._timer = None
+        if not self.peer._is_introduced:  # uvloop runs a due timer before the callbacks of `call_soon`
+            self._timer = self._loop.call_soon(self._deliver, context=self.peer._context)
+            return
         if self._is_blocked():
             return
         if self.peer._lost:  # the peer has forgotten this connection and answers with a reset

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import random
+import time
 from pathlib import Path
 
 import pytest
@@ -154,6 +155,26 @@ def test_bytes_arrive_in_order_and_before_the_end_of_the_stream() -> None:
         assert server.lost is None
 
     world.run(main())
+
+
+@pytest.mark.both_loops
+async def test_bytes_arrive_after_the_connection_is_made_although_their_timer_is_overdue() -> None:
+    world = World(1)
+    world.net.delay_s = (0.001, 0.001)
+    calls: asyncio.Queue[str | bytes] = asyncio.Queue()
+
+    class Server(asyncio.Protocol):
+        def connection_made(self, transport: asyncio.BaseTransport) -> None:
+            calls.put_nowait('made')
+
+        def data_received(self, data: bytes) -> None:
+            calls.put_nowait(data)
+
+    listening = await world.host('b').env.net.listen(Server, 'b', 0)
+    transport, _ = await world.host('a').env.net.connect(Recorder, *listening.address)
+    transport.write(b'first')
+    time.sleep(0.005)  # a busy turn of the loop, which outlasts the delay
+    assert [await calls.get(), await calls.get()] == ['made', b'first']
 
 
 def test_a_network_cut_holds_bytes_back_until_it_heals_and_can_be_one_way() -> None:
