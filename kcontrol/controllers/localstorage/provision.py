@@ -14,7 +14,7 @@ import contextlib
 import math
 from collections.abc import Iterable
 
-from kclient.confirm import confirm_absent, read
+from kclient.confirm import confirm_absent, confirm_version, read
 from kclient.errors import AlreadyExists
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys, own_key
 from kcontrol.controllers.localstorage import attributes, placement
@@ -234,6 +234,7 @@ async def _keep(c: Ctx, volume: Obj, local: Obj | None) -> Result | None:
             return RETRY
         await set_finalizer(c, PERSISTENTVOLUMES, volume, FINALIZER, present=False)
     elif local is None:
+        await confirm_version(c.client, PERSISTENTVOLUMES, volume)  # it may be gone too, which would leave an orphan
         try:
             await order(c, name, store_of(volume), size=math.ceil(size_of(volume)), owner=claim_key(volume))
         except VolumeRefusal as e:
