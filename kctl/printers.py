@@ -15,7 +15,6 @@ from kclient.blocking.errors import CommandError, UnsupportedUsage
 from kclient.blocking.jsonpath import with_html_escapes
 from kcore import goyaml
 from kcore.meta.objects import Obj
-from kctl.leniency import LenientForm, record_form
 from kubeling.files import read_argument_file
 from kubeling.text.columns import Columns
 
@@ -202,9 +201,6 @@ class Format:
         if self.name.endswith('-file'):
             self._read(read_argument_file(Path(self._template)).decode('utf-8-sig', 'replace'))
         if self.name.startswith('jsonpath'):
-            if '{' not in self._template:
-                record_form(LenientForm.JSONPATH, f'kctl -o {output}')
-                self._template = f'{{{self._template}}}'
             jsonpath.render(self._template, {})  # a mistake shows before anything is changed
         self._columns = _columns(self._template) if self.name == 'custom-columns' else []
         self._headers = headers or name.lower() == 'custom-columns-file'  # kubectl always prints a file's headers

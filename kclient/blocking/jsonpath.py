@@ -49,7 +49,10 @@ def _words(values: list[Any]) -> str:
 
 
 def render(template: str, obj: Any, show: Callable[[list[Any]], str] = _words) -> str:
-    """Render a template. show: formats what one path finds. Raises CommandError, also for an index out of range."""
+    """Render a template. Raises CommandError, also for an index out of range.
+
+    show: formats what one path finds, and each text.
+    """
     try:
         return ''.join(_run(_template(template), obj, show))
     except NoSuchIndex as e:
@@ -103,7 +106,7 @@ def _template(text: str) -> list[Loop | JsonPath | str]:
 def _run(body: Iterable[Loop | JsonPath | str], here: Any, show: Callable[[list[Any]], str]) -> Iterator[str]:
     for node in body:
         if isinstance(node, str):
-            yield node
+            yield show([node])
         elif isinstance(node, Loop):
             for item in node.path.find(here, tolerant=True):
                 yield from _run(node.body, item, show)

@@ -9,7 +9,6 @@ import click
 from kclient.blocking.errors import CommandError
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
-from kctl.leniency import LenientForm, record_form
 from kctl.verbs.lib import completing, flags, streams
 from kctl.verbs.lib.containers import default_container, valid_container
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
@@ -26,11 +25,14 @@ from kctl.verbs.lib.workloads import for_connections, pods_of
 @click.option('-q', '--quiet', is_flag=True, help='Print only the output of the program.')
 def command(session: Session, args: tuple[str, ...], **options: Any) -> int:
     """Run a command in a container: `exec hello-x -- ls -l`, `exec -it deploy/hello -- sh`."""
+    before_dashes = click.get_current_context().meta.get(flags.BEFORE_DASHES, len(args))
+    if before_dashes == 0:
+        raise CommandError('pod, type/name or --filename must be specified')
+    if before_dashes > 1:
+        raise CommandError('exec [POD] [COMMAND] is not supported anymore. Use exec [POD] -- [COMMAND] instead')
     if len(args) < 2:
         raise CommandError('you must specify at least one command for the container')
     pod = _pod(session, args[0])
-    if flags.BEFORE_DASHES not in click.get_current_context().meta:
-        record_form(LenientForm.EXEC, f'kctl exec {args[0]}')
     container = valid_container(pod, options['container'] or default_container(pod, quiet=options['quiet']))
     tty = streams.can_use_tty(stdin=options['stdin'], asked=options['tty'])
     code = streams.connect(session, pod, container, streams.Streams(options['stdin'], tty), args[1:])

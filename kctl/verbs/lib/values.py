@@ -17,7 +17,6 @@ import click
 from kclient.blocking.errors import CommandError
 from kcore.meta import names, quantity, selectors
 from kcore.meta.objects import Obj
-from kctl.leniency import LenientForm, record_form
 from kctl.verbs.lib import flags
 from kubeling.files import read_argument_file
 
@@ -98,6 +97,8 @@ def is_assignment(arg: str) -> bool:
 
 def collect(asked: dict[str, Any]) -> dict[str, bytes]:
     """The keys and values from all literals and files. Raises CommandError."""
+    if asked['env_files'] and (asked['literals'] or asked['from_files']):
+        raise CommandError('from-env-file cannot be combined with from-file or from-literal')
     found: dict[str, bytes] = {}
     for key, value in _entries(asked):
         complaints = names.config_key(key)
@@ -106,8 +107,6 @@ def collect(asked: dict[str, Any]) -> dict[str, bytes]:
         if key in found:
             raise CommandError(f'cannot add key "{key}", another key by that name already exists')
         found[key] = value
-    if asked['env_files'] and (asked['literals'] or asked['from_files']):
-        record_form(LenientForm.ENV_FILE, f'--from-env-file={asked["env_files"][0]}')
     return found
 
 

@@ -2,8 +2,6 @@
 # and `text` is a regular expression for the report of the case.
 - row: '`-o custom-columns` for a verb other than `get`'
   text: 'kubectl says: .*(suitable for the output format "custom-columns=|--list and --output may not be)'
-- row: '`create configmap` or `secret generic` with `--from-env-file`'
-  text: 'kubectl says: .*from-env-file cannot be combined'
 - row: '`scale -o yaml`'
   text: '^\S+ scale .*\nout:\n(   .*\n)*  - *\\?"?replicas.*\n  \+ *\\?"?replicas.*\n(   .*\n)*kubectl says'
 - row: '`apply -o yaml`, if one of several objects fails'
