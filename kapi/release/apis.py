@@ -12,7 +12,6 @@ from kapi.kinds.admissionregistration import mutatingadmissionpolicy, mutatingad
 from kapi.kinds.authentication.selfsubjectreview import BETA_SELF_SUBJECT_REVIEW
 from kapi.leniency import Leniency, LenientCase
 from kapi.registry.kind import Kind
-from kcore.features import ungated
 from kcore.features.choice import ReleaseChoice
 from kcore.features.gates import Gates, truth_of
 from kcore.meta.gvk import Resource
@@ -31,7 +30,7 @@ OPTIONAL_GROUPS = (
 _EARLY = frozenset({mutatingadmissionpolicy.KIND.resource, mutatingadmissionpolicybinding.KIND.resource})
 """Kinds that can be served before the Kubernetes release that introduced them.
 
-Kubeling 0.2.0 served them, and `BETA_SELF_SUBJECT_REVIEW`, at 1.33.
+An inherited cluster serves them unasked, because its stored policies must stay in force.
 """
 _LEVELS = ('api/all', 'api/ga', 'api/beta', 'api/alpha')
 
@@ -51,7 +50,7 @@ def served_kinds(choice: ReleaseChoice) -> list[Kind]:
         names = _names(r, is_early=is_extra and r in _EARLY)
         named.update(names)
         deciding = next((name for name in names if name in settings), '')
-        if settings.get(deciding, is_open or (choice.is_inherited and _is_kept(r, gates))):
+        if settings.get(deciding, is_open or (choice.is_inherited and r in _EARLY)):
             is_ahead = r in _EARLY and (is_extra or kind.gate in gates.changed)
             found.append(_with_warning(kind, gates) if is_ahead else kind)
         elif kind is BETA_SELF_SUBJECT_REVIEW:
@@ -66,14 +65,6 @@ def served_kinds(choice: ReleaseChoice) -> list[Kind]:
         if name not in named and (state or name.partition('/')[0] not in groups):
             raise BadSetting(f'--runtime-config: Kubeling does not serve {name} at Kubernetes {gates.release}')
     return found
-
-
-def _is_kept(r: Resource, gates: Gates) -> bool:
-    """Whether a cluster from an earlier Kubeling version keeps serving this kind, which its Kubernetes release lacks.
-
-    Stored policies must stay in force in every release.
-    """
-    return r in _EARLY or gates.is_enabled(ungated.INHERITED_BETA_SELF_REVIEW)
 
 
 def _with_warning(kind: Kind, gates: Gates) -> Kind:

@@ -17,7 +17,6 @@ def _change(sentence: str, opens: int | None, *, closes: int | None = None) -> s
 
 # Objects and their encoding.
 EMPTY_TIMESTAMP_OMITTED = _change('empty creationTimestamp is omitted', 34)
-INHERITED_BETA_SELF_REVIEW = _change('inherited clusters list SelfSubjectReview v1beta1', 33, closes=34)
 BETA_SELF_REVIEW_SERVED = _change('SelfSubjectReview v1beta1 is served', None)
 OPENAPI_SHARD_SELECTOR = _change('OpenAPI has the parameter shardSelector', 36)
 OPENAPI_OWN_GROUP_ONLY = _change('OpenAPI names only its own group for shared kinds', 36)

@@ -1,4 +1,4 @@
-"""`--runtime-config`, and the kinds that Kubeling 0.2.0 served ahead of Kubernetes."""
+"""`--runtime-config`, and the kinds that are served ahead of Kubernetes."""
 
 from __future__ import annotations
 
@@ -52,9 +52,9 @@ def test_a_setting_that_cannot_work_is_refused_by_name(setting, why):
 
 
 @pytest.mark.parametrize(
-    ('release', 'extra'), [('1.33', {POLICIES, BINDINGS, REVIEWS}), ('1.35', {POLICIES, BINDINGS}), ('1.36', set())]
+    ('release', 'extra'), [('1.33', {POLICIES, BINDINGS}), ('1.35', {POLICIES, BINDINGS}), ('1.36', set())]
 )
-def test_an_inherited_cluster_keeps_the_kinds_that_it_had(release, extra):
+def test_an_inherited_cluster_keeps_its_mutating_policies(release, extra):
     choice = INHERITED_RELEASE.after(RequestedChoice(release))
     assert listed(choice) ^ listed(ReleaseChoice(release)) == extra
     [policy] = (kind for kind in served_kinds(choice) if kind.resource.kind == 'MutatingAdmissionPolicy')
