@@ -15,10 +15,6 @@ class LenientCase(StrEnum):
 
     LOCALHOST_ENDPOINT = "An endpoint has a loopback address, which Kubernetes refuses. Use a node's address."
     EARLY_KIND = 'This release of Kubernetes does not serve the kind in this version. Choose 1.36 or later.'
-    EARLY_WATCH_LIST = 'A watch had sendInitialEvents, which Kubernetes 1.33 refuses. List first, or choose 1.34.'
-    LATER_STANDARDS = (
-        'Only the Pod Security Standards of a later release allow the pod. Kubernetes applies its own, and refuses it.'
-    )
     REMOVED_REVIEW = 'Kubernetes no longer serves this kind as v1beta1. Use v1, or a newer kubectl.'
     CEL_CALL = 'A CEL expression made a call on which Kubernetes fails. The warning of the request names it.'
     OVERFLOWING_MAXIMUM = (

@@ -25,7 +25,7 @@ from kclient.progress import Progress
 from kclient.release import Release
 from kclient.transport import READS, Call, HttpTransport, Observer
 from kcore.contracts import catchup
-from kcore.contracts.continuity import FALLBACK_HEADER, RUNS_HEADER
+from kcore.contracts.continuity import RUNS_HEADER
 from kcore.env import Env
 from kcore.features.gates import RELEASE_HEADER
 from kcore.meta.gvk import BadNameError, Resource
@@ -291,8 +291,6 @@ class Client:
         params |= {'sendInitialEvents': 'true', 'resourceVersionMatch': 'NotOlderThan'} if initial_events else {}
         headers = {'Accept': _PARTIAL} if metadata_only else {}
         headers['Accept-Encoding'] = 'identity'  # a decompressor would take memory for as long as the watch lasts
-        if initial_events and continuity is not None:
-            headers[FALLBACK_HEADER] = 'true'
         if self.progress.component:
             headers[catchup.HEADER] = self.progress.component
         call = Call('GET', _collection(r, namespace), params, headers=headers, deadline_s=REQUEST_DEADLINE_S)

@@ -127,14 +127,11 @@ class Policy:
             return policy
 
         try:
-            policy = parse_strictly(env.disk.read(path), path, parse)
+            return parse_strictly(env.disk.read(path), path, parse)
         except BadSetting as e:
             raise BadPolicy(str(e)) from None
         except OSError as e:
             raise BadPolicy(f'{path}: {e.strerror}') from None
-        if not policy.api_version:
-            log.warning('Kubernetes would refuse an audit policy without an apiVersion', file=str(path))
-        return policy
 
     def decide(self, info: RequestInfo, user: User) -> AuditDecision:
         """Decide by the first matching rule. A rule's `omitManagedFields` overrides the policy's."""
@@ -146,9 +143,6 @@ class Policy:
         return NOT_AUDITED
 
 
-EVERYTHING = Policy((Rule('Metadata'),), ('RequestReceived',))
-
-
 def may_hold_secrets(info: RequestInfo) -> bool:
     """Whether the bodies of the request or its response may hold secrets, and so must never be logged."""
     return (info.group, info.plural) in _SECRET or info.subresource == 'token'
@@ -156,8 +150,10 @@ def may_hold_secrets(info: RequestInfo) -> bool:
 
 def _complaints(policy: Policy, gates: Gates) -> Iterator[str]:
     """The errors for which upstream refuses a policy, each with the field's name."""
-    if policy.api_version not in {'', API_VERSION} or policy.kind not in {'', 'Policy'}:
-        yield f'apiVersion, kind: {API_VERSION}, Policy expected'
+    if policy.api_version != API_VERSION:
+        yield f'apiVersion: the policy needs the line "apiVersion: {API_VERSION}"'
+    if policy.kind not in {'', 'Policy'}:
+        yield 'kind: Policy expected'
     if not policy.rules:
         yield 'rules: a policy without rules would keep nothing'
     yield from _unknown_stages('', policy.omit_stages)
@@ -263,8 +259,16 @@ class AuditLog:
 def audit_log(
     policy_file: Path | None, path: Path | None, env: Env, rotation: LogRotation, gates: Gates
 ) -> AuditLog | None:
-    """Open the audit log; None without a path. Without a policy all requests are logged. Raises BadPolicy."""
+    """Open the audit log; None without a path. Raises BadPolicy.
+
+    A log without a policy is refused. Upstream leaves it empty, which nobody notices until the events are needed.
+    """
     if path is None:
         return None
-    policy = Policy.load(policy_file, env, gates) if policy_file is not None else EVERYTHING
-    return AuditLog(policy, path, env, rotation)
+    if policy_file is None:
+        example = f'{{apiVersion: {API_VERSION}, kind: Policy, rules: [{{level: Metadata}}]}}'
+        raise BadPolicy(
+            f'--audit-log-path {path} needs --audit-policy-file, or KAPI_AUDIT_POLICY_FILE. '
+            f'A file with this policy logs every request: {example}'
+        )
+    return AuditLog(Policy.load(policy_file, env, gates), path, env, rotation)

@@ -24,6 +24,7 @@ from kcore import gostruct
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.meta.objects import Obj
+from kcore.meta.times import format_duration
 from kcore.network.calls import RETRIES_MAX, SUCCESS_CODES, Client, NoReply, Reply, call
 from kcore.network.proxies import PROXY_PORTS
 from kcore.network.proxy_choice import ProxyChoice
@@ -155,11 +156,19 @@ def from_kubeconfig(
             log.warning('credential plugins of webhooks are not supported', file=str(path))
         if cluster.proxy_url:
             proxies = _fixed_proxy(cluster.proxy_url, env)
-        return RemoteClient(cluster.server, lambda: _credentials(cluster, user, content), env, proxies, timeout_s)
+        url = _with_timeout(cluster.server, timeout_s)
+        return RemoteClient(url, lambda: _credentials(cluster, user, content), env, proxies, timeout_s)
     except BadSetting as e:
         raise BadRemote(str(e)) from None
     except (OSError, KeyError, ValueError) as e:
         raise BadRemote(f'{path}: no kubeconfig that can be used ({type(e).__name__}: {e})') from None
+
+
+def _with_timeout(url: str, timeout_s: float) -> str:
+    """The URL with the parameter by which client-go tells a server how long it waits."""
+    parts = urlsplit(url)
+    query = '&'.join(filter(None, (parts.query, f'timeout={format_duration(timeout_s)}')))
+    return parts._replace(query=query).geturl()
 
 
 def _fixed_proxy(url: str, env: Env) -> ProxyChoice:

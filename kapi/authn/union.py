@@ -6,7 +6,7 @@ Source: pkg/kubeapiserver/authenticator/config.go.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Protocol
 
 import structlog
@@ -47,19 +47,13 @@ class Authenticators:
         self._tokens = tokens
         self._audiences = audiences
         self._anonymous = anonymous
-        self.yields_to_token = ''
-        """A user whose certificate counts only without a token. A test cluster's kubeconfig has both, and tests
-        replace its token, as with `kubectl --token`."""
-        self.on_other_user: Callable[[str], None] = lambda name: None
-        """Called if that changes the user, with the token's user; empty for a token that is not valid."""
 
     async def authenticate(self, request: AuthnRequest) -> User:
         """The request's user. A token's warnings and audit annotations are added to `request`. Raises Unauthorized."""
         has_failed = False
-        user = None
         try:
             user = self._certificates.user_of(request.raw)
-            if user is not None and not (user.name == self.yields_to_token and 'Authorization' in request.raw.headers):
+            if user is not None:
                 return user
         except Unauthorized:
             has_failed = True
@@ -70,16 +64,12 @@ class Authenticators:
                     found = await self._authenticate_token(token, self._audiences)
                     request.warnings += found.warnings
                     request.annotations.update(found.annotations)
-                    if user is not None and found.user.name != user.name:
-                        self.on_other_user(found.user.name)
                     return found.user
             except UnknownToken:
                 has_failed = True
             except BadToken as e:
                 has_failed = True
                 log.info('token was refused', why=str(e), path=request.info.path)
-        if user is not None:
-            self.on_other_user('')
         if has_failed or not self._anonymous.allows(request.info.path):
             raise Unauthorized
         return ANONYMOUS

@@ -238,7 +238,7 @@ class ListOptions:
         return int(self.resource_version or 0)
 
 
-def list_options(query: Query, *, hides_built_ins: bool = False) -> ListOptions:
+def list_options(query: Query, *, hides_built_ins: bool = False, has_watch_list: bool = True) -> ListOptions:
     """Parse a list's options. Raises InvalidObject for invalid combinations, and BadRequest for malformed numbers."""
     options = ListOptions(
         hides_built_ins=hides_built_ins,
@@ -253,13 +253,13 @@ def list_options(query: Query, *, hides_built_ins: bool = False) -> ListOptions:
         initial_events=query_flag(query, 'sendInitialEvents') if 'sendInitialEvents' in query else None,
         timeout_s=query_number(query, 'timeoutSeconds'),
     )
-    broken = list(_list_rules(options))
+    broken = list(_list_rules(options, has_watch_list=has_watch_list))
     if broken:
         raise InvalidObject('ListOptions', 'meta.k8s.io', '', broken)
     return options
 
 
-def _list_rules(o: ListOptions) -> Iterator[Invalid]:
+def _list_rules(o: ListOptions, *, has_watch_list: bool) -> Iterator[Invalid]:
     given = o.resource_version
     if given and (not _UNSIGNED.fullmatch(given) or o.version >= 2**64):
         why = 'value out of range' if _UNSIGNED.fullmatch(given) else 'invalid syntax'
@@ -269,7 +269,7 @@ def _list_rules(o: ListOptions) -> Iterator[Invalid]:
         yield wrong
         return
     if o.watch:
-        yield from _watch_rules(o)
+        yield from _watch_rules(o, has_watch_list=has_watch_list)
         return
     if o.initial_events is not None:
         yield forbidden('sendInitialEvents', 'sendInitialEvents is forbidden for list')
@@ -285,10 +285,13 @@ def _list_rules(o: ListOptions) -> Iterator[Invalid]:
         yield forbidden('resourceVersionMatch', 'resourceVersionMatch "exact" is forbidden for resourceVersion "0"')
 
 
-def _watch_rules(o: ListOptions) -> Iterator[Invalid]:
+def _watch_rules(o: ListOptions, *, has_watch_list: bool) -> Iterator[Invalid]:
     field = 'resourceVersionMatch'
     if o.initial_events is not None and o.match != 'NotOlderThan':
         yield forbidden(field, 'sendInitialEvents requires setting resourceVersionMatch to NotOlderThan')
+    if o.initial_events is not None and not has_watch_list:
+        why = 'sendInitialEvents is forbidden for watch unless the WatchList feature gate is enabled'
+        yield forbidden('sendInitialEvents', why)
     if not o.match:
         return
     if o.initial_events is None:

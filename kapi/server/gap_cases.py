@@ -6,7 +6,6 @@ from functools import partial
 
 from kapi import addons
 from kapi.admission.policies import CRD_PREFIX
-from kapi.audit.audit import EVERYTHING
 from kapi.authz.union import AccessRequest
 from kapi.registry.kind import Kind
 from kapi.server.context import Context
@@ -17,8 +16,6 @@ from kcore.features.gates import removed_gates
 from kcore.meta.objects import get_path, key_of
 
 REMOVED_GATE = 'Kubernetes does not start with a gate that its release has removed. Remove it from --feature-gates.'
-NO_AUDIT_POLICY = 'Without a policy, Kubernetes writes no audit log. Add --audit-policy-file.'
-UNVERSIONED_POLICY = 'Kubernetes does not start with an audit policy that lacks its apiVersion. Add audit.k8s.io/v1.'
 MARKED_TOKENS = 'Kubernetes takes the byte order mark for a part of the first token. Save the file without it.'
 NODE_READ = "A node's credentials read what only Kubeling's agent may read. Use a ServiceAccount with a role."
 METRICS = 'The metrics API was read, by a client or an autoscaler. Install metrics-server.'
@@ -39,11 +36,6 @@ def record_settings(server: Services) -> None:
     config = server.config
     for name, _ in removed_gates(server.choice.release, server.choice.feature_gates):
         record(REMOVED_GATE, f'feature gate {name}')
-    policy = server.audit_log.policy if server.audit_log is not None else None
-    if policy is EVERYTHING:
-        record(NO_AUDIT_POLICY, f'audit log {config.audit_log_path}')
-    elif policy is not None and not policy.api_version:
-        record(UNVERSIONED_POLICY, f'audit policy {config.audit_policy_file}')
     if server.authentication.token_file_has_mark:
         record(MARKED_TOKENS, f'token file {config.token_auth_file}')
 

@@ -8,7 +8,7 @@ from kcore.contracts.gaps import Gap
 
 _READS = ('get', 'list', 'watch')
 _COMPONENTS = ('system:kube-', 'system:node:')
-_OF_THE_CLIENT = frozenset({LenientCase.LOCALHOST_ENDPOINT, LenientCase.EARLY_KIND, LenientCase.EARLY_WATCH_LIST})
+_OF_THE_CLIENT = frozenset({LenientCase.LOCALHOST_ENDPOINT, LenientCase.EARLY_KIND})
 """The cases that are no gap in a component's request. The others follow from the user's templates and policies."""
 
 
@@ -16,10 +16,10 @@ def record_warned(ctx: Context) -> None:
     """Record the cases among the warnings of a write. A client may read a kind only because discovery lists it."""
     for warning in () if ctx.info.verb in _READS else ctx.warnings:
         if isinstance(warning, Leniency):
-            record(ctx, warning.case)
+            _record(ctx, warning.case)
 
 
-def record(ctx: Context, case: LenientCase) -> None:
+def _record(ctx: Context, case: LenientCase) -> None:
     if ctx.kind is None or (case in _OF_THE_CLIENT and ctx.user.name.startswith(_COMPONENTS)):
         return
     r = ctx.kind.resource

@@ -23,7 +23,5 @@ store since before the image.
 
 from __future__ import annotations
 
-FALLBACK_HEADER = 'Kubeling-Falls-Back'
-"""A header of an informer's watch with initial events: it lists instead if they are refused."""
 RUNS_HEADER = 'Kubeling-Runs'
 """A header of each watch response: the server's own run, and then the others of the same past, separated by commas."""

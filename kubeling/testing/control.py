@@ -20,7 +20,6 @@ from kcontrol.runner import Runner
 from kcontrol.scheduler.cycle import run_scheduler
 from kcore import tasks
 from kcore.contracts import catchup
-from kcore.contracts.gaps import Gap
 from kcore.env.net import BACKLOG
 from kcore.env.openfiles import raise_open_files
 from kcore.env.simulated.net import NEVER_S
@@ -28,12 +27,11 @@ from kcore.meta.gvk import PODS
 from kcore.network.served_request import HttpRequest
 from kubeling.testing.errors import as_usage
 from kubeling.testing.machine import Machine, cancel
-from kubeling.testing.site import ADMIN, API, MANAGER, SCHEDULER
+from kubeling.testing.site import API, MANAGER, SCHEDULER
 from kubeling.testing.stores import Store
 from kubeling.testing.world import World
 
 CUT_CHECK_S = 0.05
-OTHER_USER = "A token replaced the user of the kubeconfig's certificate. Use a kubeconfig without that certificate."
 
 
 class Api(Machine):
@@ -43,8 +41,6 @@ class Api(Machine):
         super().__init__(world, 'api', API[0])
         with as_usage():
             self.server = ApiServer(world.site.api_config(), self.env, store.connect(self.env))
-        self.server.authn.yields_to_token = ADMIN
-        self.server.authn.on_other_user = self._record_token
         world.gates = self.server.gates
         world.built_in = frozenset(kind.resource for kind in self.server.catalog)
         self.agents: Mapping[str, str] = {}
@@ -55,9 +51,6 @@ class Api(Machine):
         self._handlers: dict[asyncio.Task[None], None] = {}
         if saved is not None:
             self.server.cache.copy_from(saved)
-
-    def _record_token(self, user: str) -> None:
-        self.server.gaps.record_case(Gap.API_REQUESTS, OTHER_USER, f'token of {user or "nobody"}')
 
     async def _serve(self) -> None:
         server = self.server

@@ -252,7 +252,10 @@ def test_a_wrong_value_in_a_kubeconfig_is_taken_or_refused(trials, monkeypatch):
     trials.check()
 
 
-AUDIT = {'rules': [{'level': 'None', 'users': ['a'], 'resources': [{'group': '', 'resources': ['pods']}]}]}
+AUDIT = {
+    'apiVersion': 'audit.k8s.io/v1',
+    'rules': [{'level': 'None', 'users': ['a'], 'resources': [{'group': '', 'resources': ['pods']}]}],
+}
 SCHEDULER = {
     'apiVersion': 'kubescheduler.config.k8s.io/v1',
     'kind': 'KubeSchedulerConfiguration',

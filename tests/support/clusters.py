@@ -77,7 +77,7 @@ class LocalCluster:
         """Write an audit policy that records all it may, for the search for secrets after the run."""
         policy = self.data.parent / 'audit-policy.yaml'
         if not policy.exists():
-            policy.write_text('rules: [{level: RequestResponse}]')
+            policy.write_text('{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: RequestResponse}]}')
         return policy
 
     def run(self, *argv: str, check: bool = True, stdin: str | None = None) -> subprocess.CompletedProcess[str]:

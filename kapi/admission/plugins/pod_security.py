@@ -8,7 +8,6 @@ Source: k8s.io/pod-security-admission/admission/admission.go.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
 from functools import lru_cache
 from itertools import islice
 
@@ -16,7 +15,6 @@ from kapi.admission.chain import Attributes, Operation, Plugin, namespace_of_wri
 from kapi.admission.podsecurity.checks import Version, Violation, version_of, violations
 from kapi.admission.podsecurity.settings import (
     KEYS,
-    MODES,
     PREFIX,
     NamespacePolicy,
     PodSecuritySettings,
@@ -25,7 +23,6 @@ from kapi.admission.podsecurity.settings import (
 )
 from kapi.admission.podsecurity.templates import RESOURCES_WITH_TEMPLATES, template_of
 from kapi.errors import InvalidObject
-from kapi.leniency import Leniency, LenientCase
 from kapi.registry.strategy import Invalid
 from kapi.storage.cache import Cache
 from kapi.storage.scans import cost_of
@@ -65,7 +62,6 @@ class PodSecurity(Plugin):
             return
         if a.is_for('', 'namespaces'):
             _check_labels(a.obj, a.old)
-            a.warnings += _later_versions(a.obj, a.old, self._latest)
             a.warnings += await self._of_namespace(a.obj, a.old)
             return
         exemptions = self._settings.exemptions
@@ -101,8 +97,6 @@ class PodSecurity(Plugin):
             a.annotations[ENFORCE_POLICY] = str(policy.enforce)
             if broken(policy.enforce):
                 raise a.forbidden(f'violates {broken(policy.enforce)}')
-            if _is_later(policy.enforce.version, self._latest) and broken(Standard(policy.enforce.level, 'latest')):
-                a.warnings.append(Leniency(LenientCase.LATER_STANDARDS))
         if broken(policy.warn):
             a.warnings.append(f'would violate {broken(policy.warn)}')
 
@@ -155,7 +149,8 @@ def enforced_violations(settings: PodSecuritySettings, namespace: Obj, template:
 
 
 def _violations(standard: Standard, template: Obj, latest: Version) -> list[Violation]:
-    version = version_of(standard.version, latest) or latest
+    """What a template violates. A version beyond `latest` means `latest`, since a release knows no later standards."""
+    version = min(version_of(standard.version, latest) or latest, latest)
     return violations(standard.level, version, template.get('metadata') or {}, spec_of(template))
 
 
@@ -166,20 +161,6 @@ def _judged(pod: Obj) -> tuple[object, ...]:
         c.get('image') for key in ('containers', 'initContainers', 'ephemeralContainers') for c in spec.get(key) or ()
     ]
     return images, annotations_of(pod).get(POD_NETWORK_ANNOTATION)
-
-
-def _is_later(version: str, latest: Version) -> bool:
-    return (version_of(version, latest) or latest) > latest
-
-
-def _later_versions(namespace: Obj, old: Obj | None, latest: Version) -> Iterator[str]:
-    for key in (f'{PREFIX}{mode}-version' for mode in MODES):
-        version = labels_of(namespace).get(key, '')
-        if version != labels_of(old or {}).get(key) and _is_later(version, latest):
-            yield (
-                f'metadata.labels[{key}]: these standards need Kubernetes {version[1:]}; '
-                f'Kubernetes {latest[0]}.{latest[1]} applies its own instead'
-            )
 
 
 def _check_labels(namespace: Obj, old: Obj | None) -> None:

@@ -19,7 +19,8 @@ from kapi.server.context import Context
 
 def read_options(ctx: Context) -> ListOptions:
     """The options of a list or watch, narrowed for the client that asks. Raises InvalidObject and BadRequest."""
-    options = list_options(ctx.info.query, hides_built_ins=ctx.hides_built_ins)
+    has_watch_list = ctx.server.gates.is_enabled('WatchList')
+    options = list_options(ctx.info.query, hides_built_ins=ctx.hides_built_ins, has_watch_list=has_watch_list)
     if ctx.headers.get('Kubectl-Command') != 'kubectl delete':
         return options
     if ctx.info.verb == 'watch':

@@ -17,14 +17,13 @@ from aiohttp import web
 
 from kapi.catchup.relay import CatchUpQuestion
 from kapi.errors import BadRequest, Expired, InternalError, to_status
-from kapi.leniency import LenientCase
 from kapi.registry.conversion import Conversion
 from kapi.registry.kind import Kind
 from kapi.registry.listing import await_fresh_cache, scope_of
 from kapi.registry.options import ListOptions
 from kapi.registry.selection import Selection, compile_selection
 from kapi.schemas.builtin import empty_metadata
-from kapi.server import audit, helm, leniencies, websockets
+from kapi.server import audit, websockets
 from kapi.server.context import Context
 from kapi.server.gzipstream import GzipStream
 from kapi.server.handlers import catchup
@@ -51,7 +50,7 @@ from kapi.storage.watchers import (
 )
 from kcore import routine
 from kcore.contracts.catchup import CATCH_UP_ANNOTATION
-from kcore.contracts.continuity import FALLBACK_HEADER, RUNS_HEADER
+from kcore.contracts.continuity import RUNS_HEADER
 from kcore.features.gates import RELEASE_HEADER
 from kcore.meta.objects import Obj
 from kcore.pacing import Pacer
@@ -64,21 +63,14 @@ LONG_WATCH_S = 86_400
 SEAT_S_MAX = 15.0
 """A watch loses its flow-control seat if its client takes longer than this to read the initial events."""
 INITIAL_END = 'k8s.io/initial-events-end'
-WATCH_LIST = 'Kubernetes 1.33 refuses sendInitialEvents by default; 1.34 accepts it'
-GO_CLIENTS = (') kubernetes/', helm.AGENT)
-"""Marks in the User-Agent of client-go. That client falls back to a list when it is refused, and needs no warning."""
 
 
 async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
     options = read_options(ctx)
-    is_early = options.initial_events is not None and not ctx.server.gates.is_enabled('WatchList')
     selection = compile_selection(kind, options)
     is_named_in_path = ctx.info.name and ctx.info.path.rstrip('/').endswith(f'/{ctx.info.name}')
     if is_named_in_path and selection.fields.requirements:
         _check_selected_name(ctx.info.name, selection)
-    if is_early and not _falls_back(ctx):
-        ctx.warnings.append(WATCH_LIST)
-        leniencies.record(ctx, LenientCase.EARLY_WATCH_LIST)
     view = view_of(ctx, kind)
     name = ctx.info.name or selection.name
     prefix, scope = scope_of(kind, namespace_of(ctx, kind), name)
@@ -118,11 +110,6 @@ def _check_selected_name(name: str, selection: Selection) -> None:
     names = (r.value for r in selection.fields.requirements if (r.field, r.op) == ('metadata.name', '='))
     if min(names, default='') != name:
         raise BadRequest("fieldSelector metadata.name doesn't match requested name")
-
-
-def _falls_back(ctx: Context) -> bool:
-    """Whether the client lists instead if its initial events are refused."""
-    return FALLBACK_HEADER in ctx.headers or any(mark in ctx.user_agent for mark in GO_CLIENTS)
 
 
 def _opened(ctx: Context, options: ListOptions, watcher: Watcher | None, runs: str) -> Sink:

@@ -2,14 +2,14 @@
 
 The binding is written in an order that a crash cannot break: first the volume names the claim (by uid), which is the
 decision; then the claim names the volume. The next pass completes a half-written binding.
-A claim that waits for its first consumer is given a volume for the node on which that pod was placed.
+A claim that waits for its first consumer is left to the scheduler, which reserves a volume or selects a node for it.
 Source: pkg/controller/volume/persistentvolume/pv_controller.go, index.go (findBestMatchForClaim).
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Literal
 
 from kcontrol.volumes import (
@@ -22,14 +22,13 @@ from kcontrol.volumes import (
     WAIT_FOR_FIRST_CONSUMER,
     class_of,
     fitting_volumes,
-    is_reachable_from,
     refers_to,
     reserved_for,
     why_unfit,
 )
 from kcore.contracts.localvolumes import directory_of, store_of
 from kcore.meta import quantity
-from kcore.meta.objects import Obj, annotations_of, deleting, get_path, labels_of, name_of, status_of, uid_of
+from kcore.meta.objects import Obj, annotations_of, deleting, get_path, name_of, status_of, uid_of
 
 PROVISIONED_BY = 'pv.kubernetes.io/provisioned-by'
 PROVISIONER = 'volume.kubernetes.io/storage-provisioner'
@@ -52,8 +51,6 @@ class ClaimPlan:
     """The volume to bind."""
     provisioner: str = ''
     """The provisioner that is asked to create a volume."""
-    node: str = ''
-    """The node for the volume; empty: any node, or the one that a scheduler has already selected."""
     note: Note | None = None
 
 
@@ -67,17 +64,12 @@ def default_class(claim: Obj, classes: Iterable[Obj]) -> str:
 
 
 def plan_claim(
-    claim: Obj,
-    volumes: Mapping[str, Obj],
-    storage: Obj | None,
-    *,
-    waiting: Sequence[str] = (),
-    node: Obj | None = None,
+    claim: Obj, volumes: Mapping[str, Obj], storage: Obj | None, *, waiting: Sequence[str] = ()
 ) -> ClaimPlan:
     """Plan one claim.
 
     volumes: those that it could get, by name. storage: its StorageClass, if that exists. waiting: the unscheduled pods
-    that use it. node: where a pod that uses it was placed.
+    that use it.
     """
     if deleting(claim) and not get_path(claim, 'spec.volumeName'):
         return ClaimPlan()
@@ -86,7 +78,7 @@ def plan_claim(
         return _bound(claim, volumes.get(name))
     if not name:
         if storage is not None and storage.get('volumeBindingMode') == WAIT_FOR_FIRST_CONSUMER:
-            return _awaiting(claim, volumes, storage, waiting, node)
+            return _awaiting(claim, volumes, storage, waiting)
         return _unbound(claim, reserved_for(claim, volumes.values()) or _best(claim, volumes.values()), storage)
     volume = volumes.get(name)
     if volume is None:
@@ -119,18 +111,12 @@ def _bound(claim: Obj, volume: Obj | None) -> ClaimPlan:
     return ClaimPlan('Lost', note=('Warning', 'ClaimMisbound', text))
 
 
-def _awaiting(
-    claim: Obj, volumes: Mapping[str, Obj], storage: Obj, waiting: Sequence[str], node: Obj | None
-) -> ClaimPlan:
-    """Plan a claim that waits for its first consumer, and so is bound only once its node is known."""
+def _awaiting(claim: Obj, volumes: Mapping[str, Obj], storage: Obj, waiting: Sequence[str]) -> ClaimPlan:
+    """Plan a claim that waits for its first consumer. It stays pending for a pod that sets `nodeName` itself."""
     found = reserved_for(claim, volumes.values())
-    chosen = annotations_of(claim).get(SELECTED_NODE)
-    if found is None and node is not None and not chosen:
-        found = _best(claim, (v for v in volumes.values() if is_reachable_from(v, name_of(node), labels_of(node))))
-    if found is None and node is None and not chosen:
+    if found is None and not annotations_of(claim).get(SELECTED_NODE):
         return ClaimPlan('Pending', note=_awaited(waiting))
-    step = _unbound(claim, found, storage)
-    return replace(step, node=name_of(node)) if step.provisioner and node is not None and not chosen else step
+    return _unbound(claim, found, storage)
 
 
 def _best(claim: Obj, volumes: Iterable[Obj]) -> Obj | None:

@@ -15,8 +15,6 @@ from kcontrol.kinds import STORAGECLASSES
 from kcontrol.volumes import (
     BIND_COMPLETED,
     BOUND_BY_CONTROLLER,
-    SELECTED_NODE,
-    WAIT_FOR_FIRST_CONSUMER,
     by_reservation,
     by_used_claim,
     class_of,
@@ -25,20 +23,18 @@ from kcontrol.volumes import (
 from kcore.contracts.gaps import Gap
 from kcore.contracts.localvolumes import DRIVER, claim_key
 from kcore.contracts.pace import KUBERNETES_PACE, PENDING_CLAIM
-from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
+from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from kcore.meta.objects import (
     Obj,
     annotations_of,
     get_path,
     is_pod_finished,
     key_of,
-    labels_of,
     name_of,
     status_of,
     uid_of,
 )
 
-BYPASSED = 'The pod sets nodeName itself. Kubernetes leaves this claim pending; use a nodeSelector instead.'
 PROVISIONED = 'The built-in provisioner makes its volume. Install one, with a StorageClass of that name or a default.'
 
 
@@ -69,13 +65,6 @@ def claims_of_class(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     return (key_of(x) for x in c.list(PERSISTENTVOLUMECLAIMS) if class_of(x) in names)
 
 
-def claims_of_pod(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """The claims of a pod that has just been given a node."""
-    if new is None or not get_path(new, 'spec.nodeName') or (old is not None and get_path(old, 'spec.nodeName')):
-        return ()
-    return by_used_claim(new)
-
-
 def volume_of_claim(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     """The volume that a claim names, and those that are reserved for it, which it may have passed over."""
     claim = new or old or {}
@@ -88,8 +77,7 @@ def volume_of_claim(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     watches=[
         Watching(PERSISTENTVOLUMES, claims_for_volume),
         Watching(STORAGECLASSES, claims_of_class),
-        Watching(PODS, claims_of_pod),
-        Watching(NODES, no_keys),
+        Watching(PODS, no_keys),
     ],
 )
 async def bind_claims(c: Ctx, key: str) -> Result | None:
@@ -98,11 +86,9 @@ async def bind_claims(c: Ctx, key: str) -> Result | None:
     if claim is None:
         return None
     storage = c.get(STORAGECLASSES, class_of(claim)) if class_of(claim) else None
-    users = [] if get_path(claim, 'spec.volumeName') else _users(c, claim)
-    waiting = [name_of(pod) for pod in users if not get_path(pod, 'spec.nodeName')]
-    node = _node(c, users)
-    volumes = {name_of(v): v for v in _candidates(c, claim, node) if v is not None}
-    step = p.plan_claim(claim, volumes, storage, waiting=waiting, node=node)
+    waiting = [] if get_path(claim, 'spec.volumeName') else _unscheduled_users(c, claim)
+    volumes = {name_of(v): v for v in _candidates(c, claim) if v is not None}
+    step = p.plan_claim(claim, volumes, storage, waiting=waiting)
     if step.phase is None:
         return None
     if step.phase == 'Lost' != get_path(claim, 'status.phase'):
@@ -115,17 +101,13 @@ async def bind_claims(c: Ctx, key: str) -> Result | None:
         if given:
             await _give_class(c, claim, given)
             return None
-    if step.node or (step.bind is not None and _bypasses_scheduler(claim, storage, step.bind)):
-        c.event(claim, 'Warning', 'SchedulerBypassed', BYPASSED)
-        c.record_gap(Gap.CONTROLLERS, BYPASSED, PERSISTENTVOLUMECLAIMS, claim)
     if step.provisioner == DRIVER:
         c.record_gap(Gap.BUILT_IN_FEATURES, PROVISIONED, PERSISTENTVOLUMECLAIMS, claim)
     if step.note is not None and not (step.phase == 'Lost' == get_path(claim, 'status.phase')):  # report a loss once
         kind, reason, message = step.note
         c.event(claim, 'Normal' if kind == 'Normal' else 'Warning', reason, message)
-    if step.provisioner and (step.node or annotations_of(claim).get(p.PROVISIONER) != step.provisioner):
+    if step.provisioner and annotations_of(claim).get(p.PROVISIONER) != step.provisioner:
         asked = {p.PROVISIONER: step.provisioner, p.OLD_PROVISIONER: step.provisioner}
-        asked |= {SELECTED_NODE: step.node} if step.node else {}
         claim = await c.patch(PERSISTENTVOLUMECLAIMS, claim, {'metadata': {'annotations': asked}})
     if step.bind is not None:
         claim = await _bind(c, claim, step.bind)
@@ -148,22 +130,16 @@ def _returns_to_another(c: Ctx, volume: Obj, claim: Obj) -> bool:
     return any(annotations_of(other).get(BIND_COMPLETED) for other in naming)
 
 
-def _bypasses_scheduler(claim: Obj, storage: Obj | None, volume: Obj) -> bool:
-    delayed = storage is not None and storage.get('volumeBindingMode') == WAIT_FOR_FIRST_CONSUMER
-    return delayed and not get_path(claim, 'spec.volumeName') and not get_path(volume, 'spec.claimRef')
-
-
-def _candidates(c: Ctx, claim: Obj, node: Obj | None) -> list[Obj | None]:
+def _candidates(c: Ctx, claim: Obj) -> list[Obj | None]:
     """The volumes to consider for a claim: the one that it names, if any.
 
-    Otherwise they are those reserved for it, the best free one, and the best for the node.
+    Otherwise they are those reserved for it, and the best free one.
     """
     name = get_path(claim, 'spec.volumeName')
     if name:
         return [c.get(PERSISTENTVOLUMES, name)]
     free = derived_index(c, PERSISTENTVOLUMES, FreeVolumes).search(claim)
-    nearby = free.best(name_of(node), labels_of(node)) if node is not None else None
-    return [*c.indexed(PERSISTENTVOLUMES, by_reservation, key_of(claim)), free.best(), nearby]
+    return [*c.indexed(PERSISTENTVOLUMES, by_reservation, key_of(claim)), free.best()]
 
 
 async def _give_class(c: Ctx, claim: Obj, name: str) -> None:
@@ -175,16 +151,10 @@ async def _give_class(c: Ctx, claim: Obj, name: str) -> None:
     c.figures.count(LATE_CLASSES)
 
 
-def _users(c: Ctx, claim: Obj) -> list[Obj]:
-    """The pods that use the claim, by name."""
+def _unscheduled_users(c: Ctx, claim: Obj) -> list[str]:
+    """The sorted names of the pods that use the claim and wait for a node."""
     pods = c.indexed(PODS, by_used_claim, key_of(claim))
-    return sorted((pod for pod in pods if not is_pod_finished(pod)), key=name_of)
-
-
-def _node(c: Ctx, users: Iterable[Obj]) -> Obj | None:
-    """The node of the first scheduled pod among `users`."""
-    names = (str(get_path(pod, 'spec.nodeName') or '') for pod in users)
-    return next((node for name in names if name and (node := c.get(NODES, name)) is not None), None)
+    return sorted(name_of(pod) for pod in pods if not (is_pod_finished(pod) or get_path(pod, 'spec.nodeName')))
 
 
 async def _bind(c: Ctx, claim: Obj, volume: Obj) -> Obj:

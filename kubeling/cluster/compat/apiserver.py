@@ -33,6 +33,7 @@ ABSENT_PLUGINS = (
     'PodTolerationRestriction',
 )  # fmt: skip
 """Upstream's admission plugins that Kubeling lacks. They are all off by default."""
+NO_AUDIT_POLICY = '--audit-log-path is ignored without --audit-policy-file'
 
 
 def translate(flags: Flags, warn: nearest.Warn) -> dict[str, Any]:
@@ -54,8 +55,8 @@ def translate(flags: Flags, warn: nearest.Warn) -> dict[str, Any]:
     for webhook in ('authentication_token_webhook', 'authorization_webhook'):
         if found.get(f'{webhook}_config_file'):
             found.setdefault(f'{webhook}_version', 'v1beta1')  # upstream's default; ours is v1
-    if found.get('audit_log_path') and not found.get('audit_policy_file'):
-        warn('without --audit-policy-file all requests are audited here, and none on Kubernetes')
+    if not found.get('audit_policy_file') and found.pop('audit_log_path', ''):
+        warn(NO_AUDIT_POLICY)
     if not found.get('audit_log_path') and found.pop('audit_policy_file', ''):
         warn('--audit-policy-file is ignored without --audit-log-path')
     return {name: value for name, value in found.items() if value not in ('', [])}

@@ -99,7 +99,7 @@ WARNED = {
     'token webhook': ('unknown field', 'is repeated', 'second document'),
     'authorization webhook': ('unknown field', 'is repeated', 'second document'),
 }
-"""The slips that do not stop the start, because kube-apiserver and Kubeling 0.6.0 start with them."""
+"""The slips that do not stop the start, because kube-apiserver starts with them."""
 TOKENS = Reader('token_auth_file', 'one,ann,1,"a,b"\n')
 KEYS = Reader('encryption_key_file', f'one {"A" * 43}=\n')
 READERS = YAML_READERS | {'tokens': TOKENS, 'keys': KEYS}
@@ -115,9 +115,9 @@ def start(tmp_path, authority, env):
             (tmp_path / name).write_text(content.replace('HERE', str(tmp_path)))
         settings = {reader.setting: tmp_path / ('outer' if reader.outer else reader.name)}
         certificate = authority.directory / 'ca.crt'
-        config = ApiConfig(
-            tls_cert=certificate, tls_key=certificate, client_ca=certificate, audit_log_path='-', **settings
-        )
+        if reader.setting == 'audit_policy_file':
+            settings['audit_log_path'] = '-'
+        config = ApiConfig(tls_cert=certificate, tls_key=certificate, client_ca=certificate, **settings)
         storage = with_encryption(open_storage('memory://', env), config.encryption_key_file, env)
         await ApiServer(config, env, storage).close()
 

@@ -105,20 +105,20 @@ async def test_a_revision_is_served_in_the_bytes_that_kubectl_compares(admin, co
 
 
 @pytest.mark.kubeling
-async def test_a_claim_that_is_bound_without_the_scheduler_gets_a_warning():
+async def test_a_claim_that_waits_for_its_consumer_stays_pending_if_the_pod_names_its_node():
     async with Cluster(nodes=1) as cluster:
         claim = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Mi'}}}
         for name, placed in (('scheduled', {}), ('placed', {'nodeName': 'node-1'})):
             volumes = [{'name': 'data', 'persistentVolumeClaim': {'claimName': name}}]
-            pod = {'containers': [{'name': 'c', 'image': 'x'}], 'volumes': volumes, **placed}
+            container = {'name': 'c', 'image': 'x', 'volumeMounts': [{'name': 'data', 'mountPath': '/data'}]}
+            pod = {'containers': [container], 'volumes': volumes, **placed}
             for kind, spec in (('PersistentVolumeClaim', claim), ('Pod', pod)):
                 await cluster.apply({'apiVersion': 'v1', 'kind': kind, 'metadata': {'name': name}, 'spec': spec})
-        await cluster.eventually('pvc', 'Bound')
-        await cluster.clock.advance(1)
-        warned = [
-            e['involvedObject']['name'] for e in await cluster.list('events') if e['reason'] == 'SchedulerBypassed'
-        ]
-        assert warned == ['placed']
+        await cluster.eventually('pvc/scheduled', 'Bound')
+        await cluster.never('pvc/placed', 'Bound', within='1m')
+        assert (await cluster.get('pod/placed'))['status']['phase'] == 'Pending'
+        reasons = {e['reason'] for e in await cluster.list('events') if e['involvedObject']['name'] == 'placed'}
+        assert 'WaitForFirstConsumer' in reasons
 
 
 def test_a_replica_set_creates_no_replacement_for_a_pod_whose_adoption_conflicted():

@@ -115,15 +115,15 @@ def test_the_administrators_kubeconfig_works_with_its_certificate_alone_and_with
     assert (found.username, found.groups) == ('kubernetes-admin', ['system:masters', 'system:authenticated'])
 
 
-def test_another_token_in_the_administrators_kubeconfig_is_not_overruled_by_the_certificate(shared_cluster):
+def test_the_certificate_of_the_administrators_kubeconfig_wins_over_another_token(shared_cluster):
     from kubernetes import client, config
 
     document = json.loads(shared_cluster.kubeconfig.read_text())
     document['users'][0]['user']['token'] = 'unknown-token'
     with config.new_client_from_config_dict(document) as api:
-        with pytest.raises(client.ApiException, match='401'):
-            client.CoreV1Api(api).list_node()
+        found = client.AuthenticationV1Api(api).create_self_subject_review({}).status.user_info
         api.rest_client.pool_manager.clear()
+    assert found.username == 'kubernetes-admin'
 
 
 async def test_a_blocking_client_with_an_open_connection_is_refused_too(shared_cluster):

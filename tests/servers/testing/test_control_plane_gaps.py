@@ -1,8 +1,5 @@
 """What a run reports of the API server's settings and permissions, of the controllers, and of built-in features."""
 
-import ssl
-
-import aiohttp
 import pytest
 
 from kcore.contracts.gaps import Gap
@@ -11,13 +8,10 @@ from kcore.env import RealDisk
 from kcore.meta.gvk import CRDS
 from kubeling.gaps import GapPolicy, GapReport
 from kubeling.testing import Cluster
-from kubeling.testing.authority import admin_key_pair
-from kubeling.testing.site import ADMIN, TESTER
 from scripts.lab.localcluster import workload
 
 STRICT = GapPolicy(is_strict=True, accepted=frozenset({Gap.SIMULATED_PODS}))
 RBAC = 'rbac.authorization.k8s.io'
-AUDIT_RULES = 'kind: Policy\nrules: [{level: Metadata}]\n'
 
 
 def report_of(cluster):
@@ -54,19 +48,6 @@ def pod_with_claim(**spec):
 async def status_of_get(cluster, path, headers):
     async with await cluster.client.request('GET', path, headers=headers) as response:
         return response.status
-
-
-@pytest.mark.parametrize(
-    ('placement', 'subject'),
-    [
-        ({'nodeName': 'node-1'}, 'PersistentVolumeClaim default/data'),
-        ({'nodeSelector': {'kubernetes.io/hostname': 'node-1'}}, None),
-    ],
-)
-async def test_a_claim_that_is_bound_without_the_scheduler_is_a_gap(cluster, placement, subject):
-    await cluster.apply(claim(), pod_with_claim(**placement))
-    await cluster.eventually('pod/db', 'Ready')
-    assert_reported(cluster, 'controllers', subject)
 
 
 @pytest.mark.parametrize(
@@ -116,52 +97,11 @@ async def test_a_read_as_a_node_that_no_kubelet_and_no_role_may_make_is_a_gap(cl
     assert_reported(cluster, 'api-requests', resource and f'{resource} as system:node:node-1')
 
 
-@pytest.mark.parametrize(
-    ('user', 'has_certificate', 'subject'),
-    [
-        (TESTER, True, f'token of {TESTER}'),
-        ('unknown', True, 'token of nobody'),
-        (ADMIN, True, None),
-        (TESTER, False, None),
-    ],
-)
-async def test_a_token_that_replaces_the_user_of_a_certificate_is_a_gap(tmp_path, user, has_certificate, subject):
-    async with Cluster(nodes=0, time='real') as cluster:
-        site = cluster._world.site
-        tls = ssl.create_default_context(cadata=site.authority.decode())
-        if has_certificate:
-            (tmp_path / 'admin.key').write_bytes(b''.join(admin_key_pair(ADMIN)))
-            tls.load_cert_chain(tmp_path / 'admin.key')
-        async with (
-            aiohttp.ClientSession(headers={'Authorization': f'Bearer {site.token(user)}'}) as session,
-            session.get(f'{cluster.url}/api', ssl=tls) as response,
-        ):
-            assert response.status == (401 if user == 'unknown' else 200)
-        assert_reported(cluster, 'api-requests', subject)
-
-
 @pytest.mark.parametrize(('release', 'subject'), [('1.37', 'feature gate SidecarContainers'), ('1.36', None)])
 async def test_a_gate_that_the_release_has_removed_is_a_gap(release, subject):
     settings = {'api': {'feature_gates': ['SidecarContainers=true']}}
     async with Cluster(nodes=0, kubernetes=release, settings=settings) as cluster:
         assert_reported(cluster, 'api-requests', subject)
-
-
-@pytest.mark.parametrize(
-    ('policy', 'subject'),
-    [
-        (None, 'audit log {}/log'),
-        (AUDIT_RULES, 'audit policy {}/policy'),
-        (f'apiVersion: audit.k8s.io/v1\n{AUDIT_RULES}', None),
-    ],
-)
-async def test_an_audit_log_that_kubernetes_would_not_write_is_a_gap(tmp_path, policy, subject):
-    settings = {'audit_log_path': tmp_path / 'log'}
-    if policy:
-        settings['audit_policy_file'] = tmp_path / 'policy'
-        settings['audit_policy_file'].write_text(policy)
-    async with Cluster(nodes=0, settings={'api': settings}) as cluster:
-        assert_reported(cluster, 'api-requests', subject and subject.format(tmp_path))
 
 
 async def test_built_in_features_are_named_once_they_are_used_and_fail_no_run(cluster):

@@ -97,7 +97,9 @@ def of_api_server(flags: Flags, locate: Locate, audit_log: str, warn: Warn) -> l
     found = apiserver.translate(flags, warn)
     log = found.pop('audit_log_path', '')
     found = _with_files(ApiConfig, found, locate, warn)
-    if log:
+    if log and 'audit_policy_file' not in found:
+        warn(apiserver.NO_AUDIT_POLICY)
+    elif log:
         mounted = log if log == '-' else locate(log)
         if not mounted:
             warn(f'no extraMounts lead to {log}, so the audit log is {audit_log}')

@@ -137,7 +137,8 @@ def test_paths_in_the_configuration_file_are_relative_to_it(kctl, tmp_path, data
     (tmp_path / 'gpus.yaml').write_text('[{name: gpu, count: 1}]')
     (tmp_path / 'my.yaml').write_text(
         'pod-network: private\nmount: [./src:/src]\ndevices: a=1,gpus.yaml\nbackup-dir: saved\n'
-        'api: {audit-log-path: audit.log, token-auth-file: ~/tokens}\nnode: {volume-dir: volumes}\n'
+        'api: {audit-log-path: audit.log, audit-policy-file: policy.yaml, token-auth-file: ~/tokens}\n'
+        'node: {volume-dir: volumes}\n'
     )
     assert kctl('cluster up --config my.yaml').flags
     monkeypatch.chdir('sub')

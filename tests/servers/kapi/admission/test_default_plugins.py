@@ -115,8 +115,6 @@ async def test_an_enforced_level_warns_about_templates_and_rechecks_a_running_po
     image = [{'op': 'replace', 'path': '/spec/containers/0/image', 'value': 'j'}]
     changed = api.patch(f'{CORE}/pods/p', image, headers={'Content-Type': 'application/json-patch+json'})
     assert 'violates PodSecurity' in await refusal(changed)
-    later = {'metadata': {'labels': {'pod-security.kubernetes.io/warn-version': 'v1.99'}}}
-    assert 'need Kubernetes 1.99' in (await api.patch(CORE, later)).headers['Warning']
 
 
 def test_the_flags_accept_plugins_that_act_only_behind_a_closed_gate() -> None:

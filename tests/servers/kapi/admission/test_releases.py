@@ -149,16 +149,16 @@ async def a_webhook_for_reviews_gets_a_warning(_: Any, api: Any) -> Any:
     return 'tokenreviews.authentication.k8s.io is excluded' in (await warning(api, 'a', 'tokenreviews'))[1]
 
 
-@since(34, True, False)
-async def a_streaming_list_gets_a_warning(_: Any, api: Any) -> Any:
+@since(34, 422, 200)
+async def a_streaming_list_is_served(_: Any, api: Any) -> Any:
     async with api.session.get(f'{api.base}{NODES}?{LIST}') as reply:
-        return 'Warning' in reply.headers
+        return reply.status
 
 
 @since(37, None, 'gzip')
 async def a_streaming_list_is_compressed(_: Any, api: Any) -> Any:
     async with api.session.get(f'{api.base}{NODES}?{LIST}', headers={'Accept-Encoding': 'gzip'}) as reply:
-        assert b'"ADDED"' in await reply.content.readline()
+        assert reply.status == 422 or b'"ADDED"' in await reply.content.readline()
         return reply.headers.get('Content-Encoding')
 
 
@@ -179,6 +179,34 @@ async def test_each_release_gives_its_own_answers(serve: Any, minor: int) -> Non
         await api.get(NODES)
         answers = {question.__name__: await question(world, api) for question in CHANGES}
     assert answers == {q.__name__: after if minor >= first else before for q, (first, before, after) in CHANGES.items()}
+
+
+@pytest.mark.parametrize('value', ['true', 'false'])
+async def test_a_watch_may_not_name_initial_events_in_1_33(serve: Any, value: str) -> None:
+    async with serve(kubernetes_version='1.33') as world:
+        api = await world.user('admin', 'system:masters')
+        refused = await api.get(f'{NODES}?{LIST.replace("Events=true", f"Events={value}")}&timeoutSeconds=1')
+    assert refused.status == 422
+    assert refused.json['message'] == (
+        'ListOptions.meta.k8s.io "" is invalid: sendInitialEvents: Forbidden: '
+        'sendInitialEvents is forbidden for watch unless the WatchList feature gate is enabled'
+    )
+
+
+async def test_a_label_for_later_standards_is_accepted_and_means_those_of_the_release(serve: Any) -> None:
+    prefix = 'pod-security.kubernetes.io/'
+    labels = {f'{prefix}enforce': 'baseline', f'{prefix}enforce-version': 'v1.37'}
+    later_allowed = pod('sysctl', securityContext={'sysctls': [{'name': 'net.ipv4.tcp_notsent_lowat', 'value': '1'}]})
+    later_refused = pod('probe', {'livenessProbe': {'tcpSocket': {'port': 1, 'host': 'example.com'}}})
+    async with serve(kubernetes_version='1.33') as world:
+        api = await world.user('admin', 'system:masters')
+        for change in (labels, {'other': 'label'}):
+            patched = await api.patch(CORE, {'metadata': {'labels': change}})
+            assert (patched.status, patched.headers.get('Warning')) == (200, None)
+        await api.get('/api/v1/namespaces')
+        refused = await api.post(f'{CORE}/pods', later_allowed)
+        assert 'violates PodSecurity "baseline:v1.37": forbidden sysctls' in refused.json.get('message', '')
+        assert (await api.post(f'{CORE}/pods', later_refused)).status == 201
 
 
 async def test_statusz_and_flagz_are_text_or_objects(api: Any) -> None:

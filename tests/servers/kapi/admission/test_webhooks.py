@@ -10,6 +10,7 @@ import orjson
 import pytest
 
 from tests.support.kapi.admission.webhooks import CORE, GROUP, RULE, Hook, binding, configuration, hook, install, patch
+from tests.support.kapi.audit import audited
 
 __all__ = ['hook']
 
@@ -476,7 +477,10 @@ async def test_webhook_calls_are_recorded_in_the_audit_log(
 ) -> None:
     log = tmp_path / 'audit.log'
     rules = tmp_path / 'policy.yaml'
-    rules.write_text('rules: [{level: Request, resources: [{resources: [configmaps]}]}, {level: Metadata}]')
+    rules.write_text(
+        'apiVersion: audit.k8s.io/v1\n'
+        'rules: [{level: Request, resources: [{resources: [configmaps]}]}, {level: Metadata}]'
+    )
     hook.answer = lambda _: patch({'op': 'add', 'path': '/metadata/labels', 'value': {'a': 'b'}})
     async with serve(audit_log_path=log, audit_policy_file=rules) as world:
         api = await world.user('admin', 'system:masters')
@@ -505,7 +509,7 @@ async def test_a_failed_policy_validation_is_recorded_in_the_audit_log(
     serve: Any, tmp_path: Any, release: str, listed: list[int]
 ) -> None:
     log = tmp_path / 'audit.log'
-    async with serve(audit_log_path=log, kubernetes_version=release) as world:
+    async with serve(**audited(log), kubernetes_version=release) as world:
         api = await world.user('admin', 'system:masters')
         rules = [{'expression': 'true'}, *[{'expression': 'object.data.k == "w"', 'message': 'no w'}] * 2]
         await enforce(api, policy(validations=rules), binding('Audit'))

@@ -10,8 +10,10 @@ import pytest
 
 from kapi.server.audit import BODY_BYTES_MAX
 from tests.support.hush import MARK, leaks
+from tests.support.kapi.audit import audited
 
 POLICY = """
+apiVersion: audit.k8s.io/v1
 rules:
   - {level: None, nonResourceURLs: ['*']}
   - level: RequestResponse
@@ -45,6 +47,7 @@ async def test_the_audit_policy_selects_the_logged_requests_and_no_line_holds_a_
 
 
 BODIES = """
+apiVersion: audit.k8s.io/v1
 omitManagedFields: true
 omitStages: [RequestReceived]
 rules:
@@ -111,7 +114,7 @@ async def test_a_body_of_any_shape_yields_one_audit_line_of_bounded_size(serve: 
 async def test_no_audit_level_keeps_the_bodies_of_secrets_and_tokens(serve: Any, tmp_path: Path) -> None:
     policy = tmp_path / 'policy.yaml'
     log = tmp_path / 'audit.log'
-    policy.write_text('rules: [{level: RequestResponse}]')
+    policy.write_text('apiVersion: audit.k8s.io/v1\nrules: [{level: RequestResponse}]')
     async with serve(audit_policy_file=policy, audit_log_path=log) as world:
         api = await world.user('admin', 'system:masters')
         await api.post('/api/v1/namespaces/default/secrets', {'metadata': {'name': 's'}, 'stringData': {'k': MARK}})
@@ -133,6 +136,7 @@ async def test_every_audit_stage_is_logged_unless_it_is_omitted(serve: Any, tmp_
     policy = tmp_path / 'policy.yaml'
     log = tmp_path / 'audit.log'
     policy.write_text(
+        'apiVersion: audit.k8s.io/v1\n'
         'rules: [{level: Metadata, verbs: [watch]}, {level: Metadata, users: [eve], omitStages: [ResponseComplete]},'
         ' {level: None, users: [admin]}, {level: Metadata, omitStages: [RequestReceived]}]'
     )
@@ -160,7 +164,7 @@ async def test_every_audit_stage_is_logged_unless_it_is_omitted(serve: Any, tmp_
 
 async def test_annotations_of_authorization_and_admission_are_in_the_audit_event(serve: Any, tmp_path: Path) -> None:
     log = tmp_path / 'audit.log'
-    async with serve(audit_log_path=log) as world:
+    async with serve(**audited(log)) as world:
         api = await world.user('admin', 'system:masters')
         eve = await world.user('eve')
         labels = {'pod-security.kubernetes.io/audit': 'restricted', 'pod-security.kubernetes.io/enforce': 'baseline'}
@@ -184,7 +188,7 @@ async def test_events_have_upstreams_fields_in_a_folder_that_was_missing(serve: 
     log = tmp_path / 'new' / 'folder' / 'audit.log'
     maps = '/api/v1/namespaces/default/configmaps'
     headers = {'X-Forwarded-For': '127.0.0.7, x', 'X-Real-Ip': '127.0.0.8', 'User-Agent': 'a' * 1025}
-    async with serve(audit_log_path=log) as world:
+    async with serve(**audited(tmp_path / log.name) | {'audit_log_path': log}) as world:
         api = await world.user('admin', 'system:masters')
         made = (await api.post(maps, APPLIED)).json
         await api.put(f'{maps}/c', made)

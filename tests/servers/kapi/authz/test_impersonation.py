@@ -8,6 +8,7 @@ from typing import Any
 import orjson
 
 from kapi.authz.impersonation import GROUP
+from tests.support.kapi.audit import audited
 
 
 async def test_a_deputy_makes_only_the_granted_requests_and_the_audit_log_names_the_mode(
@@ -20,7 +21,7 @@ async def test_a_deputy_makes_only_the_granted_requests_and_the_audit_log_names_
         {'apiGroups': [''], 'resources': ['pods'], 'verbs': ['impersonate-on:user-info:list']},
         {'apiGroups': [''], 'resources': ['pods/exec'], 'verbs': ['impersonate-on:user-info:get']},
     ]
-    async with serve(audit_log_path=tmp_path / 'audit.log') as world:
+    async with serve(**audited(tmp_path / 'audit.log')) as world:
         api = await world.user('admin', 'system:masters')
         deputy = await world.user('deputy')
         await api.post(f'{rbac}/clusterroles', {'metadata': {'name': 'deputy'}, 'rules': rules})

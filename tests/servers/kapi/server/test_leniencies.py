@@ -12,7 +12,7 @@ from kcore.env import Env
 from kcore.meta.gvk import ENDPOINTSLICES
 from kubeling.gaps import TEST_CLUSTERS, GapPolicy, GapReport
 from kubeling.testing import Cluster
-from tests.support.kapi.admission.pods import CORE, label, pod
+from tests.support.kapi.admission.pods import CORE
 from tests.support.kapi.admission.webhooks import GROUP, RULE, binding, configuration, install
 from tests.support.kapi.crd.fixtures import Custom, acting, definition
 from tests.support.kapi.crd.schemas import INT, RULES, fields
@@ -77,34 +77,16 @@ async def test_a_write_of_a_mutating_policys_kind_is_a_gap_before_its_release(ru
         assert list(one.gaps()) == gaps
 
 
-@pytest.mark.parametrize(('release', 'gaps'), [('1.33', [LenientCase.EARLY_WATCH_LIST]), ('1.34', [])])
-async def test_initial_events_are_a_gap_where_they_are_refused_and_the_client_cannot_list(run, release, gaps):
-    watch = '/api/v1/namespaces?watch=true&sendInitialEvents=true&resourceVersionMatch=NotOlderThan'
-    async with run(kubernetes_version=release) as one:
-        for agent, expected in (('app/v1 (linux/amd64) kubernetes/0000000', []), ('app', gaps)):
-            async with one.api.watch(watch, headers={'User-Agent': agent}):
-                assert list(one.gaps()) == expected
-
-
-async def test_our_own_informers_and_controllers_cause_no_gap(monkeypatch):
+async def test_our_own_informers_and_controllers_work_in_the_oldest_release_and_cause_no_gap(monkeypatch):
     monkeypatch.setattr(TEST_CLUSTERS, 'report', GapReport())
     async with Cluster(kubernetes='1.33') as cluster:
         await cluster.apply({'apiVersion': 'v1', 'kind': 'Service', 'metadata': {'name': 'web'}, 'spec': SERVICE})
         informer = Informer(cluster.client, ENDPOINTSLICES)
         running = tasks.start_detached('informer', informer.run())
         await informer.synced()
+        await cluster.eventually('endpoints/web')
         await tasks.stop(running)
     assert 'api-requests' not in TEST_CLUSTERS.report.cases
-
-
-async def test_later_standards_are_a_gap_for_a_pod_that_only_they_allow(run):
-    newer = {'sysctls': [{'name': 'net.ipv4.tcp_notsent_lowat', 'value': '1'}]}
-    async with run(kubernetes_version='1.34') as one:
-        await label(one.api, **{'enforce': 'baseline', 'enforce-version': 'v1.37'})
-        assert (await one.api.post(f'{CORE}/pods', pod('plain'))).status == 201
-        assert one.gaps() == {}
-        assert (await one.api.post(f'{CORE}/pods', pod('tuned', securityContext=newer))).status == 201
-        assert one.gaps() == {LenientCase.LATER_STANDARDS: 'Pod default/tuned'}
 
 
 async def test_the_beta_version_of_whoami_is_a_gap(run):

@@ -14,6 +14,7 @@ from kapi.schemas import builtin
 from kcore.env import Env
 from kcore.features.gates import DEFAULT, gates_of
 from kcore.tasks import BadSetting, until_signalled
+from tests.support.kapi.audit import audited
 from tests.support.kapi.server.settings import settings
 
 MISTAKES: list[tuple[str, bytes | None, str]] = [
@@ -66,8 +67,10 @@ async def test_front_proxies_that_share_the_authority_of_users_must_be_named(aut
 
 
 async def test_an_audit_log_that_cannot_be_opened_is_named(authority: Any, tmp_path: Path) -> None:
-    with pytest.raises(BadSetting, match=f'--audit-log-path {tmp_path}: Is a directory'):
-        await run(settings(authority, audit_log_path=tmp_path), Env.real(), lambda: None)
+    log = tmp_path / 'log'
+    log.mkdir()
+    with pytest.raises(BadSetting, match=f'--audit-log-path {log}: Is a directory'):
+        await run(settings(authority, **audited(log)), Env.real(), lambda: None)
 
 
 async def test_a_bad_oidc_ca_file_is_named(authority: Any, tmp_path: Path) -> None:

@@ -11,12 +11,13 @@ from typing import Any
 import orjson
 import pytest
 
-from kapi.audit.audit import EVERYTHING, AuditLog, BadPolicy, LogRotation, Policy
+from kapi.audit.audit import AuditLog, BadPolicy, LogRotation, Policy, audit_log
 from kapi.authn.user import User
 from kapi.requestinfo import RequestInfo
 from kcore import gostruct
 from kcore.features.gates import gates_of
 
+HEAD = 'apiVersion: audit.k8s.io/v1\n'
 INFO = RequestInfo('/api/v1/x', 'get', {}, True, plural='pods', namespace='a', name='n', subresource='log')
 LIST = RequestInfo('/api/v1/nodes', 'list', {}, True, plural='nodes')
 PATH = RequestInfo('/healthz/etcd', 'get', {})
@@ -47,14 +48,14 @@ def test_an_audit_rule_matches_the_same_requests_as_upstream(rule: Any, matched:
 
 
 @pytest.mark.parametrize(('text', 'why'), [
-    ('rules: []', 'rules: a policy'), ('{}', 'rules: a policy'), ('rules: [{level: Loud}]', 'rules[0].level'),
+    ('rules: []', 'rules: a policy'), ('', 'rules: a policy'), ('rules: [{level: Loud}]', 'rules[0].level'),
     ('rules: [{level: None, users: admin-bot}]', 'rules[0].users: must be a list'),
     ('rules: [{level: None, resources: [{resources: pods}]}]', 'rules[0].resources[0].resources: must be a list'),
     ('rules: [{level: None, omitManagedFields: "true"}]', 'rules[0].omitManagedFields: must be a boolean'),
     ('rules: [{level: None, resources: [{group: apps/v1}]}]', 'rules[0].resources[0].group'),
-    ('{kind: Pod, rules: [{level: None}]}', 'apiVersion, kind'),
+    ('kind: Pod\nrules: [{level: None}]', 'kind: Policy expected'),
     ('rules: [{level: None, resource: []}]', 'rules[0].resource: unknown field'),
-    ('{omitStages: [Never], rules: [{level: None}]}', 'omitStages: "Never"'),
+    ('omitStages: [Never]\nrules: [{level: None}]', 'omitStages: "Never"'),
     ('rules: [{level: None, omitStages: [x]}]', 'rules[0].omitStages: "x"'),
     ("rules: [{level: None, nonResourceURLs: ['/x'], namespaces: [a]}]", 'rules[0].nonResourceURLs: rules cannot'),
     ("rules: [{level: None, nonResourceURLs: ['/a*b']}]", 'rules[0].nonResourceURLs: "/a*b"'),
@@ -65,21 +66,40 @@ def test_a_bad_audit_policy_is_refused_with_the_name_of_the_field(
     tmp_path: Path, env: Any, text: str, why: str
 ) -> None:
     file = tmp_path / 'policy.yaml'
-    file.write_text(text)
+    file.write_text(HEAD + text)
     with pytest.raises(BadPolicy, match=re.escape(why)):
         Policy.load(file, env, gates_of('1.35'))
 
 
+@pytest.mark.parametrize('head', ['', 'apiVersion: audit.k8s.io/v1beta1\n'])
+def test_a_policy_without_its_api_version_is_refused_with_the_file_and_the_remedy(
+    tmp_path: Path, env: Any, head: str
+) -> None:
+    file = tmp_path / 'policy.yaml'
+    file.write_text(head + 'kind: Policy\nrules: [{level: Metadata}]')
+    with pytest.raises(BadPolicy, match=f'{file}.*the policy needs the line "apiVersion: audit.k8s.io/v1"'):
+        Policy.load(file, env)
+
+
+def test_a_log_without_a_policy_is_refused_with_a_policy_that_works(tmp_path: Path, env: Any) -> None:
+    log = tmp_path / 'audit.log'
+    with pytest.raises(BadPolicy, match=f'--audit-log-path {log} needs --audit-policy-file') as refusal:
+        audit_log(None, log, env, LogRotation(), gates_of('1.35'))
+    file = tmp_path / 'policy.yaml'
+    file.write_text(str(refusal.value).partition('every request: ')[2])
+    assert Policy.load(file, env).decide(INFO, User('u')).level == 'Metadata'
+
+
 def test_a_rule_may_name_all_groups(tmp_path: Path, env: Any) -> None:
     file = tmp_path / 'policy.yaml'
-    file.write_text("rules: [{level: Request, resources: [{group: '*', resources: [pods/log]}]}]")
+    file.write_text(HEAD + "rules: [{level: Request, resources: [{group: '*', resources: [pods/log]}]}]")
     policy = Policy.load(file, env, gates_of('1.36'))
     assert [policy.decide(info, User('u')).level for info in (INFO, LIST)] == ['Request', 'None']
 
 
 def test_a_full_audit_log_is_rotated_and_keeps_the_configured_backups(tmp_path: Path, env: Any) -> None:
     path = tmp_path / 'audit.log'
-    log = AuditLog(EVERYTHING, path, env, LogRotation(400, 2))
+    log = AuditLog(Policy(), path, env, LogRotation(400, 2))
     for n in range(20):
         log.write('ResponseComplete', {'n': n, 'pad': 'x' * 100})
     log.close()
@@ -95,7 +115,7 @@ def test_a_full_audit_log_is_rotated_and_keeps_the_configured_backups(tmp_path: 
 
 
 def test_zero_backups_keep_every_audit_log(tmp_path: Path, env: Any) -> None:
-    log = AuditLog(EVERYTHING, tmp_path / 'audit.log', env, LogRotation(1, 0))
+    log = AuditLog(Policy(), tmp_path / 'audit.log', env, LogRotation(1, 0))
     for n in range(4):
         log.write('ResponseComplete', {'n': n})
     kept = {path.name: orjson.loads(path.read_bytes())['n'] for path in tmp_path.glob('audit.log*')}
@@ -104,7 +124,7 @@ def test_zero_backups_keep_every_audit_log(tmp_path: Path, env: Any) -> None:
 
 def test_a_dash_as_the_path_is_standard_output(tmp_path: Path, env: Any, capfd: Any, monkeypatch: Any) -> None:
     monkeypatch.chdir(tmp_path)
-    log = AuditLog(EVERYTHING, Path('-'), env, LogRotation(1, 1))
+    log = AuditLog(Policy(), Path('-'), env, LogRotation(1, 1))
     for n in range(2):
         log.write('ResponseComplete', {'n': n})
     log.close()
@@ -115,7 +135,7 @@ def test_a_full_disk_tears_one_audit_line_and_the_next_line_is_whole(
     tmp_path: Path, env: Any, monkeypatch: Any
 ) -> None:
     path = tmp_path / 'audit.log'
-    log = AuditLog(EVERYTHING, path, env, LogRotation())
+    log = AuditLog(Policy(), path, env, LogRotation())
     log.write('ResponseComplete', {'n': 1})
     write = os.write
     room = [10]

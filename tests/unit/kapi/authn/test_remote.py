@@ -15,7 +15,8 @@ from kcore.network.proxy_choice import ProxyChoice
 from kcore.sim import World
 from tests.support.certificates import IS_CA, certificate, new_key, pem, subject_of
 
-URL = 'https://hook.test/'
+SERVER = 'https://hook.test/'
+URL = f'{SERVER}?timeout=30s'
 CA = pem(certificate(subject_of('hooks'), new_key(), critical=[IS_CA]))
 JSON = {'Content-Type': 'application/json'}
 
@@ -26,13 +27,13 @@ def world(outside):
     return World(1)
 
 
-def client(world, cluster=(), user=()):
+def client(world, cluster=(), user=(), **options):
     """The client of a kubeconfig whose cluster and user have these fields."""
     env = world.host('10.0.0.1').env
-    usual = {'server': URL, 'certificate-authority-data': base64.b64encode(CA).decode()}
+    usual = {'server': SERVER, 'certificate-authority-data': base64.b64encode(CA).decode()}
     document = {'clusters': [{'cluster': usual | dict(cluster)}], 'users': [{'user': dict(user)}]}
     env.disk.replace(Path('/hook'), orjson.dumps(document))
-    return from_kubeconfig(Path('/hook'), env, ProxyChoice(env.clock))
+    return from_kubeconfig(Path('/hook'), env, ProxyChoice(env.clock), **options)
 
 
 def failure(code):
@@ -51,6 +52,15 @@ def test_a_review_is_json_with_the_kubeconfigs_credentials_and_follows_no_redire
     (request,) = outside.requests
     assert (request.method, request.data, request.headers) == ('POST', b'{"kind":"TokenReview"}', headers)
     assert not request.allow_redirects
+
+
+@pytest.mark.parametrize(('query', 'timeout_s', 'sent'), [
+    ('', 3, '?timeout=3s'), ('', 0.25, '?timeout=250ms'), ('?a=b', 30, '?a=b&timeout=30s'),
+])  # fmt: skip
+def test_the_url_of_a_review_tells_the_webhook_its_timeout(world, outside, query, timeout_s, sent):
+    outside.pages[SERVER + sent] = {}
+    world.run(client(world, {'server': SERVER + query}, timeout_s=timeout_s).post({}))
+    assert outside.count(SERVER + sent) == 1
 
 
 def test_a_document_is_fetched_without_a_body_and_through_redirects(world, outside):

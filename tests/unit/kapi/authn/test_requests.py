@@ -83,7 +83,8 @@ async def test_the_api_audiences_replace_the_issuer_and_a_token_ends_at_once_wit
 async def test_the_files_in_a_webhooks_kubeconfig_are_found_below_the_mounts(build, outside, authority, tmp_path):
     cluster = {'server': 'https://hook.test', 'certificate-authority': '/etc/hook/ca.crt'}
     (tmp_path / 'hook').write_bytes(orjson.dumps({'clusters': [{'cluster': cluster}]}))
-    outside.pages['https://hook.test'] = {'status': {'authenticated': True, 'user': {'username': 'ada'}}}
+    status = {'authenticated': True, 'user': {'username': 'ada'}}
+    outside.pages['https://hook.test?timeout=30s'] = {'status': status}
     mounts = {'/etc/hook': str(authority.directory)}
     union = build(authentication_token_webhook_config_file=tmp_path / 'hook', config_mounts=mounts).union
     assert await name_of(union, headers=bearer('abc')) == 'ada'
@@ -120,14 +121,9 @@ def union_with(certified=None):
     return Authenticators(certificates, tokens, ['api'], Anonymous(enabled=True))
 
 
-@pytest.mark.parametrize(('certified', 'headers', 'name'), [
-    ('ada', bearer('bob'), 'ada'), ('tester', {}, 'tester'),
-    ('tester', bearer('bob'), 'bob'), ('tester', bearer('old'), REFUSED),
-])  # fmt: skip
-async def test_a_certificate_wins_over_a_token_except_for_the_user_of_a_test_cluster(certified, headers, name):
-    union = union_with(User(certified))
-    union.yields_to_token = 'tester'
-    assert await name_of(union, headers=headers) == name
+@pytest.mark.parametrize('headers', [{}, bearer('bob'), bearer('old')])
+async def test_a_certificate_wins_over_a_token(headers):
+    assert await name_of(union_with(User('ada')), headers=headers) == 'ada'
 
 
 async def test_the_log_says_why_a_token_was_refused_unless_nobody_knows_it():

@@ -122,23 +122,13 @@ def test_a_waiting_claim_names_the_pods_that_it_waits_for():
     ]
 
 
-def test_a_claim_that_waited_gets_a_volume_on_its_first_consumers_node():
-    def local(name: str, node: str) -> dict:
-        term = {'matchExpressions': [{'key': 'kubernetes.io/hostname', 'operator': 'In', 'values': [node]}]}
-        affinity = {'required': {'nodeSelectorTerms': [term]}}
-        return volume(name, storageClassName='fast', nodeAffinity=affinity)
-
+def test_a_claim_that_waits_takes_no_free_volume_and_is_provisioned_once_it_has_a_node():
     storage = {'provisioner': 'x/y', 'volumeBindingMode': 'WaitForFirstConsumer'}
-    node = {'metadata': {'name': 'n2', 'labels': {'kubernetes.io/hostname': 'n2'}}}
     asked = claim('c', storageClassName='fast')
-    volumes = {'a': local('a', 'n1'), 'b': local('b', 'n2')}
-    step = binding.plan_claim(asked, volumes, storage, node=node)
-    assert (step.phase, name_of(step.bind)) == ('Bound', 'b')
-    made = binding.plan_claim(asked, {'a': volumes['a']}, storage, node=node)
-    assert (made.phase, made.provisioner, made.node) == ('Pending', 'x/y', 'n2')
-    marked_ = {**asked, 'metadata': {**asked['metadata'], 'annotations': {SELECTED_NODE: 'n1'}}}
-    said = binding.plan_claim(marked_, volumes, storage, node=node)
-    assert (said.bind, said.provisioner, said.node) == (None, 'x/y', ''), 'a scheduler has chosen where'
+    selected = {**asked, 'metadata': {**asked['metadata'], 'annotations': {SELECTED_NODE: 'n1'}}}
+    volumes = {'a': volume('a', storageClassName='fast')}
+    steps = [binding.plan_claim(each, volumes, storage) for each in (asked, selected)]
+    assert [(step.bind, step.provisioner) for step in steps] == [(None, ''), (None, 'x/y')]
 
 
 def test_a_claim_without_a_class_is_given_the_newest_default_and_one_that_wants_none_is_not():

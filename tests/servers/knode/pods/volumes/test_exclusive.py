@@ -2,6 +2,7 @@
 
 import pytest
 
+from kcontrol.volumes import SELECTED_NODE
 from kubeling.testing import Cluster
 
 pytestmark = pytest.mark.kubeling
@@ -21,6 +22,7 @@ async def test_a_second_pod_waits_for_the_first_only_with_read_write_once_pod(mo
         pod = {'containers': [container], 'volumes': volumes, 'nodeName': 'node-1'}
         for kind, name, spec in (('Pod', 'a', pod), ('Pod', 'b', pod), ('PersistentVolumeClaim', 'data', claim)):
             await cluster.apply({'apiVersion': 'v1', 'kind': kind, 'metadata': {'name': name}, 'spec': spec})
+        await cluster.patch('pvc/data', {'metadata': {'annotations': {SELECTED_NODE: 'node-1'}}})
         first, *others = await running()
         refused = {e['involvedObject']['name'] for e in await cluster.list('events') if IN_USE in e['message']}
         second = {'a', 'b'} - {first}

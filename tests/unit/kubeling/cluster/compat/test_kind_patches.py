@@ -154,7 +154,7 @@ def test_logins_stay_in_private_files_of_their_cluster(tmp_path):
         ('{kind: ClusterConfiguration, scheduler: {extraArgs: {v: 3}}}', 'scheduler.extraArgs.v of'),
         ('{kind: ClusterConfiguration, apiServer: {extraArgs: {tls-cert-file: /a}}}', '--tls-cert-file is ignored'),
         ('{kind: ClusterConfiguration, apiServer: {extraArgs: {token-auth-file: /a}}}', '/a is ignored: no extraM'),
-        ('{kind: ClusterConfiguration, apiServer: {extraArgs: {audit-log-path: "-"}}}', 'none on Kubernetes'),
+        ('{kind: ClusterConfiguration, apiServer: {extraArgs: {audit-log-path: "-"}}}', 'without --audit-policy-file'),
         ('{kind: KubeletConfiguration, systemReserved: {cpu: 1}}', 'systemReserved.cpu of KubeletConfiguration'),
         ('{kind: JoinConfiguration, nodeRegistration: {name: a}}', 'does not read it on that node'),
         ('{kind: KubeProxyConfiguration, mode: ipvs}', 'mode of KubeProxyConfiguration'),
@@ -214,8 +214,17 @@ nodes: [{labels: {node-role.kubernetes.io/worker: ""}}, {role: worker, labels: {
 
 
 def test_an_audit_log_without_a_mount_is_among_the_clusters_logs():
-    _, warnings = patched('{kind: ClusterConfiguration, apiServer: {extraArgs: {audit-log-path: /a}}}')
-    assert 'k/logs/audit.log' in warnings[-1]
+    found, warnings = planned(EVERYTHING.replace('/inner/audit.log', '/a'))
+    assert 'k/logs/audit.log' in '\n'.join(warnings)
+    assert any(flag.endswith('k/logs/audit.log') for flag in found.settings.values.component_flags)
+
+
+def test_an_audit_log_whose_policy_no_mount_leads_to_is_ignored():
+    flags = '{audit-log-path: "-", audit-policy-file: /a}'
+    found, warnings = patched(f'{{kind: ClusterConfiguration, apiServer: {{extraArgs: {flags}}}}}')
+    assert '/a is ignored' in warnings[0]
+    assert '--audit-log-path is ignored' in warnings[1]
+    assert 'audit' not in str(found.settings.values.component_flags)
 
 
 def test_an_option_of_the_cluster_replaces_the_patched_flag_of_the_api_server(tmp_path):
