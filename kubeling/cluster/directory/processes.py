@@ -86,9 +86,9 @@ def identified(text: bytes) -> psutil.Process | None:
 
 
 def _is(process: psutil.Process, known: dict[str, Any]) -> bool:
-    if sys.platform == 'linux':
-        return known['ticks'] != 0 and start_ticks(process.pid) == int(known['ticks'])
-    return process.status() != psutil.STATUS_ZOMBIE and hash(process) == int(known['hash'])
+    if sys.platform != 'linux':
+        return process.status() != psutil.STATUS_ZOMBIE and hash(process) == int(known['hash'])
+    return known['ticks'] != 0 and start_ticks(process.pid) == int(known['ticks'])
 
 
 def wait_for_exit(processes: Iterable[psutil.Process], timeout_s: float) -> list[psutil.Process]:
