@@ -18,7 +18,7 @@ from knode.node.linux.loopback import AddressMap
 from knode.node.status import Machine
 from knode.node.thresholds import SignalLevel
 from knode.pods.checkpoint import Checkpoints
-from knode.pods.stats.collector import ReadHost, read_host
+from knode.pods.stats.collector import ReadHost
 from knode.runtime.driver import RuntimeDriver
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ class Platform:
     images: ImageStore
     checkpoints: Checkpoints
     pool: AddressPool
-    read_host: ReadHost = read_host
+    read_host: ReadHost | None = None
     disk_level: Callable[[], SignalLevel] | None = None
     """A function that measures a simulated disk; None to measure the real file system and process table."""
     root: Path | None = None

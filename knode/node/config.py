@@ -76,8 +76,8 @@ class NodeConfig(Config):
     components_dir: Path | None = Field(
         None, description="Directory of a supervisor's records of components, which are shown as mirror pods."
     )
-    cpu: str = Field('', description='CPU capacity in cores; default: that of the machine.')
-    memory: str = Field('', description='Memory capacity; default: that of the machine.')
+    cpu: str = Field('', description='CPU capacity in cores; default: that of the machine or its control group.')
+    memory: str = Field('', description='Memory capacity; default: that of the machine or its control group.')
     ephemeral_storage: str = Field('', description='Local storage capacity; default: that of the disk.')
     pods: int = Field(110, ge=0, le=10_000, description='Maximum number of pods.')
     devices: tuple[str | dict[str, Any], ...] = Field(

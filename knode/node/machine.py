@@ -11,6 +11,8 @@ from pathlib import Path
 import psutil
 
 from kcore.env import Env
+from kcore.meta import quantity
+from knode.node import allowance
 from knode.node.config import NodeConfig
 from knode.node.linux import userns
 from knode.node.status import Machine
@@ -19,10 +21,11 @@ _ARCHITECTURES = {'x86_64': 'amd64', 'aarch64': 'arm64', 'armv7l': 'arm'}
 
 
 def describe_machine(config: NodeConfig, env: Env) -> Machine:
+    allowed = allowance.of_node(config.cgroup_root)
     return Machine(
         hostname=config.name,
-        cpu=config.cpu or str(os.cpu_count() or 1),
-        memory=config.memory or f'{psutil.virtual_memory().total // 1024}Ki',
+        cpu=config.cpu or quantity.canonical(f'{allowed.cpu_milli}m'),
+        memory=config.memory or f'{allowed.memory_bytes // 1024}Ki',
         storage=config.ephemeral_storage or f'{psutil.disk_usage(str(config.data_dir)).total // 1024}Ki',
         pods=config.pods,
         machine_id=_machine_id(config, env),

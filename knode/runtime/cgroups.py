@@ -12,20 +12,19 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 import structlog
 
 from kcore.env import Env
+from knode.node.hierarchies import Hierarchies, cpu_ns, lineages, memory_bytes, mounted, of_this_process
 from knode.node.linux import host
 from knode.runtime import delegation
 from knode.runtime.driver import Limits, Stats
 
 log = structlog.get_logger('knode.cgroups')
 
-CONTROLLERS = ('cpu', 'cpuacct', 'memory', 'pids')
 CPU_PERIOD_US = 100_000
 CPU_QUOTA_US_MIN = 1_000
 CPU_SHARES_MIN = 2
@@ -37,33 +36,6 @@ NO_SWAP = {True: 'memory.swap.max', False: 'memory.swappiness'}
 """The file that turns swap off, by whether groups are of version 2. At 0, a container over its limit is killed."""
 
 
-@dataclass(frozen=True, slots=True)
-class Hierarchies:
-    """The directory of the root control group for each controller."""
-
-    unified: bool
-    roots: Mapping[str, Path] = field(default_factory=dict)
-    automatic: bool = False
-    """Whether the agent found the groups itself. They are then used only for images, and removed when empty."""
-
-
-def mounted(mountinfo: str, root: str) -> Hierarchies:
-    """Find the hierarchies in /proc/self/mountinfo: version 2 if there is no other, else those of version 1."""
-    first: dict[str, Path] = {}
-    second: Path | None = None
-    for line in mountinfo.splitlines():
-        before, _, after = line.partition(' - ')
-        point = Path(before.split()[4]) / root.strip('/')
-        kind, _, options = [*after.split(), '', '', ''][:3]
-        if kind == 'cgroup2':
-            second = point
-        elif kind == 'cgroup':
-            first |= {c: point for c in options.split(',') if c in CONTROLLERS}
-    if not first and second is not None:
-        return Hierarchies(True, dict.fromkeys(('cpu', 'memory', 'pids'), second))
-    return Hierarchies(False, first)
-
-
 def delegated(machine: Hierarchies, own: str, name: str, *, systemd: bool) -> Hierarchies:
     """Find a place for the group `name` that needs no administrator. own: the text of /proc/self/cgroup.
 
@@ -71,7 +43,7 @@ def delegated(machine: Hierarchies, own: str, name: str, *, systemd: bool) -> Hi
     is an ancestor: under systemd the one of `delegation.take`, else the nearest one that can hand them down.
     """
     found = {}
-    for controller, (group, *ancestors) in _lineages(machine, own).items():
+    for controller, (group, *ancestors) in lineages(machine, own).items():
         if not machine.unified:
             parent: Path | None = group
         elif systemd:
@@ -83,35 +55,19 @@ def delegated(machine: Hierarchies, own: str, name: str, *, systemd: bool) -> Hi
     return Hierarchies(machine.unified, found, automatic=True)
 
 
-def _lineages(machine: Hierarchies, own: str) -> dict[str, list[Path]]:
-    """The agent's own group and its ancestors, by controller."""
-    rows = (line.split(':', 2) for line in own.splitlines())
-    paths = {controller: path.lstrip('/') for _, names, path in rows for controller in names.split(',')}
-    groups = {c: top / paths.get('' if machine.unified else c, '') for c, top in machine.roots.items()}
-    return {c: [g for g in (at, *at.parents) if g.is_relative_to(machine.roots[c])] for c, at in groups.items()}
-
-
 def _can_hand_down(group: Path) -> bool:
     """Whether a group has no processes, or is the machine's root, which has no type and may have them."""
     return (group / PROCS).exists() and not ((group / 'cgroup.type').exists() and _read(group / PROCS))
 
 
-def _of_this_process(env: Env) -> tuple[Hierarchies, str]:
-    try:
-        mountinfo, own = (env.disk.read(Path('/proc/self') / file).decode() for file in ('mountinfo', 'cgroup'))
-    except FileNotFoundError:  # a kernel without control groups
-        return Hierarchies(False), ''
-    return mounted(mountinfo, ''), own
-
-
 def automatic(env: Env, data_dir: Path) -> Hierarchies:
     """The hierarchies that an agent in this process's control group uses by default. See `delegated`."""
-    return delegated(*_of_this_process(env), delegation.name_of(data_dir), systemd=delegation.applies())
+    return delegated(*of_this_process(env), delegation.name_of(data_dir), systemd=delegation.applies())
 
 
 def discard(env: Env, data_dir: Path) -> None:
     """Remove the automatic groups of an agent that has stopped before its pods. systemd removes those of a scope."""
-    places = {group for lineage in _lineages(*_of_this_process(env)).values() for group in lineage}
+    places = {group for lineage in lineages(*of_this_process(env)).values() for group in lineage}
     _prune(filter(Path.exists, (place / delegation.name_of(data_dir) for place in places)))
 
 
@@ -282,15 +238,8 @@ class Cgroups:
             return _read(path) if path else b''
 
         try:
-            if self._unified:  # cpu.stat needs no controller
-                cpu_ns = _table(read('cpu.stat'))['usage_usec'] * 1000
-                used = int(read('memory.current'))
-                cold = 'inactive_file'
-            else:
-                cpu_ns = int(read('cpuacct.usage'))
-                used = int(read('memory.usage_in_bytes'))
-                cold = 'total_inactive_file'
-            return Stats(cpu_ns, max(0, used - _table(read('memory.stat')).get(cold, 0)), int(read('pids.current')))
+            working_set = memory_bytes(read, unified=self._unified, without=['inactive_file'])
+            return Stats(cpu_ns(read, unified=self._unified), working_set, int(read('pids.current')))
         except (OSError, ValueError, KeyError):  # a controller is missing, or it has just ended
             return None
 
@@ -347,7 +296,3 @@ def _read(path: Path) -> bytes:
 
 def _write(path: Path, text: str) -> None:
     host.write_file(str(path), text)
-
-
-def _table(data: bytes) -> dict[str, int]:
-    return {k.decode(): int(v) for k, _, v in (line.partition(b' ') for line in data.splitlines()) if v.isdigit()}

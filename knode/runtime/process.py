@@ -29,10 +29,11 @@ from kcore.env import Env
 from knode.network.netns.networks import PodNetworks
 from knode.network.traced import AnyNetworks, TracedNetwork
 from knode.node.errors import ShimError, ShimGone
+from knode.node.hierarchies import Hierarchies
 from knode.node.linux import host, userns
 from knode.node.linux.userns import UserIdMode
 from knode.runtime import reach, remains, requests, shim_v1, usage
-from knode.runtime.cgroups import Cgroups, Hierarchies
+from knode.runtime.cgroups import Cgroups
 from knode.runtime.driver import (
     UNSEEN_CODE,
     UNSEEN_REASON,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections import Counter
 from typing import Any
 
@@ -13,6 +12,7 @@ from kcore.env import Env
 from kcore.meta import quantity
 from kcore.meta.objects import Obj
 from kcore.metrics import CONTENT_TYPE, CollectorRegistry, describe_process, scrape
+from knode.node import allowance
 from knode.node.config import NodeConfig, shutdown_phases
 from knode.pods.host import NodeServices
 from knode.pods.state import PodState
@@ -34,7 +34,7 @@ class StatsHandlers:
         self._config = config
         self._workers = workers
         self._collector = collector
-        cores = float(quantity.parse(config.cpu)) if config.cpu else float(os.cpu_count() or 1)
+        cores = float(quantity.parse(config.cpu or f'{allowance.of_node(config.cgroup_root).cpu_milli}m'))
 
         def latest() -> Any:
             return collector.snapshot
@@ -72,7 +72,8 @@ class StatsHandlers:
         assert snapshot is not None
         document = summary(snapshot, self._config.name, self._collector.capacity_bytes)
         if request.query.get('only_cpu_and_memory') != 'true':
-            document = with_disks(document, await self._disks.look(), snapshot.pods)
+            processes = allowance.of_node(self._config.cgroup_root).processes()
+            document = with_disks(document, await self._disks.look(), processes, snapshot.pods)
         return web.json_response(document)
 
     def _counts(self) -> NodeCounts:

@@ -19,9 +19,9 @@ from kcore import routine
 from kcore.env import Env
 from kcore.meta import quantity
 from kcore.meta.objects import Obj
+from knode.node import allowance
 from knode.node.config import NodeConfig
 from knode.node.errors import ImageGcFailed
-from knode.node.linux import host
 from knode.node.thresholds import CONDITION_OF_SIGNAL, RESOURCE_OF_SIGNAL, SignalLevel, Threshold, parse_thresholds
 from knode.pods import leftovers
 from knode.pods.eviction import neighbours
@@ -234,7 +234,7 @@ class EvictionManager:
         inodes = SignalLevel(files.f_favail, files.f_files)
         levels |= {f'{fs}.available': nodefs for fs in ('nodefs', 'imagefs')}
         levels |= {f'{fs}.inodesFree': inodes for fs in ('nodefs', 'imagefs')}
-        return levels | _pids()
+        return levels | _pids(self._config)
 
 
 def _limits_disk(pod: Obj) -> bool:
@@ -248,10 +248,9 @@ def _files(pod: Obj, root: Path) -> tuple[dict[str, int], dict[str, int], int]:
     return disk.of_pod(root, names, leftovers.empty_dirs(pod))
 
 
-def _pids() -> dict[str, SignalLevel]:
+def _pids(config: NodeConfig) -> dict[str, SignalLevel]:
     try:
-        most = int(host.read_file('/proc/sys/kernel/pid_max'))
-        now = int(host.read_file('/proc/loadavg').split()[3].partition(b'/')[2])
+        most, now = allowance.of_node(config.cgroup_root).processes()
     except (OSError, ValueError, IndexError):
         return {}
     return {'pid.available': SignalLevel(most - now, most)}

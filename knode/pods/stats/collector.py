@@ -9,7 +9,8 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
+from functools import partial
 from typing import NoReturn
 
 import psutil
@@ -18,6 +19,7 @@ from kcore import routine
 from kcore.env import Clock, Env
 from kcore.meta import quantity
 from kcore.meta.times import format_time
+from knode.node import allowance
 from knode.node.config import NodeConfig
 from knode.pods.state import PodState
 from knode.pods.stats.model import NS, ContainerUse, Meter, PodUse, Snapshot, UsageReading, Use, together
@@ -67,12 +69,14 @@ class StatsCollector:
     def __init__(
         self, config: NodeConfig, env: Env, states: Callable[[], Iterable[PodState]], host: ReadHost | None = None
     ) -> None:
-        self._host = host or read_host
+        self._host = host or partial(_read_host, config)
         self._env = env
         self._states = states
         self._period_s = config.stats_period_s
         self._budget = bool(config.cpu or config.memory)
-        self.capacity_bytes = quantity.value(config.memory) if config.memory else psutil.virtual_memory().total
+        self.capacity_bytes = (
+            quantity.value(config.memory) if config.memory else allowance.of_node(config.cgroup_root).memory_bytes
+        )
         self._machine = Meter()
         self._agent = Meter()
         self._pods: dict[str, _Meters] = {}
@@ -82,7 +86,7 @@ class StatsCollector:
 
     @property
     def available_bytes(self) -> int:
-        """Memory that the node could still give: of its budget, or of the machine."""
+        """Memory that the node could still give: of its budget, or of its allowance."""
         used = self.snapshot.node.memory_bytes if self.snapshot else 0
         return self.capacity_bytes - used
 
@@ -163,17 +167,11 @@ def _read(clock: Clock, host: ReadHost, targets: Iterable[_Target]) -> _Found:
     return _Found(*host(clock), pods)
 
 
-def read_host(clock: Clock) -> tuple[UsageReading, UsageReading]:
-    return _machine(clock), _reading(clock, usage.of_process(os.getpid()) or Stats(0, 0, 0))
+def _read_host(config: NodeConfig, clock: Clock) -> tuple[UsageReading, UsageReading]:
+    allowed = allowance.of_node(config.cgroup_root)
+    machine = Stats(allowed.used_cpu_ns(), allowed.used_bytes(), len(psutil.pids()))
+    return _reading(clock, machine), _reading(clock, usage.of_process(os.getpid()) or Stats(0, 0, 0))
 
 
 def _reading(clock: Clock, stats: Stats) -> UsageReading:
     return UsageReading(clock.wall(), clock.monotonic(), stats.cpu_ns, stats.rss_bytes, stats.processes)
-
-
-def _machine(clock: Clock) -> UsageReading:
-    times = psutil.cpu_times()
-    memory = psutil.virtual_memory()
-    busy = sum(getattr(times, k, 0.0) for k in ('user', 'nice', 'system', 'irq', 'softirq', 'steal'))
-    reading = UsageReading(clock.wall(), clock.monotonic(), int(busy * NS), memory.total - memory.available)
-    return replace(reading, processes=len(psutil.pids()))

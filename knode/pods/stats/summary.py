@@ -12,7 +12,7 @@ import psutil
 
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_time
-from knode.node.linux import host
+from knode.node.allowance import Processes
 from knode.pods.stats.disks import Found, PodSpace, Space
 from knode.pods.stats.model import NS, ContainerUse, PodUse, Snapshot, Use
 from knode.pods.stats.network import Interface, interfaces, of_pod
@@ -35,14 +35,14 @@ def summary(snapshot: Snapshot, node_name: str, capacity_bytes: int) -> Obj:
     }
 
 
-def with_disks(document: Obj, found: Found, pods: Sequence[PodUse] = ()) -> Obj:
+def with_disks(document: Obj, found: Found, processes: Processes, pods: Sequence[PodUse] = ()) -> Obj:
     """The summary document, extended by file systems, network and process ids."""
     disk = _space(found.node, found.at)
     node = {
         **document['node'],
         'fs': disk,
         'runtime': {'imageFs': disk, 'containerFs': disk},
-        'rlimit': _processes(found.at),
+        'rlimit': {'time': format_time(found.at), 'maxpid': processes.most, 'curproc': processes.now},
         **_network(interfaces(), found.at),
     }
     networks = {pod.uid: _network(of_pod(pod.network_pid), found.at) for pod in pods}
@@ -126,9 +126,3 @@ def _interface(i: Interface) -> Obj:
         'txBytes': i.tx_bytes,
         'txErrors': i.tx_errors,
     }
-
-
-def _processes(at: datetime) -> Obj:
-    most = int(host.read_file('/proc/sys/kernel/pid_max'))
-    now = int(host.read_file('/proc/loadavg').split()[3].partition(b'/')[2])
-    return {'time': format_time(at), 'maxpid': most, 'curproc': now}

@@ -14,6 +14,7 @@ import psutil
 import pytest
 
 from kcore.metrics import CollectorRegistry, render
+from knode.node.allowance import Processes
 from knode.node.config import NodeConfig
 from knode.pods.paths import PodPaths
 from knode.pods.probe_metrics import ProbeMetrics
@@ -182,7 +183,7 @@ async def test_the_summary_tells_what_pods_have_written_where(rig: Any, tmp_path
     found = await disks.look()
     use = snapshot()
     use = Snapshot(use.node, use.agent, [dataclasses.replace(use.pods[0], uid=handle.uid)])
-    document = with_disks(summary(use, 'n', 8192), found)
+    document = with_disks(summary(use, 'n', 8192), found, Processes(100, 3))
     pod = document['pods'][0]
     assert pod['containers'][0]['rootfs']['usedBytes'] >= 50_000
     assert 20_000 <= pod['containers'][0]['logs']['usedBytes'] < 50_000

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from knode.runtime.cgroups import Cgroups, Hierarchies
+from knode.node.hierarchies import Hierarchies
+from knode.runtime.cgroups import Cgroups
 from knode.runtime.driver import Limits
 from knode.runtime.process import ProcessDriver
 

@@ -170,7 +170,7 @@ def test_a_lack_of_process_ids_evicts_the_pod_that_has_forked_since_the_last_sam
             processes = 900 if handle.uid == filler.name else 1
             return {record.id: Stats(0, 0, processes) for record in driver.observe(handle)}
 
-        def pids():
+        def pids(_config):
             return {'pid.available': SignalLevel(50 if node.status('filler')['phase'] == 'Running' else 950, 1000)}
 
         monkeypatch.setattr(driver, 'stats', stats)

@@ -9,6 +9,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from knode.node.allowance import Allowance, Processes
+from knode.node.hierarchies import Hierarchies
 from knode.node.linux.userns import UserIdMode
 from knode.pods.stats import network
 from knode.pods.stats.collector import StatsCollector
@@ -84,7 +86,7 @@ async def test_a_pod_keeps_the_time_of_its_ended_containers_and_a_node_with_a_bu
     state = make_state(observe=lambda handle: now.records, stats=lambda handle: now.stats)
     unopened = make_state()
     unopened.checkpoint = replace(unopened.checkpoint, handle=None)
-    config = SimpleNamespace(**{'stats_period_s': 5.0, 'cpu': '', 'memory': ''} | budget)
+    config = SimpleNamespace(**{'stats_period_s': 5.0, 'cgroup_root': '', 'cpu': '', 'memory': ''} | budget)
 
     def host(_):
         return UsageReading(clock.wall(), now.s, 0, 700), UsageReading(clock.wall(), now.s, 0, 10)
@@ -120,7 +122,9 @@ async def test_a_running_container_gets_a_rate_and_a_traced_pod_has_no_network_o
     )
     state.checkpoint = replace(state.checkpoint, handle=replace(state.handle, own_network=True))
     collector = StatsCollector(
-        SimpleNamespace(stats_period_s=5.0, cpu='', memory=''), replace(env, clock=clock), lambda: [state]
+        SimpleNamespace(stats_period_s=5.0, cgroup_root='', cpu='', memory=''),
+        replace(env, clock=clock),
+        lambda: [state],
     )
     await collector.sample()
     clock.monotonic = lambda: 5
@@ -152,7 +156,8 @@ async def test_disks_are_measured_once_a_minute_for_the_volumes_that_the_node_ho
 
 
 def test_the_summary_has_the_kubelets_fields(proc):
-    document = with_disks(summary(SNAPSHOT, 'n1', 1000), FOUND, SNAPSHOT.pods)
+    processes = Allowance(Hierarchies(False), '').processes()
+    document = with_disks(summary(SNAPSHOT, 'n1', 1000), FOUND, processes, SNAPSHOT.pods)
     node = document['node']
     pod, new = document['pods']
     time = {'time': '2027-01-15T08:00:00Z'}
@@ -177,7 +182,7 @@ def test_the_summary_has_the_kubelets_fields(proc):
 
 def test_a_container_that_has_started_since_the_disks_were_measured_has_no_disk_figures(proc):
     found = replace(FOUND, pods={})
-    [container] = with_disks(summary(SNAPSHOT, 'n1', 1000), found)['pods'][0]['containers']
+    [container] = with_disks(summary(SNAPSHOT, 'n1', 1000), found, Processes(100, 3))['pods'][0]['containers']
     assert container.keys() == {'name', 'startTime', 'cpu', 'memory'}
     assert 'container_fs_usage_bytes c' not in samples(
         CadvisorMetrics(lambda: SNAPSHOT, 2, 9, disks=lambda: found), 'container'

@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from knode.node.hierarchies import Hierarchies, mounted
 from knode.runtime import capabilities, cgroups
-from knode.runtime.cgroups import Cgroups, Hierarchies, delegated, files, mounted
+from knode.runtime.cgroups import Cgroups, delegated, files
 from knode.runtime.driver import ContainerRecord, Handle, Limits
 from knode.runtime.facts import AttemptFacts
 from knode.runtime.limiter import Limiter
