@@ -165,7 +165,9 @@ class ApiConfig(Config):
         False, description='Leave pod templates in an old stored form as they are; needed on several machines.'
     )
     audit_policy_file: Path | None = Field(None, description='Audit policy (YAML).')
-    audit_log_path: Path | None = Field(None, description='File for audit events as lines of JSON; -: stdout.')
+    audit_log_path: Path | None = Field(
+        None, description='File for audit events as lines of JSON; -: stdout. Needs a policy.'
+    )
     audit_log_maxsize: int = Field(100, ge=0, description='MiB after which the audit log becomes <name>.1; 0: 100.')
     audit_log_maxbackup: int = Field(1, ge=0, description='Number of rotated audit logs to keep; 0: all.')
     history_dir: Path | None = Field(

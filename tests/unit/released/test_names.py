@@ -10,8 +10,11 @@ from typing import Any
 
 import pytest
 
-from tests.support.paths import TESTS
+from tests.support.paths import ROOT, TESTS
 from tests.support.releases import LAST
+
+WITHDRAWN = {'kubeling.client:LeaderElector.run': 'hindrance='}
+"""The recorded parameters that have gone. Each needs an upgrade step."""
 
 
 def breaks(value: Any, recorded: str) -> Iterator[str]:
@@ -50,8 +53,13 @@ def test_every_released_name_imports_and_accepts_its_released_calls() -> None:
             broken.append(f'{name} is gone')
             continue
         if is_callable:
-            broken += [f'{line}: {reason}' for reason in breaks(value, recorded)]
+            broken += [f'{line}: {reason}' for reason in breaks(value, recorded.replace(WITHDRAWN.get(name, ''), ''))]
     assert not broken, '\n'.join(broken)
+
+
+def test_each_withdrawn_parameter_has_an_upgrade_step() -> None:
+    unreleased = (ROOT / 'CHANGELOG.md').read_text().partition(f'\n## {LAST}\n')[0]
+    assert [word for word in WITHDRAWN.values() if word not in unreleased] == []
 
 
 @pytest.mark.parametrize(
