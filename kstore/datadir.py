@@ -16,6 +16,7 @@ from pathlib import Path
 import structlog
 
 from kcore.env import Disk, is_full
+from kstore import migrations
 from kstore.errors import Refused
 
 log = structlog.get_logger('kstore.datadir')
@@ -32,7 +33,6 @@ PEER_HISTORIES = 'peers.json'
 VERSION = 3
 
 _OWNER = re.compile(rb'((\d+) in format (\d+),.*) \[([0-9a-f]{8})\]\n')
-_OWNER_OF_1 = re.compile(rb'(\d+)\n')
 _ETCD_FILE = re.compile(r'[0-9a-f]{16}-[0-9a-f]{16}\.(wal|snap)|db')
 
 
@@ -75,19 +75,15 @@ def check_owner(data_dir: Path, disk: Disk, member: int) -> None:
     """
     path = data_dir / OWNER
     text = disk.read(path) if disk.exists(path) else b''
-    owner = NO_OWNER
+    owner = migrations.owner_of_version_1(text)
     found = _OWNER.fullmatch(text)
     if found and zlib.crc32(found[1]) == int(found[4], 16):
         owner = int(found[2])
         if int(found[3]) > VERSION:
             raise Refused(f'a newer release wrote {data_dir}: it has format {int(found[3])}, this one reads {VERSION}')
-    else:
-        found = _OWNER_OF_1.fullmatch(text)
-        if found:
-            owner = int(found[1])
-        elif text:
-            log.warning('damaged file is written again', file=str(path))
-    if owner not in (NO_OWNER, member):
+    elif text and owner is None:
+        log.warning('damaged file is written again', file=str(path))
+    if owner not in (None, NO_OWNER, member):
         raise Refused(
             f'{data_dir} holds the data of member {owner}, not of {member}: '
             'was it copied? Give each member its own; a new one begins with an empty directory'
@@ -95,7 +91,7 @@ def check_owner(data_dir: Path, disk: Disk, member: int) -> None:
 
 
 def claim_directory(data_dir: Path, disk: Disk, member: int) -> None:
-    """Record `member` as the directory's owner. Releases up to 0.2.0 refuse the text, and quote it. Raises OSError."""
+    """Record `member` as the directory's owner. A program that cannot read the text quotes it. Raises OSError."""
     text = b'%d in format %d, which only releases after 0.2.0 can read' % (member, VERSION)
     _write(data_dir / OWNER, disk, b'%s [%08x]\n' % (text, zlib.crc32(text)))
 

@@ -77,7 +77,7 @@ class Op(IntEnum):
     DEFRAG = 14
     USAGE = 15
     ALARMS = 16  # only between members
-    CANCEL = 17  # the id of an earlier request, whose sender has given up. Members up to 0.5.0 refuse it
+    CANCEL = 17  # the id of an earlier request, whose sender has given up
     ASK_TERM = 18  # only between members: see kstore.member.leaselinks
     CONFIRM_TERM = 19
 
@@ -94,7 +94,7 @@ class Stream(IntEnum):
     FEED = 3  # [0, 3, feed, revision, more, events]
     PROGRESS = 4  # [0, 4, feed, revision]
     CANCELLED = 5  # [0, 5, watch, code, body]
-    # Notes about the connection. They name watch 0, so that clients up to 0.4.0 ignore them.
+    # Notes about the connection. They name watch 0.
     RECEIVING = 6  # [0, 6, 0]: a large request is arriving, and the client's pings wait behind it
     HINDRANCE = 7  # [0, 7, 0, why]: the member cannot follow the store, or with an empty text, follows anew
 
@@ -105,7 +105,7 @@ class Peer(IntEnum):
     RAFT = 1  # [1, message bytes]
     FORWARD = 2  # [2, [[id, op, body, guard], ...]]
     ANSWER = 3  # [3, [[id, reply bytes], ...]]
-    MARK = 4  # [4, [index, term, checksum]], only to a peer whose hello had a mark
+    MARK = 4  # [4, [index, term, checksum]]
 
 
 def cluster_id(name: str) -> int:
@@ -122,21 +122,21 @@ class Hello:
     member: int
     """Member id; 0 from a client."""
     address: str = ''
-    """The address of a peer that has joined, for members that missed the join. Releases up to 0.2.0 ignore it."""
+    """The address of a peer that has joined, for members that missed the join."""
     level: int = 1
     """The sender's feature level (LEVEL), in a hello between members."""
     proof: bytes = b''
     """From a dialling peer its secret, and in the answer to a member the hash of one: see `kstore.member.access`."""
     mark: Any = None
-    """Between members, an entry that the sender has applied: see `kstore.member.histories`. None up to 0.4.0."""
+    """Between members, an entry that the sender has applied: see `kstore.member.histories`."""
     past: Any = None
     """In the answer to a member, an entry that this member has applied earlier."""
     origin: Any = None
-    """In the answer to a member, the store's origin (`kstore.state.origin`). None if unknown, and up to 0.5.0."""
+    """In the answer to a member, the store's origin (`kstore.state.origin`). None if unknown."""
     disputes: Any = None
-    """In the answer to a member, whether the sender's log is at odds with a third member. None up to 0.5.0."""
+    """In the answer to a member, whether the sender's log is at odds with a third member."""
     log_end: Any = None
-    """From a dialling peer, the term and the index of its last entry. Only reports use it. None up to 0.7.0."""
+    """From a dialling peer, the term and the index of its last entry. Only reports use it."""
 
     def encode(self) -> bytes:
         rest = [self.address, self.level, self.proof] if self.address or self.level > 1 else []

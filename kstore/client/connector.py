@@ -58,11 +58,6 @@ class Hooks:
     """Whether a call is unanswered that should not be sent twice: a large write, or a change of members."""
 
 
-def _hindrance(status: dict[str, Any]) -> str:
-    """Why a member cannot follow the store; empty if it can. Those of 0.4.0 tell only whether they know a leader."""
-    return status.get('hindrance') or ('' if status['leader'] else 'it knows no leader')
-
-
 class Connector:
     """Chooses the endpoint, and detects dead connections."""
 
@@ -145,7 +140,7 @@ class Connector:
         self._doubted.clear()
         searches = []
         if self._chooses:
-            link.hindrance = link.hindrance or _hindrance(reached.status)
+            link.hindrance = link.hindrance or reached.status['hindrance']
             if link.hindrance:
                 self._doubted.set()
             searches.append(tasks.start_detached('store leader check', self._follow_leader(reached)))
@@ -188,7 +183,7 @@ class Connector:
         if there is None:
             return
         is_costly = self.link is not None and self._hooks.bound()
-        if is_costly or _hindrance(there.status):
+        if is_costly or there.status['hindrance']:
             there.link.close()
         else:
             self._move_to(there)
@@ -227,7 +222,7 @@ class Connector:
             await asyncio.sleep(PING_S)
 
     async def _recovery(self, link: ClientLink) -> None:
-        """Return once the member says that it follows the store. Those of 0.4.0 say so only when asked."""
+        """Return once the member says that it follows the store. It sends no note if it has noticed no trouble."""
         self._reassured.clear()
         while True:
             status = await _status_of(link)
@@ -300,5 +295,5 @@ async def _status_of(link: ClientLink) -> dict[str, Any] | None:
     except (OSError, StoreError) as e:
         log.debug('status was not read', err=str(e))
         return None
-    link.hindrance = _hindrance(status)
+    link.hindrance = status['hindrance']
     return status

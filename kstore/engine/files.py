@@ -4,8 +4,6 @@ LMDB trusts its pages and may crash on a damaged one, so `pages.py` first reads 
 cannot prove sound is judged by `lmdb.verify` and by a search for each row.
 
 A new file is written under `draft/` and then renamed, so a crash leaves the old file or the whole new one.
-
-Version 1 had no checksums and no summary, and kept the applied index in `Table.META`.
 """
 
 from __future__ import annotations
@@ -25,7 +23,7 @@ from lmdb.verify import VerifyError, verify
 
 from kcore.env import DISK_FULL
 from kcore.env.disk import full_sync
-from kstore.engine import pages, rows
+from kstore.engine import migrations, pages, rows
 from kstore.engine.layers import LAYER_BYTES_MAX, Records, Table
 from kstore.engine.rows import NAMES, SUMMARY, Databases, Rows, Summary
 from kstore.errors import Corrupt
@@ -34,7 +32,6 @@ log = structlog.get_logger('kstore.engine')
 
 DATA = 'data.mdb'
 DRAFT = 'draft'
-_APPLIED_OF_1 = b'\xffapplied'
 _ABOUT_SPACE = re.compile(r'freeDB|header mp_pages|overflow pages, record says')
 """Matches the findings of `lmdb.verify` that concern no read."""
 
@@ -126,14 +123,10 @@ def _verify_rows(file: Path, found: Rows, dbs: Databases) -> None:
 
 
 def _convert(directory: Path, txn: Any, dbs: Databases, converting: Callable[[], None]) -> None:
-    applied = txn.get(_APPLIED_OF_1, db=dbs[Table.META])
-    if applied is None and any(txn.stat(db)['entries'] for db in dbs):
+    applied = migrations.applied_index(txn, dbs)
+    if applied is None:
         _fail(directory / DATA, 'the summary of the tables is missing')
-
-    def scan(table: Table) -> Records:
-        return (row for row in txn.cursor(dbs[table]) if table is not Table.META or row[0] != _APPLIED_OF_1)
-
-    _rewrite(directory, int.from_bytes(applied or b'', 'big'), scan, converting)
+    _rewrite(directory, applied, partial(migrations.scan, txn, dbs), converting)
     log.info('tables were converted', dir=str(directory), version=rows.VERSION)
 
 

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from kstore.wire import pack, unpack
 
 STORED_BYTES_MAX = 488
-"""The longest key that is stored as it is. LMDB allows 511 bytes, and 0.2.0 wrote up to this many."""
+"""The longest key that is stored as it is. LMDB allows 511 bytes. A store at level 1 has no longer key."""
 PREFIX = b'long/'
 """The key prefix of this module's rows in `Table.META`."""
 END = b'long0'

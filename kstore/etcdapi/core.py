@@ -7,7 +7,6 @@ from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any
 
-import kstore.etcdapi.same_release  # noqa: F401 — it must come before our other modules
 from kcore.env import Env
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call

@@ -2,7 +2,7 @@
 
 The state machine cuts a long result, and all later writes wait while it reads. So a range that is long at this member
 is replicated as an empty one, which checks only its revision. The result tells how many writes came before it, and so
-at which moment the range is read here. The same completes a result that was cut. Every release knows these commands.
+at which moment the range is read here. The same completes a result that was cut.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """The replicated record of which tokens are in use, so that they stay valid over a restart and at other members.
 
 Each member records a hash of each token that it has lately seen, and the time. A token that is used only just after
-its login is never recorded. The record is the profile of an id that no member can have, so earlier releases replicate
-it and ignore it.
+its login is never recorded. The record is the profile of an id that no member can have.
 """
 
 from __future__ import annotations

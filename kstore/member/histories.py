@@ -22,7 +22,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import re
 from dataclasses import replace
 from typing import Any, NoReturn
 
@@ -31,6 +30,7 @@ import structlog
 from kcore.env import Env, is_full
 from kcore.statefile import Damaged, add_checksum, read_state
 from kcore.tasks import set_within
+from kstore import migrations
 from kstore.config import StoreConfig
 from kstore.datadir import PEER_HISTORIES
 from kstore.errors import ProtocolError, Refused
@@ -156,11 +156,12 @@ class HistoryCheck:
         self.vetted.discard(peer)
         if self._verdict or not self._node.running:
             raise ProtocolError('this member stops')
+        if theirs.mark is None:
+            raise ProtocolError(f'member {peer} runs a release that is too old to run beside this one: upgrade it')
         self._check_origin(peer, theirs.origin)
-        if theirs.mark is not None:  # releases up to 0.4.0 send no marks
-            mark = parse_mark(theirs.mark)
-            self._check_history(peer, mark)
-            self._check_past(peer, mark, parse_mark(theirs.past))
+        mark = parse_mark(theirs.mark)
+        self._check_history(peer, mark)
+        self._check_past(peer, mark, parse_mark(theirs.past))
         if self._is_at_odds(peer):
             self._refused.discard(peer)
             self._strays.discard(peer)
@@ -349,15 +350,12 @@ class HistoryCheck:
 
     def _read(self) -> dict[str, Any]:
         try:
-            state = read_state(self._disk, self._path)
+            state = migrations.peer_histories(read_state(self._disk, self._path))
         except FileNotFoundError:
             return {}
         except Damaged:
             log.warning('damaged file is written again', file=str(self._path))  # the peers announce their marks anew
             return {}
-        if state.get('version') == 1:  # it has at most one accusation, whose text names the peer
-            accuser = re.search(r': member (\d+) knows', state['forgotten'])
-            return state | {'accusations': {accuser[1]: state['forgotten']} if accuser else {}}
         if state.get('version') != VERSION:
             raise Refused(f'{self._path} has version {state.get("version")}, and this release reads {VERSION}')
         return state

@@ -48,7 +48,7 @@ EXPIRE_KEYS_MAX = 1_000
 SORT_RUN_KEYS = 8_192
 """The keys of a lease that are sorted without a pause."""
 WITHOUT_KEYS = b'without keys'
-"""The guard of a LEASE_TTL request that needs no keys. A leader of an earlier release ignores it and lists them."""
+"""The guard of a LEASE_TTL request that needs no keys."""
 
 
 class LeaseKeeper:
@@ -137,8 +137,7 @@ class LeaseKeeper:
 
     def _keep_alive(self, ticket: Ticket) -> None:
         now = self._clock.monotonic()
-        # A successor of 0.2.0 would not allow for PROOF_S, so at level 1 each renewal needs a read of its own.
-        is_simple = self._fsm.level > 1 and self._surely_lives(ticket.body, now)
+        is_simple = self._surely_lives(ticket.body, now)
         if is_simple and now < self._proof.until:
             self._renew(ticket, True)
             return

@@ -3,8 +3,7 @@
 It carries forwarded renewals, their answers, and the leader's question whether it still leads. None of that counts as a
 heartbeat, which would hide a stalled main link. Nothing depends on a lease link: the main link can do the same, later.
 
-The frames are those of forwarded requests, with a guard that marks them. So a member of 0.5.0 needs no negotiation: it
-serves the renewal or refuses the question, and answers on its main link.
+The frames are those of forwarded requests, with a guard that marks them.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Raises the store's level (see `kstore.wire.LEVEL`) as soon as all members know it.
 
-Until then every member refuses a command that needs it, as those of 0.2.0 do. The leader holds that refusal back, tries
-to raise the level, and then passes it on: `Outdated` tells the client to send the command again.
+Until then every member refuses a command that needs it. The leader holds that refusal back, tries to raise the level,
+and then passes it on: `Outdated` tells the client to send the command again.
 
 A member tells its level in its hello. That stays true while it is down, because no earlier program opens its data.
 """
@@ -65,7 +65,7 @@ class Levels:
             asyncio.get_running_loop().call_later(2 * REDIAL_S_MAX / LOOKS, self.outdated, ticket, refusal, looks - 1)
         else:
             why = ', '.join(f'member {m} {"is older" if level else "has not answered"}' for m, level in behind.items())
-            self._tickets.fail(ticket, Refused(f'this request needs a release after 0.2.0 on every member, but {why}'))
+            self._tickets.fail(ticket, Refused(f'this request needs level {LEVEL} on every member, but {why}'))
 
     def _members(self) -> list[int]:
         return sorted({*confchange.members(self._node.status().conf), *self._fsm.added_members()})
@@ -79,7 +79,7 @@ class Levels:
         def done(result: Any) -> None:
             raised = isinstance(result, bytes) and result[0] == OK
             if raised:
-                log.info('level was raised, members of 0.2.0 can no longer join', to=LEVEL)
+                log.info('level was raised', to=LEVEL)
             then(raised)
 
         self._node.propose(Command(Action.UPGRADE, [self._members()]).encode(), done)

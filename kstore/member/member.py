@@ -183,9 +183,9 @@ class Member:
     def _may_quiesce(self) -> bool:
         """Whether an idle leader may pause its heartbeats.
 
-        Members of Kubeling 0.2.0 do not support that. Between machines, a silent failure would too often be found late.
+        Between machines, a silent failure would too often be found late.
         """
-        return self.fsm.level > 1 and all(is_loopback(host) for host, _ in self.peers.addresses.values())
+        return all(is_loopback(host) for host, _ in self.peers.addresses.values())
 
     async def run(self, tls: ClientTls = None) -> NoReturn:
         """Serve until cancelled. Raises an ExceptionGroup with `kcore.tasks.Died` when a part fails."""

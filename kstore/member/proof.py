@@ -1,7 +1,7 @@
 """The proof of leadership that a lease renewal needs: a quorum was still in the leader's term when it asked.
 
 The leader asks on the lease links, whose answers wait for no data and no disk. It also starts a linearizable read,
-which proves the same with members of 0.5.0 and without lease links. The first result counts.
+which proves the same while the lease links are down. The first result counts.
 
 A round also covers the renewals in the PROOF_S after it began. A successor is elected later than that moment, so it
 need only add PROOF_S to every lease, and revoke none in its first PROOF_S.

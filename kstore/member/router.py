@@ -206,11 +206,7 @@ class Router:
             self._route(ticket)
 
     def _hand_back(self, ticket: Ticket) -> None:
-        """Return a ticket to the follower that forwarded it, because a new leader has been elected since.
-
-        A follower of 0.5.0 would pass the Timeout on to its client. But it has usually learnt of the election too, and
-        has then taken the ticket back already.
-        """
+        """Return a ticket to the follower that forwarded it, because a new leader has been elected since."""
         kind = Timeout if ticket.uncertain else NotLeader
         self._tickets.fail(ticket, kind('leadership has moved'))
 

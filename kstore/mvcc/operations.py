@@ -1,6 +1,6 @@
 """Parses and validates the operations of a write, without reading the store.
 
-The parsers take the store's `level` (see `kstore.wire.LEVEL`). At level 1 they raise Outdated for what 0.2.0 refuses.
+The parsers take the store's `level` (see `kstore.wire.LEVEL`). At level 1 they raise Outdated for what needs level 2.
 Source: etcd 3.5, server/etcdserver/api/v3rpc/key.go.
 """
 

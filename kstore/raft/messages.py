@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 NO_ONE = 0
 """The id that no member has; members are numbered from 1."""
 NOTICE = 1
-"""The `hint` of an append that only announces a commit. It needs no answer, but older members send one."""
+"""The `hint` of an append that only announces a commit. It needs no answer."""
 
 
 class EntryKind(IntEnum):
@@ -165,8 +165,7 @@ class Message(NamedTuple):
 class Heartbeat(NamedTuple):
     """The contents of a leader's heartbeat.
 
-    All releases share the layout of `Message`, so these fields travel in slots that have other names.
-    Releases up to 0.4.0 neither send nor read `sent_at`, `round_trip` and `is_one_way`.
+    All messages share the layout of `Message`, so these fields travel in slots that have other names.
     """
 
     commit: int
@@ -191,10 +190,7 @@ class Heartbeat(NamedTuple):
 
 
 class HeartbeatResponse(NamedTuple):
-    """The contents of a follower's response to a heartbeat.
-
-    Releases up to 0.4.0 neither send nor read `sent_at`, `sync_ticks` and `is_receiving`.
-    """
+    """The contents of a follower's response to a heartbeat."""
 
     sent_at: int
     """The heartbeat's `sent_at`, or 0."""

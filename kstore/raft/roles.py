@@ -215,8 +215,7 @@ def _maybe_commit_by_vote(core: RaftCore, m: Message) -> bool:
 
 def _is_recent_grant(core: RaftCore, m: Message) -> bool:
     """Whether a granted pre-vote still says that the voter has no leader. One delayed by a partition does not."""
-    attempt = m.hint or core.election.pre_vote_attempt  # releases up to 0.4.0 do not repeat the number
-    return m.term > core.term and attempt > core.election.pre_vote_attempt - RECENT_PRE_VOTES
+    return m.term > core.term and m.hint > core.election.pre_vote_attempt - RECENT_PRE_VOTES
 
 
 def _handle_vote_response(core: RaftCore, m: Message) -> None:

@@ -107,8 +107,7 @@ class PeerLink(asyncio.Protocol):
             self._messages.append(message)
 
     def send_mark(self, mark: LogMark) -> None:
-        knows_marks = self.theirs is not None and self.theirs.mark is not None  # or it would close the connection
-        if knows_marks and self._transport is not None and not self.full:
+        if self.theirs is not None and self._transport is not None and not self.full:
             data = frame(pack((int(Peer.MARK), mark)))
             self.sent_bytes += len(data)
             self._transport.write(data)

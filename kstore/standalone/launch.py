@@ -13,7 +13,7 @@ from collections.abc import Sequence
 import structlog
 from pydantic_core import ValidationError
 
-# etcd's API is loaded now, because the first client may fail over to this member after its files were replaced.
+# etcd's API is loaded now, because a client that fails over to this member would have to wait for the import.
 import kstore.etcdapi.dispatch
 import kstore.etcdapi.frontend
 import kstore.etcdapi.services  # noqa: F401

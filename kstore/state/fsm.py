@@ -157,7 +157,7 @@ class StoreFsm:
         try:
             command = Command.decode(data)
             if self.level == 1 and (command.action > _LAST_ACTION_OF_LEVEL_1 or command.caller):
-                raise Outdated('the store did not accept this command yet: send it again')  # as in 0.2.0, in no session
+                raise Outdated('the store did not accept this command yet: send it again')  # no session records it
             if command.client:
                 earlier_result = self.sessions.begin(command, index, self.level)
                 if earlier_result is not None:

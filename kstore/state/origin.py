@@ -10,7 +10,7 @@ from kstore.engine.layers import Table
 from kstore.state.fsm import StoreFsm
 
 _KEY = b'revision at restore'
-"""A row of `Table.META`. Earlier releases pass it on in their snapshots too, because it begins with `revision`."""
+"""A row of `Table.META`. Snapshots have it, because it begins with `revision`."""
 
 
 def record(fsm: StoreFsm) -> None:
@@ -19,5 +19,5 @@ def record(fsm: StoreFsm) -> None:
 
 
 def read(fsm: StoreFsm) -> str:
-    """The origin. It is empty for a store that was never restored, or was restored by a release up to 0.5.0."""
+    """The origin. It is empty for a store that was never restored, or whose restore has recorded none."""
     return (fsm.engine.get(Table.META, _KEY) or b'').decode()

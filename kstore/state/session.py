@@ -76,7 +76,7 @@ class Sessions:
         """The result of an earlier run of this request, or None: run it now and `record` its result.
 
         A first try brings a forgotten session back, without its earlier results. From level 2 on, the requests before
-        that one are refused. Members of 0.2.0 would run them, perhaps for the second time.
+        that one are refused. An entry of level 1 must replay as it first ran, so there they run.
         Raises SessionExpired, Overloaded.
         """
         client = command.client

@@ -20,8 +20,6 @@ LEASE_MUTANTS = (
            'self._leases.remaining(lease_id, now) > 0 and ', ''),
     Mutant('a renewal overtakes a revocation in the log', RENEWALS, 0, 'kstore/member/leasekeeper.py',
            ' and not self._revocations.is_pending(lease_id)', ''),
-    Mutant('renewals share a round although a member of 0.2.0 may succeed', RENEWALS, 0, 'kstore/member/leasekeeper.py',
-           'self._fsm.level > 1 and ', ''),
     Mutant('a lease is revived after its deadline', 'unit tests/unit/kstore/test_lease.py', 0, 'kstore/mvcc/lease.py',
            'if lease is None or deadline is None or deadline <= now:', 'if lease is None or deadline is None:'),
     Mutant('a renewal keeps the old checkpoint', 'unit tests/unit/kstore/test_leasekeeper.py::test_a_renewal_withdraws_a_checkpoint_that_is_still_being_proposed', 0, 'kstore/member/leasekeeper.py',

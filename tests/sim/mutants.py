@@ -78,8 +78,6 @@ MUTANTS = (
            'self._busy_max)\n        self.interrupt()', 'self._busy_max)'),
     Mutant('a leader rests although nobody answers', 'unit tests/servers/sim/kstore/test_quiescence.py', 0, 'kstore/raft/heartbeats.py',
            'all_answered and ', ''),
-    Mutant('a leader lets members of 0.2.0 rest', 'unit tests/servers/sim/kstore/test_quiescence.py', 0, 'kstore/member/member.py',
-           'self.fsm.level > 1 and all(', 'all('),
     Mutant('a client tells nobody of its silent leader', 'unit tests/servers/sim/kstore/test_quiescence.py', 0, 'kstore/client/connector.py',
            'if local and self._hooks.waiting() and', 'if False and'),
     Mutant('a removal trusts what the leader knew before its rest', 'unit tests/servers/sim/kstore/test_quiescence.py', 0, 'kstore/member/admin.py',

@@ -1,4 +1,4 @@
-"""Real members of the earlier releases: their data open whole, and they work together with members of this one."""
+"""Real members of the earlier releases: their data open whole, and those of the last work beside today's."""
 
 from __future__ import annotations
 
@@ -14,15 +14,13 @@ from typing import Any
 
 import lmdb
 import pytest
-from structlog.testing import capture_logs
 
 from kcore.env import Env
 from kcore.statefile import read_state
 from kstore.datadir import PEER_HISTORIES
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Table
-from kstore.errors import Refused, StoreError
-from kstore.model import Do
+from kstore.errors import Refused
 from kstore.ops import backup
 from scripts.lab.waiting import until
 from tests.support.kstore.damage import overwrite
@@ -73,7 +71,7 @@ class Mixed(LocalStores):
 
 
 @contextlib.asynccontextmanager
-async def mixed(env: Env, directory: Path, members: int, release: str = '0.2.0') -> AsyncIterator[Mixed]:
+async def mixed(env: Env, directory: Path, members: int, release: str) -> AsyncIterator[Mixed]:
     store = Mixed(env, directory, members, release)
     try:
         yield store
@@ -97,12 +95,14 @@ async def test_data_of_an_earlier_release_open_whole_and_it_refuses_them_if_they
         await flushed(client)
         await client.put(b'/late', bytes(2_000))  # the tables have no time to get it
         before = await client.range(b'/', b'0'), await client.content_hash(first + 4)
+        await backup.save(client.snapshot(), tmp_path / 'backup', env)
+        assert (await backup.restore(tmp_path / 'backup', tmp_path / 'restored', (1,), env)).keys == 4
         store.kill_old(1)
         await store.start(1)
         assert (await client.range(b'/', b'0'), await client.content_hash(first + 4)) == before
         assert (await client.range(b'/a', None, revision=first)).kvs[0].value == b'first'
         assert (await client.lease_ttl(lease)).keys == [b'/big']
-        await client.put(b'/new', b'1')
+        await client.put(b'/' + b'k' * 600, b'1')  # it needs level 2
         await store.kill(1)
         if release in ('0.1.0', '0.2.0'):
             refusing = store.start_old(1, stderr=subprocess.PIPE)
@@ -112,83 +112,28 @@ async def test_data_of_an_earlier_release_open_whole_and_it_refuses_them_if_they
 
 
 @pytest.mark.needs('history')
-async def test_members_of_both_formats_replicate_send_snapshots_and_read_each_others_backups(env: Env, tmp_path: Path):
-    async with mixed(env, tmp_path, 2) as store:
-        store.start_old(1)
-        store.start_old(2)
-        await (await store.one(1)).put(b'/0', b'both old')
-        store.kill_old(2)
-        await store.start(2)
-        for leader, joining in ((1, 3), (2, 4)):  # a joining member always gets a snapshot
-            await store.lead(leader)
-            client = await store.one(leader)
-            await client.member_add(joining, store.add(joining))
-            await store.start(3, join=True) if joining == 3 else store.start_old(4, '--join')
-            await client.put(b'/%d' % leader, b'led by %d' % leader)
-            await (await store.one(joining)).revision()
-        members = [await store.one(i) for i in store.addresses]
-        assert [(await one.status())['first_index'] > 1 for one in members] == [False, False, True, True]
-        assert [(await one.range(b'/', b'0')).count for one in members] == [3] * 4
-        assert len({await one.content_hash() for one in members}) == 1
-        await backup.save(members[0].snapshot(), tmp_path / 'of-old', env)
-        assert (await backup.restore(tmp_path / 'of-old', tmp_path / 'in-new', (1,), env)).keys == 3
-        await backup.save(members[1].snapshot(), tmp_path / 'of-new', env)
-        assert await asyncio.to_thread(store.old('snapshot', 'restore', 'of-new', '--data-dir', 'in-old').wait) == 0
-        with contextlib.closing(LmdbBackend(tmp_path / 'in-old' / 'state')) as restored:
-            assert [key for key, _ in restored.scan(Table.KEYS, b'', None)] == [b'/0', b'/1', b'/2']
-
-
-@pytest.mark.needs('history')
-async def test_new_commands_wait_until_every_member_knows_them_and_then_the_earlier_release_is_refused(
-    env: Env, tmp_path: Path
-):
-    long = b'/' + b'k' * 600
-    nested = [[Do.TXN, [], [[Do.PUT, b'/nested', b'1']], []]]
-    async with mixed(env, tmp_path, 2) as store:
-        store.options = {'election_ticks': 80}  # so that only the test moves the leadership
-        store.start_old(1, '--election-ticks', '80')
-        await store.start(2)
-        client = await store.one(2)
-
-        async def refused(match: str) -> None:
-            for attempt in (client.put(long, b'1'), client.txn([], nested)):
-                with pytest.raises(StoreError, match=match):
-                    await attempt
-
-        await store.lead(1)
-        await refused('over the limit of 480|unknown operation')
-        await store.lead(2)
-        await refused('needs a release after 0.2.0 on every member, but member 1 is older')
-        await client.member_add(3, store.add(3))
-        store.start_old(3, '--join')
-        await (await store.one(3)).revision()
-        store.kill_old(1)
-        await store.start(1)
-        await store.lead(2)
-        await refused('member 3 is older')  # a learner
-        store.kill_old(3)
-        await store.start(3, join=True)
-        members = [await store.one(i) for i in store.addresses]
-        assert [await one.revision() for one in members] == [1, 1, 1]
+async def test_a_store_of_level_1_is_raised_once_all_its_members_have_started(env: Env, tmp_path: Path):
+    async with mixed(env, tmp_path, 3, '0.2.0') as store:
+        for i in store.addresses:
+            store.start_old(i)
+        client = await store.one(1)
+        await client.put(b'/old', b'')
+        for i in store.addresses:
+            store.kill_old(i)
+        await store.start(1, 2)
+        with pytest.raises(Refused, match='needs level 2 on every member, but member 3 has not answered'):
+            await client.put(b'/' + b'k' * 600, b'')
+        await store.start(3)
         await until(client.status, lambda status: status['level'] == 2)
-        await client.put(long, b'1')
-        await client.txn([], nested)
-        assert [(await one.range(b'/', b'0')).count for one in members] == [2, 2, 2]
+        await client.put(b'/' + b'k' * 600, b'')
+        members = [await store.one(i) for i in store.addresses]
+        assert [(await one.range(b'/', b'0')).count for one in members] == [2] * 3
         assert len({await one.content_hash() for one in members}) == 1
-
-        await backup.save(client.snapshot(), tmp_path / 'of-new', env)
-        restoring = store.old('snapshot', 'restore', 'of-new', '--data-dir', 'in-old', stderr=subprocess.PIPE)
-        assert b'no backup of this version' in (await asyncio.to_thread(restoring.communicate))[1]
-        await client.member_add(4, store.add(4))
-        with capture_logs() as logs:
-            store.start_old(4, '--join')
-            await until(lambda: [line for line in logs if 'member 4 runs a release' in line.get('err', '')])
-        assert (await (await store.one(4)).status())['applied_index'] == 0
 
 
 @pytest.mark.needs('history')
 async def test_damage_from_before_the_upgrade_is_found_by_comparing_with_the_leader(env: Env, tmp_path: Path):
-    async with mixed(env, tmp_path, 2) as store:
+    async with mixed(env, tmp_path, 2, '0.2.0') as store:
         store.start_old(1)
         store.start_old(2)
         await store.lead(1)
@@ -196,9 +141,11 @@ async def test_damage_from_before_the_upgrade_is_found_by_comparing_with_the_lea
         odd = await store.one(2)
         await client.put(b'/canary', b'CANARY-1000')
         await flushed(odd)
+        store.kill_old(1)
         store.kill_old(2)
         overwrite(tmp_path / '2' / 'state' / 'data.mdb', b'CANARY-1000', b'CANARY-9000')
         await store.start(2, election_ticks=10_000)
+        await store.start(1)
         await until(odd.status, lambda status: status['alarms'] == ['CORRUPT'])
 
 
@@ -251,6 +198,24 @@ async def test_members_of_the_last_release_are_replaced_one_by_one_under_writes(
             await write_during(store.lead(i))
         assert [(await one.range(b'/', b'0')).count for one in members] == [len(written)] * 3
         assert [reply.revision for reply in written] == list(range(2, len(written) + 2))
+        assert len({await one.content_hash() for one in members}) == 1
+
+
+@pytest.mark.needs('history')
+async def test_members_of_the_last_release_and_of_this_one_send_each_other_snapshots(env: Env, tmp_path: Path):
+    async with mixed(env, tmp_path, 2, LAST) as store:
+        store.start_old(1)
+        await store.start(2)
+        for leader, joining in ((1, 3), (2, 4)):  # a joining member always gets a snapshot
+            await store.lead(leader)
+            client = await store.one(leader)
+            await client.member_add(joining, store.add(joining))
+            await store.start(3, join=True) if joining == 3 else store.start_old(4, '--join')
+            await client.put(b'/%d' % leader, b'led by %d' % leader)
+            await (await store.one(joining)).revision()
+        members = [await store.one(i) for i in store.addresses]
+        assert [(await one.status())['first_index'] > 1 for one in members] == [False, False, True, True]
+        assert [(await one.range(b'/', b'0')).count for one in members] == [2] * 4
         assert len({await one.content_hash() for one in members}) == 1
 
 

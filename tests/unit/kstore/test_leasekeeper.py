@@ -34,6 +34,8 @@ class Log:
         self.proposed: list[tuple[bytes, Callable[[Any], None]]] = []
         self.reads: list[Callable[[Any], None]] = []
         self.answers: list[Any] = []
+        self.log = SimpleNamespace(last=0)  # it has no revocation
+        self.applied_index = 0
 
     def propose(self, data: bytes, done: Callable[[Any], None]) -> None:
         self.proposed.append((data, done))
@@ -69,7 +71,9 @@ class Stage:
         self.fsm = StoreFsm(Engine(MemoryBackend()))
         self.log = Log(self.fsm)
         env = self.world.host('10.0.0.1').env
-        proof = SimpleNamespace(reset=lambda: None)  # at level 1, reads are the proof
+        proof = SimpleNamespace(
+            until=0.0, reset=lambda: None, ask=lambda done: self.log.read(lambda error: done(error is None))
+        )
         self.keeper = LeaseKeeper(self.fsm, self.log, tickets=self.log, barrier=self.log, proof=proof, clock=env.clock)
 
     def lead(self, term: int) -> None:

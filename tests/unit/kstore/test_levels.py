@@ -67,7 +67,7 @@ def absent(key: bytes) -> list[Any]:
         (Action.ALARM, 1, 'NOSPACE', True),
     ],
 )
-def test_what_the_earlier_release_refuses_changes_nothing_until_the_level_is_raised(command: tuple[Any, ...]):
+def test_what_needs_level_2_changes_nothing_until_the_level_is_raised(command: tuple[Any, ...]):
     machine = Machine()
     assert machine.do(*command)[0] == Outdated.code
     assert (machine.state(), machine.fsm.engine.get(Table.META, b'level')) == ([], None)

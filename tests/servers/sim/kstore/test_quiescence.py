@@ -53,11 +53,9 @@ def count_calls(owner: Any, name: str) -> list[object]:
     return calls
 
 
-@pytest.mark.parametrize(('case', 'beats'), [('local', 5), ('remote', 120), ('level 1', 120)])
-def test_only_a_store_on_one_machine_and_at_level_2_rests(case: str, beats: int) -> None:
+@pytest.mark.parametrize(('case', 'beats'), [('local', 5), ('remote', 120)])
+def test_only_a_store_on_one_machine_rests(case: str, beats: int) -> None:
     async def body(world: Any, client: StoreClient, machines: list[Any]) -> None:
-        if case == 'level 1':
-            machines[0].member.fsm.level = 1
         await asyncio.sleep(3)
         iterations = count_calls(machines[1].member.node, '_feed')
         await asyncio.sleep(12)

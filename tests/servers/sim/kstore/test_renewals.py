@@ -97,14 +97,11 @@ async def test_a_replaced_leader_denies_no_lease_that_its_successor_has_granted(
     assert renew_at_once(leader.member, LEASE + 1) == []
 
 
-@pytest.mark.parametrize('why', ['revocation', 'level'])
 @simulated(members=3)
-async def test_a_renewal_needs_its_own_round_behind_an_open_write_and_at_level_1(store: Any, why: str) -> None:
-    store.member.fsm.level = 1 if why == 'level' else 2
+async def test_a_renewal_needs_its_own_round_behind_an_open_write(store: Any) -> None:
     leader, _ = await renewed(store)
-    if why == 'revocation':
-        leader.member.router.submit(Op.WRITE, Command(Action.REVOKE, [LEASE]).encode(), lambda _: None)
-        await asyncio.sleep(0.00005)
+    leader.member.router.submit(Op.WRITE, Command(Action.REVOKE, [LEASE]).encode(), lambda _: None)
+    await asyncio.sleep(0.00005)
     assert renew_at_once(leader.member) == []
 
 
