@@ -38,28 +38,3 @@ Where to look, if the names of the folders do not tell:
 - How is a log line stored and found? `logs/store/collector.py` → `logs/store/store.py`; `kapi/server/loki/api.py` →
   `logs/store/scan.py`; LogQL: `kcore/logql/parser.py`.
 """
-
-import sys
-
-MOVED = {
-    'knode.errors': 'knode.node.errors',
-    'knode.images.hello': 'knode.standins.hello',
-    'knode.volumes': '',
-    'knode.volumes.payload': 'knode.pods.volumes.payload',
-    'knode.volumes.types': '',
-    'knode.volumes.types.volume': 'knode.pods.volumes.types.volume',
-}
-"""The paths that the manual of an earlier release names. See `kcore.released`."""
-
-
-class _Finder:
-    @staticmethod
-    def find_spec(name: str, path: object = None, target: object = None) -> object:
-        if name not in MOVED:
-            return None
-        from kcore.released import Finder  # noqa: PLC0415 — a stand-in may not see `kcore`
-
-        return Finder(MOVED).find_spec(name)
-
-
-sys.meta_path.append(_Finder)  # type: ignore[arg-type]

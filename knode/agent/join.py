@@ -195,7 +195,7 @@ class Credentials:
 
         try:
             info = await read(config)
-        except Forbidden:  # up to release 0.6.0, and with upstream's API server, only anonymous users may read it
+        except Forbidden:  # upstream's API server lets only anonymous users read it
             info = await read(ClientConfig(config.servers, config.ca_data))
         self.trust(authority_of(str((info.get('data') or {}).get('kubeconfig') or '')))
 

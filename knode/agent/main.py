@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-import knode.agent.network  # noqa: F401 — the supervisor imports it for all agents, before an upgrade can replace it
+import knode.agent.network  # noqa: F401 — the agents that a supervisor forks then share its 3 MB
 from kclient import kubeconfig
 from kclient.api import Client
 from kclient.metrics import RequestMetrics

@@ -9,8 +9,8 @@ import importlib
 import os
 import sys
 
-MOVED = {f'knode.images.{name}': f'knode.standins.{name}' for name in ('agnhost', 'echo', 'hello', 'pause', 'static')}
-"""The old module paths of the stand-ins. Manifests use that of `hello`, and a running 0.2.0 agent uses them all."""
+MOVED = {'knode.images.hello': 'knode.standins.hello'}
+"""The module by which manifests and stored objects name the example's program."""
 
 
 def main() -> int:

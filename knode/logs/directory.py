@@ -33,7 +33,7 @@ class LogDirectory:
         self._pods, self._containers = (root / name for name in OWN_LOG_FOLDERS)
 
     def open(self, pod: Obj, link: Path) -> None:
-        """Create a pod's folder, and the link to it. A pod of release 0.2.0 keeps its logs in place. Raises OSError."""
+        """Create a pod's folder, and the link to it. A directory at `link` keeps the pod's logs. Raises OSError."""
         meta = pod['metadata']
         name = f'{meta["namespace"]}_{meta["name"]}'[: NAME_BYTES_MAX - len(meta['uid']) - 1] + f'_{meta["uid"]}'
         self._containers.mkdir(0o755, parents=True, exist_ok=True)

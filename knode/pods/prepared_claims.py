@@ -36,7 +36,7 @@ class Given(TypedDict):
     id: str
     """The name in a container's status: the first CDI device, or else that of `naming.id_of`."""
     device: NotRequired[str]
-    """The result of `naming.id_of` for a plugin's device. The checkpoints of release 0.5.0 lack it."""
+    """The result of `naming.id_of` for a plugin's device. A stored checkpoint may lack it."""
     requests: list[str]
     """The requests of the claim that this device serves; empty for all."""
     declared: bool

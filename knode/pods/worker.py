@@ -239,7 +239,7 @@ class PodWorker:
             self._volumes.resume()
         else:
             state.exempt_from_backoff = frozenset(record.id for record in records)
-        if not state.checkpoint.level:  # release 0.2 saved none
+        if not state.checkpoint.level:  # a stored checkpoint may lack it
             await self._confinement.read_pod_security_level()
 
     async def _resume(self) -> None:

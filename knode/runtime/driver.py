@@ -76,7 +76,7 @@ class Handle:
     address: str = ''
     own_network: bool = False
     traced_policies: bool = True
-    """Whether the release that has opened the sandbox applies NetworkPolicies to traced pods. 0.3.0 did not."""
+    """Whether the sandbox's tracer, if it has one, applies NetworkPolicies. False for a record without this key."""
 
     def to_json(self) -> dict[str, Any]:
         return asdict(self)

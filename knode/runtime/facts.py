@@ -52,15 +52,6 @@ class AttemptFacts:
     limits: Sequence[int] = ()
     """The values of the `Limits` that were written to the container's control groups or limit files."""
 
-    cwd: str = ''
-    uid: int | None = None
-    gid: int | None = None
-    groups: Sequence[int] = ()
-    no_new_privs: bool = False
-    capabilities: Sequence[int] | None = None
-    """The fields from `cwd` to here are set only for shims of the first protocol (`knode.runtime.shim_v1`).
-    Later shims know by themselves what an exec inherits from its container."""
-
     ready: bool | None = None
     started: bool | None = None
     """The last result of the startup probe, as `ready` is that of the readiness probe; None before the first."""

@@ -75,7 +75,7 @@ class Limiter:
 
 
 def _stored(limits: Limits) -> tuple[int, ...]:
-    """The value of `AttemptFacts.limits`. It lacks the pod's CPU request, which earlier releases could not read."""
+    """The value of `AttemptFacts.limits`. It lacks the last field, the pod's CPU request."""
     return astuple(limits)[:-1]
 
 

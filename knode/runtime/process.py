@@ -28,11 +28,11 @@ from kcore.contracts.programs import is_stand_in, stand_in_hint
 from kcore.env import Env
 from knode.network.netns.networks import PodNetworks
 from knode.network.traced import AnyNetworks, TracedNetwork
-from knode.node.errors import ShimError, ShimGone
+from knode.node.errors import RunError, ShimError, ShimGone
 from knode.node.hierarchies import Hierarchies
 from knode.node.linux import host, userns
 from knode.node.linux.userns import UserIdMode
-from knode.runtime import reach, remains, requests, shim_v1, usage
+from knode.runtime import reach, remains, requests, usage
 from knode.runtime.cgroups import Cgroups
 from knode.runtime.driver import (
     UNSEEN_CODE,
@@ -62,6 +62,8 @@ log = structlog.get_logger('knode.process')
 REMOVE_TIMEOUT_S = 10.0
 """How long a shim may take to kill everything before it is killed itself."""
 NS_PER_S = 1_000_000_000
+OLD_SHIM = 'this pod still has the shim of an earlier release; replace the pod'
+"""Why a shim of protocol 1 gets no new process: it would run it without its image, its user or its mounts."""
 
 _MISSING_FILE = re.compile(r'process: (exec|chdir).*(not found in \$PATH|no such file or directory)$')
 """Matches the shim's errors for a program or a working directory that does not exist."""
@@ -83,7 +85,8 @@ class _Pod:
         self.cgroups = cgroups
         self.records: dict[str, ContainerRecord] = {}
         self.connection: ShimConnection | None = None
-        self.protocol = 1
+        self.is_old = False
+        """Whether the shim speaks protocol 1."""
         self.lost = asyncio.Event()
 
     def on_event(self, event: Mapping[str, Any]) -> None:
@@ -98,7 +101,7 @@ class _Pod:
 
     def take(self, data: Mapping[str, Any]) -> ContainerRecord:
         record = ContainerRecord.from_json(data)
-        # A shim records this itself, unless it was killed too or is of release 0.7.0 or earlier.
+        # A shim records this itself, unless it was killed too or has outlived an upgrade.
         if record.reason in {'Completed', 'Error'} and had_oom_kill(record.facts.cgroups):
             record = replace(record, reason=OOM_KILLED)
         if record.reason == 'StartError':
@@ -260,7 +263,7 @@ class ProcessDriver:
     def _hold(self, handle: Handle, changed: Callable[[], None], connection: ShimConnection, state: ShimState) -> None:
         pod = _Pod(handle, changed, self._cgroups)
         pod.connection = connection
-        pod.protocol = state.get('version', 1)
+        pod.is_old = state.get('version', 1) == 1
         for record in state['containers']:
             pod.take(record)
         self._pods[handle.uid] = pod
@@ -295,14 +298,13 @@ class ProcessDriver:
 
     async def start(self, handle: Handle, spec: ContainerSpec) -> ContainerRecord:
         pod = self._pod(handle)
+        if pod.is_old:
+            raise RunError(OLD_SHIM)
         own_mounts = bool(spec.root) or self.capabilities.has_mounts
         facts, limited = self._limiter.prepare(handle, spec, own_mounts=own_mounts)
         spec = replace(spec, facts=facts)
-        if pod.protocol == 1:
-            wanted = shim_v1.start_spec(spec, facts.cgroups)
-        else:
-            wanted = spec.to_json() | requests.for_user(spec, self._zygote.ids) | limited
-            wanted |= {'host_network': not handle.own_network} | self._networked.spec_of(handle)
+        wanted = spec.to_json() | requests.for_user(spec, self._zygote.ids) | limited
+        wanted |= {'host_network': not handle.own_network} | self._networked.spec_of(handle)
         return pod.take(await pod.shim().call('start', spec=wanted))
 
     async def stop(self, handle: Handle, container_id: str, *, grace_s: float) -> None:
@@ -332,13 +334,14 @@ class ProcessDriver:
         self, handle: Handle, container_id: str, argv: Sequence[str], io: Streams, *, spare_children: bool = False
     ) -> int:
         pod = self._pod(handle)
+        if pod.is_old:
+            raise ShimError(OLD_SHIM)
         record = pod.records.get(container_id)
-        spec = shim_v1.exec_spec(record, argv) if pod.protocol == 1 and record else {'argv': list(argv)}
         channel = FdChannel(handle.directory, SOCKET_FILE)
         request = {
             'op': 'exec',
             'container': container_id,
-            'spec': spec,
+            'spec': {'argv': list(argv)},
             'tty': io.tty,
             'spare_children': spare_children,
         }

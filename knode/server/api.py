@@ -288,7 +288,7 @@ async def _errors(request: web.Request, handler: Handler) -> web.StreamResponse:
         return web.Response(status=400, text=str(e))
     except ProtocolRefused as e:
         return web.Response(status=403, text=str(e), headers=CIMultiDict(e.headers))
-    except (ImportError, AttributeError, FileNotFoundError) as e:  # as when a late import meets other files
+    except (ImportError, AttributeError, FileNotFoundError) as e:  # as when the environment was deleted
         if not installation.is_broken():
             raise
         log.error('request crashed', path=request.path, exc_info=e)

@@ -1,7 +1,7 @@
 """A checksum over the whole database, except the compressed lines, which have their own.
 
 It is the sum of the rows' checksums. Triggers keep it up to date, in the transaction that changes a row. They are
-temporary ones, so the file stays open to releases that do not know the function.
+temporary ones, so the file stays open to programs that do not know the function.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _CHANGES = {'INSERT': ('+ NEW',), 'DELETE': ('- OLD',), 'UPDATE': ('+ NEW', '- O
 
 
 def guard(db: sqlite3.Connection) -> None:
-    """Verify the file, and keep its checksum from now on. An older release's file gets its first. Raises FAILURES."""
+    """Verify the file, and keep its checksum from now on. A file without one gets its first. Raises FAILURES."""
     db.create_function('checksum', -1, sqlfile.row_checksum, deterministic=True)
     sqlfile.check_structure(db)
     sums = (f'SELECT ifnull(sum({_checksum(table, table)}), 0) FROM {table}' for table in COLUMNS)  # noqa: S608

@@ -23,7 +23,7 @@ _PHRASES = re.compile(r'(?:\(\?i\))?((?:[\w |.,:;=/"\'@#%&<>!~-]|(?<=\.)[*+]|\\[
 _PLAIN = b'!'
 """The prefix of a word list that was built from text without colour codes.
 
-The lists of release 0.2.0 lack it, and could hide a match.
+A stored list without it could hide a match, and is not used.
 """
 _FOLDED = ('\N{KELVIN SIGN}'.encode(), '\N{LATIN SMALL LETTER LONG S}'.encode())
 """The non-ASCII letters that `(?i)k` and `(?i)s` match."""

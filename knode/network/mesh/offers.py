@@ -1,7 +1,7 @@
 """The ports of a node's pods. Agents of other machines listen there, so that programs of those machines reach the pods.
 
 An offer is the JSON array `[source, [[protocol, ip, port], ...]]`. It replaces the earlier offer of its source.
-A source is NAMESPACE/ID; release 0.2.0 sends only an id.
+A source is NAMESPACE/ID.
 A pod with a network of its own offers the ports at which it listens. Other pods offer those that they or their
 Services declare.
 """

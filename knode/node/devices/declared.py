@@ -167,7 +167,3 @@ def devices_of(groups: Iterable[Group], node: str) -> Iterator[Device]:
     for group in chosen.values():
         for parts in sorted({1, *group.partitions}):
             yield from (Device(group, node, n, parts, part + 1) for n in range(group.count) for part in range(parts))
-
-
-load = load_device_groups
-"""The name under which a running supervisor of 0.7.0 or earlier imports it late."""

@@ -238,7 +238,3 @@ def main() -> None:
 
 if __name__ == '__main__':
     main()
-
-
-Ids = UserIdMode
-"""The name under which a running agent of 0.7.0 or earlier pickles it for its helper processes."""

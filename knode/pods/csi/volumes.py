@@ -339,9 +339,6 @@ class CsiVolumes:
     async def _save(self, use: VolumeUse) -> None:
         self._env.disk.mkdir(self._records, 0o700)
         record = {'version': VERSION, **asdict(use)}
-        if not use.block:  # version 1, which earlier releases can read, lacks only this key
-            record['version'] = 1
-            del record['block']
         await self._env.disk.offload(write_state, self._env.disk, self._file(use), record)
 
     def _load(self) -> list[VolumeUse]:

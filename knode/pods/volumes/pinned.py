@@ -1,7 +1,7 @@
 """Keeps the subPath of a ConfigMap or Secret for a traced container, which reaches its files by their paths.
 
 An update of the volume deletes the old files. A real mount keeps them open; here hard links do. The tracer holds a
-mount's source open too, but one that release 0.3.0 started does not.
+mount's source open too, but that of a pod which has outlived upgrades may not.
 """
 
 from __future__ import annotations

@@ -40,7 +40,7 @@ SAVE_AGAIN_S = 1.0
 """Pause before records that could not be written are tried again: a disk that is full ends no container."""
 
 PROTOCOL = 2
-"""The version of the shim's protocol. In version 1 (up to commit 7cb9d41) an exec request brings its settings."""
+"""The version of the shim's protocol. The agent gives a shim of version 1 no new process."""
 
 
 class Shim:

@@ -3,9 +3,6 @@
 Its arguments are `tracing`, or `namespaces-cause IDS STORE POD CONTAINER`. POD and CONTAINER are requests in JSON,
 which go through the code of a real shim. If the container starts, overlayfs is tried in STORE, unless that is empty.
 The second form prints a line with the name of the cause, and then its detail.
-
-After an upgrade, a running supervisor still starts agents of the earlier release, and they run this file.
-So each form of the arguments has to stay: `namespaces`, with the same ones, prints the message alone.
 """
 
 from __future__ import annotations
@@ -44,17 +41,6 @@ def _namespace_refusal(ids: str, store: str, request: str, spec: str) -> ImageRe
         return ImageRefusal(RefusalCause.NO_POD, str(e))
     why = probe.overlay_failure(store) if store else ''
     return ImageRefusal(RefusalCause.NO_OVERLAY, f'{store}: {why}') if why else None
-
-
-def _refusal_for_0_3(ids: str, store: str) -> str:
-    """Answer `namespaces IDS STORE` as release 0.3.0 did: a line with the part that fails, and one with the reason."""
-    userns.enter(userns.UserIdMode(ids))
-    _hide_mounts()
-    failures = _in_fork({}, probe.look)
-    parts = {'mounts': failures['mounts']}
-    if store:
-        parts |= {'overlay': probe.overlay_failure(store), 'root': failures['images']}
-    return next((f'{part}\n{why}' for part, why in parts.items() if why), '')
 
 
 def _hide_mounts() -> None:
@@ -127,12 +113,8 @@ def _outcome(work: Callable[[], object]) -> dict[str, object]:
 def _refusal(sandbox: str, *arguments: str) -> str:
     if sandbox == 'tracing':
         return _tracing_refusal()
-    if len(arguments) == 2:
-        return _refusal_for_0_3(*arguments)
     refusal = _namespace_refusal(*arguments)
-    if refusal is None:
-        return ''
-    return f'{refusal.cause.name}\n{refusal.detail}' if sandbox == 'namespaces-cause' else str(refusal)
+    return '' if refusal is None else f'{refusal.cause.name}\n{refusal.detail}'
 
 
 if __name__ == '__main__':

@@ -7,7 +7,6 @@ import contextlib
 import os
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 import structlog
 from aiohttp import web
@@ -18,7 +17,7 @@ from knode.node.errors import BadRequestError, NodeError, NotFoundError, ShimErr
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.pods.workers import Workers
-from knode.runtime.driver import Handle, Streams
+from knode.runtime.driver import ContainerRecord, Handle, Streams
 from knode.server.streams import portchannels, portforward
 from knode.server.streams.channels import OFFER, V5, Channels
 from knode.server.streams.podports import OnForwarded, PodPorts, relay
@@ -26,9 +25,6 @@ from knode.server.streams.portforward import TUNNELLED
 from knode.server.streams.remote import STDERR, STDOUT, RemoteStreams, exit_status, failure
 from knode.server.streams.spdy_remote import SpdyStreams
 from knode.server.streams.upgraded import asks_for_spdy
-
-if TYPE_CHECKING:  # a running agent of 0.6.0 may import this module late, and its driver lacks the name
-    from knode.runtime.driver import ContainerRecord
 
 log = structlog.get_logger('knode.streams')
 

@@ -26,8 +26,7 @@ PORTS_MAX = 64
 
 def ports_of(request: web.Request) -> list[int]:
     """The ports that the request's query names. Raises BadRequestError."""
-    # Upstream's API server renames the client's `ports` to `port`, and ours up to release 0.3.0 does not.
-    values = request.query.getall('port', []) or request.query.getall('ports', [])
+    values = request.query.getall('port', [])  # the API server has renamed the client's `ports`
     texts = [p for value in values for p in value.split(',')]
     if not texts:
         raise BadRequestError('query parameter "ports" is required')

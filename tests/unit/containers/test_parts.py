@@ -11,8 +11,6 @@ from kcore.tracing.syscalls import TABLE
 from knode.node.errors import RunError, ShimError
 from knode.pods import isolation, security
 from knode.pods.steps.image import signal_number
-from knode.runtime import shim_v1
-from knode.runtime.driver import ContainerSpec, ImageRoot
 from knode.runtime.shim import accounts, seccomp_profile
 
 
@@ -60,9 +58,3 @@ def test_programs_of_the_machine_use_its_network_unless_the_pod_or_the_node_asks
     assert not own(pod('nginx', network='host'), 'auto')
     with pytest.raises(ShimError, match='must be "own", "host" or "auto"'):
         own(pod('nginx', network='yes'), 'auto')
-
-
-def test_a_shim_of_the_first_release_is_never_given_an_image():
-    spec = ContainerSpec('i', 'c', 0, ['true'], {}, '/', 'log', root=ImageRoot(['/layer'], '/upper', '/work'))
-    with pytest.raises(RunError, match='recreate the pod'):
-        shim_v1.start_spec(spec, ())

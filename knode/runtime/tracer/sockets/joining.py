@@ -1,7 +1,4 @@
-"""Copies a TCP connection between two sockets in one thread, so that it ends as a direct one does.
-
-Running tracers of earlier releases import this module late. So it may use only what their other modules have.
-"""
+"""Copies a TCP connection between two sockets in one thread, so that it ends as a direct one does."""
 
 from __future__ import annotations
 

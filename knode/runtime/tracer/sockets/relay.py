@@ -6,8 +6,6 @@ Such a socket talks to a port of the tracer instead, whose threads pass the data
   nothing off the machine. A socket that connects without binding needs no relay.
 - A NetworkPolicy denies the traffic. The port then drops it, until the policies allow it. That is common, because a
   selector admits a new pod only a moment after its start.
-
-Running tracers of earlier releases import this module late. So it may use only what their other modules have.
 """
 
 from __future__ import annotations

@@ -5,17 +5,14 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
-import shutil
 import signal
 
 import pytest
 
 from knode.network.traced import RouteLinks
 from knode.runtime.tracer.sockets.known import NEWEST_KEPT
-from tests.support.knode.network.traced_hosts import CLIENT, POD, SERVER, Hosts
+from tests.support.knode.network.traced_hosts import POD, SERVER, Hosts
 from tests.support.knode.network.two_hosts import FAR, MACHINE
-from tests.support.paths import ROOT
-from tests.support.releases import check_out
 
 pytestmark = pytest.mark.needs('userns', 'busybox')
 
@@ -88,20 +85,6 @@ for n in range({2 * NEWEST_KEPT + 1}):
 print(*stream.getpeername(), local.getsockname()[1:].decode())
 """
     assert hosts.output(code) == ['10.96.0.9 80 kept']
-
-
-@pytest.mark.needs('history')
-def test_a_tracer_of_0_3_0_loads_its_relay_after_its_files_were_replaced(hosts, tmp_path, monkeypatch):
-    installed = tmp_path / 'installed'
-    check_out('0.3.0', installed, 'kcore', 'knode', 'tests/__init__.py', 'tests/support/knode/network/traced_pod.py')
-    monkeypatch.chdir(installed)
-    hosts.serve(hosts.far)
-    pod = hosts.pod(f'input("running\\n"); server = {FAR!r}, 8080{CLIENT}')
-    assert pod.stdout.readline() == 'running\n'
-    for package in ('kcore', 'knode'):
-        shutil.rmtree(installed / package)
-        (installed / package).symlink_to(ROOT / package)
-    assert pod.communicate('\n')[0].splitlines()[-1] == f'{MACHINE} {FAR} 8080'
 
 
 def test_data_flows_while_the_tracer_is_stopped(hosts):

@@ -8,10 +8,9 @@ import sys
 
 import pytest
 
-from knode.node.linux import host, userns
-from knode.runtime.choice import TRIAL, SandboxChoice, SandboxKind, choose_for_node, choose_sandbox, namespace_refusal
+from knode.node.linux import host
+from knode.runtime.choice import SandboxChoice, SandboxKind, choose_for_node, choose_sandbox
 from knode.runtime.process import ProcessDriver
-from knode.runtime.shim.refusal import RefusalCause
 from tests.support.containers import deny
 
 pytestmark = pytest.mark.needs('userns')
@@ -38,33 +37,6 @@ def test_a_refused_call_of_a_pods_start_means_tracing_and_is_named(tmp_path, cal
     argv = [sys.executable, deny.__file__, 'EPERM', call, sys.executable, '-c', CHOOSE, tmp_path if with_images else '']
     said = subprocess.check_output(argv, text=True)
     assert said.lower() == f'tracing no container starts in namespaces: {call}: operation not permitted\n'
-
-
-def test_an_agent_of_0_3_still_gets_its_answer_after_an_upgrade(tmp_path):
-    def answer(store, *prefix):
-        argv = [*prefix, sys.executable, '-IS', TRIAL, 'namespaces', userns.best_user_id_mode(), store]
-        return subprocess.check_output(argv, text=True)
-
-    (tmp_path / 'file').touch()
-    assert answer('') == answer(tmp_path) == ''
-    assert answer(tmp_path / 'file').startswith('overlay\n')
-    assert answer(tmp_path, sys.executable, deny.__file__, 'ENOSYS', 'mount_setattr').startswith('mounts\n')
-
-
-def test_an_agent_of_0_7_still_gets_the_message_alone(tmp_path, monkeypatch):
-    answers = []
-    run = subprocess.run
-
-    def run_earlier_form_too(argv, **options):
-        earlier = ['namespaces' if word == 'namespaces-cause' else word for word in argv]
-        answers.append(run(earlier, **options).stdout)
-        return run(argv, **options)
-
-    (tmp_path / 'file').touch()
-    monkeypatch.setattr(subprocess, 'run', run_earlier_form_too)
-    refusal = namespace_refusal(tmp_path / 'file')
-    assert refusal.cause is RefusalCause.NO_OVERLAY
-    assert answers[-1] == str(refusal)
 
 
 def test_a_store_without_overlays_means_tracing_unless_pods_must_stay_off_the_machine(tmp_path):

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import os
 import tarfile
-from pathlib import Path
 
 import pytest
 
+from knode.node.errors import RunError, ShimError
 from knode.pods.execute import capture
 from knode.runtime import zygote
-from knode.runtime.driver import Handle, Mount
+from knode.runtime.driver import ContainerSpec, Handle
 from knode.runtime.process import ProcessDriver
+from knode.runtime.shim.liveness import is_running
 from tests.support.knode.fixtures import Rig
 from tests.support.paths import TESTS
 
@@ -29,31 +31,28 @@ async def old(env, tmp_path, monkeypatch):
     await rig.driver.close()
 
 
-async def test_a_new_agent_takes_over_a_running_pod(old, env, monkeypatch, tmp_path, eventually):
+async def test_a_pod_with_a_shim_of_protocol_1_runs_on_and_can_be_stopped_but_gets_no_new_process(
+    old, env, monkeypatch, tmp_path, eventually
+):
     handle = await old.open()
-    assert old.driver._pods['u1'].protocol == 1
-    first = await old.start(handle, 'sleep', '1000', name='a')
+    spec = ContainerSpec('a0', 'a', 0, ['sleep', '1000'], {'PATH': os.defpath}, '/', str(tmp_path / 'a.log'))
+    await old.driver._pods['u1'].shim().call('start', spec=spec.to_json() | {'cgroups': [], 'hostname': ''})
     await old.driver.close()
 
     monkeypatch.undo()
     new = Rig(env, ProcessDriver(env), tmp_path)
-    new.serial = old.serial
     await new.driver.prepare()
     assert await new.driver.recover(Handle.from_json(handle.to_json()), new.changed)
-    assert new.record(handle, first.id).running
-    assert await capture(new.driver, handle, first, ['sh', '-c', 'echo $PPID']) == (0, f'{handle.pid}\n')
-
-    (tmp_path / 'data').mkdir()
-    (tmp_path / 'data' / 'key').write_text('value')
-    mounts = (Mount(str(tmp_path / 'data'), '/kubeling-data'),) if new.driver.capabilities.isolates_fs else ()
-    second = await new.start(handle, 'sleep', '1000', name='b', mounts=mounts, staging=str(tmp_path / 'staging'))
-    assert second.running, second.message
-    path = '/kubeling-data/key' if mounts else str(tmp_path / 'data' / 'key')
-    assert await capture(new.driver, handle, second, ['cat', path]) == (0, 'value')
+    first = new.record(handle, 'a0')
+    with pytest.raises(ShimError, match='replace the pod'):
+        await capture(new.driver, handle, first, ['true'])
+    with pytest.raises(RunError, match='replace the pod'):
+        await new.start(handle, 'sleep', '1000', name='b')
+    assert [(record.id, record.running) for record in new.driver.observe(handle)] == [('a0', True)]
     assert {s.processes for s in new.driver.stats(handle).values()} == {1}
     await new.driver.stop(handle, first.id, grace_s=5)
     await eventually(lambda: new.record(handle, first.id).finished_ns)
     assert new.record(handle, first.id).exit_code == 143
     await new.driver.remove(handle)
-    await eventually(lambda: not Path(f'/proc/{second.pid}').exists())
+    await eventually(lambda: not is_running(handle.pid, handle.start_ticks, handle.directory))
     await new.driver.close()

@@ -150,7 +150,7 @@ def command(node, protocol, script):
 
 def forward(node, protocol, port):
     streams = ({'streamtype': t, 'port': str(port), 'requestid': '0'} for t in ('data', 'error'))
-    return stream(node, protocol, f'/portForward/default/p?ports={port}', *streams)
+    return stream(node, protocol, f'/portForward/default/p?port={port}', *streams)
 
 
 @pytest.mark.parametrize('protocol', ['spdy', 'v4'])
@@ -293,7 +293,7 @@ async def test_one_connection_too_many_is_refused_and_the_others_live(
 
 
 async def test_web_socket_channels_forward_several_ports(node: Any, echo: int) -> None:
-    url = f'{node.url}/portForward/default/p?ports={echo}&ports=1'
+    url = f'{node.url}/portForward/default/p?port={echo}&port=1'
     async with aiohttp.ClientSession() as session, session.ws_connect(url, protocols=(V4,)) as socket:
         await socket.send_bytes(b'\0ping')
         got: dict[int, bytes] = {}

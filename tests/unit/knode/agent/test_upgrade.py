@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 
 from kapi.schemas import schema_for
@@ -13,7 +11,6 @@ from knode.pods.model import PodView
 from knode.pods.plan import decide_actions
 from knode.runtime.driver import ContainerRecord
 from knode.runtime.shim.state import latest
-from knode.runtime.shim_v1 import exec_spec
 from tests.support.paths import TESTS
 
 FILES = TESTS / 'golden' / 'node-7cb9d41'
@@ -43,12 +40,6 @@ def test_no_container_of_a_pod_from_an_older_release_is_started_or_stopped(check
         ('crash', 1, True),
     ]
     assert decide_actions(view).actions == ()
-
-
-def test_an_exec_in_a_container_of_an_older_release_gets_its_user_and_mounts(records):
-    spec = exec_spec(records[-1], ['id'])
-    assert (spec['uid'], spec['gid'], spec['no_new_privs'], spec['capabilities']) == (1000, 1000, True, ())
-    assert (spec['mount_pid'], Path(spec['cwd']).name) == (records[-1].pid, 'crash')
 
 
 def test_the_records_of_an_older_release_survive_a_round_trip(records):

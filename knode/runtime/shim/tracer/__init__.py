@@ -1,1 +1,0 @@
-"""The place of `knode.runtime.tracer` in release 0.3.0. Only what its running tracers import late is left here."""

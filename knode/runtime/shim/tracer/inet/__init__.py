@@ -1,1 +1,0 @@
-"""The place of `knode.runtime.tracer.sockets` in release 0.3.0."""
