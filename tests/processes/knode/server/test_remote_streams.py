@@ -150,7 +150,8 @@ def command(node, protocol, script):
 
 def forward(node, protocol, port):
     streams = ({'streamtype': t, 'port': str(port), 'requestid': '0'} for t in ('data', 'error'))
-    return stream(node, protocol, f'/portForward/default/p?port={port}', *streams)
+    query = f'port={port}&ports={port}'  # the agent reads the first, and the twin's client the second
+    return stream(node, protocol, f'/portForward/default/p?{query}', *streams)
 
 
 @pytest.mark.parametrize('protocol', ['spdy', 'v4'])
