@@ -3,7 +3,7 @@
 Each folder imports only folders on later lines.
 
 - `agent` joins the parts into one process. `fleet` simulates many nodes that have no agent.
-- `server` is the kubelet's HTTPS API.
+- `server` is the kubelet's HTTPS API. `migrations` converts old files at the start.
 - `pods` has a worker for each pod, with its volumes, probes, statistics and eviction.
 - `logs` reads and stores container output. `localvolumes` keeps the directories behind PersistentVolumes.
 - `images` pulls and stores images.

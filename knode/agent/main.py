@@ -6,7 +6,6 @@ import asyncio
 import os
 from collections.abc import Callable
 from contextlib import closing
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import structlog
@@ -20,6 +19,7 @@ from kcore.env import Env
 from kcore.ip import ip_ranges
 from kcore.process import Ready, Run
 from kcore.tasks import start_detached, start_restarting
+from knode import migrations
 from knode.agent.core import Agent
 from knode.agent.handover import Handover
 from knode.agent.platform import Platform, address_pool
@@ -54,15 +54,14 @@ log = structlog.get_logger('knode.agent')
 
 TRIAL_END_S = 3.0
 """How long an interrupted agent waits for its trial of the sandbox."""
-OWN_DIRECTORIES = ('*', 'pods/*', 'pods/*/*', 'pods/*/containers/*')
-"""The directories of a node in which the agent creates what containers see. Volumes and layers lie deeper."""
 
 
 async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled or replaced by a new agent."""
     os.umask(0o022)  # the modes of what containers see must not depend on the shell that started the agent
     gitignore.make_directory(env.disk, config.data_dir)
-    _pass_nothing_on(config.data_dir)
+    migrations.drop_inherited(config.data_dir)
+    inheritance.pass_nothing_on(config.data_dir)
     if config.expects_images and not config.cgroup_root:
         await delegation.take(env, config.data_dir.absolute())
     choice = await _choose_sandbox(config, env)
@@ -73,19 +72,10 @@ async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
     with closing(Handover(config.data_dir)) as handover:
         if config.take_over:
             handover.take()
-        await ownership.settle(config, env, traced=config.is_traced)
+        await ownership.settle(config, env, traced=config.is_traced, unrecorded=migrations.unrecorded_user_ids(config))
+        await migrations.add_checksums(config, env, userns.in_use())
         async with Client(access, env, user_agent=f'knode/{config.name}', observe=observe) as client:
             await serve(config, env, client, ready, metrics=metrics, handover=handover, why_traced=choice.refusal)
-
-
-def _pass_nothing_on(data_dir: Path) -> None:
-    """Keep the group and the default ACL of the folder above the node's directory from its pods. Raises OSError."""
-    if not inheritance.passes_on(data_dir):
-        return
-    # An earlier release has passed them on. The node's own directory is last, so that an interrupted start goes on.
-    for directory in [*(path for pattern in OWN_DIRECTORIES for path in data_dir.glob(pattern)), data_dir]:
-        if directory.is_dir() and not directory.is_symlink():
-            inheritance.pass_nothing_on(directory)
 
 
 async def _choose_sandbox(config: NodeConfig, env: Env) -> SandboxChoice:

@@ -30,23 +30,26 @@ RECORD = '.user-ids'
 KINDS = (UserIdMode.RANGE, UserIdMode.SINGLE, UserIdMode.TRACED)
 
 
-async def settle(config: NodeConfig, env: Env, *, traced: bool = False) -> None:
-    """Decide `userns.in_use`, and convert the data if that changes. Call it before anything else uses the ids."""
+async def settle(config: NodeConfig, env: Env, *, traced: bool = False, unrecorded: UserIdMode | None = None) -> None:
+    """Decide `userns.in_use`, and convert the data if that changes. Call it before anything else uses the ids.
+
+    unrecorded: the kind of ids of data that have no record; by default the best available.
+    """
     if traced:
-        await _settle_traced(config, env)
+        await _settle_traced(config, env, unrecorded)
         return
     best = await env.disk.offload(userns.best_user_id_mode)
     if best is UserIdMode.ROOT:
         await _settle_root(config)
     elif best is not None:
-        await _settle_user(config, env, best)
+        await _settle_user(config, env, best, unrecorded or best)
 
 
-async def _settle_traced(config: NodeConfig, env: Env) -> None:
+async def _settle_traced(config: NodeConfig, env: Env, unrecorded: UserIdMode | None) -> None:
     """Record the tracing sandbox. Data of a range keep their record, unless the settings ask for one id."""
     if recorded(config.volume_store) is UserIdMode.RANGE and config.user_ids == 'single':
-        best = await env.disk.offload(userns.best_user_id_mode)
-        await _settle_user(config, env, best or UserIdMode.SINGLE)
+        best = await env.disk.offload(userns.best_user_id_mode) or UserIdMode.SINGLE
+        await _settle_user(config, env, best, unrecorded or best)
     userns.use_tracing()
     if recorded(config.volume_store) is UserIdMode.RANGE:
         userns.keep(UserIdMode.RANGE)
@@ -71,13 +74,10 @@ async def _settle_root(config: NodeConfig) -> None:
             (directory / RECORD).unlink(missing_ok=True)
 
 
-async def _settle_user(config: NodeConfig, env: Env, best: UserIdMode) -> None:
+async def _settle_user(config: NodeConfig, env: Env, best: UserIdMode, unrecorded: UserIdMode) -> None:
     """Keep an ordinary user's node at one id or at a range, or change between them on request."""
     store = config.volume_store
     node = config.data_dir.absolute()
-    layers = config.layer_store
-    # Earlier releases left no record, but the layers of each kind in a directory of its own.
-    unrecorded = next((kind for kind in KINDS if (layers / f'layers-{kind}').is_dir()), best)
     wanted = stored = _with_namespaces(recorded(store) or unrecorded)
     if config.user_ids not in {'keep', stored}:
         if UserIdMode(config.user_ids) is UserIdMode.RANGE and best is UserIdMode.SINGLE:
@@ -94,7 +94,7 @@ async def _settle_user(config: NodeConfig, env: Env, best: UserIdMode) -> None:
         UserIdMode.SINGLE,
         UserIdMode.RANGE,
     ):  # later, nothing might be able to remove them
-        await run_operations(('discard', str(layers / f'layers-{UserIdMode.RANGE}')))
+        await run_operations(('discard', str(config.layer_store / f'layers-{UserIdMode.RANGE}')))
     userns.keep(wanted)
 
 

@@ -28,7 +28,7 @@ from kcore.meta.addresses import pod_cidrs
 from kcore.meta.gvk import LEASES, NODES
 from kcore.meta.objects import Obj, owner_ref, status_of, uid_of
 from kcore.meta.times import format_micro
-from kcore.statefile import verify_checksum, write_state
+from kcore.statefile import read_state, write_state
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
 from knode.node.machine import describe_machine
@@ -52,7 +52,7 @@ SETTLE_S = 100.0
 """How long heartbeats go on after a change: longer than the node controller checks them. See `kcore.routine`."""
 NOT_READY_TAINT = 'node.kubernetes.io/not-ready'
 CIDR_FILE = 'pod-cidr'
-"""The file in the data directory with the node's podCIDR and a checksum. Releases up to 0.2.0 wrote bare text."""
+"""The file in the data directory with the node's podCIDR and a checksum."""
 ESSENTIAL = (
     'capacity',
     'allocatable',
@@ -129,12 +129,8 @@ class NodeKeeper:
     def _remember_addresses(self) -> None:
         """Load the podCIDR that the node had before: static pods need addresses even while the API is away."""
         try:
-            data = self._env.disk.read(self._config.data_dir / CIDR_FILE)
-            if data[:1].isdigit():
-                self._pool.set_cidr(data.decode())
-            else:
-                self._saved_cidr = verify_checksum(data)['cidr']
-                self._pool.set_cidr(self._saved_cidr)
+            self._saved_cidr = read_state(self._env.disk, self._config.data_dir / CIDR_FILE)['cidr']
+            self._pool.set_cidr(self._saved_cidr)
         except FileNotFoundError:
             return
         except ValueError as e:

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import asdict, dataclass
 from functools import partial
 from pathlib import Path
@@ -65,7 +65,7 @@ class LayerStore:
         self._env = env
         self.root = root
         self._ids = ids
-        self._layers = root / f'layers-{ids}'
+        self.directory = root / f'layers-{ids}'
         self._drafts = root / 'drafts' / owner
         self._blobs = root / 'blobs'
         self._verified: set[str] = set()
@@ -73,7 +73,7 @@ class LayerStore:
     async def prepare(self) -> None:
         """Remove the drafts of an earlier agent, and check that the kernel mounts overlays here if they are needed."""
         await self.remove(self._list(self._drafts))
-        for directory in (self._layers, self._blobs, self._drafts):
+        for directory in (self.directory, self._blobs, self._drafts):
             self._env.disk.mkdir(directory)
             pass_nothing_on(directory)
             directory.chmod(0o700)
@@ -88,7 +88,7 @@ class LayerStore:
 
     def path(self, chain: str) -> Path:
         """The directory with the files of a layer."""
-        return self._layers / name_of(chain) / FILES
+        return self.directory / name_of(chain) / FILES
 
     def has(self, chain: str) -> bool:
         return self._metadata(chain).get('chain') == chain
@@ -116,10 +116,7 @@ class LayerStore:
         if metadata.get('chain') != chain:
             return False
         found = await unpacker.call(self._ids, partial(operations.check, str(directory)))
-        if 'checksum' not in metadata:  # an older release has unpacked it
-            with suppress(OSError):  # the disk is full, and the next agent tries again
-                write_state(self._env.disk, directory / METADATA, metadata | {'checksum': found})
-        elif found != metadata['checksum']:
+        if found != metadata.get('checksum', found):  # a full disk may have kept a migration from adding it
             return False
         self._verified.add(chain)
         return True
@@ -128,7 +125,7 @@ class LayerStore:
         directory = self.path(chain).parent
         if directory.exists():
             log.warning('layer is damaged', directory=str(directory))
-            self._env.disk.rename(directory, self._layers / f'damaged-{self._env.new_uid()[:8]}')
+            self._env.disk.rename(directory, self.directory / f'damaged-{self._env.new_uid()[:8]}')
 
     def blob(self, chain: str, digest: str) -> Path:
         """The download target of a layer. The same layer may be packed in several ways."""
@@ -150,7 +147,7 @@ class LayerStore:
         async with self.draft() as draft:
             request = operations.Unpacking(
                 ids=self._ids,
-                layers=str(self._layers),
+                layers=str(self.directory),
                 draft=str(draft),
                 blob=str(blob),
                 diff_id=layer.diff_id,
@@ -173,7 +170,13 @@ class LayerStore:
                 below = [name_of(chain) for chain in layer.below]
                 old = str(other.path(layer.chain))
                 work = partial(
-                    operations.convert, old, ids, ids=self._ids, draft=str(draft), layers=str(self._layers), below=below
+                    operations.convert,
+                    old,
+                    ids,
+                    ids=self._ids,
+                    draft=str(draft),
+                    layers=str(self.directory),
+                    below=below,
                 )
                 # Only a process in the user namespace sees the true owners, and the checksum depends on that view.
                 applied = await unpacker.call(ids if is_traced else self._ids, work)
@@ -203,7 +206,7 @@ class LayerStore:
                     blob.unlink()
             # Layers with a single id remain from the time before the node had `newuidmap`, or had namespaces.
             for directory in {
-                self._layers,
+                self.directory,
                 self.root / f'layers-{UserIdMode.SINGLE}',
                 self.root / f'layers-{UserIdMode.TRACED}',
             }:

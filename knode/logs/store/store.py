@@ -23,7 +23,7 @@ import orjson
 from kcore import sqlfile
 from kcore.ages import RunningTime
 from kcore.logql.model import SECOND, TIME_MAX, Labels
-from knode.logs.store import seal
+from knode.logs.store import migrations, seal
 from knode.logs.store.records import Lines, by_columns, from_columns, time_of
 from knode.logs.store.source import Chunk, Cursor
 from knode.logs.store.words import word_list
@@ -110,10 +110,7 @@ class Store:
     def _resume(self) -> None:
         [(saved,)] = self._sql('SELECT max(at) FROM (SELECT at FROM arrivals UNION ALL SELECT seconds FROM running)')
         self._running.resume(saved or 0)
-        with self._transaction():  # the blocks of an older release
-            select = 'SELECT rowid, last FROM blocks WHERE rowid NOT IN (SELECT block FROM arrivals)'
-            for block, last in self._sql(select):
-                self._note_arrival(block, last)
+        migrations.date_blocks(self._db, self._note_arrival)
 
     def _note_arrival(self, block: int, last: int) -> None:
         self._sql('REPLACE INTO arrivals VALUES (?, ?)', block, int(self._running.of_stamp(last / SECOND)))

@@ -2,16 +2,24 @@
 
 from __future__ import annotations
 
+import asyncio
+import errno
 import json
 import random
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from kcore.env import Env
+from kcore.statefile import write_state
+from knode import migrations
 from knode.images.collector import GcPolicy, ImageCollector
+from knode.images.layers import unpacker
 from knode.images.store import ImageStore
+from knode.node.config import NodeConfig
+from knode.node.linux import userns
 from knode.pods.metrics import KubeletMetrics
 from tests.support.damage import DAY_S, YEAR_S, WrongClock, flip_bit
 from tests.support.registry.content import Entry
@@ -59,10 +67,42 @@ async def test_the_layers_of_an_image_with_a_damaged_record_stay_while_a_pod_use
         assert [Path(layer).exists() for layer in image.layers] == [stay, stay]
 
 
-async def test_an_older_releases_image_is_used_and_guarded_from_then_on(open_images, stored, served, tmp_path):
+@pytest.fixture
+def migrate(stored, tmp_path):
+    """Removes all checksums from the store, and returns what an agent does about that at its start."""
     for file in (tmp_path / 'layers').rglob('*.json'):
         file.write_text(json.dumps({k: v for k, v in json.loads(file.read_text()).items() if 'checksum' not in k}))
+    config = NodeConfig(name='a', data_dir=tmp_path, kubeconfig=tmp_path / 'unused')
+    return lambda: migrations.add_checksums(config, Env.real(), userns.in_use())
+
+
+def checked_layers(tmp_path) -> list[bool]:
+    return sorted('checksum' in json.loads(file.read_text()) for file in (tmp_path / 'layers').rglob('layer.json'))
+
+
+async def test_layers_without_checksums_serve_on_a_full_disk_and_are_read_until_they_have_one(
+    open_images, stored, served, migrate, tmp_path, *, monkeypatch
+):
+    def fill_the_disk(*arguments):
+        write_state(*arguments)
+        patch.setattr(migrations, 'write_state', Mock(side_effect=OSError(errno.ENOSPC, 'No space left on device')))
+
     asked = len(served.requests)
+    with monkeypatch.context() as patch:
+        patch.setattr(migrations, 'write_state', fill_the_disk)
+        await migrate()
+    assert await files_of_a_container(await open_images(), stored) == FILES
+    assert (checked_layers(tmp_path), len(served.requests)) == ([False, True], asked)
+    call = AsyncMock(wraps=unpacker.call)
+    monkeypatch.setattr(unpacker, 'call', call)
+    await asyncio.gather(migrate(), migrate())  # two agents share the store
+    await migrate()
+    assert (checked_layers(tmp_path), call.await_count) == ([True, True], 1)
+
+
+async def test_an_older_releases_image_is_used_and_guarded_from_then_on(open_images, stored, served, migrate, tmp_path):
+    asked = len(served.requests)
+    await migrate()
     assert await files_of_a_container(await open_images(), stored) == FILES
     assert len(served.requests) == asked
     next((tmp_path / 'layers').rglob('base')).chmod(0o4777)

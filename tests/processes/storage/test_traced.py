@@ -9,6 +9,7 @@ import pytest
 from kcore.env import Env
 from knode.localvolumes import ownership
 from knode.localvolumes.store import VolumeStore
+from knode.migrations import unrecorded_user_ids
 from knode.node.config import NodeConfig
 from knode.node.linux import userns
 from knode.node.linux.userns import UserIdMode
@@ -29,7 +30,9 @@ def start(config, monkeypatch):
         monkeypatch.setattr(userns, '_chosen', [])
         monkeypatch.setattr(userns, '_kept', [])
         monkeypatch.setattr(userns, 'best_user_id_mode', lambda: available)
-        await ownership.settle(config.model_copy(update=settings), Env.real(), traced=traced)
+        await ownership.settle(
+            config.model_copy(update=settings), Env.real(), traced=traced, unrecorded=unrecorded_user_ids(config)
+        )
         return userns.in_use()
 
     return start

@@ -6,8 +6,8 @@ import os
 
 import pytest
 
-from knode.agent.main import _pass_nothing_on
-from knode.node.linux.inheritance import passes_on
+from knode.migrations import drop_inherited
+from knode.node.linux.inheritance import pass_nothing_on, passes_on
 from tests.support.knode.team_folder import share_with_team
 
 
@@ -20,6 +20,7 @@ def test_the_agents_directories_lose_what_they_inherited_while_volumes_and_the_u
     for directory in (*own, *others):
         directory.mkdir()
     (node / 'memory').symlink_to(tmp_path / 'linked')
-    _pass_nothing_on(node)
+    drop_inherited(node)
+    pass_nothing_on(node)
     assert [directory for directory in (*own, *others, tmp_path) if passes_on(directory)] == [*others, tmp_path]
     assert {directory.stat().st_gid for directory in own} == {os.getegid()}

@@ -14,6 +14,7 @@ from kclient.reflector import Put
 from kclient.release import Release
 from kcore.features.gates import gates_of
 from kcore.tasks import start_detached, stop
+from knode import migrations
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
 from knode.node.keeper import NodeKeeper
@@ -121,20 +122,21 @@ async def test_a_reboot_of_the_machine_is_reported(node):
     assert ('Warning', 'Rebooted', f'Node n has been rebooted, boot id: {new}') in await node.live()
 
 
-def test_remembered_pod_addresses_of_an_older_release_get_a_checksum_and_damaged_ones_are_not_used(env, tmp_path):
-    def start():
+async def test_remembered_pod_addresses_of_an_older_release_get_a_checksum_and_damaged_ones_are_not_used(env, tmp_path):
+    async def start():
         config = NodeConfig(name='n', kubeconfig='/dev/null', data_dir=tmp_path)
+        await migrations.add_checksums(config, env, None)
         pool = AddressPool()
         return NodeKeeper(config, Api(), env, pool, emit=print, details=dict), pool
 
     path = tmp_path / 'pod-cidr'
     path.write_text('127.64.9.0/24')
-    keeper, pool = start()
-    assert pool.cidr == '127.64.9.0/24'
-    keeper.informer.apply([Put({'metadata': {'name': 'n'}, 'spec': {'podCIDR': pool.cidr}})])
-    assert start()[1].cidr == pool.cidr
+    assert (await start())[1].cidr == '127.64.9.0/24'
     path.write_text(path.read_text().replace('.9.', '.8.'))
-    assert not start()[1].cidr
+    keeper, pool = await start()
+    assert not pool.cidr
+    keeper.informer.apply([Put({'metadata': {'name': 'n'}, 'spec': {'podCIDR': '127.64.7.0/24'}})])
+    assert (await start())[1].cidr == '127.64.7.0/24'
 
 
 @pytest.mark.parametrize(
