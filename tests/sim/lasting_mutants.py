@@ -33,7 +33,7 @@ LASTING_MUTANTS = (
     Mutant('a full leader refuses writes too soon', 'liveness', 2329, 'kstore/replication/logwriter.py',
            'SUCCESSOR_S = 4.0', 'SUCCESSOR_S = 0.0'),
     Mutant('a pre-vote that waited behind a cut still counts', 'unit tests/unit/kstore/raft/test_core.py', 0,
-           'kstore/raft/roles.py', ' and attempt > core.election.pre_vote_attempt - RECENT_PRE_VOTES', ''),
+           'kstore/raft/roles.py', ' and m.hint > core.election.pre_vote_attempt - RECENT_PRE_VOTES', ''),
     Mutant('a full leader without a new entry stays', 'liveness', 2329, 'kstore/replication/logwriter.py',
            'leading.progress and core.log.stable == core.log.last', 'False'),
     Mutant('the queue behind a transfer is taken for a long link', 'liveness', 1011, 'kstore/raft/progress.py',
