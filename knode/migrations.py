@@ -79,6 +79,6 @@ def _unchecked(directory: Path, env: Env) -> dict[str, Any]:
     """The metadata of a layer without a checksum; empty for any other."""
     try:
         metadata = read_state(env.disk, directory / METADATA)
-    except (FileNotFoundError, Damaged):  # the store takes such a layer for missing
+    except (FileNotFoundError, NotADirectoryError, Damaged):  # the store takes such a layer for missing
         return {}
     return {} if 'checksum' in metadata else metadata
