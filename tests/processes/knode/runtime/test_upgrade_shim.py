@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
+import signal
 import tarfile
 
 import pytest
@@ -13,7 +15,7 @@ from knode.runtime import zygote
 from knode.runtime.driver import ContainerSpec, Handle
 from knode.runtime.process import ProcessDriver
 from knode.runtime.shim.liveness import is_running
-from tests.support.knode.fixtures import Rig
+from tests.support.knode.fixtures import Rig, processes_below
 from tests.support.paths import TESTS
 
 PROGRAM = TESTS / 'golden' / 'node-7cb9d41' / 'shim.tar.xz'
@@ -28,6 +30,9 @@ async def old(env, tmp_path, monkeypatch):
     monkeypatch.setattr(zygote, 'SHIM_MAIN', tmp_path / 'old' / 'knode' / 'runtime' / 'shim' / '__main__.py')
     rig = Rig(env, ProcessDriver(env), tmp_path)
     yield rig
+    for pid in processes_below(tmp_path):  # a failed test leaves the shim
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
     await rig.driver.close()
 
 
