@@ -46,7 +46,6 @@ EXECS: Remedies = (
 """The remedies for the line that a container logs if its program was found, but could not be executed."""
 
 STARTS: Remedies = (
-    *EXECS,  # the shims of release 0.3 report these as a StartError
     (r'\(terminationMessagePath\)', 'Choose a terminationMessagePath outside the volumes, or leave it out.'),
     (r'memory limit too low', 'Raise resources.limits.memory. Check its unit: `Mi` is mebibytes, `m` is millibytes.'),
     (
