@@ -40,10 +40,7 @@ class Space:
         self.disk_full = False
         self.on_disk_full: Callable[[], None] = lambda: None
         """Called once each time that the disk becomes full."""
-        self.began_over = 0 < quota_bytes <= used_bytes
-        """Whether the state has been over the quota since the start. Its owner may want to raise the quota instead of
-        losing a long history, so the quota does not cause its compaction."""
-        if self.began_over:
+        if 0 < quota_bytes <= used_bytes:
             log.error('the state is larger than its quota: raise the quota, or delete keys and compact')
             self.flushed(used_bytes)
 
@@ -68,7 +65,6 @@ class Space:
         over = share >= (CLEAR_SHARE if self.over_quota else 1.0)
         if over != self.over_quota:
             self.over_quota = over
-            self.began_over = self.began_over and over
             if over:
                 log.error('quota was reached, puts are refused', used_bytes=used_bytes, quota_bytes=self.quota_bytes)
             else:
@@ -93,7 +89,7 @@ class Space:
             raise NoSpace('the disk is full: no puts until there is room; deletes and compaction work')
         used = self.used_bytes >> 20
         quota = self.quota_bytes >> 20
-        remedy = 'raise the quota, or delete keys and compact' if self.began_over else 'delete keys'
+        remedy = 'raise the quota, or delete keys and compact'
         raise NoSpace(f'the state uses {used} MiB of its quota of {quota} MiB: {remedy}; puts are refused meanwhile')
 
 

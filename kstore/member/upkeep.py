@@ -30,7 +30,7 @@ log = structlog.get_logger('kstore.member')
 
 COMPACT_CHECK_S = 10.0
 BRIEF_HISTORY_S = 300
-"""A history that is kept no longer than this is compacted at the quota, even in a store that started above it."""
+"""A history that is kept no longer than this is compacted at the quota. A longer one is its owner's to give up."""
 COMPACT_SAMPLES = 64
 """Points of (time, revision) remembered for compaction by age: revisions are kept up to 1/64 longer than asked."""
 FEW_ENTRIES = 128
@@ -159,8 +159,7 @@ async def compact_history(config: StoreConfig, store: Store, node: Node, space: 
                 target = samples.popleft()[1]
         if count:
             target = max(target, revision - count)
-        spares_history = space.began_over and not 0 < age <= BRIEF_HISTORY_S
-        if space.over_quota and not spares_history:  # deletes free space only once the old revisions are compacted
+        if space.over_quota and 0 < age <= BRIEF_HISTORY_S:  # deletes free space only once their past is compacted
             target = max(target, previous)
         previous = revision
         least = 1 if space.over_quota else min(config.compact_step, count or config.compact_step)

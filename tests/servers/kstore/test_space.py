@@ -89,7 +89,7 @@ def test_only_writes_that_need_space_are_refused_and_only_while_there_is_none():
 
 async def test_puts_are_refused_over_the_quota_until_deletes_made_room(stores: Stores, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr('kstore.member.upkeep.COMPACT_CHECK_S', 0.05)
-    client = await (await stores(1, quota_mb=4, flush_ms=10, compact_age_s=0)).client()
+    client = await (await stores(1, quota_mb=4, flush_ms=10)).client()
 
     async def fill() -> None:
         for n in range(5_000):

@@ -17,24 +17,28 @@ from kstore.replication.timers import DEFER_S, Timers
 
 
 @pytest.mark.parametrize(
-    ('count', 'step', 'revision', 'leads', 'over_quota', 'target'),
+    ('age', 'count', 'step', 'revision', 'leads', 'over_quota', 'target'),
     [
-        (100, 10, 110, True, False, 10),
-        (100, 10, 109, True, False, None),
-        (100, 10, 110, False, False, None),
-        (5, 10, 10, True, False, 5),
-        (0, 10, 500, True, False, None),
-        (0, 10, 5, True, True, 5),
+        (0, 100, 10, 110, True, False, 10),
+        (0, 100, 10, 109, True, False, None),
+        (0, 100, 10, 110, False, False, None),
+        (0, 5, 10, 10, True, False, 5),
+        (0, 0, 10, 500, True, False, None),
+        (300, 0, 10, 5, True, True, 5),
+        (301, 0, 10, 5, True, True, None),
+        (0, 0, 10, 5, True, True, None),
     ],
 )
-def test_a_leader_compacts_in_steps_and_over_its_quota_at_once(*, count, step, revision, leads, over_quota, target):
+def test_a_leader_compacts_in_steps_and_a_brief_history_at_the_quota(
+    *, age, count, step, revision, leads, over_quota, target
+):
     proposed = []
     world = World(1)
-    config = SimpleNamespace(compact_age_s=0, compact_count=count, compact_step=step)
+    config = SimpleNamespace(compact_age_s=age, compact_count=count, compact_step=step)
     node = SimpleNamespace(
         is_leader=leads, propose=lambda data, done: proposed.append(Command.decode(data).arguments[0])
     )
-    space = SimpleNamespace(over_quota=over_quota, began_over=False)
+    space = SimpleNamespace(over_quota=over_quota)
     store = SimpleNamespace(revision=revision, compacted=0)
 
     async def main():
