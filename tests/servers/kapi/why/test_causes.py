@@ -106,7 +106,7 @@ async def test_a_pull_of_an_image_that_the_node_has_is_blamed_on_the_pull_policy
         (remedies.STARTS, 'exec: "ls -l": executable file not found in $PATH', 'contains a space'),
         (remedies.STARTS, 'exec: "--port": executable file not found in $PATH', 'put options into args'),
         (remedies.STARTS, 'exec: "/app": stat /app: no such file or directory', 'no such program'),
-        (remedies.STARTS, 'exec /run.sh: no such file or directory', 'its interpreter'),
+        (remedies.EXECS, 'exec /run.sh: no such file or directory', 'its interpreter'),
         (remedies.STARTS, 'exec: "/run.sh": permission denied', 'defaultMode: 0755'),
         (remedies.STARTS, 'error mounting volumes: mount path "/etc/a": not a directory', 'set subPath'),
         (remedies.STARTS, 'container has runAsNonRoot and image will run as root', 'runAsUser'),
