@@ -29,6 +29,7 @@ from kcore.env import Env
 from kcore.network import switching
 from kcore.network.http import CONNECT_TIMEOUT_S
 from kcore.network.serving import serving_app
+from kctl.verbs.lib.routed import network_to
 
 HOST, USUAL_PORT = '127.0.0.1', 8440
 """The gateway's default address. A fixed port lets the browser keep its settings and its cache between runs."""
@@ -144,14 +145,15 @@ class Gateway:
         )
         if config.token:
             headers['Authorization'] = f'Bearer {config.token}'
-        address = switching.Address(server.host or '', server.port or 443, config.ssl_context())
+        address = switching.Address(server.host or '', server.port or 0)  # the network adds TLS
         target = server.raw_path.rstrip('/') + request.rel_url.raw_path_qs
-        async with asyncio.timeout(6 * CONNECT_TIMEOUT_S):
-            answer = await switching.dial_upgrade(self._env.net, address, ('GET', target), headers.items())
-        with contextlib.closing(answer.connection):
-            if answer.status != 101:
-                return web.Response(status=answer.status)  # a browser does not show the body to the page
-            await switching.join(await switching.take_over(request, answer.headers.items()), answer.connection)
+        async with network_to(self._transport.server, config) as network:
+            async with asyncio.timeout(6 * CONNECT_TIMEOUT_S):
+                answer = await switching.dial_upgrade(network, address, ('GET', target), headers.items())
+            with contextlib.closing(answer.connection):
+                if answer.status != 101:
+                    return web.Response(status=answer.status)  # a browser does not show the body to the page
+                await switching.join(await switching.take_over(request, answer.headers.items()), answer.connection)
         return switching.UpgradedResponse()
 
 

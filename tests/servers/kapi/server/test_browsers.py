@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
@@ -13,8 +14,10 @@ from yarl import URL
 from kclient.blocking.errors import CommandError
 from kclient.kubeconfig import ClientConfig
 from kctl.verbs.lib.gateway import Gateway
+from tests.support.proxies import FAR, running_proxy
 
 BROWSER = {'User-Agent': 'Mozilla/5.0'}
+PROTOCOLS = ('json.kubeling.dev',)
 ELSEWHERE = {'Origin': 'http://127.0.0.1:1'}
 
 
@@ -82,6 +85,21 @@ async def test_a_login_code_can_be_exchanged_for_the_token_once(local: SimpleNam
     code = local.gateway.new_code()
     answers = [await local.call('/ui/session', 'POST', data=given) for given in ('wrong', code, code)]
     assert [local.gateway.token in text for _, text in answers] == [False, True, False]
+
+
+@pytest.mark.parametrize('scheme', ['http', 'socks5'])
+async def test_a_watch_heeds_the_proxy_and_the_server_name(local: SimpleNamespace, scheme: str) -> None:
+    far = f'{FAR}:{URL(local.config.servers[0]).port}'
+    async with running_proxy() as proxy, aiohttp.ClientSession() as session:
+        way = {'servers': (f'https://{far}',), 'proxy': f'{scheme}://{proxy.address}', 'server_name': '127.0.0.1'}
+        gateway = Gateway(replace(local.config, acting_as=(), **way))
+        headers = {'Authorization': f'Bearer {gateway.token}'}
+        async with (
+            gateway.listening(0) as base,
+            session.ws_connect(f'{base}/api/v1/namespaces?watch=1', headers=headers, protocols=PROTOCOLS) as watch,
+        ):
+            assert (await watch.receive_json())['object']['kind'] == 'Namespace'
+        assert proxy.tunnels == [far]
 
 
 async def test_a_port_in_use_is_reported(local: SimpleNamespace) -> None:
