@@ -236,13 +236,18 @@ def load_all_strictly(text: bytes | str) -> list[Any]:
     return list(load_all_leniently(text, refuse))
 
 
-def load_all_leniently(text: bytes | str, on_repetition: Callable[[Exception], None]) -> Iterator[Any]:
-    """As `load_all`, but `on_repetition` gets an error for `complaint` for each repeated key. Raises one of ERRORS."""
+def load_all_leniently(
+    text: bytes | str, on_repetition: Callable[[Exception], None], *, values_max: int | None = None
+) -> Iterator[Any]:
+    """As `load_all`, but `on_repetition` gets an error for `complaint` for each repeated key. Raises one of ERRORS.
+
+    values_max: the most values of a document that is not JSON.
+    """
     found = _json(text, _JSON_WITHOUT_REPETITIONS)
     if found is not None:
         yield from found
         return
-    for document in _documents(yamltree.Reader(value_of), text):
+    for document in _documents(yamltree.Reader(value_of, values_max=values_max), text):
         for repetition in _repetitions(document):
             on_repetition(repetition)
         yield document.value

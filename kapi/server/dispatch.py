@@ -9,7 +9,7 @@ from kapi.registry.kind import Kind
 from kapi.server import helm
 from kapi.server.context import Context, Handler
 from kapi.server.discovery import unknown_path
-from kapi.server.handlers import catchup, history, release
+from kapi.server.handlers import catchup, history, release, texts
 from kapi.server.handlers.aggregated import proxy
 from kapi.server.negotiation import PROTOBUF
 from kapi.server.nonresource import nonresource
@@ -50,6 +50,9 @@ async def dispatch(ctx: Context) -> None:
     if not info.is_resource:
         if info.path.startswith(CAUGHT_UP_PATH):
             ctx.reply = await catchup.route(ctx)
+            return
+        if info.path.startswith(texts.PATH):
+            ctx.reply = await texts.route(ctx)
             return
         ctx.reply = await (release.route if info.path.startswith(RELEASE_PATH) else nonresource)(ctx)
         return

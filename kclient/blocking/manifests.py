@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import codecs
 import glob
-import re
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -12,12 +10,10 @@ from pathlib import Path
 from typing import Any
 
 from kclient.blocking.errors import CommandError
-from kcore import goyaml
+from kcore import goyaml, manifests
 from kcore.env import Env
 from kcore.meta.objects import Obj
 
-UTF16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
-_BOM_AFTER_SEPARATOR = re.compile(rb'(\n---.*\n)\xef\xbb\xbf')
 MANIFEST_SUFFIXES = ('.yaml', '.yml', '.json')
 MANIFEST_BYTES_MAX = 64 * 1024 * 1024
 """The size limit of a file or stream of manifests."""
@@ -91,62 +87,14 @@ def parse(text: bytes, source: str) -> Iterator[Manifest]:
     Raises CommandError with file, line and column.
     """
     try:
-        documents = list(goyaml.load_all(_as_kubectl_splits(text)))
+        documents = list(goyaml.load_all(manifests.as_kubectl_splits(text)))
+        for document in documents:
+            if document is not None:
+                yield from (Manifest(obj, source) for obj, _ in manifests.objects(document))
+    except manifests.NotAnObject as e:
+        raise CommandError(f'{source}: {e}') from None
     except goyaml.ERRORS as e:
         raise CommandError(goyaml.complaint(e, source)) from None
-    for document in documents:
-        if document is not None:
-            yield from _objects(document, source)
-
-
-def _as_kubectl_splits(text: bytes) -> bytes:
-    """The stream as YAML's parser must get it to find kubectl's documents.
-
-    kubectl cuts at each line that begins with `---`, and ends every line. So each document may have a byte order mark,
-    as after `cat`, and a block of text at the very end gets a newline.
-    """
-    if text[:2] in UTF16:
-        text = text.decode('utf-16').encode()
-    text = _BOM_AFTER_SEPARATOR.sub(rb'\1', text).replace(b'\n---#', b'\n--- #')
-    return text if text.endswith(b'\n') else text + b'\n'
-
-
-def _objects(document: Any, source: str) -> Iterator[Manifest]:
-    if not isinstance(document, dict):
-        raise CommandError(f'{source}: an object is expected, not {type(document).__name__}')
-    for field in ('apiVersion', 'kind'):
-        if not isinstance(document.get(field), str) or not document[field]:
-            raise CommandError(f'{source}: an object without {field}')
-    meta = document.get('metadata')
-    if meta is not None and not isinstance(meta, dict):
-        raise CommandError(f'{source}: metadata: a mapping is expected, not {type(meta).__name__}')
-    if document['kind'].endswith('List') and isinstance(document.get('items', ''), list | None):
-        kind = document['kind'].removesuffix('List')  # the items of a `PodList` do not repeat their type
-        for item in document['items'] or ():
-            typed = {'apiVersion': document['apiVersion'], 'kind': kind} if kind and isinstance(item, dict) else None
-            yield from _objects(typed | item if typed else item, source)
-        return
-    obj = {**document, 'metadata': meta or {}}
-    _check_texts(obj['metadata'], source)
-    yield Manifest(obj, source)
-
-
-def _check_texts(meta: Obj, source: str) -> None:
-    """Refuse metadata values that are not strings.
-
-    YAML reads `1.10` as a number and `no` as a boolean, losing the text.
-    """
-    texts = {field: meta.get(field) for field in ('name', 'namespace')}
-    for field in ('labels', 'annotations'):
-        given = meta.get(field) or {}
-        if not isinstance(given, dict):
-            raise CommandError(f'{source}: metadata.{field}: a mapping is expected, not {type(given).__name__}')
-        texts |= {f'{field}.{key}': value for key, value in given.items()}
-    for field, value in texts.items():
-        if not isinstance(value, str | None):
-            raise CommandError(
-                f'{source}: metadata.{field}: text is expected, not {type(value).__name__}; put it in quotes'
-            )
 
 
 def jsonable(value: Any, source: str) -> Any:

@@ -24,6 +24,11 @@ system:kubeling:history:
   subjects: ['Group/system:authenticated']
   rules:
     - {verbs: [get], nonResourceURLs: [/kubeling/diff, /kubeling/history/*, /kubeling/timeline, /kubeling/why/*]}
+# These routes convert between YAML and JSON for the dashboard, and touch no stored object.
+system:kubeling:yaml:
+  subjects: ['Group/system:authenticated']
+  rules:
+    - {verbs: [post], nonResourceURLs: [/kubeling/yaml/*]}
 # The built-in proxy for Ingress and Gateway API, and the controller that accepts its GatewayClasses.
 kubeling:ingress:
   subjects: ['User/kubeling:ingress']

@@ -31,6 +31,7 @@ CSR = 'system:certificates.k8s.io:certificatesigningrequests'
 ADDED = {
     *((kind, 'system:kubeling:history') for kind in ('ClusterRole', 'ClusterRoleBinding')),
     *((kind, 'system:kubeling:log-search') for kind in ('ClusterRole', 'ClusterRoleBinding')),
+    *((kind, 'system:kubeling:yaml') for kind in ('ClusterRole', 'ClusterRoleBinding')),
     *((kind, 'kubeling:node-simulator') for kind in ('ClusterRole', 'ClusterRoleBinding')),
     *((kind, 'kubeling:ingress') for kind in ('ClusterRole', 'ClusterRoleBinding')),
     *((kind, 'kubeling:gatewayclass-controller') for kind in ('ClusterRole', 'ClusterRoleBinding')),
