@@ -25,10 +25,9 @@ const BUNDLES = {
     export { yaml } from '@codemirror/lang-yaml';
     export { HighlightStyle, syntaxHighlighting } from '@codemirror/language';
     export { lintGutter, setDiagnostics } from '@codemirror/lint';
-    export { Transaction } from '@codemirror/state';
+    export { Compartment, EditorState, Transaction } from '@codemirror/state';
     export { EditorView, keymap } from '@codemirror/view';
     export { tags } from '@lezer/highlight';`,
-  'yaml.js': `export { isMap, isSeq, parseAllDocuments, stringify } from 'yaml';`,
   'xterm.js': `export { Terminal } from '@xterm/xterm'; export { FitAddon } from '@xterm/addon-fit';`,
   'uplot.js': `export { default } from 'uplot';`,
   'widgets.css': `@import '@xterm/xterm/css/xterm.css'; @import 'uplot/dist/uPlot.min.css';`,

@@ -2,6 +2,7 @@
 
 import { authorization, request, url } from './api/client.js';
 import { resume, user } from './api/session.js';
+import { mayHaveLargeNumber } from './lib/objects.js';
 
 const select = document.querySelector('#group');
 const main = document.querySelector('#swagger');
@@ -9,6 +10,14 @@ const main = document.querySelector('#swagger');
 function withCredentials(call) {
   if (new URL(call.url, location).origin === location.origin) Object.assign(call.headers, authorization());
   return call;
+}
+
+/** Swagger UI indents JSON by way of JavaScript's numbers. So it gets an answer with larger ones as plain text. */
+function exactly(Body, { React }) {
+  return (props) => {
+    const large = /json/.test(props.contentType) && mayHaveLargeNumber(props.content);
+    return React.createElement(Body, large ? { ...props, contentType: 'text/plain' } : props);
+  };
 }
 
 async function show() {
@@ -21,6 +30,7 @@ async function show() {
     defaultModelsExpandDepth: 0,
     defaultModelRendering: 'model',
     requestInterceptor: withCredentials,
+    plugins: [() => ({ wrapComponents: { responseBody: exactly } })],
   });
 }
 

@@ -83,4 +83,7 @@ spec:
       served: true
       storage: true
       schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
-      additionalPrinterColumns: [{name: Discount, type: string, jsonPath: .spec.discount}]
+      subresources: {scale: {specReplicasPath: .spec.copies, statusReplicasPath: .status.copies}}
+      additionalPrinterColumns:
+        - {name: Discount, type: string, jsonPath: .spec.discount}
+        - {name: Serial, type: integer, jsonPath: .spec.serial}

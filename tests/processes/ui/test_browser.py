@@ -19,7 +19,20 @@ from kcore.logql.fields import level
 from scripts.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
 from tests.support.hush import hushed
-from tests.support.ui.steps import SHOP, WEB, Visit, act, barriers, button, expected, go, open_tab, retype, see
+from tests.support.ui.steps import (
+    SHOP,
+    WEB,
+    Visit,
+    act,
+    barriers,
+    button,
+    expected,
+    go,
+    open_tab,
+    retype,
+    see,
+    write_all,
+)
 
 pytestmark = pytest.mark.needs('chromium')
 
@@ -137,8 +150,7 @@ def test_custom_resources_can_be_managed_by_keyboard(visit: Visit, link: str, ap
         {'apiVersion': 'shop.example/v1', 'kind': 'Coupon', 'metadata': {'name': name}, 'spec': {'discount': discount}}
         for name, discount in (('autumn', '10%'), ('spring', '5%'), ('winter', '50%'))
     ]
-    page.get_by_role('textbox', name='YAML').press('Control+a')
-    page.keyboard.insert_text('\n---\n'.join(map(json.dumps, coupons)))
+    write_all(page, '\n---\n'.join(map(json.dumps, coupons)))
     page.keyboard.press('Control+s')
     see(page, 'Coupon in shop')
     page.keyboard.press(':')
@@ -148,7 +160,7 @@ def test_custom_resources_can_be_managed_by_keyboard(visit: Visit, link: str, ap
     expect(page.get_by_role('complementary')).to_have_count(0)
     button(page, 'Discount').press('Enter')
     rows = page.locator('tbody tr')
-    expect(rows).to_have_text(['spring5%', 'autumn10%', 'winter50%'])
+    expect(rows).to_have_text(['spring5%–', 'autumn10%–', 'winter50%–'])
     page.keyboard.type('jxjxjx/!winter\n')
     act(page, 'Delete')
     see(page, 'No Coupons in shop match the filter.')
@@ -344,13 +356,13 @@ def test_only_the_dashboard_can_use_a_client_certificate(
 
 
 def test_a_long_list_is_paged_and_draws_only_what_is_in_view(visit: Visit, link: str, api: Http) -> None:
-    for i in range(210):
+    for i in range(1010):
         api.call('POST', '/api/v1/namespaces/default/configmaps', body={'metadata': {'name': f'many-{i}'}})
     page = visit(link)
     go(page, 'configmaps?q=many')
-    see(page, '210 of')
+    see(page, '1,010 of')
     page.locator('.rows').evaluate('rows => { rows.scrollTop = rows.scrollHeight }')
-    expect(page.locator('tbody tr').last).to_contain_text('many-209')
+    expect(page.locator('tbody tr').last).to_contain_text('many-1009')
     expect(page.locator('tbody tr').last).to_be_in_viewport()
     assert page.locator('tbody tr').count() < 40
 
@@ -364,6 +376,18 @@ def test_swagger_ui_sends_requests_as_the_user(visit: Visit, link: str) -> None:
     button(page, 'Try it out').click()
     button(page, 'Execute').click()
     expect(page.locator('.live-responses-table')).to_contain_text('kube-node-lease')
+
+
+def test_swagger_ui_keeps_the_digits_of_a_number(visit: Visit, link: str, api: Http) -> None:
+    coupon = {'apiVersion': 'shop.example/v1', 'kind': 'Coupon', 'metadata': {'name': 'tried'}, 'id': 2**63 - 1}
+    page = visit(link.replace('/ui/', '/swagger-ui/?group=apis/shop.example/v1'))
+    page.locator('.opblock-post [data-path="/apis/shop.example/v1/namespaces/{namespace}/coupons"]').click()
+    button(page, 'Try it out').click()
+    page.get_by_placeholder('namespace').fill('default')
+    page.locator('textarea.body-param__text').fill(json.dumps(coupon))
+    button(page, 'Execute').click()
+    expect(page.locator('.live-responses-table')).to_contain_text(re.compile(f'"id": ?{2**63 - 1}'))
+    assert api.get('/apis/shop.example/v1/namespaces/default/coupons/tried')['id'] == 2**63 - 1
 
 
 def test_an_election_and_a_restart_of_the_server_are_seen(

@@ -10,6 +10,7 @@ from playwright.sync_api import Locator, Page, expect
 
 Visit = Callable[..., Page]
 SHOP = '/api/v1/namespaces/shop'
+MERGE = {'Content-Type': 'application/merge-patch+json'}
 WEB = 'deployments.apps?open=deployments.apps/shop/web&tab='
 
 
@@ -42,6 +43,18 @@ def retype(page: Page, old: str, new: str) -> None:
     page.keyboard.press('End')
     page.keyboard.press('Shift+Home')
     page.keyboard.insert_text(new)
+
+
+def write_all(page: Page, text: str) -> None:
+    """Replace the whole text of the editor."""
+    button(page, 'Check').wait_for()
+    page.get_by_role('textbox', name='YAML').press('Control+a')
+    page.keyboard.insert_text(text)
+
+
+def half_a_minute_later(page: Page) -> None:
+    """Let the dashboard ask again for what no watch keeps current. Timers go on as they were."""
+    page.evaluate('() => { const now = Date.now; Date.now = () => now() + 30_000 }')
 
 
 def expected(console: list[str], pattern: str) -> None:

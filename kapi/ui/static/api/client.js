@@ -1,10 +1,13 @@
 // Requests and WebSockets to the API server, with the user's token.
 // Every stream is a WebSocket: all tabs of a browser share six HTTP/1.1 connections to a host.
 
-import { toBase64 } from '../lib/objects.js';
-import { Cell } from '../lib/state.js';
+import { fromJson, toBase64, toJson } from '../lib/objects.js';
+import { Cell, pause } from '../lib/state.js';
 
 const BASE = new URL('../..', import.meta.url).href.slice(0, -1);
+const RETRY_MS = 1000;
+// The refusal of a patch whose result has a wrong type quotes that whole result.
+const PATCHED_OBJECT = /^.*?patch: Invalid value: "[^"\\]*(?:\\.[^"\\]*)*": /;
 
 export const token = new Cell(sessionStorage.getItem('kubeling.token') ?? '');
 token.subscribe((value) => sessionStorage.setItem('kubeling.token', value));
@@ -16,7 +19,7 @@ export const warning = new Cell();
 export class ApiError extends Error {
   /** `code` is the HTTP status, or 0 without an answer. */
   constructor({ code, message, details }) {
-    super(message);
+    super(message?.replace(PATCHED_OBJECT, ''));
     this.code = code;
     this.causes = details?.causes;
   }
@@ -56,14 +59,27 @@ export async function send(path, { query, accept = '*/*', type, ...options } = {
 /** HTTP/2 has no reason phrase. */
 export const statusLine = ({ status, statusText }) => `${status} ${statusText || (status === 200 ? 'OK' : '')}`.trim();
 
+/** Returns the JSON of the response. A `body` that is no string is sent as JSON. */
 export async function request(path, { query, body, ...options } = {}) {
-  const content = body && { type: 'application/json', body: JSON.stringify(body) };
+  const content = body && { type: 'application/json', body: typeof body === 'string' ? body : toJson(body) };
   try {
     const response = await send(path, { query: { pretty: 'false', ...query }, ...content, ...options });
-    return await response.json().catch(unreachable);
+    return fromJson(await response.text().catch(unreachable));
   } catch (error) {
     if (error.code === 401) rejection.set(path);
     throw error;
+  }
+}
+
+/** Repeats `work`, which must change nothing, while the server is unavailable. */
+export async function patiently(work, signal) {
+  for (;;) {
+    try {
+      return await work();
+    } catch (error) {
+      if (!error.temporary || signal?.aborted) throw error;
+    }
+    await pause(RETRY_MS);
   }
 }
 

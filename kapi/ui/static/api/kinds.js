@@ -1,7 +1,8 @@
 // The resources that the server has, from aggregated discovery.
 
-import { Cell } from '../lib/state.js';
-import { request } from './client.js';
+import { Cell, useAsync, useCell } from '../lib/state.js';
+import { useRef } from '../vendor/preact.js';
+import { patiently, request } from './client.js';
 
 const DISCOVERY = 'application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList';
 
@@ -15,7 +16,7 @@ class Kind {
     this.apiVersion = group ? `${group}/${version}` : version;
     this.name = responseKind?.kind ?? resource;
     this.namespaced = scope === 'Namespaced';
-    this.scalable = subresources.some(({ subresource }) => subresource === 'scale');
+    this.subresources = subresources.map(({ subresource }) => subresource);
     // The plural with the kind's capitals: NetworkPolicies.
     this.title = [...resource].map((c, i) => (this.name[i]?.toLowerCase() === c ? this.name[i] : c)).join('');
   }
@@ -30,7 +31,8 @@ class Kind {
 }
 
 export async function discover() {
-  const documents = await Promise.all(['/api', '/apis'].map((path) => request(path, { accept: DISCOVERY })));
+  const options = { accept: DISCOVERY, cache: 'no-cache' }; // an unchanged document is not sent again
+  const documents = await Promise.all(['/api', '/apis'].map((path) => request(path, options)));
   const found = new Map();
   for (const { metadata, versions } of documents.flatMap(({ items }) => items)) {
     for (const { version, resources } of versions) {
@@ -40,11 +42,20 @@ export async function discover() {
       }
     }
   }
-  kinds.set(found);
+  if (JSON.stringify([...found]) !== JSON.stringify([...kinds.value])) kinds.set(found);
 }
 
 export const kindById = (id) => kinds.value.get(id);
 export const listable = () => [...kinds.value.values()].filter((kind) => kind.verbs.includes('watch'));
+
+/** Returns `{kind, loading, error}`. The server is asked about an unknown id, and a removed resource stays known. */
+export function useKind(id) {
+  const known = useCell(kinds).get(id);
+  const last = useRef();
+  last.current = known ?? (last.current?.id === id ? last.current : undefined);
+  const kind = last.current;
+  return { ...useAsync(async (signal) => id && !kind && patiently(discover, signal), [id]), kind };
+}
 
 /** The resource of an object or of a reference to one. */
 export function kindOf({ apiVersion = 'v1', kind }) {

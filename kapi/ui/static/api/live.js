@@ -1,7 +1,7 @@
 // Lists that a watch keeps current. Components that show the same list share one watch.
 
-import { controllerOf, fieldIs } from '../lib/objects.js';
-import { batched, Cell, pause, useAsync, useCell } from '../lib/state.js';
+import { controllerOf, fieldIs, fromJson } from '../lib/objects.js';
+import { batched, Cell, pause, refresh, useAsync, useCell } from '../lib/state.js';
 import { useLayoutEffect, useMemo, useState } from '../vendor/preact.js';
 import { ApiError, request, stream } from './client.js';
 import { rightsIn } from './rights.js';
@@ -76,7 +76,7 @@ class Collection extends Cell {
       } catch (error) {
         if (!error.temporary) this.items.clear();
         this.publish({ error });
-        if (!error.temporary) return;
+        if (!error.temporary) await refresh.next();
       }
       if (Date.now() - began > RETRY_MS_MAX) failures = 0;
       await pause(Math.min(250 * 2 ** failures, RETRY_MS_MAX));
@@ -110,7 +110,7 @@ class Collection extends Cell {
     const options = { signal, protocol: this.table && 'table.kubeling.dev', silenceMs: SILENCE_MS };
     while (this.version && !signal.aborted) {
       const query = { ...this.query, watch: true, allowWatchBookmarks: true, resourceVersion: this.version };
-      const orderly = await stream(this.path, { query, ...options }, (data) => this.apply(JSON.parse(data)));
+      const orderly = await stream(this.path, { query, ...options }, (data) => this.apply(fromJson(data)));
       if (!orderly) throw new ApiError({ code: 0, message: 'The connection to the server was lost.' });
       await pause(250);
     }
@@ -172,11 +172,12 @@ export function useList(kind, options = {}) {
   }, [key, change]);
 }
 
-/** One live object as `{value, loading, error}`. A user who may only `get` it sees its state at opening. */
+/** One live object as `{value, loading, error}`. A user who may only `get` it sees its changes later. */
 export function useObject(kind, { namespace, name }) {
   const fields = fieldIs('metadata.name', name);
   const list = useList(kind, { namespaces: [namespace], fields });
   const unlisted = list.error?.code === 403;
-  const once = useAsync(async () => (unlisted ? request(kind.path({ namespace, name })) : undefined), [unlisted]);
-  return unlisted ? once : { ...list, value: list.items[0] };
+  const read = async () => (unlisted ? request(kind.path({ namespace, name })) : undefined);
+  const polled = useAsync(read, [unlisted, useCell(refresh)]);
+  return unlisted ? polled : { ...list, value: list.items[0] };
 }

@@ -1,12 +1,13 @@
 // What the user may do, so that the dashboard offers only that. The server checks every request regardless.
 
-import { useAsync } from '../lib/state.js';
-import { post } from './client.js';
+import { refresh, useAsync, useCell } from '../lib/state.js';
+import { patiently, post } from './client.js';
+import { listable } from './kinds.js';
 
-const KEEP_MS = 30_000;
 // No namespace can have this name, so only cluster-wide bindings apply to it.
 const CLUSTER = '-';
 const reviews = new Map();
+refresh.subscribe(() => reviews.clear());
 
 const has = (list, ...wanted) => list?.some((item) => item === '*' || wanted.includes(item));
 
@@ -21,9 +22,8 @@ function review(namespace) {
   if (!reviews.has(namespace)) {
     const body = { apiVersion: 'authorization.k8s.io/v1', kind: 'SelfSubjectRulesReview', spec: { namespace } };
     const answer = post('/apis/authorization.k8s.io/v1/selfsubjectrulesreviews', body).then(({ status }) => status);
-    const drop = () => reviews.delete(namespace);
     reviews.set(namespace, answer);
-    answer.then(() => setTimeout(drop, KEEP_MS), drop);
+    answer.catch(() => reviews.delete(namespace));
   }
   return reviews.get(namespace);
 }
@@ -45,6 +45,17 @@ export async function rightsIn(namespaces) {
 
 /** Allows nothing until the rights are known. If they cannot be read, it leaves the decision to the server. */
 export function useRights(namespaces) {
-  const { value, error } = useAsync(() => rightsIn(namespaces), [namespaces.join()]);
+  const ask = (signal) => patiently(() => rightsIn(namespaces), signal);
+  const { value, error } = useAsync(ask, [namespaces.join(), useCell(refresh)]);
   return value ?? ((_, kind) => Boolean(error && kind));
+}
+
+export const mayCreate = (may) => listable().some((kind) => may('create', kind));
+export const mayOpen = (may, kind, name) => may('get', kind, { name }) || may('list', kind, { name });
+
+/** False once it is known that the user may not see the object. Cluster-wide rights spare a review of its namespace. */
+export function useMayOpen(kind, { namespace, name }) {
+  const allowedIn = async (namespaces) => mayOpen(await rightsIn(namespaces), kind, name);
+  const ask = async () => (await allowedIn([])) || allowedIn([namespace]);
+  return useAsync(ask, [kind, namespace, name, useCell(refresh)]).value !== false;
 }

@@ -4,7 +4,7 @@ import { request } from '../api/client.js';
 import { kindById } from '../api/kinds.js';
 import { useList } from '../api/live.js';
 import { dateAndTime, tone } from '../lib/format.js';
-import { podsOf } from '../lib/objects.js';
+import { podsOf, toJson } from '../lib/objects.js';
 import { useAsync, useThrottled } from '../lib/state.js';
 import { Age, Button, Card, Grid, Note, Pending, Ref, Status, Toggle } from '../parts/basics.js';
 import { html, useState } from '../vendor/preact.js';
@@ -12,7 +12,7 @@ import { html, useState } from '../vendor/preact.js';
 const CHANGES_MAX = 1000;
 
 const withCommands = (text) => text.split('`').map((part, i) => (i % 2 ? html`<code>${part}</code>` : part));
-const asText = (value) => (typeof value === 'string' ? value : JSON.stringify(value));
+const asText = (value) => (typeof value === 'string' ? value : toJson(value));
 
 export const Gaps = ({ coverage }) =>
   coverage.gaps.map(

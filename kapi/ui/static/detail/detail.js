@@ -1,7 +1,7 @@
 // One object, beside the page: its actions and its tabs.
 
 import { ROUTES, useHealth } from '../api/health.js';
-import { kindById } from '../api/kinds.js';
+import { kindById, useKind } from '../api/kinds.js';
 import { useObject } from '../api/live.js';
 import { useRights } from '../api/rights.js';
 import { VERDICTS } from '../lib/health.js';
@@ -9,7 +9,7 @@ import { useKeys } from '../lib/keys.js';
 import { fieldIs, podsOf } from '../lib/objects.js';
 import { go, linkWith } from '../lib/router.js';
 import Actions from '../parts/actions.js';
-import { Boundary, Button, Empty, lazy, Note, Pending, Status } from '../parts/basics.js';
+import { Boundary, Button, lazy, Note, Pending, Status, Unknown } from '../parts/basics.js';
 import { Events } from '../parts/events.js';
 import { html, useLayoutEffect, useRef } from '../vendor/preact.js';
 import { History, Why } from './causes.js';
@@ -20,26 +20,35 @@ function OwnEvents({ kind, target: { namespace, name } }) {
 }
 
 const exists = (object) => Boolean(object);
-const onPods = (sub) => (object, may) =>
-  object &&
-  object.kind !== 'Node' &&
-  podsOf(object) &&
-  may('get', kindById('pods'), { sub, name: object.metadata.name });
+const explained =
+  (route) =>
+  (_, may, { kind, target }) =>
+    may('get', kind, target) && may('get', `/kubeling/${route}${kind.path(target)}`);
+
+function onPods(sub, ...verbs) {
+  return (object, may) => {
+    if (!object || object.kind === 'Node' || !podsOf(object)) return false;
+    const pods = kindById('pods');
+    const name = object.kind === 'Pod' ? object.metadata.name : undefined;
+    return (name || may('list', pods)) && verbs.every((verb) => may(verb, pods, { sub, name }));
+  };
+}
 
 const TABS = [
   { title: 'Summary', key: 'o', View: lazy(() => import('./summary.js')), when: exists },
-  { title: 'Why', key: 'w', View: Why },
-  { title: 'Logs', key: 'l', View: lazy(() => import('./logs.js')), when: onPods('log') },
-  { title: 'Terminal', key: 's', View: lazy(() => import('./terminal.js')), when: onPods('exec') },
+  { title: 'Why', key: 'w', View: Why, when: explained('why') },
+  { title: 'Logs', key: 'l', View: lazy(() => import('./logs.js')), when: onPods('log', 'get') },
+  { title: 'Terminal', key: 's', View: lazy(() => import('./terminal.js')), when: onPods('exec', 'get', 'create') },
   { title: 'YAML', key: 'y', View: lazy(() => import('./yaml.js')), when: exists },
-  { title: 'Events', key: 'e', View: OwnEvents },
-  { title: 'History', key: 'h', View: History },
-].map((tab) => ({ id: tab.title.toLowerCase(), when: () => true, ...tab }));
+  { title: 'Events', key: 'e', View: OwnEvents, when: (_, may) => may('list', kindById('events')) },
+  { title: 'History', key: 'h', View: History, when: explained('history') },
+].map((tab) => ({ id: tab.title.toLowerCase(), ...tab }));
 
 function Tabs({ tab, ...props }) {
-  const tabs = TABS.filter(({ when }) => when(props.object, props.may));
+  const tabs = TABS.filter(({ when }) => when(props.object, props.may, props));
   const current = tabs.find(({ id }) => id === tab) ?? tabs[0];
   useKeys(Object.fromEntries(tabs.map(({ key, id }) => [key, () => go(linkWith({ tab: id }))])));
+  if (!current) return null;
   return html`
     <nav class="tabs" aria-label="Views of the object">
       ${tabs.map(
@@ -60,19 +69,23 @@ function ObjectView({ kind, target, tab }) {
   const last = useRef();
   last.current = live.value ?? last.current;
   const object = last.current;
+  const first = useRef();
+  first.current ??= object?.metadata.uid;
+  const replaced = live.value && live.value.metadata.uid !== first.current;
   const settled = !live.loading && !live.error;
   return html`
     <div class="drawer-head">
       <div class="grow">
         <p class="muted">${kind.name}${target.namespace && ` in ${target.namespace}`}</p>
         <div class="line">
-          <h2>${target.name}</h2>
+          <h2 title=${target.name}>${target.name}</h2>
           ${health && html`<${Status} ...${health} />`}
         </div>
       </div>
       <div class="line">${live.value && html`<${Actions} kind=${kind} targets=${[object]} />`}</div>
     </div>
     ${settled && !live.value && html`<${Note}>This ${kind.name} ${object ? 'was deleted' : 'does not exist'}.<//>`}
+    ${replaced && html`<${Note}>The ${kind.name} that you opened was deleted. This is a new one with its name.<//>`}
     ${
       object || settled
         ? html`<${Tabs} tab=${tab} kind=${kind} target=${target} object=${object} may=${may} health=${health}
@@ -86,7 +99,7 @@ const close = () => go(linkWith({ open: '', tab: '' }));
 /** `open` is `resource/namespace/name`. */
 export default function Detail({ open, tab }) {
   const [id, namespace, name] = open.split('/');
-  const kind = kindById(id);
+  const { kind, ...lookup } = useKind(id);
   const element = useRef();
   useKeys({ Escape: close });
   useLayoutEffect(() => {
@@ -102,7 +115,7 @@ export default function Detail({ open, tab }) {
         ${
           kind && name
             ? html`<${ObjectView} kind=${kind} target=${target} tab=${tab} />`
-            : html`<${Empty}>This address names no object.<//>`
+            : html`<${Unknown} lookup=${lookup}>This address names no object.<//>`
         }
       <//>
     </div>`;

@@ -6,9 +6,10 @@ import { pageLink } from '../lib/router.js';
 import { batched, Cell, pause, useCell } from '../lib/state.js';
 import { Button, Note, Problem, Search, Select, Toggle } from '../parts/basics.js';
 import { compile, download, LEVELS, LINES_MAX, Lines, levelOf, levelTone, plain } from '../parts/lines.js';
+import { offers } from '../parts/menu.js';
 import { report } from '../parts/overlays.js';
 import { html, useEffect, useMemo, useState } from '../vendor/preact.js';
-import { useContainers } from './containers.js';
+import { useContainers } from './pods.js';
 
 const STREAMS_MAX = 40;
 const TAIL_LINES = 2000;
@@ -29,13 +30,26 @@ class Follower extends Cell {
     this.previous = previous;
   }
 
-  /** Reads each run of a container once, after the run before it. */
+  /** Reads each run of a container once, after the run before it. A previous run replaces the one before it. */
   follow(container) {
     const run = this.runs.get(container.id) ?? { done: Promise.resolve(), stamp: '' };
-    if (run.count === container.restartCount) return;
-    run.count = container.restartCount;
-    run.done = run.done.then(() => this.read(container, run));
+    // A container that waits for its restart has a new previous run, but the same count.
+    const { containerID, finishedAt } = container.lastState?.terminated ?? {};
+    const key = this.previous ? `${containerID} ${finishedAt}` : container.restartCount;
+    if (run.key === key) return;
+    run.key = key;
+    run.done = run.done.then(() => {
+      if (this.previous) this.forget(container, run);
+      return this.read(container, run);
+    });
     this.runs.set(container.id, run);
+  }
+
+  forget({ label }, run) {
+    const isOther = ({ source }) => source !== label;
+    run.stamp = '';
+    this.arrived = this.arrived.filter(isOther);
+    this.set({ lines: this.value.lines.filter(isOther) });
   }
 
   async read({ path, name, label }, run) {
@@ -84,7 +98,7 @@ async function downloadWhole(name, containers, previous) {
   download(`${name}.log`, parts);
 }
 
-export default function Logs({ object, target }) {
+export default function Logs({ object, target, may }) {
   const [view, setView] = useState({ only: '', level: '', search: '', previous: false, wrap: innerWidth < 600 });
   const { only, level, search, previous, wrap, held } = view;
   const setter = (name) => (value) => setView({ ...view, [name]: value });
@@ -106,6 +120,7 @@ export default function Logs({ object, target }) {
   const empty = lines.length ? 'No line matches.' : chosen.length ? 'No output yet.' : none;
   const options = [['', 'All containers'], ...containers.map(({ label }) => label)];
   const pods = object.kind === 'Pod' ? `pod=${target.name}` : podLabels(object);
+  const older = pageLink('logs', { labels: `namespace=${target.namespace} ${pods}`, q: search });
   return html`
     <div class="line">
       <${Search} label="Text or /regex/" value=${search} set=${setter('search')} />
@@ -125,9 +140,7 @@ export default function Logs({ object, target }) {
     ${chosen.length > STREAMS_MAX && html`<${Note}>Following ${STREAMS_MAX} of ${chosen.length} containers.<//>`}
     <${Lines} lines=${shown} pattern=${pattern} wrap=${wrap} empty=${empty}
       sources=${object.kind !== 'Pod' || containers.length > 1} />
-    <a href=${pageLink('logs', { labels: `namespace=${target.namespace} ${pods}`, q: search })}>
-      Search older lines and deleted pods
-    </a>`;
+    ${offers('logs', may) && html`<a href=${older}>Search older lines and deleted pods</a>`}`;
 }
 
 const podLabels = (object) =>

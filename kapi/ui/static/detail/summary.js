@@ -7,9 +7,10 @@ import { containersOf, fieldIs, pairs, podSpecOf, podsOf, statusesOf } from '../
 import { linkWith, pageLink } from '../lib/router.js';
 import { Age, Card, Facts, Grid, Pending, Ref, Status } from '../parts/basics.js';
 import { Usage } from '../parts/charts.js';
-import { columnsOf } from '../parts/columns.js';
+import { columnsOf, mayOpenNodes } from '../parts/columns.js';
 import { html } from '../vendor/preact.js';
 import { Data } from './data.js';
+import { usePods } from './pods.js';
 import { Ports } from './ports.js';
 
 const PODS_MAX = 50;
@@ -32,19 +33,20 @@ function dependenciesOf(spec) {
   ];
 }
 
-function About({ kind, object }) {
+function About({ kind, object, may }) {
   const { namespace, name, labels, annotations, ownerReferences = [], finalizers, deletionTimestamp } = object.metadata;
   const {
     items: [row],
     columns,
   } = useList(kind, { table: true, namespaces: [namespace], fields: fieldIs('metadata.name', name) });
-  const printed = row ? columnsOf(kind, columns, { wide: true }) : [];
+  const printed = row ? columnsOf(kind, columns, { wide: true, nodes: mayOpenNodes(may) }) : [];
   const telling = printed.filter((column) => column.name !== 'Name' && !/^(<\w+>)?$/.test(column.value(row)));
   const links = (refs) => refs.map((ref) => html`<${Ref} class="chip" to=${{ ...ref, namespace }} />`);
+  const filterLink = (q) => html`<a class="chip" href=${pageLink(kind.id, { q })}>${q}</a>`;
   const facts = [
     ['Owner', links(ownerReferences)],
     ['Uses', links(dependenciesOf(podSpecOf(object)))],
-    ['Labels', pairs(labels).map((q) => html`<a class="chip" href=${pageLink(kind.id, { q })}>${q}</a>`)],
+    ['Labels', may('list', kind) ? pairs(labels).map(filterLink) : chips(pairs(labels))],
     ['Annotations', chips(pairs(annotations).filter((text) => !text.startsWith(LAST_APPLIED)))],
     ['Taints', kind.id === 'nodes' ? chips(object.spec.taints?.map(({ key, effect }) => `${key}:${effect}`)) : []],
     ['Finalizers', chips(finalizers)],
@@ -76,10 +78,8 @@ function Container({ container: { name, image, command = [], args = [], resource
     <//>`;
 }
 
-function Pods({ selection }) {
-  const kind = kindById('pods');
-  const list = useList(kind, { ...selection, table: true });
-  const columns = columnsOf(kind, list.columns);
+function Pods({ list, may }) {
+  const columns = columnsOf(kindById('pods'), list.columns, { nodes: mayOpenNodes(may) });
   const rows = list.items.slice(0, PODS_MAX).map((row) => columns.map(({ show }) => show(row)));
   return html`
     <${Card} level="h3" title="Pods" aside=${list.items.length > PODS_MAX && `${PODS_MAX} of ${list.items.length}`}>
@@ -110,8 +110,9 @@ function Rules({ rules }) {
   return html`<${Grid} columns=${['Groups', 'Resources', 'Names', 'Verbs']} rows=${rows} />`;
 }
 
-function usageOf(object) {
-  if (object.kind !== 'Node') return { resource: 'pods', selection: podsOf(object) };
+function usageOf(object, pods) {
+  const part = pods.shared ? { id: object.metadata.uid, items: pods.items } : undefined;
+  if (object.kind !== 'Node') return { resource: 'pods', selection: podsOf(object), part };
   const { cpu, memory } = object.status.allocatable ?? {};
   const limits = { cpu: quantity(cpu), memory: quantity(memory) };
   return { resource: 'nodes', selection: { fields: `metadata.name=${object.metadata.name}` }, limits };
@@ -120,18 +121,20 @@ function usageOf(object) {
 export default function Summary({ kind, object, may, health }) {
   const isPod = kind.id === 'pods';
   const selection = podsOf(object);
-  const measured = isPod ? object.status.phase === 'Running' : selection;
+  const pods = usePods(object, { table: true });
+  const measured = isPod ? object.status.phase === 'Running' : selection && !pods.loading;
   const conditions = object.status?.conditions;
+  const cause = html`<a href=${linkWith({ tab: 'why' })}>See the cause</a>`;
   const statusOf = ({ name }) => statusesOf(object).find((status) => status.name === name);
   return html`
     ${
       ['bad', 'warn'].includes(health?.tone) &&
       html`
-      <p class="notice ${health.tone}">This ${kind.name} needs attention. <a href=${linkWith({ tab: 'why' })}>See the cause</a></p>`
+      <p class="notice ${health.tone}">This ${kind.name} needs attention. ${may('get', kind, object.metadata) && cause}</p>`
     }
-    <${About} kind=${kind} object=${object} />
-    ${selection && !isPod && html`<${Pods} selection=${selection} />`}
-    ${measured && html`<${Usage} level="h3" ...${usageOf(object)} />`}
+    <${About} kind=${kind} object=${object} may=${may} />
+    ${selection && !isPod && html`<${Pods} list=${pods} may=${may} />`}
+    ${measured && html`<${Usage} level="h3" ...${usageOf(object, pods)} />`}
     ${containersOf(podSpecOf(object)).map((c) => html`<${Container} container=${c} status=${statusOf(c)} />`)}
     <${Ports} kind=${kind} object=${object} may=${may} />
     ${['configmaps', 'secrets'].includes(kind.id) && html`<${Data} kind=${kind} object=${object} may=${may} />`}

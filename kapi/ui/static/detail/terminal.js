@@ -1,10 +1,13 @@
 // A shell in a container. The first byte of each message is its channel, as in Kubernetes' v4.channel.k8s.io.
 
 import { socket } from '../api/client.js';
+import { kindById } from '../api/kinds.js';
+import { latestOf } from '../api/writes.js';
+import { useAsync } from '../lib/state.js';
 import { Button, Empty, nonce, Pending, Select, Status } from '../parts/basics.js';
 import { html, useLayoutEffect, useRef, useState } from '../vendor/preact.js';
 import { FitAddon, Terminal } from '../vendor/xterm.js';
-import { useContainers } from './containers.js';
+import { useContainers } from './pods.js';
 
 const [STDIN, RESULT, RESIZE] = [0, 3, 4];
 const SHELL = ['sh', '-c', 'export TERM=xterm-256color; command -v bash >/dev/null && exec bash; exec sh'];
@@ -41,7 +44,7 @@ function connect(element, { path, name }, setState) {
     send(RESIZE, JSON.stringify({ Width: terminal.cols, Height: terminal.rows }));
   }
   const observer = new ResizeObserver(resize);
-  let ending = 'The server refused the session or cannot reach the node.';
+  let ending = 'The session could not be opened.';
   opened.onopen = () => {
     ending = 'The connection was lost.';
     observer.observe(element);
@@ -68,15 +71,19 @@ function connect(element, { path, name }, setState) {
   };
 }
 
-function Session({ container, reconnect, children }) {
+function Session({ container, running, reconnect, children }) {
   const element = useRef();
-  const [state, setState] = useState({ text: 'Connecting', tone: 'warn' });
-  useLayoutEffect(() => connect(element.current, container, setState), []);
+  const [shell, setShell] = useState({ text: 'Connecting', tone: 'warn' });
+  // A request for a shell can name only a pod's name, which a later pod may have.
+  const pod = useAsync(() => latestOf(kindById('pods'), container.pod), []);
+  useLayoutEffect(() => pod.value && connect(element.current, container, setShell), [pod.value]);
+  const state = pod.error ? { text: 'Closed', tone: 'idle', ending: pod.error.message } : shell;
+  const ending = state.ending && (running ? state.ending : `The container ${container.label} is not running.`);
   return html`
     <div class="line">
       ${children}<${Status} ...${state} />
-      <span class="muted grow" role="status">${state.ending ?? 'Shift+Esc leaves the terminal.'}</span>
-      ${state.ending && html`<${Button} icon="RotateCw" onClick=${reconnect}>Reconnect<//>`}
+      <span class="muted grow" role="status">${ending ?? 'Shift+Esc leaves the terminal.'}</span>
+      ${ending && running && html`<${Button} icon="RotateCw" onClick=${reconnect}>Reconnect<//>`}
     </div>
     <div class="console" ref=${element}></div>`;
 }
@@ -84,21 +91,23 @@ function Session({ container, reconnect, children }) {
 export default function Shell({ object }) {
   const list = useContainers(object);
   const running = list.containers.filter(({ state }) => state.running);
-  // The choice is kept when its pod ends, so that keystrokes never go to another container unasked.
+  // The choice is kept when its container ends, so that keystrokes never go to another one unasked.
   const chosen = useRef();
   const [attempt, setAttempt] = useState(0);
   chosen.current ??= running[0];
   if (!chosen.current) {
     return list.loading || list.error ? html`<${Pending} of=${list} />` : html`<${Empty}>No container is running.<//>`;
   }
+  const { id, label } = chosen.current;
   function choose(wanted) {
-    chosen.current = running.find(({ label }) => label === wanted);
+    chosen.current = running.find((container) => container.id === wanted) ?? chosen.current;
     setAttempt(attempt + 1);
   }
-  const { label } = chosen.current;
-  const options = [...new Set([...running.map((container) => container.label), label])];
+  const options = running.map((container) => [container.id, container.label]);
+  const runs = running.some((container) => container.id === id);
+  if (!runs) options.push([id, `${label} (ended)`]);
   return html`
-    <${Session} key=${attempt} container=${chosen.current} reconnect=${() => choose(label)}>
-      <${Select} label="Container" value=${label} set=${choose} options=${options} />
+    <${Session} key=${attempt} container=${chosen.current} running=${runs} reconnect=${() => choose(id)}>
+      <${Select} label="Container" value=${id} set=${choose} options=${options} />
     <//>`;
 }

@@ -2,7 +2,7 @@
 
 import { counted, matcher } from './format.js';
 import { backendsOf } from './health.js';
-import { controllerOf, isReady } from './objects.js';
+import { controllerOf, deploymentOf, isReady } from './objects.js';
 
 export const COLUMNS = ['Routes', 'Services', 'Workloads and pods', 'Claims', 'Nodes'];
 export const ROW = 84;
@@ -15,12 +15,10 @@ const idOf = ({ kind, namespace, name }) => `${kind}/${namespace}/${name}`;
 /** `jobs` has the rows of Jobs by id, which name their CronJob. */
 function workloadOf(pod, jobs) {
   const owner = controllerOf(pod);
-  const { namespace, name, labels } = pod.metadata;
+  const { namespace, name } = pod.metadata;
   if (!owner || owner.kind === 'Node') return { kind: 'Pod', namespace, name };
-  const suffix = `-${labels?.['pod-template-hash']}`;
-  if (owner.kind === 'ReplicaSet' && owner.name.endsWith(suffix)) {
-    return { ...owner, kind: 'Deployment', namespace, name: owner.name.slice(0, -suffix.length) };
-  }
+  const deployment = deploymentOf(pod, owner);
+  if (deployment) return { ...owner, kind: 'Deployment', namespace, name: deployment };
   const above = jobs.get(idOf({ ...owner, namespace }))?.owner;
   return { ...(above?.kind === 'CronJob' ? above : owner), namespace };
 }

@@ -1,10 +1,7 @@
 // Reads the Secrets in which Helm stores each revision of a release. Their content is untrusted.
 
-import { parseAllDocuments } from '../vendor/yaml.js';
-
 const RELEASE_BYTES_MAX = 16 * 2 ** 20;
 export const OBJECTS_MAX = 500;
-const HEADER_CHARS_MAX = 8192;
 const TEXT_CHARS_MAX = 500;
 const GZIP = '\x1f\x8b';
 
@@ -54,19 +51,25 @@ export async function decode(secret) {
   };
 }
 
-/** Only the top-level keys that name the object are parsed, because a CRD can have megabytes. */
-function referenceOf(document, namespace) {
-  const header = document.match(/^(?:apiVersion|kind|metadata):.*(?:\r?\n(?:[ #].*|$))*/gm)?.join('\n') ?? document;
-  const [parsed] = parseAllDocuments(header.slice(0, HEADER_CHARS_MAX));
-  const [apiVersion, kind, name, own] = [['apiVersion'], ['kind'], ['metadata', 'name'], ['metadata', 'namespace']].map(
-    (path) => text(parsed?.getIn(path)),
-  );
-  return kind && name ? [{ apiVersion, kind, name, namespace: own || namespace }] : [];
+/** The keys that name the object, because a CRD can have megabytes. It omits labels, annotations and aliases. */
+function headerOf(document) {
+  const header = document.match(/^(?:apiVersion|kind|metadata):.*(?:\r?\n(?:[ #].*|$))*/gm)?.join('\n');
+  return header?.replace(/^( +)(?:(?:labels|annotations):|\S+: \*).*(?:\r?\n(?:\1[ #].*|$))*/gm, '') ?? document;
 }
 
-/** Returns `{objects, more}`: references to the objects of a release's manifest, and whether some are left out. */
-export function objectsOf(manifest, namespace) {
+/** Returns `{headers, more}`: YAML that names the objects of a release's manifest, and whether some are left out. */
+export function headersOf(manifest) {
   const documents = manifest.split(/^---.*\n/m, OBJECTS_MAX + 2).filter((document) => document.trim());
-  const objects = documents.slice(0, OBJECTS_MAX).flatMap((document) => referenceOf(document, namespace));
-  return { objects, more: documents.length > OBJECTS_MAX };
+  const headers = documents
+    .slice(0, OBJECTS_MAX)
+    .filter((document) => document.includes('kind'))
+    .map(headerOf);
+  return { headers: headers.join('\n---\n'), more: documents.length > OBJECTS_MAX };
 }
+
+export const referenceTo = ({ apiVersion, kind, metadata }, namespace) => ({
+  apiVersion: text(apiVersion),
+  kind: text(kind),
+  name: text(metadata.name),
+  namespace: text(metadata.namespace) || namespace,
+});

@@ -1,4 +1,4 @@
-// Facts that are derived from API objects.
+// Facts that are derived from API objects, and their encodings.
 
 export const pairs = (map = {}) => Object.entries(map).map(([key, value]) => `${key}=${value}`);
 export const controllerOf = (object) => object.metadata.ownerReferences?.find((owner) => owner.controller);
@@ -10,6 +10,12 @@ export const containersOf = (spec) =>
 
 export const statusesOf = ({ status }) =>
   ['initContainerStatuses', 'containerStatuses', 'ephemeralContainerStatuses'].flatMap((list) => status?.[list] ?? []);
+
+/** The name of a pod's Deployment, judged by the name of the ReplicaSet that is its `owner`. */
+export function deploymentOf({ metadata }, owner) {
+  const suffix = `-${metadata.labels?.['pod-template-hash']}`;
+  return owner?.kind === 'ReplicaSet' && owner.name.endsWith(suffix) ? owner.name.slice(0, -suffix.length) : undefined;
+}
 
 export const isReady = ({ status }) => status?.conditions?.some((c) => c.type === 'Ready' && c.status === 'True');
 
@@ -32,6 +38,18 @@ export function podsOf({ kind, metadata, spec }) {
   const labels = [...pairs(matchLabels), ...matchExpressions.map(requirement)].join(',');
   return labels ? { namespaces, labels } : undefined;
 }
+
+export const mayHaveLargeNumber = (json) => /[:,[]\s*-?(\d{16}[\d.]*|[\d.]+e\+?\d+)\s*[,\]}]/.test(json);
+
+function keepDigits(_, value, { source }) {
+  const rounded = Number.isInteger(value) && !Number.isSafeInteger(value) && Math.abs(value) <= 2 ** 64;
+  return rounded ? BigInt(/^-?\d+$/.test(source) ? source : value) : value;
+}
+
+/** An integer of the API that a Number would round becomes a BigInt. */
+export const fromJson = (text) => JSON.parse(text, mayHaveLargeNumber(text) ? keepDigits : undefined);
+export const toJson = (value) =>
+  JSON.stringify(value, (_, inner) => (typeof inner === 'bigint' ? JSON.rawJSON(inner) : inner));
 
 export const toBase64 = (text) =>
   btoa(Array.from(new TextEncoder().encode(text), (b) => String.fromCharCode(b)).join(''));

@@ -9,12 +9,13 @@ function parse() {
 
 export const route = new Cell(parse());
 
-/** The editors that hold changes that leaving would lose. */
+/** The editors and dialogs that hold typed text that leaving would lose. */
 export const unsaved = new Set();
+export const confirmLoss = () => confirm('Discard your changes?');
 
 addEventListener('hashchange', ({ oldURL }) => {
   if (/^#(token|code)=/.test(location.hash)) location.reload();
-  else if (unsaved.size && !confirm('Discard your changes?')) history.replaceState(null, '', oldURL);
+  else if (unsaved.size && !confirmLoss()) history.replaceState(null, '', oldURL);
   else route.set(parse());
 });
 addEventListener('beforeunload', (event) => unsaved.size && event.preventDefault());

@@ -2,6 +2,8 @@
 
 import { useEffect, useLayoutEffect, useRef, useState } from '../vendor/preact.js';
 
+const REFRESH_MS = 30_000;
+
 export class Cell {
   listeners = new Set();
 
@@ -18,6 +20,12 @@ export class Cell {
   subscribe(listener) {
     this.listeners.add(listener);
     return () => this.listeners.delete(listener);
+  }
+
+  /** Resolves when the cell is set next. */
+  next() {
+    const { promise, resolve } = Promise.withResolvers();
+    return promise.finally(this.subscribe(resolve));
   }
 }
 
@@ -61,7 +69,8 @@ export function useThrottled(value) {
       changed.current = Date.now();
       setShown(value);
     };
-    const timer = setTimeout(show, changed.current + 1000 - Date.now());
+    // A timer takes its delay modulo 2^32, which can make a negative one weeks long.
+    const timer = setTimeout(show, Math.max(0, changed.current + 1000 - Date.now()));
     return () => clearTimeout(timer);
   }, [value]);
   return shown;
@@ -85,4 +94,12 @@ export const visible = new Cell(!document.hidden);
 document.addEventListener('visibilitychange', () => visible.set(!document.hidden));
 
 export const clock = new Cell(Date.now());
-setInterval(() => visible.value && clock.set(Date.now()), 1000);
+
+/** Changes when the answers that no watch keeps current are due again: resources, rights and refusals. */
+export const refresh = new Cell(Date.now());
+
+setInterval(() => {
+  if (!visible.value) return;
+  clock.set(Date.now());
+  if (clock.value - refresh.value >= REFRESH_MS) refresh.set(clock.value);
+}, 1000);

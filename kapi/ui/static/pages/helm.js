@@ -3,8 +3,9 @@
 import { request } from '../api/client.js';
 import { kindById, kindOf } from '../api/kinds.js';
 import { useList } from '../api/live.js';
+import { readYaml } from '../api/yaml.js';
 import { counted, matcher } from '../lib/format.js';
-import { decode, OBJECTS_MAX, objectsOf, releasesOf } from '../lib/helm.js';
+import { decode, headersOf, OBJECTS_MAX, referenceTo, releasesOf } from '../lib/helm.js';
 import { pageLink } from '../lib/router.js';
 import { useAsync } from '../lib/state.js';
 import { Age, Card, Empty, Filter, Grid, Heading, Note, Pending, Ref, Status } from '../parts/basics.js';
@@ -59,7 +60,11 @@ function Releases({ releases, filter }) {
 }
 
 function Objects({ revision, namespace }) {
-  const load = async (signal) => objectsOf((await read(revision, signal)).manifest, namespace);
+  async function load(signal) {
+    const { headers, more } = headersOf((await read(revision, signal)).manifest);
+    const references = (await readYaml(headers)).map(({ object }) => referenceTo(object, namespace));
+    return { objects: references.filter(({ name }) => name), more };
+  }
   const found = useAsync(load, [keyOf(revision)]);
   const rows = found.value?.objects.map((ref) => [
     html`<${Ref} class="name" to=${ref}>${ref.name}<//>`,

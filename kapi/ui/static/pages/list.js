@@ -1,6 +1,7 @@
 // The list of any resource.
 
 import { useList } from '../api/live.js';
+import { useRights } from '../api/rights.js';
 import { scope } from '../api/scope.js';
 import { USAGE_PODS_MAX, useUsage } from '../api/usage.js';
 import { matcher } from '../lib/format.js';
@@ -8,7 +9,7 @@ import { pairs } from '../lib/objects.js';
 import { setParams } from '../lib/router.js';
 import { useCell } from '../lib/state.js';
 import { Empty, Filter, Heading, lazy, Note, Pending, Problem, Toggle } from '../parts/basics.js';
-import { columnsOf, sorter } from '../parts/columns.js';
+import { columnsOf, mayOpenNodes, sorter } from '../parts/columns.js';
 import { Table } from '../parts/table.js';
 import { html, useMemo, useState } from '../vendor/preact.js';
 
@@ -25,9 +26,10 @@ export function List({ kind, params: { q, wide, sort: chosenSort, open } }) {
   const [selected, setSelected] = useState(new Set());
   const usage = useUsage(!list.loading && list.items.length <= USAGE_PODS_MAX && kind.id, { namespaces }).value;
   const namespace = kind.namespaced && namespaces.length !== 1;
+  const nodes = mayOpenNodes(useRights([]));
   const columns = useMemo(
-    () => columnsOf(kind, list.columns, { wide, namespace, usage }),
-    [list.columns, wide, namespace, usage],
+    () => columnsOf(kind, list.columns, { wide, namespace, usage, nodes }),
+    [list.columns, wide, namespace, usage, nodes],
   );
   const sort = chosenSort ?? columns[0]?.name ?? '';
   const sorted = useMemo(() => {

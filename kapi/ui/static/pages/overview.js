@@ -1,18 +1,21 @@
 // The first page: is everything well, and if not, where to look.
 
 import { ROUTES, useHealth } from '../api/health.js';
+import { kindById } from '../api/kinds.js';
+import { useRights } from '../api/rights.js';
 import { scope } from '../api/scope.js';
 import { USAGE_PODS_MAX } from '../api/usage.js';
 import { counted } from '../lib/format.js';
 import { VERDICTS } from '../lib/health.js';
 import { objectLink, pageLink } from '../lib/router.js';
 import { useCell } from '../lib/state.js';
-import { Card, Empty, Heading, Note, Pending, Status } from '../parts/basics.js';
+import { Button, Card, Empty, Heading, Note, Pending, Status } from '../parts/basics.js';
 import { Usage } from '../parts/charts.js';
 import { Events } from '../parts/events.js';
-import { html, useMemo } from '../vendor/preact.js';
+import { html, useMemo, useState } from '../vendor/preact.js';
 
-const SHOWN_MAX = 8;
+const FIRST_SHOWN = 8;
+const MORE_SHOWN = 100;
 const ALWAYS = ['nodes', 'pods', 'deployments.apps'];
 
 /** A list with its objects grouped by tone. */
@@ -49,8 +52,24 @@ const Trouble = ({ kind, metadata, health }) => html`
     <${Status} ...${health} />
   </li>`;
 
+/** One object of each resource and state first, so that many equal ones hide no other. */
+function varied(troubles) {
+  const groups = Map.groupBy(troubles, ({ kind, health }) => `${kind.id} ${health.text}`);
+  const ranked = [...groups.values()].flatMap((group) => group.map((trouble, rank) => ({ trouble, rank })));
+  return ranked.sort((a, b) => a.rank - b.rank).map(({ trouble }) => trouble);
+}
+
+function Troubles({ troubles }) {
+  const [limit, setLimit] = useState(FIRST_SHOWN);
+  const more = Math.min(troubles.length - limit, MORE_SHOWN);
+  return html`
+    <ul class="entries">${varied(troubles).slice(0, limit).map(Trouble)}</ul>
+    ${more > 0 && html`<${Button} onClick=${() => setLimit(limit + MORE_SHOWN)}>Show ${more} more<//>`}`;
+}
+
 export default function Overview() {
   const namespaces = useCell(scope);
+  const may = useRights(namespaces);
   const lists = [...Object.keys(VERDICTS), ...ROUTES].map(useTones);
   const pods = lists.find(({ id }) => id === 'pods');
   const measured = pods.items.length > USAGE_PODS_MAX ? 'nodes' : 'pods';
@@ -65,9 +84,9 @@ export default function Overview() {
     <div class="tiles">${tiles.map((list) => html`<${Tile} key=${list.kind.id} ...${list} />`)}</div>
     <div class="columns">
       <${Card} title="Needs attention" aside=${count}>
-        ${troubles.length ? html`<ul class="entries">${troubles.slice(0, SHOWN_MAX).map(Trouble)}</ul>` : calm}
+        ${troubles.length ? html`<${Troubles} troubles=${troubles} />` : calm}
       <//>
-      <${Card} title="Recent warnings" aside=${html`<a href="#/events">All events</a>`}>
+      <${Card} title="Recent warnings" aside=${may('list', kindById('events')) && html`<a href="#/events">All events</a>`}>
         <${Events} selection=${{ fields: 'type=Warning' }} limit=${5} subjects empty="No warnings." />
       <//>
     </div>

@@ -107,6 +107,6 @@ export default function Timeline({ params: { since = '15m', q } }) {
     <${Axis} items=${items} span=${span} pick=${setPicked} />
     <${Card} title=${title} aside=${picked && html`<${Button} onClick=${() => setPicked()}>Show all<//>`}>
       <${Grid} columns=${['Time', 'Reason', 'Object', 'Message']} rows=${listed.slice(0, ROWS_MAX).map(row)}
-        empty="Nothing happened in this time." />
+        stacks empty="Nothing happened in this time." />
     <//>`;
 }

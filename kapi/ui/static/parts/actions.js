@@ -1,31 +1,41 @@
 // Scale, restart, roll back, cordon and delete, for one object or for the selected rows.
 
-import { patch, request } from '../api/client.js';
+import { request } from '../api/client.js';
 import { useRights } from '../api/rights.js';
 import { scope } from '../api/scope.js';
+import { guarded, jsonPatch, mergePatch } from '../api/writes.js';
 import { useKeys } from '../lib/keys.js';
 import { useAsync } from '../lib/state.js';
-import { html } from '../vendor/preact.js';
+import { html, useRef } from '../vendor/preact.js';
 import { Button, Pending } from './basics.js';
 import { Form, openDialog } from './overlays.js';
-import { Rollback } from './rollback.js';
+import { Rollback, recordsOf } from './rollback.js';
 
 const NAMES_MAX = 8;
+const REPLICAS_MAX = 2 ** 31 - 1;
 const ROLLED = ['deployments.apps', 'statefulsets.apps', 'daemonsets.apps'];
 
 const subjectOf = (kind, targets) =>
   targets.length === 1 ? `${kind.name} ${targets[0].metadata.name}` : `${targets.length} ${kind.title}`;
 
-/** Confirms, then calls `change(path, metadata, fields)` for each target. One refusal does not stop the others. */
-function Confirm({ kind, targets, done, change, children, ...form }) {
+/**
+ * Confirms, then calls `change(metadata, fields)` for each target. One refusal does not stop the others, and the next
+ * attempt repeats only what has failed. `describe(subject, answers)` words the result.
+ */
+function Confirm({ kind, targets, describe, change, children, ...form }) {
+  const done = useRef(new Map()).current;
   async function submit(fields) {
     const failures = [];
-    for (const { metadata } of targets) {
-      await change(kind.path(metadata), metadata, fields).catch((error) => failures.push(error.message));
+    const keyOf = ({ metadata }) => JSON.stringify([metadata.uid, fields]);
+    for (const target of targets.filter((target) => !done.has(keyOf(target)))) {
+      await change(target.metadata, fields).then(
+        (answer) => done.set(keyOf(target), answer),
+        (error) => failures.push(error.message),
+      );
     }
     const count = targets.length > 1 ? [`${failures.length} of ${targets.length} failed:`] : [];
     if (failures.length) throw new Error([...count, ...failures.slice(0, NAMES_MAX)].join('\n'));
-    return `${done} ${subjectOf(kind, targets)}`;
+    return describe(subjectOf(kind, targets), [...done.values()]);
   }
   const names = targets
     .slice(0, NAMES_MAX)
@@ -42,35 +52,60 @@ const selectText = (input) => queueMicrotask(() => input?.select());
 function Scale(props) {
   const scale = useAsync(() => request(props.kind.path(props.targets[0].metadata, 'scale')), []);
   if (scale.loading) return html`<${Pending} of=${scale} />`;
-  const change = (path, _, { replicas }) => patch(`${path}/scale`, { spec: { replicas: Number(replicas) } });
+  // The Scale of a custom resource heeds no uid in a merge patch.
+  const change = (target, { replicas }) =>
+    jsonPatch(props.kind, target, [{ path: ['spec'], value: { replicas: Number(replicas) } }], 'scale');
   const current = scale.value ? (scale.value.spec.replicas ?? 0) : '';
   return html`
-    <${Confirm} ...${props} done="Scaled" change=${change}>
+    <${Confirm} ...${props} describe=${(subject) => `Scaled ${subject}`} change=${change}>
       <label class="field">
-        Replicas<input name="replicas" type="number" min="0" required defaultValue=${current} ref=${selectText} />
+        Replicas
+        <input name="replicas" type="number" min="0" max=${REPLICAS_MAX} required defaultValue=${current}
+          ref=${selectText} />
       </label>
     <//>`;
 }
 
+function describeRestart(subject, answers) {
+  const held = answers.some(({ spec }) => spec.paused || spec.updateStrategy?.type === 'OnDelete');
+  return `Requested a restart of ${subject}.${held ? ' Pods stay while a rollout is paused or has OnDelete.' : ''}`;
+}
+
 function Restart(props) {
   const annotations = { 'kubectl.kubernetes.io/restartedAt': new Date().toISOString() };
-  const change = (path) => patch(path, { spec: { template: { metadata: { annotations } } } });
-  return html`<${Confirm} ...${props} done="Restarted" change=${change}><p>A rollout replaces all pods.</p><//>`;
+  const change = (target) => mergePatch(props.kind, target, { spec: { template: { metadata: { annotations } } } });
+  return html`
+    <${Confirm} ...${props} describe=${describeRestart} change=${change}><p>A rollout replaces all pods.</p><//>`;
 }
 
 function Cordon(props) {
   const unschedulable = props.verb === 'Cordon';
+  const change = (target) => mergePatch(props.kind, target, { spec: { unschedulable } });
   return html`
-    <${Confirm} ...${props} done="${props.verb}ed" change=${(path) => patch(path, { spec: { unschedulable } })}>
+    <${Confirm} ...${props} describe=${(subject) => `${props.verb}ed ${subject}`} change=${change}>
       <p>${unschedulable ? 'Running pods stay. No new pods are scheduled here.' : 'Pods are scheduled here again.'}</p>
     <//>`;
 }
 
+/** An answer is a Status, or the object: as it was at its end, or as it stays for now. */
+function describeDeletion(subject, answers) {
+  const marked = answers.filter(({ metadata }) => metadata?.deletionTimestamp);
+  const finalizers = marked.flatMap(({ kind, metadata, spec }) => [
+    ...(metadata.finalizers ?? []),
+    ...((kind === 'Namespace' && spec.finalizers) || []),
+  ]);
+  if (finalizers.length) return `Began to delete ${subject}. Finalizers remain: ${[...new Set(finalizers)].join(', ')}`;
+  const stopping = marked.some(({ metadata }) => metadata.deletionGracePeriodSeconds > 0);
+  return `${stopping ? 'Began to delete' : 'Deleted'} ${subject}`;
+}
+
 function Delete(props) {
-  const change = (path, { uid }) =>
-    request(path, { method: 'DELETE', body: { propagationPolicy: 'Background', preconditions: { uid } } });
+  function change(target) {
+    const body = { propagationPolicy: 'Background', preconditions: { uid: target.uid } };
+    return guarded(props.kind, target, request(props.kind.path(target), { method: 'DELETE', body }));
+  }
   return html`
-    <${Confirm} ...${props} danger done="Deleted" change=${change}>
+    <${Confirm} ...${props} danger describe=${describeDeletion} change=${change}>
       <p>Owned and contained objects are deleted too. This cannot be undone.</p>
     <//>`;
 }
@@ -78,14 +113,15 @@ function Delete(props) {
 /** A target is a whole object, or a row with only its metadata. */
 export default function Actions({ kind, targets }) {
   const { metadata, spec } = targets.length === 1 ? targets[0] : {};
-  const rights = useRights(metadata ? [metadata.namespace] : scope.value);
+  const places = scope.value.filter((namespace) => targets.some((target) => target.metadata.namespace === namespace));
+  const rights = useRights(metadata ? [metadata.namespace] : places);
   const may = (verb, sub) => rights(verb, kind, { sub, name: metadata?.name });
   const rolled = ROLLED.includes(kind.id) && may('patch');
   const node = kind.id === 'nodes' && may('patch');
   const offered = [
-    kind.scalable && may('patch', 'scale') && ['Scale', 'S', 'Scaling', Scale],
+    kind.subresources.includes('scale') && may('patch', 'scale') && ['Scale', 'S', 'Scaling', Scale],
     rolled && ['Restart', 'R', 'RotateCw', Restart],
-    rolled && spec && ['Roll back', 'U', 'Undo2', Rollback],
+    rolled && spec && rights('list', recordsOf(kind)) && ['Roll back', 'U', 'Undo2', Rollback],
     node && (!spec || spec.unschedulable) && ['Uncordon', 'C', 'Check', Cordon],
     node && !spec?.unschedulable && ['Cordon', 'C', 'Ban', Cordon],
     may('delete') && ['Delete', 'D', 'Trash2', Delete],

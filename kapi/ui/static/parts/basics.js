@@ -1,10 +1,14 @@
 // Small components that every page uses.
 
+import { patiently, send } from '../api/client.js';
 import { kindOf } from '../api/kinds.js';
+import { useMayOpen } from '../api/rights.js';
 import { dateAndTime, duration, tone as toneOf } from '../lib/format.js';
-import { objectLink, route, setParams } from '../lib/router.js';
+import { objectLink, route, setParams, unsaved } from '../lib/router.js';
 import { clock, useAsync, useCell } from '../lib/state.js';
 import { h, html, icons, useErrorBoundary } from '../vendor/preact.js';
+
+const RELOAD_MS_MIN = 10_000;
 
 /** Libraries that add style elements need it to pass the Content-Security-Policy. */
 export const { nonce } = document.querySelector('script[nonce]');
@@ -55,17 +59,22 @@ export const Problem = ({ error }) => error && html`<p class="notice bad" role="
 export const Pending = ({ of }) =>
   of.error ? html`<${Problem} error=${of.error} />` : html`<p class="empty loading">Loading…</p>`;
 
+/** Stands in for a resource that the `lookup` of `useKind` has not found, or not yet. */
+export const Unknown = ({ lookup, children }) =>
+  lookup.loading || lookup.error ? html`<${Pending} of=${lookup} />` : html`<${Empty}>${children}<//>`;
+
 export function Age({ time, suffix }) {
   const now = useCell(clock);
   const exact = (event) => event.target.setAttribute('title', dateAndTime(time));
   return time && html`<span class="age" onPointerEnter=${exact}>${duration(now - new Date(time))}${suffix}</span>`;
 }
 
-/** A link to `{apiVersion, kind, namespace, name}`. */
+/** A link to `{apiVersion, kind, namespace, name}`, or only its text if the user cannot open that. */
 export function Ref({ to, tab, children = `${to.kind} ${to.name}`, ...rest }) {
   useCell(route);
   const kind = kindOf(to);
-  return kind ? html`<a href=${objectLink(kind, to, tab)} ...${rest}>${children}</a>` : children;
+  if (!useMayOpen(kind, to) || !kind) return html`<span ...${rest}>${children}</span>`;
+  return html`<a href=${objectLink(kind, to, tab)} ...${rest}>${children}</a>`;
 }
 
 export const Heading = ({ title, note, children }) => html`
@@ -83,11 +92,11 @@ export function Facts({ of }) {
   return html`<dl class="facts">${given.map(([name, value]) => html`<dt>${name}</dt><dd>${value}</dd>`)}</dl>`;
 }
 
-/** A short table whose cells may wrap. */
-export function Grid({ columns, rows, empty = 'None.' }) {
+/** A short table whose cells may wrap. One that `stacks` puts its last cell below the others on a phone. */
+export function Grid({ columns, rows, stacks, empty = 'None.' }) {
   if (!rows.length) return html`<${Empty}>${empty}<//>`;
   return html`
-    <div class="grid" tabindex="0">
+    <div class="grid ${stacks ? 'stacks' : ''}" tabindex="0">
       <table>
         <thead><tr>${columns.map((name) => html`<th>${name}</th>`)}</tr></thead>
         <tbody>${rows.map((cells) => html`<tr>${cells.map((cell) => html`<td>${cell}</td>`)}</tr>`)}</tbody>
@@ -101,10 +110,24 @@ export function Boundary({ children }) {
   return error ? html`<${Problem} error=${error} />` : children;
 }
 
+/** A browser remembers that a module has failed to load, so only a new page can load it. */
+async function reloadWhenServed(signal) {
+  await patiently(() => send('/ui/logo.svg'), signal);
+  const repeats = performance.getEntriesByType('navigation')[0].type === 'reload' && performance.now() < RELOAD_MS_MIN;
+  if (!signal.aborted && !unsaved.size && !repeats) location.reload();
+  else throw new Error('A part of the dashboard could not be loaded. Reload the page.');
+}
+
+function Unloaded() {
+  const { error } = useAsync(reloadWhenServed, []);
+  return html`<${Problem} error=${error ?? { message: 'The server does not answer. Waiting for it…' }} />`;
+}
+
 /** The default export of a module that is loaded when it is first shown. */
 export function lazy(load) {
   return (props) => {
     const module = useAsync(load, []);
+    if (module.error instanceof TypeError) return html`<${Unloaded} />`;
     return module.value ? h(module.value.default, props) : html`<${Pending} of=${module} />`;
   };
 }

@@ -1,6 +1,6 @@
 // Graphs of CPU and memory. They begin with the samples that the server has kept, and the tab collects further ones.
 
-import { usePastUsage, useUsage } from '../api/usage.js';
+import { usageKey, usePastUsage, useUsage } from '../api/usage.js';
 import { bytes, cores, sum, timeOfDay } from '../lib/format.js';
 import { html, useLayoutEffect, useMemo, useRef, useState } from '../vendor/preact.js';
 import uPlot from '../vendor/uplot.js';
@@ -60,20 +60,26 @@ function Chart({ figure: { name, title, format, colour, least, incrs }, samples,
     <//>`;
 }
 
-/** The sum over the pods or nodes that `selection` names. `limits` may give `cpu` and `memory`. */
-export function Usage({ resource, selection, limits, ...heading }) {
+/**
+ * The sum over the pods or nodes that `selection` names. `limits` may give `cpu` and `memory`.
+ * `part` narrows it to some `items` under an `id`. The server's samples are sums of all, so it has none of them.
+ */
+export function Usage({ resource, selection, part, limits, ...heading }) {
   const { value, error } = useUsage(resource, selection);
   const past = usePastUsage(resource, selection);
   const own = useMemo(() => {
-    const key = JSON.stringify([resource, selection]);
+    const key = JSON.stringify([resource, selection, part?.id]);
     const before = histories.get(key) ?? [];
     if (!value?.size) return before;
-    const total = (name) => sum([...value.values()], (usage) => usage[name]);
+    const usages = part
+      ? part.items.flatMap(({ metadata }) => value.get(usageKey(metadata)) ?? [])
+      : [...value.values()];
+    const total = (name) => sum(usages, (usage) => usage[name]);
     const sample = { time: Date.now() / 1000, cpu: total('cpu'), memory: total('memory') };
     return histories.set(key, [...before, sample].slice(-SAMPLES_MAX)).get(key);
-  }, [value]);
+  }, [value, part?.id]);
   const samples = useMemo(() => {
-    const kept = (!past.loading && past.value) || [];
+    const kept = (!part && !past.loading && past.value) || [];
     const later = own.filter(({ time }) => time > (kept.at(-1)?.time ?? 0));
     return [...kept, ...later];
   }, [past, own]);

@@ -1,12 +1,13 @@
 // Turns the server's printer columns into `{name, chars, value(row), show(row)}`.
 
 import { kindById, listable } from '../api/kinds.js';
+import { mayOpen } from '../api/rights.js';
 import { usageKey } from '../api/usage.js';
 import { bytes, cores, parseDuration, quantity } from '../lib/format.js';
 import { rowHealth } from '../lib/health.js';
 import { objectLink } from '../lib/router.js';
 import { html } from '../vendor/preact.js';
-import { Age, Status } from './basics.js';
+import { Age, Ref, Status } from './basics.js';
 
 const SAMPLE_ROWS = 200;
 const AGES = ['Last Seen', 'First Seen', 'Last Schedule'];
@@ -21,10 +22,12 @@ function ageColumn(name, time) {
 function eventSubject({ metadata }, text) {
   const [kindName, name] = text.split('/');
   const kind = listable().find((known) => known.name.toLowerCase() === kindName);
-  return kind && name ? html`<a href=${objectLink(kind, { ...metadata, name }, 'events')}>${text}</a>` : text;
+  if (!kind || !name) return text;
+  const to = { apiVersion: kind.apiVersion, kind: kind.name, namespace: metadata.namespace, name };
+  return html`<${Ref} to=${to} tab="events">${text}<//>`;
 }
 
-function printerColumn(kind, definitions, index) {
+function printerColumn(kind, definitions, index, nodes) {
   const { name, type, format } = definitions[index];
   const cell = (row) => row.cells[index] ?? '';
   if (['Age', 'Created At'].includes(name))
@@ -41,7 +44,7 @@ function printerColumn(kind, definitions, index) {
     if (['', '<none>', '<unset>'].includes(text)) return NONE;
     if (isStatus) return html`<${Status} text=${text} tone=${rowHealth(kind.id, definitions, row)?.tone} />`;
     if (isEvent && name === 'Object') return eventSubject(row, text);
-    if (name === 'Node') return html`<a href=${objectLink(kindById('nodes'), { name: text })}>${text}</a>`;
+    if (name === 'Node' && nodes) return html`<a href=${objectLink(kindById('nodes'), { name: text })}>${text}</a>`;
     return name === 'Restarts' ? text.split(' ')[0] : html`<span title=${text}>${text}</span>`;
   }
   if (name === 'Capacity') return { name, chars: 6, show, value: (row) => quantity(String(cell(row))) || 0 };
@@ -53,9 +56,12 @@ function usageColumn(name, usage, figure, format) {
   return { name, chars: 8, value, show: (row) => (value(row) < 0 ? NONE : format(value(row))) };
 }
 
-export function columnsOf(kind, definitions = [], { wide, namespace, usage } = {}) {
+export const mayOpenNodes = (may) => mayOpen(may, kindById('nodes'));
+
+/** With `nodes`, the name of a node is a link. */
+export function columnsOf(kind, definitions = [], { wide, namespace, usage, nodes }) {
   const columns = definitions.flatMap((definition, index) =>
-    wide || !definition.priority || definition.name === 'Node' ? printerColumn(kind, definitions, index) : [],
+    wide || !definition.priority || definition.name === 'Node' ? printerColumn(kind, definitions, index, nodes) : [],
   );
   if (namespace) {
     const value = (row) => row.metadata.namespace;

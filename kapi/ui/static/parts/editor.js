@@ -1,17 +1,19 @@
 // The YAML editor. It shows syntax errors and the server's refusals at their lines.
 
-import { complaints, locate, parse } from '../lib/manifests.js';
+import { problemsOf } from '../api/yaml.js';
 import { unsaved } from '../lib/router.js';
 import * as cm from '../vendor/codemirror.js';
 import { html, useLayoutEffect, useRef, useState } from '../vendor/preact.js';
 import { Button, nonce } from './basics.js';
-import { Copy, toast } from './overlays.js';
+import { Copy } from './overlays.js';
 
 const COLOURS = cm.HighlightStyle.define([
   { tag: cm.tags.propertyName, color: 'var(--accent)' },
   { tag: cm.tags.string, color: 'var(--good)' },
   { tag: [cm.tags.comment, cm.tags.punctuation, cm.tags.meta], color: 'var(--muted)' },
 ]);
+
+const locking = new cm.Compartment();
 
 function createView(parent, { onChange, onSave }) {
   const keys = [
@@ -24,6 +26,7 @@ function createView(parent, { onChange, onSave }) {
     cm.lintGutter(),
     cm.syntaxHighlighting(COLOURS),
     cm.keymap.of(keys),
+    locking.of([]),
     cm.EditorView.cspNonce.of(nonce),
     cm.EditorView.contentAttributes.of({ 'aria-label': 'YAML', tabindex: '0' }),
     cm.EditorView.updateListener.of(({ docChanged, state }) => docChanged && onChange(String(state.doc))),
@@ -31,104 +34,94 @@ function createView(parent, { onChange, onSave }) {
   return new cm.EditorView({ parent, extensions });
 }
 
-/** Sends the documents in order until one is refused. Returns the problems as `{from, to, message}`. */
-async function submit(text, write, dryRun) {
-  const documents = parse(text);
-  const errors = documents.flatMap((document) => document.errors);
-  if (errors.length)
-    return errors.map(({ pos: [from, to], message }) => ({ from, to: Math.min(to, text.length), message }));
-  if (!documents.length) throw new Error('The text holds no object.');
-  for (const document of documents) {
-    try {
-      await write(document.toJS(), { dryRun, count: documents.length });
-    } catch (error) {
-      return complaints(error).map(({ field = '', message }) => {
-        const [from, to] = locate(document.contents, field);
-        return { from, to, message: field ? `${field}: ${message}` : message };
-      });
-    }
-  }
-  return [];
+/** From a problem's column to the end of its line. */
+function rangeOf({ doc }, { line, column }) {
+  const { from, to } = doc.line(Math.min(line, doc.lines));
+  return { from: Math.min(from + column - 1, to), to };
+}
+
+function mark(view, problems) {
+  const marks = problems
+    .filter(({ line }) => line)
+    .map((problem) => ({ ...rangeOf(view.state, problem), message: problem.message, severity: 'error' }));
+  view.dispatch(cm.setDiagnostics(view.state, marks));
+  if (marks.length) view.dispatch({ effects: cm.EditorView.scrollIntoView(marks[0].from, { y: 'center' }) });
 }
 
 function Problems({ problems, view }) {
-  function jump(from) {
-    view.dispatch({ selection: { anchor: Math.min(from, view.state.doc.length) }, scrollIntoView: true });
+  function jump(problem) {
+    view.dispatch({ selection: { anchor: rangeOf(view.state, problem).from }, scrollIntoView: true });
     view.focus();
   }
+  const line = (problem) => html`<${Button} onClick=${() => jump(problem)}>Line ${problem.line}<//>`;
   return html`
     <div class="notice bad problems" role="alert">
-      ${problems.map(
-        ({ from, line, message }) => html`
-        <p><${Button} onClick=${() => jump(from)}>Line ${line}<//> ${message}</p>`,
-      )}
+      ${problems.map((problem) => html`<p>${problem.line && line(problem)} ${problem.message}</p>`)}
     </div>`;
 }
 
 /**
- * Follows `text` until the user edits. `write(object, {dryRun, count, base})` sends one of `count` documents;
- * `base` is the text that the edit began with. Without `write`, nothing can be saved.
+ * Follows `source`, which has a `text` and may be `locked`, until the user edits. Without a source it keeps its text.
+ * `write({text, base, seen, dryRun})` gets as `base` the source that the edit began with. It returns the source that
+ * it has saved, if any. If its error has `latest`, the user can write again with that as `seen`.
  */
-export function Editor({ text, verb, write, onDone, children }) {
+export function Editor({ source, verb, write, onDone, hint, children }) {
   const element = useRef();
   const own = useRef({}).current;
   const [draft, setDraft] = useState();
-  const [problems, setProblems] = useState([]);
+  const [{ problems = [], latest }, setRefusal] = useState({});
   const dirty = draft !== undefined;
-  own.draft = draft;
+  if (source && !dirty) own.base = source;
+  const writable = Boolean(write && own.base && !own.base.locked);
 
-  function show(found) {
-    const { state } = own.view;
-    const valid = found.filter(({ to }) => to <= state.doc.length);
-    own.view.dispatch(
-      cm.setDiagnostics(
-        state,
-        valid.map((problem) => ({ ...problem, severity: 'error' })),
-      ),
-    );
-    if (valid.length) own.view.dispatch({ effects: cm.EditorView.scrollIntoView(valid[0].from, { y: 'center' }) });
-    setProblems(valid.map((problem) => ({ ...problem, line: state.doc.lineAt(problem.from).number })));
+  function show(refusal) {
+    mark(own.view, refusal.problems ?? []);
+    setRefusal(refusal);
   }
-  own.send = async (dryRun) => {
-    if (!write || own.busy) return;
+  own.onChange = (text) => setDraft(text === own.base.text ? undefined : text);
+  own.send = async (options) => {
+    if (!writable || own.busy) return;
     own.busy = true;
-    const withBase = (object, options) => write(object, { ...options, base: own.base });
-    const sent = draft ?? text;
-    const found = await submit(sent, withBase, dryRun).catch(({ message }) => [{ from: 0, to: 0, message }]);
-    own.busy = false;
-    show(found);
-    if (found.length) return;
-    if (dryRun) return toast('The server accepts this. Nothing was changed.');
-    // Text that was typed during the request is a new edit of the saved text.
-    const newer = own.draft !== undefined && own.draft !== sent;
-    if (newer) own.base = sent;
-    else setDraft(undefined);
-    onDone();
+    const text = String(own.view.state.doc);
+    try {
+      const saved = await write({ text, base: own.base, ...options });
+      show({});
+      if (!saved) return;
+      own.base = saved;
+      own.onChange(String(own.view.state.doc)); // text that was typed during the request is a new edit
+      onDone?.();
+    } catch (error) {
+      show({ problems: await problemsOf(error, text), latest: error.latest });
+    } finally {
+      own.busy = false;
+    }
   };
   useLayoutEffect(() => {
-    const onChange = (now) => setDraft(now === own.base ? undefined : now);
-    own.view = createView(element.current, { onChange, onSave: () => own.send() });
+    own.view = createView(element.current, { onChange: (text) => own.onChange(text), onSave: () => own.send() });
     return () => own.view.destroy();
   }, []);
   useLayoutEffect(() => {
+    own.view.dispatch({ effects: locking.reconfigure(cm.EditorState.readOnly.of(!writable)) });
+  }, [writable]);
+  useLayoutEffect(() => {
     if (dirty) unsaved.add(own);
-    else {
-      own.base = text;
-      replaceText(own.view, text);
-      show([]);
+    else if (own.base) {
+      replaceText(own.view, own.base.text);
+      show({});
     }
     return () => unsaved.delete(own);
-  }, [text, dirty]);
+  }, [own.base?.text, dirty]);
   return html`
     <div class="line">
       ${!dirty && children}
-      <span class="muted grow">${write ? dirty && 'Unsaved changes' : 'You may not change this object.'}</span>
-      <${Copy} text=${draft ?? text} label="Copy the YAML" />
+      <span class="muted grow">${hint || (dirty && 'Unsaved changes')}</span>
+      <${Copy} text=${draft ?? own.base?.text} label="Copy the YAML" />
       ${dirty && html`<${Button} onClick=${() => setDraft(undefined)}>Discard<//>`}
+      ${writable && latest && html`<${Button} onClick=${() => own.send({ seen: latest })}>Overwrite<//>`}
       ${
-        write &&
+        writable &&
         html`
-        <${Button} onClick=${() => own.send('All')}>Check<//>
+        <${Button} onClick=${() => own.send({ dryRun: 'All' })}>Check<//>
         <${Button} class="primary" onClick=${() => own.send()}>${verb}<//>`
       }
     </div>
@@ -138,6 +131,7 @@ export function Editor({ text, verb, write, onDone, children }) {
 
 /** Keeps the scroll position, and stays out of the undo history. */
 function replaceText(view, insert) {
+  if (insert === String(view.state.doc)) return;
   const { scrollTop } = view.scrollDOM;
   const annotations = cm.Transaction.addToHistory.of(false);
   view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert }, annotations });

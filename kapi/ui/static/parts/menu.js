@@ -1,7 +1,7 @@
 // The pages, and the side bar that lists those which the user may see.
 
 import { kindById, kinds, listable } from '../api/kinds.js';
-import { useRights } from '../api/rights.js';
+import { mayCreate, useRights } from '../api/rights.js';
 import { scope } from '../api/scope.js';
 import { pageLink } from '../lib/router.js';
 import { useCell } from '../lib/state.js';
@@ -12,14 +12,14 @@ const page = (id, title, icon, needs) => ({ id, title, icon, needs, View: lazy((
 
 export const PAGES = [
   page('overview', 'Overview', 'LayoutDashboard'),
-  page('topology', 'Topology', 'Network'),
-  page('timeline', 'Timeline', 'Clock'),
-  page('logs', 'Log search', 'ScrollText'),
-  page('helm', 'Helm releases', 'Package', (may) => may('list', kindById('secrets'))),
+  page('topology', 'Topology', 'Network', (may) => may('list', kindById('pods'))),
+  page('timeline', 'Timeline', 'Clock', (may) => may('get', '/kubeling/timeline')),
+  page('logs', 'Log search', 'ScrollText', (may) => may('get', '/loki/api/v1/query_range')),
+  page('helm', 'Helm releases', 'Package', (may) => ['list', 'get'].every((verb) => may(verb, kindById('secrets')))),
   page('store', 'Store', 'Database', (may) => may('get', '/debug/store/watch')),
   page('access', 'Access', 'ShieldCheck'),
   page('resources', 'All resources', 'Box'),
-  page('create', 'Create'),
+  page('create', 'Create', undefined, mayCreate),
 ];
 
 const SECTIONS = [
@@ -31,6 +31,7 @@ const SECTIONS = [
 ];
 
 export const pagesFor = (may) => PAGES.filter(({ needs }) => !needs || needs(may));
+export const offers = (id, may) => pagesFor(may).some((page) => page.id === id);
 
 export function Menu({ current, ...rest }) {
   useCell(kinds);

@@ -84,17 +84,20 @@ export function Namespaces() {
   const [text, setText] = useState('');
   const chosen = useCell(scope);
   const { items, error } = useList(kindById('namespaces'));
+  const may = useRights([]);
+  const everywhere = listable().some((kind) => kind.namespaced && may('list', kind));
+  const change = (names) => (names.length || everywhere) && scope.set(names);
   const typed = error && /^[a-z0-9-]+$/.test(text) ? [text] : [];
   const options = [...new Set([...items.map(({ metadata }) => metadata.name), ...chosen, ...typed])].map((name) => ({
     title: name,
     checked: chosen.includes(name),
     choose: () => scope.set([name]),
-    toggle: () => scope.set(chosen.includes(name) ? chosen.filter((other) => other !== name) : [...chosen, name]),
+    toggle: () => change(chosen.includes(name) ? chosen.filter((other) => other !== name) : [...chosen, name]),
   }));
-  const all = { title: 'All namespaces', choose: () => scope.set([]) };
+  const all = everywhere ? [{ title: 'All namespaces', choose: () => scope.set([]) }] : [];
   return html`
     <${Picker} label="Namespace" text=${text} setText=${setText}
-      options=${text ? [...options, all] : [all, ...options]} />
+      options=${text ? [...options, ...all] : [...all, ...options]} />
     <p class="muted">
       ${error && `${error.message} Type a name. `}To see several, tick their boxes or press Shift+Enter.
     </p>`;

@@ -1,16 +1,17 @@
 // The frame around every page: side bar, top bar, the open object, and the global keys.
 
 import { token } from '../api/client.js';
-import { kindById } from '../api/kinds.js';
+import { discover, useKind } from '../api/kinds.js';
 import { offline } from '../api/live.js';
+import { mayCreate, useRights } from '../api/rights.js';
 import { scope } from '../api/scope.js';
 import { signOut, user } from '../api/session.js';
 import { useKeys } from '../lib/keys.js';
 import { go, pageLink, route } from '../lib/router.js';
-import { Cell, remember, useCell } from '../lib/state.js';
+import { Cell, refresh, remember, useCell } from '../lib/state.js';
 import { List } from '../pages/list.js';
 import { html, useEffect, useState } from '../vendor/preact.js';
-import { Boundary, Button, Empty, Facts, lazy, Status } from './basics.js';
+import { Boundary, Button, Facts, lazy, Status, Unknown } from './basics.js';
 import { Menu, PAGES } from './menu.js';
 import { Overlays, openDialog } from './overlays.js';
 import { Namespaces, Palette } from './pickers.js';
@@ -52,6 +53,8 @@ const focusFilter = () => [...document.querySelectorAll('[type=search]')].at(-1)
 
 function TopBar({ toggleMenu }) {
   const lost = useCell(offline);
+  const creates = mayCreate(useRights(useCell(scope)));
+  useKeys({ c: creates && create });
   return html`
     <header class="top">
       <${Button} class="quiet narrow-only" icon="Menu" label="Menu" onClick=${toggleMenu} />
@@ -62,7 +65,7 @@ function TopBar({ toggleMenu }) {
         <span class="wide-only">Go to…</span><kbd class="wide-only">Ctrl K</kbd>
       <//>
       <span class="grow" role="status">${lost && html`<${Status} tone="bad" text="Reconnecting" />`}</span>
-      <${Button} class="quiet" icon="Plus" label="Create from YAML" onClick=${create} />
+      ${creates && html`<${Button} class="quiet" icon="Plus" label="Create from YAML" onClick=${create} />`}
       <${Button} class="quiet" icon="SunMoon" label="Dark or light" onClick=${switchTheme} />
       <${Button} class="quiet wide-only" label="Keys" onClick=${showKeys}><kbd>?</kbd><//>
       <a class="muted clip wide-only" href="#/access">${user.value.username}</a>
@@ -70,13 +73,18 @@ function TopBar({ toggleMenu }) {
     </header>`;
 }
 
-const Unknown = () => html`<${Empty}>This cluster has no such page or resource.<//>`;
+const NotFound = ({ lookup }) => html`<${Unknown} lookup=${lookup}>This cluster has no such page or resource.<//>`;
+
+// The lists report an outage or an ended session, and the known resources stay until the next attempt.
+const rediscover = () => discover().catch(console.warn);
 
 export function Shell() {
   const { page, params } = useCell(route);
   const [menuOpen, setMenuOpen] = useState(false);
-  const kind = kindById(page);
-  const { View = kind ? List : Unknown, title = 'Not found' } = kind ?? PAGES.find(({ id }) => id === page) ?? {};
+  const own = PAGES.find(({ id }) => id === page);
+  const { kind, ...lookup } = useKind(own ? undefined : page);
+  const { View = kind ? List : NotFound, title = 'Not found' } = kind ?? own ?? {};
+  useEffect(() => refresh.subscribe(rediscover), []);
   useEffect(() => {
     document.title = `${params.open?.split('/').at(-1) ?? title} · Kubeling`;
   }, [title, params.open]);
@@ -86,7 +94,6 @@ export function Shell() {
     '/': focusFilter,
     '?': showKeys,
     n: showNamespaces,
-    c: create,
     t: switchTheme,
   });
   const onMenuClick = (event) => event.target.closest('a') && setMenuOpen(false);
@@ -94,7 +101,7 @@ export function Shell() {
     <div class="shell">
       <${TopBar} toggleMenu=${() => setMenuOpen(!menuOpen)} />
       <${Menu} class="menu ${menuOpen ? 'open' : ''}" current=${page} onClick=${onMenuClick} />
-      <main key=${page} tabindex="0"><${Boundary}><${View} kind=${kind} params=${params} /><//></main>
+      <main key=${page} tabindex="0"><${Boundary}><${View} kind=${kind} lookup=${lookup} params=${params} /><//></main>
       ${
         params.open &&
         html`
