@@ -103,6 +103,8 @@ class Reader:
         self._scalar = scalar
         self._values_max = values_max
         self._merges_override = merges_override
+        self._values = 1
+        """The values of the current document so far, also in lists and maps that have not ended."""
         self._alias_budget = ALIASED_MAX
         self._open: list[_Open] = []
         self._anchors: dict[str, _Item | None] = {}
@@ -114,6 +116,7 @@ class Reader:
         events = _events(text)
         for event in events:
             if isinstance(event, yaml.DocumentStartEvent):
+                self._values = 1
                 self._anchors = {}
                 self._repetitions = []
                 value = self._root(events)
@@ -184,7 +187,8 @@ class Reader:
         above.values += item.values
         above.weight += item.weight
         above.depth = max(above.depth, item.depth + 1)
-        if self._values_max is not None and above.values > self._values_max:
+        self._values += 1 if isinstance(event, yaml.CollectionEndEvent) else item.values
+        if self._values_max is not None and self._values > self._values_max:
             problem = f'document contains excessive aliasing, or too many values: YAML may have {self._values_max}'
             raise Refused(problem, event, in_go=f'yaml: {problem}')
         if isinstance(above.value, list):

@@ -115,7 +115,7 @@ export function Editor({ source, verb, write, onDone, hint, children }) {
     <div class="line">
       ${!dirty && children}
       <span class="muted grow">${hint || (dirty && 'Unsaved changes')}</span>
-      <${Copy} text=${draft ?? own.base?.text} label="Copy the YAML" />
+      <${Copy} text=${draft ?? own.base?.text ?? ''} label="Copy the YAML" />
       ${dirty && html`<${Button} onClick=${() => setDraft(undefined)}>Discard<//>`}
       ${writable && latest && html`<${Button} onClick=${() => own.send({ seen: latest })}>Overwrite<//>`}
       ${

@@ -47,8 +47,9 @@ async def test_every_user_may_convert_but_no_stranger(world: SimpleNamespace) ->
         (f'{HEAD}a: \0', 1, 'control characters are not allowed'),
         (f'{HEAD}a: {"[" * 300}{"]" * 300}', 3, 'nested too deeply'),
         (f'{HEAD}a: [{"0," * VALUES_MAX}]', 3, 'too many values'),
+        (f'{HEAD}a: ' + f'[{"0," * (VALUES_MAX // 2)}\n ' * 3, 4, 'too many values'),
     ],
-    ids=range(9),
+    ids=range(10),
 )
 async def test_a_mistake_is_reported_with_its_line(api: Any, text: str, line: int, message: str) -> None:
     problem = (await api.post(READ, text.encode())).json['problem']
