@@ -60,7 +60,15 @@ async def test_a_mistake_is_reported_with_its_line(api: Any, text: str, line: in
 async def test_fields_are_located_in_their_document(api: Any) -> None:
     text = f'{HEAD}---\n# none\n---\n{HEAD}data:\n  a.b: 1\nports:\n- name: x\n  port: 1\n'.encode()
     assert [item['document'] for item in (await api.post(READ, text)).json['items']] == [0, 2]
-    fields = {'data[a.b]': 9, 'data.a.b': 9, 'ports[0].port': 12, 'ports.port': 12, 'ports[1]': 10, 'ports': 10, 'other': 6}
+    fields = {
+        'data[a.b]': 9,
+        'data.a.b': 9,
+        'ports[0].port': 12,
+        'ports.port': 12,
+        'ports[1]': 10,
+        'ports': 10,
+        'other': 6,
+    }
     answer = await api.post(LOCATE, text, params=[('document', '2'), *(('field', field) for field in fields)])
     assert [place['line'] for place in answer.json['places']] == list(fields.values())
 
