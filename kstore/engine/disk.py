@@ -238,7 +238,7 @@ class LmdbBackend:
             await loop.run_in_executor(self._thread, self._copy, twin)
             if self._views:
                 raise OSError(errno.EBUSY, 'a snapshot is under way')
-            self._read.txn.abort()
+            self._end_transactions()
             self._env.close()
             try:
                 (twin / DATA).replace(self._directory / DATA)
@@ -260,14 +260,22 @@ class LmdbBackend:
         files.sync(twin / DATA)
 
     def close(self) -> None:
-        self._read.txn.abort()
+        self._end_transactions()
         self._thread.shutdown(wait=True)
         self._env.close()
 
-    def _begin(self) -> lmdb.Transaction:
+    def _end_transactions(self) -> None:
+        """LMDB waits for ever for a write transaction that another thread has left open."""
+        self._read.txn.abort()
+        self._thread.submit(self._abort_last).result()
+
+    def _abort_last(self) -> None:
         if self._last is not None:  # its caller may have been cancelled before receiving it
             self._last.abort()  # nothing happens to one that has ended
         self._last = None
+
+    def _begin(self) -> lmdb.Transaction:
+        self._abort_last()
         self._last = self._env.begin(write=True)
         return self._last
 
@@ -289,7 +297,7 @@ class LmdbBackend:
 
     def _double_map(self) -> None:
         self._map_bytes *= 2
-        self._read.txn.abort()
+        self._end_transactions()
         self._env.set_mapsize(self._map_bytes)
         self._read = self._rows()
 
