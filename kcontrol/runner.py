@@ -213,6 +213,7 @@ class Runner:
                     triggers.put_back(key, trigger._replace(weight=0))
             finally:
                 _release(ctx, key)
+            del trigger, cause  # an idle worker keeps nothing of its last object
             self.metrics.reconciled(declared.name, outcome, self._env.clock.monotonic() - began)
             if len(ctx.queue) > BACKLOG:
                 await pacer.spend(RECONCILE_ROWS * declared.workers)
